@@ -1,6 +1,8 @@
-//! Checks of the source tree: layers, names confined to one folder, file headers, file lengths, links in the docs.
-//! Each rule is a pure function from a file to its problems, so that it is also tested on planted lines.
+//! Checks of the source tree: layers, dependencies, names confined to one folder, file headers, file lengths, links
+//! in the docs. Each rule is a pure function from a file to its problems, so that it is also tested on planted
+//! lines.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -29,6 +31,9 @@ const CLUSTER_LAYERS: [&str; 14] = [
     "notification",
     "jobs",
 ];
+
+/// The crates that make a server. Neither a client nor the foundation may depend on them, even indirectly.
+const SERVER_CRATES: [&str; 4] = ["rocksdb", "onggi-storage-engine", "onggi-cluster", "onggi-services"];
 
 /// The files of the server that start tasks or threads without `Jobs`, with the number of places in each. These end with
 /// their request, call or connection, or a job watches over them. Anything else is a job (docs/internals/jobs.md).
@@ -87,6 +92,50 @@ fn the_tree_is_tidy() {
     assert!(tree.len() > 50, "the source tree was not found");
     let problems: Vec<String> = tree.iter().flat_map(problems_of).chain(missing_operations(&tree)).collect();
     assert!(problems.is_empty(), "{} problem(s):\n{}", problems.len(), problems.join("\n"));
+}
+
+#[test]
+fn clients_and_the_foundation_do_not_depend_on_the_server() {
+    let crates = workspace_crates();
+    let is_checked = |folder: &str| folder.starts_with("src/clients/") || folder.starts_with("src/foundation/");
+    let checked: Vec<&String> = crates.keys().filter(|name| is_checked(&crates[*name].folder)).collect();
+    assert!(checked.len() > 10, "the crates were not found");
+    for name in checked {
+        assert_eq!(path_to_server_crate(name, &crates), None);
+    }
+    assert!(path_to_server_crate("onggi-vault", &crates).is_some(), "the rule finds nothing");
+}
+
+/// A crate of the workspace, with its dependencies other than those of its tests.
+struct Crate {
+    folder: String,
+    dependencies: Vec<String>,
+}
+
+fn workspace_crates() -> BTreeMap<String, Crate> {
+    let manifest = |folder: &str| -> toml::Table {
+        let text = fs::read_to_string(root().join(folder).join("Cargo.toml")).unwrap_or_default();
+        text.parse().unwrap_or_else(|error| panic!("{folder}/Cargo.toml: {error}"))
+    };
+    let workspace = manifest("");
+    let mut crates = BTreeMap::new();
+    for (name, entry) in workspace["workspace"]["dependencies"].as_table().into_iter().flatten() {
+        let Some(folder) = entry.get("path").and_then(toml::Value::as_str) else { continue };
+        let member = manifest(folder);
+        let table = member.get("dependencies").and_then(toml::Value::as_table);
+        let dependencies = table.into_iter().flat_map(|table| table.keys().cloned()).collect();
+        crates.insert(name.clone(), Crate { folder: folder.to_owned(), dependencies });
+    }
+    crates
+}
+
+/// Returns a chain of dependencies that leads from a crate to one of `SERVER_CRATES`.
+fn path_to_server_crate(name: &str, crates: &BTreeMap<String, Crate>) -> Option<String> {
+    if SERVER_CRATES.contains(&name) {
+        return Some(name.to_owned());
+    }
+    let rest = crates.get(name)?.dependencies.iter().find_map(|below| path_to_server_crate(below, crates))?;
+    Some(format!("{name} -> {rest}"))
 }
 
 fn problems_of(source: &Source) -> Vec<String> {
@@ -214,7 +263,7 @@ fn outside_world(source: &Source) -> Vec<String> {
     problems
 }
 
-/// The simulation must be repeatable: blocking work goes through `env::spawn_blocking`, and no `select!` chooses at
+/// The simulation must be repeatable: blocking work goes through `onggi_tasks::spawn_blocking`, and no `select!` chooses at
 /// random between branches that are ready.
 fn repeatable(source: &Source) -> Vec<String> {
     if !["cluster/src/", "cluster/regions/"].iter().any(|code| source.path.starts_with(code))
@@ -226,7 +275,7 @@ fn repeatable(source: &Source) -> Vec<String> {
     let words = ["task::spawn_blocking", "thread::spawn", "block_in_place"];
     let threads = lines.iter().filter(|(_, line)| words.iter().any(|word| line.contains(word)));
     let mut problems: Vec<String> = threads
-        .map(|(at, _)| format!("{}:{at}: blocking work goes through env::spawn_blocking", source.path))
+        .map(|(at, _)| format!("{}:{at}: blocking work goes through onggi_tasks::spawn_blocking", source.path))
         .collect();
     let choices = lines.windows(2).filter(|pair| pair[0].1.ends_with("select! {") && pair[1].1.trim() != "biased;");
     problems.extend(choices.map(|pair| format!("{}:{}: this `select!` is not `biased`", source.path, pair[0].0)));
@@ -241,8 +290,7 @@ fn unsupervised_tasks(source: &Source) -> Option<String> {
         "cluster/src/simulation",
         "src/clients/cli-support/",
         "src/clients/drive/",
-        "storage-engine/src/env/",
-        "storage-engine/src/jobs.rs",
+        "src/foundation/tasks/",
     ];
     let is_in = |folders: &[&str]| folders.iter().any(|folder| source.path.starts_with(folder));
     if !is_in(&server) || is_in(&exempt) || is_test_code(&source.path) {
@@ -387,7 +435,7 @@ fn every_rule_finds_what_it_is_for() {
         ("cluster/src/data/a.rs", "//! A.\nuse crate::raft::Group;", "data is below raft"),
         ("cluster/metadata/src/a.rs", "//! A.\nuse onggi_storage_engine::rocks::Rocks;", "uses no disk"),
         ("cluster/metadata/src/a.rs", "//! A.\nuse openraft::Vote;", "belongs to cluster/src/raft"),
-        ("cluster/src/data/a.rs", "//! A.\ntokio::task::spawn_blocking(work);", "env::spawn_blocking"),
+        ("cluster/src/data/a.rs", "//! A.\ntokio::task::spawn_blocking(work);", "onggi_tasks::spawn_blocking"),
         ("cluster/src/data/a.rs", "//! A.\ntokio::select! {\n    () = done => {}\n}", "not `biased`"),
         ("src/node.rs", "//! A.\nuse rocksdb::DB;", "belongs to storage-engine/src/rocks"),
         ("storage-engine/src/chunk_store/a.rs", "//! A.\nuse std::time::{Duration, Instant};", "bypasses"),

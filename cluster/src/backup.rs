@@ -14,11 +14,12 @@ use onggi_types::format::{Level, Record};
 use sha2::{Digest, Sha256};
 
 use crate::client::{HeldView, MetadataClient, Route};
-use crate::data::encryption::stored_bytes;
 use crate::data::{ContentStream, DataClient};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, BucketId, OwnerKey, UserId};
-use crate::metadata::backup::{self, InlinePayload, Pack, PackPayloads, RestoreCluster, RestoreOwner, StoredRow};
+use crate::metadata::backup::{
+    self, InlinePayload, Pack, PackPayloads, ReferencedBlob, RestoreCluster, RestoreOwner, StoredRow,
+};
 use crate::metadata::command::Change;
 use crate::metadata::key::{self, OwnerSpace, SystemSpace};
 use crate::metadata::membership::RangeRecord;
@@ -28,9 +29,6 @@ use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::view::{KeyRange, MetadataView};
 use crate::metadata::{account, bucket, contents, spread};
-
-/// The newest level that this release can back up and restore.
-pub const LEVEL: Level = Level::NEWEST;
 
 /// The first level that has backups.
 const LEVEL_MIN: Level = Level(2);
@@ -45,28 +43,6 @@ const COMMAND_BYTES: usize = 256 << 10;
 /// The name of a pack: the SHA-256 of its records. That also covers its payloads, because the records name them and
 /// they never change.
 pub type PackName = [u8; 32];
-
-/// A chunked blob that a record references.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReferencedBlob {
-    pub blob: BlobId,
-    /// The size before encryption.
-    pub bytes: u64,
-    pub chunk_bytes: u32,
-}
-
-impl ReferencedBlob {
-    pub fn from_row(row: &StoredRow) -> Result<Option<Self>> {
-        Ok(match contents::referenced_by(&row.key, &row.value)? {
-            Some((Content::Blob { blob, chunk_bytes }, bytes)) => Some(Self { blob, bytes, chunk_bytes }),
-            _ => None,
-        })
-    }
-
-    pub fn stored_bytes(&self) -> u64 {
-        stored_bytes(self.blob, self.bytes)
-    }
-}
 
 pub struct NextPack {
     pub name: PackName,

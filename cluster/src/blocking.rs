@@ -1,6 +1,6 @@
 //! Blocking work: runs code that waits for the disk or computes for a long time, outside the async threads.
 
-use onggi_storage_engine::env::{spawn_blocking, spawn_waiting};
+use onggi_tasks::{spawn_blocking, spawn_waiting};
 
 use crate::error::{Error, ErrorKind, Result};
 

@@ -20,7 +20,8 @@ mod wire;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use onggi_storage_engine::env::{Random, spawn};
+use onggi_storage_engine::env::Random;
+use onggi_tasks::spawn;
 use onggi_types::format::Level;
 use onggi_types::layout::SpreadBuckets;
 use tokio::sync::Semaphore;

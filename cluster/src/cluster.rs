@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use onggi_storage_engine::StorageEngine;
-use onggi_storage_engine::jobs::Jobs;
+use onggi_tasks::jobs::Jobs;
 use onggi_types::format::Level;
 use onggi_types::layout::{Code, Tolerance};
 

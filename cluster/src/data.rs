@@ -25,7 +25,7 @@ pub(crate) mod testing;
 use std::ops::Range;
 use std::sync::Arc;
 
-use encryption::{BodyDecryptor, Encryption, stored_bytes};
+use encryption::{BodyDecryptor, Encryption};
 use futures::TryStreamExt;
 use garbage::FreedQueue;
 use onggi_storage_engine::env::Environment;
@@ -41,6 +41,7 @@ use write::open_blobs::OpenBlobs;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, OwnerKey};
 use crate::metadata::object::Content;
+use crate::metadata::segments::stored_bytes;
 
 pub use blob_changes::BlobLayout;
 pub use blob_changes::{BlobChanges, BlobQueues};

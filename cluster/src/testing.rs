@@ -4,8 +4,9 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use onggi_storage_engine::env::{Environment, simulation};
+use onggi_storage_engine::env::Environment;
 use onggi_storage_engine::{EngineOptions, StorageEngine};
+use onggi_tasks::simulation;
 use tempfile::TempDir;
 use tokio::time::Instant;
 

@@ -14,7 +14,7 @@ use onggi_node::{MASTER_KEY_VARIABLE, Node};
 use onggi_observability::export::{self, Exports};
 use onggi_observability::logging::{self, LogFilter};
 use onggi_services::Secret;
-use onggi_storage_engine::jobs::Jobs;
+use onggi_tasks::jobs::Jobs;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Mutex;
 

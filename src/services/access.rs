@@ -65,44 +65,42 @@ enum AclRequirement {
     OfObject(Permission),
 }
 
-impl Action {
-    fn acl_requirement(self) -> Option<AclRequirement> {
-        Some(match self {
-            Self::ListBucket | Self::ListBucketVersions | Self::ListBucketMultipartUploads => {
-                AclRequirement::OfBucket(Permission::Read)
-            }
-            Self::PutObject => AclRequirement::OfBucket(Permission::Write),
-            Self::GetBucketAcl => AclRequirement::OfBucket(Permission::ReadAcp),
-            Self::PutBucketAcl => AclRequirement::OfBucket(Permission::WriteAcp),
-            Self::GetObject | Self::GetObjectVersion => AclRequirement::OfObject(Permission::Read),
-            Self::GetObjectAcl | Self::GetObjectVersionAcl => AclRequirement::OfObject(Permission::ReadAcp),
-            Self::PutObjectAcl | Self::PutObjectVersionAcl => AclRequirement::OfObject(Permission::WriteAcp),
-            _ => return None,
-        })
-    }
-
-    /// Returns whether a member of a team space with this role may do the action. As in the drive, viewers see only
-    /// current versions, and only managers delete permanently.
-    fn is_allowed_for_role(self, role: MemberRole) -> bool {
-        match self {
-            Self::GetObject
-            | Self::GetObjectAttributes
-            | Self::GetObjectTagging
-            | Self::ListBucket
-            | Self::GetBucketLocation => true,
-            Self::GetObjectVersion
-            | Self::GetObjectVersionAttributes
-            | Self::GetObjectVersionTagging
-            | Self::ListBucketVersions
-            | Self::PutObject
-            | Self::PutObjectTagging
-            | Self::DeleteObject
-            | Self::AbortMultipartUpload
-            | Self::ListMultipartUploadParts
-            | Self::ListBucketMultipartUploads => role != MemberRole::Viewer,
-            Self::DeleteObjectVersion => role == MemberRole::Manager,
-            _ => false,
+fn acl_requirement(action: Action) -> Option<AclRequirement> {
+    Some(match action {
+        Action::ListBucket | Action::ListBucketVersions | Action::ListBucketMultipartUploads => {
+            AclRequirement::OfBucket(Permission::Read)
         }
+        Action::PutObject => AclRequirement::OfBucket(Permission::Write),
+        Action::GetBucketAcl => AclRequirement::OfBucket(Permission::ReadAcp),
+        Action::PutBucketAcl => AclRequirement::OfBucket(Permission::WriteAcp),
+        Action::GetObject | Action::GetObjectVersion => AclRequirement::OfObject(Permission::Read),
+        Action::GetObjectAcl | Action::GetObjectVersionAcl => AclRequirement::OfObject(Permission::ReadAcp),
+        Action::PutObjectAcl | Action::PutObjectVersionAcl => AclRequirement::OfObject(Permission::WriteAcp),
+        _ => return None,
+    })
+}
+
+/// Returns whether a member of a team space with this role may do the action. As in the drive, viewers see only
+/// current versions, and only managers delete permanently.
+fn is_allowed_for_role(action: Action, role: MemberRole) -> bool {
+    match action {
+        Action::GetObject
+        | Action::GetObjectAttributes
+        | Action::GetObjectTagging
+        | Action::ListBucket
+        | Action::GetBucketLocation => true,
+        Action::GetObjectVersion
+        | Action::GetObjectVersionAttributes
+        | Action::GetObjectVersionTagging
+        | Action::ListBucketVersions
+        | Action::PutObject
+        | Action::PutObjectTagging
+        | Action::DeleteObject
+        | Action::AbortMultipartUpload
+        | Action::ListMultipartUploadParts
+        | Action::ListBucketMultipartUploads => role != MemberRole::Viewer,
+        Action::DeleteObjectVersion => role == MemberRole::Manager,
+        _ => false,
     }
 }
 
@@ -151,7 +149,7 @@ impl BucketAccess {
         if !self.has_acls() {
             return Verdict::Refused;
         }
-        match ask.action.acl_requirement() {
+        match acl_requirement(ask.action) {
             Some(AclRequirement::OfObject(permission)) => {
                 Verdict::IfObjectAllows(self.required_grant(asker.user, permission))
             }
@@ -161,7 +159,7 @@ impl BucketAccess {
     }
 
     fn role_allows(&self, user: Option<UserId>, action: Action) -> bool {
-        self.member.is_some_and(|(member, role)| user == Some(member) && action.is_allowed_for_role(role))
+        self.member.is_some_and(|(member, role)| user == Some(member) && is_allowed_for_role(action, role))
     }
 
     fn required_grant(&self, user: Option<UserId>, permission: Permission) -> ObjectGrant {

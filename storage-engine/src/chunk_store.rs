@@ -27,6 +27,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use onggi_tasks::spawn_blocking;
 use onggi_types::error::{ErrorKind, Result};
 use onggi_types::id::{BlobId, ChunkId};
 
@@ -37,7 +38,7 @@ use crate::chunk_store::prefetch::PrefetchQueue;
 use crate::chunk_store::reader::Caching;
 use crate::chunk_store::store::{Store, on_blocking_thread};
 use crate::disk::{DiskWorkKind, Health};
-use crate::env::{Environment, spawn_blocking};
+use crate::env::Environment;
 use crate::rocks::Rocks;
 
 pub use background::Background;

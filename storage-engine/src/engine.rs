@@ -3,13 +3,14 @@
 
 use std::path::{Path, PathBuf};
 
+use onggi_tasks::jobs::Jobs;
+use onggi_tasks::spawn_blocking;
 use onggi_types::error::{Context, Error, ErrorKind, Result};
 use onggi_types::id::ClusterId;
 
 use crate::chunk_store::{ChunkStore, ChunkStoreOptions};
 use crate::disk::{self, Disk, Reserve};
-use crate::env::{Environment, FileSystem, spawn_blocking};
-use crate::jobs::Jobs;
+use crate::env::{Environment, FileSystem};
 use crate::log_store::{self, LogStore, LogStoreOptions, LostLog};
 use crate::metadata_store::MetadataStore;
 use crate::rocks::{self, Compactor, Rocks, RocksOptions, RocksStatus};

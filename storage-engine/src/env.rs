@@ -1,19 +1,14 @@
 //! Environment: clock, random numbers and disk as traits. Production uses the real ones, and tests inject faults or
-//! simulate them. All direct use of clocks, random numbers, file operations and blocking threads in the engine is in
-//! this module.
+//! simulate them. All direct use of clocks, random numbers and file operations in the engine is in this module.
 
 pub mod allocator;
-mod blocking;
 mod buffer;
 mod cached;
 mod direct;
 mod fs;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulated_disk;
-#[cfg(any(test, feature = "simulation"))]
-pub mod simulation;
 pub(crate) mod system_files;
-mod task;
 
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -23,7 +18,6 @@ pub(crate) use direct::READ_BYTES_MIN as DIRECT_READ_BYTES_MIN;
 pub use fs::ProcessLock;
 pub use fs::RealDisk;
 pub use fs::{DiskFile, FileSystem, OpenMode};
-pub use task::{Task, spawn, spawn_blocking, spawn_waiting, wait_for};
 
 /// The parts of the operating system that the engine uses.
 #[derive(Clone)]

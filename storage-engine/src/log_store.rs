@@ -28,13 +28,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use onggi_tasks::jobs::Jobs;
 use onggi_types::error::{Context, Result};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::disk::Poison;
 use crate::env::Environment;
-use crate::jobs::Jobs;
 use crate::log_store::group_log::GroupLog;
 #[cfg(not(any(test, feature = "simulation")))]
 use crate::log_store::queue::Queue;

@@ -28,12 +28,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use onggi_tasks::spawn_blocking;
 use onggi_types::error::{Error, ErrorKind, Result};
 use parking_lot::Mutex;
 use rocksdb::ReadTier;
 
 use crate::disk::{DiskWorkKind, Poison};
-use crate::env::{ProcessLock, spawn_blocking};
+use crate::env::ProcessLock;
 
 // In tests, a database may also be in memory. Everything else here is the same.
 #[cfg(not(any(test, feature = "simulation")))]

@@ -13,7 +13,7 @@ use onggi_types::format::{self, Level};
 use crate::account::{self, ClusterRecord};
 use crate::apply::{Decision, Draft};
 use crate::bucket::{self, BucketNameRecord, OwnerRecord};
-use crate::contents::ReferencingRecord;
+use crate::contents::{self, ReferencingRecord};
 use crate::error::{Error, ErrorKind, Result};
 use crate::field::{Field, Record};
 use crate::id::{BlobId, BucketId, OwnerKey, RequestId, UserId, VolumeId};
@@ -26,15 +26,41 @@ use crate::master_keys::MasterKeysRecord;
 use crate::object::command::NewContent;
 use crate::object::{Content, references};
 use crate::outcome::{Outcome, Refusal};
+use crate::segments::stored_bytes;
 use crate::spread::SpreadKeysRecord;
 use crate::tree::TreeRecord;
 use crate::view::{KeyRange, MetadataView, record};
+
+/// The newest level that this release can back up and restore.
+pub const LEVEL: Level = Level::NEWEST;
 
 /// A record as it is stored.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct StoredRow {
     pub key: Bytes,
     pub value: Bytes,
+}
+
+/// A chunked blob that a record references.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReferencedBlob {
+    pub blob: BlobId,
+    /// The size before encryption.
+    pub bytes: u64,
+    pub chunk_bytes: u32,
+}
+
+impl ReferencedBlob {
+    pub fn from_row(row: &StoredRow) -> Result<Option<Self>> {
+        Ok(match contents::referenced_by(&row.key, &row.value)? {
+            Some((Content::Blob { blob, chunk_bytes }, bytes)) => Some(Self { blob, bytes, chunk_bytes }),
+            _ => None,
+        })
+    }
+
+    pub fn stored_bytes(&self) -> u64 {
+        stored_bytes(self.blob, self.bytes)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]

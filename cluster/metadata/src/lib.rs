@@ -34,6 +34,7 @@ mod refusal;
 pub mod region;
 pub mod replication;
 pub mod secret_box;
+pub mod segments;
 pub mod spread;
 pub mod system_change;
 #[cfg(any(test, feature = "simulation"))]

@@ -20,7 +20,7 @@
 
 use std::time::Duration;
 
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use onggi_types::layout::SpreadBuckets;
 use tokio_util::sync::CancellationToken;
 

@@ -5,7 +5,7 @@ use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
 use bytes::Bytes;
-use onggi_storage_engine::env::wait_for;
+use onggi_tasks::wait_for;
 use onggi_types::format::Record;
 use tokio::runtime::Handle;
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use onggi_storage_engine::env::Clock;
 
-use crate::data::encryption::stored_bytes;
 use crate::data::erasure::shard_bytes;
 use crate::data::garbage::FreedQueue;
 use crate::data::repair::RepairQueue;
 use crate::data::repair::passes::PassSchedule;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, GroupId};
+use crate::metadata::segments::stored_bytes;
 
 /// Queues that the state machines of this node fill, and its data path empties. Cheap to clone.
 #[derive(Clone)]

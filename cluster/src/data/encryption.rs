@@ -25,26 +25,14 @@ use crate::format_level::FormatLevel;
 use crate::id::BlobId;
 use crate::metadata::master_keys::MasterKeys;
 use crate::metadata::object::CustomerKeyCheck;
+use crate::metadata::segments::{SEGMENT_BYTES, TAG_BYTES, sealed_bytes};
 
 /// The format level that encryption needs. Older releases would mistake the id of an encrypted blob for that of a plain
 /// one from the future.
 const LEVEL: Level = Level(2);
 
-const TAG_BYTES: u64 = 16;
-/// Plain bytes of each segment but the last. With its tag, a segment fills one block of an extent.
-const SEGMENT_BYTES: u64 = (64 << 10) - TAG_BYTES;
-
 /// How many segments are encrypted into one pooled buffer.
 const SEALED_TOGETHER: usize = 16;
-
-/// Returns how many bytes are stored for a body of this size. Records have the plain size.
-pub fn stored_bytes(blob: BlobId, plain_bytes: u64) -> u64 {
-    if blob.is_encrypted() { sealed_bytes(plain_bytes) } else { plain_bytes }
-}
-
-fn sealed_bytes(plain_bytes: u64) -> u64 {
-    plain_bytes.saturating_add(plain_bytes.div_ceil(SEGMENT_BYTES) * TAG_BYTES)
-}
 
 /// Returns the nonce of a segment. It includes the number and whether it is the last, so segments cannot be reordered,
 /// and a body cannot be truncated unnoticed.
@@ -272,6 +260,7 @@ mod tests {
 
     use super::*;
     use crate::id::{OwnerKey, VolumeId};
+    use crate::metadata::segments::stored_bytes;
 
     const SEGMENT: usize = SEGMENT_BYTES as usize;
     const BLOCK: usize = 64 << 10;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use onggi_storage_engine::chunk_store::ChunkStore;
 use onggi_storage_engine::disk::Health;
 use onggi_storage_engine::env::Environment;
-use onggi_storage_engine::jobs::supervise;
 use onggi_storage_engine::metadata_store::MetadataStore;
+use onggi_tasks::jobs::supervise;
 use onggi_types::layout::Code;
 use tokio_util::sync::CancellationToken;
 

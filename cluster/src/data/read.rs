@@ -15,7 +15,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, Stream, TryFutureExt};
-use onggi_storage_engine::env::{BUFFER_BYTES, spawn};
+use onggi_storage_engine::env::BUFFER_BYTES;
+use onggi_tasks::spawn;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::data::read::replica_reads::{ReplicaReads, RowSources};

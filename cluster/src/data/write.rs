@@ -27,7 +27,7 @@ use crate::data::blob_changes::BlobLayout;
 use crate::data::counters::Counters;
 use crate::data::disks::conditions::Conditions;
 use crate::data::disks::free_space::{DiskSpace, DiskSpaces};
-use crate::data::encryption::{BodyEncryptor, DataKey, stored_bytes};
+use crate::data::encryption::{BodyEncryptor, DataKey};
 use crate::data::garbage::FreedQueue;
 use crate::data::read::replica_reads::ReplicaReads;
 use crate::data::remote_chunks::RemoteChunks;
@@ -40,6 +40,7 @@ use crate::data::write::replicated_blob::{Replica, ReplicaWaitOutcome, Replicate
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId, OwnerKey};
 use crate::metadata::object::command::NewContent;
+use crate::metadata::segments::stored_bytes;
 
 /// The most chunks of one body in flight to one replica: one is written while the next one fills, and a second one
 /// keeps a slow write from blocking the socket. With the chunk that fills, a body holds at most three chunks in memory.

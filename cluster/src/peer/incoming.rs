@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use onggi_types::format::Record;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::TcpStream;

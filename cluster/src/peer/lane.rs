@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use onggi_storage_engine::env::spawn;
-use onggi_storage_engine::jobs::supervise_finite;
+use onggi_tasks::jobs::supervise_finite;
+use onggi_tasks::spawn;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;

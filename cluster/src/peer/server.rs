@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use parking_lot::{Mutex, RwLock};
 use rustls::server::Acceptor;
 use tokio::net::{TcpListener, TcpStream};

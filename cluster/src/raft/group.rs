@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use onggi_storage_engine::disk::{Health, WritePurpose};
-use onggi_storage_engine::env::spawn_blocking;
-use onggi_storage_engine::jobs;
 use onggi_storage_engine::log_store::LogStore;
 use onggi_storage_engine::metadata_store::MetadataStore;
+use onggi_tasks::jobs;
+use onggi_tasks::spawn_blocking;
 use onggi_types::error::DiskFault;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, InitializeError, RaftError};

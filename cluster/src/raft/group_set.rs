@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all, try_join_all};
 use onggi_storage_engine::disk::Health;
-use onggi_storage_engine::env::{Task, spawn};
-use onggi_storage_engine::jobs::{self, Jobs};
 use onggi_storage_engine::log_store::LogStore;
 use onggi_storage_engine::metadata_store::MetadataStore;
+use onggi_tasks::jobs::{self, Jobs};
+use onggi_tasks::{Task, spawn};
 use openraft::Config;
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;

@@ -281,7 +281,7 @@ async fn a_panic_of_the_raft_core_of_the_system_group_shows_in_the_status() {
     initialize(&cluster).await;
     let system = cluster.groups().system().clone();
     assert!(system.raft.with_raft_state(|_| -> () { panic!("injected by the test") }).await.is_err());
-    let is_counted = || onggi_storage_engine::jobs::failures()[super::group::RAFT_CORE_JOB].count > 0;
+    let is_counted = || onggi_tasks::jobs::failures()[super::group::RAFT_CORE_JOB].count > 0;
     until("the failure is shown and counted", async || system.status().failure.is_some() && is_counted()).await;
     assert!(system.has_failed());
     cluster.stop().await;

@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use onggi_storage_engine::disk::WritePurpose;
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use onggi_types::format::Record;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;

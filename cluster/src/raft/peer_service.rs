@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use onggi_storage_engine::disk::WritePurpose;
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use onggi_types::format::Record;
 use openraft::EntryPayload;
 use openraft::async_runtime::WatchReceiver;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use onggi_storage_engine::disk::{DiskThreadPermit, DiskWorkKind, IoGuard};
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 

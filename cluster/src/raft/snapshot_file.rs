@@ -18,8 +18,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::disk::Health;
-use onggi_storage_engine::env::{DiskFile, FileSystem, OpenMode, spawn_blocking};
+use onggi_storage_engine::env::{DiskFile, FileSystem, OpenMode};
 use onggi_storage_engine::rocks::KeyRange;
+use onggi_tasks::spawn_blocking;
 use onggi_types::error::{Context, Error, Result};
 use onggi_types::format::{Decoder, Encoder, Level, Record};
 

@@ -9,8 +9,9 @@ use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use onggi_storage_engine::env::{OpenMode, spawn_blocking};
+use onggi_storage_engine::env::OpenMode;
 use onggi_storage_engine::metadata_store::MetadataStore;
+use onggi_tasks::spawn_blocking;
 use onggi_types::error::{self as engine, Context};
 use onggi_types::format::Record;
 

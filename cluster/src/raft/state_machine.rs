@@ -9,8 +9,8 @@ use std::io;
 use std::sync::Arc;
 
 use futures::{Stream, TryStreamExt};
-use onggi_storage_engine::env::spawn_blocking;
 use onggi_storage_engine::metadata_store::{MetadataBatch, MetadataStore};
+use onggi_tasks::spawn_blocking;
 use onggi_types::format::Record;
 use openraft::OptionalSend;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};

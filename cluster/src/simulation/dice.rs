@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io::Read;
 use std::sync::OnceLock;
 
-use onggi_storage_engine::env::simulation;
+use onggi_tasks::simulation;
 
 /// Replaces the function of the C library in this test binary. Its contract is that of getrandom(2).
 ///

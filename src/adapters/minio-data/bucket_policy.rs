@@ -1,7 +1,7 @@
 //! Translates a MinIO bucket policy so that it means the same in Onggi. Unlike in MinIO's user policies, resources
 //! already have their S3 meaning: `BUCKET/*` does not cover the bucket.
 
-use onggi_services::access::policy::Action;
+use onggi_formats::policy_action::Action;
 use serde_json::{Value, json};
 
 use crate::policy::{DENIED_TOO, implied, list};

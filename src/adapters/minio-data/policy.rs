@@ -1,6 +1,6 @@
 //! MinIO's policies: the built-in policies, and the translation that makes a policy mean the same in Onggi.
 
-use onggi_services::access::policy::Action;
+use onggi_formats::policy_action::Action;
 use serde_json::{Value, json};
 
 pub const BUILT_IN: [&str; 5] = ["consoleAdmin", "diagnostics", "readonly", "readwrite", "writeonly"];

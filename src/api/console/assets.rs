@@ -24,7 +24,7 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use md5::{Digest, Md5};
-use onggi_storage_engine::env::spawn_blocking;
+use onggi_tasks::spawn_blocking;
 use rust_embed::Embed;
 
 #[derive(Embed)]

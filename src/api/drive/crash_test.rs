@@ -18,8 +18,8 @@ use std::thread::{self, available_parallelism};
 
 use onggi_models::replica::{self, Replica};
 use onggi_storage_engine::env::simulated_disk::{Fuse, SimulatedDisk};
-use onggi_storage_engine::env::simulation;
 use onggi_storage_engine::rocks::MemoryDatabase;
+use onggi_tasks::simulation;
 
 use crate::crash_test::node::{Account, FinalState, Node};
 use crate::crash_test::person::{ClientState, Person, Step};

@@ -15,7 +15,7 @@ use onggi_services::drive::shares::ShareService;
 use onggi_services::drive::thumbnails::Thumbnails;
 use onggi_services::presign::Presigner;
 use onggi_services::{KeyPair, Services};
-use onggi_storage_engine::jobs::Jobs;
+use onggi_tasks::jobs::Jobs;
 use onggi_web_middleware::routes;
 use onggi_web_middleware::routes::router_from_operations;
 use utoipa_axum::router::UtoipaMethodRouter;

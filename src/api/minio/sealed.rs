@@ -3,7 +3,7 @@
 
 use onggi_minio_data::sealed;
 use onggi_services::Secret;
-use onggi_storage_engine::env::spawn_blocking;
+use onggi_tasks::spawn_blocking;
 use tokio::sync::Semaphore;
 
 /// Only one body is processed at a time, because deriving a key takes 64 MiB.

@@ -18,7 +18,7 @@ use hyper::body::Incoming;
 use onggi_admin_wire::message::backup::{BackupSource, PACK_HEAD_BYTES, PIECE_BYTES, blob_text};
 use onggi_cli_support::https::{Broken, Refused, whole};
 use onggi_cli_support::store::{PAUSES_S, is_retryable};
-use onggi_cluster::backup::{LEVEL, ReferencedBlob};
+use onggi_metadata::backup::{LEVEL, ReferencedBlob};
 use onggi_metadata::contents;
 use onggi_metadata::key::{self, BucketKey, Key};
 use onggi_metadata::object::Content;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use http::Method;
 use onggi_cli_support::store::{Call, Store, has_code, status_of};
 use onggi_formats::key_pair::{KeyPair, Secret};
-use onggi_storage_engine::env::spawn_blocking;
+use onggi_tasks::spawn_blocking;
 
 /// The suffix of a file that is being written.
 pub const PART: &str = ".part";

@@ -17,7 +17,7 @@ use hyper::body::Frame;
 use onggi_admin_wire::message::backup::{BackupSource, RestoreBegun, blob_text};
 use onggi_cli_support::https::BoxError;
 use onggi_cli_support::store::with_retries;
-use onggi_cluster::backup::ReferencedBlob;
+use onggi_metadata::backup::ReferencedBlob;
 
 use crate::repository::{Damaged, Snapshot, UserPacks, backup_name, blob_name, describe, pieces};
 use crate::{JOBS, Job, report_missing_spaces};

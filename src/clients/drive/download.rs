@@ -19,7 +19,7 @@ use onggi_cli_support::language::pick;
 use onggi_cli_support::output;
 use onggi_cli_support::progress::Transfers;
 use onggi_formats::percent::segment;
-use onggi_storage_engine::env::spawn_blocking;
+use onggi_tasks::spawn_blocking;
 use rustix::fs::{CWD, RenameFlags, renameat_with, statvfs};
 use rustix::io::Errno;
 use serde_json::json;

@@ -17,7 +17,7 @@ use http::{HeaderMap, HeaderValue, Method};
 use onggi_cli_support::language::pick;
 use onggi_cli_support::progress::Transfers;
 use onggi_formats::percent::segment;
-use onggi_storage_engine::env::spawn_blocking;
+use onggi_tasks::spawn_blocking;
 use rustix::io::Errno;
 use serde_json::json;
 use sha2::{Digest, Sha256};

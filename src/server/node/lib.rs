@@ -38,7 +38,7 @@ use onggi_gateway::web::Pages;
 use onggi_observability::logging;
 use onggi_observability::metrics::Metrics;
 use onggi_services::Secret;
-use onggi_storage_engine::jobs::Jobs;
+use onggi_tasks::jobs::Jobs;
 use onggi_types::error::DiskFault;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -5,7 +5,6 @@
 //! Invariant: nothing is allowed without a statement that allows it, and a Deny always wins. Where a value is unknown,
 //! a Deny applies and an Allow does not.
 
-mod action;
 mod budget;
 mod condition;
 mod document;
@@ -16,11 +15,11 @@ pub mod pins;
 pub(crate) mod spelling;
 mod translation;
 
-pub use action::Action;
 pub use budget::Budget;
 pub use condition::{CLAIM, TrustConditions};
 pub use document::PolicyFault;
 pub use facts::{Facts, NO_FACTS, WRITE_KEY_PREFIXES};
+pub use onggi_formats::policy_action::Action;
 pub use translation::translate;
 
 use std::net::IpAddr;

@@ -9,7 +9,7 @@ use onggi_cluster::metadata::account::{GrantKind, GrantRecord, TouchGrant};
 use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_formats::reason::Reason;
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 
 use crate::accounts::token::{Token, TokenKind, hashes_equal};
 use crate::accounts::{

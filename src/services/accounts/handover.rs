@@ -14,7 +14,7 @@ use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_formats::reason::{Message, Reason};
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 

@@ -18,7 +18,7 @@ use onggi_cluster::metadata::outcome::Outcome;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_formats::reason::{Message, Reason};
-use onggi_storage_engine::env::spawn_blocking;
+use onggi_tasks::spawn_blocking;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::accounts::access::Caller;

@@ -15,7 +15,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::SessionKind;
 use onggi_cluster::metadata::tree::command::{AppendSession, TreeChange};
 use onggi_cluster::metadata::upload::{self, ManifestRecord, NewPart};
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 
 use crate::drive::DriveService;
 use crate::drive::actor::Actor;

@@ -17,7 +17,7 @@ use onggi_cluster::metadata::object::ETag;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{EntryKind, RevisionRecord};
 use onggi_formats::content_hash::hash_blocks;
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use onggi_types::format::{Decoder, Encoder, Record};
 use parking_lot::Mutex;
 use sha2::digest::common::hazmat::{SerializableState, SerializedState};

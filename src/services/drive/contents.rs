@@ -21,7 +21,7 @@ use onggi_admission::Shares;
 use onggi_cluster::ErrorKind;
 use onggi_cluster::id::UserId;
 use onggi_search::index::{Index, Limits};
-use onggi_storage_engine::env::spawn_blocking;
+use onggi_tasks::spawn_blocking;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;

@@ -18,7 +18,7 @@ use onggi_cluster::metadata::outcome::{EntryChanged, Outcome, Refusal};
 use onggi_cluster::metadata::tree::command::{AppendSession, CreateSession, FinishSession, TreeChange};
 use onggi_cluster::metadata::tree::{self, SessionKind, SessionPartRecord, SessionRecord};
 use onggi_cluster::metadata::upload::NewPart;
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use onggi_types::format::Record as _;
 
 use super::DriveService;

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use onggi_admission::ticket;
 use onggi_cluster::id::{EntryId, UserId};
-use onggi_storage_engine::jobs::Jobs;
+use onggi_tasks::jobs::Jobs;
 use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;

@@ -17,7 +17,7 @@ use onggi_formats::reason::Reason;
 use onggi_mail::MailAddress;
 use onggi_mail::letter::{LINK_PAGE, Note};
 use onggi_observability::access;
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use sha2::{Digest, Sha256};
 
 use crate::accounts::factors::SecondStep;

@@ -11,8 +11,8 @@ use onggi_cluster::BlobWriter;
 use onggi_cluster::metadata::object::checksum::ChecksumHasher;
 use onggi_cluster::metadata::object::command::NewContent;
 use onggi_cluster::metadata::object::{Checksum, ChecksumAlgorithm, ChecksumType};
-use onggi_storage_engine::env::{Task, spawn_blocking};
 use onggi_storage_engine::md5::Md5Stream;
+use onggi_tasks::{Task, spawn_blocking};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 

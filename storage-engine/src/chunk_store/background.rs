@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use onggi_tasks::jobs::supervise;
 use onggi_types::error::{ErrorKind, Result};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -14,7 +15,6 @@ use tokio_util::sync::CancellationToken;
 use crate::chunk_store::garbage_collector::{GarbageCollector, GarbageStep, Pace};
 use crate::chunk_store::scrubber::{ScrubStep, Scrubber};
 use crate::chunk_store::store::{Store, on_blocking_thread};
-use crate::jobs::supervise;
 use crate::rocks::Rocks;
 
 /// How often the checkpoint task checks how much was appended.

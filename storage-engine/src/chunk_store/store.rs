@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use onggi_tasks::spawn_blocking;
 use onggi_types::error::{Context, Error, ErrorKind, Result};
 use onggi_types::id::{BlobId, ChunkId};
 
@@ -16,7 +17,7 @@ use crate::chunk_store::open_files::OpenFiles;
 use crate::chunk_store::reader::{Quarantine, RecentReads};
 use crate::chunk_store::{ChunkStoreOptions, Counters, ScrubStatus, Status};
 use crate::disk::Poison;
-use crate::env::{Environment, spawn_blocking};
+use crate::env::Environment;
 
 /// A first chunk of up to this size is assumed to be a whole body. If it is not, the body needs one more sync.
 const SHORT_BODY_BYTES_MAX: u32 = 1 << 20;

@@ -11,10 +11,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use onggi_tasks::{Task, spawn_blocking};
 use onggi_types::error::{Context, Error, ErrorKind, Result};
 
 use crate::disk::{NAME, Poison};
-use crate::env::{Clock, FileSystem, OpenMode, Task, spawn_blocking};
+use crate::env::{Clock, FileSystem, OpenMode};
 
 /// How often the free space is measured. The logs can grow by only a fraction of the reserves in that time, and extents
 /// measure it themselves before they grow.

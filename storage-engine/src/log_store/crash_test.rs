@@ -10,12 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use onggi_tasks::simulation;
 use onggi_types::error::ErrorKind;
 
 use super::{LogState, LogStore, LogStoreOptions};
 use crate::disk::Poison;
+use crate::env::Environment;
 use crate::env::simulated_disk::{Crash, Fuse, SimulatedDisk};
-use crate::env::{Environment, simulation};
 use crate::rocks::{ColumnFamily, Durability, MemoryDatabase, Rocks, RocksOptions};
 
 const GROUPS: u32 = 3;

@@ -7,12 +7,12 @@ use std::sync::{Arc, Weak};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
+use onggi_tasks::jobs;
+use onggi_tasks::spawn_blocking;
 use onggi_types::error::{Context, Error, ErrorKind, Result};
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::env::spawn_blocking;
-use crate::jobs;
 use crate::log_store::Shared;
 use crate::log_store::writer::Writer;
 

@@ -1,6 +1,7 @@
 //! Simulated queue, for tests only. On a simulated thread, where nothing may block, its writer is a task. Elsewhere the
 //! writer is a thread.
 
+use onggi_tasks::simulation;
 use onggi_types::error::{Error, Result};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -8,7 +9,6 @@ use tokio::task::JoinHandle;
 
 use super::queue::{self, Message, writer_panicked, writer_stopped};
 use super::writer::{ROUND_REQUESTS_MAX, Writer};
-use crate::env::simulation;
 
 /// Has the methods of `queue::Queue`.
 pub(super) enum Queue {

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use onggi_tasks::spawn_blocking;
 use onggi_types::error::Result;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -18,7 +19,6 @@ use super::database::Database;
 use super::options::{COMPACTION_BYTES_MAX, DENSE_DELETES};
 use super::{ColumnFamily, Rocks, fault};
 use crate::disk::{Health, tolerated_garbage};
-use crate::env::spawn_blocking;
 
 const TICK: Duration = Duration::from_secs(2);
 

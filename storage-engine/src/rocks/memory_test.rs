@@ -1,9 +1,10 @@
 //! Compares the in-memory database with RocksDB: the same operations must give the same results.
 
+use onggi_tasks::simulation;
+
 use super::{ColumnFamily, Direction, Durability, KeyRange, MemoryDatabase, Rocks, RocksOptions, Scan, Snapshot};
 use crate::disk::Poison;
 use crate::env::simulated_disk::Crash;
-use crate::env::simulation;
 
 const META: ColumnFamily = ColumnFamily::Metadata;
 const LOG: ColumnFamily = ColumnFamily::RaftLog;

@@ -13,7 +13,7 @@ use onggi_cluster::client::{MetadataClient, Route};
 use onggi_cluster::data::DataClient;
 use onggi_metadata::account::UserRecord;
 use onggi_metadata::id::{ClusterId, UserId};
-use onggi_storage_engine::jobs::record_failure;
+use onggi_tasks::jobs::record_failure;
 use onggi_types::format::Record;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};

@@ -16,7 +16,7 @@ use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::system_change::SystemChange;
 use onggi_metadata::view::MetadataView;
 use onggi_metadata::{account, backup};
-use onggi_storage_engine::jobs::record_failure;
+use onggi_tasks::jobs::record_failure;
 use onggi_types::format::{Encoder, Record};
 use sha2::{Digest, Sha256};
 use tokio::task::JoinSet;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use onggi_storage_engine::jobs::Jobs;
+use onggi_tasks::jobs::Jobs;
 
 use crate::client::{MetadataClient, Route, bucket_steps};
 use crate::cluster::options::ClusterOptions;

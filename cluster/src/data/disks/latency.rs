@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join, join_all, ready};
 use onggi_storage_engine::disk::{Activity, Health};
-use onggi_storage_engine::env::{Task, spawn, spawn_blocking};
+use onggi_tasks::{Task, spawn, spawn_blocking};
 use parking_lot::Mutex;
 use tokio::task::JoinError;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use onggi_storage_engine::chunk_store::ChunkStore;
-use onggi_storage_engine::env::spawn_blocking;
+use onggi_tasks::spawn_blocking;
 use schedule::{MissingTotals, PassEnd};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

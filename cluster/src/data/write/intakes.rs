@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, ready};
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use onggi_storage_engine::chunk_store::{Appended, ChunkStore};
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 

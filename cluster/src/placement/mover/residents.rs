@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::join_all;
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::Route;

@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use onggi_storage_engine::env::simulated_disk::{Crash, Fuse, SimulatedDisk};
-use onggi_storage_engine::env::simulation;
 use onggi_storage_engine::rocks::MemoryDatabase;
+use onggi_tasks::simulation;
 
 use crate::crash_test::person::ClientState;
 

@@ -25,7 +25,7 @@ use onggi_services::drive::name::relative_path;
 use onggi_services::drive::revisions::StoredFile;
 use onggi_services::drive::whole_folder::WholeFolder;
 use onggi_services::{Error, ObjectBytes, RESOLVE_ATTEMPTS_MAX};
-use onggi_storage_engine::env::spawn_blocking;
+use onggi_tasks::spawn_blocking;
 use onggi_web_middleware::error_json::ErrorJson;
 use onggi_web_middleware::html;
 use serde::Deserialize;

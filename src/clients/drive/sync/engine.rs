@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 use futures::StreamExt;
 use onggi_cli_support::language::pick;
 use onggi_cli_support::progress::{Line, bar};
-use onggi_storage_engine::env::spawn_blocking;
+use onggi_tasks::spawn_blocking;
 
 use super::disk::{Changed, Disk};
 use super::execute::OperationContext;

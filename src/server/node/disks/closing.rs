@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::{LocalBoxFuture, join_all};
 use onggi_cluster::peer::LocalNodes;
-use onggi_storage_engine::env::{spawn, spawn_blocking};
+use onggi_tasks::{spawn, spawn_blocking};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 

@@ -28,7 +28,7 @@ use onggi_drive::router::DriveOptions;
 use onggi_gateway::tls::AuthorityFiles;
 use onggi_observability::metrics::Metrics;
 use onggi_storage_engine::EngineOptions;
-use onggi_storage_engine::env::{Task, spawn, spawn_blocking};
+use onggi_tasks::{Task, spawn, spawn_blocking};
 use onggi_types::error::DiskFault;
 use parking_lot::RwLock;
 use tokio::task::JoinSet;

@@ -36,7 +36,7 @@ use onggi_services::drive::contents::ContentSearch;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::disk::Poison;
 use onggi_storage_engine::env::Environment;
-use onggi_storage_engine::jobs::Jobs;
+use onggi_tasks::jobs::Jobs;
 use onggi_types::error::DiskFault;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;

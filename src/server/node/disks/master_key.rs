@@ -17,7 +17,7 @@ use onggi_cluster::metadata::secret_box::{MASTER_KEY_BYTES, MasterKey, SecretBox
 use onggi_cluster::peer::authority::Authority;
 use onggi_config::private_file;
 use onggi_storage_engine::StorageEngine;
-use onggi_storage_engine::env::spawn_blocking;
+use onggi_tasks::spawn_blocking;
 use onggi_types::format::Record;
 use tokio_util::sync::CancellationToken;
 

@@ -15,7 +15,7 @@ use onggi_cluster::peer::{
     AddressBook, Handler, Handlers, LocalNodes, Mesh, MeshOptions, Method, Neighbours, PeerEntry, PeerLimits,
 };
 use onggi_config::cluster::AddressChange;
-use onggi_storage_engine::jobs::Jobs;
+use onggi_tasks::jobs::Jobs;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

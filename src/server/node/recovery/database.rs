@@ -12,10 +12,11 @@ use onggi_cluster::id::NodeId;
 use onggi_cluster::peer::{AddressBook, LocalNodes, Mesh, Neighbours, PeerLimits, Peers};
 use onggi_cluster::recovery::lost_logs;
 use onggi_config::private_file;
-use onggi_storage_engine::env::{Environment, spawn_blocking};
-use onggi_storage_engine::jobs::Jobs;
+use onggi_storage_engine::env::Environment;
 use onggi_storage_engine::log_store::LostLog;
 use onggi_storage_engine::{EngineOptions, StorageEngine, disk, rocks};
+use onggi_tasks::jobs::Jobs;
+use onggi_tasks::spawn_blocking;
 use onggi_types::error::{DiskFault, ErrorKind};
 use tokio::time::{Instant, sleep};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use onggi_config::tls::authority_path;
-use onggi_storage_engine::env::spawn_blocking;
+use onggi_tasks::spawn_blocking;
 
 use crate::disks::host::Host;
 use crate::disks::local_node::LocalNode;

@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use onggi_admission::memory::MemoryPlan;
-use onggi_storage_engine::env::{allocator, release_buffers, spawn_blocking};
-use onggi_storage_engine::jobs::Jobs;
+use onggi_storage_engine::env::{allocator, release_buffers};
+use onggi_tasks::jobs::Jobs;
+use onggi_tasks::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

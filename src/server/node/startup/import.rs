@@ -13,7 +13,7 @@ use onggi_gateway::extension::ImportContext;
 use onggi_gateway::front::{Api, Front};
 use onggi_gateway::listener::Listener;
 use onggi_gateway::web::Pages;
-use onggi_storage_engine::jobs::Jobs;
+use onggi_tasks::jobs::Jobs;
 use tokio::time::{Instant, sleep};
 
 use crate::disks::any_node::{S3Port, WebPort};

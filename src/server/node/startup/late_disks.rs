@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use futures::future::{join_all, select_all};
 use onggi_config::tls::authority_path;
-use onggi_storage_engine::env::{Task, spawn, spawn_blocking};
+use onggi_tasks::{Task, spawn, spawn_blocking};
 use onggi_types::error::DiskFault;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;

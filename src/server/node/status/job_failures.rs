@@ -1,11 +1,11 @@
-//! Reports the failures of background jobs, as the text of an alarm and as a metric. `onggi_storage_engine::jobs`
+//! Reports the failures of background jobs, as the text of an alarm and as a metric. `onggi_tasks::jobs`
 //! counts them.
 
 use std::fmt;
 use std::time::Duration;
 
 use onggi_formats::text::counted;
-use onggi_storage_engine::jobs;
+use onggi_tasks::jobs;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
@@ -46,7 +46,7 @@ impl Collector for JobMetrics {
 
 #[cfg(test)]
 mod tests {
-    use onggi_storage_engine::jobs::Jobs;
+    use onggi_tasks::jobs::Jobs;
     use prometheus_client::encoding::text::encode;
     use prometheus_client::registry::Registry;
     use tokio::sync::mpsc::unbounded_channel;

@@ -5,10 +5,10 @@ use std::borrow::Cow;
 
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::named_key;
+use onggi_formats::policy_action::{self, Action, Scope};
 use onggi_types::format::Level;
 
 use crate::BucketName;
-use crate::access::policy::action::{self, Action, Scope};
 use crate::access::policy::condition::Condition;
 use crate::access::policy::json::Json;
 use crate::access::policy::pattern::Pattern;
@@ -295,7 +295,7 @@ fn actions_named_by(pattern: &str, context: &Context<'_>) -> Result<Vec<Action>>
         None if pattern == "*" => Ok(named),
         Some(_) if is_of_identity && is_of_level_3 => Ok(named),
         Some("kms") if is_of_identity => Ok(named),
-        Some("s3") if is_known || (is_of_level_3 && action::is_unused(pattern)) => Ok(named),
+        Some("s3") if is_known || (is_of_level_3 && policy_action::is_unused(pattern)) => Ok(named),
         Some("s3") => Err(PolicyFault::not_enforced(format!("The action {pattern} in a bucket policy"))),
         _ => Err(PolicyFault::malformed("Policy has invalid action")),
     }

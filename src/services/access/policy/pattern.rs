@@ -5,14 +5,13 @@
 
 use std::borrow::Cow;
 
+use onggi_formats::wildcard::{escape_wildcards, has_placeholders, literal_of, matches_within};
+
 use crate::access::policy::budget::LOOKUP_STEPS;
 use crate::access::policy::document::{Language, PolicyFault};
 use crate::access::policy::facts::Key;
 use crate::access::policy::{Access, Requester};
 use crate::drive::name::folded;
-
-/// Placeholders for a literal `*` and `?`. A policy cannot contain the placeholder characters.
-const LITERALS: [(char, char); 2] = [('*', '\u{10FFFE}'), ('?', '\u{10FFFF}')];
 
 /// The longest value of a variable. Longer values count as unknown, which bounds the time of a comparison.
 const VALUE_BYTES_MAX: usize = 256;
@@ -86,14 +85,9 @@ fn fold(text: &str, asker: Requester<'_>) -> Option<String> {
     }
 }
 
-/// Maps a placeholder back to its literal `*` or `?`. Other characters are returned unchanged.
-fn literal_of(wanted: char) -> char {
-    LITERALS.iter().find(|(_, stand_in)| *stand_in == wanted).map_or(wanted, |(literal, _)| *literal)
-}
-
 impl Pattern {
     pub fn parse(text: &str, language: Language) -> Result<Self, PolicyFault> {
-        if text.contains(LITERALS.map(|(_, stand_in)| stand_in)) {
+        if has_placeholders(text) {
             return Err(PolicyFault::malformed("A policy contains characters that are none"));
         }
         let mut pieces = Vec::new();
@@ -160,7 +154,7 @@ impl Pattern {
                 ([], None) => return Some(None),
                 _ => return None,
             };
-            if value.len() > VALUE_BYTES_MAX || value.contains(LITERALS.map(|(_, stand_in)| stand_in)) {
+            if value.len() > VALUE_BYTES_MAX || has_placeholders(value) {
                 return None;
             }
             expanded.push_str(&escape_wildcards(value));
@@ -209,72 +203,12 @@ impl Piece {
     }
 }
 
-fn escape_wildcards(text: &str) -> String {
-    LITERALS.iter().fold(text.to_owned(), |text, (literal, stand_in)| text.replace(*literal, &stand_in.to_string()))
-}
-
-/// Returns whether `text` matches `pattern`, without a step limit. Use it only for text that no client chooses.
-pub(super) fn matches(pattern: &str, text: &str) -> bool {
-    let mut unlimited = usize::MAX;
-    matches_within(pattern, text, &mut unlimited)
-}
-
-/// Returns whether `text` matches `pattern`, or false if the steps run out. The number of steps is at most the product
-/// of both lengths, because only the last `*` is retried.
-fn matches_within(pattern: &str, text: &str, steps_left: &mut usize) -> bool {
-    let mut pattern = pattern.chars();
-    let mut text = text.chars();
-    // The pattern after the last `*`, and where in the text it was tried.
-    let mut retry = None;
-    while *steps_left > 0 {
-        *steps_left -= 1;
-        let text_here = text.clone();
-        match (pattern.next(), text.next()) {
-            (None, None) => return true,
-            (Some('*'), _) if pattern.as_str().is_empty() => return true,
-            (Some('*'), _) => {
-                text = text_here;
-                retry = Some((pattern.clone(), text.clone()));
-            }
-            (Some('?'), Some(_)) => {}
-            (Some(wanted), Some(found)) if literal_of(wanted) == found => {}
-            _ => {
-                let Some((behind, tried)) = &mut retry else { return false };
-                if tried.next().is_none() {
-                    return false;
-                }
-                (pattern, text) = (behind.clone(), tried.clone());
-            }
-        }
-    }
-    false
-}
-
 #[cfg(test)]
 mod tests {
-    use crate::access::policy::pattern::{Match, matches};
+    use onggi_formats::wildcard::matches;
     use proptest::prelude::*;
 
-    /// Follows the definition, in exponential time.
-    fn matches_by_definition(pattern: &[char], text: &[char]) -> bool {
-        match (pattern, text) {
-            ([], text) => text.is_empty(),
-            (['*', rest @ ..], text) => (0..=text.len()).any(|skipped| matches_by_definition(rest, &text[skipped..])),
-            (['?', rest @ ..], [_, text @ ..]) => matches_by_definition(rest, text),
-            ([wanted, rest @ ..], [found, text @ ..]) => wanted == found && matches_by_definition(rest, text),
-            _ => false,
-        }
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig { cases: 5_000, ..ProptestConfig::default() })]
-
-        #[test]
-        fn as_defined(pattern in "[abé/*?]{0,8}", text in "[abé/*?]{0,10}") {
-            let chars = |text: &str| text.chars().collect::<Vec<_>>();
-            prop_assert_eq!(matches(&pattern, &text), matches_by_definition(&chars(&pattern), &chars(&text)));
-        }
-    }
+    use crate::access::policy::pattern::Match;
 
     proptest! {
         #[test]
@@ -286,11 +220,5 @@ mod tests {
             prop_assert!(is_matched || !Match::AllWithPrefix.matches(&pattern, &prefix, &mut steps_left));
             prop_assert!(!is_matched || Match::SomeWithPrefix.matches(&pattern, &prefix, &mut steps_left));
         }
-    }
-
-    /// This would take an hour if every `*` were tried again.
-    #[test]
-    fn no_pattern_takes_long() {
-        assert!(!matches(&"*a".repeat(400), &format!("{}b", "a".repeat(1023))));
     }
 }

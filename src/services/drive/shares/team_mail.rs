@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::account::team;
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use parking_lot::Mutex;
 
 use super::ShareService;

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use onggi_cluster::id::{BucketId, EntryId, OwnerKey};
 use onggi_cluster::metadata::tree;
 use onggi_cluster::metadata::view::MetadataView;
-use onggi_storage_engine::env::spawn_blocking;
+use onggi_tasks::spawn_blocking;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};

@@ -12,7 +12,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::transfer::{self, TransferChange, TransferEnd, TransferRecord, TransferState};
 use onggi_cluster::metadata::tree::transfer::{TransferRun, TransferStep};
 use onggi_formats::reason::Reason;
-use onggi_storage_engine::jobs::count_panic;
+use onggi_tasks::jobs::count_panic;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;

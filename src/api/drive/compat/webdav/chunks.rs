@@ -22,7 +22,7 @@ use onggi_services::drive::session::{NewSession, Session};
 use onggi_services::drive::session_details::SessionDetails;
 use onggi_services::drive::shares::ShareError;
 use onggi_services::request_scope::in_request_scope;
-use onggi_storage_engine::env::spawn;
+use onggi_tasks::spawn;
 use sha2::{Digest, Sha256};
 
 use crate::compat::webdav::listing::{self, Row};

@@ -213,7 +213,8 @@ pub fn failures() -> BTreeMap<&'static str, Failures> {
     FAILURES.lock().clone()
 }
 
-pub(crate) fn describe_panic(panic: &(dyn Any + Send)) -> String {
+/// Describes the payload of a panic, as a reason for `record_failure`.
+pub fn describe_panic(panic: &(dyn Any + Send)) -> String {
     let formatted = panic.downcast_ref::<String>().map(String::as_str);
     let message = formatted.or_else(|| panic.downcast_ref::<&str>().copied());
     format!("it panicked: {}", message.unwrap_or("no message"))

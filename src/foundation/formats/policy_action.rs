@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use onggi_types::format::Level;
 
-use crate::access::policy::pattern;
+use crate::wildcard;
 
 macro_rules! actions {
     (@level) => { Level::FIRST };
@@ -24,12 +24,12 @@ macro_rules! actions {
                 match self { $(Self::$name => stringify!($name),)* }
             }
 
-            pub(crate) fn scope(self) -> Scope {
+            pub fn scope(self) -> Scope {
                 match self { $(Self::$name => Scope::$scope,)* }
             }
 
             /// Returns the format level of the first release that knows the action.
-            pub(super) fn level(self) -> Level {
+            pub fn level(self) -> Level {
                 match self { $(Self::$name => actions!(@level $($level)?),)* }
             }
 
@@ -44,7 +44,7 @@ macro_rules! actions {
 
 /// The resource that an action applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub enum Scope {
     Object,
     Bucket,
     /// The bucket, filtered by a prefix and a delimiter.
@@ -163,7 +163,7 @@ impl Action {
     }
 
     /// Returns whether policies could name the action in any statement before a request needed it.
-    pub(super) fn was_unused(self) -> bool {
+    pub fn was_unused(self) -> bool {
         matches!(self, Self::PutAccelerateConfiguration | Self::PutBucketRequestPayment)
     }
 
@@ -184,7 +184,7 @@ impl Action {
         });
         let pattern = pattern.to_ascii_lowercase();
         let has_wildcards = pattern.contains(['*', '?']);
-        let is_named = |name: &str| if has_wildcards { pattern::matches(&pattern, name) } else { pattern == name };
+        let is_named = |name: &str| if has_wildcards { wildcard::matches(&pattern, name) } else { pattern == name };
         NAMES.iter().filter(|(_, name)| is_named(name)).map(|(action, _)| *action).collect()
     }
 }
@@ -199,7 +199,7 @@ const UNUSED: &str = "CreateBucketMetadataTableConfiguration DeleteBucketMetadat
     PutInventoryConfiguration PutMetricsConfiguration RestoreObject UpdateObjectEncryption";
 
 /// Returns whether the pattern names an action of Amazon S3 that no request needs here.
-pub(super) fn is_unused(pattern: &str) -> bool {
+pub fn is_unused(pattern: &str) -> bool {
     let pattern = pattern.to_ascii_lowercase();
-    UNUSED.split(' ').any(|name| pattern::matches(&pattern, &format!("s3:{}", name.to_ascii_lowercase())))
+    UNUSED.split(' ').any(|name| wildcard::matches(&pattern, &format!("s3:{}", name.to_ascii_lowercase())))
 }

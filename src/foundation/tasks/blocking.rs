@@ -30,7 +30,7 @@ mod tests {
     use std::sync::mpsc::channel;
     use std::time::Duration;
 
-    use crate::env::wait_for;
+    use crate::wait_for;
 
     #[test]
     fn work_that_waits_for_a_timer_ends_quietly_with_the_runtime() {

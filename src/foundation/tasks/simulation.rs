@@ -1,6 +1,6 @@
 //! Simulation: a thread on which everything is deterministic. This module provides the seeded random numbers of that
 //! thread, and keeps all work on it, in an order that follows from the seed. Simulation tests replace the operating
-//! system's random numbers with these, and use tokio's paused time, `simulated_disk` and `rocks::MemoryDatabase`.
+//! system's random numbers with these, and use tokio's paused time and the storage engine's simulated disk.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -135,7 +135,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::env::{spawn_blocking, spawn_waiting, wait_for};
+    use crate::{spawn_blocking, spawn_waiting, wait_for};
 
     fn simulate<T: Send>(seed: u64, work: impl AsyncFnOnce() -> T + Send) -> T {
         run(seed, || {
