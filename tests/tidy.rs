@@ -146,6 +146,7 @@ fn problems_of(source: &Source) -> Vec<String> {
         problems.extend(name(source));
         problems.extend(globs(source));
         problems.extend(only_places(source));
+        problems.extend(http_clients(source));
         problems.extend(layers(source));
         problems.extend(outside_world(source));
         problems.extend(repeatable(source));
@@ -206,6 +207,16 @@ fn only_places(source: &Source) -> Vec<String> {
         problems.extend(found.map(|(at, _)| format!("{}:{at}: `{word}` belongs to {place}", source.path)));
     }
     problems
+}
+
+/// The product builds its HTTP clients in one place, where each must say which addresses it may call.
+fn http_clients(source: &Source) -> Vec<String> {
+    let builder = "src/foundation/outbound/client.rs";
+    if !source.path.starts_with("src/") || source.path == builder || is_test_code(&source.path) {
+        return Vec::new();
+    }
+    let found = code_lines(source).filter(|(_, line)| line.contains("client::legacy"));
+    found.map(|(at, _)| format!("{}:{at}: HTTP clients are built by {builder}", source.path)).collect()
 }
 
 fn layers(source: &Source) -> Vec<String> {
@@ -443,6 +454,7 @@ fn every_rule_finds_what_it_is_for() {
         ("src/api/admin/a.rs", "//! A.\nlet x = router.route(path, get(page));", "not described"),
         ("src/services/a.rs", "//! A.\ntokio::spawn(sender.run(stop));", "not supervised"),
         ("cluster/regions/src/a.rs", "//! A.\nspawn(\n    async move { loop {} }\n);", "not supervised"),
+        ("src/api/s3/a.rs", "//! A.\nuse hyper_util::client::legacy::Client;", "HTTP clients are built by"),
         ("src/utils.rs", "//! A.", "does not say"),
         ("src/server/gateway/mod.rs", "//! A.", "does not say"),
         ("src/a.rs", "//! A.\nuse std::io::*;", "hides"),

@@ -12,10 +12,9 @@ use futures::{Stream, StreamExt, TryStreamExt, stream};
 use http::Request;
 use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper::body::Frame;
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use onggi_cluster::id::ClusterId;
 use onggi_cluster::{ContentStream, Error, ErrorKind, Result};
+use onggi_outbound::client::{self, HttpClient};
 use onggi_regions::{RegionMethod, RegionTls};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -42,7 +41,7 @@ type CallBody = StreamBody<Pin<Box<dyn Stream<Item = Result<Frame<Bytes>>> + Sen
 pub struct Route {
     uri: String,
     connector: Connector,
-    http: Mutex<Client<Connector, CallBody>>,
+    http: Mutex<HttpClient<CallBody, Connector>>,
     turns: Arc<Semaphore>,
 }
 
@@ -114,9 +113,8 @@ impl Route {
     }
 }
 
-fn connections(connector: &Connector) -> Client<Connector, CallBody> {
-    let mut builder = Client::builder(TokioExecutor::new());
-    builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX).build(connector.clone())
+fn connections(connector: &Connector) -> HttpClient<CallBody, Connector> {
+    client::with_connector(connector.clone(), Some(IDLE_MAX))
 }
 
 /// Builds the body of a call. `turn` is released when it has been written.

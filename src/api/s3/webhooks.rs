@@ -3,6 +3,7 @@
 //! This module checks which addresses are allowed, and decides which responses count as delivered. The notification
 //! sender chooses the events and retries them.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -13,20 +14,16 @@ use futures::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Request, StatusCode, Uri};
 use http_body_util::Full;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder, MaybeHttpsStream};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use onggi_cluster::metadata::notification::NotificationTargetRecord;
 use onggi_cluster::notification::{DeliveryError, Event, NotificationLink};
 use onggi_cluster::{Error, ErrorKind, Result};
-use onggi_outbound::{client_tls, root_cause};
+use onggi_outbound::client::{AddressGuard, ClientBuilder, Dialer, HttpClient};
+use onggi_outbound::root_cause;
 use onggi_region_api::Endpoints;
 use onggi_services::BoxError;
 use onggi_services::buckets::notifications::NotificationService;
 use onggi_services::buckets::read_events::{ReadEvent, ReadEventTransport};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tower_service::Service;
 
 use crate::event_message::{build_message, event_message};
 
@@ -38,7 +35,7 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 /// The HTTP client that delivers events. It is cheap to clone.
 #[derive(Clone)]
 pub struct Webhooks {
-    http: Client<TimeoutConnector, Full<Bytes>>,
+    http: HttpClient<Full<Bytes>>,
     endpoints: Endpoints,
     notifications: NotificationService,
     /// Region of the S3 API, which is part of an event.
@@ -47,10 +44,7 @@ pub struct Webhooks {
 
 impl Webhooks {
     pub fn new(endpoints: Endpoints, notifications: NotificationService, region: String) -> anyhow::Result<Self> {
-        let mut builder = Client::builder(TokioExecutor::new());
-        // Without a timer, the pool keeps idle connections until the target closes them.
-        let http =
-            builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX).build(connector(endpoints.clone())?);
+        let http = guarded_client(endpoints.clone())?;
         Ok(Self { http, endpoints, notifications, region })
     }
 
@@ -145,62 +139,24 @@ impl ReadEventTransport for Webhooks {
     }
 }
 
-fn connector(endpoints: Endpoints) -> anyhow::Result<TimeoutConnector> {
-    let tls = client_tls(None).context("cannot set up TLS for webhooks")?;
-    let builder = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
-    Ok(TimeoutConnector(builder.wrap_connector(Connector { endpoints })))
+fn guarded_client(endpoints: Endpoints) -> anyhow::Result<HttpClient<Full<Bytes>>> {
+    ClientBuilder::new(Dialer::Guarded(Arc::new(TargetGuard(endpoints))))
+        .allow_plain_http()
+        .setup_timeout(RESPONSE_TIMEOUT)
+        .idle_timeout(IDLE_MAX)
+        .build()
+        .context("cannot set up TLS for webhooks")
 }
 
-/// A connector that limits the time to connect, including the TLS handshake. It is needed because the pool continues to
-/// connect even after the request has been dropped.
-#[derive(Clone)]
-struct TimeoutConnector(HttpsConnector<Connector>);
+/// Allows only the addresses that a target may have.
+struct TargetGuard(Endpoints);
 
-impl Service<Uri> for TimeoutConnector {
-    type Response = MaybeHttpsStream<TokioIo<TcpStream>>;
-    type Error = BoxError;
-    type Future = BoxFuture<'static, std::result::Result<Self::Response, BoxError>>;
-
-    fn poll_ready(
-        &mut self,
-        context: &mut std::task::Context<'_>,
-    ) -> std::task::Poll<std::result::Result<(), BoxError>> {
-        self.0.poll_ready(context)
-    }
-
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        let connected = timeout(RESPONSE_TIMEOUT, self.0.call(uri));
-        async { connected.await? }.boxed()
-    }
-}
-
-/// Connects only to allowed addresses.
-#[derive(Clone)]
-struct Connector {
-    endpoints: Endpoints,
-}
-
-impl Service<Uri> for Connector {
-    type Response = TokioIo<TcpStream>;
-    type Error = Error;
-    type Future = BoxFuture<'static, Result<Self::Response>>;
-
-    fn poll_ready(&mut self, _: &mut std::task::Context<'_>) -> std::task::Poll<Result<()>> {
-        std::task::Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        let endpoints = self.endpoints.clone();
-        let connected = async move {
-            let host_port = host_port_of(&uri)?;
-            let addresses = endpoints.resolve_host_port(&host_port, &host_port).await?;
-            let stream = TcpStream::connect(&addresses[..]).await;
-            let stream = stream.map_err(|cause| {
-                Error::caused_by(ErrorKind::Unavailable, format!("cannot reach {host_port}"), cause)
-            })?;
-            Ok(TokioIo::new(stream))
-        };
-        connected.boxed()
+impl AddressGuard for TargetGuard {
+    fn resolve<'a>(&'a self, uri: &'a Uri) -> BoxFuture<'a, Result<Vec<SocketAddr>, BoxError>> {
+        Box::pin(async move {
+            let host_port = host_port_of(uri)?;
+            Ok(self.0.resolve_host_port(&host_port, &host_port).await?)
+        })
     }
 }
 
@@ -220,6 +176,8 @@ fn host_port_of(uri: &Uri) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::error::Error as _;
+
     use tokio::net::TcpListener;
     use tokio::time::error::Elapsed;
 
@@ -230,8 +188,17 @@ mod tests {
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}/", silent.local_addr().unwrap());
         let endpoints = Endpoints::new(&["127.0.0.0/8".parse().unwrap()], "notifications.allowed_networks");
-        let connected = connector(endpoints).unwrap().call(url.parse().unwrap()).await;
-        assert!(connected.err().unwrap().is::<Elapsed>());
+        let error = guarded_client(endpoints).unwrap().get(url.parse().unwrap()).await.unwrap_err();
+        assert!(error.source().unwrap().is::<Elapsed>());
+    }
+
+    #[tokio::test]
+    async fn an_address_that_is_not_allowed_is_not_called() {
+        let target = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", target.local_addr().unwrap());
+        let endpoints = Endpoints::new(&[], "notifications.allowed_networks");
+        let answer = timeout(RESPONSE_TIMEOUT, guarded_client(endpoints).unwrap().get(url.parse().unwrap())).await;
+        assert!(root_cause(&answer.unwrap().unwrap_err()).contains("`notifications.allowed_networks`"));
     }
 
     #[test]

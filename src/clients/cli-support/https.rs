@@ -19,17 +19,13 @@ use http::{Method, Request, StatusCode, Uri};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Body, Incoming};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use onggi_admin_wire::root_credentials;
 use onggi_admin_wire::{PATH_PREFIX, SIGNING_SERVICE};
 use onggi_config::tls::authority_path;
 use onggi_config::{Config, Inputs};
 use onggi_formats::key_pair::KeyPair;
 use onggi_formats::reason::Message;
-use onggi_outbound::client_tls;
+use onggi_outbound::client::{ClientBuilder, Dialer, HttpClient, TcpOptions};
 use rustix::io::Errno;
 use rustls::CertificateError;
 use serde::Serialize;
@@ -74,15 +70,11 @@ impl std::fmt::Display for Refused {
 #[error("{0}")]
 pub struct Broken(pub String);
 
-pub type HttpsClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+pub type HttpsClient = HttpClient<Full<Bytes>>;
 
 /// Creates a client that trusts the certificate authorities of the system and, if given, `authority`.
-pub fn client<B: Body<Data: Send> + Send>(
-    authority: Option<&Path>,
-) -> Result<Client<HttpsConnector<HttpConnector>, B>> {
-    let tls = client_tls(authority)?;
-    let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1().build();
-    Ok(Client::builder(TokioExecutor::new()).build(https))
+pub fn client<B: Body<Data: Send> + Send>(authority: Option<&Path>) -> Result<HttpClient<B>> {
+    ClientBuilder::new(Dialer::Unrestricted(TcpOptions::default())).trust(authority).build()
 }
 
 /// Returns `given`, or another disk of the same machine if `given` is lost or hangs. Every disk has the certificate
@@ -167,7 +159,7 @@ const RESPONSE_BYTES_MAX: usize = 256 << 20;
 pub struct AdminClient {
     endpoint: String,
     pub credentials: KeyPair,
-    http: Client<HttpsConnector<HttpConnector>, AnyBody>,
+    http: HttpClient<AnyBody>,
 }
 
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -212,8 +204,7 @@ impl AdminClient {
     /// Creates a client for a loopback listener of this process, which has no TLS.
     pub fn on_loopback(address: SocketAddr, credentials: KeyPair) -> Result<Self> {
         anyhow::ensure!(address.ip().is_loopback(), "{address} needs TLS");
-        let plain = HttpsConnectorBuilder::new().with_tls_config(client_tls(None)?).https_or_http().enable_http1();
-        let http = Client::builder(TokioExecutor::new()).build(plain.build());
+        let http = ClientBuilder::new(Dialer::Unrestricted(TcpOptions::default())).allow_plain_http().build()?;
         Ok(Self { endpoint: format!("http://{address}"), credentials, http })
     }
 

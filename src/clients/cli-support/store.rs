@@ -12,15 +12,12 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::Incoming;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use md5::{Digest, Md5};
 use onggi_formats::http::xml_reader::{Element, parse_tree};
 use onggi_formats::key_pair::KeyPair;
 use onggi_formats::percent::segment;
-use onggi_outbound::{client_tls, quoted};
+use onggi_outbound::client::{ClientBuilder, Dialer, HttpClient, TcpOptions};
+use onggi_outbound::quoted;
 
 use crate::https::{AnyBody, Broken, Refused, error_chain_text, sign_request};
 
@@ -134,7 +131,7 @@ pub struct Store {
     pub endpoint: String,
     region: String,
     pub keys: KeyPair,
-    http: Client<HttpsConnector<HttpConnector>, Either<Full<Bytes>, AnyBody>>,
+    http: HttpClient<Either<Full<Bytes>, AnyBody>>,
 }
 
 impl Store {
@@ -143,14 +140,13 @@ impl Store {
         let is_bare = |uri: Uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.path() == "/";
         ensure!(!endpoint.contains('@'), "an address must not contain a key");
         ensure!(endpoint.parse().is_ok_and(is_bare), "`{endpoint}` is no address like https://s3.example:9000");
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(Duration::from_secs(10)));
-        // Keepalive detects a store that disappears in the middle of a long transfer.
-        tcp.set_keepalive(Some(Duration::from_secs(30)));
-        let tls = HttpsConnectorBuilder::new().with_tls_config(client_tls(authority)?);
-        let http = Client::builder(TokioExecutor::new()).build(tls.https_or_http().enable_http1().wrap_connector(tcp));
+        let tcp = TcpOptions {
+            connect_timeout: Some(Duration::from_secs(10)),
+            // Keepalive detects a store that disappears in the middle of a long transfer.
+            keepalive: Some(Duration::from_secs(30)),
+            nodelay: true,
+        };
+        let http = ClientBuilder::new(Dialer::Unrestricted(tcp)).trust(authority).allow_plain_http().build()?;
         Ok(Self { endpoint, region: region.to_owned(), keys, http })
     }
 

@@ -1,5 +1,7 @@
-//! HTTP calls to the services that an operator has named in the configuration: Vault, identity providers and the office
-//! editor. This module decides which certificates are trusted, and limits time and size. No redirect is followed.
+//! Outgoing HTTP calls. `client` builds every HTTP client. This module decides which certificates are trusted, and calls
+//! the JSON services that an operator has named in the configuration, such as Vault, with limits on time and size.
+
+pub mod client;
 
 use std::error::Error as StdError;
 use std::iter::successors;
@@ -12,10 +14,6 @@ use bytes::Bytes;
 use http::request::Builder;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use onggi_formats::reason::{Message, Reason};
 use onggi_formats::text;
 use rustls::pki_types::CertificateDer;
@@ -23,6 +21,8 @@ use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 use tokio::time::timeout;
+
+use crate::client::{ClientBuilder, Dialer, HttpClient, TcpOptions};
 
 /// The timeout of a call, from the start of the connection to the end of the response.
 pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
@@ -53,14 +53,12 @@ pub fn client_tls(authority: Option<&Path>) -> anyhow::Result<ClientConfig> {
 
 /// An HTTP client for JSON services. Cheap to clone.
 #[derive(Clone)]
-pub struct JsonClient(Client<HttpsConnector<HttpConnector>, Full<Bytes>>);
+pub struct JsonClient(HttpClient<Full<Bytes>>);
 
 impl JsonClient {
     pub fn new(authority: Option<&Path>) -> anyhow::Result<Self> {
-        let tls = HttpsConnectorBuilder::new().with_tls_config(client_tls(authority)?);
-        let mut builder = Client::builder(TokioExecutor::new());
-        builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX);
-        Ok(Self(builder.build(tls.https_or_http().enable_http1().build())))
+        let builder = ClientBuilder::new(Dialer::Unrestricted(TcpOptions::default()));
+        Ok(Self(builder.trust(authority).allow_plain_http().idle_timeout(IDLE_MAX).build()?))
     }
 
     /// Sends a request. Returns the status and the document, which is `null` if it is not JSON. The error says why
