@@ -4,15 +4,14 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
+use jsonwebtoken::dangerous::insecure_decode_claims;
+use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use onggi_gateway::extension::ExtensionContext;
 use onggi_s3::reply::{self, Reply, ReplyBody};
 use onggi_services::{Error, Services};
-use ring::hmac;
 use serde::Deserialize;
 
 use crate::Endpoints;
@@ -49,20 +48,25 @@ struct Claims {
 
 /// Verifies a Prometheus token, which is a JWT with HS512.
 async fn authenticate(services: &Services, token: &str) -> Result<Caller> {
-    let parse = || {
-        let (signed, signature) = token.rsplit_once('.')?;
-        let claims: Claims = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(signed.split_once('.')?.1).ok()?).ok()?;
-        Some((signed, URL_SAFE_NO_PAD.decode(signature).ok()?, claims))
-    };
-    let is_current = |(_, _, claims): &(_, _, Claims)| claims.exp > services.accounts.latest_time().unix_seconds();
-    let (signed, signature, claims) = parse().filter(is_current).ok_or_else(MinioError::denied)?;
+    // The claims name the key, so they are read before the signature is verified.
+    let claims: Claims = insecure_decode_claims(token).map_err(|_| MinioError::denied())?;
+    if claims.exp <= services.accounts.latest_time().unix_seconds() {
+        return Err(MinioError::denied());
+    }
     let credentials = match services.identity.credentials(&claims.sub).await {
         Err(Error::UnknownAccessKey | Error::Disabled) => return Err(MinioError::denied()),
         found => found?,
     };
-    let key = hmac::Key::new(hmac::HMAC_SHA512, credentials.secret.expose().as_bytes());
-    hmac::verify(&key, signed.as_bytes(), &signature).map_err(|_| MinioError::denied())?;
+    verify_signature(token, credentials.secret.expose()).map_err(|_| MinioError::denied())?;
     Caller::from_principal(services, credentials.principal).await
+}
+
+fn verify_signature(token: &str, secret: &str) -> jsonwebtoken::errors::Result<()> {
+    let mut validation = Validation::new(Algorithm::HS512);
+    // The library would compare the expiry with the system's clock instead of the cluster's.
+    validation.validate_exp = false;
+    validation.validate_aud = false;
+    jsonwebtoken::decode::<Claims>(token, &DecodingKey::from_secret(secret.as_bytes())?, &validation).map(drop)
 }
 
 /// The values of the metrics, keyed by name and type, and then by labels.

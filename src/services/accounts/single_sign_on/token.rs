@@ -1,5 +1,6 @@
 //! Parses and verifies ID tokens, the signed claims of an identity provider (RFC 7515, RFC 7519, OpenID Connect Core
-//! 1.0 §3.1.3.7). The module does no I/O.
+//! 1.0 §3.1.3.7). The module does no I/O. `jsonwebtoken` parses tokens and verifies signatures. The claims are checked
+//! here, because its validation reads the system's clock instead of the cluster's, and does not check `iat`.
 //!
 //! Invariant: claims are returned only if a key of the issuer has signed them, with an algorithm that fits the key's
 //! type. Nothing in a token can supply a key.
@@ -8,10 +9,11 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use jsonwebtoken::dangerous::insecure_decode;
+use jsonwebtoken::{Algorithm, DecodingKey, Header, TokenData, crypto};
 use onggi_cluster::metadata::object::Pairs;
 use onggi_formats::reason::Reason;
-use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::accounts::identity::SessionClaims;
 use crate::accounts::single_sign_on::SignOnError;
@@ -27,9 +29,8 @@ const GRACE_MS: u64 = 5 * 60 * 1000;
 
 /// A token whose signature has not been verified.
 pub(super) struct Token<'a> {
-    signed: &'a str,
-    signature: Vec<u8>,
-    header: Value,
+    text: &'a str,
+    header: Header,
     claims: Claims,
 }
 
@@ -46,18 +47,12 @@ pub(super) struct TokenRequirements<'a> {
 
 impl<'a> Token<'a> {
     pub fn parse(text: &'a str) -> Result<Self, SignOnError> {
-        let object =
-            |part: &str| serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok().filter(Value::is_object);
-        let parse = || {
-            if text.len() > BYTES_MAX {
-                return None;
-            }
-            let (signed, signature) = text.rsplit_once('.')?;
-            let (header, claims) = signed.split_once('.')?;
-            let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;
-            Some(Self { signed, signature, header: object(header)?, claims: Claims(object(claims)?) })
-        };
-        parse().ok_or_else(|| SignOnError::Invalid(Reason::TokenMalformed.message("it is not a signed JSON Web Token")))
+        let malformed = || SignOnError::Invalid("it is not a signed JSON Web Token");
+        if text.len() > BYTES_MAX {
+            return Err(malformed());
+        }
+        let TokenData { header, claims } = insecure_decode::<Map<String, Value>>(text).map_err(|_| malformed())?;
+        Ok(Self { text, header, claims: Claims(Value::Object(claims)) })
     }
 
     /// Returns the issuer that the token claims, which is not verified yet.
@@ -67,33 +62,25 @@ impl<'a> Token<'a> {
 
     /// Returns whether one of `keys`, the issuer's JSON Web Keys, has signed the token.
     pub fn is_signed_by(&self, keys: &[Value]) -> bool {
-        let is_meant = |key: &&Value| {
-            let fits = |field: &str, wanted: &Value| key[field].is_null() || wanted.is_null() || key[field] == *wanted;
-            fits("kid", &self.header["kid"]) && fits("alg", &self.header["alg"]) && fits("use", &"sig".into())
-        };
         // No critical extension is supported, so a token with `crit` is refused.
-        self.header["crit"].is_null() && keys.iter().filter(is_meant).any(|key| self.verify(key).is_some())
+        if self.header.crit.is_some() {
+            return false;
+        }
+        let Some((signed, signature)) = self.text.rsplit_once('.') else { return false };
+        let algorithm = self.header.alg;
+        keys.iter()
+            .filter(|key| self.may_be_signed_by(key))
+            .filter_map(|key| decoding_key(key, algorithm))
+            .any(|key| crypto::verify(signature, signed.as_bytes(), &key, algorithm).unwrap_or(false))
     }
 
-    fn verify(&self, key: &Value) -> Option<()> {
-        let number = |field: &str| URL_SAFE_NO_PAD.decode(key[field].as_str()?.trim_end_matches('=')).ok();
-        let signed = self.signed.as_bytes();
-        let signature = &self.signature[..];
-        let rsa = |algorithm| {
-            let n: Vec<u8> = number("n")?.into_iter().skip_while(|byte| *byte == 0).collect();
-            RsaPublicKeyComponents { n, e: number("e")? }.verify(algorithm, signed, signature).ok()
-        };
-        // The point is given uncompressed (SEC 1 §2.3.3).
-        let point = || Some([vec![4], number("x")?, number("y")?].concat());
-        let curve = |algorithm| UnparsedPublicKey::new(algorithm, point()?).verify(signed, signature).ok();
-        match (key["kty"].as_str()?, key["crv"].as_str(), self.header["alg"].as_str()?) {
-            ("RSA", _, "RS256") => rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
-            ("RSA", _, "RS384") => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
-            ("RSA", _, "RS512") => rsa(&signature::RSA_PKCS1_2048_8192_SHA512),
-            ("EC", Some("P-256"), "ES256") => curve(&signature::ECDSA_P256_SHA256_FIXED),
-            ("EC", Some("P-384"), "ES384") => curve(&signature::ECDSA_P384_SHA384_FIXED),
-            _ => None,
-        }
+    /// Returns whether the id, the algorithm and the use of a key fit the token. Each of them is optional.
+    fn may_be_signed_by(&self, key: &Value) -> bool {
+        let id_fits = key["kid"].is_null() || self.header.kid.as_ref().is_none_or(|id| key["kid"] == *id);
+        let algorithm = key["alg"].as_str().and_then(|name| name.parse::<Algorithm>().ok());
+        let algorithm_fits = key["alg"].is_null() || algorithm == Some(self.header.alg);
+        let use_fits = key["use"].is_null() || key["use"] == "sig";
+        id_fits && algorithm_fits && use_fits
     }
 
     /// Verifies the token, and returns its claims and the accepted audience that they name.
@@ -131,6 +118,24 @@ impl<'a> Token<'a> {
         } else {
             Err(SignOnError::Expired)
         }
+    }
+}
+
+/// Converts a JSON Web Key, if `algorithm` is an accepted one for the key's type. `DecodingKey::from_jwk` would also take
+/// symmetric keys, and would fail on the padding and the leading zeros that some providers send.
+fn decoding_key(key: &Value, algorithm: Algorithm) -> Option<DecodingKey> {
+    let unpadded = |field: &str| key[field].as_str().map(|text| text.trim_end_matches('='));
+    match (key["kty"].as_str()?, key["crv"].as_str(), algorithm) {
+        ("RSA", _, Algorithm::RS256 | Algorithm::RS384 | Algorithm::RS512) => {
+            let modulus = URL_SAFE_NO_PAD.decode(unpadded("n")?).ok()?;
+            let modulus: Vec<u8> = modulus.into_iter().skip_while(|byte| *byte == 0).collect();
+            let exponent = URL_SAFE_NO_PAD.decode(unpadded("e")?).ok()?;
+            Some(DecodingKey::from_rsa_raw_components(&modulus, &exponent))
+        }
+        ("EC", Some("P-256"), Algorithm::ES256) | ("EC", Some("P-384"), Algorithm::ES384) => {
+            DecodingKey::from_ec_components(unpadded("x")?, unpadded("y")?).ok()
+        }
+        _ => None,
     }
 }
 
@@ -231,6 +236,7 @@ fn texts_of(value: &Value) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use base64::engine::general_purpose::URL_SAFE;
     use ring::rand::SystemRandom;
     use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
     use serde_json::json;
@@ -315,6 +321,36 @@ mod tests {
             assert!(check(&String::from_utf8(changed).unwrap(), issuer.key()).is_err(), "{at}");
             assert!(check(&token[..at], issuer.key()).is_err(), "{at}");
         }
+    }
+
+    /// OpenSSL has signed the tokens of the fixture.
+    #[test]
+    fn an_rsa_key_verifies_the_rs_algorithms_even_with_a_padded_modulus() {
+        let fixture: Value = serde_json::from_str(include_str!("rsa_tokens.json")).unwrap();
+        let token = |algorithm: &str| fixture["tokens"][algorithm].as_str().unwrap();
+        let key = &fixture["key"];
+        let modulus = URL_SAFE_NO_PAD.decode(key["n"].as_str().unwrap()).unwrap();
+        let padded = with(key.clone(), &json!({"n": URL_SAFE.encode([vec![0], modulus].concat())}));
+        for algorithm in ["RS256", "RS384", "RS512"] {
+            assert!(check(token(algorithm), key.clone()).is_ok(), "{algorithm}");
+            assert!(check(token(algorithm), padded.clone()).is_ok(), "{algorithm}");
+        }
+        assert!(check(token("PS256"), key.clone()).is_err());
+    }
+
+    #[test]
+    fn a_symmetric_key_of_the_issuer_signs_nothing() {
+        let claims = json!({"iss": "https://id.example", "sub": "7", "aud": "onggi", "iat": NOW_S, "exp": NOW_S + 60});
+        let secret = jsonwebtoken::EncodingKey::from_secret(b"published").unwrap();
+        let token = jsonwebtoken::encode(&Header::new(Algorithm::HS256), &claims, &secret).unwrap();
+        assert!(check(&token, json!({"kty": "oct", "k": URL_SAFE_NO_PAD.encode("published")})).is_err());
+    }
+
+    #[test]
+    fn unknown_fields_of_the_header_are_ignored() {
+        let issuer = Issuer::new();
+        let token = issuer.token(&json!({"ver": 2, "tenant": {"id": 1}}), &json!({}));
+        assert!(check(&token, issuer.key()).is_ok());
     }
 
     #[test]
