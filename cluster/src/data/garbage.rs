@@ -37,7 +37,7 @@ use crate::data::group_state::Departed;
 use crate::data::read::readers::Readers;
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::holdings::Holdings;
-use crate::data::replica_map::{Holder, ReplicaMap, ReplicaMapWatch, ReplicaSet};
+use crate::data::replica_map::{ReplicaMap, ReplicaMapWatch, ReplicaSet, ReplicaSetId};
 use crate::data::write::open_blobs::OpenBlobs;
 use crate::data::write::open_blobs::ReceivedBlobs;
 use crate::error::{Error, ErrorKind, Result};
@@ -252,7 +252,7 @@ impl Sweeper {
         let mut here = BTreeSet::new();
         for (volume, set) in map.volumes() {
             all.extend(set.all_shard_numbers().map(|shard| (volume, shard)));
-            here.extend(set.holders().filter(|member| member.node == node).map(|member| (volume, member.shard)));
+            here.extend(set.all_members().filter(|member| member.node == node).map(|member| (volume, member.shard)));
         }
         departed.update(all.into_iter(), &here)
     }
@@ -268,7 +268,7 @@ impl Sweeper {
             return Ok(moved);
         }
         for set in self.parts.states.volumes(by_volume.keys().copied().collect()).await?.iter().map(ReplicaSet::from) {
-            let Holder::Volume(volume) = set.holder else { continue };
+            let ReplicaSetId::Volume(volume) = set.id else { continue };
             let blobs = by_volume.remove(&volume).into_iter().flatten();
             moved.extend(blobs.filter(|blob| !set.expects_part_on(self.parts.node, *blob)));
         }

@@ -449,7 +449,7 @@ impl ChunkFetcher {
             Box::pin(async move { remote.read(node, &ChunkPiece::whole(chunk)).await })
         };
         let before =
-            set.voters.get(usize::from(number)).filter(|node| **node != self.node && self.remote.is_up(**node));
+            set.holders.get(usize::from(number)).filter(|node| **node != self.node && self.remote.is_up(**node));
         let copied = match before {
             Some(node) => read(*node, number).await.ok(),
             None => None,
@@ -457,7 +457,7 @@ impl ChunkFetcher {
         let payload = match copied {
             Some(payload) => payload,
             None => {
-                let others = self.remote.by_distance(set.voters.iter().copied().filter(|node| *node != self.node));
+                let others = self.remote.by_distance(set.holders.iter().copied().filter(|node| *node != self.node));
                 let nodes = [self.node].into_iter().chain(others).collect();
                 shards::restore(&set, number, nodes, read).await?
             }

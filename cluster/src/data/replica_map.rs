@@ -17,9 +17,9 @@ use crate::metadata::membership::{GroupRecord, RangeRecord};
 use crate::metadata::volume::recoding::Recoding;
 use crate::metadata::volume::{Holds, VolumeRecord, newcomers, old_part, parity_shards};
 
-/// The group or volume on whose nodes some data is stored.
+/// The group or volume that a replica set belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Holder {
+pub enum ReplicaSetId {
     /// The bytes are with the group of their owner, and move with it.
     Group(GroupId),
     Volume(VolumeId),
@@ -43,10 +43,11 @@ impl Member {
 /// The nodes that store the copies or shards of the same data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaSet {
-    pub holder: Holder,
-    /// The current members. Data must be durable on a quorum of them.
-    pub voters: Vec<NodeId>,
-    /// The voters after the move in progress, or the current ones. New members get new data too, but do not count yet.
+    pub id: ReplicaSetId,
+    /// The nodes that hold the data: the placement of a volume, or the voters of a group. Data must be durable on a quorum
+    /// of them.
+    pub holders: Vec<NodeId>,
+    /// The holders after the move in progress, or the current ones. New members get new data too, but do not count yet.
     pub target: Vec<NodeId>,
     /// The number of data shards, or 0 if each node has a full copy. With shards, each position in the lists of nodes
     /// stands for the shard of that number, and a node may have two positions.
@@ -58,7 +59,7 @@ pub struct ReplicaSet {
 impl From<&GroupRecord> for ReplicaSet {
     fn from(record: &GroupRecord) -> Self {
         let GroupRecord { group, voters, target, .. } = record.clone();
-        Self { holder: Holder::Group(group), voters, target, data_shards: 0, recoding: Recoding::default() }
+        Self { id: ReplicaSetId::Group(group), holders: voters, target, data_shards: 0, recoding: Recoding::default() }
     }
 }
 
@@ -67,27 +68,21 @@ impl From<&VolumeRecord> for ReplicaSet {
         let VolumeRecord { volume, holders, target, data_shards, recoding, .. } = record.clone();
         // No volume has more shards than a byte can count (`placement::volumes`).
         let data_shards = u8::try_from(data_shards).unwrap_or(u8::MAX);
-        Self {
-            holder: Holder::Volume(volume),
-            voters: holders,
-            target,
-            data_shards,
-            recoding: recoding.unwrap_or_default(),
-        }
+        Self { id: ReplicaSetId::Volume(volume), holders, target, data_shards, recoding: recoding.unwrap_or_default() }
     }
 }
 
 impl ReplicaSet {
     /// Returns the members that are being added.
-    pub fn learners(&self) -> impl Iterator<Item = Member> {
-        let new = newcomers(&self.voters, &self.target, self.data_shards > 0);
+    pub fn newcomers(&self) -> impl Iterator<Item = Member> {
+        let new = newcomers(&self.holders, &self.target, self.data_shards > 0);
         new.map(|(place, node)| self.member(place, node))
     }
 
     /// Returns the members of the current code.
     pub fn members(&self) -> impl Iterator<Item = Member> {
-        let voters = self.voters.iter().copied().enumerate();
-        voters.map(|(place, node)| self.member(place, node)).chain(self.learners())
+        let holders = self.holders.iter().copied().enumerate();
+        holders.map(|(place, node)| self.member(place, node)).chain(self.newcomers())
     }
 
     fn member(&self, place: usize, node: NodeId) -> Member {
@@ -95,14 +90,14 @@ impl ReplicaSet {
     }
 
     /// Returns all members that store something: those of the current code, and of the next one.
-    pub fn holders(&self) -> impl Iterator<Item = Member> {
+    pub fn all_members(&self) -> impl Iterator<Item = Member> {
         let next = self.recoding.next.iter().flat_map(|next| (next.first_shard..).zip(&next.target));
         self.members().chain(next.map(|(number, node)| Member { node: *node, shard: Some(number as u8) }))
     }
 
     /// Returns the shard numbers of all codes so far, and `None` for copies.
     pub fn all_shard_numbers(&self) -> impl Iterator<Item = Option<u8>> {
-        let last = self.holders().filter_map(|holder| holder.shard).max();
+        let last = self.all_members().filter_map(|member| member.shard).max();
         let had_copies = self.data_shards == 0 || self.recoding.is_sealed;
         last.into_iter().flat_map(|last| 0..=last).map(Some).chain(had_copies.then_some(None))
     }
@@ -115,7 +110,7 @@ impl ReplicaSet {
     /// Returns the position of a stored shard in the current code, or `None` if it is not a shard of that code.
     pub fn shard_position(&self, part: BlobId) -> Option<u8> {
         let place = part.shard_number()?.checked_sub(self.recoding.first_shard as u8)?;
-        (self.data_shards > 0 && usize::from(place) < self.voters.len()).then_some(place)
+        (self.data_shards > 0 && usize::from(place) < self.holders.len()).then_some(place)
     }
 
     /// Returns whether `part` is a copy or shard of the current code.
@@ -132,14 +127,14 @@ impl ReplicaSet {
     /// Fails once the volume is being recoded, because a body that is confirmed now might not get its new shards.
     pub fn check_unsealed(&self) -> Result<()> {
         if self.recoding.is_sealed {
-            Err(Error::new(ErrorKind::Unavailable, format!("{:?} was sealed for recoding", self.holder)))
+            Err(Error::new(ErrorKind::Unavailable, format!("{:?} was sealed for recoding", self.id)))
         } else {
             Ok(())
         }
     }
 
     pub fn parity_shards(&self) -> usize {
-        parity_shards(self.data_shards.into(), &self.voters)
+        parity_shards(self.data_shards.into(), &self.holders)
     }
 
     pub fn contains(&self, node: NodeId) -> bool {
@@ -151,23 +146,23 @@ impl ReplicaSet {
         self.members().map(|member| member.node).eq([node])
     }
 
-    /// Returns on how many voters data must be durable before it is acknowledged: a majority of copies, or one more
+    /// Returns on how many holders data must be durable before it is acknowledged: a majority of copies, or one more
     /// shard than is needed to restore it.
     pub fn write_quorum(&self) -> usize {
         match self.data_shards {
-            0 => majority(self.voters.len()),
+            0 => majority(self.holders.len()),
             data => usize::from(data) + 1,
         }
     }
 
-    /// Returns on how many voters data must be durable to survive `failures` failures.
+    /// Returns on how many holders data must be durable to survive `failures` failures.
     pub fn preferred_write_quorum(&self, failures: usize) -> usize {
-        (usize::from(self.data_shards.max(1)) + failures).min(self.voters.len()).max(self.write_quorum())
+        (usize::from(self.data_shards.max(1)) + failures).min(self.holders.len()).max(self.write_quorum())
     }
 
     /// Returns the IDs under which `node` should store its parts of a blob, in the current and the next code.
     pub fn parts_on(&self, node: NodeId, blob: BlobId) -> impl Iterator<Item = BlobId> {
-        self.holders().filter(move |member| member.node == node).map(move |member| member.part_of(blob))
+        self.all_members().filter(move |member| member.node == node).map(move |member| member.part_of(blob))
     }
 
     /// Returns whether `part` is a part of a blob that `node` should have.
@@ -180,12 +175,12 @@ impl ReplicaSet {
         self.is_current_code(part) && self.expects_part_on(node, part)
     }
 
-    /// Returns on how many voters data must be missing to prove that it was deleted. A group's acknowledged data is on
-    /// a majority of the voters. The holders of a volume also change after a disk was lost, so all of them are asked.
+    /// Returns on how many holders data must be missing to prove that it was deleted. A group's acknowledged data is on
+    /// a majority of its voters. The holders of a volume also change after a disk was lost, so all of them are asked.
     pub fn absence_quorum(&self) -> usize {
-        match self.holder {
-            Holder::Group(_) => majority(self.voters.len()),
-            Holder::Volume(_) => self.voters.len(),
+        match self.id {
+            ReplicaSetId::Group(_) => majority(self.holders.len()),
+            ReplicaSetId::Volume(_) => self.holders.len(),
         }
     }
 }
@@ -222,9 +217,9 @@ pub type ReplicaMapWatch = watch::Receiver<Arc<ReplicaMap>>;
 
 impl ReplicaMap {
     pub fn new(partitions: PartitionMap, groups: impl IntoIterator<Item = ReplicaSet>, nodes: Vec<NodeId>) -> Self {
-        let by_group = |set: ReplicaSet| match set.holder {
-            Holder::Group(group) => Some((group, Arc::new(set))),
-            Holder::Volume(_) => None,
+        let by_group = |set: ReplicaSet| match set.id {
+            ReplicaSetId::Group(group) => Some((group, Arc::new(set))),
+            ReplicaSetId::Volume(_) => None,
         };
         let groups = groups.into_iter().filter_map(by_group).collect();
         let (volumes, new, old) = Default::default();
@@ -245,7 +240,7 @@ impl ReplicaMap {
     pub fn seeks_to_read(&self, set: &ReplicaSet, rotates_here: bool) -> usize {
         let others_rotate = rotates_here && !self.kinds.values().any(|kind| *kind == DiskKind::Ssd);
         let rotates = |node: NodeId| self.kinds.get(&node).map_or(others_rotate, |kind| *kind == DiskKind::Hdd);
-        set.voters.iter().take(usize::from(set.data_shards.max(1))).filter(|node| rotates(**node)).count()
+        set.holders.iter().take(usize::from(set.data_shards.max(1))).filter(|node| rotates(**node)).count()
     }
 
     pub fn with_metadata_disks(self, metadata_disks: Vec<NodeId>) -> Self {
@@ -319,21 +314,29 @@ impl ReplicaMap {
     /// Returns the nodes that have the chunks of a blob.
     pub fn set_for_blob(&self, blob: BlobId) -> Result<Arc<ReplicaSet>> {
         match self.volume_of(blob) {
-            Some(volume) => self.set_for_holder(Holder::Volume(volume)),
+            Some(volume) => self.set_for_volume(volume),
             None => self.set_for_owner(blob.owner()),
         }
     }
 
     pub fn set_for_owner(&self, owner: OwnerKey) -> Result<Arc<ReplicaSet>> {
-        self.set_for_holder(Holder::Group(self.group_of(owner)))
+        self.set_for_group(self.group_of(owner))
     }
 
-    pub fn set_for_holder(&self, holder: Holder) -> Result<Arc<ReplicaSet>> {
-        let set = match holder {
-            Holder::Group(group) => self.groups.get(&group),
-            Holder::Volume(volume) => self.volumes.get(&volume),
+    pub fn set_for_group(&self, group: GroupId) -> Result<Arc<ReplicaSet>> {
+        self.set_by_id(ReplicaSetId::Group(group))
+    }
+
+    pub fn set_for_volume(&self, volume: VolumeId) -> Result<Arc<ReplicaSet>> {
+        self.set_by_id(ReplicaSetId::Volume(volume))
+    }
+
+    pub fn set_by_id(&self, id: ReplicaSetId) -> Result<Arc<ReplicaSet>> {
+        let set = match id {
+            ReplicaSetId::Group(group) => self.groups.get(&group),
+            ReplicaSetId::Volume(volume) => self.volumes.get(&volume),
         };
-        let unknown = || Error::new(ErrorKind::Unavailable, format!("the replicas of {holder:?} are not known"));
+        let unknown = || Error::new(ErrorKind::Unavailable, format!("the replicas of {id:?} are not known"));
         set.cloned().ok_or_else(unknown)
     }
 
@@ -386,7 +389,7 @@ mod tests {
         // Node 5 has one shard, and is getting another one.
         let set = ReplicaSet { target: [5, 6, 5, 8].map(NodeId).into(), ..set };
         assert_eq!((parts(&set, 5), parts(&set, 7)), (vec![blob.shard(0), blob.shard(2)], shard(2)));
-        assert!(set.learners().eq([Member { node: NodeId(5), shard: Some(2) }]));
+        assert!(set.newcomers().eq([Member { node: NodeId(5), shard: Some(2) }]));
         assert!(set.expects_part_on(NodeId(5), blob.shard(2)) && !set.expects_part_on(NodeId(5), blob.shard(1)));
     }
 
@@ -409,8 +412,8 @@ mod tests {
         let half = 1 << 63;
         let upper = owners(half, u64::MAX);
         let of_group = |group| ReplicaSet {
-            holder: Holder::Group(GroupId(group)),
-            voters: vec![NodeId(9)],
+            id: ReplicaSetId::Group(GroupId(group)),
+            holders: vec![NodeId(9)],
             target: vec![NodeId(9)],
             data_shards: 0,
             recoding: Recoding::default(),
@@ -421,7 +424,7 @@ mod tests {
             record(3, &[4], Holds::Old { owners: upper, part: 1, parts: 2 }),
         ]);
         let nodes =
-            |blob| map.set_for_blob(blob).expect("is known").voters.iter().map(|node| node.0).collect::<Vec<_>>();
+            |blob| map.set_for_blob(blob).expect("is known").holders.iter().map(|node| node.0).collect::<Vec<_>>();
         assert_eq!(nodes(BlobId::in_volume(OwnerKey(half), 1, VolumeId(1), 5)), [1, 2]);
         assert_eq!(nodes(BlobId::new(OwnerKey(5), 1, 5)), [9], "with the group still");
         let old: std::collections::BTreeSet<Vec<u64>> =

@@ -32,7 +32,7 @@ use crate::data::garbage::FreedQueue;
 use crate::data::read::replica_reads::ReplicaReads;
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::RepairQueue;
-use crate::data::replica_map::{Holder, ReplicaMap, ReplicaMapWatch, ReplicaSet};
+use crate::data::replica_map::{ReplicaMap, ReplicaMapWatch, ReplicaSet, ReplicaSetId};
 use crate::data::write::intakes::DiskWriteRates;
 use crate::data::write::open_blobs::OpenBlob;
 use crate::data::write::relocation::Backlog;
@@ -253,10 +253,12 @@ impl BlobWriter {
             } else {
                 self.destination.place(self.blob.id(), shards_max)?
             };
-            let blob = match (self.restored_bytes, set.holder) {
+            let blob = match (self.restored_bytes, set.id) {
                 (None, _) => blob,
-                (Some(_), Holder::Volume(volume)) => self.blob.id().moved_to(volume),
-                (Some(_), Holder::Group(_)) => return Err(Error::new(ErrorKind::Unavailable, "no volume takes data")),
+                (Some(_), ReplicaSetId::Volume(volume)) => self.blob.id().moved_to(volume),
+                (Some(_), ReplicaSetId::Group(_)) => {
+                    return Err(Error::new(ErrorKind::Unavailable, "no volume takes data"));
+                }
             };
             self.open_target(blob, set)?;
         }
@@ -267,7 +269,7 @@ impl BlobWriter {
         if blob != self.blob.id() {
             self.blob.replace(blob);
         }
-        let may_move = matches!(set.holder, Holder::Volume(_));
+        let may_move = matches!(set.id, ReplicaSetId::Volume(_));
         self.way = Some(match self.destination.local_store_if_sole_member(&set) {
             Some(chunks) => WriteTarget::Local(LocalBlob::new(chunks)),
             None => WriteTarget::Replicated(Box::new(ReplicatedBlob::begin(self.destination.clone(), set, may_move)?)),
@@ -421,11 +423,11 @@ impl Destination {
     /// as up for half a minute, in which a client would use up its attempts there.
     fn avoid_unresponsive_disks(&self, map: &ReplicaMap, set: &ReplicaSet) -> Option<Arc<ReplicaSet>> {
         let is_silent = |node: &NodeId| self.intakes.is_silent(*node);
-        set.voters.iter().find(|node| is_silent(node))?;
+        set.holders.iter().find(|node| is_silent(node))?;
         let look = |node| if is_silent(&node) { (false, None) } else { self.disk_status_unless_slow(node) };
         let other = volume_choice::choose(map, set.data_shards.into(), &look, || self.random.next_u64()).ok()??;
-        let code = |set: &ReplicaSet| (set.data_shards, set.voters.len());
-        (code(&other) == code(set) && !other.voters.iter().any(is_silent)).then_some(other)
+        let code = |set: &ReplicaSet| (set.data_shards, set.holders.len());
+        (code(&other) == code(set) && !other.holders.iter().any(is_silent)).then_some(other)
     }
 
     /// Chooses a volume for a small blob. Returns `None` if it should be stored inline in the command.
@@ -437,7 +439,7 @@ impl Destination {
         let has_enough = |node: &NodeId| {
             self.conditions.has_large_database(*node) && !volume_choice::keeps_small_bodies(&map, *node, &look)
         };
-        let set = if group.voters.iter().any(has_enough) {
+        let set = if group.holders.iter().any(has_enough) {
             volume_choice::choose(&map, 0, &look, random).ok()??
         } else {
             volume_choice::choose_for_small(&map, &group, &look, random)?
@@ -456,7 +458,7 @@ impl Destination {
 
     /// Returns the ID that a new blob has in this volume.
     fn blob_in(&self, set: &ReplicaSet, blob: BlobId) -> BlobId {
-        let Holder::Volume(volume) = set.holder else { return blob };
+        let ReplicaSetId::Volume(volume) = set.id else { return blob };
         // No other node writes blobs with these 16 bits, and this one uses a number again after 2^24 blobs.
         let unique = self.node.0 << 24 | self.blobs.fetch_add(1, Ordering::Relaxed) & 0xFF_FFFF;
         let placed = BlobId::in_volume(blob.owner(), blob.created_ms(), volume, unique);
@@ -476,15 +478,15 @@ impl Destination {
         has_space(&self.node) || self.replicas.borrow().nodes().iter().any(has_space)
     }
 
-    pub fn set_for_holder(&self, holder: Holder) -> Result<Arc<ReplicaSet>> {
-        self.replicas.borrow().set_for_holder(holder)
+    pub fn set_by_id(&self, id: ReplicaSetId) -> Result<Arc<ReplicaSet>> {
+        self.replicas.borrow().set_by_id(id)
     }
 
-    /// Returns on how many voters a body should be durable before it is acknowledged, as long as they are healthy.
+    /// Returns on how many holders a body should be durable before it is acknowledged, as long as they are healthy.
     fn preferred_write_quorum(&self, set: &ReplicaSet) -> usize {
-        match set.holder {
-            Holder::Volume(_) => set.preferred_write_quorum(self.replicas.borrow().failures_to_tolerate()),
-            Holder::Group(_) => set.write_quorum(),
+        match set.id {
+            ReplicaSetId::Volume(_) => set.preferred_write_quorum(self.replicas.borrow().failures_to_tolerate()),
+            ReplicaSetId::Group(_) => set.write_quorum(),
         }
     }
 

@@ -14,7 +14,7 @@ use onggi_types::error::ErrorKind as EngineErrorKind;
 use parking_lot::{Mutex, RwLock};
 use tokio_util::sync::CancellationToken;
 
-use crate::data::replica_map::{Holder, ReplicaMapWatch, ReplicaSet};
+use crate::data::replica_map::{ReplicaMapWatch, ReplicaSet};
 use crate::error::Result;
 use crate::id::{NodeId, VolumeId};
 use crate::metadata::field::{Field, Record};
@@ -83,10 +83,10 @@ impl DiskSpaces {
 
     fn sum_incoming(&self) -> Incoming {
         let map = self.replicas.borrow().clone();
-        let new_replicas = |set: Arc<ReplicaSet>| set.learners().filter(|learner| learner.node == self.node).count();
+        let new_replicas = |set: Arc<ReplicaSet>| set.newcomers().filter(|newcomer| newcomer.node == self.node).count();
         let mut sum = Incoming::default();
         self.missing.lock().retain(|volume, bytes| {
-            let replicas = map.set_for_holder(Holder::Volume(*volume)).map_or(0, new_replicas) as u64;
+            let replicas = map.set_for_volume(*volume).map_or(0, new_replicas) as u64;
             if replicas > 0 {
                 sum = Incoming { replicas: sum.replicas + replicas, bytes: sum.bytes + *bytes };
             }

@@ -139,7 +139,7 @@ impl Sweeper {
         let spaces = &self.parts.spaces;
         let is_full =
             |node: &NodeId| spaces.is_up(*node) && spaces.get(*node).is_some_and(|space| !space.takes_objects);
-        map.set_for_blob(blob).is_ok_and(|set| set.voters.iter().any(is_full))
+        map.set_for_blob(blob).is_ok_and(|set| set.holders.iter().any(is_full))
     }
 
     /// Asks the disks that do not know of the delete to free their parts. Returns the blobs for which a disk could not
@@ -162,12 +162,12 @@ impl Sweeper {
         let mut to_tell = BTreeMap::<NodeId, Vec<BlobId>>::new();
         for Freed { blob, is_abandoned, .. } in unused {
             let (Ok(group), Ok(set)) = (map.set_for_owner(blob.owner()), map.set_for_blob(*blob)) else { continue };
-            let mut up = group.voters.iter().filter(|node| **node == here || self.parts.remote.is_up(**node));
+            let mut up = group.holders.iter().filter(|node| **node == here || self.parts.remote.is_up(**node));
             if !is_abandoned && up.next() != Some(&here) {
                 continue;
             }
-            let knows = |node: NodeId| node == here || !is_abandoned && group.voters.contains(&node);
-            for member in set.holders().filter(|member| !knows(member.node)) {
+            let knows = |node: NodeId| node == here || !is_abandoned && group.holders.contains(&node);
+            for member in set.all_members().filter(|member| !knows(member.node)) {
                 to_tell.entry(member.node).or_default().push(member.part_of(*blob));
             }
         }

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 
 use crate::blocking;
 use crate::data::group_state::{GroupState, GroupStates};
-use crate::data::replica_map::{Holder, ReplicaMapWatch};
+use crate::data::replica_map::ReplicaMapWatch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, GroupId, NodeId};
 use crate::metadata::field::{Field, Record};
@@ -71,7 +71,7 @@ impl BlobReferences {
 
     /// Returns those of a group's blobs that nothing references. An error means that it cannot be known at the moment.
     pub async fn unreferenced(&self, group: GroupId, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
-        let set = self.replicas.borrow().set_for_holder(Holder::Group(group))?;
+        let set = self.replicas.borrow().set_for_group(group)?;
         let mut failure = Error::new(ErrorKind::Unavailable, format!("no replica of group {} is up", group.0));
         if set.contains(self.node) {
             match unreferenced_in_local_group(&*self.states, group, blobs.clone()).await {
@@ -80,7 +80,7 @@ impl BlobReferences {
             }
         }
         let question = BlobReferencesRequest { group, blobs }.to_bytes();
-        for voter in set.voters.iter().filter(|voter| **voter != self.node && self.peers.is_up(**voter)) {
+        for voter in set.holders.iter().filter(|voter| **voter != self.node && self.peers.is_up(**voter)) {
             match self.peers.call(*voter, Method::BLOB_REFERENCES, vec![question.clone()], CALL_LIMIT).await {
                 Ok(answer) => return Ok(BlobReferencesResponse::from_bytes(&answer)?.unreferenced),
                 Err(error) => failure = error,

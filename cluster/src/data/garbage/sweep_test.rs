@@ -19,7 +19,7 @@ use crate::data::group_state::{GroupState, GroupStates};
 use crate::data::read::readers::Readers;
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::holdings::Holdings;
-use crate::data::replica_map::{Holder, ReplicaMap, ReplicaSet};
+use crate::data::replica_map::{ReplicaMap, ReplicaSet, ReplicaSetId};
 use crate::data::testing::set_clock::SetClock;
 use crate::data::write::open_blobs::OpenBlobs;
 use crate::data::write::open_blobs::ReceivedBlobs;
@@ -84,8 +84,8 @@ impl GroupStates for States {
 
 fn only_on(node: NodeId) -> Arc<ReplicaMap> {
     let set = ReplicaSet {
-        holder: Holder::Group(GroupId(1)),
-        voters: vec![node],
+        id: ReplicaSetId::Group(GroupId(1)),
+        holders: vec![node],
         target: vec![node],
         data_shards: 0,
         recoding: Default::default(),
@@ -262,7 +262,7 @@ async fn a_backup_keeps_what_it_may_still_copy() {
 async fn a_silent_node_is_waited_for_once() {
     let directory = TestEngine::new();
     let bench = Bench::new(&directory).await;
-    let set = ReplicaSet::clone(&only_on(NodeId(1)).set_for_holder(Holder::Group(GroupId(1))).expect("is there"));
+    let set = ReplicaSet::clone(&only_on(NodeId(1)).set_for_group(GroupId(1)).expect("is there"));
     bench.replicas.send_replace(Arc::new(ReplicaMap::new(PartitionMap::even(1), [set], vec![NodeId(1), NodeId(2)])));
     let blob = bench.store(1).await;
     bench.freed.send(vec![blob]);

@@ -204,7 +204,7 @@ impl Sources {
     /// that are not recorded as SSDs count as hard disks if this node is a hard disk too, or is a recorded SSD.
     fn is_on_hard_disks(&self, set: &ReplicaSet) -> bool {
         let map = self.replicas.borrow();
-        (self.chunks.is_rotational() || map.is_ssd(self.node)) && !set.voters.iter().any(|node| map.is_ssd(*node))
+        (self.chunks.is_rotational() || map.is_ssd(self.node)) && !set.holders.iter().any(|node| map.is_ssd(*node))
     }
 
     async fn read_from_any<T>(
@@ -304,11 +304,11 @@ fn failure(set: &ReplicaSet, faults: Vec<Fault>, what: impl Fn() -> String) -> E
     }
 }
 
-/// Chooses the kind of error for a read that no replica answered. Returns `NotFound` only if so many voters lack the
+/// Chooses the kind of error for a read that no replica answered. Returns `NotFound` only if so many holders lack the
 /// data that it must have been deleted.
 fn failure_kind(set: &ReplicaSet, faults: &[(NodeId, ErrorKind)]) -> ErrorKind {
-    let has_not = |voter: &&NodeId| faults.contains(&(**voter, ErrorKind::NotFound));
-    if set.voters.iter().filter(has_not).count() >= set.absence_quorum() {
+    let has_not = |holder: &&NodeId| faults.contains(&(**holder, ErrorKind::NotFound));
+    if set.holders.iter().filter(has_not).count() >= set.absence_quorum() {
         return ErrorKind::NotFound;
     }
     match faults.split_first() {
@@ -330,7 +330,7 @@ mod replica_reads_test;
 #[cfg(test)]
 mod tests {
     use crate::data::read::replica_reads::{failure_kind, share_among_disks};
-    use crate::data::replica_map::{Holder, ReplicaSet};
+    use crate::data::replica_map::{ReplicaSet, ReplicaSetId};
     use crate::error::ErrorKind::{Corrupt, Internal, NotFound, OutcomeUnknown, Unavailable};
     use crate::id::{BlobId, GroupId, NodeId, OwnerKey, VolumeId};
 
@@ -357,17 +357,17 @@ mod tests {
             ([Corrupt, Corrupt, Internal], Unavailable),
             ([Internal, Internal, Internal], Internal),
         ] {
-            let voters = [NodeId(1), NodeId(2), NodeId(3)];
-            let faults: Vec<_> = voters.into_iter().zip(kinds).collect();
-            assert_eq!(failure_kind(&set(Holder::Group(GroupId(1)), 3), &faults), expected, "{kinds:?}");
+            let holders = [NodeId(1), NodeId(2), NodeId(3)];
+            let faults: Vec<_> = holders.into_iter().zip(kinds).collect();
+            assert_eq!(failure_kind(&set(ReplicaSetId::Group(GroupId(1)), 3), &faults), expected, "{kinds:?}");
         }
-        assert_eq!(failure_kind(&set(Holder::Group(GroupId(1)), 1), &[(NodeId(1), Corrupt)]), Corrupt);
-        assert_eq!(failure_kind(&set(Holder::Group(GroupId(1)), 1), &[]), Unavailable);
+        assert_eq!(failure_kind(&set(ReplicaSetId::Group(GroupId(1)), 1), &[(NodeId(1), Corrupt)]), Corrupt);
+        assert_eq!(failure_kind(&set(ReplicaSetId::Group(GroupId(1)), 1), &[]), Unavailable);
     }
 
     #[test]
     fn gone_from_a_volume_is_what_no_holder_has() {
-        let volume = set(Holder::Volume(VolumeId(1)), 2);
+        let volume = set(ReplicaSetId::Volume(VolumeId(1)), 2);
         for (kinds, expected) in
             [([NotFound, NotFound], NotFound), ([NotFound, Unavailable], Unavailable), ([NotFound, Corrupt], Corrupt)]
         {
@@ -376,8 +376,8 @@ mod tests {
         }
     }
 
-    fn set(holder: Holder, voters: u64) -> ReplicaSet {
-        let voters: Vec<NodeId> = (1..=voters).map(NodeId).collect();
-        ReplicaSet { holder, target: voters.clone(), voters, data_shards: 0, recoding: Default::default() }
+    fn set(id: ReplicaSetId, holders: u64) -> ReplicaSet {
+        let holders: Vec<NodeId> = (1..=holders).map(NodeId).collect();
+        ReplicaSet { id, target: holders.clone(), holders, data_shards: 0, recoding: Default::default() }
     }
 }

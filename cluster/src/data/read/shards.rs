@@ -79,7 +79,7 @@ async fn reconstruct_shard(found: Vec<Shard>, data_shards: u8, wanted: u8) -> Re
 /// Returns the shards in the order of their nodes.
 fn places(set: &ReplicaSet, nodes: &[NodeId]) -> Vec<(NodeId, u8)> {
     let rank = |node: &NodeId| nodes.iter().position(|other| other == node);
-    let ranked = (0..).zip(&set.voters).filter_map(|(shard, node)| Some((rank(node)?, *node, shard)));
+    let ranked = (0..).zip(&set.holders).filter_map(|(shard, node)| Some((rank(node)?, *node, shard)));
     let mut places: Vec<_> = ranked.collect();
     places.sort_unstable();
     places.into_iter().map(|(_, node, shard)| (node, shard)).collect()
@@ -100,17 +100,17 @@ fn combine_error_kinds(before: Option<ErrorKind>, kind: ErrorKind) -> ErrorKind 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::replica_map::Holder;
+    use crate::data::replica_map::ReplicaSetId;
     use crate::id::VolumeId;
 
     /// Asks for shard 0 of 2 + 2. `answers` are those of nodes 2, 3 and 4.
     async fn ask(answers: [std::result::Result<(), ErrorKind>; 3]) -> std::result::Result<Bytes, ErrorKind> {
-        let voters: Vec<NodeId> = (1..=4).map(NodeId).collect();
-        let holder = Holder::Volume(VolumeId(1));
+        let holders: Vec<NodeId> = (1..=4).map(NodeId).collect();
+        let id = ReplicaSetId::Volume(VolumeId(1));
         let set = ReplicaSet {
-            holder,
-            target: voters.clone(),
-            voters: voters.clone(),
+            id,
+            target: holders.clone(),
+            holders: holders.clone(),
             data_shards: 2,
             recoding: Default::default(),
         };
@@ -119,7 +119,7 @@ mod tests {
             let answer = answers[node.0 as usize - 2].map(|()| shards[usize::from(shard)].concat().into());
             Box::pin(async move { answer.map_err(|kind| Error::new(kind, "no")) })
         };
-        restore(&set, 0, voters, read).await.map_err(|error| error.kind())
+        restore(&set, 0, holders, read).await.map_err(|error| error.kind())
     }
 
     #[tokio::test]

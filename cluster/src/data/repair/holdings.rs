@@ -145,7 +145,7 @@ impl Holdings {
         let map = self.replicas.borrow().clone();
         // A volume with no more disks left than data shards accepts no uploads, so no blob is still being written.
         let is_short = |set: &ReplicaSet| {
-            let left = set.voters.iter().filter(|voter| !lost.contains(voter)).count();
+            let left = set.holders.iter().filter(|holder| !lost.contains(holder)).count();
             set.data_shards > 0 && left <= usize::from(set.data_shards)
         };
         let sets =

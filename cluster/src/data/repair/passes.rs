@@ -27,7 +27,7 @@ use crate::data::blob_changes::BlobLayout;
 use crate::data::group_state::GroupStates;
 use crate::data::repair::backfills::GroupFill;
 use crate::data::repair::{FETCHES_MAX, RepairQueue, Repairer};
-use crate::data::replica_map::{Holder, ReplicaMapWatch};
+use crate::data::replica_map::ReplicaMapWatch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, GroupId, NodeId};
 
@@ -145,8 +145,7 @@ impl Passes {
     fn shared_groups(&self) -> Vec<GroupId> {
         let map = self.parts.replicas.borrow();
         let is_shared = |group: &GroupId| {
-            let is_only =
-                map.set_for_holder(Holder::Group(*group)).is_ok_and(|set| set.is_sole_member(self.parts.node));
+            let is_only = map.set_for_group(*group).is_ok_and(|set| set.is_sole_member(self.parts.node));
             !is_only && !map.is_in_volumes(*group)
         };
         map.groups_on(self.parts.node).into_iter().filter(is_shared).collect()

@@ -109,7 +109,8 @@ impl Recoder {
     /// Waits for `limit`, or until there is a job that has not just failed in the same form.
     async fn wait_for_other_jobs(&self, jobs: &Jobs, failed: &[VolumeId], limit: Duration) {
         let has_failed = |(volume, job): (&VolumeId, &Job)| {
-            let is_same = |old: &Job| old.next.target_step == job.next.target_step && old.old.voters == job.old.voters;
+            let is_same =
+                |old: &Job| old.next.target_step == job.next.target_step && old.old.holders == job.old.holders;
             failed.contains(volume) && jobs.get(volume).is_some_and(is_same)
         };
         let other_job = async {
@@ -128,20 +129,24 @@ impl Recoder {
         let map = self.replicas.borrow().clone();
         let is_up = |node: &NodeId| *node == self.node || self.lists.peers.is_up(*node);
         let jobs = map.volumes().filter_map(|(volume, set)| Some((volume, Job::for_node(set, self.node)?)));
-        jobs.filter(|(_, job)| job.old.voters.iter().all(is_up)).collect()
+        jobs.filter(|(_, job)| job.old.holders.iter().all(is_up)).collect()
     }
 
     /// Returns whether this node is rebuilding a volume and making progress. Such a rebuild gets the whole repair rate.
     fn is_rebuilding(&self) -> bool {
         self.repairer.has_fetched_within(REBUILD_STALL)
-            && self.replicas.borrow().volumes().any(|(_, set)| set.learners().any(|learner| learner.node == self.node))
+            && self
+                .replicas
+                .borrow()
+                .volumes()
+                .any(|(_, set)| set.newcomers().any(|newcomer| newcomer.node == self.node))
     }
 
     /// Runs all jobs once, and returns the volumes that are not finished.
     async fn round(&self, jobs: &Jobs, stop: &CancellationToken) -> BTreeSet<VolumeId> {
         let mut sources: BTreeMap<NodeId, Vec<VolumeId>> = BTreeMap::new();
         for (volume, job) in jobs {
-            job.old.voters.iter().for_each(|node| sources.entry(*node).or_default().push(*volume));
+            job.old.holders.iter().for_each(|node| sources.entry(*node).or_default().push(*volume));
         }
         let mut failed = BTreeSet::new();
         for (source, volumes) in sources {

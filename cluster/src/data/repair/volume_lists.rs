@@ -9,7 +9,7 @@ use onggi_storage_engine::chunk_store::ChunkStore;
 
 use crate::data::blob_changes::StoredChunk;
 use crate::data::repair::RepairQueue;
-use crate::data::replica_map::{Holder, ReplicaMap, ReplicaMapWatch};
+use crate::data::replica_map::{ReplicaMap, ReplicaMapWatch};
 use crate::data::write::open_blobs::OpenBlobs;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, NodeId, VolumeId};
@@ -140,7 +140,7 @@ impl VolumeLists {
 /// of the list.
 fn check_known(map: &ReplicaMap, listing: Listing, volumes: &BTreeSet<VolumeId>) -> Result<()> {
     for volume in volumes {
-        let set = map.set_for_holder(Holder::Volume(*volume))?;
+        let set = map.set_for_volume(*volume)?;
         if listing == Listing::Sealed && !set.recoding.is_sealed {
             return Err(Error::new(ErrorKind::Unavailable, format!("volume {} is not sealed here yet", volume.0)));
         }

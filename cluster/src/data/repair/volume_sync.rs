@@ -122,7 +122,7 @@ impl VolumeSync {
     fn unreachable_holders(&self) -> BTreeSet<NodeId> {
         let map = self.parts.replicas.borrow();
         let shared = map.volumes().filter(|(_, set)| set.contains(self.parts.node));
-        let others = shared.flat_map(|(_, set)| set.voters.iter().copied());
+        let others = shared.flat_map(|(_, set)| set.holders.iter().copied());
         others.filter(|node| *node != self.parts.node && !self.parts.peers.is_up(*node)).collect()
     }
 
@@ -134,7 +134,7 @@ impl VolumeSync {
             if all {
                 set.contains(node) && !set.is_sole_member(node)
             } else {
-                set.learners().any(|learner| learner.node == node)
+                set.newcomers().any(|newcomer| newcomer.node == node)
             }
         };
         map.volumes().filter(|(_, set)| wanted(set)).map(|(volume, set)| (volume, set.clone())).collect()
@@ -145,8 +145,8 @@ impl VolumeSync {
         let VolumeSyncParts { node, peers, spaces, .. } = &*self.parts;
         let mut sources: BTreeMap<NodeId, Vec<VolumeId>> = BTreeMap::new();
         for (volume, set) in volumes {
-            let is_new = set.learners().any(|learner| learner.node == *node) && !spaces.has_counted(*volume);
-            let source = set.voters.iter().find(|holder| is_new && *holder != node && peers.is_up(**holder));
+            let is_new = set.newcomers().any(|newcomer| newcomer.node == *node) && !spaces.has_counted(*volume);
+            let source = set.holders.iter().find(|holder| is_new && *holder != node && peers.is_up(**holder));
             source.inspect(|source| sources.entry(**source).or_default().push(*volume));
         }
         for (source, shared) in sources {
@@ -179,7 +179,7 @@ impl VolumeSync {
     async fn round(&self, volumes: BTreeMap<VolumeId, Arc<ReplicaSet>>, stop: &CancellationToken) -> ComparisonResult {
         let mut sources: BTreeMap<NodeId, Vec<VolumeId>> = BTreeMap::new();
         for (volume, set) in &volumes {
-            for holder in set.voters.iter().filter(|holder| **holder != self.parts.node) {
+            for holder in set.holders.iter().filter(|holder| **holder != self.parts.node) {
                 sources.entry(*holder).or_default().push(*volume);
             }
         }
@@ -209,9 +209,9 @@ impl VolumeSync {
         for (volume, set) in volumes {
             let node = self.parts.node;
             let seen = seen.get(&volume).copied().unwrap_or(0);
-            let own_lists = set.voters.iter().filter(|voter| **voter == node).count();
+            let own_lists = set.holders.iter().filter(|holder| **holder == node).count();
             has_seen_enough &= own_lists == 0 || seen + own_lists >= lists_needed(&set);
-            if set.learners().any(|learner| learner.node == node)
+            if set.newcomers().any(|newcomer| newcomer.node == node)
                 && (seen >= lists_needed(&set) || self.has_listed_survivors(&set, seen))
                 && let Err(error) = (self.parts.join_placement)(volume, set).await
             {
@@ -231,8 +231,8 @@ impl VolumeSync {
     /// again.
     fn has_listed_survivors(&self, set: &ReplicaSet, seen: usize) -> bool {
         let VolumeSyncParts { node, peers, replicas, .. } = &*self.parts;
-        let up = set.voters.iter().filter(|voter| *voter != node && peers.is_up(**voter)).count();
-        seen >= up && seen + set.preferred_write_quorum(replicas.borrow().failures_to_tolerate()) > set.voters.len()
+        let up = set.holders.iter().filter(|holder| *holder != node && peers.is_up(**holder)).count();
+        seen >= up && seen + set.preferred_write_quorum(replicas.borrow().failures_to_tolerate()) > set.holders.len()
     }
 
     /// Fetches what `source` has in these volumes and this node lacks. Returns the volumes that are still incomplete.
@@ -337,7 +337,7 @@ fn bytes_of(chunks: &[StoredChunk]) -> u64 {
 
 /// Returns how many holders must be listed to see every blob that was acknowledged.
 fn lists_needed(set: &ReplicaSet) -> usize {
-    set.voters.len() + 1 - set.write_quorum()
+    set.holders.len() + 1 - set.write_quorum()
 }
 
 #[cfg(test)]
@@ -348,8 +348,8 @@ mod tests {
     #[test]
     fn an_acknowledged_blob_is_on_one_of_the_lists() {
         let set = |holders: u64, data_shards| {
-            let voters: Vec<NodeId> = (1..=holders).map(NodeId).collect();
-            ReplicaSet::from(&VolumeRecord::settled(VolumeId(1), voters, data_shards))
+            let holders: Vec<NodeId> = (1..=holders).map(NodeId).collect();
+            ReplicaSet::from(&VolumeRecord::settled(VolumeId(1), holders, data_shards))
         };
         assert_eq!([1, 2, 3, 4].map(|holders| lists_needed(&set(holders, 0))), [1, 1, 2, 2]);
         assert_eq!([4, 7].map(|holders| lists_needed(&set(holders, holders as u16 - 2))), [2, 2]);

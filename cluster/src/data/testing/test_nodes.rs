@@ -18,7 +18,7 @@ use super::set_clock::SetClock;
 use super::test_replica::{TestLog, TestReplica};
 use crate::data::blob_changes::BlobLayout;
 use crate::data::garbage::SweepOptions;
-use crate::data::replica_map::{Holder, ReplicaMap, ReplicaSet};
+use crate::data::replica_map::{ReplicaMap, ReplicaSet, ReplicaSetId};
 use crate::data::{BlobQueues, DataNode, DataNodeOptions, DataOptions, RepairRate};
 use crate::error::Result;
 use crate::format_level::FormatLevel;
@@ -190,8 +190,8 @@ impl TestNodes {
 fn replica_map(voters: &[u64], learners: &[u64]) -> Arc<ReplicaMap> {
     let nodes = |nodes: &[u64]| nodes.iter().copied().map(NodeId).collect::<Vec<_>>();
     let set = ReplicaSet {
-        holder: Holder::Group(GROUP),
-        voters: nodes(voters),
+        id: ReplicaSetId::Group(GROUP),
+        holders: nodes(voters),
         target: nodes(&[voters, learners].concat()),
         data_shards: 0,
         recoding: Default::default(),

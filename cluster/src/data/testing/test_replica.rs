@@ -126,7 +126,7 @@ impl GroupStates for TestReplica {
         let map = self.replicas.borrow();
         let asked = map.volumes().filter(|(volume, _)| volumes.contains(volume));
         let records =
-            asked.map(|(volume, set)| VolumeRecord::settled(volume, set.voters.clone(), set.data_shards.into()));
+            asked.map(|(volume, set)| VolumeRecord::settled(volume, set.holders.clone(), set.data_shards.into()));
         Box::pin(std::future::ready(Ok(records.collect())))
     }
 

@@ -1,7 +1,7 @@
 //! Tracks the progress of each replica with one body, and derives whether the body is durable or can no longer become
 //! so. The code is pure. A replica that was lost stays lost.
 //!
-//! Invariant: a body is durable when enough nodes of every relevant set of voters have synced all of it: a majority, or
+//! Invariant: a body is durable when enough nodes of every relevant set of holders have synced all of it: a majority, or
 //! one more than the data shards.
 
 use crate::error::ErrorKind;
@@ -10,8 +10,8 @@ use crate::metadata::membership::groups::majority;
 
 pub struct Quorum {
     replicas: Vec<Replica>,
-    /// The voters when the body began, and after each change since then, and how many of each set are required.
-    voter_sets: Vec<(Vec<NodeId>, usize)>,
+    /// The holders when the body began, and after each change since then, and how many of each set are required.
+    holder_sets: Vec<(Vec<NodeId>, usize)>,
     /// Number of chunks that were sent to every replica that is not lost.
     sent: u32,
 }
@@ -32,16 +32,16 @@ enum ReplicaWriteState {
 }
 
 impl Quorum {
-    pub fn new(voters: Vec<NodeId>, needed: usize, learners: impl IntoIterator<Item = NodeId>) -> Self {
-        let nodes = voters.iter().copied().chain(learners);
+    pub fn new(holders: Vec<NodeId>, needed: usize, newcomers: impl IntoIterator<Item = NodeId>) -> Self {
+        let nodes = holders.iter().copied().chain(newcomers);
         let replicas = nodes.map(|node| Replica { node, stored: 0, fate: ReplicaWriteState::Writing }).collect();
-        Self { replicas, voter_sets: vec![(voters, needed)], sent: 0 }
+        Self { replicas, holder_sets: vec![(holders, needed)], sent: 0 }
     }
 
-    /// Also requires a majority of these voters.
-    pub fn require(&mut self, voters: &[NodeId]) {
-        if !self.voter_sets.iter().any(|(set, _)| set == voters) {
-            self.voter_sets.push((voters.to_vec(), majority(voters.len())));
+    /// Also requires a majority of these holders.
+    pub fn require(&mut self, holders: &[NodeId]) {
+        if !self.holder_sets.iter().any(|(set, _)| set == holders) {
+            self.holder_sets.push((holders.to_vec(), majority(holders.len())));
         }
     }
 
@@ -82,32 +82,32 @@ impl Quorum {
         self.sent - self.replicas[replica].stored
     }
 
-    /// Returns the smallest number such that enough of each voter set have at most this many chunks in flight.
+    /// Returns the smallest number such that enough of each holder set have at most this many chunks in flight.
     pub fn chunks_in_flight_to_quorum(&self) -> u32 {
-        let of_set = |(voters, needed): &(Vec<NodeId>, usize)| {
+        let of_set = |(holders, needed): &(Vec<NodeId>, usize)| {
             let mut on_their_way: Vec<u32> =
-                self.live_replicas(voters).map(|replica| self.sent - replica.stored).collect();
+                self.live_replicas(holders).map(|replica| self.sent - replica.stored).collect();
             on_their_way.sort_unstable();
             on_their_way.get(needed - 1).copied().unwrap_or(self.sent)
         };
-        self.voter_sets.iter().map(of_set).max().unwrap_or(0)
+        self.holder_sets.iter().map(of_set).max().unwrap_or(0)
     }
 
     pub fn is_durable(&self) -> bool {
-        self.voter_sets.iter().all(|(voters, needed)| self.synced_count(voters) >= *needed)
+        self.holder_sets.iter().all(|(holders, needed)| self.synced_count(holders) >= *needed)
     }
 
-    pub fn is_durable_on(&self, voters: &[NodeId]) -> bool {
-        self.synced_count(voters) >= majority(voters.len())
+    pub fn is_durable_on(&self, holders: &[NodeId]) -> bool {
+        self.synced_count(holders) >= majority(holders.len())
     }
 
-    fn synced_count(&self, voters: &[NodeId]) -> usize {
-        self.live_replicas(voters).filter(|replica| replica.fate == ReplicaWriteState::Synced).count()
+    fn synced_count(&self, holders: &[NodeId]) -> usize {
+        self.live_replicas(holders).filter(|replica| replica.fate == ReplicaWriteState::Synced).count()
     }
 
-    /// Returns whether the body is not durable on these voters yet, but can become so.
-    pub fn may_become_durable_on(&self, voters: &[NodeId]) -> bool {
-        !self.is_durable_on(voters) && self.live_replicas(voters).count() >= majority(voters.len())
+    /// Returns whether the body is not durable on these holders yet, but can become so.
+    pub fn may_become_durable_on(&self, holders: &[NodeId]) -> bool {
+        !self.is_durable_on(holders) && self.live_replicas(holders).count() >= majority(holders.len())
     }
 
     pub fn synced_on(&self) -> Vec<NodeId> {
@@ -117,9 +117,9 @@ impl Quorum {
 
     /// Returns why the body can never become durable, if that is the case.
     pub fn failure(&self) -> Option<ErrorKind> {
-        self.voter_sets.iter().find(|(voters, needed)| self.live_replicas(voters).count() < *needed).map(
-            |(voters, _)| {
-                let mut kinds = voters.iter().filter_map(|voter| self.loss_of(*voter));
+        self.holder_sets.iter().find(|(holders, needed)| self.live_replicas(holders).count() < *needed).map(
+            |(holders, _)| {
+                let mut kinds = holders.iter().filter_map(|holder| self.loss_of(*holder));
                 let first = kinds.next().unwrap_or(ErrorKind::Unavailable);
                 // A node that was not reached, or did not answer, may be available for the next attempt.
                 match first {
@@ -133,37 +133,41 @@ impl Quorum {
     /// Returns whether the body can become durable without this replica.
     pub fn can_spare(&self, replica: usize) -> bool {
         let node = self.replicas[replica].node;
-        self.voter_sets
+        self.holder_sets
             .iter()
-            .all(|(voters, needed)| self.live_replicas(voters).filter(|other| other.node != node).count() >= *needed)
+            .all(|(holders, needed)| self.live_replicas(holders).filter(|other| other.node != node).count() >= *needed)
     }
 
-    /// Returns the voters among `laggards` if fewer than `wanted` of the original voters would be left without them,
+    /// Returns the holders among `laggards` if fewer than `wanted` of the original holders would be left without them,
     /// and otherwise nothing.
     pub fn indispensable(&self, laggards: &[usize], wanted: usize) -> Vec<usize> {
-        let (voters, needed) = &self.voter_sets[0];
-        let voting = laggards.iter().copied().filter(|replica| voters.contains(&self.replicas[*replica].node));
+        let (holders, needed) = &self.holder_sets[0];
+        let voting = laggards.iter().copied().filter(|replica| holders.contains(&self.replicas[*replica].node));
         let voting: Vec<usize> = voting.collect();
-        if wanted > *needed && self.live_replicas(voters).count() < wanted + voting.len() { voting } else { Vec::new() }
+        if wanted > *needed && self.live_replicas(holders).count() < wanted + voting.len() {
+            voting
+        } else {
+            Vec::new()
+        }
     }
 
-    /// Returns the error of a voter that is up but has refused the body, if fewer than `wanted` of the original voters
+    /// Returns the error of a holder that is up but has refused the body, if fewer than `wanted` of the original holders
     /// are left.
     pub fn refusal(&self, wanted: usize) -> Option<ErrorKind> {
-        let (voters, _) = &self.voter_sets[0];
-        let mut kinds = voters.iter().filter_map(|voter| self.loss_of(*voter));
+        let (holders, _) = &self.holder_sets[0];
+        let mut kinds = holders.iter().filter_map(|holder| self.loss_of(*holder));
         let refusal = kinds.find(|kind| matches!(kind, ErrorKind::Full | ErrorKind::Overloaded))?;
-        (self.live_replicas(voters).count() < wanted).then_some(refusal)
+        (self.live_replicas(holders).count() < wanted).then_some(refusal)
     }
 
-    /// Returns the replicas of `voters` that are not lost. A voter that was added later did not get any chunks.
-    fn live_replicas<'a>(&'a self, voters: &'a [NodeId]) -> impl Iterator<Item = &'a Replica> {
+    /// Returns the replicas of `holders` that are not lost. A holder that was added later did not get any chunks.
+    fn live_replicas<'a>(&'a self, holders: &'a [NodeId]) -> impl Iterator<Item = &'a Replica> {
         let is_lost = |replica: &Replica| matches!(replica.fate, ReplicaWriteState::Lost(_));
-        self.replicas.iter().filter(move |replica| voters.contains(&replica.node) && !is_lost(replica))
+        self.replicas.iter().filter(move |replica| holders.contains(&replica.node) && !is_lost(replica))
     }
 
-    fn loss_of(&self, voter: NodeId) -> Option<ErrorKind> {
-        match self.replicas.iter().find(|replica| replica.node == voter) {
+    fn loss_of(&self, holder: NodeId) -> Option<ErrorKind> {
+        match self.replicas.iter().find(|replica| replica.node == holder) {
             None => Some(ErrorKind::Unavailable),
             Some(Replica { fate: ReplicaWriteState::Lost(kind), .. }) => Some(*kind),
             Some(_) => None,
@@ -187,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn durable_is_a_majority_of_the_voters_and_learners_do_not_count() {
+    fn durable_is_a_majority_of_the_holders_and_newcomers_do_not_count() {
         let mut quorum = Quorum::new(nodes(&[1, 2, 3]), 2, nodes(&[4]));
         quorum.record_synced(0);
         quorum.record_synced(3);
@@ -230,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_has_the_kind_that_all_lost_voters_share() {
+    fn a_failure_has_the_kind_that_all_lost_holders_share() {
         use ErrorKind::{Corrupt, Full, Internal, OutcomeUnknown, Unavailable};
         for (kinds, expected) in [
             (vec![Full], None),

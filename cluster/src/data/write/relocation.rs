@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::data::blob_changes::BlobLayout;
 use crate::data::garbage::FreedQueue;
-use crate::data::replica_map::{Holder, ReplicaMap, ReplicaSet};
+use crate::data::replica_map::{ReplicaMap, ReplicaSet, ReplicaSetId};
 use crate::data::write::open_blobs::OpenBlob;
 use crate::data::write::replicated_blob::ReplicatedBlob;
 use crate::data::write::{BlobWriter, Destination, WriteTarget, volume_choice};
@@ -54,7 +54,8 @@ impl BlobWriter {
     /// Switches the body to the volume `to`, which gets all further chunks. `copy_backlog` copies the earlier ones.
     pub(super) fn relocate(&mut self, to: Arc<ReplicaSet>) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let (Some(WriteTarget::Replicated(mut old)), Holder::Volume(volume)) = (self.way.take(), to.holder) else {
+            let (Some(WriteTarget::Replicated(mut old)), ReplicaSetId::Volume(volume)) = (self.way.take(), to.id)
+            else {
                 return Err(Error::new(ErrorKind::Internal, "only a body in a volume can move"));
             };
             // Encryption depends only on the part of the ID that stays, so the stored bytes remain valid.
@@ -117,7 +118,7 @@ impl Destination {
     /// Returns another volume, in which a body needs no slow disk, and if possible none that it has `lost`.
     pub(super) fn alternative_volume(&self, set: &ReplicaSet, lost: &[NodeId]) -> Option<Arc<ReplicaSet>> {
         let map = ReplicaMap::clone(&self.replicas.borrow());
-        let others = map.with_new_blobs_in(|volume| Holder::Volume(volume) != set.holder);
+        let others = map.with_new_blobs_in(|volume| ReplicaSetId::Volume(volume) != set.id);
         let without = |avoided: &[NodeId]| {
             let look =
                 |node: NodeId| if avoided.contains(&node) { (false, None) } else { self.disk_status_unless_slow(node) };

@@ -17,7 +17,7 @@ use crate::data::blob_changes::BlobLayout;
 use crate::data::chunk_message;
 use crate::data::erasure;
 use crate::data::remote_chunks::RemoteChunks;
-use crate::data::replica_map::{Holder, Member, ReplicaSet};
+use crate::data::replica_map::{Member, ReplicaSet, ReplicaSetId};
 use crate::data::write::quorum::Quorum;
 use crate::data::write::{APPENDS_IN_FLIGHT_MAX, Destination};
 use crate::error::{Error, ErrorKind, Result};
@@ -57,7 +57,7 @@ pub struct ReplicatedBlob {
     destination: Arc<Destination>,
     set: Arc<ReplicaSet>,
     quorum: Quorum,
-    /// How many voters should have the body before the reply, as long as they are healthy.
+    /// How many holders should have the body before the reply, as long as they are healthy.
     wanted: usize,
     /// The state of each replica, in the order of the quorum's replicas.
     parts: Vec<Part>,
@@ -97,7 +97,7 @@ impl ReplicatedBlob {
     /// Starts writing a body. Fails with `Unavailable` immediately if no majority is up.
     pub fn begin(destination: Arc<Destination>, set: Arc<ReplicaSet>, may_move: bool) -> Result<Self> {
         // No node is listed twice, because volumes in which a node has two shards accept no new blobs.
-        let quorum = Quorum::new(set.voters.clone(), set.write_quorum(), set.learners().map(|member| member.node));
+        let quorum = Quorum::new(set.holders.clone(), set.write_quorum(), set.newcomers().map(|member| member.node));
         let part = |member: Member| {
             let replica = destination.replica(member.node);
             Part { replica, member, appended: Vec::new(), on_their_way: Vec::new(), syncing: false }
@@ -169,10 +169,10 @@ impl ReplicatedBlob {
                 self.wait(POLL_INTERVAL).await;
                 continue;
             }
-            let set = self.destination.set_for_holder(self.set.holder)?;
-            if let Holder::Group(_) = set.holder {
-                // The voters are read at the last moment, because the commit will name the nodes that have the blob.
-                self.quorum.require(&set.voters);
+            let set = self.destination.set_by_id(self.set.id)?;
+            if let ReplicaSetId::Group(_) = set.id {
+                // The holders are read at the last moment, because the commit will name the nodes that have the blob.
+                self.quorum.require(&set.holders);
                 if !self.quorum.is_durable() {
                     continue;
                 }
@@ -184,7 +184,7 @@ impl ReplicatedBlob {
             if self.wait_for_busy(&self.behind_by(1), &mut stalled).await {
                 continue;
             }
-            // The voters after a move may already count before this node learns of it, so these nodes get some time,
+            // The holders after a move may already count before this node learns of it, so these nodes get some time,
             // too.
             let patience = self.laggard_wait_budget().min(STALL_MAX.saturating_sub(stalled));
             if patience.is_zero() || !self.quorum.may_become_durable_on(&set.target) {
@@ -218,7 +218,7 @@ impl ReplicatedBlob {
     /// is not waiting here during a hang, and may return after the disk has recovered or was marked failed.
     fn check_or_move(&self) -> Result<Option<Arc<ReplicaSet>>> {
         let Err(error) = self.check() else { return Ok(None) };
-        let has_slow = self.set.voters.iter().any(|node| self.destination.remote.is_slow(*node));
+        let has_slow = self.set.holders.iter().any(|node| self.destination.remote.is_slow(*node));
         // Disks fill evenly, so the others seldom have space for the body twice.
         let lacks_only_space = !has_slow && self.quorum.refusal(self.wanted) == Some(ErrorKind::Full);
         if lacks_only_space || !self.may_move || self.broken {
@@ -231,7 +231,7 @@ impl ReplicatedBlob {
         let mut kept = self.quorum.synced_on();
         kept.extend(self.quorum.writing().into_iter().map(|replica| self.parts[replica].member.node));
         let (sources, lost): (Vec<NodeId>, Vec<NodeId>) =
-            self.set.voters.iter().copied().partition(|node| kept.contains(node));
+            self.set.holders.iter().copied().partition(|node| kept.contains(node));
         // What was sent must be readable without the slow disks.
         let fast = sources.iter().filter(|node| !self.destination.remote.is_slow(**node)).count();
         if self.has_sent() && fast < usize::from(self.set.data_shards.max(1)) {
@@ -329,14 +329,14 @@ impl ReplicatedBlob {
         true
     }
 
-    /// Lowers the reported fault tolerance before the reply, if the body is on fewer of the volume's current voters
+    /// Lowers the reported fault tolerance before the reply, if the body is on fewer of the volume's current holders
     /// than it should be.
     fn note_if_under_replicated(&self, synced_on: &[NodeId]) {
-        let (Holder::Volume(_), Ok(set)) = (self.set.holder, self.destination.set_for_holder(self.set.holder)) else {
+        let (ReplicaSetId::Volume(_), Ok(set)) = (self.set.id, self.destination.set_by_id(self.set.id)) else {
             return;
         };
-        let lacking = || set.voters.iter().filter(|node| !synced_on.contains(node));
-        if set.voters.len() - lacking().count() < self.destination.preferred_write_quorum(&set) {
+        let lacking = || set.holders.iter().filter(|node| !synced_on.contains(node));
+        if set.holders.len() - lacking().count() < self.destination.preferred_write_quorum(&set) {
             lacking().for_each(|node| self.destination.conditions.note_missed_write(*node));
         }
     }
@@ -382,9 +382,9 @@ impl ReplicatedBlob {
             None => Ok(()),
             Some(kind) => {
                 // Another volume can take the body when the client sends it again.
-                let has_others = matches!(self.set.holder, Holder::Volume(_)) && self.destination.has_space();
+                let has_others = matches!(self.set.id, ReplicaSetId::Volume(_)) && self.destination.has_space();
                 let kind = if has_others { ErrorKind::Unavailable } else { kind };
-                let context = format!("{:?}: too few of its replicas can store the data", self.set.holder);
+                let context = format!("{:?}: too few of its replicas can store the data", self.set.id);
                 Err(Error::new(kind, context))
             }
         }
@@ -472,7 +472,7 @@ impl ReplicatedBlob {
         // Aborting the steps releases the memory of the chunks in flight.
         part.on_their_way.drain(..).for_each(|step| step.abort());
         let node = part.member.node.0;
-        tracing::debug!(holder = ?self.set.holder, node, error = %why, "left a replica out of a write");
+        tracing::debug!(set = ?self.set.id, node, error = %why, "left a replica out of a write");
     }
 
     /// Lets slow replicas finish in the background. The holders of a volume that still lack something are then
@@ -507,9 +507,9 @@ impl ReplicatedBlob {
 
     /// Returns the members that should have the blob by now, and have not synced it. The volume may have got new ones.
     fn incomplete_members(&self) -> Vec<Member> {
-        let Holder::Volume(_) = self.set.holder else { return Vec::new() };
+        let ReplicaSetId::Volume(_) = self.set.id else { return Vec::new() };
         // A volume that is being recoded may have another code by now, which has the blob.
-        let current = self.destination.set_for_holder(self.set.holder).ok().filter(|set| !set.recoding.is_sealed);
+        let current = self.destination.set_by_id(self.set.id).ok().filter(|set| !set.recoding.is_sealed);
         let synced_on = self.quorum.synced_on();
         let members = self.parts.iter().map(|part| part.member);
         let synced: Vec<Member> = members.filter(|member| synced_on.contains(&member.node)).collect();

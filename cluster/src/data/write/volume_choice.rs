@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use crate::data::disks::free_space::DiskSpace;
-use crate::data::replica_map::{Holder, ReplicaMap, ReplicaSet};
+use crate::data::replica_map::{ReplicaMap, ReplicaSet};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{NodeId, VolumeId};
 
@@ -62,7 +62,7 @@ pub fn choose_for_small(
         (true, space) => space,
         (false, _) => None,
     };
-    let limiting = group.voters.iter().filter(|node| !keeps_small_bodies(map, **node, look));
+    let limiting = group.holders.iter().filter(|node| !keeps_small_bodies(map, **node, look));
     let fullest = limiting.filter_map(space).min_by_key(|space| space.free_bytes)?;
     if fullest.free_bytes > fullest.total_bytes / 2 {
         return None;
@@ -70,10 +70,10 @@ pub fn choose_for_small(
     let volumes = map.new_volumes().get(&(0, 0))?;
     let is_better = |set: &Arc<ReplicaSet>| {
         matches!(fitness(map, set, look), Fitness::Whole { .. })
-            && set.voters.iter().filter_map(space).any(|space| space.free_bytes > fullest.free_bytes.saturating_mul(2))
+            && set.holders.iter().filter_map(space).any(|space| space.free_bytes > fullest.free_bytes.saturating_mul(2))
     };
     let draws = (0..RANDOM_SAMPLES).map(|_| volumes[(random() % volumes.len() as u64) as usize]);
-    let drawn = draws.filter_map(|volume| map.set_for_holder(Holder::Volume(volume)).ok()).find(is_better);
+    let drawn = draws.filter_map(|volume| map.set_for_volume(volume).ok()).find(is_better);
     match drawn {
         // The group may refuse the body, so any volume will do.
         None if !fullest.takes_objects => choose_among(map, volumes, look, &mut random).ok(),
@@ -100,7 +100,7 @@ fn choose_among(
     // The better of two random ones keeps the disks evenly full, without all writers going to the emptiest.
     let mut found: Vec<(Fitness, Arc<ReplicaSet>)> = Vec::with_capacity(2);
     for _ in 0..RANDOM_SAMPLES {
-        let set = map.set_for_holder(Holder::Volume(draw(volumes)))?;
+        let set = map.set_for_volume(draw(volumes))?;
         let fitness = fitness(map, &set, look);
         if matches!(fitness, Fitness::Whole { .. }) {
             found.push((fitness, set));
@@ -112,7 +112,7 @@ fn choose_among(
     if let Some((_, set)) = found.into_iter().max_by_key(|(fitness, _)| *fitness) {
         return Ok(set);
     }
-    let all = volumes.iter().filter_map(|volume| map.set_for_holder(Holder::Volume(*volume)).ok());
+    let all = volumes.iter().filter_map(|volume| map.set_for_volume(*volume).ok());
     let best = all.map(|set| (fitness(map, &set, look), set)).max_by_key(|(fitness, _)| *fitness);
     match best {
         Some((Fitness::Whole { .. } | Fitness::Partial { .. }, set)) => Ok(set),
@@ -122,7 +122,7 @@ fn choose_among(
 }
 
 fn fitness(map: &ReplicaMap, set: &ReplicaSet, look: DiskStatusFn<'_>) -> Fitness {
-    let holders: Vec<(bool, Option<DiskSpace>)> = set.voters.iter().map(|node| look(*node)).collect();
+    let holders: Vec<(bool, Option<DiskSpace>)> = set.holders.iter().map(|node| look(*node)).collect();
     let needed = set.write_quorum();
     let up = holders.iter().filter(|(is_up, _)| *is_up);
     // A node that was not asked yet probably has space.
@@ -136,7 +136,7 @@ fn fitness(map: &ReplicaMap, set: &ReplicaSet, look: DiskStatusFn<'_>) -> Fitnes
     let wanted = set.preferred_write_quorum(map.failures_to_tolerate()).min(up.clone().count()).max(needed);
     let free_bytes = able.iter().copied().min().unwrap_or(0);
     match able.len() {
-        able if able == holders.len() && set.learners().next().is_none() => Fitness::Whole { free_bytes },
+        able if able == holders.len() && set.newcomers().next().is_none() => Fitness::Whole { free_bytes },
         able if able >= wanted => Fitness::Partial { free_bytes },
         _ if up.count() >= needed => Fitness::Full,
         _ => Fitness::Down,
@@ -146,6 +146,7 @@ fn fitness(map: &ReplicaMap, set: &ReplicaSet, look: DiskStatusFn<'_>) -> Fitnes
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::data::replica_map::ReplicaSetId;
     use crate::metadata::membership::partition_map::PartitionMap;
     use crate::metadata::volume::VolumeRecord;
 
@@ -189,8 +190,8 @@ mod tests {
                 state = onggi_types::id::mix64(state);
                 state
             };
-            match choose(&map, shards_max, &look, random).map_err(|error| error.kind())?.map(|set| set.holder) {
-                Some(Holder::Volume(volume)) => all.insert(volume.0),
+            match choose(&map, shards_max, &look, random).map_err(|error| error.kind())?.map(|set| set.id) {
+                Some(ReplicaSetId::Volume(volume)) => all.insert(volume.0),
                 other => panic!("{other:?}"),
             };
         }
@@ -225,9 +226,9 @@ mod tests {
         let chosen = |taking: &[u32]| {
             let map = map_of(&[&[1, 2], &[1, 2, 3, 6]]).with_new_blobs_in(|volume| taking.contains(&volume.0));
             let chosen = choose(&map, 2, &look, || 0).map_err(|error| error.kind())?;
-            Ok(chosen.map(|set| set.holder))
+            Ok(chosen.map(|set| set.id))
         };
-        let volume = |number| Ok(Some(Holder::Volume(VolumeId(number))));
+        let volume = |number| Ok(Some(ReplicaSetId::Volume(VolumeId(number))));
         assert_eq!((chosen(&[1, 2]), chosen(&[1])), (volume(2), volume(1)));
         assert_eq!(chosen(&[]), Err(ErrorKind::Unavailable), "the group of the owner has no part in it");
     }
@@ -251,8 +252,8 @@ mod tests {
                 )
             };
             let set = ReplicaSet {
-                holder: Holder::Group(crate::id::GroupId(1)),
-                voters: group.map(NodeId).into(),
+                id: ReplicaSetId::Group(crate::id::GroupId(1)),
+                holders: group.map(NodeId).into(),
                 target: group.map(NodeId).into(),
                 data_shards: 0,
                 recoding: Default::default(),
@@ -265,9 +266,9 @@ mod tests {
                     state = onggi_types::id::mix64(state);
                     state
                 };
-                found.insert(choose_for_small(&map, &set, &look, random).map_or(0, |set| match set.holder {
-                    Holder::Volume(volume) => volume.0,
-                    Holder::Group(_) => panic!("{set:?}"),
+                found.insert(choose_for_small(&map, &set, &look, random).map_or(0, |set| match set.id {
+                    ReplicaSetId::Volume(volume) => volume.0,
+                    ReplicaSetId::Group(_) => panic!("{set:?}"),
                 }));
             }
             found.into_iter().collect::<Vec<u32>>()

@@ -349,15 +349,15 @@ async fn a_replica_that_restarts_in_between_counts_only_with_all_chunks() {
 async fn voters_that_change_meanwhile_need_a_majority_of_their_own() {
     let nodes = TestNodes::start(5, 3).await;
     let body = body(BODY_BYTES, 1);
-    for (target, learners, stored) in
+    for (target, newcomers, stored) in
         [([2, 3, 4], [].as_slice(), true), ([3, 4, 5], &[], false), ([3, 4, 5], &[4], true)]
     {
-        nodes.set_replicas(&[1, 2, 3], learners);
+        nodes.set_replicas(&[1, 2, 3], newcomers);
         let mut writer = nodes.node(1).data.client().blob_writer(OWNER, false);
         writer.push(body.clone()).await.expect("goes on its way");
         nodes.set_replicas(&target, &[]);
         let finished = writer.finish().await;
-        assert_eq!(finished.is_ok(), stored, "{target:?} {learners:?}");
+        assert_eq!(finished.is_ok(), stored, "{target:?} {newcomers:?}");
         let Ok(content) = finished else { continue };
         let holders = holders(&nodes, blob_of(&content), &body).await;
         let synced_on = content.synced_on.expect("is a blob");

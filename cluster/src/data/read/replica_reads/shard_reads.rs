@@ -60,7 +60,7 @@ impl Sources {
     }
 
     pub(super) fn row_sources(&self, set: Arc<ReplicaSet>, chunk: ChunkId) -> Option<RowSources> {
-        let data = || set.voters.iter().take(set.data_shards.into());
+        let data = || set.holders.iter().take(set.data_shards.into());
         let lacks_data = data().any(|node| !self.is_fast(*node));
         let recent = self.recent.get(chunk);
         let seeks = self.is_on_hard_disks(&set);
@@ -83,7 +83,7 @@ impl Sources {
         parity_cost: usize,
     ) -> Vec<(NodeId, u8)> {
         let is_uncached = |shard: u8| recent.is_some_and(|recent| !recent.contains(shard));
-        let mut places: Vec<(NodeId, u8)> = set.voters.iter().copied().zip(0..).collect();
+        let mut places: Vec<(NodeId, u8)> = set.holders.iter().copied().zip(0..).collect();
         let cost = |shard: u8| parity_cost * usize::from((shard + 1).saturating_sub(set.data_shards));
         places.sort_by_cached_key(|(node, shard)| {
             let wait = self.loads.pending(*node) + cost(*shard);
@@ -101,7 +101,7 @@ impl Sources {
         let attempts = shards::attempts(&places, |node, shard| self.shard_at(&columns, node, shard));
         // One more read helps only if a few disks are slow, and not all.
         let helps = |next, waited| {
-            let up: Vec<NodeId> = set.voters.iter().copied().filter(|node| self.is_fast(*node)).collect();
+            let up: Vec<NodeId> = set.holders.iter().copied().filter(|node| self.is_fast(*node)).collect();
             up.contains(&next)
                 && self.loads.are_faster(&[next], 1, waited)
                 && self.loads.are_faster(&up, needed, waited)
@@ -129,10 +129,10 @@ impl Sources {
     }
 
     async fn shard(self: &Arc<Self>, columns: Columns, number: u8) -> Result<Bytes> {
-        let node = columns.set.voters.get(usize::from(number)).copied();
+        let node = columns.set.holders.get(usize::from(number)).copied();
         let node = node.ok_or_else(|| Error::new(ErrorKind::Corrupt, format!("there is no shard {number}")))?;
         if self.remote.is_slow(node)
-            && columns.set.voters.iter().filter(|node| self.is_fast(**node)).count()
+            && columns.set.holders.iter().filter(|node| self.is_fast(**node)).count()
                 >= usize::from(columns.set.data_shards)
             && let Ok(bytes) = self.clone().restore(columns.clone(), number).await
         {
@@ -162,8 +162,8 @@ impl Sources {
     fn restore(self: Arc<Self>, columns: Columns, number: u8) -> BoxFuture<'static, Result<Bytes>> {
         Box::pin(async move {
             let set = columns.set.clone();
-            let here = set.voters.contains(&self.node).then_some(self.node);
-            let others = self.remote.by_distance(set.voters.iter().copied().filter(|node| *node != self.node));
+            let here = set.holders.contains(&self.node).then_some(self.node);
+            let others = self.remote.by_distance(set.holders.iter().copied().filter(|node| *node != self.node));
             let mut nodes: Vec<NodeId> = here.into_iter().chain(others).collect();
             nodes.sort_by_cached_key(|node| (!self.is_up(*node), self.remote.is_slow(*node)));
             shards::restore(&set, number, nodes, |node, shard| self.shard_at(&columns, node, shard)).await
