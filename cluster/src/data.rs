@@ -11,6 +11,7 @@ mod erasure;
 mod garbage;
 mod group_state;
 mod node;
+mod pre_volume;
 mod read;
 mod remote_chunks;
 mod repair;
@@ -54,15 +55,15 @@ pub use encryption::{DataKey, EncryptionOptions};
 pub use garbage::{SweepOptions, SweepStatus};
 pub use group_state::{GroupState, GroupStates};
 pub use node::{DataNode, DataNodeOptions};
+pub use pre_volume::backfills::Backfills;
+pub use pre_volume::backfills::{FillReport, GroupFill, ask as ask_fill_report};
+#[cfg(test)]
+pub use pre_volume::passes::Walk;
 pub use read::ContentStream;
 pub use read::readers::ReadPin;
 pub use repair::RepairOptions;
 pub use repair::RepairRate;
-pub use repair::backfills::Backfills;
-pub use repair::backfills::{FillReport, GroupFill, ask as ask_fill_report};
 pub(crate) use repair::holdings::BlobAvailability;
-#[cfg(test)]
-pub use repair::passes::Walk;
 pub use repair::recoder::FinishRecoding;
 pub use repair::volume_sync::JoinPlacement;
 pub use replica_map::{ReplicaMap, ReplicaMapWatch, ReplicaSet};

@@ -8,8 +8,8 @@ use onggi_storage_engine::env::Clock;
 
 use crate::data::erasure::shard_bytes;
 use crate::data::garbage::FreedQueue;
+use crate::data::pre_volume::passes::PassSchedule;
 use crate::data::repair::RepairQueue;
-use crate::data::repair::passes::PassSchedule;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, GroupId};
 use crate::metadata::segments::stored_bytes;

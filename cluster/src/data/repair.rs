@@ -3,9 +3,7 @@
 //!
 //! Invariant: only verified bytes are appended, and only for blobs that are referenced, or are about to be.
 
-pub(crate) mod backfills;
 pub(crate) mod holdings;
-pub(crate) mod passes;
 mod queue;
 mod rate;
 pub(crate) mod recoder;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::data::repair::backfills::GroupFill;
+use crate::data::pre_volume::backfills::GroupFill;
 use crate::id::GroupId;
 use crate::metadata::field::{Field, Record};
 

@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::data::blob_changes::BlobLayout;
 use crate::data::group_state::GroupStates;
-use crate::data::repair::backfills::GroupFill;
+use crate::data::pre_volume::backfills::GroupFill;
 use crate::data::repair::{FETCHES_MAX, RepairQueue, Repairer};
 use crate::data::replica_map::ReplicaMapWatch;
 use crate::error::{Error, ErrorKind, Result};

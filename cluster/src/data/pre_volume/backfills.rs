@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::data::counters::Counters;
 use crate::data::group_state::GroupStates;
-use crate::data::repair::passes::{BackfillProgress, Passes};
+use crate::data::pre_volume::passes::{BackfillProgress, Passes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId};
 use crate::metadata::field::{Field, Record};
@@ -153,9 +153,9 @@ mod tests {
     use onggi_types::format::Record;
     use tokio::time::Instant;
 
-    use crate::data::repair::backfills::{Backfills, FillReport, GroupFill, Request};
+    use crate::data::pre_volume::backfills::{Backfills, FillReport, GroupFill, Request};
 
-    use crate::data::repair::passes::BackfillProgress;
+    use crate::data::pre_volume::passes::BackfillProgress;
 
     use crate::id::{GroupId, NodeId};
 

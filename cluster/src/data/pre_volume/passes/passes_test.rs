@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::walk::Walk;
 use crate::data::blob_changes::BlobLayout;
-use crate::data::repair::backfills::Backfills;
+use crate::data::pre_volume::backfills::Backfills;
 use crate::data::testing::test_nodes::{CHUNK_BYTES, GROUP, OWNER, TestNode, TestNodes, body, layout_of};
 use crate::id::{BlobId, BucketId, NodeId, OwnerKey, UploadId, VersionId};
 use crate::metadata::key::{BucketSpace, OwnerSpace, Referent};
