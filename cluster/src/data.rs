@@ -244,9 +244,9 @@ impl DataClient {
         self.pin([&content]).attach_to(Box::pin(stored.map_ok(Piece::into_bytes)))
     }
 
-    /// Fails if no disk takes a new body of this owner at the moment.
-    pub fn check_space(&self, owner: OwnerKey) -> Result<()> {
-        self.inner.destination.check_space(owner)
+    /// Fails if no disk takes a new body at the moment.
+    pub fn check_space(&self) -> Result<()> {
+        self.inner.destination.check_space()
     }
 
     /// Reads and verifies `range` of `content`, which has `bytes` in total. The caller resolves `Content::Parts`

@@ -23,7 +23,7 @@ use crate::id::{BucketId, ClusterId, GroupId, NodeId, TokenId, UserId};
 use crate::metadata::command::Change;
 use crate::metadata::key::OwnerSpace;
 use crate::metadata::membership::AuthorityRecord;
-use crate::metadata::object::command::{PutObject, VersionSelector};
+use crate::metadata::object::command::{NewContent, PutObject, VersionSelector};
 use crate::metadata::object::{self, VersionKind};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
@@ -63,16 +63,20 @@ struct Nodes {
 impl Nodes {
     /// Founds a cluster with one node.
     async fn found() -> Self {
-        Self::found_with(ClusterOptions::default().gone_after).await
+        Self::found_at(Level::NEWEST).await
     }
 
-    async fn found_with(gone_after: Duration) -> Self {
+    /// Founds a cluster with a release that writes up to `level`.
+    async fn found_at(level: Level) -> Self {
+        Self::found_with(level, ClusterOptions::default().gone_after).await
+    }
+
+    async fn found_with(newest_level: Level, gone_after: Duration) -> Self {
         let authority = Authority::create(CLUSTER, 1_790_000_000_000).unwrap().seal(&SecretBox::new(&KEY.0)).unwrap();
         let network = Network::new(NetworkOptions::default());
         let directories = BTreeMap::new();
         let running = BTreeMap::new();
         let faults = BTreeMap::new();
-        let newest_level = Level::FIRST;
         let raft = RaftOptions { start_timeout: WAIT_MAX, ..RaftOptions::default() };
         let mut nodes = Self { network, directories, running, faults, authority, gone_after, newest_level, raft };
         nodes.run(FIRST).await;
@@ -164,6 +168,16 @@ impl Nodes {
         .await;
     }
 
+    /// Waits until every running node knows that all groups are migrated, and that each volume has three copies.
+    async fn wait_for_three_copies(&self) {
+        let is_done = |cluster: &Cluster| {
+            let placement = cluster.placement();
+            placement.groups_in_volumes().len() == placement.groups.len()
+                && placement.volumes.values().all(|volume| volume.is_settled() && volume.holders.len() == 3)
+        };
+        self.wait("every volume has three copies", || self.running.values().all(is_done)).await;
+    }
+
     async fn wait(&self, what: &str, done: impl Fn() -> bool) {
         let deadline = Instant::now() + WAIT_MAX;
         while !done() {
@@ -196,7 +210,17 @@ async fn put(cluster: &Cluster, bucket: BucketId, key: &str, body: &Bytes) -> cr
     let owner = UserId::ROOT.owner_key();
     let mut writer = cluster.data().blob_writer(owner, false);
     writer.push(body.clone()).await?;
-    let put = PutObject { content: writer.finish().await?, ..put_object(bucket, key) };
+    commit_object(cluster, bucket, key, writer.finish().await?).await
+}
+
+async fn commit_object(
+    cluster: &Cluster,
+    bucket: BucketId,
+    key: &str,
+    content: NewContent,
+) -> crate::error::Result<Outcome> {
+    let owner = UserId::ROOT.owner_key();
+    let put = PutObject { content, ..put_object(bucket, key) };
     cluster.metadata().commit(Change::Owner { owner, change: OwnerChange::put_object(put) }).await
 }
 
@@ -311,7 +335,7 @@ async fn a_node_that_is_cut_off_knows_it_whoever_led() {
 /// A node that counts what is left to copy need not be the one that decides it.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_hears_from_the_rebalancer_who_is_gone() {
-    let mut nodes = Nodes::found_with(Duration::from_secs(1)).await;
+    let mut nodes = Nodes::found_with(Level::NEWEST, Duration::from_secs(1)).await;
     for node in [NodeId(2), NodeId(3)] {
         nodes.admit(node).await;
         nodes.run(node).await;
@@ -406,6 +430,7 @@ async fn a_full_disk_refuses_where_it_leads_and_nowhere_else() {
         nodes.run(node).await;
     }
     nodes.placed_on(&[1, 2, 3]).await;
+    nodes.wait_for_three_copies().await;
     let group = nodes.on(FIRST).placement().group_of(UserId::ROOT.owner_key());
     let small = Bytes::from_static(b"small");
     let large = Bytes::from(vec![7; 300_000]);

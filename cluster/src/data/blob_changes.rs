@@ -52,7 +52,8 @@ impl BlobChanges {
     }
 
     /// Reports blobs that got their first reference, in a group of several nodes. Each node then checks whether it has
-    /// all chunks. Blobs in volumes are skipped, because their writer notifies the holders that lack chunks.
+    /// all chunks. Only blobs of release 0.1.0 need that. The writer of a blob in a volume notifies the holders that lack
+    /// chunks.
     pub fn referenced(&self, mut blobs: Vec<BlobLayout>) {
         blobs.retain(|layout| layout.blob.volume().is_none());
         if !blobs.is_empty() {

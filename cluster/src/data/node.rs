@@ -122,7 +122,7 @@ impl DataNode {
             metadata: metadata.clone(),
             remote: remote.clone(),
             replicas: replicas.clone(),
-            level: options.level,
+            level: options.level.clone(),
             repairs: queues.repairs.clone(),
             counters: counters.clone(),
         });
@@ -132,6 +132,7 @@ impl DataNode {
             remote: remote.clone(),
             reads: reads.clone(),
             replicas: replicas.clone(),
+            level: options.level,
             spaces: spaces.clone(),
             intakes: intakes.clone(),
             conditions: conditions.clone(),
@@ -331,6 +332,11 @@ impl DataNode {
     #[cfg(test)]
     pub(super) fn passes(&self) -> &Passes {
         &self.passes
+    }
+
+    #[cfg(test)]
+    pub(super) fn volume_sync(&self) -> &VolumeSync {
+        &self.volume_sync
     }
 
     #[cfg(test)]

@@ -1,6 +1,6 @@
-//! Maps blobs and owners to the nodes that hold their bytes: chunks are in volumes, and everything else is with the
-//! owner's group. The data path learns of changes through a `watch`. `placement` decides the mapping, and the system
-//! group records it.
+//! Maps blobs and owners to the nodes that hold their bytes: chunks are in volumes, and inline blobs are with the
+//! owner's group. So are the chunks of release 0.1.0 until they are migrated (`pre_volume`). The data path learns of
+//! changes through a `watch`. `placement` decides the mapping, and the system group records it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -73,6 +73,16 @@ impl From<&VolumeRecord> for ReplicaSet {
 }
 
 impl ReplicaSet {
+    /// Returns the volume of a set that was chosen for a new blob. Fails for a group, which takes no chunks.
+    pub fn volume(&self) -> Result<VolumeId> {
+        match self.id {
+            ReplicaSetId::Volume(volume) => Ok(volume),
+            ReplicaSetId::Group(group) => {
+                Err(Error::new(ErrorKind::Internal, format!("group {} was chosen for a new blob", group.0)))
+            }
+        }
+    }
+
     /// Returns the members that are being added.
     pub fn newcomers(&self) -> impl Iterator<Item = Member> {
         let new = newcomers(&self.holders, &self.target, self.data_shards > 0);
@@ -280,6 +290,18 @@ impl ReplicaMap {
         }
         self.old.sort_unstable_by_key(|old| old.owners.first);
         self
+    }
+
+    /// Removes all volumes. Unlike in a new cluster, uploads do not wait for volumes with copies afterwards.
+    #[cfg(test)]
+    pub fn without_volumes(self) -> Self {
+        Self { volumes: BTreeMap::new(), new: BTreeMap::from([((0, 0), Vec::new())]), old: Vec::new(), ..self }
+    }
+
+    /// Returns `false` until the cluster has created its first volumes with copies. Those with shards may come earlier,
+    /// but do not take blobs of every size.
+    pub fn has_first_volumes(&self) -> bool {
+        self.new.contains_key(&(0, 0))
     }
 
     /// Restricts new blobs to the volumes for which `takes` is true.

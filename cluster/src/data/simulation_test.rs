@@ -1,7 +1,7 @@
 //! Simulates three replicas under random puts, commits, deletes, crashes, network partitions, damaged answers, damaged
 //! disks, repairs and sweeps. During the run, acknowledged data is durable on a majority, no read returns other bytes,
 //! and no sweep frees a referenced blob. In the end every referenced blob is complete on every replica, and all other
-//! chunks are gone.
+//! chunks are gone. Every third run has the blobs of release 0.1.0, and no volumes.
 //!
 //! The seed of a failed run is in its message. `ONGGI_TEST_SEED` repeats it, and `ONGGI_TEST_ROUNDS` makes more runs.
 
@@ -26,13 +26,14 @@ use crate::metadata::owner_change::OwnerChange;
 use crate::peer::{Caller, Handlers, Method, Payload};
 use crate::testing::put_object;
 
-const RUNS: u64 = 8;
+const RUNS: u64 = 12;
 const STEPS: usize = 90;
 const NODES: [u64; 3] = [1, 2, 3];
 const KEYS: u32 = 4;
 
 struct World {
     nodes: TestNodes,
+    has_volumes: bool,
     dice: StdRng,
     commands: u64,
     /// The objects that a reader would see, and their bytes.
@@ -76,8 +77,12 @@ async fn whatever_happens_to_one_replica_nothing_referenced_is_lost_and_nothing_
 
 impl World {
     async fn new(seed: u64) -> Self {
+        let has_volumes = !seed.is_multiple_of(3);
+        let nodes =
+            if has_volumes { TestNodes::start(3, 3).await } else { TestNodes::start_without_volumes(3, 3).await };
         let mut world = Self {
-            nodes: TestNodes::start(3, 3).await,
+            nodes,
+            has_volumes,
             dice: StdRng::seed_from_u64(seed),
             commands: 0,
             referenced: BTreeMap::new(),
@@ -92,7 +97,8 @@ impl World {
     async fn step(&mut self) {
         match self.dice.random_range(0..100) {
             0..20 => self.put().await,
-            20..25 => self.put_while_one_restarts().await,
+            20..25 if self.has_volumes => self.put_while_one_restarts().await,
+            20..25 => self.restart().await,
             25..45 => self.commit_pending(),
             45..52 => self.delete(),
             52..65 => {
@@ -145,7 +151,9 @@ impl World {
         if self.is(taker, Trouble::Down) {
             return;
         }
-        match self.nodes.node(taker).put(&body).await {
+        let node = self.nodes.node(taker);
+        let stored = if self.has_volumes { node.put(&body).await } else { node.put_like_first_release(&body).await };
+        match stored {
             Ok(content) => self.acknowledged(content, body).await,
             Err(error) => {
                 assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
@@ -380,8 +388,12 @@ impl World {
                 }
             }
         }
-        // This is longer than any pause between attempts.
-        for _ in 0..4 {
+        self.repair_until_attempts_are_used_up().await;
+    }
+
+    async fn repair_until_attempts_are_used_up(&mut self) {
+        // This is longer than any pause between attempts. The job of a blob without a reference uses all its attempts.
+        for _ in 0..14 {
             self.pass_time(Duration::from_secs(61));
             for node in NODES {
                 repair(self.nodes.node(node)).await;
@@ -396,7 +408,7 @@ impl World {
                 assert!(is_whole(node, &layout_of(content)).await, "{key} is not whole on {:?}", node.id);
                 assert!(node.stored(layout_of(content).blob).await == *body, "{key} on {:?}", node.id);
             }
-            assert_eq!(node.data.replication_status().repair.queued, 0);
+            assert!(!node.data.queues().repairs.has_needed_jobs());
             let is_referenced = |blob| self.referenced.values().any(|(content, _)| layout_of(content).blob == blob);
             let damaged = node.engine.chunk_store().damaged();
             assert!(!damaged.iter().any(|damaged| is_referenced(damaged.chunk.blob())), "{damaged:?}");
@@ -417,6 +429,11 @@ impl World {
             let stored: BTreeSet<BlobId> = self.nodes.node(node).blobs().await.into_iter().collect();
             assert_eq!(stored, referenced, "on node {node}");
         }
+        // A damaged chunk of a deleted blob is queued again and again until it is freed.
+        self.repair_until_attempts_are_used_up().await;
+        for node in self.nodes.all() {
+            assert_eq!(node.data.replication_status().repair.queued, 0);
+        }
         self.check_whole().await;
     }
 }
@@ -429,6 +446,7 @@ async fn is_whole(node: &TestNode, layout: &BlobLayout) -> bool {
 async fn repair(node: &TestNode) {
     node.data.repairer().add_damaged();
     node.repair().await;
+    node.data.volume_sync().compare_all_volumes().await;
     node.replica.changes.records_replaced(node.replica.group);
     node.data.passes().run_next_pass(&CancellationToken::new()).await;
 }
@@ -459,5 +477,6 @@ fn lying(node: &TestNode) -> Handlers {
     Handlers::new()
         .with(Method::CHUNK_APPEND, pass(Method::CHUNK_APPEND, false))
         .with(Method::CHUNK_SYNC, pass(Method::CHUNK_SYNC, false))
+        .with(Method::BLOB_REFERENCES, pass(Method::BLOB_REFERENCES, false))
         .with(Method::CHUNK_READ, pass(Method::CHUNK_READ, true))
 }

@@ -3,6 +3,8 @@
 //!
 //! Invariant: the content that `finish` returns is durable, or contains the bytes itself.
 
+#[cfg(test)]
+mod first_release;
 pub(crate) mod inbound;
 pub(crate) mod intakes;
 pub(crate) mod open_blobs;
@@ -38,9 +40,11 @@ use crate::data::write::open_blobs::OpenBlob;
 use crate::data::write::relocation::Backlog;
 use crate::data::write::replicated_blob::{Replica, ReplicaWaitOutcome, ReplicatedBlob};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BlobId, ChunkId, NodeId, OwnerKey};
+use crate::format_level::FormatLevel;
+use crate::id::{BlobId, ChunkId, NodeId, OwnerKey, VolumeId};
 use crate::metadata::object::command::NewContent;
 use crate::metadata::segments::stored_bytes;
+use crate::metadata::system_change::SystemChange;
 
 /// The most chunks of one body in flight to one replica: one is written while the next one fills, and a second one
 /// keeps a slow write from blocking the socket. With the chunk that fills, a body holds at most three chunks in memory.
@@ -48,6 +52,9 @@ const APPENDS_IN_FLIGHT_MAX: usize = 2;
 
 /// Chunk numbers are u32. The largest body has far fewer chunks, so this only protects the arithmetic.
 const CHUNKS_MAX: u32 = u32::MAX;
+
+/// How long an upload waits for the first volumes of a cluster. Creating them takes about a second.
+const FIRST_VOLUMES_WAIT_MAX: Duration = Duration::from_secs(15);
 
 pub struct BlobWriter {
     destination: Arc<Destination>,
@@ -135,10 +142,14 @@ impl BlobWriter {
         let chunk_bytes = self.options.chunk_bytes as usize;
         self.bytes += bytes.len() as u64;
         if !self.may_stay_inline() && self.way.is_none() {
+            if !self.destination.has_first_volumes() {
+                // The future is boxed, because it is rare, and would enlarge that of every upload.
+                Box::pin(self.destination.wait_for_first_volumes()).await?;
+            }
             // A body that cannot be stored is refused at its first bytes. Where there are volumes with shards, the
             // choice of volume has to wait, because it also depends on the length of the body.
             if self.destination.data_shards_max() > 0 {
-                self.destination.check_space(self.blob.id().owner())?;
+                self.destination.check_space()?;
             } else {
                 self.begin(0)?;
             }
@@ -212,24 +223,17 @@ impl BlobWriter {
         }
         let blob = self.blob.id();
         let layout = BlobLayout::for_body(blob, self.bytes, chunk_bytes);
-        let synced_on = match self.way.take() {
-            Some(WriteTarget::Local(way)) => {
-                way.finish().await?;
-                vec![self.destination.node()]
-            }
+        match self.way.take() {
+            Some(WriteTarget::Local(way)) => way.finish().await?,
             Some(WriteTarget::Replicated(way)) => way.finish(layout),
             None => return Err(Error::new(ErrorKind::Internal, "the body has no destination")),
-        };
+        }
         // Other replicas have checked this themselves, after their sync.
         if let Ok(set) = self.destination.replicas.borrow().set_for_blob(blob) {
             set.check_unsealed()?;
         }
         self.abandoned = None;
-        match blob.volume() {
-            // The voters of the owner's group do not store a blob that is in a volume.
-            Some(_) => Ok(NewContent::in_volume(blob, self.bytes, chunk_bytes)),
-            None => Ok(NewContent::blob(blob, self.bytes, chunk_bytes, synced_on)),
-        }
+        Ok(NewContent::in_volume(blob, self.bytes, chunk_bytes))
     }
 
     fn may_stay_inline(&self) -> bool {
@@ -238,7 +242,8 @@ impl BlobWriter {
 
     /// Opens a volume for a small body if it should not be stored inline, and returns whether it did.
     fn begin_small(&mut self) -> Result<bool> {
-        let Some((blob, set)) = self.destination.place_small(self.blob.id()) else { return Ok(false) };
+        let Some(set) = self.destination.place_small(self.blob.id().owner()) else { return Ok(false) };
+        let blob = self.destination.blob_in(set.volume()?, self.blob.id());
         self.open_target(blob, set)?;
         Ok(true)
     }
@@ -248,17 +253,14 @@ impl BlobWriter {
     fn begin(&mut self, first: usize) -> Result<&mut WriteTarget> {
         if self.way.is_none() {
             let shards_max = self.options.data_shards_max(first);
-            let (blob, set) = if self.options.is_seek_bound(first) {
-                self.destination.place_for_one_seek(self.blob.id(), shards_max)?
+            let set = if self.options.is_seek_bound(first) {
+                self.destination.place_for_one_seek(shards_max)?
             } else {
-                self.destination.place(self.blob.id(), shards_max)?
+                self.destination.place(shards_max)?
             };
-            let blob = match (self.restored_bytes, set.id) {
-                (None, _) => blob,
-                (Some(_), ReplicaSetId::Volume(volume)) => self.blob.id().moved_to(volume),
-                (Some(_), ReplicaSetId::Group(_)) => {
-                    return Err(Error::new(ErrorKind::Unavailable, "no volume takes data"));
-                }
+            let blob = match self.restored_bytes {
+                None => self.destination.blob_in(set.volume()?, self.blob.id()),
+                Some(_) => self.blob.id().moved_to(set.volume()?),
             };
             self.open_target(blob, set)?;
         }
@@ -269,10 +271,9 @@ impl BlobWriter {
         if blob != self.blob.id() {
             self.blob.replace(blob);
         }
-        let may_move = matches!(set.id, ReplicaSetId::Volume(_));
         self.way = Some(match self.destination.local_store_if_sole_member(&set) {
             Some(chunks) => WriteTarget::Local(LocalBlob::new(chunks)),
-            None => WriteTarget::Replicated(Box::new(ReplicatedBlob::begin(self.destination.clone(), set, may_move)?)),
+            None => WriteTarget::Replicated(Box::new(ReplicatedBlob::begin(self.destination.clone(), set, true)?)),
         });
         Ok(())
     }
@@ -326,6 +327,7 @@ pub struct DestinationParts {
     pub remote: RemoteChunks,
     pub reads: ReplicaReads,
     pub replicas: ReplicaMapWatch,
+    pub level: FormatLevel,
     pub spaces: DiskSpaces,
     pub intakes: DiskWriteRates,
     pub conditions: Conditions,
@@ -341,6 +343,7 @@ pub struct Destination {
     remote: RemoteChunks,
     reads: ReplicaReads,
     replicas: ReplicaMapWatch,
+    level: FormatLevel,
     spaces: DiskSpaces,
     random: Arc<dyn Random>,
     /// A counter that makes the IDs of the blobs in a volume unique.
@@ -360,6 +363,7 @@ impl Destination {
             remote,
             reads,
             replicas,
+            level,
             spaces: disk_spaces,
             intakes,
             conditions,
@@ -376,6 +380,7 @@ impl Destination {
             remote,
             reads,
             replicas,
+            level,
             spaces: disk_spaces,
             random,
             blobs,
@@ -392,31 +397,47 @@ impl Destination {
         self.replicas.borrow().new_volumes().keys().last().map_or(0, |(data, _)| *data)
     }
 
-    /// Chooses where a new blob goes. Its ID changes if that is a volume. It is divided into at most `shards_max` shards.
-    fn place(&self, blob: BlobId, shards_max: u64) -> Result<(BlobId, Arc<ReplicaSet>)> {
+    fn has_first_volumes(&self) -> bool {
+        self.replicas.borrow().has_first_volumes()
+    }
+
+    /// Waits for the first volumes of a cluster that was just founded, or upgraded from release 0.1.0.
+    async fn wait_for_first_volumes(&self) -> Result<()> {
+        self.check_space()?;
+        if !self.level.has_reached(SystemChange::VOLUMES_LEVEL).await {
+            let context = "large objects can be stored again when no machine of the cluster runs release 0.1.0: \
+                           upgrade or remove those that `onggi admin node list` shows";
+            return Err(Error::new(ErrorKind::Unavailable, context));
+        }
+        let mut replicas = self.replicas.clone();
+        let created = tokio::time::timeout(FIRST_VOLUMES_WAIT_MAX, replicas.wait_for(|map| map.has_first_volumes()));
+        if created.await.is_ok_and(|map| map.is_ok()) {
+            Ok(())
+        } else {
+            Err(Error::new(ErrorKind::Unavailable, "the cluster has no volumes yet: too few disks can take objects"))
+        }
+    }
+
+    /// Chooses the volume of a new blob, which is divided into at most `shards_max` shards.
+    fn place(&self, shards_max: u64) -> Result<Arc<ReplicaSet>> {
         let map = self.replicas.borrow().clone();
         let random = || self.random.next_u64();
         let fast = volume_choice::choose(&map, shards_max, &|node| self.disk_status_unless_slow(node), random);
-        match fast.or_else(|_| volume_choice::choose(&map, shards_max, &|node| self.disk_status(node), random))? {
-            Some(set) => {
-                let set = self.avoid_unresponsive_disks(&map, &set).unwrap_or(set);
-                Ok((self.blob_in(&set, blob), set))
-            }
-            None => Ok((blob, map.set_for_owner(blob.owner())?)),
-        }
+        let set = fast.or_else(|_| volume_choice::choose(&map, shards_max, &|node| self.disk_status(node), random))?;
+        Ok(self.avoid_unresponsive_disks(&map, &set).unwrap_or(set))
     }
 
     /// Like `place`, but chooses full copies if there are metadata disks, or if a read of the shards would need several
     /// hard disks.
-    fn place_for_one_seek(&self, blob: BlobId, shards_max: u64) -> Result<(BlobId, Arc<ReplicaSet>)> {
+    fn place_for_one_seek(&self, shards_max: u64) -> Result<Arc<ReplicaSet>> {
         let map = self.replicas.borrow().clone();
         if map.metadata_disks().is_empty() {
-            let (placed, set) = self.place(blob, shards_max)?;
+            let set = self.place(shards_max)?;
             if map.seeks_to_read(&set, self.chunks.is_rotational()) <= 1 {
-                return Ok((placed, set));
+                return Ok(set);
             }
         }
-        self.place(blob, 0)
+        self.place(0)
     }
 
     /// If `set` has an unresponsive disk, returns another volume with the same code that has none. A hung disk counts
@@ -425,26 +446,25 @@ impl Destination {
         let is_silent = |node: &NodeId| self.intakes.is_silent(*node);
         set.holders.iter().find(|node| is_silent(node))?;
         let look = |node| if is_silent(&node) { (false, None) } else { self.disk_status_unless_slow(node) };
-        let other = volume_choice::choose(map, set.data_shards.into(), &look, || self.random.next_u64()).ok()??;
+        let other = volume_choice::choose(map, set.data_shards.into(), &look, || self.random.next_u64()).ok()?;
         let code = |set: &ReplicaSet| (set.data_shards, set.holders.len());
         (code(&other) == code(set) && !other.holders.iter().any(is_silent)).then_some(other)
     }
 
     /// Chooses a volume for a small blob. Returns `None` if it should be stored inline in the command.
-    fn place_small(&self, blob: BlobId) -> Option<(BlobId, Arc<ReplicaSet>)> {
+    fn place_small(&self, owner: OwnerKey) -> Option<Arc<ReplicaSet>> {
         let map = self.replicas.borrow().clone();
-        let group = map.set_for_owner(blob.owner()).ok()?;
+        let group = map.set_for_owner(owner).ok()?;
         let look = |node| self.disk_status_unless_slow(node);
         let random = || self.random.next_u64();
         let has_enough = |node: &NodeId| {
             self.conditions.has_large_database(*node) && !volume_choice::keeps_small_bodies(&map, *node, &look)
         };
-        let set = if group.holders.iter().any(has_enough) {
-            volume_choice::choose(&map, 0, &look, random).ok()??
+        if group.holders.iter().any(has_enough) {
+            volume_choice::choose(&map, 0, &look, random).ok()
         } else {
-            volume_choice::choose_for_small(&map, &group, &look, random)?
-        };
-        Some((self.blob_in(&set, blob), set))
+            volume_choice::choose_for_small(&map, &group, &look, random)
+        }
     }
 
     fn disk_status(&self, node: NodeId) -> (bool, Option<DiskSpace>) {
@@ -457,16 +477,19 @@ impl Destination {
     }
 
     /// Returns the ID that a new blob has in this volume.
-    fn blob_in(&self, set: &ReplicaSet, blob: BlobId) -> BlobId {
-        let ReplicaSetId::Volume(volume) = set.id else { return blob };
+    fn blob_in(&self, volume: VolumeId, blob: BlobId) -> BlobId {
         // No other node writes blobs with these 16 bits, and this one uses a number again after 2^24 blobs.
         let unique = self.node.0 << 24 | self.blobs.fetch_add(1, Ordering::Relaxed) & 0xFF_FFFF;
         let placed = BlobId::in_volume(blob.owner(), blob.created_ms(), volume, unique);
         if blob.is_encrypted() { placed.encrypted() } else { placed }
     }
 
-    pub fn check_space(&self, owner: OwnerKey) -> Result<()> {
-        self.place(BlobId::new(owner, 0, 0), 0)?;
+    pub fn check_space(&self) -> Result<()> {
+        // Without volumes with copies, the first ones may still come in time, or the body may get shards.
+        let has_copies = self.replicas.borrow().new_volumes().get(&(0, 0)).is_some_and(|volumes| !volumes.is_empty());
+        if has_copies {
+            self.place(0)?;
+        }
         if self.has_space() { Ok(()) } else { Err(Error::new(ErrorKind::Full, "all disks are full")) }
     }
 
@@ -484,10 +507,7 @@ impl Destination {
 
     /// Returns on how many holders a body should be durable before it is acknowledged, as long as they are healthy.
     fn preferred_write_quorum(&self, set: &ReplicaSet) -> usize {
-        match set.id {
-            ReplicaSetId::Volume(_) => set.preferred_write_quorum(self.replicas.borrow().failures_to_tolerate()),
-            ReplicaSetId::Group(_) => set.write_quorum(),
-        }
+        set.preferred_write_quorum(self.replicas.borrow().failures_to_tolerate())
     }
 
     /// Notifies a node that it lacks part of a blob that is about to be referenced. If the message is lost, the node is
@@ -504,10 +524,6 @@ impl Destination {
     /// Returns this node's own store, if it is the only replica.
     pub fn local_store_if_sole_member(&self, set: &ReplicaSet) -> Option<ChunkStore> {
         set.is_sole_member(self.node).then(|| self.chunks.clone())
-    }
-
-    pub fn node(&self) -> NodeId {
-        self.node
     }
 
     pub fn replica(&self, node: NodeId) -> Replica {

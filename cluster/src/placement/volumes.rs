@@ -151,9 +151,13 @@ pub fn steps(disks: &[DiskView], aim: VolumeGoal, volumes: &[VolumeRecord]) -> V
             count_by_node(volumes.iter().filter(|volume| (volume.data_shards, volume.parity_shards()) == shards));
         let missing = (first..).take(wanted.saturating_sub(new.get(&shards).copied().unwrap_or(0)));
         let holders: Vec<Vec<NodeId>> = missing.map(|number| present.place(VolumeId(number), width)).collect();
+        // Without any volume, no large blob can be stored. So the first volumes do not wait for a host that is full or
+        // away, and get their last copy later.
+        let are_first_copies = volumes.is_empty() && shards == COPIES && all.by_host;
+        let width_min = if are_first_copies { majority(width) } else { width };
         // Without space for all of them, a later plan creates them. Each command names the last existing volume, so a
         // plan has only one.
-        if !holders.is_empty() && holders.iter().all(|holders| holders.len() == width) {
+        if !holders.is_empty() && holders.iter().all(|holders| holders.len() >= width_min) {
             steps.push(VolumeStep::Create { data_shards, holders });
             break;
         }

@@ -26,12 +26,13 @@ use crate::cluster::Cluster;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{NodeId, UploadId};
 use crate::metadata::command::Change;
-use crate::metadata::object::command::{DeleteObject, PutObject, VersionSelector, WriteCondition};
+use crate::metadata::object::command::{DeleteObject, NewContent, PutObject, VersionSelector, WriteCondition};
 use crate::metadata::object::lock::ObjectLock;
 use crate::metadata::object::query::ListObjects;
 use crate::metadata::object::{self, Content, ETag, ObjectHeaders, ObjectRecord, VersionKind, VersionOptions};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::system_change::SystemChange;
 use crate::metadata::upload::{self, CompleteUpload, NewPart, PartReference};
 use crate::metadata::view::MetadataView;
 use crate::testing::put_object;
@@ -175,11 +176,7 @@ impl Client {
         let value = self.records.new_value(false);
         let (condition, write_condition) = self.any_condition();
         let action = Action::Put { value, condition };
-        let stored = while_up(up, async {
-            let mut writer = up.cluster.data().blob_writer(owner.owner, is_encrypted(value));
-            writer.push(body(value)).await?;
-            writer.finish().await
-        });
+        let stored = while_up(up, store(up, owner, value));
         // Nothing refers to the bytes yet, so a failure has no effect.
         let content = stored.await.ok()?;
         let put = PutObject {
@@ -215,11 +212,7 @@ impl Client {
             lock: ObjectLock::NONE,
         };
         commit(up, owner, create).await.ok()?;
-        let stored = while_up(up, async {
-            let mut writer = up.cluster.data().blob_writer(owner.owner, is_encrypted(value));
-            writer.push(body(value)).await?;
-            writer.finish().await
-        });
+        let stored = while_up(up, store(up, owner, value));
         let content = stored.await.ok()?;
         let md5 = tag(value, false).md5;
         let part = NewPart { number: 1, content, md5, checksum: None };
@@ -377,6 +370,17 @@ async fn while_up<T>(up: &Up, work: impl Future<Output = Result<T>>) -> Result<T
         () = up.end.cancelled() => Err(Error::new(ErrorKind::Unavailable, "the node went down")),
         done = work => done,
     }
+}
+
+/// Stores the body of a value. Before there are volumes, this stands for an upload through a node of release 0.1.0.
+async fn store(up: &Up, owner: Owner, value: Value) -> Result<NewContent> {
+    let data = up.cluster.data();
+    if up.cluster.metadata().level() < SystemChange::VOLUMES_LEVEL && up.cluster.placement().volumes.is_empty() {
+        return data.write_like_first_release(owner.owner, body(value)).await;
+    }
+    let mut writer = data.blob_writer(owner.owner, is_encrypted(value));
+    writer.push(body(value)).await?;
+    writer.finish().await
 }
 
 async fn commit(up: &Up, owner: Owner, change: OwnerChange) -> std::result::Result<Outcome, Failed> {

@@ -32,7 +32,7 @@ impl DriveService {
     pub async fn begin_parts(&self, actor: &Actor, target: &FileTarget, bytes: u64) -> Result<PartsUpload> {
         target.check_texts()?;
         let owner = actor.principal.owner_key();
-        self.data.check_space(owner)?;
+        self.data.check_space()?;
         let bucket =
             self.read(actor, move |view, tree| bucket::query::bucket_by_id(view, owner, tree.0.bucket)).await?;
         let bucket = bucket.ok_or(Error::Vanished)?;

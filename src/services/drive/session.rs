@@ -100,7 +100,7 @@ impl DriveService {
     /// stays unchanged.
     pub async fn create_session_with_id(&self, actor: &Actor, session: UploadId, new: NewSession) -> Result<UploadId> {
         check_media_type(new.details.media_type.as_deref())?;
-        self.data.check_space(actor.principal.owner_key())?;
+        self.data.check_space()?;
         let details = SessionDetails { begun_in: actor.member.as_ref().map(SharedPlace::from_member), ..new.details };
         let create = CreateSession {
             session,

@@ -145,7 +145,7 @@ impl MultipartService {
                 options.headers = drive.inherit_private_flag(path, options.headers).await?;
             }
         }
-        self.data.check_space(in_bucket.owner)?;
+        self.data.check_space()?;
         let rules = in_bucket.found.unwrap_or_default();
         let expiry = rules.upload_expiry(target.key.as_str(), fresh::unix_ms()).map(Expiry::from);
         let bucket = in_bucket.bucket.id;

@@ -18,9 +18,8 @@ const SECRET: Bytes = Bytes::from_static(b"a canary in a closed jar");
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_encrypted_body_can_be_read_in_a_snapshot() {
-    let mut nodes = Nodes::found().await;
+    let mut nodes = Nodes::found_at(Level(2)).await;
     nodes.stop(FIRST).await;
-    nodes.newest_level = Level(2);
     let purge_interval = Duration::from_millis(50);
     nodes.raft = RaftOptions { log_entries_kept: 0, purge_entries_min: 1, purge_interval, ..nodes.raft };
     nodes.run(FIRST).await;

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use onggi_types::format::Level;
 use tokio::time::sleep;
 
 use super::{FIRST, Nodes, WAIT_MAX, get, make_bucket, put};
@@ -18,7 +19,8 @@ fn body() -> Bytes {
 
 /// Returns three nodes that all have one object, with its bucket and group.
 async fn with_object() -> (Nodes, BucketId, GroupId) {
-    let mut nodes = Nodes::found().await;
+    // Without volumes, small bodies stay inline on full disks, so that it is the group that refuses them.
+    let mut nodes = Nodes::found_at(Level::FIRST).await;
     let bucket = make_bucket(nodes.on(FIRST)).await;
     put(nodes.on(FIRST), bucket, "kept", &body()).await.unwrap();
     for node in [NodeId(2), NodeId(3)] {

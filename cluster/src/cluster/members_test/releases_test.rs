@@ -7,12 +7,16 @@ use bytes::Bytes;
 use onggi_types::format::Level;
 use tokio::time::Instant;
 
-use super::{FIRST, Nodes, WAIT_MAX, get, make_bucket, put};
+use super::{FIRST, Nodes, WAIT_MAX, commit_object, get, make_bucket, put};
 use crate::client::Route;
+use crate::error::ErrorKind;
 use crate::format_level;
 use crate::id::{BucketId, GroupId, NodeId, UserId};
 use crate::metadata::key::GroupSpace;
 use crate::metadata::membership;
+use crate::metadata::object::Content;
+use crate::metadata::object::command::NewContent;
+use crate::metadata::outcome::Outcome;
 use crate::metadata::view::MetadataView;
 use crate::peer::Method;
 
@@ -24,7 +28,7 @@ const LAST: NodeId = ALL[2];
 impl Nodes {
     /// Returns three nodes of the older release that have every group, and a bucket.
     async fn three_old() -> (Self, BucketId) {
-        let mut nodes = Self::found().await;
+        let mut nodes = Self::found_at(OLD).await;
         for node in [ALL[1], LAST] {
             nodes.admit(node).await;
             nodes.run(node).await;
@@ -66,12 +70,24 @@ impl Nodes {
             let body = Bytes::from(vec![leader.0 as u8; 100_000]);
             let key = |node: NodeId| format!("{round}, {} leads, through {}", leader.0, node.0);
             for node in ALL {
-                put(self.on(node), bucket, &key(node), &body).await.unwrap();
+                if self.level().await == OLD {
+                    self.put_like_first_release(node, bucket, &key(node), &body).await;
+                } else {
+                    put(self.on(node), bucket, &key(node), &body).await.unwrap();
+                }
             }
             for (reader, writer) in ALL.into_iter().flat_map(|reader| ALL.map(|writer| (reader, writer))) {
                 assert_eq!(get(self.on(reader), bucket, &key(writer)).await.unwrap(), body, "on {reader:?}");
             }
         }
+    }
+
+    async fn put_like_first_release(&self, node: NodeId, bucket: BucketId, key: &str, body: &Bytes) -> NewContent {
+        let data = self.on(node).data();
+        let content = data.write_like_first_release(UserId::ROOT.owner_key(), body.clone()).await.unwrap();
+        let outcome = commit_object(self.on(node), bucket, key, content.clone()).await.unwrap();
+        assert!(matches!(outcome, Outcome::ObjectWritten(_)), "{outcome:?}");
+        content
     }
 
     async fn lead(&self, leader: NodeId) {
@@ -191,6 +207,41 @@ async fn an_older_release_that_comes_back_too_late_does_not_start_and_says_why()
     // At this point the newer formats are on its own disk.
     assert_eq!(nodes.refused(LAST, OLD).await, why);
     nodes.run_release(LAST, NEW).await;
+    for node in ALL {
+        nodes.stop(node).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blobs_of_the_first_release_move_with_their_group_until_they_are_migrated() {
+    let mut nodes = Nodes::found_at(OLD).await;
+    let bucket = make_bucket(nodes.on(FIRST)).await;
+    let body = Bytes::from(vec![7; 300_000]);
+    let written = nodes.put_like_first_release(FIRST, bucket, "old", &body).await;
+    let Content::Blob { blob, .. } = written.content else { panic!("{written:?}") };
+    for node in [ALL[1], LAST] {
+        nodes.admit(node).await;
+        nodes.run_release(node, Level::NEWEST).await;
+    }
+    nodes.placed_on(&[1, 2, 3]).await;
+    for node in ALL {
+        let stored = nodes.on(node).engine().chunk_store().chunks_of(vec![blob]).await.unwrap();
+        assert_eq!(stored, [[(0, 300_000)]], "{node:?} has a vote");
+    }
+
+    let refused = put(nodes.on(LAST), bucket, "new", &body).await.unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::Unavailable);
+    assert!(refused.to_string().contains("release 0.1.0"), "{refused}");
+    put(nodes.on(LAST), bucket, "small", &Bytes::from_static(b"small")).await.unwrap();
+
+    nodes.install(FIRST, Level::NEWEST).await;
+    nodes.wait_for_three_copies().await;
+    put(nodes.on(LAST), bucket, "new", &body).await.unwrap();
+    for node in ALL {
+        for key in ["old", "new"] {
+            assert_eq!(get(nodes.on(node), bucket, key).await.unwrap(), body, "{key} on {node:?}");
+        }
+    }
     for node in ALL {
         nodes.stop(node).await;
     }

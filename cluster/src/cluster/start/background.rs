@@ -5,11 +5,12 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use onggi_tasks::jobs::Jobs;
 
+use crate::client::placement::Placement;
 use crate::client::{MetadataClient, Route, bucket_steps};
 use crate::cluster::options::ClusterOptions;
 use crate::cluster::start::{StartingCluster, follow_replicas, replica_map};
 use crate::cluster::{Cluster, ClusterParts};
-use crate::data::{Backfills, DataNode, FinishRecoding, GroupState, GroupStates, LatencyMonitor};
+use crate::data::{Backfills, DataNode, FinishRecoding, GroupState, GroupStates, LatencyMonitor, ReplicaMap};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId, VolumeId};
 use crate::jobs::lifecycle::LifecycleJob;
@@ -64,6 +65,10 @@ impl StartingCluster {
         jobs.spawn("clock sync", self.clock, move |clock, stop| clock.run(disk_kind, stop));
         // A cluster without membership records stays as it was founded, so there is nothing to follow.
         if membership.is_some() {
+            replicas.send_replace(Arc::new(replica_map(&placement.current())));
+            jobs.spawn_finite("replica map", placement.clone(), move |placement, stop| {
+                follow_replicas(placement, replicas.clone(), stop)
+            });
             let follower = PlacementUpdater::new(groups.system().clone(), metadata.clone(), publisher, addresses);
             jobs.spawn("placement", follower, PlacementUpdater::run);
             let report = LevelReport { node, system: groups.system().clone(), metadata: metadata.clone(), level };
@@ -90,12 +95,8 @@ impl StartingCluster {
         } else {
             // No other node reads what this one writes.
             let _ = level.observe(level.newest());
+            replicas.send_replace(Arc::new(standalone_replica_map(&placement.current(), node)));
         }
-        replicas.send_replace(Arc::new(replica_map(&placement.current())));
-        // This job ends at once if nothing publishes placements.
-        jobs.spawn_finite("replica map", placement, move |placement, stop| {
-            follow_replicas(placement, replicas.clone(), stop)
-        });
         let purge_interval = options.raft.purge_interval;
         jobs.spawn("group maintenance", groups.clone(), move |groups, stop| groups.maintain(purge_interval, stop));
         jobs.spawn("bucket janitor", metadata.clone(), bucket_steps::run_janitor);
@@ -111,6 +112,17 @@ impl StartingCluster {
             jobs.spawn("sweep", data, DataNode::run_alone);
         }
         tracing::info!(node = node.0, groups = groups.all().len(), "cluster started");
+    }
+}
+
+/// Returns the replica map of a node that no other one will join. No rebalancer creates volumes for it, so it has one
+/// that is not on record.
+fn standalone_replica_map(placement: &Placement, node: NodeId) -> ReplicaMap {
+    let map = replica_map(placement);
+    if placement.volumes.is_empty() {
+        map.with_volumes([&VolumeRecord::settled(VolumeId(1), vec![node], 0)])
+    } else {
+        map
     }
 }
 

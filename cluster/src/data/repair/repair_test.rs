@@ -19,6 +19,8 @@ async fn stored_on_two(nodes: &TestNodes) -> (BlobLayout, Bytes) {
     let body = body(BODY_BYTES, 1);
     nodes.network.isolate(NodeId(3), [NodeId(1), NodeId(2)]);
     let content = nodes.node(1).put(&body).await.expect("is stored");
+    // The writer's notice to node 3 is lost, too.
+    tokio::time::sleep(Duration::from_secs(3)).await;
     nodes.network.heal_all();
     (layout_of(&content), body)
 }
@@ -44,15 +46,40 @@ async fn a_referenced_blob_is_fetched_after_a_while() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_lost_its_name_meanwhile_and_what_belongs_elsewhere_is_not_fetched() {
-    let nodes = TestNodes::start(4, 3).await;
-    let (layout, _) = stored_on_two(&nodes).await;
-    nodes.node(4).name(layout.blob);
-    for id in [3, 4] {
-        nodes.node(id).data.queues().repairs.add_missing(layout);
-        nodes.node(id).repair().await;
-        assert_eq!(nodes.node(id).blobs().await, []);
-        assert_eq!(nodes.node(id).data.replication_status().repair.queued, 0);
+async fn what_has_no_reference_and_what_belongs_elsewhere_is_not_fetched() {
+    for (id, is_referenced) in [(3, false), (4, true)] {
+        let nodes = TestNodes::start(4, 3).await;
+        let (layout, _) = stored_on_two(&nodes).await;
+        if is_referenced {
+            nodes.all().for_each(|node| node.name(layout.blob));
+        }
+        let node = nodes.node(id);
+        node.data.queues().repairs.add_missing(layout);
+        // A job without a reference is retried, because the commit may still come.
+        for _ in 0..13 {
+            node.repair().await;
+            nodes.pass_time(Duration::from_secs(60));
+        }
+        assert_eq!(node.blobs().await, []);
+        assert_eq!(node.data.replication_status().repair.queued, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blob_of_the_first_release_is_fetched_only_by_a_replica_of_its_group_that_references_it() {
+    let nodes = TestNodes::start_without_volumes(5, 2).await;
+    let body = body(BODY_BYTES, 1);
+    let layout = layout_of(&nodes.node(1).put_like_first_release(&body).await.expect("is stored"));
+    nodes.set_replicas(&[1, 2], &[3, 4]);
+    nodes.node(3).name(layout.blob);
+    nodes.node(5).name(layout.blob);
+    for (id, expected) in [(3, body), (4, Bytes::new()), (5, Bytes::new())] {
+        let node = nodes.node(id);
+        node.data.queues().changes().referenced(vec![layout]);
+        nodes.pass_time(DELAY);
+        node.repair().await;
+        assert_eq!(node.stored(layout.blob).await, expected, "node {id}");
+        assert_eq!(node.data.replication_status().repair.queued, 0);
     }
 }
 

@@ -118,6 +118,11 @@ impl VolumeSync {
         }
     }
 
+    #[cfg(test)]
+    pub async fn compare_all_volumes(&self) {
+        self.round(self.volumes(true), &CancellationToken::new()).await;
+    }
+
     /// Returns the nodes that cannot be reached and share a volume with this one.
     fn unreachable_holders(&self) -> BTreeSet<NodeId> {
         let map = self.parts.replicas.borrow();

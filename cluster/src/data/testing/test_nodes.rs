@@ -3,6 +3,7 @@
 
 use std::io::Read as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -43,6 +44,8 @@ pub struct TestNodes {
     pub clock: Arc<SetClock>,
     pub log: TestLog,
     replicas: watch::Sender<Arc<ReplicaMap>>,
+    /// The only volume is on the nodes of the group, and moves with it.
+    has_default_volume: AtomicBool,
     nodes: Vec<TestNode>,
 }
 
@@ -57,12 +60,27 @@ pub struct TestNode {
 }
 
 impl TestNodes {
-    /// Starts nodes 1, 2, … The first `voters` of them are the replicas.
+    /// Starts nodes 1, 2, … The first `voters` of them have the group, and a volume until the test sets its own.
     pub async fn start(count: u64, voters: u64) -> Self {
+        let nodes = Self::start_without_volumes(count, voters).await;
+        nodes.has_default_volume.store(true, Ordering::Relaxed);
+        nodes.set_replicas(&(1..=voters).collect::<Vec<_>>(), &[]);
+        nodes
+    }
+
+    /// Starts a cluster that has no volumes yet.
+    pub async fn start_without_volumes(count: u64, voters: u64) -> Self {
         let network = Network::new(NetworkOptions::default());
         let clock = SetClock::new();
         let (replicas, _) = watch::channel(replica_map(&(1..=voters).collect::<Vec<_>>(), &[]));
-        let mut nodes = Self { network, clock, log: TestLog::default(), replicas, nodes: Vec::new() };
+        let mut nodes = Self {
+            network,
+            clock,
+            log: TestLog::default(),
+            replicas,
+            has_default_volume: AtomicBool::new(false),
+            nodes: Vec::new(),
+        };
         for id in 1..=count {
             let node = nodes.open(NodeId(id), TestEngine::new()).await;
             nodes.nodes.push(node);
@@ -79,7 +97,18 @@ impl TestNodes {
     }
 
     pub fn set_replicas(&self, voters: &[u64], learners: &[u64]) {
-        self.replicas.send_replace(replica_map(voters, learners));
+        let mut map = ReplicaMap::clone(&replica_map(voters, learners));
+        if self.has_default_volume.load(Ordering::Relaxed) {
+            let group = map.set_for_group(GROUP).expect("is there");
+            let settled = VolumeRecord::settled(VolumeId(1), group.holders.clone(), 0);
+            map = map.with_volumes([&VolumeRecord { target: group.target.clone(), ..settled }]);
+        }
+        self.replicas.send_replace(Arc::new(map));
+    }
+
+    fn map_without_default_volume(&self) -> ReplicaMap {
+        let map = ReplicaMap::clone(&self.replicas.borrow());
+        if self.has_default_volume.swap(false, Ordering::Relaxed) { map.without_volumes() } else { map }
     }
 
     /// Adds volumes for new blobs, each with copies on these nodes.
@@ -89,7 +118,7 @@ impl TestNodes {
             VolumeRecord::settled(VolumeId(number), holders, 0)
         };
         let records: Vec<VolumeRecord> = (1..).zip(volumes).map(record).collect();
-        let map = ReplicaMap::clone(&self.replicas.borrow());
+        let map = self.map_without_default_volume();
         self.replicas.send_replace(Arc::new(map.with_volumes(&records)));
     }
 
@@ -101,7 +130,7 @@ impl TestNodes {
     }
 
     pub fn set_volume(&self, record: &VolumeRecord) {
-        let map = ReplicaMap::clone(&self.replicas.borrow());
+        let map = self.map_without_default_volume();
         self.replicas.send_replace(Arc::new(map.with_volumes([record])));
     }
 
@@ -210,6 +239,10 @@ impl TestNode {
             writer.push(piece).await?;
         }
         writer.finish().await
+    }
+
+    pub async fn put_like_first_release(&self, body: &Bytes) -> Result<NewContent> {
+        self.data.client().write_like_first_release(OWNER, body.clone()).await
     }
 
     /// Returns the durable bytes of a blob on this node. Each chunk is verified when it is read.

@@ -1,8 +1,8 @@
 //! Tracks the progress of each replica with one body, and derives whether the body is durable or can no longer become
 //! so. The code is pure. A replica that was lost stays lost.
 //!
-//! Invariant: a body is durable when enough nodes of every relevant set of holders have synced all of it: a majority, or
-//! one more than the data shards.
+//! Invariant: a body is durable when enough holders of its volume have synced all of it: a majority, or one more than
+//! the data shards.
 
 use crate::error::ErrorKind;
 use crate::id::NodeId;
@@ -10,8 +10,10 @@ use crate::metadata::membership::groups::majority;
 
 pub struct Quorum {
     replicas: Vec<Replica>,
-    /// The holders when the body began, and after each change since then, and how many of each set are required.
-    holder_sets: Vec<(Vec<NodeId>, usize)>,
+    /// The holders of the volume when the body began.
+    holders: Vec<NodeId>,
+    /// How many of the holders must sync the body.
+    needed: usize,
     /// Number of chunks that were sent to every replica that is not lost.
     sent: u32,
 }
@@ -35,14 +37,7 @@ impl Quorum {
     pub fn new(holders: Vec<NodeId>, needed: usize, newcomers: impl IntoIterator<Item = NodeId>) -> Self {
         let nodes = holders.iter().copied().chain(newcomers);
         let replicas = nodes.map(|node| Replica { node, stored: 0, fate: ReplicaWriteState::Writing }).collect();
-        Self { replicas, holder_sets: vec![(holders, needed)], sent: 0 }
-    }
-
-    /// Also requires a majority of these holders.
-    pub fn require(&mut self, holders: &[NodeId]) {
-        if !self.holder_sets.iter().any(|(set, _)| set == holders) {
-            self.holder_sets.push((holders.to_vec(), majority(holders.len())));
-        }
+        Self { replicas, holders, needed, sent: 0 }
     }
 
     pub fn record_sent(&mut self) {
@@ -82,19 +77,16 @@ impl Quorum {
         self.sent - self.replicas[replica].stored
     }
 
-    /// Returns the smallest number such that enough of each holder set have at most this many chunks in flight.
+    /// Returns the smallest number such that enough holders have at most this many chunks in flight.
     pub fn chunks_in_flight_to_quorum(&self) -> u32 {
-        let of_set = |(holders, needed): &(Vec<NodeId>, usize)| {
-            let mut on_their_way: Vec<u32> =
-                self.live_replicas(holders).map(|replica| self.sent - replica.stored).collect();
-            on_their_way.sort_unstable();
-            on_their_way.get(needed - 1).copied().unwrap_or(self.sent)
-        };
-        self.holder_sets.iter().map(of_set).max().unwrap_or(0)
+        let mut in_flight: Vec<u32> =
+            self.live_replicas(&self.holders).map(|replica| self.sent - replica.stored).collect();
+        in_flight.sort_unstable();
+        in_flight.get(self.needed - 1).copied().unwrap_or(self.sent)
     }
 
     pub fn is_durable(&self) -> bool {
-        self.holder_sets.iter().all(|(holders, needed)| self.synced_count(holders) >= *needed)
+        self.synced_count(&self.holders) >= self.needed
     }
 
     pub fn is_durable_on(&self, holders: &[NodeId]) -> bool {
@@ -117,47 +109,40 @@ impl Quorum {
 
     /// Returns why the body can never become durable, if that is the case.
     pub fn failure(&self) -> Option<ErrorKind> {
-        self.holder_sets.iter().find(|(holders, needed)| self.live_replicas(holders).count() < *needed).map(
-            |(holders, _)| {
-                let mut kinds = holders.iter().filter_map(|holder| self.loss_of(*holder));
-                let first = kinds.next().unwrap_or(ErrorKind::Unavailable);
-                // A node that was not reached, or did not answer, may be available for the next attempt.
-                match first {
-                    ErrorKind::Full | ErrorKind::Internal if kinds.all(|kind| kind == first) => first,
-                    _ => ErrorKind::Unavailable,
-                }
-            },
-        )
+        if self.live_holder_count() >= self.needed {
+            return None;
+        }
+        let mut kinds = self.losses();
+        let first = kinds.next().unwrap_or(ErrorKind::Unavailable);
+        // A node that was not reached, or did not answer, may be available for the next attempt.
+        match first {
+            ErrorKind::Full | ErrorKind::Internal if kinds.all(|kind| kind == first) => Some(first),
+            _ => Some(ErrorKind::Unavailable),
+        }
     }
 
     /// Returns whether the body can become durable without this replica.
     pub fn can_spare(&self, replica: usize) -> bool {
         let node = self.replicas[replica].node;
-        self.holder_sets
-            .iter()
-            .all(|(holders, needed)| self.live_replicas(holders).filter(|other| other.node != node).count() >= *needed)
+        self.live_replicas(&self.holders).filter(|other| other.node != node).count() >= self.needed
     }
 
-    /// Returns the holders among `laggards` if fewer than `wanted` of the original holders would be left without them,
-    /// and otherwise nothing.
+    /// Returns the holders among `laggards` if fewer than `wanted` holders would be left without them, and otherwise
+    /// nothing.
     pub fn indispensable(&self, laggards: &[usize], wanted: usize) -> Vec<usize> {
-        let (holders, needed) = &self.holder_sets[0];
-        let voting = laggards.iter().copied().filter(|replica| holders.contains(&self.replicas[*replica].node));
-        let voting: Vec<usize> = voting.collect();
-        if wanted > *needed && self.live_replicas(holders).count() < wanted + voting.len() {
-            voting
-        } else {
-            Vec::new()
-        }
+        let is_holder = |replica: &usize| self.holders.contains(&self.replicas[*replica].node);
+        let lagging: Vec<usize> = laggards.iter().copied().filter(is_holder).collect();
+        if wanted > self.needed && self.live_holder_count() < wanted + lagging.len() { lagging } else { Vec::new() }
     }
 
-    /// Returns the error of a holder that is up but has refused the body, if fewer than `wanted` of the original holders
-    /// are left.
+    /// Returns the error of a holder that is up but has refused the body, if fewer than `wanted` holders are left.
     pub fn refusal(&self, wanted: usize) -> Option<ErrorKind> {
-        let (holders, _) = &self.holder_sets[0];
-        let mut kinds = holders.iter().filter_map(|holder| self.loss_of(*holder));
-        let refusal = kinds.find(|kind| matches!(kind, ErrorKind::Full | ErrorKind::Overloaded))?;
-        (self.live_replicas(holders).count() < wanted).then_some(refusal)
+        let refusal = self.losses().find(|kind| matches!(kind, ErrorKind::Full | ErrorKind::Overloaded))?;
+        (self.live_holder_count() < wanted).then_some(refusal)
+    }
+
+    fn live_holder_count(&self) -> usize {
+        self.live_replicas(&self.holders).count()
     }
 
     /// Returns the replicas of `holders` that are not lost. A holder that was added later did not get any chunks.
@@ -166,12 +151,13 @@ impl Quorum {
         self.replicas.iter().filter(move |replica| holders.contains(&replica.node) && !is_lost(replica))
     }
 
-    fn loss_of(&self, holder: NodeId) -> Option<ErrorKind> {
-        match self.replicas.iter().find(|replica| replica.node == holder) {
-            None => Some(ErrorKind::Unavailable),
-            Some(Replica { fate: ReplicaWriteState::Lost(kind), .. }) => Some(*kind),
-            Some(_) => None,
-        }
+    /// Returns the error of each holder that is lost.
+    fn losses(&self) -> impl Iterator<Item = ErrorKind> {
+        let holders = self.replicas.iter().filter(|replica| self.holders.contains(&replica.node));
+        holders.filter_map(|replica| match replica.fate {
+            ReplicaWriteState::Lost(kind) => Some(kind),
+            ReplicaWriteState::Writing | ReplicaWriteState::Synced => None,
+        })
     }
 }
 
@@ -202,26 +188,6 @@ mod tests {
         assert!(!alone.is_durable());
         alone.record_synced(0);
         assert!(alone.is_durable());
-    }
-
-    #[test]
-    fn voters_that_changed_meanwhile_must_agree_too() {
-        let mut quorum = Quorum::new(nodes(&[1, 2, 3]), 2, []);
-        quorum.record_synced(0);
-        quorum.record_synced(1);
-        assert!(quorum.is_durable());
-        quorum.require(&nodes(&[2, 3, 4]));
-        assert!(!quorum.is_durable(), "node 2 alone of the new ones");
-        assert_eq!(quorum.failure(), None, "node 3 may still come");
-        quorum.mark_lost(2, ErrorKind::OutcomeUnknown);
-        assert_eq!(quorum.failure(), Some(ErrorKind::Unavailable));
-        let mut quorum = Quorum::new(nodes(&[1, 2, 3]), 2, nodes(&[4]));
-        quorum.require(&nodes(&[2, 3, 4]));
-        quorum.record_synced(1);
-        quorum.record_synced(3);
-        assert!(!quorum.is_durable(), "node 2 alone of the old ones");
-        quorum.record_synced(0);
-        assert!(quorum.is_durable());
     }
 
     #[test]

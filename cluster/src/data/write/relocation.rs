@@ -54,12 +54,11 @@ impl BlobWriter {
     /// Switches the body to the volume `to`, which gets all further chunks. `copy_backlog` copies the earlier ones.
     pub(super) fn relocate(&mut self, to: Arc<ReplicaSet>) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let (Some(WriteTarget::Replicated(mut old)), ReplicaSetId::Volume(volume)) = (self.way.take(), to.id)
-            else {
-                return Err(Error::new(ErrorKind::Internal, "only a body in a volume can move"));
+            let Some(WriteTarget::Replicated(mut old)) = self.way.take() else {
+                return Err(Error::new(ErrorKind::Internal, "only a replicated body can move"));
             };
             // Encryption depends only on the part of the ID that stays, so the stored bytes remain valid.
-            let moved = self.blob.id().moved_to(volume);
+            let moved = self.blob.id().moved_to(to.volume()?);
             if !old.has_sent() {
                 return self.open_target(moved, to);
             }
@@ -122,7 +121,7 @@ impl Destination {
         let without = |avoided: &[NodeId]| {
             let look =
                 |node: NodeId| if avoided.contains(&node) { (false, None) } else { self.disk_status_unless_slow(node) };
-            volume_choice::choose(&others, set.data_shards.into(), &look, || self.random.next_u64()).ok().flatten()
+            volume_choice::choose(&others, set.data_shards.into(), &look, || self.random.next_u64()).ok()
         };
         without(lost).or_else(|| without(&[]))
     }

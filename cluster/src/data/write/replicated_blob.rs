@@ -17,7 +17,7 @@ use crate::data::blob_changes::BlobLayout;
 use crate::data::chunk_message;
 use crate::data::erasure;
 use crate::data::remote_chunks::RemoteChunks;
-use crate::data::replica_map::{Member, ReplicaSet, ReplicaSetId};
+use crate::data::replica_map::{Member, ReplicaSet};
 use crate::data::write::quorum::Quorum;
 use crate::data::write::{APPENDS_IN_FLIGHT_MAX, Destination};
 use crate::error::{Error, ErrorKind, Result};
@@ -170,13 +170,6 @@ impl ReplicatedBlob {
                 continue;
             }
             let set = self.destination.set_by_id(self.set.id)?;
-            if let ReplicaSetId::Group(_) = set.id {
-                // The holders are read at the last moment, because the commit will name the nodes that have the blob.
-                self.quorum.require(&set.holders);
-                if !self.quorum.is_durable() {
-                    continue;
-                }
-            }
             if self.wait_for_wanted(&self.quorum.writing(), &mut stalled).await {
                 continue;
             }
@@ -194,13 +187,11 @@ impl ReplicatedBlob {
         }
     }
 
-    /// Ends the write after `sync`, and returns the nodes on which the body is durable. The others continue in the
-    /// background for a while.
-    pub fn finish(self, layout: BlobLayout) -> Vec<NodeId> {
-        let synced_on = self.quorum.synced_on();
-        self.note_if_under_replicated(&synced_on);
+    /// Ends the write after `sync`. The replicas on which the body is not durable yet continue in the background for a
+    /// while.
+    pub fn finish(self, layout: BlobLayout) {
+        self.note_if_under_replicated();
         self.finish_in_background(layout);
-        synced_on
     }
 
     /// Returns another volume, if the body has waited long enough for a slow disk that it needs.
@@ -331,10 +322,9 @@ impl ReplicatedBlob {
 
     /// Lowers the reported fault tolerance before the reply, if the body is on fewer of the volume's current holders
     /// than it should be.
-    fn note_if_under_replicated(&self, synced_on: &[NodeId]) {
-        let (ReplicaSetId::Volume(_), Ok(set)) = (self.set.id, self.destination.set_by_id(self.set.id)) else {
-            return;
-        };
+    fn note_if_under_replicated(&self) {
+        let Ok(set) = self.destination.set_by_id(self.set.id) else { return };
+        let synced_on = self.quorum.synced_on();
         let lacking = || set.holders.iter().filter(|node| !synced_on.contains(node));
         if set.holders.len() - lacking().count() < self.destination.preferred_write_quorum(&set) {
             lacking().for_each(|node| self.destination.conditions.note_missed_write(*node));
@@ -382,8 +372,7 @@ impl ReplicatedBlob {
             None => Ok(()),
             Some(kind) => {
                 // Another volume can take the body when the client sends it again.
-                let has_others = matches!(self.set.id, ReplicaSetId::Volume(_)) && self.destination.has_space();
-                let kind = if has_others { ErrorKind::Unavailable } else { kind };
+                let kind = if self.destination.has_space() { ErrorKind::Unavailable } else { kind };
                 let context = format!("{:?}: too few of its replicas can store the data", self.set.id);
                 Err(Error::new(kind, context))
             }
@@ -475,8 +464,7 @@ impl ReplicatedBlob {
         tracing::debug!(set = ?self.set.id, node, error = %why, "left a replica out of a write");
     }
 
-    /// Lets slow replicas finish in the background. The holders of a volume that still lack something are then
-    /// notified; a group's replicas find out from its log.
+    /// Lets slow replicas finish in the background. The holders that still lack something are then notified.
     fn finish_in_background(mut self, layout: BlobLayout) {
         if self.quorum.writing().is_empty() {
             if !self.incomplete_members().is_empty() {
@@ -507,7 +495,6 @@ impl ReplicatedBlob {
 
     /// Returns the members that should have the blob by now, and have not synced it. The volume may have got new ones.
     fn incomplete_members(&self) -> Vec<Member> {
-        let ReplicaSetId::Volume(_) = self.set.id else { return Vec::new() };
         // A volume that is being recoded may have another code by now, which has the blob.
         let current = self.destination.set_by_id(self.set.id).ok().filter(|set| !set.recoding.is_sealed);
         let synced_on = self.quorum.synced_on();

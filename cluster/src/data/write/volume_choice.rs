@@ -28,7 +28,7 @@ enum Fitness {
     Whole { free_bytes: u64 },
 }
 
-/// Returns the volume for a new blob, or `None` if there are no volumes yet. Of the codes that are possible at the
+/// Returns the volume for a new blob. Of the codes that are possible at the
 /// moment, it prefers the most data shards, up to `shards_max`, and then the most parity. `random` must return
 /// independent random numbers.
 pub fn choose(
@@ -36,11 +36,11 @@ pub fn choose(
     shards_max: u64,
     look: DiskStatusFn<'_>,
     mut random: impl FnMut() -> u64,
-) -> Result<Option<Arc<ReplicaSet>>> {
-    let mut result = Ok(None);
+) -> Result<Arc<ReplicaSet>> {
+    let mut result = Err(no_volume());
     let fitting = map.new_volumes().iter().rev().filter(|((data, _), _)| u64::from(*data) <= shards_max);
     for (_, volumes) in fitting {
-        result = choose_among(map, volumes, look, &mut random).map(Some);
+        result = choose_among(map, volumes, look, &mut random);
         if result.is_ok() {
             break;
         }
@@ -67,7 +67,7 @@ pub fn choose_for_small(
     if fullest.free_bytes > fullest.total_bytes / 2 {
         return None;
     }
-    let volumes = map.new_volumes().get(&(0, 0))?;
+    let volumes = map.new_volumes().get(&(0, 0)).filter(|volumes| !volumes.is_empty())?;
     let is_better = |set: &Arc<ReplicaSet>| {
         matches!(fitness(map, set, look), Fitness::Whole { .. })
             && set.holders.iter().filter_map(space).any(|space| space.free_bytes > fullest.free_bytes.saturating_mul(2))
@@ -87,6 +87,10 @@ pub fn keeps_small_bodies(map: &ReplicaMap, node: NodeId, look: DiskStatusFn<'_>
     map.metadata_disks().contains(&node) && look(node).1.is_some_and(|space| space.free_bytes > space.total_bytes / 4)
 }
 
+fn no_volume() -> Error {
+    Error::new(ErrorKind::Unavailable, "no volume takes data")
+}
+
 fn choose_among(
     map: &ReplicaMap,
     volumes: &[VolumeId],
@@ -94,7 +98,7 @@ fn choose_among(
     random: &mut impl FnMut() -> u64,
 ) -> Result<Arc<ReplicaSet>> {
     if volumes.is_empty() {
-        return Err(Error::new(ErrorKind::Unavailable, "no volume takes data"));
+        return Err(no_volume());
     }
     let mut draw = |volumes: &[VolumeId]| volumes[(random() % volumes.len() as u64) as usize];
     // The better of two random ones keeps the disks evenly full, without all writers going to the emptiest.
@@ -190,10 +194,8 @@ mod tests {
                 state = onggi_types::id::mix64(state);
                 state
             };
-            match choose(&map, shards_max, &look, random).map_err(|error| error.kind())?.map(|set| set.id) {
-                Some(ReplicaSetId::Volume(volume)) => all.insert(volume.0),
-                other => panic!("{other:?}"),
-            };
+            let set = choose(&map, shards_max, &look, random).map_err(|error| error.kind())?;
+            all.insert(set.volume().expect("is a volume").0);
         }
         Ok(all.into_iter().collect())
     }
@@ -226,9 +228,9 @@ mod tests {
         let chosen = |taking: &[u32]| {
             let map = map_of(&[&[1, 2], &[1, 2, 3, 6]]).with_new_blobs_in(|volume| taking.contains(&volume.0));
             let chosen = choose(&map, 2, &look, || 0).map_err(|error| error.kind())?;
-            Ok(chosen.map(|set| set.id))
+            Ok(chosen.id)
         };
-        let volume = |number| Ok(Some(ReplicaSetId::Volume(VolumeId(number))));
+        let volume = |number| Ok(ReplicaSetId::Volume(VolumeId(number)));
         assert_eq!((chosen(&[1, 2]), chosen(&[1])), (volume(2), volume(1)));
         assert_eq!(chosen(&[]), Err(ErrorKind::Unavailable), "the group of the owner has no part in it");
     }
@@ -306,8 +308,15 @@ mod tests {
     }
 
     #[test]
-    fn without_volumes_the_bytes_go_to_the_group() {
+    fn without_volumes_nothing_is_chosen() {
         let map = ReplicaMap::new(PartitionMap::even(1), [], Vec::new());
-        assert!(choose(&map, 9, &look, || 1).expect("is no failure").is_none());
+        assert_eq!(choose(&map, 9, &look, || 1).map_err(|error| error.kind()), Err(ErrorKind::Unavailable));
+    }
+
+    #[test]
+    fn a_small_body_stays_inline_while_no_volume_with_copies_takes_blobs() {
+        let map = map_of(&[&[1, 2]]).with_new_blobs_in(|_| false);
+        let record = crate::metadata::membership::GroupRecord::settled(crate::id::GroupId(1), vec![NodeId(1)]);
+        assert_eq!(choose_for_small(&map, &ReplicaSet::from(&record), &look, || 0), None);
     }
 }

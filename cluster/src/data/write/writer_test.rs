@@ -310,12 +310,12 @@ async fn a_replica_whose_sync_fails_does_not_count() {
         nodes.node(1).put(&body).await.expect("is stored");
         nodes.node(3).faults.syncs_fail.store(true, Ordering::Relaxed);
         let error = nodes.node(1).put(&body).await.expect_err("two of three disks failed");
-        assert_eq!(error.kind(), ErrorKind::Internal);
+        assert_eq!(error.kind(), ErrorKind::Unavailable, "another volume could take the body");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_replica_is_left_out_and_two_of_them_are_a_full_group() {
+async fn a_full_replica_is_left_out_and_two_of_them_refuse_the_body() {
     let nodes = TestNodes::start(3, 3).await;
     nodes.node(2).faults.full.store(true, Ordering::Relaxed);
     let first = body(BODY_BYTES, 1);
@@ -324,8 +324,15 @@ async fn a_full_replica_is_left_out_and_two_of_them_are_a_full_group() {
     nodes.node(1).faults.full.store(true, Ordering::Relaxed);
     // An open extent has space for a while, but a larger body does not fit.
     let error = nodes.node(1).put(&body(40 << 20, 2)).await.expect_err("is refused");
-    assert_eq!(error.kind(), ErrorKind::Full);
+    assert_eq!(error.kind(), ErrorKind::Unavailable, "node 3 has space, so another volume could take the body");
+    let spaces = nodes.node(1).data.spaces();
+    tokio::spawn(spaces.clone().run(CancellationToken::new()));
+    nodes.node(1).engine.disk().health().refresh().expect("measures");
+    let is_full = |id| spaces.get(NodeId(id)).is_some_and(|space| !space.takes_objects);
+    until("both are known to be full", async || is_full(1) && is_full(2)).await;
+    assert_eq!(nodes.node(1).put(&first).await.expect_err("is refused").kind(), ErrorKind::Full);
     nodes.node(1).faults.full.store(false, Ordering::Relaxed);
+    nodes.node(1).engine.disk().health().refresh().expect("measures");
     nodes.node(1).put(&first).await.expect("space again");
 }
 
@@ -346,30 +353,35 @@ async fn a_replica_that_restarts_in_between_counts_only_with_all_chunks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn voters_that_change_meanwhile_need_a_majority_of_their_own() {
-    let nodes = TestNodes::start(5, 3).await;
+async fn a_holder_that_joins_meanwhile_is_told_what_it_lacks() {
+    let nodes = TestNodes::start(4, 3).await;
     let body = body(BODY_BYTES, 1);
-    for (target, newcomers, stored) in
-        [([2, 3, 4], [].as_slice(), true), ([3, 4, 5], &[], false), ([3, 4, 5], &[4], true)]
-    {
-        nodes.set_replicas(&[1, 2, 3], newcomers);
-        let mut writer = nodes.node(1).data.client().blob_writer(OWNER, false);
-        writer.push(body.clone()).await.expect("goes on its way");
-        nodes.set_replicas(&target, &[]);
-        let finished = writer.finish().await;
-        assert_eq!(finished.is_ok(), stored, "{target:?} {newcomers:?}");
-        let Ok(content) = finished else { continue };
-        let holders = holders(&nodes, blob_of(&content), &body).await;
-        let synced_on = content.synced_on.expect("is a blob");
-        assert!(synced_on.iter().all(|node| holders.contains(&node.0)), "{synced_on:?}: {holders:?}");
-        assert!(holders.iter().filter(|node| target.contains(node)).count() >= 2, "{holders:?} of {target:?}");
-    }
-    nodes.set_replicas(&[1], &[]);
     let mut writer = nodes.node(1).data.client().blob_writer(OWNER, false);
     writer.push(body.clone()).await.expect("goes on its way");
-    nodes.set_replicas(&[1, 2, 3], &[]);
-    let content = writer.finish().await.expect("is stored");
-    assert_eq!(content.synced_on, Some(vec![NodeId(1)]), "whether that is enough, the log decides");
+    nodes.set_replicas(&[2, 3, 4], &[]);
+    let blob = blob_of(&writer.finish().await.expect("is stored"));
+    let joined = nodes.node(4);
+    until("it is told", async || joined.data.replication_status().repair.queued == 1).await;
+    joined.name(blob);
+    nodes.pass_time(Duration::from_secs(2));
+    joined.repair().await;
+    assert_eq!(joined.stored(blob).await, body);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_waits_for_the_first_volumes_and_never_goes_to_the_group() {
+    let nodes = TestNodes::start_without_volumes(2, 1).await;
+    let body = body(1500, 1);
+    let refused = nodes.node(1).put(&body).await.expect_err("no volume comes");
+    assert_eq!((refused.kind(), nodes.node(1).blobs().await), (ErrorKind::Unavailable, vec![]));
+    let create = async {
+        // Volumes with shards come first, and this body is too small for them.
+        nodes.set_volume(&VolumeRecord::settled(VolumeId(2), (1..=4).map(NodeId).collect(), 2));
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        nodes.add_volumes(&[&[2]]);
+    };
+    let (content, ()) = tokio::join!(nodes.node(1).put(&body), create);
+    assert_eq!(holders(&nodes, blob_of(&content.expect("is stored")), &body).await, [2]);
 }
 
 #[tokio::test(start_paused = true)]

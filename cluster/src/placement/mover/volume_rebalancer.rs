@@ -118,7 +118,7 @@ impl VolumeRebalancer {
             self.commit(change).await?;
         }
         if volumes.is_empty() {
-            // Until all nodes know the first volumes, they store new blobs with the groups.
+            // Nodes of earlier releases store new blobs with the groups until they know the first volumes.
             return Ok(());
         }
         let in_volumes = placement.groups_in_volumes();

@@ -167,6 +167,20 @@ fn one_machine_grows_from_one_disk_to_four() {
 }
 
 #[test]
+fn the_first_volumes_do_not_wait_for_one_of_three_hosts() {
+    let mut machines = Machines::new(&[1, 1, 1]);
+    machines.disk(2).is_away = true;
+    machines.disk(3).is_away = true;
+    assert_eq!(machines.settle(), 0, "one copy is too few");
+    machines.disk(2).is_away = false;
+    machines.settle();
+    assert_eq!(machines.spread(), (2, 2));
+    machines.disk(3).is_away = false;
+    machines.settle();
+    assert_eq!(machines.spread(), (3, 3));
+}
+
+#[test]
 fn a_lost_disk_is_rebuilt_on_all_others() {
     let mut machines = Machines::new(&[6]);
     machines.settle();

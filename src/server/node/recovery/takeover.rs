@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use onggi_cluster::ErrorKind;
-use onggi_cluster::id::{NodeId, OwnerKey};
+use onggi_cluster::id::NodeId;
 use onggi_cluster::metadata::membership::{NodeRecord, NodeState};
 use onggi_cluster::recovery::{self, DiskReport};
 use onggi_config::private_file;
@@ -210,7 +210,7 @@ pub async fn finish(survivors: Vec<Arc<LocalNode>>, lost: BTreeSet<NodeId>) {
 /// would be refused until the rebalancer has created new volumes. Requests wait as long as startup does.
 pub async fn wait_for_volumes(node: &LocalNode, is_alone: impl Fn() -> bool) {
     let data = node.cluster.data();
-    let has_none = || data.check_space(OwnerKey(0)).is_err_and(|error| error.kind() == ErrorKind::Unavailable);
+    let has_none = || data.check_space().is_err_and(|error| error.kind() == ErrorKind::Unavailable);
     // The lost disk counts as up until a call to it has failed, and until then the old volumes look healthy.
     let seems_up = |other: &NodeRecord| {
         let is_neighbour = other.node != node.number() && Some(other.host) == node.host();

@@ -131,7 +131,7 @@ async fn three_objects(nodes: &TestNodes) -> Vec<(BlobLayout, Bytes)> {
     nodes.set_replicas(&[1, 2], &[]);
     for seed in 1..=3 {
         let body = body(BODY_BYTES, seed);
-        let layout = layout_of(&nodes.node(1).put(&body).await.expect("is stored"));
+        let layout = layout_of(&nodes.node(1).put_like_first_release(&body).await.expect("is stored"));
         put_record(nodes.node(3), &format!("object {seed}"), &layout);
         objects.push((layout, body));
     }
@@ -149,7 +149,7 @@ async fn has_all(node: &TestNode, objects: &[(BlobLayout, Bytes)]) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_replica_is_filled_and_says_when_it_is_complete() {
-    let nodes = TestNodes::start(3, 2).await;
+    let nodes = TestNodes::start_without_volumes(3, 2).await;
     let objects = three_objects(&nodes).await;
     nodes.set_replicas(&[1, 2], &[3]);
     let node = nodes.node(3);
@@ -182,7 +182,7 @@ async fn a_new_replica_is_filled_and_says_when_it_is_complete() {
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_whose_records_are_being_replaced_is_not_complete() {
-    let nodes = TestNodes::start(3, 2).await;
+    let nodes = TestNodes::start_without_volumes(3, 2).await;
     nodes.set_replicas(&[1, 2], &[3]);
     let node = nodes.node(3);
     node.replica.installing.store(true, Ordering::Relaxed);
@@ -198,7 +198,7 @@ async fn a_replica_whose_records_are_being_replaced_is_not_complete() {
 
 #[tokio::test(start_paused = true)]
 async fn a_blob_that_was_referenced_a_moment_ago_is_left_to_the_repair_queue() {
-    let nodes = TestNodes::start(3, 2).await;
+    let nodes = TestNodes::start_without_volumes(3, 2).await;
     let objects = three_objects(&nodes).await;
     nodes.set_replicas(&[1, 2, 3], &[]);
     let node = nodes.node(3);
@@ -210,7 +210,7 @@ async fn a_blob_that_was_referenced_a_moment_ago_is_left_to_the_repair_queue() {
 
 #[tokio::test(start_paused = true)]
 async fn a_pass_runs_after_a_start_and_after_a_snapshot_and_not_for_a_lone_replica() {
-    let nodes = TestNodes::start(3, 3).await;
+    let nodes = TestNodes::start_without_volumes(3, 3).await;
     let node = nodes.node(3);
     assert!(pass(node).await, "what was queued before the start is forgotten");
     assert!(!pass(node).await);
@@ -223,7 +223,7 @@ async fn a_pass_runs_after_a_start_and_after_a_snapshot_and_not_for_a_lone_repli
 
 #[tokio::test(start_paused = true)]
 async fn the_background_work_does_all_of_it() {
-    let nodes = TestNodes::start(3, 2).await;
+    let nodes = TestNodes::start_without_volumes(3, 2).await;
     let objects = three_objects(&nodes).await;
     let node = nodes.node(3);
     let stop = CancellationToken::new();
@@ -237,7 +237,7 @@ async fn the_background_work_does_all_of_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_whose_pass_was_ended_by_a_panic_gets_another_after_the_restart() {
-    let nodes = TestNodes::start(3, 2).await;
+    let nodes = TestNodes::start_without_volumes(3, 2).await;
     three_objects(&nodes).await;
     nodes.set_replicas(&[1, 2], &[3]);
     let passes = nodes.node(3).data.passes();
