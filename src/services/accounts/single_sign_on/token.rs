@@ -47,7 +47,7 @@ pub(super) struct TokenRequirements<'a> {
 
 impl<'a> Token<'a> {
     pub fn parse(text: &'a str) -> Result<Self, SignOnError> {
-        let malformed = || SignOnError::Invalid("it is not a signed JSON Web Token");
+        let malformed = || SignOnError::Invalid(Reason::TokenMalformed.message("it is not a signed JSON Web Token"));
         if text.len() > BYTES_MAX {
             return Err(malformed());
         }
