@@ -14,7 +14,7 @@ struct Source {
     text: String,
 }
 
-/// The layers of the cluster crate, from the lowest to the highest. Each may name those before it only.
+/// The layers of the cluster crate, from the lowest to the highest. Each layer may use only the layers before it.
 const CLUSTER_LAYERS: [&str; 14] = [
     "blocking",
     "store_view",
@@ -35,8 +35,9 @@ const CLUSTER_LAYERS: [&str; 14] = [
 /// The crates that make a server. Neither a client nor the foundation may depend on them, even indirectly.
 const SERVER_CRATES: [&str; 4] = ["rocksdb", "onggi-storage-engine", "onggi-cluster", "onggi-services"];
 
-/// The files of the server that start tasks or threads without `Jobs`, with the number of places in each. These end with
-/// their request, call or connection, or a job watches over them. Anything else is a job (docs/internals/jobs.md).
+/// The files of the server that start tasks or threads without `Jobs`, with the number of places in each file. These
+/// tasks end with their request, call or connection, or a job supervises them. Every other task must be a job
+/// (docs/internals/jobs.md).
 const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("cluster/regions/src/drive/sync_job.rs", 3),
     ("cluster/regions/src/mirror/sender.rs", 1),
@@ -159,7 +160,7 @@ fn problems_of(source: &Source) -> Vec<String> {
     problems
 }
 
-/// Test files are exempt: their name says what they test.
+/// Checks that a file begins with a header. Test files are exempt, because their name says what they test.
 fn header(source: &Source) -> Option<String> {
     (!is_test_code(&source.path) && !source.text.starts_with("//! "))
         .then(|| format!("{}: begins without a `//! ` header", source.path))
@@ -190,7 +191,7 @@ fn globs(source: &Source) -> Vec<String> {
         .collect()
 }
 
-/// Paths that may be named in one folder only.
+/// Checks the Rust paths that may be used in only one folder.
 fn only_places(source: &Source) -> Vec<String> {
     let rules = [
         ("rocksdb::", "storage-engine/src/rocks"),
@@ -243,7 +244,7 @@ fn layers(source: &Source) -> Vec<String> {
     problems
 }
 
-/// Whether a line contains this whole path: `crate::node` is not in `crate::node_id`.
+/// Returns whether a line contains this whole path. For example, `crate::node_id` does not count as `crate::node`.
 fn names(line: &str, path: &str) -> bool {
     line.match_indices(path).any(|(at, _)| {
         let before = line[..at].chars().next_back();
@@ -253,8 +254,8 @@ fn names(line: &str, path: &str) -> bool {
     })
 }
 
-/// The storage engine uses clock, random numbers and disk through traits, so that tests can make them fail. RocksDB
-/// accesses its files itself.
+/// Checks that the storage engine uses the clock, random numbers and the disk through traits, so that tests can make
+/// them fail. RocksDB is exempt, because it accesses its files itself.
 fn outside_world(source: &Source) -> Vec<String> {
     let inside = source.path.starts_with("storage-engine/src/");
     let room = ["storage-engine/src/env", "storage-engine/src/rocks"];
@@ -293,7 +294,7 @@ fn repeatable(source: &Source) -> Vec<String> {
     problems
 }
 
-/// Nobody would notice the end of a background task that is not a job.
+/// Finds background tasks that are not jobs, because nobody would notice if such a task ended.
 fn unsupervised_tasks(source: &Source) -> Option<String> {
     let server = ["src/", "cluster/", "storage-engine/"];
     let exempt = [
@@ -311,7 +312,7 @@ fn unsupervised_tasks(source: &Source) -> Option<String> {
     let code = lines.join(" ");
     let is_task = |(at, call): &(usize, &str)| {
         let is_longer_name = code[..*at].ends_with(|c: char| c.is_alphanumeric() || c == '_');
-        // A job gets its name first, and a child process gets no argument.
+        // Skip jobs, whose first argument is their name, and child processes, whose `spawn` has no argument.
         !is_longer_name && !code[at + call.len()..].trim_start().starts_with(['"', ')'])
     };
     let found = code.match_indices("spawn(").filter(is_task).count();
@@ -325,7 +326,7 @@ fn unsupervised_tasks(source: &Source) -> Option<String> {
 /// Operations of the files API and the admin API are defined in tables, which also make their OpenAPI documents. Only
 /// the protocols of others (Dropbox, Google, tus) and the pages of the description have separate routes.
 fn undescribed_routes(source: &Source) -> Vec<String> {
-    // Protocols of others are described by them.
+    // Third-party protocols have their own specifications.
     let exempt = [
         "src/api/drive/compat/dropbox.rs",
         "src/api/drive/compat/google.rs",
@@ -353,13 +354,13 @@ fn is_test_code(path: &str) -> bool {
         || path.ends_with("/test_bed.rs")
 }
 
-/// Numbered lines, without comments and without the tests at the end of the file.
+/// Returns the numbered lines of a file, without comments and without the tests at its end.
 fn code_lines(source: &Source) -> impl Iterator<Item = (usize, &str)> {
     let lines = source.text.lines().enumerate().map(|(index, line)| (index + 1, line));
     lines.take_while(|(_, line)| *line != "#[cfg(test)]").filter(|(_, line)| !line.trim_start().starts_with("//"))
 }
 
-/// Links of a page to files that do not exist.
+/// Finds the links of a page to files that do not exist.
 fn dead_links(source: &Source) -> Vec<String> {
     let mut problems = Vec::new();
     for target in links(&source.text) {
@@ -389,7 +390,7 @@ fn links(text: &str) -> Vec<&str> {
     links
 }
 
-/// Operations of the S3 router without a row in docs/s3/compatibility.md.
+/// Finds the operations of the S3 router that have no row in docs/s3/compatibility.md.
 fn missing_operations(tree: &[Source]) -> Vec<String> {
     let page = tree.iter().find(|source| source.path == "docs/s3/compatibility.md");
     let Some(page) = page else { return vec!["docs/s3/compatibility.md is missing".into()] };

@@ -221,7 +221,7 @@ async fn run_trial(
 struct Machine<'a> {
     server: Server,
     disks: DiskSet,
-    /// Of each load.
+    /// The duration of each load.
     time: Duration,
     results: &'a mut Results,
 }

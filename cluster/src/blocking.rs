@@ -4,7 +4,8 @@ use onggi_tasks::{spawn_blocking, spawn_waiting};
 
 use crate::error::{Error, ErrorKind, Result};
 
-/// Runs `work`. `doing` is the context of the error if it panics. Dropping the future does not stop the work.
+/// Runs `work` on a blocking thread. If it panics, the error has the given `context`. Dropping the future does not stop
+/// the work.
 pub async fn run<T: Send + 'static>(
     doing: &'static str,
     work: impl FnOnce() -> Result<T> + Send + 'static,

@@ -135,7 +135,7 @@ impl KeyRing {
         self.seal(owner, choice, &self.unseal(sealed).await?).await
     }
 
-    /// Returns the change that creates a key. `outside` names the key of the external service that wraps it.
+    /// Returns the change that creates a key. `external_key` names the key of the external service that wraps it.
     pub async fn prepare_creation(
         &self,
         name: &str,

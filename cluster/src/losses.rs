@@ -224,7 +224,7 @@ fn replace_lost_holder(
             .filter(|holder| holder.host == record.host)
             .count()
     };
-    // A disk that was getting this place may have some of its blobs.
+    // A disk that was the target for this position may have some of its blobs.
     let was_getting = |node: NodeId| match volume.data_shards {
         0 => volume.target.contains(&node),
         _ => volume.target.get(place) == Some(&node),

@@ -57,7 +57,7 @@ pub trait NotificationLink: Send + Sync + 'static {
 pub enum DeliveryError {
     /// The target refused this event, but may accept others.
     Refused(String),
-    /// The target accepts no events at the moment. `rest` is the pause that it asks for.
+    /// The target accepts no events at the moment. `retry_after` is the pause that it asks for.
     Unavailable { why: String, rest: Option<Duration> },
     /// The target will never accept events. Nothing is sent until an operator sets it again.
     Gone(String),

@@ -129,7 +129,7 @@ pub fn simulate<T: Send>(seed: u64, work: impl AsyncFnOnce() -> T + Send) -> T {
     })
 }
 
-/// Waits until `holds` returns true, but at most `WAIT_MAX`.
+/// Waits until `condition` returns true. Panics after `WAIT_MAX`.
 pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let deadline = Instant::now() + WAIT_MAX;
     while !holds().await {

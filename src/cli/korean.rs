@@ -122,7 +122,8 @@ mod tests {
     use super::*;
     use crate::cli::Cli;
 
-    /// Long help counts too, so that a text with paragraphs, which `with_help` would leave in English, fails the test.
+    /// Returns all help texts of a command. The long help is included so that a text with paragraphs, which `with_help`
+    /// would leave in English, fails the test.
     fn texts_of(command: &Command) -> Vec<String> {
         let of_arguments = command.get_arguments().flat_map(|argument| [argument.get_help(), argument.get_long_help()]);
         let own = [command.get_about(), command.get_long_about()].into_iter().chain(of_arguments);

@@ -67,7 +67,7 @@ fn write_argument_table(page: &mut String, command: &Command, inherited: &[Arg])
     write_table(page, &["argument", "description"], &rows);
 }
 
-/// Appends nothing if there are no rows.
+/// Appends a table, unless it has no rows.
 fn write_table(page: &mut String, columns: &[&str], rows: &[Vec<String>]) {
     if rows.is_empty() {
         return;

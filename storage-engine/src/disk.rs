@@ -74,8 +74,8 @@ impl Disk {
     }
 }
 
-/// Returns how much garbage a store may keep beside its live bytes: a sixteenth of them or `least_bytes`, but less as
-/// the space for objects runs out.
+/// Returns how much garbage a store may keep beside its live bytes: a sixteenth of them or `min_bytes`, whichever is
+/// more, but less as the space for objects runs out.
 pub(crate) fn tolerated_garbage(live_bytes: u64, least_bytes: u64, available_bytes: u64) -> u64 {
     (live_bytes / 16).max(least_bytes).min(available_bytes / 8)
 }

@@ -436,7 +436,7 @@ mod tests {
             let piece = |(at, count): (usize, &usize)| bytes(*count, seed ^ at as u64);
             let bodies: Vec<Vec<Bytes>> =
                 bodies.iter().map(|counts| counts.iter().enumerate().map(piece).collect()).collect();
-            // In two turns, so that a body also continues in the middle of a block.
+            // Feed each body in two halves, so that a body also continues in the middle of a block.
             let halves = |half: usize| bodies.iter().map(move |body| {
                 let (first, second) = body.split_at(body.len() / 2);
                 [first, second][half].to_vec()
@@ -473,7 +473,7 @@ mod tests {
                 for piece in body.chunks(1000 + number * 30_011) {
                     md5.update(body.slice_ref(piece)).await.expect("hashes");
                 }
-                // Some clients go away in the middle.
+                // Some clients disconnect in the middle of their body.
                 if number % 7 != 5 {
                     assert_eq!(md5.finish().await.expect("hashes"), expected(&[body]), "body {number}");
                 }

@@ -1,5 +1,5 @@
-//! The format on disk of release 1. This release must write the same bytes, and read them with the same meaning. A
-//! change of the fixture is a change of the format, which needs a new version and a fixture of its own.
+//! Tests the on-disk format of release 1. This release must write the same bytes, and read them with the same meaning.
+//! A change of the fixture is a change of the format, which needs a new version and its own fixture.
 #![allow(clippy::expect_used)] // Helpers of tests may panic, too.
 
 use std::path::Path;
@@ -81,7 +81,7 @@ async fn append(store: &LogStore, group: u32, entries: &[&'static str]) {
     receiver.recv().expect("completes").expect("appends");
 }
 
-/// Lines `family key value`, in hex.
+/// Dumps the database as lines of `family key value`, in hex.
 fn dump(rocks: &Rocks) -> String {
     let mut text = String::new();
     for cf in [ColumnFamily::RaftLog, ColumnFamily::RaftState] {

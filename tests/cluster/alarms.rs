@@ -1,4 +1,4 @@
-//! Finds lines in a node's log that no fault of the tests explains. They fail a run.
+//! Finds lines in a node's log that none of the injected faults explains. Such a line fails the run.
 
 /// Log lines that the injected faults cause. A line is expected if it contains all words of one entry.
 const EXPECTED: [&[&str]; 32] = [
@@ -41,7 +41,7 @@ const EXPECTED: [&[&str]; 32] = [
     &["ERROR", "core::heartbeat::worker", "failed to send"],
     // The test sent the request to a node without a majority.
     &["WARN", "onggi::audit", "admin request refused", "ServiceUnavailable"],
-    // A background task met a group without a leader or a majority, and tries again later.
+    // A background task found a group without a leader or a majority, and retries later.
     &["WARN", "error=read group "],
     &["WARN", "error=read on node "],
     &["WARN", "error=propose in group "],

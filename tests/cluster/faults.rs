@@ -1,4 +1,4 @@
-//! Faults that are injected into a cluster while clients use it. Each lasts until the fleet is healed.
+//! Faults that are injected into a cluster while clients use it. Each fault lasts until the fleet is healed.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::fleet::Fleet;
 use crate::member::Member;
 use crate::network::BadLink;
 
-/// Node numbers start at 1.
+/// A fault to inject. Node numbers start at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// Kills the process, as in a crash.
@@ -38,7 +38,7 @@ pub enum Fault {
     Full(usize),
     /// One of several disks of a process fails.
     FailDisk(usize),
-    /// Sets the clock off by this number of seconds until the end of the fault.
+    /// Skews the clock by this number of seconds until the fault ends.
     Skew(usize, i32),
 }
 
@@ -61,7 +61,7 @@ pub enum Kind {
     Skew,
 }
 
-/// The order of a run. `FailDisk` is missing, because it needs a process with several disks.
+/// The order in which a run injects faults. `FailDisk` is missing, because it needs a process with several disks.
 pub const KINDS: [Kind; 13] = [
     Kind::Kill,
     Kind::CutOff,
@@ -97,7 +97,7 @@ impl Fault {
             Kind::NearlyFull => Self::NearlyFull(node),
             Kind::Full => Self::Full(node),
             Kind::FailDisk => Self::FailDisk(node),
-            // Less than the 15 minutes that signatures tolerate.
+            // The skew is less than the 15 minutes that signatures tolerate.
             Kind::Skew => Self::Skew(node, random.random_range(30..600) * if random.random() { 1 } else { -1 }),
         }
     }

@@ -1,7 +1,6 @@
-//! Tests a drive that programs use through every node while nodes fail: acknowledged changes are kept, and an existing
-//! file is never reported as missing.
-//! Owns: starting the programs and checking the result. Does not own: the operations of a program (`worker`) and what
-//! it knows (`ledger`).
+//! Tests a drive that clients use through every node while nodes fail. Acknowledged changes must be kept, and an
+//! existing file must never be reported as missing. This file starts the clients and checks the result. A client's
+//! operations are in `worker`, and its expected state is in `ledger`.
 
 mod client;
 mod ledger;
@@ -30,12 +29,12 @@ const HARMS: [Kind; 8] =
     [Kind::Kill, Kind::CutOff, Kind::Pause, Kind::Slow, Kind::KillAll, Kind::CutOneWay, Kind::Stop, Kind::Lossy];
 /// Number of faults in `make test`.
 const HARMS_SHORT: usize = 3;
-/// Duration of a fault. A node that lost the others retries for some time before it answers 503, and must not answer
-/// 404 instead.
+/// The duration of a fault. A node that cannot reach its peers retries for some time before it answers 503, and must
+/// not answer 404 instead.
 const HARM_MS: std::ops::Range<u64> = 4000..6000;
 const WORKERS: u32 = 12;
 const READS_AT_ONCE: usize = 8;
-/// With fewer steps, a run proves little.
+/// The minimum number of steps. With fewer, a run proves little.
 const STEPS_MIN: usize = 100;
 /// Requests from before the end of the last fault take effect within this time or never, because a node retries for
 /// eight seconds.
@@ -84,8 +83,8 @@ async fn a_drive_under_faults_keeps_what_it_acknowledged() {
     fleet.assert_no_alarms();
 }
 
-/// Checks the drive after all changes have ended: every node lists the same tree, the changes since the beginning lead
-/// to it, and it contains what was acknowledged.
+/// Checks the drive after all changes have ended: every node lists the same tree, replaying all changes gives that
+/// tree, and it contains what was acknowledged.
 async fn judge(client: &Client, begin: &str, mut followed: Followed, ledgers: &[Ledger]) {
     let mut listed = Vec::new();
     for endpoint in client.endpoints() {
@@ -112,7 +111,7 @@ struct Followed {
     cursor: String,
 }
 
-/// Follows the changes as a program that syncs does: in small steps, each through any node.
+/// Follows the change feed like a sync client: in small steps, each through a random node.
 async fn follow(client: Client, mut cursor: String, stop: Arc<AtomicBool>) -> Followed {
     let mut replica = Replica::default();
     while !stop.load(Ordering::SeqCst) {

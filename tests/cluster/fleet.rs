@@ -12,7 +12,7 @@ use crate::alarms::alarms;
 use crate::member::{FleetOptions, Member, Site};
 use crate::network::Network;
 
-/// Joining, electing and moving all groups takes seconds, but longer on a busy machine.
+/// The limit for any wait. Joining, electing and moving all groups takes seconds, but longer on a busy machine.
 pub const WAIT_MAX: Duration = Duration::from_secs(240);
 const POLL: Duration = Duration::from_millis(250);
 const COPIES: usize = 3;
@@ -51,7 +51,7 @@ impl Fleet {
         Self::founded(options).grown_to_three()
     }
 
-    /// Adds two nodes to one. Returns when every group has its replicas.
+    /// Grows a cluster of one node to three nodes. Returns when every group has its replicas.
     pub fn grown_to_three(mut self) -> Self {
         (1..3).for_each(|_| self.join());
         self.wait_until_settled();
@@ -103,7 +103,7 @@ impl Fleet {
             status["moves"]["groups_left"] == 0
                 && owners.all(|group| group["voters"].as_array().unwrap().len() == COPIES)
         });
-        // Volumes move by themselves.
+        // Volumes move independently of the groups.
         self.wait_for("any disk may fail and no volume moves", &["status"], |status| {
             let safety = &status["safety"];
             safety["disks_may_fail"].as_u64() >= Some(1) && safety["volumes_moving"] == 0
@@ -166,7 +166,7 @@ impl Fleet {
         let mut answer = None;
         while self.groups().len() < count {
             assert!(begun.elapsed() < WAIT_MAX, "group {group} is not split: {answer:?}");
-            // Refused while the split is running.
+            // The request is refused while the split is running.
             answer = Some(self.members[0].admin(&["group", "split", &group.to_string()]));
         }
     }

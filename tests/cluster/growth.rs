@@ -1,5 +1,5 @@
-//! Tests a cluster that grows from one node to three and five and shrinks to three other nodes under load, and groups
-//! that move while nodes fail.
+//! Tests a cluster under load that grows from one node to three and five, and then shrinks to three other nodes. Also
+//! tests groups that move while nodes fail.
 
 use rand::RngExt as _;
 
@@ -10,7 +10,7 @@ use crate::proof::{Proof, rounds};
 
 /// 17 groups with three replicas on five nodes are about ten replicas per node.
 const GROUPS_MIN: u64 = 6;
-/// Faults of nodes that groups leave or move to.
+/// The faults that are injected into the nodes between which groups move.
 const HARMS: [Kind; 7] =
     [Kind::Kill, Kind::CutOff, Kind::KillAll, Kind::Pause, Kind::CutOneWay, Kind::Stop, Kind::Slow];
 
@@ -22,8 +22,8 @@ async fn one_node_becomes_five_and_three_again_under_load() {
         while proof.fleet.members.len() < 5 {
             let count = if proof.fleet.members.len() < 3 { 3 } else { 5 };
             proof.next_round().await;
-            // Clients use new members only after the groups have moved. Until then, the old members serve groups that
-            // are elsewhere.
+            // Clients use new members only after the groups have moved. Until then, the old members forward requests
+            // for groups that they no longer have.
             proof.under_load(&format!("{count} nodes"), |fleet| {
                 while fleet.members.len() < count {
                     fleet.join();

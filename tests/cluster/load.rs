@@ -1,5 +1,5 @@
-//! Clients that send random S3 requests, one after the other, to any node, and share a few keys.
-//! Owns: the choice of nodes and keys. Does not own: the operations (`operations`) and their outcomes (`outcome`).
+//! Clients that send random S3 requests to random nodes, one after the other, and share a few keys. This file chooses
+//! the nodes and keys. The operations are in `operations`, and their outcomes in `outcome`.
 
 mod endpoint;
 mod operations;
@@ -21,23 +21,23 @@ use crate::fleet::Fleet;
 pub use endpoint::{Endpoint, any_endpoint};
 pub use test_bucket::TestBucket;
 
-/// Buckets, each of another user. Half of them are versioned.
+/// The buckets, each of which belongs to a different user. Half of them are versioned.
 const GROUNDS: [(&str, Keeps); 4] = [
     ("plain-one", Keeps::Latest),
     ("versions-one", Keeps::Versions),
     ("plain-two", Keeps::Latest),
     ("versions-two", Keeps::Versions),
 ];
-/// Few keys, so that clients conflict. Each round uses new ones, so that no key's history gets too long for the
-/// checker.
+/// The number of keys is small, so that clients conflict. Each round uses new keys, so that no key's history gets too
+/// long for the checker.
 const KEYS: u32 = 6;
 /// Number of operations after which a new round begins in any case.
 const ROUND_STEPS: u32 = 3_000;
 const PAUSE: Duration = Duration::from_millis(20);
-/// Time in which abandoned requests end. A node works on a request for eight seconds at most, but longer on a busy
-/// machine.
+/// The time within which abandoned requests end. A node works on a request for at most eight seconds, but longer on a
+/// busy machine.
 const LAST_REQUESTS: Duration = Duration::from_secs(60);
-/// Limit of versions that a client remembers in a round.
+/// The most versions that a client remembers in a round.
 const VERSIONS_KNOWN_MAX: usize = 200;
 
 type Endpoints = Arc<RwLock<Vec<Arc<Endpoint>>>>;
@@ -46,7 +46,7 @@ pub struct Load {
     pub buckets: Vec<TestBucket>,
     endpoints: Endpoints,
     round: Arc<AtomicU32>,
-    /// Operations of all clients in all rounds.
+    /// The number of operations of all clients in all rounds.
     steps: Arc<AtomicU32>,
     stop: Arc<AtomicBool>,
     clients: Vec<JoinHandle<()>>,
@@ -99,7 +99,7 @@ impl Load {
         }
     }
 
-    /// Makes clients stop using a member. To be called before it is removed.
+    /// Makes clients stop using a member. Call it before the member is removed.
     pub fn close_door(&self, number: usize) {
         self.endpoints.write().unwrap().retain(|endpoint| endpoint.number != number);
     }
@@ -120,7 +120,7 @@ impl Load {
         self.buckets.iter().map(|bucket| bucket.recorder.count()).sum()
     }
 
-    /// Fails if a client has ended, which happens if it got an impossible answer.
+    /// Fails if a client has ended, which happens when it gets a response that no correct store could give.
     pub fn assert_alive(&self) {
         assert!(self.clients.iter().all(|client| !client.is_finished()), "a client failed: see above");
     }

@@ -1,6 +1,5 @@
-//! Tests clusters of real processes under faults, and checks what their clients saw.
-//! Owns: processes and the network between them, load, faults, histories.
-//! Does not own: tests of a single node (`tests/server`).
+//! Tests clusters of real processes under faults, and checks what their clients saw. This crate has the processes, the
+//! network between them, the load, the faults and the histories. Tests of a single node are in `tests/server`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking, its helpers too")]
 

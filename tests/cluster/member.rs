@@ -23,11 +23,11 @@ const SYNC_MAX: Duration = Duration::from_secs(60);
 /// Configuration of a fleet.
 #[derive(Clone, Copy)]
 pub struct FleetOptions {
-    /// Whether nodes have disk images, which can be full or lose power, and clocks of their own, which can be wrong.
+    /// Whether each node has disk images, which can be filled or lose power, and its own clock, which can be skewed.
     pub is_equipped: bool,
-    /// Disks of each process.
+    /// The number of disks of each process.
     pub disks: usize,
-    /// Owner groups at the start.
+    /// The initial number of owner groups.
     pub groups: u32,
     /// Further flags of each process.
     pub flags: &'static [&'static str],
@@ -61,7 +61,7 @@ pub struct Member {
     pub web: String,
     running: Option<Node>,
     pub is_paused: bool,
-    /// A disk failed while the process continued.
+    /// Whether a disk has failed while the process kept running.
     has_failed_disk: bool,
 }
 
@@ -104,7 +104,7 @@ impl Member {
         self.is_paused = false;
     }
 
-    /// Starts the process, which must refuse, and returns its error message.
+    /// Starts the process, which must refuse to start, and returns its error message.
     pub fn start_refused(&self) -> String {
         let output = self.server(None).stderr(std::process::Stdio::piped()).output().unwrap();
         assert!(!output.status.success(), "node {} did not fail", self.number);
@@ -143,8 +143,8 @@ impl Member {
         if self.disks.len() < 2 {
             return false;
         }
-        // The process is paused, because a sync that is running when ext4 is shut down returns success, although its
-        // data is lost. A disk that fails does not do this.
+        // Pause the process first. A sync that is running when ext4 is shut down returns success although its data is
+        // lost, which a failing disk does not do.
         self.pause();
         self.wait_until_still();
         self.disks[self.disks.len() - 1].lose_power();
@@ -214,7 +214,7 @@ impl Member {
         true
     }
 
-    /// Sets the clock off by this number of seconds. Returns `false` if the member uses the machine's clock.
+    /// Skews the clock by this number of seconds. Returns `false` if the member uses the machine's clock.
     pub fn set_clock(&self, seconds: i32) -> bool {
         self.clock.as_ref().map(|clock| clock.set(seconds)).is_some()
     }
@@ -232,8 +232,8 @@ impl Member {
         }
     }
 
-    /// Whether all disks are in use. A disk is not if it became full while a file was being written, because the
-    /// content of that file is not known until the next start.
+    /// Returns whether all disks are in use. A disk that became full while a file was being written is not in use,
+    /// because the content of that file is unknown until the next start.
     fn uses_its_disks(&self) -> bool {
         self.admin(&["status"]).is_ok_and(|status| status["failures"].as_array().unwrap().is_empty())
     }
@@ -299,7 +299,8 @@ impl Member {
     fn program(&self) -> Command {
         let mut command = onggi();
         if let Some(network) = &self.site.network {
-            // Not `ip netns exec`, which copies all mounts: a disk could not be unmounted while another member runs.
+            // `ip netns exec` is not used because it copies all mounts, so that a disk could not be unmounted while
+            // another member runs.
             let mut inside = Command::new("nsenter");
             inside.arg(format!("--net=/run/netns/{}", network.space(self.number))).arg(command.get_program());
             for (name, _) in command.get_envs().filter(|(_, value)| value.is_none()) {
@@ -309,7 +310,7 @@ impl Member {
             command = inside;
         }
         command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);
-        // The directories of a test stand for disks.
+        // In a test, each directory counts as a separate disk.
         command.env("ONGGI_STORAGE_DETECT_DEVICES", "false");
         command
     }

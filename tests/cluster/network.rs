@@ -1,8 +1,7 @@
 //! Gives each node a network namespace with its own address, on one bridge, so that packets between nodes can be
-//! dropped without closing connections.
-//! Owns: cutting one direction between two nodes, and links that are slow or lose packets. Clients are on the bridge,
-//! too, and are never cut off. Needs root and the `ip` program; without them, nodes share the loopback interface and
-//! nothing is cut or slowed.
+//! dropped without closing connections. It can cut one direction between two nodes, and make links slow or lossy.
+//! Clients are on the bridge too, and are never cut off. It needs root and the `ip` program. Without them, nodes share
+//! the loopback interface and nothing is cut or slowed.
 
 mod relay;
 
@@ -24,7 +23,8 @@ static NETWORKS: AtomicU8 = AtomicU8::new(0);
 pub struct Network {
     /// Name of the bridge, and prefix of the names of all namespaces.
     name: String,
-    /// The first three numbers of all addresses. Nodes are in the lower half of the subnet, clients in the upper one.
+    /// The first three octets of all addresses. Nodes are in the lower half of the subnet, and clients in the upper
+    /// half.
     subnet: String,
     nodes: Mutex<BTreeSet<usize>>,
     cuts: Mutex<BTreeSet<(usize, usize)>>,
@@ -32,7 +32,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// Returns `None` and prints a message if this machine does not allow it.
+    /// Creates the network. Returns `None` and prints a message if this machine does not allow it.
     pub fn new() -> Option<Self> {
         let process = std::process::id();
         let number = NETWORKS.fetch_add(1, Ordering::Relaxed);

@@ -13,13 +13,14 @@ use crate::fleet::{Fleet, WAIT_MAX};
 use crate::load::TestBucket;
 use crate::member::{FleetOptions, Member};
 
-/// Buckets, each of another user, so that their group can be split.
+/// The buckets, each of which belongs to a different user, so that their group can be split.
 const BUCKETS: [&str; 6] = ["one", "two", "three", "four", "five", "six"];
 const SPLITS: u64 = 4;
 /// Reads of each bucket that are waiting when the node resumes. The node learns of the split only moments later.
 const READS: usize = 30;
 const KEY: &str = "key";
-/// Limit for a reply. A node that was paused looks for the right group for some seconds before it refuses.
+/// The timeout for a response. A node that was paused looks for the right group for some seconds before it refuses the
+/// request.
 const REPLY_MAX: Duration = Duration::from_secs(15);
 /// Time until the requests have reached the paused node.
 const ARRIVAL: Duration = Duration::from_millis(500);
@@ -74,7 +75,7 @@ fn split_group(fleet: &Fleet, group: u64) {
     let count = fleet.groups().len();
     while fleet.groups().len() == count {
         assert!(begun.elapsed() < WAIT_MAX, "group {group} is not split");
-        // Refused while the split is running.
+        // The request is refused while the split is running.
         let awake = fleet.members.iter().find(|member| !member.is_paused).unwrap();
         let _ = awake.admin(&["group", "split", &group.to_string()]);
         sleep(PAUSE);
@@ -96,7 +97,7 @@ async fn put_all(buckets: &[TestBucket], address: &str, value: &str) {
     }
 }
 
-/// Returns `None` if there is no answer, or a refusal.
+/// Reads the object. Returns `None` after a timeout or an error.
 async fn read(bucket: &TestBucket, address: &str) -> Option<String> {
     let read = bucket.client(address).get_object().bucket(&bucket.name).key(KEY).send();
     let bytes = timeout(REPLY_MAX, read).await.ok()?.ok()?.body.collect().await.ok()?.into_bytes();

@@ -1,6 +1,5 @@
-//! Checks that clients of a cluster see the results of one correct store, under faults and while members change.
-//! Owns: a fleet and its load, from the first request to the final check. Does not own: the faults and changes, which
-//! the tests choose.
+//! Checks that the clients of a cluster see the results of one correct store, under faults and while members change. It
+//! runs a fleet and its load from the first request to the final check. The tests choose the faults and changes.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +12,7 @@ use crate::fleet::Fleet;
 use crate::load::Load;
 
 const CLIENTS: u32 = 12;
-/// With fewer operations, a run proves little.
+/// The minimum number of operations. With fewer, a run proves little.
 const OPERATIONS_MIN: usize = 300;
 /// Time in which clients continue after the last fault has ended.
 const LAST_LOAD: Duration = Duration::from_secs(3);

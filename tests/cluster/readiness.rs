@@ -13,15 +13,15 @@ use crate::fleet::Fleet;
 use crate::http::send;
 use crate::member::{FleetOptions, Member};
 
-/// The loss of the leader is noticed after an election timeout, the loss of the voters after a second, but later on a
-/// busy machine.
+/// The time within which a node must notice that it is cut off. It notices the loss of the leader after an election
+/// timeout, and the loss of the voters after a second, but later on a busy machine.
 const NOTICED_MAX: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(100);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_node_that_is_cut_off_is_not_ready_and_the_others_are() {
     let mut fleet = block_in_place(|| Fleet::three_nodes(FleetOptions::PLAIN));
-    // Each node in turn, so that the leader of the system group is among them.
+    // Cut off each node in turn, so that the leader of the system group is among them.
     for number in fleet.numbers() {
         if !block_in_place(|| Fault::CutOff(number).inject(&mut fleet)) {
             onggi_not_tested::not_tested!("the readiness of a node that is cut off");

@@ -1,5 +1,5 @@
-//! Records the history of all clients of a bucket.
-//! Owns: unique values, one clock, and the values behind ETags and version ids. Every body contains its value.
+//! Records the history of all clients of a bucket. It hands out unique values, keeps one clock for all clients, and
+//! maps ETags and version ids to values. Every body contains its value.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -24,7 +24,7 @@ struct RecorderState {
     history: History,
     etags: HashMap<String, Value>,
     etag_of: HashMap<Value, String>,
-    /// Includes the ids of delete markers.
+    /// The value of each version id, including the ids of delete markers.
     version_ids: HashMap<String, Value>,
     sizes: HashMap<Value, usize>,
 }
@@ -59,7 +59,7 @@ impl Recorder {
         self.new_body_with(bytes, |body| format!("\"{}\"", hex::encode(Md5::digest(body))))
     }
 
-    /// Returns a new value and its body, for an upload with one part, whose ETag is that of its parts.
+    /// Returns a new value and its body, for a multipart upload with one part, which has a multipart ETag.
     pub fn new_part(&self, bytes: usize) -> (Value, Vec<u8>) {
         self.new_body_with(bytes, |body| format!("\"{}-1\"", hex::encode(Md5::digest(Md5::digest(body)))))
     }

@@ -1,6 +1,6 @@
-//! Tests regions that replicate to each other: a cluster of three nodes and one or two of one node. All are written to,
-//! cut off from each other and killed, and their clocks differ. In the end, all list the same versions, including every
-//! acknowledged one.
+//! Tests regions that replicate to each other: a cluster of three nodes, and one or two single-node clusters. All
+//! regions are written to, cut off from each other and killed, and their clocks differ. In the end, all must list the
+//! same versions, including every acknowledged one.
 
 mod drives;
 mod far_apart;
@@ -34,7 +34,7 @@ use crate::s3_client::{patient, pattern};
 const BUCKET: &str = "followed";
 const KEYS: u64 = 40;
 const WRITERS: u64 = 4;
-/// Object sizes: inline, one chunk, and several of the pieces in which content is sent.
+/// Object sizes: inline, one chunk, and several of the pieces in which replication sends content.
 const SIZES: [usize; 3] = [1_000, 100_000, 3 << 20];
 
 /// A cluster with its copy of the bucket.
@@ -155,8 +155,8 @@ impl Region {
     }
 }
 
-/// Injects a fault into one region and, in every other round, cuts two regions off from each other at the same time.
-/// Heals all regions and returns a description.
+/// Injects a fault into one region. In every second round, it also cuts two regions off from each other. Then it heals
+/// all regions and returns a description of the faults.
 fn trouble(fleets: &mut [&mut Fleet], round: usize, random: &mut StdRng) -> String {
     let one = random.random_range(0..fleets.len());
     let other = (one + random.random_range(1..fleets.len())) % fleets.len();
@@ -173,12 +173,12 @@ fn trouble(fleets: &mut [&mut Fleet], round: usize, random: &mut StdRng) -> Stri
     format!("{}: {harm}{}", NAMES[harmed], if is_cut { &cut } else { "" })
 }
 
-/// Number of kinds of faults, which take turns.
+/// The number of kinds of faults, which are injected in rotation.
 const HARMS: usize = 4;
 
 fn harm(fleet: &mut Fleet, round: usize, random: &mut StdRng) -> String {
     let members = fleet.members.len();
-    // The leader sends changes to the other regions.
+    // Choose the leader, because it sends the changes to the other regions.
     let member = fleet.leader().unwrap_or(0);
     match round % HARMS {
         0 => {
@@ -306,7 +306,7 @@ async fn two_regions_end_with_the_same_versions() {
     let mut regions = regions_of(vec![home, away]).await;
     prove(&mut regions, &mut random, |_, _| {}).await;
 
-    // The smaller region is lost with all its data. A new one replaces it.
+    // The smaller region is lost with all its data, and a new region replaces it.
     drop(regions.pop());
     let home = &regions[0];
     let away = Region::new(block_in_place(|| Fleet::beside(&home.fleet, FleetOptions::PLAIN))).await;
@@ -321,7 +321,8 @@ async fn two_regions_end_with_the_same_versions() {
     end(regions);
 }
 
-/// Also splits groups of the region with three nodes. This moves the sending of its changes to other leaders.
+/// This test also splits groups in the region with three nodes, so that other leaders take over the sending of its
+/// changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn three_regions_end_with_the_same_versions() {
     let mut random = seeded();

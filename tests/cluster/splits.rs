@@ -1,11 +1,11 @@
-//! Tests groups that are split while nodes fail: all users start in one group, and end in groups of their own.
+//! Tests groups that are split while nodes fail. All users start in one group, and each ends in its own group.
 
 use crate::faults::{Fault, Kind};
 use crate::fleet::Fleet;
 use crate::member::FleetOptions;
 use crate::proof::{Proof, rounds};
 
-/// Faults of nodes while a group is split.
+/// The faults that are injected while a group is split.
 const HARMS: [Kind; 6] = [Kind::Kill, Kind::CutOff, Kind::LosePowerAll, Kind::Pause, Kind::CutOneWay, Kind::Slow];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

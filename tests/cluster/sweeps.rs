@@ -18,7 +18,7 @@ const OBJECTS: usize = 40;
 /// Size of each object, which is stored in one chunk.
 const OBJECT_BYTES: usize = 100_000;
 const DELETED: &str = "deleted";
-/// As the members are started.
+/// The sweep grace period with which the members are started.
 const SWEEP_GRACE: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(500);
 
@@ -41,7 +41,7 @@ async fn what_is_named_stays_on_every_node() {
     });
     block_in_place(|| {
         wait_for_all(&fleet, "the deleted object is freed", |status| status["sweep"]["freed"] == 1);
-        // Then all others are old enough to be freed, too, and two more passes check all of them.
+        // After this wait, all other blobs are old enough to be freed too, and two more passes check all of them.
         sleep(SWEEP_GRACE.saturating_sub(stored.elapsed()));
         for member in &fleet.members {
             let before = passes(&status(member));

@@ -1,6 +1,6 @@
-//! Tests one process with four disks: what one user stores lies on all of them, and any of them may fail. Nothing is
-//! lost then, reads and writes go on, and once the lost copies are restored, another disk may fail. A machine that is
-//! added takes its share of what is stored.
+//! Tests one process with four disks. The data of one user is spread over all disks, and any disk may fail. No data is
+//! lost then, reads and writes continue, and another disk may fail once the lost copies are rebuilt. A machine that is
+//! added takes its share of the data.
 
 use std::collections::BTreeMap;
 use std::fs::DirEntry;
@@ -23,12 +23,13 @@ use crate::s3_client::pattern;
 use crate::until::until;
 
 const DISKS: usize = 4;
-/// A lost disk is replaced after the shortest time that is allowed, and few groups are moved sooner.
+/// A lost disk is replaced after the shortest allowed delay, and there are few groups, so that they finish moving
+/// sooner.
 const OPTIONS: FleetOptions =
     FleetOptions { disks: DISKS, groups: 4, flags: &["--set", "cluster.repair_after=10s"], ..FleetOptions::PLAIN };
 /// Larger bodies are uploaded in parts.
 const PART_BYTES: usize = 5 << 20;
-/// Inline, one chunk, two chunks, two parts.
+/// Object sizes: inline, one chunk, two chunks, and two parts.
 const SIZES: [usize; 4] = [4 << 10, 200 << 10, PART_BYTES, PART_BYTES + 100_000];
 const WRITERS: u64 = 2;
 const READS_AT_ONCE: usize = 8;
@@ -36,7 +37,7 @@ const OBJECTS: usize = 40;
 const OBJECT_BYTES: usize = 1 << 20;
 const EMPTY_BLOCK: [u8; 4096] = [0; 4096];
 
-/// What was acknowledged, by key.
+/// The acknowledged bodies, by key.
 type Stored = BTreeMap<String, Vec<u8>>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -66,7 +67,7 @@ async fn one_of_four_disks_fails_and_later_another_one() {
         // disk is up.
         fleet.wait("no group is on the lost disk", |status| node(status, 4)["groups"] == 0);
         fleet.wait_until_settled();
-        // The first disk also has the files of the process as a whole.
+        // The first disk also holds the files that belong to the whole process.
         lose_disk(&fleet, 1);
     });
     user.verify(&stored).await;
@@ -90,7 +91,8 @@ async fn what_one_user_stores_lies_on_all_disks() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_machine_that_is_added_takes_its_share_of_what_is_stored() {
-    // Disks of their own, because nothing moves to one that is nearly full, as that of the tests may be.
+    // Each node gets its own disk image, because no data moves to a nearly full disk, and the test machine's disk may
+    // be nearly full.
     const COUNTED_SOON: FleetOptions =
         FleetOptions { groups: 4, flags: &["--set", "storage.repair_interval=5s"], ..FleetOptions::EQUIPPED };
     let mut fleet = block_in_place(|| Fleet::three_nodes(COUNTED_SOON));
@@ -135,7 +137,8 @@ fn node(status: &Value, number: usize) -> &Value {
     status["nodes"].as_array().unwrap().iter().find(|node| node["id"] == number).unwrap()
 }
 
-/// Returns how much of the extents is written. They are allocated in advance, so their sizes do not tell.
+/// Returns how many bytes of the extents have been written. Extents are preallocated, so their file sizes do not show
+/// this.
 fn written_bytes(data_dir: &Path) -> usize {
     let written = |extent: std::io::Result<DirEntry>| {
         let bytes = std::fs::read(extent.unwrap().path()).unwrap();
@@ -169,7 +172,7 @@ impl User {
         stored
     }
 
-    /// Retries like an application: a group may need another leader first.
+    /// Stores an object, and retries like an application, because a group may have to elect a new leader first.
     async fn store(&self, key: &str, body: &[u8]) {
         until(&format!("{key} is stored"), async || self.put(key, body).await.is_some()).await;
     }
@@ -191,7 +194,7 @@ impl User {
         stored
     }
 
-    /// Returns `None` unless the object was acknowledged.
+    /// Stores an object. Returns `None` unless it was acknowledged.
     async fn put(&self, key: &str, body: &[u8]) -> Option<()> {
         if body.len() > PART_BYTES {
             return self.upload(key, body).await;
@@ -214,7 +217,7 @@ impl User {
         complete.multipart_upload(parts).send().await.ok().map(drop)
     }
 
-    /// Reads every object, each until it is served.
+    /// Reads and checks every object, and retries each until it is served.
     async fn verify(&self, stored: &Stored) {
         stream::iter(stored).for_each_concurrent(READS_AT_ONCE, |(key, body)| self.verify_object(key, body)).await;
     }
@@ -223,7 +226,7 @@ impl User {
         until(&format!("{key} is served"), async || self.is_served(key, body).await).await;
     }
 
-    /// Fails if the object is missing or has other bytes.
+    /// Returns whether the object is served. Panics if it is missing or has wrong bytes.
     async fn is_served(&self, key: &str, body: &[u8]) -> bool {
         match self.client.get_object().bucket(&self.bucket).key(key).send().await {
             Ok(reply) => {

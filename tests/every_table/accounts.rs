@@ -22,7 +22,7 @@ use crate::store::{Store, eventually};
 pub const TARGET: &str = "webhook";
 
 pub struct Owners {
-    /// She has the buckets, and follows to the other region.
+    /// The user who owns the buckets, and who is replicated to the other region.
     pub ann: UserId,
     /// A team space.
     pub market: UserId,
@@ -79,7 +79,7 @@ pub async fn fill(home: &Store, other: &Store, webhook: SocketAddr) -> Owners {
     .await;
 
     connect_regions(home, other).await;
-    // Nothing else changes the accounts after these keys, so they alone must make the regions compare.
+    // These keys are the last changes of the accounts, so they alone must trigger a comparison between the regions.
     let key = home.admin(&["key", "create", "ann"]);
     home.admin(&["key", "limit", key["access_key"].as_str().unwrap(), "--requests", "1000"]);
     home.admin(&["key", "create", "ann", "--read-only"]);
@@ -147,13 +147,13 @@ async fn fill_sign_ins(home: &Store, ann: UserId, ben: UserId) {
     home.commit(ann.owner_key(), OwnerChange::CreateGrant { grant }).await;
 }
 
-/// The note stays, because the user is still in the team.
+/// Records a departure from a team. The record is kept, because the user is still in the team.
 async fn fill_departures(home: &Store, user: UserId, space: UserId) {
     let team = home.read_system(|view| team::team_by_key(view, "sales")).await.unwrap().id;
     home.commit_system(SystemChange::ChangeTeam(TeamChange::NoteDepartures { space, team, users: vec![user] })).await;
 }
 
-/// The mail stays in the queue, because no mail server is set.
+/// Queues mail, which stays in the queue because no mail server is configured.
 async fn fill_mail(home: &Store, user: UserId) {
     let address = "ben@example.com".to_owned();
     let changes = [

@@ -29,14 +29,14 @@ use onggi_types::format::{Level, Record};
 use crate::accounts::TARGET;
 use crate::store::{LARGE, SMALL, Store};
 
-/// The bucket that the other region gets.
+/// The bucket that is replicated to the other region.
 pub const REPLICATED: &str = "replicated";
-/// A bucket with other buckets of its owner on both sides.
+/// A bucket whose owner key lies between those of other buckets of the same owner.
 pub const BOUNDARY: &str = "waiting";
 
 const DAY_MS: u64 = 86_400_000;
 
-/// What keeps the buckets' owner from being deleted without a trace.
+/// The records that prevent the complete deletion of the buckets' owner.
 pub struct Obstacles {
     user: UserId,
     locked: BucketId,
@@ -134,14 +134,14 @@ async fn fill_plain(bucket: &Bucket<'_>) {
         random: 1,
     };
     bucket.commit(rename).await;
-    // The null version becomes an older one, and a delete marker becomes the latest version again.
+    // The null version becomes noncurrent, and a delete marker becomes the latest version again.
     bucket.set(BucketSetting::Versioning(Versioning::Enabled)).await;
     bucket.delete("report", VersionSelector::Latest, 1).await;
     let newest = bucket.put("report", SMALL).await;
     bucket.delete("report", VersionSelector::Id(newest), 1).await;
 }
 
-/// Versions wait for a region that the cluster does not know.
+/// Writes versions that wait for replication to a region that the cluster does not know.
 async fn fill_waiting(bucket: &Bucket<'_>) {
     bucket.replicate_to("nowhere").await;
     bucket.put("waits", LARGE).await;
@@ -152,7 +152,8 @@ async fn fill_waiting(bucket: &Bucket<'_>) {
     bucket.mark_replicated().await;
 }
 
-/// The resync stays unfinished, because the bucket is not marked.
+/// Fills the tables of a replication destination. The resync stays unfinished, because the bucket is not marked as
+/// replicated.
 async fn fill_destination(bucket: &Bucket<'_>) {
     let mirror = MirrorBucket { bucket: bucket.id, settings: MirroredSettings::default(), digest: [6; 32] };
     bucket.commit(OwnerChange::MirrorBucket { mirror, policy_level: Level::FIRST }).await;
@@ -182,9 +183,9 @@ async fn fill_lock_check(bucket: &Bucket<'_>) -> VersionId {
     held
 }
 
-/// The bucket's rows stay, because it is not marked as dropped.
+/// Drops a bucket that has a usage history. Its rows are kept, because it is not marked as dropped.
 async fn drop_with_history(bucket: &Bucket<'_>) {
-    // No command can be dated yesterday, so the bucket's past is written as a restore would write it.
+    // No command can be dated yesterday, so the bucket's usage history is written as a restore would write it.
     let yesterday = bucket.store.now_ms() / DAY_MS - 1;
     let usage = UsageRecord { first_day: yesterday, last_day: yesterday, buckets: vec![(bucket.id, 1_000)] };
     let rows = vec![StoredRow { key: OwnerSpace(bucket.owner).usage(0).into(), value: usage.to_bytes() }];
@@ -284,7 +285,7 @@ impl<'s> Bucket<'s> {
         self.commit(OwnerChange::SetReplication(set)).await;
     }
 
-    /// Makes the sender look at the bucket.
+    /// Marks the bucket as replicated, so that the sender processes it.
     async fn mark_replicated(&self) {
         self.store.commit_system(SystemChange::MarkReplicated { user: self.user, bucket: self.id }).await;
     }

@@ -29,7 +29,7 @@ fn path(text: &str) -> TreePath {
 }
 
 pub async fn fill(store: &Store, owners: &Owners) {
-    // The other region gets this drive.
+    // This drive is replicated to the other region.
     let own = Drive::open(store, owners.ann, "ann--drive", owners.ann).await;
     own.put("photos/jar.jpg", LARGE + 2).await;
     own.put("notes.txt", SMALL).await;
@@ -94,7 +94,7 @@ async fn fill_uploads(drive: &Drive<'_>) {
     drive.change(TreeChange::BeginCopy { from: folder, to: path("copy"), rename: None }).await;
 }
 
-/// Notes unfinished work for a drive in a region that the cluster does not know.
+/// Records unfinished work for a drive in a region that the cluster does not know.
 async fn fill_regions(drive: &Drive<'_>, file: EntryId) {
     let other = [12; 24];
     let comparison = ComparisonRecord { after: String::new(), deep: true, keeps: false };
@@ -122,7 +122,7 @@ struct Drive<'s> {
 impl<'s> Drive<'s> {
     async fn open(store: &'s Store, owner: UserId, name: &str, author: UserId) -> Self {
         let metadata = store.cluster.metadata();
-        // It may exist already.
+        // The bucket may exist already.
         metadata.create_bucket(owner, name.to_owned(), String::new()).await.unwrap();
         let (_, bucket) = metadata.find_bucket(owner, name).await.unwrap().unwrap();
         Self { store, owner, bucket: bucket.id, author: Author { user: author, device: "laptop".to_owned() } }

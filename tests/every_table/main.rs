@@ -1,5 +1,5 @@
-//! One store with a record in every table goes through every mechanism that walks the store. Each step checks what the
-//! tables state about that mechanism (`onggi_metadata::key::table`). A new table needs a record in `accounts`, `buckets` or
+//! Runs every mechanism that walks the store on a store with a record in every table. Each step checks what the tables
+//! declare about that mechanism (`onggi_metadata::key::table`). A new table needs a record in `accounts`, `buckets` or
 //! `drives`, or the test fails.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking, its helpers too")]
@@ -26,12 +26,13 @@ use crate::accounts::Owners;
 use crate::records::{Records, assert_same, differences};
 use crate::store::{Store, eventually};
 
-/// Work that the test keeps background jobs from doing. A restored cluster finds it, and does it.
+/// The tables of work that the test prevents background jobs from doing. A restored cluster finds this work and does
+/// it.
 const UNFINISHED_WORK: [&str; 3] = ["BucketKey::Dropped", "SystemKey::DroppedBucket", "ReplicationKey::Resync"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_mechanism_does_with_every_table_what_the_table_states() {
-    // It never answers, so events keep waiting.
+    // The webhook never responds, so events stay queued.
     let webhook = TcpListener::bind("127.0.0.1:0").unwrap();
     let place = TempDir::new().unwrap();
     let home = Store::start("home", None).await;
@@ -86,7 +87,7 @@ async fn wait_until_idle(home: &Store) {
     .await;
 }
 
-/// The sums that quotas are checked against are those of exactly the tables that state to count.
+/// Checks that the sums which are compared with quotas cover exactly the tables that are declared to count.
 fn check_quota(records: &Records) {
     let mut counted = 0;
     let mut reserved = 0;
@@ -131,14 +132,14 @@ async fn check_master_key(home: &Store, folder: &Path) {
     assert!(!differences(&before, &after, |table| table.master_key == MasterKey::Rewritten).is_empty());
 }
 
-/// The boundary lies between two buckets of one user, which is the hardest place.
+/// Checks a split whose boundary lies between two buckets of one user, which is the hardest case.
 async fn check_split(home: &Store) {
     let before = home.records().await;
     home.admin(&["group", "split", "1", "--at-bucket", buckets::BOUNDARY]);
     let after = home.records().await;
     assert_same(&before, &after, |table| match table.split {
         Split::Moves => true,
-        // The system group records the split among its own facts, which are not backed up.
+        // The system group records the split in its own tables, which are not backed up.
         Split::Stays => table.backup != Backup::Omitted,
         Split::Copied | Split::Anew => false,
     });
@@ -160,11 +161,11 @@ async fn check_backup(home: &Store, backup: &Path) {
     restored.admin(&["backup", "restore", backup]);
     eventually("the restored cluster has all records and bytes", async || {
         let mut copy = restored.records().await;
-        // The key that ran the restore stays.
+        // The access key that ran the restore is kept.
         copy.retain(|key| original.has(key) || !founded.has(key));
         let mut found = differences(&original, &copy, |table| {
             let is_copied = matches!(table.backup, Backup::Copied | Backup::WithKey);
-            // The new cluster keeps its name and its date.
+            // The new cluster keeps its own name and creation date.
             is_copied && table.name != "SystemKey::Cluster" && !UNFINISHED_WORK.contains(&table.name)
         });
         for (key, row) in original.entries() {
@@ -209,7 +210,7 @@ async fn check_losses(home: &Store, backup: &Path) -> Records {
     while_restoring
 }
 
-/// `unused` are the records of the cluster before anybody used it.
+/// Checks that deleting the owners leaves no record. `unused` has the records of the cluster before anybody used it.
 async fn check_deletion(home: &Store, owners: &Owners, unused: &Records) {
     owners.delete(home);
     eventually("nothing is left of the owners", async || {

@@ -31,7 +31,7 @@ use crate::{accounts, buckets};
 pub struct Row {
     pub group: GroupId,
     pub key: Key,
-    /// Without what depends on the cluster: the volumes of blobs, and the last complaint of a receiver.
+    /// The value without what differs between clusters: the volumes of blobs, and the last error of a receiver.
     pub value: Bytes,
     /// The size of the contents that the record references.
     pub bytes: u64,
@@ -46,7 +46,7 @@ impl Row {
     }
 }
 
-/// By their stored keys, in which blobs have no volume either.
+/// The records by their stored keys, from which the volumes of blobs are removed too.
 pub struct Records(BTreeMap<Vec<u8>, Row>);
 
 impl Records {
@@ -171,8 +171,8 @@ impl Store {
         Ok(hex::encode(md5.finalize()))
     }
 
-    /// Describes what this region has of Ann's account, her replicated bucket and her drive, in words that are the same in
-    /// every region. Each fact begins with the name of its table.
+    /// Describes what this region has of Ann's account, her replicated bucket and her drive, in a form that is the same
+    /// in every region. Each fact begins with the name of its table.
     pub async fn sent_to_regions(&self) -> BTreeSet<String> {
         let mut facts = BTreeSet::new();
         let Some(ann) = self.user("ann").await else { return facts };
@@ -195,7 +195,7 @@ impl Store {
                 }
                 Key::System(SystemKey::Password(_)) => {
                     let hash = PasswordRecord::from_bytes(&row.value).unwrap().hash;
-                    // A region that knows nothing of second factors must not let the password in.
+                    // A region that does not know about second factors must not accept the password alone.
                     format!("signs in alone: {}", hash == accounts::password() && !has_factor)
                 }
                 Key::System(SystemKey::AccessKey { access_key }) => {

@@ -1,5 +1,5 @@
-//! A whole server in the test's own process, so that the test can commit any command and read every record. The
-//! operator's commands are those of the real binary.
+//! Runs a whole server in the test's own process, so that the test can commit any command and read every record. Admin
+//! commands are run with the real binary.
 
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
@@ -23,7 +23,7 @@ use onggi_types::format::Level;
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// For what takes a second or two, since the machine may be busy.
+/// The limit for waits that normally take a second or two. It is long because the machine may be busy.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// The size of a body that is stored with its record.
@@ -57,7 +57,7 @@ impl Store {
             ("cluster.spread_buckets", "always"),
             ("regions.allowed_networks", "127.0.0.0/8"),
             ("notifications.allowed_networks", "127.0.0.0/8"),
-            // Its workers are processes of the running binary, which is the test.
+            // The search workers run the current executable, which here is the test.
             ("drive.search_contents", "false"),
         ];
         let flags = settings.map(|(path, value)| (path.to_owned(), path.to_owned(), value.to_owned())).into();
@@ -136,7 +136,7 @@ impl Store {
     }
 }
 
-/// Waits until `problems` finds none.
+/// Waits until `problems` returns an empty list.
 pub async fn eventually(what: &str, mut problems: impl AsyncFnMut() -> Vec<String>) {
     let deadline = Instant::now() + WAIT_MAX;
     loop {

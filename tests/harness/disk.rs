@@ -17,13 +17,13 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// `None` if the test cannot mount file systems on this machine. The image is sparse: it takes the space that is
-    /// written.
+    /// Creates a disk, or returns `None` if the test cannot mount file systems on this machine. The image is sparse, so
+    /// it uses only the space that is written.
     pub fn new(bytes: u64) -> Option<Self> {
         Self::formatted(bytes, Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]))
     }
 
-    /// Like `new`, with a file system that copies on write. It cannot lose power.
+    /// Like `new`, but with a copy-on-write file system. This disk cannot lose power.
     pub fn with_btrfs(bytes: u64) -> Option<Self> {
         Self::formatted(bytes, Command::new("mkfs.btrfs").arg("-q"))
     }
@@ -48,12 +48,12 @@ impl Disk {
         self.directory.path().join("mount")
     }
 
-    /// After this, nothing is written or synced, and every attempt gets an error.
+    /// Simulates a power loss. Afterwards, every write or sync fails with an error.
     pub fn lose_power(&self) {
         run(Command::new("python3").args(["-c", SHUTDOWN]).arg(self.path())).unwrap();
     }
 
-    /// No process may have a file of the disk open.
+    /// Mounts the disk again after a power loss. No process may have a file on the disk open.
     pub fn regain_power(&self) {
         run(Command::new("umount").arg(self.path())).unwrap();
         self.try_mount().unwrap();
@@ -76,7 +76,7 @@ impl Drop for Disk {
     }
 }
 
-/// Creates a file that takes disk space without the time to write it.
+/// Creates a file that uses disk space, without spending the time to write it.
 pub fn allocate(path: &Path, bytes: u64) {
     let file = std::fs::File::create(path).unwrap();
     rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes).unwrap();

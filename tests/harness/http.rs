@@ -22,7 +22,7 @@ use rustls::{ClientConfig, RootCertStore};
 
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY};
 
-/// Trusts only the certificates in these files.
+/// Returns a TLS configuration that trusts only the certificates in these files.
 pub fn tls_config(authorities: &[&Path]) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     for path in authorities {
@@ -60,7 +60,7 @@ pub fn signed(method: Method, url: &str, body: &[u8], access_key: &str, secret_k
     signed_for("s3", method, url, body, access_key, secret_key)
 }
 
-/// The signature covers the name of the service, so it is valid for one API only.
+/// Signs a request for `service`. The signature covers the name of the service, so it is valid for one API only.
 pub fn signed_for(
     service: &str,
     method: Method,
@@ -114,7 +114,7 @@ fn signed_with(
     let signable = SignableRequest::new(method.as_str(), url, headers, payload).unwrap();
     let (instructions, _) = sign(signable, &parameters).unwrap().into_parts();
     request.headers_mut().insert("host", host.parse().unwrap());
-    // Hyper omits it for an empty body, and a PUT without a length is refused with 411.
+    // Hyper omits this header for an empty body, and a PUT without a length is refused with 411.
     request.headers_mut().insert("content-length", body.len().into());
     instructions.apply_to_request_http1x(&mut request);
     request

@@ -1,5 +1,4 @@
-//! A node that a test started: the process, its addresses, its data directory.
-//! Invariant: no process outlives its test.
+//! A node that a test has started, with its process, addresses and data directory. No process outlives its test.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -18,7 +17,7 @@ use crate::s3_client::client_with;
 
 const READY_MAX: Duration = Duration::from_secs(120);
 const STOP_MAX: Duration = Duration::from_secs(120);
-/// For conditions that normally take seconds: the machine may be busy.
+/// The limit for waits that normally take seconds. It is long because the machine may be busy.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
 pub const ACCESS_KEY: &str = "test-root";
@@ -35,8 +34,8 @@ pub struct Node {
     _directory: Option<TempDir>,
 }
 
-/// The binary, without the caller's `ONGGI_*` variables: tests set those that they need. Any test can be run on
-/// spread buckets, though.
+/// Returns a command for the binary, without the caller's `ONGGI_*` variables, because tests set those that they need.
+/// Only `ONGGI_CLUSTER_SPREAD_BUCKETS` is kept, so that any test can be run on spread buckets.
 pub fn onggi() -> Command {
     let mut command = Command::new(binary_path());
     for (name, _) in std::env::vars() {
@@ -59,7 +58,7 @@ fn binary_path() -> PathBuf {
     test.parent().unwrap().with_file_name("onggi")
 }
 
-/// A server on free ports. The caller may add flags and variables.
+/// Returns the command for a server on free ports. The caller may add flags and variables.
 pub fn server(data_dir: &Path) -> Command {
     let mut command = onggi();
     command.arg("server").arg("--data-dir").arg(data_dir);
@@ -67,8 +66,8 @@ pub fn server(data_dir: &Path) -> Command {
     command
 }
 
-/// A loopback address for a server that must keep it. Its port is below those that the system gives to connections, so that
-/// no connection takes it before the server starts or while it is down.
+/// Returns a loopback address for a server that must keep it across restarts. Its port is below the ephemeral range, so
+/// that no connection takes it before the server starts or while it is down.
 pub fn free_address() -> String {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
@@ -101,7 +100,7 @@ impl Node {
         Self::try_run(command, data_dir).unwrap_or_else(|why| panic!("the node was not ready: {why}"))
     }
 
-    /// Like `run`, for a node that may exit instead; then its status and output are returned.
+    /// Like `run`, but for a node that may exit instead. In that case, the error contains its status and output.
     pub fn try_run(mut command: Command, data_dir: &Path) -> Result<Self, String> {
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
@@ -171,7 +170,7 @@ impl Node {
         self.wait()
     }
 
-    /// Like a crash: nothing is flushed.
+    /// Kills the process with SIGKILL, so that nothing is flushed, as in a crash.
     pub fn kill(mut self) {
         self.signal(Signal::KILL);
         self.wait();
@@ -212,14 +211,14 @@ impl Node {
         command
     }
 
-    /// The output of a command that must succeed.
+    /// Runs an admin command that must succeed, and returns its output.
     pub fn admin_ok(&self, arguments: &[&str]) -> String {
         let output = self.admin(arguments);
         assert!(output.status.success(), "{arguments:?}: {}", error_of(&output));
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// The output of a command that must succeed, as JSON.
+    /// Runs an admin command that must succeed, and returns its output as JSON.
     pub fn admin_json(&self, arguments: &[&str]) -> serde_json::Value {
         let text = self.admin_ok(&[arguments, &["--json"]].concat());
         serde_json::from_str(&text).unwrap()

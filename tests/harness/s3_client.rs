@@ -1,4 +1,4 @@
-//! S3 client of the tests: the official SDK, without retries, and bytes to store.
+//! The S3 client of the tests, which is the official SDK without retries, and test data to store.
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::retry::RetryConfig;
@@ -17,13 +17,13 @@ pub fn client_with(endpoint: &str, access_key: &str, secret: &str) -> Client {
     Client::from_conf(config)
 }
 
-/// Retries like an application: a group may have no leader for a moment.
+/// Returns a client that retries like an application, because a group may have no leader for a moment.
 pub fn patient(client: &Client) -> Client {
     let retries = RetryConfig::standard().with_max_attempts(20);
     Client::from_conf(client.config().to_builder().retry_config(retries).build())
 }
 
-/// Pseudorandom bytes: no two chunks or parts are equal.
+/// Returns pseudorandom bytes, in which no two chunks or parts are equal.
 pub fn pattern(bytes: usize, seed: u64) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
     let mut pattern = Vec::with_capacity(bytes + 8);

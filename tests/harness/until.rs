@@ -1,8 +1,8 @@
-//! Waiting for a condition, even on a slow machine.
+//! Waits for a condition, even on a slow machine.
 
 use std::time::{Duration, Instant};
 
-/// So long that only a condition that never holds reaches it.
+/// The timeout is so long that only a condition which never holds reaches it.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(50);
 

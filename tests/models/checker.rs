@@ -1,11 +1,9 @@
 //! Checks whether the results that clients saw are linearizable: whether a store that runs one operation at a time
-//! could have returned them.
-//! Owns: checking a history key by key. This is sufficient, because a history is linearizable if its part for each key
-//! is.
-//! Does not own: recording histories. Nothing here depends on S3 or on real time.
+//! could have returned them. A history is checked key by key. This is sufficient, because a history is linearizable if
+//! its part for each key is. This module does not record histories, and depends neither on S3 nor on real time.
 //!
-//! A listing counts as a read of each key that it covers, within the time of the request. So a key that it lacks or
-//! should not have is found in the same way as a stale read.
+//! A listing counts as a read of each key that it covers, within the time of the request. A missing or extra key is
+//! therefore found in the same way as a stale read.
 
 mod history;
 mod model;
@@ -18,14 +16,14 @@ use std::fmt;
 pub use history::{Action, Condition, History, Keeps, Listed, Listing, Operation, Reply, Value};
 use search::Search;
 
-/// Limit of configurations that the search visits for one key. Real histories need a few for each operation; only those
+/// The most configurations that the search visits for one key. Real histories need a few for each operation. Only those
 /// with dozens of concurrent unknown outcomes come near the limit.
 const CONFIGURATIONS_MAX: usize = 500_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Checked {
     pub keys: usize,
-    /// Includes the reads of a key by listings.
+    /// The number of operations, including the reads of a key by listings.
     pub operations: usize,
     pub unknown: usize,
 }

@@ -1,4 +1,4 @@
-//! The tree of a program that applies a listing and all later changes in their order.
+//! The tree that a client builds by applying a listing and then all later changes in order.
 
 use std::collections::BTreeMap;
 

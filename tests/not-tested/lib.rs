@@ -26,7 +26,7 @@ pub fn report(reason: &str) {
 }
 
 fn write(line: &str) -> io::Result<()> {
-    // The harness hides what a passing test prints with `eprintln!`, but not what it writes to the handle.
+    // The harness hides what a passing test prints with `eprintln!`, but not what it writes directly to standard error.
     io::stderr().write_all(line.as_bytes())?;
     let Some(list) = std::env::var_os(LIST_VARIABLE) else { return Ok(()) };
     OpenOptions::new().create(true).append(true).open(list)?.write_all(line.as_bytes())

@@ -1,5 +1,5 @@
-//! Access control lists: what applications open with them, what stays closed, and which are refused. Requests of
-//! everybody are sent without credentials.
+//! Tests access control lists: what they grant, what stays private, and which lists are refused. Anonymous requests are
+//! sent without credentials.
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::operation::get_bucket_acl::GetBucketAclOutput;
@@ -39,7 +39,7 @@ async fn other_id() -> String {
     canonical_id(server().await.services.identity.user_by_name("other").await.unwrap().id)
 }
 
-/// A bucket that everybody may write to, and a user who is not its owner.
+/// Returns a bucket that everybody may write to, with clients for its owner and for another user.
 async fn open_bucket() -> (SharedClient, String, SharedClient) {
     let (client, bucket) = test_bucket().await;
     client.put_bucket_acl().bucket(&bucket).acl(BucketCannedAcl::PublicReadWrite).send().await.unwrap();
@@ -119,7 +119,7 @@ async fn what_is_uploaded_public_read_is_read_by_everybody() {
     copy("public-copy", Some(ObjectCannedAcl::PublicRead)).await.unwrap();
     assert_eq!((read(&bucket, "copy").await, read(&bucket, "public-copy").await), (403, 200));
 
-    // Mastodon does this to suspend somebody.
+    // Mastodon does this when it suspends an account.
     client.put_object_acl().bucket(&bucket).key("public").acl(ObjectCannedAcl::Private).send().await.unwrap();
     assert_eq!(read(&bucket, "public").await, 403);
     client.put_object_acl().bucket(&bucket).key("public").acl(ObjectCannedAcl::PublicRead).send().await.unwrap();
@@ -171,7 +171,7 @@ async fn grants_name_users_and_groups() {
     assert_eq!(shown(seen.grants()), expected, "the owner is not added");
     assert_eq!(code(&client.get_object().bucket(&bucket).key("k").send().await), "ok", "and has access anyway");
 
-    // As tools do that read a list, change it and write it back.
+    // Read the list, change it and write it back, as tools do.
     let mut grants = seen.grants.unwrap();
     grants.remove(0);
     let policy = AccessControlPolicy::builder().set_owner(seen.owner).set_grants(Some(grants)).build();
@@ -231,7 +231,7 @@ async fn who_writes_an_object_owns_it_unless_it_is_given_away() {
     assert_eq!(read(&bucket, "given").await, 403);
 }
 
-/// Buckets with such policies exist, and their owners never agreed to more.
+/// Buckets with such policies already exist, and their owners never agreed to objects being published.
 #[tokio::test]
 async fn a_policy_that_lets_others_write_does_not_let_them_publish() {
     let (client, bucket) = test_bucket().await;
@@ -288,7 +288,7 @@ async fn with_an_enforced_owner_lists_are_refused() {
     assert_eq!(put(&client, &bucket, "k", Some(ObjectCannedAcl::PublicRead)).await, "ok");
     assert_eq!((enforced().await, read(&bucket, "k").await), ("ok".to_owned(), 403));
     assert_eq!(put(&client, &bucket, "k2", Some(ObjectCannedAcl::PublicRead)).await, "AccessControlListNotSupported");
-    // Nextcloud sends it with each upload.
+    // Nextcloud sends the `private` ACL with each upload.
     assert_eq!(put(&client, &bucket, "k2", Some(ObjectCannedAcl::Private)).await, "ok");
     client.delete_bucket_ownership_controls().bucket(&bucket).send().await.unwrap();
     assert_eq!(read(&bucket, "k").await, 200, "its list was kept");
@@ -299,7 +299,7 @@ async fn with_an_enforced_owner_lists_are_refused() {
     };
     let both = create(BucketCannedAcl::PublicRead, ObjectOwnership::BucketOwnerEnforced).await;
     assert_eq!(code(&both), "InvalidBucketAclWithObjectOwnership");
-    // Terraform always sends it.
+    // Terraform always sends the `private` ACL.
     create(BucketCannedAcl::Private, ObjectOwnership::BucketOwnerEnforced).await.unwrap();
     create(BucketCannedAcl::PublicRead, ObjectOwnership::ObjectWriter).await.unwrap();
 }
@@ -347,7 +347,7 @@ async fn lists_that_are_not_taken() {
 async fn a_drive_has_no_lists() {
     let client = client().await;
     let drive = "root--drive";
-    // Other tests create it, too.
+    // Other tests create the drive too, so an error is ignored.
     let _ = client.create_bucket().bucket(drive).send().await;
     let key = unique("acl");
     assert_eq!(put(&client, drive, &key, Some(ObjectCannedAcl::PublicRead)).await, "AccessControlListNotSupported");

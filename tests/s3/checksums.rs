@@ -48,8 +48,8 @@ async fn every_algorithm_is_kept() {
     }
 }
 
-/// The SDK only sends values of these that the caller computed. Here they are those of "123456789", from AWS's own
-/// library.
+/// For these algorithms, the SDK only sends values that the caller has computed. The test uses the checksums of
+/// "123456789", from AWS's own library.
 #[tokio::test]
 async fn checksums_that_the_sdk_cannot_compute_are_verified_and_kept() {
     let (client, bucket) = test_bucket().await;
@@ -96,7 +96,7 @@ async fn checksums_that_the_sdk_cannot_compute_are_verified_and_kept() {
     }
 }
 
-/// The server computes the upload's kind of checksum for parts that come without one, also for copied parts.
+/// The server computes the upload's kind of checksum for parts that arrive without one, including copied parts.
 #[tokio::test]
 async fn every_algorithm_binds_an_upload() {
     let (client, bucket) = test_bucket().await;
@@ -206,7 +206,7 @@ async fn a_composite_checksum_is_of_the_parts() {
     assert!(got.body.collect().await.unwrap().into_bytes() == bodies.concat());
 }
 
-/// Another encryption makes the copy write the bytes again, as another owner or a spread bucket does.
+/// A different encryption forces the copy to rewrite the data, as a different owner or a spread bucket does.
 #[tokio::test]
 async fn a_copy_in_one_part_keeps_the_algorithm_of_a_composite_checksum() {
     let (client, bucket, bodies) = multipart(ChecksumAlgorithm::Sha256, None).await;

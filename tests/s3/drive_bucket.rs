@@ -1,4 +1,4 @@
-//! The bucket of a drive: keys are paths, and deleting the key of a folder does not delete its contents.
+//! Tests the bucket of a drive: keys are paths, and deleting the key of a folder does not delete its contents.
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart, Delete, ObjectIdentifier};
@@ -42,7 +42,7 @@ async fn a_private_file_stays_private_until_the_metadata_says_otherwise() {
     let client = client().await;
     let drive = "root--drive";
     let key = unique("private");
-    // Another test may have created it.
+    // Another test may have created the drive already.
     let _ = client.create_bucket().bucket(drive).send().await;
     let put = || client.put_object().bucket(drive).key(&key);
     let is_private = async || {

@@ -1,5 +1,5 @@
-//! Encryption at rest (docs/s3/encryption.md): what replies say, that every way of reading gives the plain bytes, and that
-//! the disk has none of them.
+//! Tests encryption at rest (docs/s3/encryption.md): the headers of responses, that every kind of read returns the
+//! plaintext, and that no plaintext is on the disk.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::support::{
 
 const PART_BYTES: usize = 5 << 20;
 
-/// A key of the client, as the three headers have it.
+/// A customer-provided key (SSE-C), in the form of its three headers.
 #[derive(Clone, Debug, PartialEq)]
 struct Key {
     text: String,
@@ -31,7 +31,7 @@ fn key(byte: u8) -> Key {
     Key { text: STANDARD.encode([byte; 32]), md5: STANDARD.encode(Md5::digest([byte; 32])) }
 }
 
-/// Adds the three headers to a request of any operation.
+/// Adds the three SSE-C headers to a request of any operation.
 macro_rules! with_key {
     ($request:expr, $key:expr) => {{
         let key: Option<Key> = $key.cloned();
@@ -42,7 +42,7 @@ macro_rules! with_key {
     }};
 }
 
-/// The same for the source of a copy.
+/// Adds the three SSE-C headers for the source of a copy.
 macro_rules! with_source_key {
     ($request:expr, $key:expr) => {{
         let key: Option<Key> = $key.cloned();
@@ -80,7 +80,7 @@ async fn read(client: &Client, bucket: &str, key: &str) -> (Vec<u8>, Option<Encr
 #[tokio::test]
 async fn an_encrypted_object_reads_like_any_other() {
     let (client, bucket) = test_bucket().await;
-    // Inline, one chunk, several chunks.
+    // The sizes are inline, one chunk, and several chunks.
     for bytes in [1, 20_000, 300_000, 9 << 20] {
         let key = format!("k{bytes}");
         let body = pattern(bytes, 3);
@@ -118,7 +118,7 @@ async fn the_setting_of_a_bucket_is_for_new_objects() {
     assert_eq!(put("plain").await, None);
 }
 
-/// Uploads two parts of `marker` and more, and returns the whole body.
+/// Uploads an object in two parts that contain `marker`, and returns the whole body.
 async fn upload(client: &Client, bucket: &str, key: &str, marker: &[u8], encryption: Option<Encryption>) -> Vec<u8> {
     let created = client.create_multipart_upload().bucket(bucket).key(key);
     let created = created.set_server_side_encryption(encryption.clone()).send().await.unwrap();
@@ -190,7 +190,7 @@ async fn nothing_encrypted_can_be_read_on_the_disk() {
 async fn an_object_with_a_customer_key_needs_it() {
     let (_server, client, bucket) = tls_bucket().await;
     let right = key(1);
-    // Empty, inline, one chunk, several chunks.
+    // The sizes are empty, inline, one chunk, and several chunks.
     for bytes in [0, 20_000, 300_000, 9 << 20] {
         let name = format!("k{bytes}");
         let body = pattern(bytes, 3);
@@ -244,7 +244,7 @@ async fn a_customer_key_is_not_taken_over_plain_http() {
     get(&client).await.unwrap();
 }
 
-/// How an object is encrypted: not at all, by the cluster, with one key of the client or another.
+/// How an object is encrypted: not at all, with the cluster's key, or with a customer-provided key.
 #[derive(Clone, Debug, PartialEq)]
 enum Mode {
     Plain,
@@ -266,7 +266,7 @@ impl Mode {
 async fn copies_change_how_objects_are_encrypted() {
     let (_server, client, bucket) = tls_bucket().await;
     let modes = [Mode::Plain, Mode::Cluster, Mode::Customer(1), Mode::Customer(2)];
-    // Small, because a copy that takes long is answered before it is done, and without these headers.
+    // The body is small, because the response to a slow copy begins before the copy is done, and lacks these headers.
     let body = pattern(300_000, 5);
     for from in &modes {
         let put = client.put_object().bucket(&bucket).key("from").set_server_side_encryption(from.encryption());
@@ -278,7 +278,7 @@ async fn copies_change_how_objects_are_encrypted() {
             let copy = with_source_key!(copy, from.key().as_ref()).set_server_side_encryption(to.encryption());
             let copied = with_key!(copy, to.key().as_ref()).send().await.unwrap();
             assert_eq!(copied.sse_customer_key_md5(), to.key().as_ref().map(|key| &*key.md5), "{what}");
-            // A copy that says nothing of an encrypted object is encrypted by the cluster.
+            // A copy of an encrypted object is encrypted with the cluster's key if the request names no encryption.
             let is_plain = (from, to) == (&Mode::Plain, &Mode::Plain) || to.key().is_some();
             assert_eq!(copied.server_side_encryption(), (!is_plain).then_some(&Encryption::Aes256), "{what}");
 
@@ -355,7 +355,7 @@ async fn parts_need_the_key_of_their_upload() {
     assert!(got.body.collect().await.unwrap().to_vec() == whole);
 }
 
-/// Replicas and files of a drive are read without a request of the client.
+/// Replicas and the files of a drive are read without a request that could provide the client's key.
 #[tokio::test]
 async fn customer_keys_are_refused_where_others_must_read() {
     let (_server, client, bucket) = tls_bucket().await;

@@ -36,7 +36,7 @@ fn code(answer: &str) -> &str {
     answer.split("<Code>").nth(1).and_then(|rest| rest.split("</Code>").next()).unwrap_or(answer)
 }
 
-/// The encoded policy and its signature in Version 2, the default of boto3.
+/// Returns the encoded policy and its Version 2 signature, which is boto3's default.
 fn signed(server: &Server, policy: &serde_json::Value) -> (String, String) {
     let policy = STANDARD.encode(policy.to_string());
     let mut mac = Hmac::<Sha1>::new_from_slice(server.secret.as_bytes()).unwrap();
@@ -132,7 +132,7 @@ async fn a_form_without_a_policy_may_do_what_everybody_may() {
     assert_eq!(listed.key_count(), Some(1));
 }
 
-/// The lock of a version needs a checksum of its body, in a form as in a PUT.
+/// Locking a version requires a checksum of its body, in a form as in a PUT.
 #[tokio::test]
 async fn a_form_locks_what_it_uploads() {
     let server = server().await;

@@ -6,7 +6,7 @@ use crate::signatures::signer::{Proof, Signer};
 use crate::signatures::wire::{Answer, Connection, Wire};
 use crate::support::{SharedClient, server, test_bucket};
 
-/// A request of the root user.
+/// Sends a request as the root user.
 async fn send(proof: Proof, method: &str, path: String, query: &[(&str, &str)], headers: &[(&str, &str)]) -> Answer {
     let server = server().await;
     let signer = Signer::new(&server.access_key, &server.secret);
@@ -72,7 +72,7 @@ async fn empty_headers_are_not_there() {
     assert_eq!(stored(&client, &bucket, "k").await, b"123456");
 }
 
-/// `url.QueryEscape` of Go and `URLEncoder` of Java encode it so.
+/// Go's `url.QueryEscape` and Java's `URLEncoder` encode a space as a plus.
 #[tokio::test]
 async fn a_space_in_a_copy_source_is_a_plus() {
     let (client, bucket) = test_bucket().await;
@@ -101,7 +101,7 @@ async fn the_tail_of_an_empty_object_is_empty() {
     assert_eq!(got.status, 416);
 }
 
-/// Java writes a day of one digit, and PHP a numeric zone.
+/// Java writes the day with one digit, and PHP writes a numeric time zone.
 #[tokio::test]
 async fn a_condition_holds_however_its_date_is_written() {
     let (client, bucket) = test_bucket().await;
@@ -119,7 +119,7 @@ async fn a_condition_holds_however_its_date_is_written() {
     }
 }
 
-/// ClickHouse sends the key of its objects with every request.
+/// ClickHouse sends its SSE-C key with every request.
 #[tokio::test]
 async fn a_customer_key_is_passed_over_by_listings_and_deletes() {
     let (client, bucket) = test_bucket().await;

@@ -38,7 +38,7 @@ async fn imported() -> (SharedClient, String) {
     (client, bucket)
 }
 
-/// The ids of the delete markers, and then those of the objects.
+/// Returns the ids of the delete markers, followed by those of the objects.
 async fn ids(client: &Client, bucket: &str, after: Option<&str>) -> Vec<String> {
     let list = client.list_object_versions().bucket(bucket).set_key_marker(after.map(|_| "k".to_owned()));
     let listed = list.set_version_id_marker(after.map(str::to_owned)).send().await.unwrap();
@@ -59,7 +59,7 @@ async fn an_imported_id_is_the_only_id_of_its_version() {
     let acl = client.put_object_acl().bucket(&bucket).key("k").version_id(OLD).acl(ObjectCannedAcl::Private);
     assert_eq!(code(&acl.send().await), "ok");
 
-    // Otherwise a policy that denies one of the two ids would be passed with the other.
+    // Otherwise a policy that denies one of the two ids could be bypassed with the other id.
     assert_eq!(code(&get(&inner_id(1000)).await), "NoSuchVersion");
     delete(&inner_id(1000)).await.unwrap();
     assert_eq!(ids(&client, &bucket, None).await, [MARKER, NEW, OLD]);

@@ -97,7 +97,7 @@ async fn what_nobody_would_do_is_refused() {
         client.put_bucket_lifecycle_configuration().bucket(bucket).lifecycle_configuration(rules).send()
     };
     assert_eq!(code(&put(&bucket, moved).await), "NotImplemented");
-    // Another test may have created it already.
+    // Another test may have created the drive already.
     let _ = client.create_bucket().bucket("root--drive").send().await;
     let drive = put("root--drive", rule("", long_ago())).await;
     assert_eq!((status(&drive), code(&drive)), (501, "NotImplemented".to_owned()));
@@ -120,7 +120,7 @@ async fn a_date_in_the_past_lets_go_at_once() {
     assert_eq!(told.as_deref(), Some(r#"expiry-date="Fri, 02 Jan 1970 00:00:00 GMT", rule-id="of%20logs%2F""#));
 }
 
-/// AWS SDKs send any number of days, also more than a date can hold.
+/// AWS SDKs send any number of days, even more than a date can hold.
 #[tokio::test]
 async fn copies_and_uploads_in_parts_are_told_when_they_go() {
     let (client, bucket) = test_bucket().await;

@@ -18,7 +18,7 @@ async fn log_to(client: &Client, bucket: &str, target: &str, format: Option<Targ
     code(&client.put_bucket_logging().bucket(bucket).bucket_logging_status(status).send().await)
 }
 
-/// Delivers what was recorded, until there are `lines`.
+/// Delivers the recorded requests until the logs have `lines` lines.
 async fn logs(client: &Client, target: &str, lines: usize) -> (Vec<String>, Vec<String>) {
     let begun = Instant::now();
     loop {
@@ -118,7 +118,7 @@ async fn logs_go_to_buckets_of_the_same_owner() {
     set_policy(&other, &of_other, allow).await;
     assert_eq!(log_to(&client, &bucket, &of_other, None).await, "InvalidTargetBucketForLogging");
 
-    // As AWS's guide and Terraform's modules do.
+    // Grant access to the logging service, as AWS's guide and Terraform's modules do.
     let target = unique("logs");
     client.create_bucket().bucket(&target).send().await.unwrap();
     let delivery = json!([{"Effect": "Allow", "Principal": {"Service": "logging.s3.amazonaws.com"}, "Action": "s3:PutObject",

@@ -17,7 +17,7 @@ use crate::support::{SharedClient, client, code, status, test_bucket, unique};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The time in this many days, in whole seconds.
+/// Returns the time `days` days from now, in whole seconds.
 fn in_days(days: u32) -> DateTime {
     let seconds = DateTime::from(SystemTime::now() + DAY * days).secs();
     DateTime::from_secs(seconds)
@@ -189,7 +189,7 @@ async fn copies_and_uploads_in_parts_are_locked_too() {
     assert_eq!(held.object_lock_legal_hold_status(), Some(&ObjectLockLegalHoldStatus::On));
 }
 
-/// The bytes are stored again. A composite checksum is not copied, because it is not one of the whole object.
+/// The copy rewrites the data. A composite checksum is not copied, because it is not a checksum of the whole object.
 #[tokio::test]
 async fn a_copy_from_a_drive_is_locked_whatever_its_checksum() {
     let (client, bucket) = locked_bucket().await;

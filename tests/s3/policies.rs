@@ -1,5 +1,6 @@
-//! Bucket policies: what other users may do in a bucket, and what stays forbidden. This includes errors that other
-//! stores made: copies, old versions, headers named like conditions, uploads with an unsigned trailer.
+//! Tests bucket policies: what other users may do in a bucket, and what stays forbidden. This includes cases in which
+//! other stores had bugs: copies, old versions, headers named like condition keys, and uploads with an unsigned
+//! trailer.
 
 use std::sync::Arc;
 
@@ -54,7 +55,7 @@ async fn put(client: &Client, bucket: &str, key: &str) {
     client.put_object().bucket(bucket).key(key).body(pattern(300, 1).into()).send().await.unwrap();
 }
 
-/// The root user's bucket with objects in `open/` and `closed/`.
+/// Returns a bucket of the root user with objects in `open/` and `closed/`.
 async fn jars() -> (SharedClient, String, Arc<Server>) {
     let (client, bucket) = test_bucket().await;
     put(&client, &bucket, "open/a").await;
@@ -210,7 +211,7 @@ async fn another_user_writes_where_they_may() {
         named("open/b"),
         named("closed/a"),
         named("open/a").version_id("null"),
-        // Whether it is deleted would reveal the object.
+        // The outcome of this conditional delete would reveal whether the object's ETag matches.
         named("open/a").e_tag("\"0\""),
     ];
     let asked = asked.map(|object| object.build().unwrap()).to_vec();
@@ -261,7 +262,7 @@ async fn other_accounts_are_not_told_what_is_the_owners() {
     assert_eq!(list("a".repeat(1025)).await, 403, "longer than any key, and slow to compare");
 }
 
-/// Otherwise a user who may write one key could read every other by copying it there.
+/// Otherwise a user who may write one key could read every other key by copying it there.
 #[tokio::test]
 async fn a_copy_reads_in_the_name_of_who_asks() {
     let (client, bucket, _server) = jars().await;
@@ -373,7 +374,7 @@ async fn who_began_an_upload_may_look_at_it_and_abort_it() {
         .expect("the owner's upload still exists");
 }
 
-/// Modules of Terraform and CDK deny everybody plain HTTP, which this server speaks.
+/// Terraform and CDK modules deny plain HTTP to everybody, and this test's server uses plain HTTP.
 #[tokio::test]
 async fn what_is_denied_to_everybody_is_denied_to_the_owner() {
     let (client, bucket, _server) = jars().await;
@@ -395,7 +396,8 @@ async fn what_is_denied_to_everybody_is_denied_to_the_owner() {
     assert_eq!(code(&client.get_object().bucket(&bucket).key("open/a").send().await), "ok");
 }
 
-/// The owner keeps what no statement denies: metadata that other accounts do not see, locks, conditions.
+/// The owner keeps every right that no statement denies, including metadata that other accounts do not see, locks and
+/// conditions.
 #[tokio::test]
 async fn an_owner_with_a_denied_prefix_is_still_the_owner() {
     let (client, bucket, _server) = jars().await;
@@ -455,7 +457,7 @@ async fn policies_that_are_not_taken() {
     assert_eq!(code(&client.get_bucket_policy().bucket(&bucket).send().await), "NoSuchBucketPolicy");
 
     let drive = "root--drive";
-    // Other tests create it, too.
+    // Other tests create the drive too, so an error is ignored.
     let _ = client.create_bucket().bucket(drive).send().await;
     let of_drive = json!({"Statement": [allow("*", json!("s3:GetObject"), keys(drive, "*"))]}).to_string();
     assert_eq!(set(drive, of_drive).await, refused(501, "NotImplemented"), "files of a drive are shared by links");

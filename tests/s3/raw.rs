@@ -1,5 +1,5 @@
-//! Requests and details of responses that SDKs do not support or hide, as bytes on a socket: half a body, a body that
-//! is not requested, preflight requests, the exact text of headers.
+//! Tests with raw bytes on a socket, for requests that SDKs cannot send and for details of responses that they hide:
+//! half a body, a body that the server does not request, preflight requests, and the exact text of headers.
 
 use std::time::Duration;
 

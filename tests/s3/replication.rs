@@ -13,7 +13,7 @@ use crate::support::{code, enable_versioning, other_client, status, test_bucket,
 
 const ROLE: &str = "arn:aws:iam::000000000001:role/replication";
 
-/// A bucket with versioning.
+/// Creates another bucket with versioning enabled.
 async fn another_bucket(client: &Client) -> String {
     let bucket = unique("destination");
     client.create_bucket().bucket(&bucket).send().await.unwrap();
@@ -162,8 +162,8 @@ async fn objects_say_whether_a_rule_asks_for_them() {
     assert!(matches!(after, Some(ReplicationStatus::Pending | ReplicationStatus::Completed)), "{after:?}");
 }
 
-/// A bucket with Object Lock cannot be replicated, because changes of locks would not be. It can be a destination: its
-/// own rules lock what arrives.
+/// A bucket with Object Lock cannot be a replication source, because changes of locks would not be replicated. It can
+/// be a destination, and its own rules then lock the versions that arrive.
 #[tokio::test]
 async fn a_bucket_with_object_lock_follows_and_is_not_followed() {
     let (client, plain) = test_bucket().await;

@@ -1,5 +1,5 @@
-//! Headers, parameters and elements that Onggi does not support are refused in every operation and at every depth of a
-//! document, and the request changes nothing. A header that asks for no effect is passed over.
+//! Tests that unsupported headers, parameters and elements are refused in every operation and at every depth of a
+//! document, and that the request then changes nothing. A header that requests no effect is ignored.
 
 use std::collections::HashSet;
 
@@ -16,7 +16,8 @@ use crate::signatures::signer::Proof;
 use crate::signatures::wire::{Answer, Connection, Wire};
 use crate::support::client_with;
 
-/// Headers of the table that have a wanted treatment in this operation. The first row of a header counts.
+/// Returns the headers of the table whose treatment in this operation satisfies `is_wanted`. Only the first row of a
+/// header counts.
 fn headers_with(operation: Operation, is_wanted: fn(&Treatment) -> bool) -> Vec<String> {
     let mut seen = HashSet::new();
     let of_operation =
@@ -26,7 +27,7 @@ fn headers_with(operation: Operation, is_wanted: fn(&Treatment) -> bool) -> Vec<
     wanted.map(|(name, _)| name.to_ascii_lowercase()).collect()
 }
 
-/// Headers that the table refuses, and future ones that it does not know.
+/// Returns the headers that the table refuses, and some made-up headers that it does not know.
 fn refused_headers(operation: Operation) -> Vec<String> {
     let mut names = headers_with(operation, |treatment| matches!(treatment, Treatment::Refused | Treatment::Only(_)));
     names.extend(["x-amz-object-new", "x-minio-new"].map(String::from));
@@ -134,7 +135,7 @@ async fn a_header_without_effect_changes_the_status_of_no_read() {
     assert!(sent > 600, "{sent}");
 }
 
-/// A write cannot be repeated like a read, so it gets all such headers at once.
+/// A write cannot be repeated like a read, so one request carries all these headers.
 #[tokio::test(flavor = "multi_thread")]
 async fn headers_without_effect_make_no_write_fail() {
     let mut world = World::new().await;

@@ -1,6 +1,6 @@
-//! Authentication on a running server: every route of the router's table and every signature method, with each signed
-//! request changed in every way we know. None may be accepted, and not a byte of the node's metadata may change: not
-//! even a refused command in a group's log. The unchanged requests must be accepted.
+//! Tests authentication on a running server, for every route of the router's table and every signature method. Each
+//! signed request is modified in every known way. No modified request may be accepted, and the node's metadata must not
+//! change at all, not even by a refused command in a group's log. The unmodified requests must be accepted.
 
 mod changes;
 mod denied;
@@ -51,7 +51,7 @@ const REFUSALS: &[&str] = &[
     "MalformedTrailerError",
 ];
 
-/// Version 2 is no longer developed, so the sub-resources that it signs never become fewer.
+/// Version 2 is no longer developed, so the number of sub-resources that it signs never falls below this.
 const SUB_RESOURCES_OF_V2_MIN: usize = 29;
 const CHANGES_MIN: usize = 40;
 const AT_ONCE: usize = 8;
@@ -121,7 +121,7 @@ async fn nobody_is_anonymous_and_nobody_is_somebody_else() {
     assert_eq!(world.state(), before);
 }
 
-/// Anyone with the URL could change what Version 2 does not sign.
+/// Anyone with the URL could change the parts of a request that Version 2 does not sign.
 #[tokio::test(flavor = "multi_thread")]
 async fn version_2_is_refused_for_what_it_does_not_sign() {
     let world = World::new().await;
@@ -218,7 +218,7 @@ pub struct World {
     pub host: String,
     pub signer: Signer,
     pub fixture: Fixture,
-    /// Correct secrets that must not be accepted.
+    /// Keys with correct secrets that must nevertheless be refused.
     shut_out: Vec<(&'static str, KeyPair)>,
 }
 
@@ -247,7 +247,7 @@ impl World {
         rows
     }
 
-    /// Returns how many requests were sent, and those that were not refused.
+    /// Sends all modified requests of a row. Returns their number, and the requests that were not refused.
     async fn send_changed(&self, row: &Row, proof: Proof) -> (usize, Vec<String>) {
         let all = self.changed(row, proof);
         let mut connection = Connection::new(self.server.address);
@@ -261,7 +261,7 @@ impl World {
         (all.len(), accepted)
     }
 
-    /// The signed request with every change that makes its signature invalid.
+    /// Returns one copy of the signed request for each change that invalidates its signature.
     fn changed(&self, row: &Row, proof: Proof) -> Vec<(String, Wire)> {
         let request = self.fixture.request(row, &self.host).unwrap();
         let (signed, framed) = self.signer.sign(&request, proof);
@@ -272,7 +272,8 @@ impl World {
         all
     }
 
-    /// Signers of well-formed but invalid signatures: by others, at other times, for other services.
+    /// Returns signers whose signatures are well-formed but invalid: with another user's key, for another time, or for
+    /// another service.
     fn forgers(&self, proof: Proof) -> Vec<(String, Signer)> {
         let mut forgers = Vec::new();
         let mut add = |name: &str, change: &dyn Fn(&mut Signer)| {
@@ -308,7 +309,8 @@ impl World {
     async fn send_as_signed(&self, fixture: &Fixture, row: &Row, proof: Proof) -> Answer {
         let request = fixture.request(row, &self.host).unwrap();
         let (mut signed, _) = self.signer.sign(&request, proof);
-        // This header is not signed. Without it, the end of a long response of unknown length would not be seen.
+        // This header is not signed. Without it, the test could not detect the end of a long response of unknown
+        // length.
         signed.headers.push(("connection".to_owned(), "close".to_owned()));
         Connection::new(self.server.address).send(&signed).await
     }
@@ -325,13 +327,13 @@ impl World {
     }
 }
 
-/// Whether Version 2 signs all that selects the operation.
+/// Returns whether Version 2 signs everything that selects the operation.
 fn is_signed_by_v2(row: &Row) -> bool {
     let is_signed = |name| SIGNED_PARAMETERS.contains(&name);
     row.marker != Marker::TagsByArn && row.marker.sub_resource().is_none_or(is_signed)
 }
 
-/// Whether the answer is the one to an accepted request.
+/// Returns whether the response is the one that an accepted request gets.
 fn is_expected(row: &Row, answer: &Answer) -> bool {
     match row.support {
         Support::Enforced => (200..300).contains(&answer.status),
@@ -349,7 +351,7 @@ fn is_refusal(wire: &Wire, answer: &Answer) -> bool {
     is_of_control || (status && (silent || REFUSALS.contains(&answer.code.as_str())))
 }
 
-/// Keys with correct secrets that were disabled or deleted, or whose user was.
+/// Returns keys with correct secrets, where either the key or its user was disabled or deleted.
 async fn shut_out(server: &Server) -> Vec<(&'static str, KeyPair)> {
     let identity = &server.services.identity;
     let user = async |name: &str| {

@@ -32,7 +32,7 @@ const MASTER_KEY: MasterKey = MasterKey([7; 32]);
 
 pub struct Server {
     pub address: SocketAddr,
-    /// Its requests count as encrypted, like those of a trusted proxy that terminates TLS.
+    /// An address whose requests count as encrypted, like those from a trusted proxy that terminates TLS.
     pub tls_address: SocketAddr,
     pub access_key: String,
     pub secret: String,
@@ -58,15 +58,15 @@ impl Server {
     }
 }
 
-/// The node that all running tests share. It stops with the last of them: at the exit of the process, RocksDB's global
-/// state would be destroyed while its threads still use it.
+/// Returns the node that all running tests share. It stops with the last of them, because at the exit of the process
+/// RocksDB's global state would be destroyed while its threads still use it.
 pub async fn server() -> Arc<Server> {
     static SERVER: Mutex<Weak<Server>> = Mutex::const_new(Weak::new());
     let mut known = SERVER.lock().await;
     if let Some(server) = known.upgrade() {
         return server;
     }
-    // The node needs its own runtime, because that of a test ends with the test.
+    // The node needs its own runtime, because a test's runtime ends with the test.
     let runtime = Runtime::new().unwrap();
     let server = runtime.spawn(start()).await.unwrap();
     let server = Arc::new(Server { _runtime: Some(OwnRuntime(Some(runtime))), ..server });

@@ -40,7 +40,7 @@ async fn tags_of_buckets() {
     assert_eq!(code(&client.get_bucket_tagging().bucket(&bucket).send().await), "NoSuchTagSet");
 }
 
-/// Terraform sends these requests, which no S3 SDK does.
+/// Terraform sends these requests, but no S3 SDK does.
 #[tokio::test]
 async fn tags_of_buckets_by_arn() {
     let (client, bucket) = test_bucket().await;

@@ -16,7 +16,7 @@ async fn visit(host: &str, path: &str) -> (u16, String, String) {
 
 async fn visit_with(host: &str, path: &str, header: &str) -> (u16, String, String) {
     let mut stream = connect().await;
-    // The signature is not looked at: nobody is known to a website.
+    // The signature is ignored, because all requests to a website are anonymous.
     let request = format!(
         "GET {path} HTTP/1.1\r\nHost: {host}\r\nAuthorization: nonsense\r\n{header}\r\nConnection: close\r\n\r\n"
     );
@@ -74,7 +74,7 @@ async fn a_bucket_is_a_website() {
     assert_eq!(visit(&host, "/moved").await, moved(301, "https://c.example/"));
     assert_eq!(visit(&host, "/private.html").await, (403, String::new(), "<error.html>".to_owned()));
     assert_eq!(visit(&host, "/lost").await, moved(302, "https://b.example/lost"));
-    // Whoever may list the bucket may know what is missing.
+    // A caller who may list the bucket may also learn that a key is missing.
     client.put_bucket_acl().bucket(&bucket).acl("public-read".into()).send().await.unwrap();
     assert_eq!(visit(&host, "/none").await, (404, String::new(), "<error.html>".to_owned()));
     for header in ["Range: bytes=2-3", "Range: bytes=1000-", "If-None-Match: *", "If-Match: \"other\""] {

@@ -1,5 +1,5 @@
-//! Accounts end to end: who gets access, with which credentials and for how long, and that none are on disk in plain
-//! text.
+//! Tests accounts end to end: who gets access, with which credentials and for how long, and that no credentials are on
+//! disk in plain text.
 
 mod authorize;
 mod buckets;
@@ -43,7 +43,8 @@ async fn a_sign_in_lives_from_refresh_to_refresh() {
     assert_ne!((&newer_access, &newer), (&access, &token));
     assert!(is_in(&node, Proof::Bearer(&access)).await, "an access token is valid for four hours");
     assert!(is_in(&node, Proof::Bearer(&newer_access)).await);
-    // If the response was lost, the old token is valid for a moment more, and the token that replaced it is not.
+    // In case the response was lost, the old token stays valid for a moment. Using it again invalidates the token that
+    // had replaced it.
     let again = refresh(&node, &token).await;
     assert_eq!(again.status, StatusCode::OK, "{}", again.text());
     let reused = refresh(&node, &newer).await;
@@ -238,7 +239,7 @@ async fn a_new_password_ends_what_was_got_with_the_old_one() {
     assert!(!users.to_string().contains("eve"), "a user with a refused password is not created");
 }
 
-/// This applies to every node, whichever ran the command.
+/// This applies to every node, whichever node ran the command.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_is_disabled_is_soon_out_everywhere() {
     let directory = TempDir::new().unwrap();
@@ -277,7 +278,7 @@ async fn whoever_is_wrong_too_often_has_to_wait() {
     for attempt in 0..10 {
         assert_eq!(sign_in(&node, "ana", "wrong").await.status, StatusCode::BAD_REQUEST, "attempt {attempt}");
     }
-    // One more attempt is allowed every thirty seconds, on a slow machine perhaps this one.
+    // One more attempt is allowed every thirty seconds, so on a slow machine the next attempt may still be allowed.
     until("ana has to wait", async || sign_in(&node, "ana", "wrong").await.status == StatusCode::TOO_MANY_REQUESTS)
         .await;
     let refused = sign_in(&node, "ana", PASSWORD).await;
@@ -286,7 +287,7 @@ async fn whoever_is_wrong_too_often_has_to_wait() {
     assert!((1..=30).contains(&wait), "{wait}");
     assert!(is_in(&node, Proof::Bearer(&before)).await, "existing sessions continue");
     assert_eq!(sign_in(&node, "bob", PASSWORD).await.status, StatusCode::OK, "other users can sign in");
-    // Many requests at once, because one wrong token a second is allowed.
+    // Send many requests at once, because one wrong token per second is allowed.
     until("an address that guesses tokens is slowed down", async || {
         let guesses = (0..30).map(|_| get(&node, Proof::Bearer("ona_guess"), "/account/sessions"));
         let answers = futures::future::join_all(guesses).await;
@@ -330,7 +331,7 @@ async fn nothing_that_opens_a_door_is_on_the_drive_or_in_the_log() {
         page.cookie(),
         code,
     ];
-    // Only the secret part of each token, without its prefix and ids.
+    // Search only for the secret part of each token, without its prefix and ids.
     let secrets: Vec<&[u8]> =
         secrets.iter().map(|secret| if secret.len() == 68 { &secret[30..] } else { secret }.as_bytes()).collect();
     let mut files = vec![log];
@@ -348,7 +349,7 @@ async fn assert_gone_soon(node: &Node, proofs: &[Proof<'_>]) {
     }
 }
 
-/// Also for an admin's key: it would make others with more rights.
+/// This also holds for an admin's limited key, which could otherwise create keys with more rights.
 #[test]
 fn a_limited_key_does_not_manage_the_cluster() {
     let node = Node::start(&[]);

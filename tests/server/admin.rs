@@ -171,7 +171,7 @@ async fn every_route_is_for_admins() {
         let status = async |request| send(&[&node.authority()], request).await.unwrap().status();
         let unsigned = http::Request::builder().method(method.clone()).uri(&url).body(Default::default()).unwrap();
         assert_eq!(status(unsigned).await, StatusCode::UNAUTHORIZED, "{method} {path} unsigned");
-        // The routes of backups stream their bodies, so they take no signature of the body.
+        // The backup routes stream their bodies, so the signature does not cover the body.
         let is_streamed = path.starts_with("/backup/") || path.starts_with("/restores/");
         let sign = if is_streamed { unsigned_payload_for } else { signed_for };
         for (service, (access_key, secret_key), refused) in [
@@ -184,7 +184,7 @@ async fn every_route_is_for_admins() {
             assert_eq!(status(request).await, refused, "{method} {path} for {service} by {access_key}");
         }
         let by = async |proof| call(&node, proof, method.clone(), &format!("/admin/v1{path}"), None).await.status;
-        // The routes of backups take no session of the web page at all.
+        // The backup routes do not accept a session of the web page at all.
         let page_refused = if is_streamed { StatusCode::UNAUTHORIZED } else { StatusCode::FORBIDDEN };
         assert_eq!(by(guest_page.proof()).await, page_refused, "{method} {path} on the page of a guest");
         if method != Method::GET {

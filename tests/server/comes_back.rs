@@ -1,4 +1,4 @@
-//! A node returns to its cluster: at another address, after it was removed, or as a copy.
+//! Tests a node that returns to its cluster: at another address, after it was removed, or as a copy.
 
 use std::fs;
 use std::path::Path;
@@ -13,7 +13,8 @@ use crate::node::Node;
 use crate::place::{Place, three_nodes, wait_for_copies};
 use crate::until::until;
 
-/// Retries, because with one of three nodes down, a short pause of another one costs the majority.
+/// Retries a request until it succeeds, because with one of three nodes down, a short pause of another node costs the
+/// majority.
 async fn wait_until_done(node: &Node, method: Method, path: &str) {
     until(&format!("{method} {path}"), async || s3(node, method.clone(), path, b"").await.status().is_success()).await;
 }
@@ -36,7 +37,7 @@ async fn at_another_address() {
     second.kill();
     wait_until_done(&third, Method::PUT, "/bucket/by-the-third").await;
 
-    // Both others move at once: no new address can be recorded before one of them is reached.
+    // Both other nodes change their addresses at once, so no new address can be recorded before one of them is reached.
     assert!(third.terminate().success());
     places[1].change_address();
     places[2].change_address();
@@ -62,14 +63,15 @@ fn after_it_was_removed() {
     assert!(error.contains("disk 2 was removed from the cluster"), "{error}");
 }
 
-/// The node confirmed log entries to the others, and has lost them.
+/// The node has lost log entries that it had acknowledged to the other nodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_an_old_copy_of_its_disk() {
     let directory = TempDir::new().unwrap();
     let (places, [first, _second, mut third]) = three_nodes(&directory);
     let data_dir = &places[2].data_dir;
     let old = directory.path().join("copy");
-    // A leader elected in between asks every replica anew for its log, and cannot notice the loss. Then try again.
+    // A leader that is elected in between probes every replica's log from scratch, and cannot notice the loss. In that
+    // case, try again.
     for attempt in 0..10 {
         assert!(third.terminate().success());
         copy(data_dir, &old);
@@ -99,7 +101,7 @@ fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
 }
 
-/// The old copy forms a majority with a node that was away, and never had the changes.
+/// The old copy forms a majority with a node that was down and never had the changes.
 #[test]
 fn with_changes_that_the_others_have_lost() {
     let directory = TempDir::new().unwrap();
@@ -123,7 +125,7 @@ fn with_changes_that_the_others_have_lost() {
             [&places[1], &places[2]].map(|place| scope.spawn(|| place.start())).map(|start| start.join().unwrap())
         })
     };
-    // With an earlier term, they would follow the first node, and be the ones to notice it.
+    // With an earlier term, the other nodes would follow the first node, and they would detect the loss instead of it.
     let mut others = start_others();
     while term(&others[0]) <= last_term + 1 {
         others.into_iter().for_each(|node| assert!(node.terminate().success()));

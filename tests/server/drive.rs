@@ -1,4 +1,4 @@
-//! The drive as programs use it: a node over HTTPS, users with tokens, files and folders.
+//! Tests the drive as clients use it: a node over HTTPS, users with tokens, files and folders.
 
 mod changed_node;
 mod chunks;

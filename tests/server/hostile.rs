@@ -20,7 +20,7 @@ use crate::until::until;
 const GROWTH_MIB_MAX: usize = 64;
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The bytes of a request, and those that are sent after it, again and again.
+/// The bytes of a request, and the bytes that are sent repeatedly after it.
 struct Attack {
     name: &'static str,
     start: Vec<u8>,
@@ -127,7 +127,7 @@ fn signed_documents(node: &Node) -> Vec<Attack> {
     ]
 }
 
-/// The status; `None` if the connection was closed without one.
+/// Sends an attack and returns the status, or `None` if the connection was closed without one.
 fn answer(node: &Node, attack: &Attack) -> Option<String> {
     let mut stream = TcpStream::connect(node.s3.trim_start_matches("http://")).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -166,7 +166,8 @@ fn answer(node: &Node, attack: &Attack) -> Option<String> {
 const SHORT_TIMES: &[&str] =
     &["--set", "gateway.header_timeout=1s", "--set", "gateway.idle_timeout=1s", "--set", "gateway.stall_timeout=2s"];
 
-/// Retries, because such short timeouts cut off every client that pauses for a moment, also this test.
+/// Retries a request, because such short timeouts disconnect every client that pauses for a moment, including this
+/// test.
 async fn answered(node: &Node, method: Method, path: &str) -> Response<Bytes> {
     for _ in 0..100 {
         let request = signed(method.clone(), &format!("{}{path}", node.s3), b"", ACCESS_KEY, SECRET_KEY);

@@ -1,4 +1,4 @@
-//! Hostile HTTP/2: frames made by hand, as no client library would send them.
+//! Tests hostile HTTP/2 clients, with handmade frames that no client library would send.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ const GROWTH_MIB_MAX: usize = 64;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Flags of a node that does not close idle connections.
 const PATIENT: [&str; 3] = ["--tls", "--set", "gateway.idle_timeout=1h"];
-/// A write that takes longer is blocked, because the other side does not read.
+/// A write that takes longer than this counts as blocked, which means that the server is not reading.
 const BLOCKED_AFTER: Duration = Duration::from_secs(2);
 
 pub const DATA: u8 = 0;
@@ -43,13 +43,13 @@ const CONTINUATION: u8 = 9;
 const END_STREAM: u8 = 1;
 pub const END_HEADERS: u8 = 4;
 
-/// RFC 9113 §4.1.
+/// Encodes a frame (RFC 9113 §4.1).
 pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let bytes = u32::try_from(payload.len()).unwrap().to_be_bytes();
     [&bytes[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// RFC 7541 §6.2.2: a literal without indexing, name and value as they are.
+/// Encodes a header as a literal without indexing and without Huffman coding (RFC 7541 §6.2.2).
 pub fn field(name: &str, value: &str) -> Vec<u8> {
     let length = |bytes: usize| match bytes.checked_sub(127) {
         None => vec![u8::try_from(bytes).unwrap()],
@@ -83,7 +83,7 @@ pub fn body_that_never_comes() -> BodyThatNeverComes {
     StreamBody::new(pending())
 }
 
-/// A library's client, which answers pings by itself, and the task that runs its connection until it ends.
+/// Returns a hyper client, which answers pings by itself, and the task that runs its connection until it ends.
 pub async fn client(node: &Node, url: &str) -> (SendRequest<BodyThatNeverComes>, JoinHandle<hyper::Result<()>>) {
     let stream = TokioIo::new(open(node, url).await);
     let (requests, connection) = handshake(TokioExecutor::new(), stream).await.unwrap();
@@ -97,7 +97,7 @@ async fn connect(node: &Node, url: &str) -> TlsStream<TcpStream> {
     stream
 }
 
-/// Whether the node closes the connection. It does not close idle ones (`PATIENT`).
+/// Returns whether the node closes the connection. With `PATIENT`, it does not close connections for being idle.
 async fn ends(stream: &mut TlsStream<TcpStream>) -> bool {
     let to_the_end = async {
         let mut buffer = [0; 4096];
@@ -116,7 +116,7 @@ async fn streams_that_wait_for_scarce_memory_hold_up_no_other() {
     let stream = TokioIo::new(open(&node, &node.s3).await);
     let (mut requests, connection) = handshake(TokioExecutor::new(), stream).await.unwrap();
     let _connection = tokio::spawn(connection);
-    // Six of these fit into the buffers.
+    // Six of these bodies fit into the node's buffers.
     let url = format!("{}/bucket?lifecycle=", node.s3);
     let no_rules = vec![b' '; 4 << 20];
     let signed: Vec<_> = (0..9).map(|_| signed(Method::PUT, &url, &no_rules, ACCESS_KEY, SECRET_KEY)).collect();
@@ -178,7 +178,7 @@ async fn a_header_list_has_a_bound() {
     let mut list = fields("GET", "/", &[]);
     (0..100).for_each(|at| list.extend(field(&format!("x-{at}"), &"v".repeat(100))));
     stream.write_all(&frame(HEADERS, END_STREAM | END_HEADERS, 1, &list)).await.unwrap();
-    // `:status 431` in HPACK, or the end of the stream or the connection; never a response of the S3 API.
+    // Expect `:status 431` in HPACK, or the end of the stream or connection, but never a response of the S3 API.
     let mut received = Vec::new();
     let mut buffer = [0; 4096];
     while let Ok(Ok(read @ 1..)) = timeout(Duration::from_secs(2), stream.read(&mut buffer)).await {
@@ -244,7 +244,7 @@ async fn an_upload_whose_client_leaves_changes_nothing() {
     assert_eq!(ana.get("/good").await.body, vec![b'a'; 50_000]);
 }
 
-/// The number of requests in flight, including this one.
+/// Returns the number of requests in flight, including the request that fetches this metric.
 async fn in_flight(node: &Node) -> u32 {
     let page = get(node, &format!("{}/metrics", node.web)).await.unwrap();
     let text = String::from_utf8_lossy(page.body()).into_owned();

@@ -56,7 +56,7 @@ fn tokens_are_shown_once_listed_and_revoked() {
     assert_eq!(tokens.len(), 2);
     let first = tokens.iter().find(|token| token["id"] == id).unwrap();
     assert_eq!((&first["state"], &first["zone"]), (&"unused".into(), &"rack-2".into()));
-    // The clock is read once for each of the two times.
+    // The two timestamps come from separate readings of the clock.
     let lives_ms = first["expires_ms"].as_u64().unwrap() - first["created_ms"].as_u64().unwrap();
     assert!((29 * 60 * 1000..=30 * 60 * 1000).contains(&lives_ms), "{lives_ms}");
     assert!(!listed.to_string().contains(&token[11..40]), "{listed}");
@@ -145,7 +145,7 @@ fn a_join_that_cannot_be_begun_says_why() {
     assert!(error.contains("is in use"), "{error}");
 }
 
-/// A loopback address is good for nodes of one machine only: on any other machine it means that machine.
+/// A loopback address works only for nodes on one machine, because on any other machine it refers to that machine.
 #[test]
 fn a_loopback_address_does_not_go_on_record_among_other_machines() {
     let directory = TempDir::new().unwrap();
@@ -205,7 +205,7 @@ fn a_second_node_joins_with_a_token_of_its_own() {
         let shown: Vec<_> = nodes["nodes"].as_array().unwrap().iter().collect();
         assert_eq!(shown.len(), 2, "{nodes}");
         assert_eq!((&shown[1]["id"], &shown[1]["zone"], &shown[1]["up"]), (&2.into(), &"b".into(), &true.into()));
-        // Two nodes are too few for replicas: with three nodes, each group has three.
+        // Two nodes are too few for replication. Groups get three replicas once there are three nodes.
         assert_eq!((&shown[0]["groups"], &shown[1]["groups"]), (&17.into(), &0.into()), "{nodes}");
     }
 

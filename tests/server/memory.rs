@@ -8,10 +8,10 @@ use crate::node::Node;
 use crate::until::until;
 
 const CLIENTS: usize = 24;
-/// What may stay: caches, write buffers, and the stacks of threads.
+/// The memory that may stay in use after the burst, for caches, write buffers and thread stacks.
 const KEPT_MIB_MAX: usize = 40;
 
-/// Without the pages of the program itself.
+/// Returns the resident memory without the pages of the executable.
 fn anonymous_mib(node: &Node) -> usize {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
@@ -33,6 +33,6 @@ async fn memory_returns_after_a_burst_of_uploads_and_downloads() {
     };
     download_all().await;
     until("the memory has returned", async || anonymous_mib(&node) <= before + KEPT_MIB_MAX).await;
-    // The buffers that were released work again.
+    // Check that the released buffers can be used again.
     download_all().await;
 }

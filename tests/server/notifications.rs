@@ -1,4 +1,5 @@
-//! Notifications to a target that refuses, is gone, stalls, and comes back, while the node is killed in between.
+//! Tests notifications to a target that refuses them, is down, stalls and recovers, while the node is killed in
+//! between.
 
 use std::sync::Arc;
 
@@ -28,7 +29,7 @@ enum Behavior {
     Takes,
 }
 
-/// A request that the target got, whatever it answered.
+/// A request that the target received, whatever its response was.
 #[derive(Clone, Debug, PartialEq)]
 struct ReceivedRequest {
     behavior: Behavior,

@@ -10,9 +10,9 @@ use crate::node::{ACCESS_KEY, Node, SECRET_KEY, free_address, onggi};
 #[derive(Clone)]
 pub struct Place {
     pub data_dir: PathBuf,
-    /// The other nodes have a record of it.
+    /// The peer address, which the other nodes have recorded.
     pub peer: String,
-    /// Known before the node is ready.
+    /// The web address, which is known before the node is ready.
     pub web: String,
     flags: Vec<String>,
     clock: Option<Clock>,
@@ -25,7 +25,7 @@ impl Place {
         Self { data_dir: directory.path().join(name), peer, web, flags: Vec::new(), clock: None }
     }
 
-    /// For every start.
+    /// Sets the flags for every start.
     pub fn with_flags(self, flags: &[&str]) -> Self {
         Self { flags: flags.iter().map(ToString::to_string).collect(), ..self }
     }
@@ -34,7 +34,7 @@ impl Place {
         Self { clock: Some(clock.clone()), ..self }
     }
 
-    /// Takes effect at the next start.
+    /// Chooses a new peer address, which takes effect at the next start.
     pub fn change_address(&mut self) {
         self.peer = free_address();
     }
@@ -50,7 +50,7 @@ impl Place {
         self.run(|command| command.args(["--join", &of("join")]).env("ONGGI_JOIN_TOKEN", of("token")))
     }
 
-    /// Returns the log if the start fails.
+    /// Starts the node. If the start fails, the error contains its log.
     pub fn try_start(&self) -> Result<Node, String> {
         let log = self.data_dir.with_extension("log");
         let mut command = self.command();
@@ -105,7 +105,8 @@ pub fn three_nodes(directory: &TempDir) -> ([Place; 3], [Node; 3]) {
     (places, [first, second, third])
 }
 
-/// Waits until every group has that many voters. With several, also waits for the copies of larger objects.
+/// Waits until every group has `copies` voters. If that is more than one, also waits for the replicas of larger
+/// objects.
 pub fn wait_for_copies(node: &Node, copies: usize) {
     node.wait_until(&format!("every group has {copies} replicas"), &["cluster", "status"], |status| {
         status["groups"].as_array().unwrap().iter().all(|group| group["voters"].as_array().unwrap().len() == copies)

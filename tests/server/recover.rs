@@ -1,5 +1,5 @@
-//! Recovery on the data directories of stopped nodes: a cluster that lost its majority for ever continues on the node
-//! that is left (docs/internals/consensus.md), and root gets a new key and password.
+//! Tests recovery on the data directories of stopped nodes. A cluster that has permanently lost its majority continues
+//! on the remaining node (docs/internals/consensus.md), and root gets a new key and password.
 
 use std::path::Path;
 use std::process::Output;
@@ -12,7 +12,7 @@ use crate::place::{Place, three_nodes, wait_for_copies};
 use crate::s3_client::{patient, pattern};
 use crate::until::until;
 
-/// Inline, one chunk, several chunks.
+/// Object sizes: empty, inline, one chunk, and several chunks.
 const SIZES: [usize; 4] = [0, 5_000, 200_000, 5_000_000];
 
 fn recover(arguments: &[&str], paths: &[&Path]) -> Output {

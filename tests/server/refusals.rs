@@ -64,8 +64,8 @@ fn answer(stream: &mut TcpStream) -> String {
     head
 }
 
-/// Writers that race for a key lose most of the time. If each loss cost a new connection, handshakes would be their
-/// main work.
+/// Writers that race for a key lose most of the time. If each lost race cost a new connection, they would spend most of
+/// their time on handshakes.
 #[test]
 fn a_small_body_does_not_cost_the_connection() {
     let node = Node::start(&[]);
@@ -77,7 +77,7 @@ fn a_small_body_does_not_cost_the_connection() {
     let put = |bytes: usize| format!("PUT /bucket/key HTTP/1.1\r\nhost: node\r\ncontent-length: {bytes}\r\n");
     let goes_on = |stream: &mut TcpStream| {
         stream.write_all(format!("{}\r\n", put(5)).as_bytes()).unwrap();
-        // The request is refused before its body is there, because the bucket does not exist.
+        // The request is refused before its body arrives, because the bucket does not exist.
         std::thread::sleep(Duration::from_millis(20));
         let _ = stream.write_all(b"hello");
         let refused = answer(stream);

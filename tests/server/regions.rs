@@ -1,4 +1,4 @@
-//! Regions: two clusters know each other after one command on each side, and refuse everybody else.
+//! Tests that two clusters become regions of each other after one command on each side, and refuse everybody else.
 
 mod buckets;
 mod drives;
@@ -71,7 +71,7 @@ async fn two_clusters_become_regions_of_each_other_until_one_forgets_the_other()
     refused(&paris, &["region", "limit", "de", "1KiB"], "at least 64KiB");
     refused(&paris, &["region", "remove", "fr"], "no such region");
 
-    // This also applies to open connections.
+    // The removal also applies to open connections.
     assert!(berlin.admin_ok(&["region", "remove", "paris"]).contains("was removed"));
     until("a removed region is refused", async || regions(&paris)[0]["reached"] == false).await;
     refused(&paris, &add, "was already used");

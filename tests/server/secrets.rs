@@ -1,4 +1,4 @@
-//! Secrets are only in the files that keep them, even if everything is logged.
+//! Tests that secrets appear only in the files that are meant to store them, even if everything is logged.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -72,7 +72,7 @@ async fn secrets_of_the_first_start_are_in_two_files() {
     }
 }
 
-/// Whoever lost the master key can start with a new one, and must not get garbage for encrypted objects.
+/// An operator who has lost the master key can start with a new one, and must not get garbage for encrypted objects.
 #[tokio::test]
 async fn encrypted_data_is_not_read_with_another_master_key() {
     let directory = TempDir::new().unwrap();
@@ -85,7 +85,7 @@ async fn encrypted_data_is_not_read_with_another_master_key() {
     };
     let encrypts = ["--set", "storage.encrypt=true"];
     let node = run(MASTER_KEY, &encrypts).unwrap();
-    // Readable by everybody, because the new key opens no access key.
+    // Make the objects public, because the new master key cannot decrypt any access key.
     let policy = r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::jars/*"}}"#;
     for (path, body) in [("/jars", ""), ("/jars?policy", policy), ("/jars/a", "kimchi")] {
         let answer = s3(&node, Method::PUT, path, body.as_bytes()).await;
@@ -166,7 +166,7 @@ pub fn list(directory: &Path, into: &mut Vec<PathBuf>) {
     }
 }
 
-/// The index of the secret that these bytes contain, as it is, in hex or in base64.
+/// Returns the index of the secret that these bytes contain, whether raw, in hex or in base64.
 pub fn holds(bytes: &[u8], secrets: &[&[u8]]) -> Option<usize> {
     secrets.iter().position(|secret| {
         let forms = [secret.to_vec(), hex::encode(secret).into_bytes(), STANDARD.encode(secret).into_bytes()];

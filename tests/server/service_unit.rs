@@ -1,4 +1,4 @@
-//! systemd finds no fault in the documented service units, and the command of the one for users works.
+//! Tests that systemd finds no fault in the documented service units, and that the command of the user unit works.
 
 use std::process::{Command, Stdio};
 
@@ -46,13 +46,13 @@ fn check(unit: &str) {
     assert_eq!(complaints(&misspelt).unwrap().len(), 1);
 }
 
-/// `None` if systemd-analyze is not installed.
+/// Returns the warnings of systemd-analyze about a unit, or `None` if it is not installed.
 fn complaints(unit: &str) -> Option<Vec<String>> {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("onggi.service");
     std::fs::write(&path, unit).unwrap();
     let output = Command::new("systemd-analyze").arg("verify").arg(&path).output().ok()?;
-    // It also reports this machine's own units, and exits with 0 whatever it found.
+    // systemd-analyze also reports this machine's own units, and exits with 0 whatever it finds.
     let text = String::from_utf8_lossy(&output.stderr);
     Some(text.lines().filter(|line| line.contains("onggi.service")).map(str::to_owned).collect())
 }

@@ -1,4 +1,5 @@
-//! One user cannot stop the others: shares of slots and memory, and the operator's rate limits.
+//! Tests that one user cannot starve the others: fair shares of request slots and memory, and the operator's rate
+//! limits.
 
 use std::io::Write;
 
@@ -20,7 +21,7 @@ struct Ana<'n> {
 }
 
 impl<'n> Ana<'n> {
-    /// The user must exist.
+    /// Creates the access key and the bucket. The user must exist already.
     async fn for_node(node: &'n Node) -> Self {
         let key = node.admin_json(&["key", "create", "ana"]);
         let text = |name: &str| key[name].as_str().unwrap().to_owned();

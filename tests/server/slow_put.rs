@@ -1,4 +1,4 @@
-//! A PUT whose signed headers are sent first, and whose body follows when the test wants.
+//! A PUT whose signed headers are sent first, and whose body is sent when the test chooses.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -17,7 +17,7 @@ pub fn begin_put(node: &Node, path: &str, body: &[u8]) -> TcpStream {
     begin_put_as(node, path, body, (ACCESS_KEY, SECRET_KEY))
 }
 
-/// Returns when the node asks for the body: the request is then in progress.
+/// Begins a PUT and returns when the node asks for the body, which shows that the request is in progress.
 pub fn begin_put_until_asked(node: &Node, path: &str, body: &[u8]) -> TcpStream {
     let mut stream = begin(node, path, body, (ACCESS_KEY, SECRET_KEY), "expect: 100-continue\r\n");
     let mut answer = [0; ASKED_FOR_BODY.len()];

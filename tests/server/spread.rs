@@ -141,7 +141,7 @@ async fn a_user_in_two_groups_lists_copies_keeps_the_quota_is_restored_and_delet
         assert_eq!(replica.server_side_encryption(), source.server_side_encryption(), "{key}");
     }
 
-    // The same name gets another key, in the other group.
+    // The recreated bucket gets a new owner key, which is in the other group.
     ann.delete_bucket().bucket("aaa").send().await.unwrap();
     ann.create_bucket().bucket("aaa").send().await.unwrap();
     assert_eq!(put(&ann, "aaa", "again", 100).await, "ok");

@@ -1,4 +1,4 @@
-//! Start: first credentials, readiness, and the mistakes that an operator makes.
+//! Tests the start of a node: the first credentials, readiness, and the mistakes that operators make.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
@@ -21,7 +21,7 @@ async fn the_first_credentials_are_in_a_file_and_not_in_a_log() {
     let value = |name: &str| kept.lines().find_map(|line| line.strip_prefix(name)).unwrap().to_string();
     let access_key = value("ONGGI_ROOT_ACCESS_KEY=");
     let secret_key = value("ONGGI_ROOT_SECRET_KEY=");
-    // Standard output is not a terminal here, like that of a service.
+    // Standard output is not a terminal here, just as for a service.
     assert!(
         node.greeting.contains(file.to_str().unwrap()) && !node.greeting.contains(&secret_key),
         "{}",
@@ -30,7 +30,7 @@ async fn the_first_credentials_are_in_a_file_and_not_in_a_log() {
 
     let request = signed(Method::PUT, &format!("{}/first", node.s3), b"", &access_key, &secret_key);
     assert_eq!(send(&[], request).await.unwrap().status(), StatusCode::OK);
-    // The command line reads them from the data directory.
+    // The command line reads the credentials from the data directory.
     let mut admin = onggi();
     admin.args(["admin", "--endpoint", &node.web, "--data-dir"]).arg(&data_dir).args(["user", "list", "--json"]);
     assert!(admin.output().unwrap().status.success());

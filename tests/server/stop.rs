@@ -1,4 +1,4 @@
-//! Stop: signals with requests in flight, and crashes.
+//! Tests stopping a node: signals with requests in flight, and crashes.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -108,7 +108,7 @@ async fn what_cannot_be_seen_is_not_deleted() {
     one.sync();
     assert_eq!(one.read("F/b.txt"), b"b");
     assert_eq!(ana.paths("/Docs").await.len(), 3);
-    // An unreadable folder is not taken for an empty one. Root can read every folder.
+    // An unreadable folder must not be treated as empty. This is skipped for root, who can read every folder.
     if fs::read_dir("/root").is_err() {
         use std::os::unix::fs::PermissionsExt;
         fs::set_permissions(one.at("F"), fs::Permissions::from_mode(0o000)).unwrap();

@@ -19,11 +19,11 @@ use crate::until::until;
 
 const BUCKET: &str = "shared";
 const WRITERS: usize = 4;
-/// The limit of one write over all nodes. It allows for an election or two on a busy machine.
+/// The time limit for one write, including retries on all nodes. It allows for an election or two on a busy machine.
 const WRITE_MAX: Duration = Duration::from_secs(120);
 /// The number of writes that are acknowledged before the kill, and again after it.
 const WRITES: usize = 40;
-/// Inline, one chunk, several chunks.
+/// Object sizes: empty, inline, one chunk, and several chunks.
 const SIZES: [usize; 4] = [0, 5_000, 200_000, 5_000_000];
 
 type Stored = BTreeMap<String, Vec<u8>>;
@@ -65,7 +65,8 @@ async fn one_node_with_data_becomes_three_and_survives_a_kill() {
 
     // The node returns with a damaged disk, fetches what it missed, and serves no damaged bytes.
     damage(&directory.path().join("first/extents"));
-    // At the rate of an idle cluster, the repair can end before the first read, which then meets no damage.
+    // At the repair rate of an idle cluster, the repair could end before the first read, which would then find no
+    // damage.
     let slow_repair = ["--set", "storage.repair_bytes_per_second=4MiB", "--set", "storage.repair_adaptive=false"];
     let first = places[0].clone().with_flags(&slow_repair).start();
     verify(&first.s3_client(), &stored).await;
@@ -85,8 +86,8 @@ async fn one_node_with_data_becomes_three_and_survives_a_kill() {
     verify(&second.s3_client(), &stored).await;
 }
 
-/// Damages the extents, in turn: flips bits, fills half with zeros, cuts off the end, or copies the bytes of another
-/// one.
+/// Damages each extent in one of four ways: flips bits, fills half with zeros, truncates it, or overwrites it with
+/// another extent.
 fn damage(extents: &Path) {
     let mut paths: Vec<_> = fs::read_dir(extents).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
@@ -127,7 +128,7 @@ impl Progress {
     }
 }
 
-/// Writes its own keys, each through another node, until it is told to stop. Returns what was acknowledged.
+/// Writes its own keys, each through a different node, until it is told to stop. Returns the acknowledged objects.
 async fn write(clients: Arc<[Client; 3]>, writer: usize, progress: Arc<Progress>) -> Stored {
     let mut stored = Stored::new();
     for number in 0.. {
@@ -156,13 +157,13 @@ async fn put_somewhere(clients: &[Client], key: &str, body: &[u8]) {
     }
 }
 
-/// The error is the status of the response, or `None` without a response.
+/// Stores an object. The error is the status of the response, or `None` if there was no response.
 async fn put(client: &Client, key: &str, body: &[u8]) -> Result<(), Option<u16>> {
     let sent = client.put_object().bucket(BUCKET).key(key).body(ByteStream::from(body.to_vec())).send().await;
     sent.map(drop).map_err(|error| error.raw_response().map(|response| response.status().as_u16()))
 }
 
-/// Every acknowledged object is listed and has the right bytes.
+/// Checks that every acknowledged object is listed and has the right bytes.
 async fn verify(client: &Client, stored: &Stored) {
     let client = patient(client);
     let mut listed = Vec::new();

@@ -26,7 +26,7 @@ async fn the_local_authority_is_trusted_by_its_file_alone() {
     let request = signed(Method::HEAD, &format!("{by_name}/bucket"), b"", ACCESS_KEY, SECRET_KEY);
     assert_eq!(send(&[&node.authority()], request).await.unwrap().status(), StatusCode::OK);
 
-    // The advertised host name, by which operators call the node from other machines.
+    // Connect with the advertised host name, by which operators call the node from other machines.
     let connection = TcpStream::connect(node.web.trim_start_matches("https://")).await.unwrap();
     let trusting = TlsConnector::from(Arc::new(tls_config(&[&node.authority()])));
     trusting.connect(ServerName::try_from("n1.example").unwrap(), connection).await.unwrap();
@@ -39,7 +39,7 @@ async fn the_local_authority_is_trusted_by_its_file_alone() {
 #[tokio::test]
 async fn clients_at_the_wrong_port_are_told_so() {
     let node = Node::start(&["--tls"]);
-    // The path that lists buckets is the web page at this port.
+    // On the web port, the path that lists buckets is the path of the web page.
     let request = signed(Method::GET, &format!("{}/", node.web), b"", ACCESS_KEY, SECRET_KEY);
     let answer = send(&[&node.authority()], request).await.unwrap();
     let told = String::from_utf8_lossy(answer.body());
@@ -48,7 +48,7 @@ async fn clients_at_the_wrong_port_are_told_so() {
 
     for url in [&node.s3, &node.web] {
         let plain = url.replace("https://", "http://");
-        // Larger than the buffers of the connection: the response must not be lost for that.
+        // The body is larger than the buffers of the connection, which must not cause the response to be lost.
         let body = vec![0; 8 << 20];
         let request = signed(Method::PUT, &format!("{plain}/bucket/key"), &body, ACCESS_KEY, SECRET_KEY);
         let answer = send(&[], request).await.unwrap();
@@ -101,7 +101,8 @@ async fn a_certificate_that_cannot_be_read_stops_the_start_with_its_key() {
     assert!(error.contains("`tls.certificate`") && error.contains("/nonexistent.pem"), "{error}");
 }
 
-/// The files always have the same modification time, so that a node that checks for changes by itself finds none.
+/// Writes a new certificate and key. The files always get the same modification time, so that the node's periodic check
+/// finds no change.
 fn write_certificate(certificate: &Path, key: &Path) {
     let pair = KeyPair::generate().unwrap();
     let params = CertificateParams::new(["127.0.0.1".to_string()]).unwrap();

@@ -1,4 +1,4 @@
-//! Requests that wait for changes keep out no others, and a busy node still answers monitoring.
+//! Tests that long polls do not block other requests, and that a busy node still answers monitoring.
 
 use futures::future::join_all;
 use http::{Request, StatusCode};
@@ -23,7 +23,7 @@ async fn wait(client: &Client<'_>, cursor: &Value, seconds: u64) -> Answer {
     client.call("/files/wait", json!({ "cursor": cursor, "timeout": seconds })).await
 }
 
-/// Waits until something changes. Retries if other requests have taken the last places for a moment.
+/// Waits until something changes. Retries if other requests have taken the last slots for a moment.
 async fn long_poll(client: &Client<'_>, path: &str, cursor: &Value, seconds: u64) -> Answer {
     loop {
         let answer = client.call(path, json!({ "cursor": cursor, "timeout": seconds })).await;
@@ -76,7 +76,7 @@ async fn monitoring_sees_a_node_that_is_busy() {
     let mut upload = begin_upload();
     until("the only place is taken", async || {
         if upload.is_finished() {
-            // It was refused, because another request still had the place.
+            // The upload was refused, because another request still had the slot.
             upload = begin_upload();
             return false;
         }

@@ -28,8 +28,8 @@ async fn a_node_that_stops_says_so_and_serves_on_until_a_second_signal() {
     let directory = TempDir::new().unwrap();
     let [first, second, third] = ["first", "second", "third"].map(|name| Place::new(&directory, name));
     let first = first.start();
-    // A stopping node waits while another one is up, and a node that pauses for a moment seems to be down: so start
-    // two.
+    // A stopping node waits only while another node is up, and a node that pauses for a moment seems to be down. So
+    // start two other nodes.
     let _third = third.join(&first);
     let mut second = second.with_flags(&["--set", "gateway.stop_grace=1h"]).join(&first);
     assert!(s3(&second, Method::PUT, "/bucket", b"").await.status().is_success());

@@ -1,4 +1,4 @@
-//! A machine whose clock is far off deletes and unlocks nothing, says so, and leaves nothing behind.
+//! Tests that a machine whose clock is far off deletes and unlocks nothing, raises an alarm, and has no lasting effect.
 
 use std::time::{Duration, SystemTime};
 
@@ -19,8 +19,8 @@ use crate::until::until;
 
 const DAY: i32 = 86_400;
 
-/// Stores `/kept/object`, which expires after 30 days and is locked as long. Returns the path of its version. Anybody may
-/// delete versions, so no signature has to match the clock.
+/// Stores `/kept/object`, which expires after 30 days and is locked for as long. Returns the path of its version.
+/// Anybody may delete versions, so no signature has to match the clock.
 async fn store(node: &Node) -> String {
     let client = node.s3_client();
     client.create_bucket().bucket("kept").object_lock_enabled_for_bucket(true).send().await.unwrap();
@@ -71,7 +71,8 @@ async fn one_machine_of_three_steps_aside_while_its_clock_is_far_off() {
     let others = [second.join(&wrong), third.join(&wrong)];
     wait_for_copies(&wrong, 3);
 
-    // At 400 days, the certificates of the others have ended for it, and its own one is not valid for them yet.
+    // With a skew of 400 days, this machine considers the other certificates expired, and the other machines consider
+    // its certificate not yet valid.
     for (days, restarts) in [(60, false), (400, true), (-60, true)] {
         clock.set(days * DAY);
         if restarts {

@@ -225,7 +225,7 @@ async fn check(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> anyhow::
     Ok(())
 }
 
-/// PUTs of new keys, each right after a random one of the fill.
+/// Returns a load of PUTs of new keys, each of which sorts right after a random key of the fill.
 fn puts(count: u64, clients: usize, pause: Duration) -> Load {
     let paths = Arc::new(move |number: u64| format!("/{BUCKET}/{}.{number:016x}", objects::key(number % count)));
     Load { clients, pause, reads: false, paths }
@@ -249,7 +249,7 @@ fn drop_from_page_cache(directory: &Path) -> anyhow::Result<()> {
 struct Bucket(Client);
 
 impl Bucket {
-    /// The last node has the group, before and after the move.
+    /// Connects to the last node, which has the group both before and after the move.
     async fn on_last(nodes: &Nodes) -> anyhow::Result<Self> {
         let endpoint = nodes.root_endpoints()?.pop().context("there is no node")?;
         Ok(Self(Client::connect(&endpoint, false).await?))
@@ -260,7 +260,7 @@ impl Bucket {
         self.0.document(Request { method, path: &path, query, body }).await
     }
 
-    /// Returns how long a page takes, which must have the key or prefix `expected`.
+    /// Returns how long it takes to list a page. Fails unless the page has the key or prefix `expected`.
     async fn list(&mut self, query: &str, expected: &str) -> anyhow::Result<Duration> {
         let begun = Instant::now();
         let (_, page) = self.ask(Method::GET, "", query, Bytes::new()).await?;

@@ -59,7 +59,7 @@ impl Nodes {
         Self::temporary(&options.binary, &options.folder, usize::from(options.nodes), COPIES, settings).await
     }
 
-    /// Like `from_options`, for groups with so many copies.
+    /// Like `from_options`, for groups with `copies` replicas.
     pub async fn temporary(
         binary: &Path,
         folder: &Path,
@@ -120,7 +120,7 @@ impl Nodes {
         self.settle().await
     }
 
-    /// Adds a node, and waits for no move.
+    /// Adds a node without waiting for groups to move.
     pub async fn admit(&mut self) -> anyhow::Result<()> {
         let token = self.admin(&["token", "create"]).await?;
         self.add(Some(token["token"].as_str().context("the answer has no token")?))

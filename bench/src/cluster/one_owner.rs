@@ -18,7 +18,7 @@ use crate::figures::Figures;
 use crate::s3::{Client, Request};
 
 const CLIENTS_PER_NODE: usize = 4;
-/// Between the PUTs of a client while groups split and move.
+/// The pause between the PUTs of a client while groups split and move.
 const SPLIT_PAUSE: Duration = Duration::from_millis(100);
 /// The size of a group is unknown for a moment after its split, and while it moves.
 const SPLIT_ATTEMPTS: usize = 5;
@@ -150,7 +150,7 @@ async fn groups_with_objects(nodes: &Nodes) -> anyhow::Result<Vec<Value>> {
     Ok(groups)
 }
 
-/// Splits groups until none can be split. Returns the number of splits.
+/// Splits groups until `splits_max` is reached or none can be split. Returns the number of splits.
 async fn split(nodes: &Nodes, splits_max: usize) -> anyhow::Result<usize> {
     let mut splits = 0;
     let mut failures = 0;

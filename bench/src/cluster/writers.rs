@@ -28,7 +28,7 @@ pub type Paths = Arc<dyn Fn(u64) -> String + Send + Sync>;
 #[derive(Clone)]
 pub struct Load {
     pub clients: usize,
-    /// Between two PUTs of a client.
+    /// The pause between two PUTs of a client.
     pub pause: Duration,
     /// Whether each PUT is followed by a GET of one of the client's objects.
     pub reads: bool,
@@ -48,12 +48,12 @@ struct Shared {
     acknowledged: AtomicU64,
 }
 
-/// What clients have seen.
+/// What the clients have recorded.
 #[derive(Default)]
 struct Seen {
-    /// Of the objects that were acknowledged.
+    /// The numbers of the objects that were acknowledged.
     numbers: Vec<u64>,
-    /// Of all requests, each with its retries.
+    /// The latency of each request, including its retries.
     waits: Vec<Duration>,
     retries: u64,
 }
@@ -133,7 +133,7 @@ impl Written {
     }
 }
 
-/// `times` are in order. The quantile 1 is the longest.
+/// Returns a quantile of `times`, which must be sorted. The quantile 1 is the longest time.
 pub fn quantile_ms(times: &[Duration], quantile: f64) -> f64 {
     let time = times.get((times.len() as f64 * quantile) as usize).or(times.last());
     time.map_or(0.0, |time| time.as_secs_f64() * 1000.0)
@@ -182,7 +182,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Repeats a request until it succeeds. A missing key is never asked for again.
+    /// Repeats a request until it succeeds or `WAIT_MAX` has passed. `NoSuchKey` is never retried.
     async fn ask(&mut self, method: Method, path: &str, body: Bytes, seen: &mut Seen) -> anyhow::Result<Bytes> {
         let begun = Instant::now();
         loop {

@@ -17,7 +17,7 @@ const STEADY: Duration = Duration::from_secs(5);
 pub struct Rebuilt {
     pub lost_bytes: u64,
     pub written_bytes: u64,
-    /// Since the loss.
+    /// The times from the loss of the disk to the start and the end of the rebuild.
     pub begun: Duration,
     pub ended: Duration,
 }
@@ -81,7 +81,7 @@ async fn rebuild_minio(server: &Server) -> anyhow::Result<Rebuilt> {
     Ok(Rebuilt { lost_bytes, written_bytes: bytes_in(&bucket), begun, ended })
 }
 
-/// What disappears meanwhile is left out.
+/// Returns the size of a file or directory tree. Files that disappear during the walk are left out.
 fn bytes_in(path: &Path) -> u64 {
     match path.read_dir() {
         Ok(entries) => entries.flatten().map(|entry| bytes_in(&entry.path())).sum(),

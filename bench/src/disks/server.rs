@@ -37,7 +37,7 @@ pub enum Product {
 }
 
 impl Product {
-    /// Also the name of its directory on each disk.
+    /// Returns the product's name, which is also the name of its directory on each disk.
     pub fn name(self) -> &'static str {
         match self {
             Self::Onggi => "onggi",
@@ -164,7 +164,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Stops the server in order, and starts it again, so that it has no object in its own memory.
+    /// Shuts the server down gracefully and starts it again, so that it has no object in its own memory.
     pub async fn restart(&mut self) -> anyhow::Result<()> {
         self.stop_and_spawn().await?;
         self.wait_until_ready().await

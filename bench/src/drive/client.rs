@@ -43,7 +43,7 @@ impl Client {
         Ok(answer["access_token"].as_str().context("the answer has no token")?.to_owned())
     }
 
-    /// Sends a request. Every status counts as an answer.
+    /// Sends a request and returns the response, whatever its status.
     pub async fn send(
         &mut self,
         method: &str,

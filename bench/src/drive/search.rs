@@ -17,7 +17,7 @@ const VOCABULARY: usize = 500_000;
 const PARTICLES: [&str; 8] = ["", "", "을", "는", "이", "의", "에서", "으로"];
 const CONNECTIONS: usize = 16;
 const BATCH_FILES: usize = 100;
-/// Of each kind, one at a time.
+/// The number of searches of each kind. They run one at a time.
 const SEARCHES: usize = 200;
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 
@@ -120,7 +120,7 @@ async fn search_until(
 }
 
 fn document(number: usize, words: usize) -> String {
-    // Other seeds than those of the words.
+    // The seed is inverted, so that it differs from the seeds of the words.
     let mut random = SmallRng::seed_from_u64(!(number as u64));
     let is_korean = number.is_multiple_of(5);
     let mut text = String::new();
@@ -134,7 +134,7 @@ fn document(number: usize, words: usize) -> String {
     text
 }
 
-/// The same in every run. Frequent words are short.
+/// Returns the word of a rank, which is the same in every run. Frequent words are short.
 fn word(rank: usize, is_korean: bool) -> String {
     let mut random = SmallRng::seed_from_u64(rank as u64);
     let digits = (rank + 1).ilog10() as usize;

@@ -82,7 +82,7 @@ mod tests {
 
     use super::{Access, Counts, GAP_BYTES_MAX, HardDisk};
 
-    /// Passes the head in 1 ms.
+    /// The number of bytes that pass the head in 1 ms.
     const BYTES: u64 = 180_000;
 
     fn read(offset: u64) -> Access {

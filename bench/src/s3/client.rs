@@ -39,7 +39,7 @@ impl Client {
         Ok(client)
     }
 
-    /// Sends a request. Every status counts as an answer. The caller must read the body of a GET.
+    /// Sends a request and returns the response, whatever its status. The caller must read the body of a GET.
     pub async fn send(&mut self, request: Request<'_>) -> anyhow::Result<Response<Incoming>> {
         let payload =
             if self.sign_payload { hex::encode(Sha256::digest(&request.body)) } else { UNSIGNED_PAYLOAD.to_string() };

@@ -73,7 +73,7 @@ pub struct LoadResults {
     pub kinds: BTreeMap<Kind, KindRecord>,
     pub failures: u64,
     pub failure_messages: Vec<String>,
-    /// Of all operations, also those that failed.
+    /// The longest latency of all operations, including those that failed.
     pub longest_wait: Duration,
 }
 

@@ -21,7 +21,7 @@ pub struct Report {
     pub kinds: Vec<KindReport>,
     pub failures: u64,
     pub failure_messages: Vec<String>,
-    /// Of all operations, also those that failed.
+    /// The longest latency of all operations, including those that failed.
     pub longest_wait_seconds: f64,
     pub server: Option<ServerReport>,
     pub counters: Samples,

@@ -14,7 +14,7 @@ use crate::s3::{LoadOptions, Report};
 
 pub struct StoredObjects {
     options: LoadOptions,
-    /// That of the PUTs.
+    /// The workload of the PUTs.
     workload: Arc<Workload>,
 }
 

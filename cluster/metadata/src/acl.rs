@@ -178,7 +178,8 @@ mod tests {
         assert_eq!(version(&group, "renamed").1, None, "an overwritten object is private again");
     }
 
-    /// Wildcards in an old policy, or in one of another region, must not give more than when it was set.
+    /// Wildcards in an old policy, or in a policy from another region, must not grant more than they did when the
+    /// policy was set.
     #[test]
     fn a_policy_knows_how_old_it_is() {
         let mut group = TestGroup::new();

@@ -94,10 +94,10 @@ pub struct RestoreRecord {
 
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum RestoreCluster {
-    /// Refused unless the cluster is new, or this backup is being restored.
+    /// Begins or resumes a restore. Refused unless the cluster is new, or this backup is being restored.
     #[tag(1)]
     BeginRestore { backup_ms: u64 },
-    /// Accounts, and the names and marks of buckets.
+    /// Restores accounts, and the names and marks of buckets.
     #[tag(2)]
     RestoreAccounts { backup_ms: u64, rows: Vec<StoredRow> },
     #[tag(3)]

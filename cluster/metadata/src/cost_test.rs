@@ -1,6 +1,6 @@
-//! Counts the rows that every command and query reads, in a group with some of everything and in one with ten times
-//! that. Run it with `--nocapture` to see the numbers.
-//! A row counts whether it is looked up, scanned or passed as a tombstone, and so does each seek.
+//! Counts the rows that every command and query reads, in a group with some records of each kind and in a group with
+//! ten times as many. Run it with `--nocapture` to see the numbers. A row counts whether it is looked up, scanned or
+//! skipped as a tombstone, and so does each seek.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +30,7 @@ mod system;
 mod transfers;
 mod trees;
 
-/// More than a cursor reads ahead for a page of `PAGE`.
+/// The size of the small group. It exceeds what a cursor reads ahead for a page of `PAGE` rows.
 const SMALL: usize = 30;
 const PAGE: usize = 5;
 
@@ -38,11 +38,11 @@ const PAGE: usize = 5;
 const ANN: UserId = UserId(2);
 const TREE: BucketId = BucketId(1);
 
-/// How many times the rows may grow with ten times the records.
+/// The factor by which the rows read may grow when there are ten times as many records.
 const FLAT: usize = 2;
 const LINEAR: usize = 12;
 
-/// `None` is a tombstone.
+/// An in-memory store that counts the rows read. A value of `None` is a tombstone.
 #[derive(Default)]
 struct Disk {
     rows: BTreeMap<Vec<u8>, Option<Bytes>>,
@@ -84,7 +84,7 @@ impl MetadataView for Disk {
     }
 }
 
-/// A change of any layer, which the test wraps up to a `Change`.
+/// A change of any layer, which the test wraps into a `Change`.
 trait Proposal {
     fn change(self) -> Change;
 }
@@ -140,7 +140,7 @@ fn id(number: usize) -> [u8; 16] {
     (number as u128).to_be_bytes()
 }
 
-/// The kinds of a change and of the change inside it: the name of the enum, the tag, and the name of the variant.
+/// Returns the enum's name, the tag and the variant's name, both for a change and for the change nested in it.
 fn kinds_of(change: &Change) -> Vec<(&'static str, u8, String)> {
     fn kind<V: Variants + std::fmt::Debug>(variant: &V) -> (&'static str, u8, String) {
         let name = format!("{variant:?}").chars().take_while(char::is_ascii_alphanumeric).collect();
@@ -165,13 +165,13 @@ struct Cost {
 
 /// One group that has the records of the system and of an owner.
 struct Bed {
-    /// How many there are of everything.
+    /// The number of records of each kind.
     size: usize,
     disk: Disk,
     applier: Applier,
     time_ms: u64,
     requests: usize,
-    /// Otherwise a compaction follows each command.
+    /// If false, a compaction removes the tombstones after each command.
     keeps_tombstones: bool,
     costs: Vec<Cost>,
     measured: BTreeSet<(&'static str, u8)>,
@@ -186,7 +186,7 @@ impl Bed {
         Self { size, disk, applier, time_ms: 1_000, requests: 0, keeps_tombstones: false, costs, measured }
     }
 
-    /// A refusal fails the test, because it would cost less than the change.
+    /// Applies a change. A refusal fails the test, because it would read fewer rows than the change.
     #[track_caller]
     fn commit(&mut self, change: impl Proposal) -> Outcome {
         self.apply(change.change())
@@ -236,7 +236,8 @@ impl Bed {
         outcome
     }
 
-    /// Measures commands about all of something, without a compaction between them.
+    /// Measures the total cost of a series of commands that covers all records of a kind, without a compaction between
+    /// them.
     fn linear_in_sum(&mut self, what: &str, commands: impl FnOnce(&mut Self)) {
         self.disk.read.set(0);
         self.keeps_tombstones = true;

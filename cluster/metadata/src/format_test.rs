@@ -526,7 +526,8 @@ fn every_sample() -> Vec<Sample> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
 
-    /// Bytes are either corrupt or stand for one value, which is encoded to the same bytes. Nothing panics.
+    /// Any bytes are either rejected as corrupt or decode to a value that encodes to the same bytes. Decoding never
+    /// panics.
     #[test]
     fn changed_bytes_are_corrupt_or_canonical(
         pick in any::<prop::sample::Index>(), cut in any::<prop::sample::Index>(),

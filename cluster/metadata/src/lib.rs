@@ -3,7 +3,7 @@
 //! otherwise. `cost_test` counts them.
 //! Invariant: nothing here waits, reads a clock or uses the network, so replicas that apply one log have the same records.
 
-// The derives name this crate, also inside it.
+// The derive macros refer to this crate by name, so the name must also resolve inside it.
 extern crate self as onggi_metadata;
 
 pub mod account;

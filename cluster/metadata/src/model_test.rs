@@ -38,7 +38,7 @@ enum Step {
     Abort { pick: usize },
 }
 
-/// Empty, inline, and two sizes that are allowed for a part before the last one.
+/// Object sizes: empty, inline, and two that are large enough for a part other than the last.
 const SIZES: [u64; 4] = [0, 100, 5 << 20, 6 << 20];
 
 fn etag(letter: u8) -> ETag {
@@ -360,7 +360,8 @@ proptest! {
             run.check(limit);
         }
 
-        // The same commands in batches, with restarts between and retries within, give the same bytes.
+        // The same commands give the same bytes when they are applied in batches, with restarts between batches and
+        // retries within them.
         let mut again = TestGroup::new();
         let mut rest = run.history.as_slice();
         for batch in batches {
@@ -379,8 +380,8 @@ proptest! {
         prop_assert_eq!(&again.inline, &run.group.inline);
         prop_assert_eq!(&again.freed, &run.group.freed);
 
-        // Drop the buckets with their contents. What a copy in the other bucket refers to stays until that one is
-        // dropped.
+        // Drop the buckets with their contents. Data that a copy in the other bucket references is kept until that
+        // bucket is dropped too.
         for bucket in 1..=BUCKETS {
             run.group.drop_bucket(BucketId(bucket), limit as u32);
             run.group.check(&run.blobs);

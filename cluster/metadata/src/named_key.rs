@@ -1,8 +1,7 @@
-//! Named keys, under which objects are encrypted (SSE-KMS, docs/s3/encryption.md): records of the system group.
-//! Does not own: the cryptography, and who keeps a key safe (the cluster's `key_ring`), which also has the steps
-//! of a deletion.
+//! Named keys, under which objects are encrypted (SSE-KMS, docs/s3/encryption.md). They are records of the system
+//! group. The cluster's `key_ring` has the cryptography, the protection of the keys and the steps of a deletion.
 //! Cost: `named_keys` is linear in what it returns.
-//! Invariant: a key never loses a version, because objects name theirs by its position.
+//! Invariant: a key never loses a version, because an object refers to its version by position.
 
 use std::ops::ControlFlow;
 

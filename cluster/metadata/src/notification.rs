@@ -117,7 +117,6 @@ pub fn is_target_name(name: &str) -> bool {
 
 // Records of notifications: targets, rules, and events that were not delivered yet (docs/s3/notifications.md).
 
-// Notification rules, targets, and events that wait for them.
 
 /// A target that an operator added.
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]

@@ -79,7 +79,8 @@ pub enum OwnerChange {
     #[tag(93, level = 2)]
     #[effects(regions = Sent, quota = Free)]
     ImportMarker { bucket: BucketId, key: String, origin: Origin },
-    /// With versioning, the source stays as an older version. It counts against the quota, but no byte is stored again.
+    /// Renames an object. With versioning, the source stays as an older version. It counts against the quota, but no
+    /// byte is stored again.
     #[tag(8, level = 1, omits(token))]
     #[tag(80, level = 2 as RENAME_TOKEN_LEVEL, unwraps(token))]
     #[effects(regions = Sent, quota = Exempt)]

@@ -14,7 +14,6 @@ use crate::id::{BucketId, ClusterId, TokenId, UserId};
 use crate::lifecycle::LifecycleRecord;
 use crate::object::Pairs;
 
-// Records of regions: other clusters that this one sends to and receives from (docs/internals/regions.md).
 
 /// Another region that an operator added.
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
@@ -68,7 +67,6 @@ pub struct RegionUpdate {
     pub bytes_per_second: Option<Option<u64>>,
 }
 
-// Records of users who are mirrored to other regions, or from another region (docs/internals/regions.md).
 
 /// SHA-256 of what the home region sends about a user or a bucket. An equal digest means that nothing changed.
 pub type MirrorDigest = [u8; 32];
@@ -132,7 +130,7 @@ pub struct UserHomeRecord {
 }
 
 /// The history of a cluster whose users were accepted here. It outlives the region, so that a cluster that is restored
-/// from its backup is recognized. From level 4 on.
+/// from its backup is recognized. Needs format level 4.
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("home lineage record")]
 pub struct HomeLineageRecord {

@@ -31,7 +31,8 @@ mod object_lock;
 mod uploads;
 mod versioning;
 
-/// Runs a script and compares it, with the result after each line. The whole state is checked after each line.
+/// Runs a script and compares the transcript, in which each line is followed by its result, with `expected`. The whole
+/// state is checked after each line.
 ///
 /// `put b/k 10 etag=a` stores 10 bytes; up to 32 KiB are inline. `K` and `M` are binary units. An ETag is one letter.
 /// Versions are called v1, v2, … in the order of their creation. `wait 10` lets 10 seconds pass.

@@ -99,7 +99,7 @@ pub enum SystemChange {
     #[tag(16, level = 1)]
     #[effects(regions = Local)]
     AdmitNode { token: TokenId, node: NewNode },
-    /// A zone belongs to the host, so a new one applies to all of its nodes.
+    /// Updates a node. A zone belongs to the host, so a new zone applies to all nodes of the host.
     #[tag(17, level = 1)]
     #[effects(regions = Local)]
     UpdateNode { node: NodeId, update: NodeUpdate },

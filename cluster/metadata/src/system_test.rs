@@ -153,14 +153,14 @@ fn only_a_retry_that_may_be_forgotten_is_refused() {
     let never_applied = group.command(create_bucket("never applied"));
     let slow = group.command(create_bucket("slow"));
     group.apply(std::slice::from_ref(&first));
-    // These fill all slots of the ring, which replaces the first request and no other.
+    // These requests fill all slots of the ring, which evicts the first request and no other.
     let others: Vec<Command> = (0..4096).map(|_| group.command(delete_bucket(BucketId(99)))).collect();
     group.apply(&others);
     group.reopen();
 
     let too_old = [refused(Refusal::RequestTooOld)];
     assert_eq!(group.apply(&[Command { retry: true, ..first.clone() }]), too_old);
-    // This request is younger than all that were forgotten, which proves that no attempt was applied.
+    // This request is newer than all evicted requests, which proves that no earlier attempt was applied.
     let retry = Command { retry: true, ..never_applied };
     assert!(matches!(group.apply(&[retry])[..], [Outcome::BucketCreated { .. }]));
     // A first attempt is never refused, however long it took.

@@ -1,5 +1,5 @@
-//! Test group: one group's records in memory, as a state machine would keep them.
-//! Owns: the check that counters, references and the places of versions match the records.
+//! A test group keeps one group's records in memory, as a state machine would. It also checks that counters, references
+//! and the locations of versions match the records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -131,7 +131,7 @@ impl TestGroup {
         }
     }
 
-    /// Checks that everything that was ever stored is free, and that no record of a bucket is left.
+    /// Checks that every blob that was ever stored has been freed, and that no record of a bucket is left.
     pub(super) fn check_all_is_gone(&self, blobs: &BTreeSet<BlobId>) {
         self.check(blobs);
         assert_eq!(self.freed.iter().copied().collect::<BTreeSet<_>>(), *blobs);
@@ -140,12 +140,12 @@ impl TestGroup {
         assert!(!self.records.iter().any(|(key, _)| of_bucket(key)));
     }
 
-    /// Does what a restart does: the remembered requests are read from the records.
+    /// Simulates a restart: the remembered requests are read from the records again.
     pub(super) fn reopen(&mut self) {
         self.applier = Applier::open(&self.records, GROUP).unwrap();
     }
 
-    /// Checks the counters and references with a full scan. `blobs` are all that were ever stored.
+    /// Checks the counters and references with a full scan. `blobs` contains every blob that was ever stored.
     pub(super) fn check(&self, blobs: &BTreeSet<BlobId>) {
         let found = Found::scan(&self.records);
         found.check_counters(&self.records);
@@ -173,7 +173,7 @@ impl TestGroup {
     }
 }
 
-/// Checks what the definition of a command states against what it writes. `view` is the state before the command.
+/// Checks that the effects which a command declares match its writes. `view` is the state before the command.
 fn check_effects(view: &dyn MetadataView, change: &Change, writes: &[Write]) {
     let effects = match change {
         Change::System(change) => change.effects(),

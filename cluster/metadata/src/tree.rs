@@ -18,7 +18,6 @@ use crate::object::{Checksum, Content, ETag, ObjectHeaders, Pairs};
 use crate::tree::command::AutoRename;
 use crate::tree::transfer::{Departure, TransferRun};
 
-// Trees: entries, revisions, the feed, the trash, upload sessions, share links.
 
 #[derive(Clone, Debug, PartialEq, Record)]
 #[record("tree record")]

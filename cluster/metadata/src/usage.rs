@@ -157,7 +157,7 @@ mod tests {
 
     const FIRST_DAY: u64 = 20_000;
 
-    /// Adds bytes to a bucket, which is made if it is new.
+    /// Adds bytes to a bucket, and creates the bucket if it does not exist.
     fn store(group: &mut TestGroup, day: u64, name: &str, bytes: usize) {
         group.time_ms = (FIRST_DAY + day) * DAY_MS + group.time_ms % DAY_MS;
         let created = group.commit(OwnerChange::create_bucket(name.into(), String::new()));

@@ -238,8 +238,8 @@ pub fn domains_needed<'a>(volumes: impl IntoIterator<Item = &'a VolumeRecord>) -
     with_shards.map(|volume| volume.holders.len().div_ceil(volume.parity_shards().max(1))).max().unwrap_or(0)
 }
 
-/// Returns how many more disks or hosts must be there and up, so that all shards can leave those that are lost or being
-/// emptied.
+/// Returns how many more disks or hosts must exist and be up, so that all shards can leave those that are lost or being
+/// drained.
 pub fn domains_missing<'a>(
     nodes: impl IntoIterator<Item = &'a NodeRecord>,
     volumes: impl IntoIterator<Item = &'a VolumeRecord>,

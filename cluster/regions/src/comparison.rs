@@ -103,7 +103,7 @@ impl RegionComparison {
     }
 }
 
-/// Returns `None` if the bucket has no replication rules.
+/// Returns a page of the source bucket's versions and their aliases, or `None` if the bucket has no replication rules.
 fn local_versions(
     view: &dyn MetadataView,
     owner: OwnerKey,
@@ -231,7 +231,7 @@ mod tests {
         assert_eq!(names(&page.different), ["c1", "e1"]);
     }
 
-    /// Applies whichever side has more versions between two keys.
+    /// This holds whichever side has more versions between two keys.
     #[test]
     fn a_page_ends_where_one_side_has_said_all() {
         let here = || LocalVersions { versions: vec![(known("a", 3), true), (known("c", 1), true)], more: true };

@@ -34,12 +34,12 @@ impl RegionFault {
         }
     }
 
-    /// Returns `None` for a code of a newer release.
+    /// Returns the fault with this code, or `None` for a code of a newer release.
     pub fn from_code(code: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|fault| fault.code() == code)
     }
 
-    /// Releases up to format level 3 send no code, so only their text tells these faults apart.
+    /// Recognizes a fault by its text, because releases up to format level 3 send no code.
     pub(crate) fn from_text_of_older_release(kind: ErrorKind, text: &str) -> Option<Self> {
         match (kind, text) {
             (ErrorKind::Unavailable, _) if text.ends_with("no such call") => Some(Self::UnknownMethod),

@@ -106,7 +106,7 @@ pub struct RegionFailure {
     /// An unknown kind, of a newer release, is read as `OutcomeUnknown`.
     pub kind: ErrorKind,
     pub text: String,
-    /// Travels beside the record, because older releases refuse a record with more fields.
+    /// The fault. It is sent beside the record, because older releases refuse a record with more fields.
     pub fault: Option<RegionFault>,
 }
 
@@ -204,8 +204,8 @@ impl RegionMethod {
     }
 }
 
-// Limits what this node has in progress to one region. This bounds the memory that it takes on both sides, and a region
-// that does not answer does not delay others.
+// Limits what this node has in progress to one region. This bounds the memory that the calls take on both sides, and a
+// region that does not answer does not delay others.
 
 /// The most batches in flight. At a round trip of 100 ms, they transfer about 120 MB/s. Each holds 2 MB.
 const BATCHES_MAX: usize = 6;

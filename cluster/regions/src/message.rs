@@ -150,7 +150,7 @@ pub struct KnownVersion {
     pub content: Option<(u64, ETag)>,
 }
 
-/// The answer is empty.
+/// Tells a region the lineage of the caller. The answer is empty.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("identify home")]
 pub struct IdentifyHome {
@@ -158,7 +158,7 @@ pub struct IdentifyHome {
     pub founded_ms: u64,
 }
 
-/// The answer is empty.
+/// Asks whether a region can apply a policy, and changes nothing. The answer is empty.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("check policy")]
 pub struct CheckPolicy {

@@ -1,5 +1,5 @@
-//! Decides which policy of a bucket is sent to other regions, and asks them for the status whether they apply it.
-//! Does not own: what a policy means in another region (`TranslatePolicy`).
+//! Decides which policy of a bucket is sent to other regions and, for the status, asks the regions whether they apply
+//! it. `TranslatePolicy` decides what a policy means in another region.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub enum PolicyProblem {
     Unknown(String),
 }
 
-/// By the numbers of a bucket, and its destination.
+/// The problems, keyed by the numbers of a bucket's owner and of the bucket, and by its destination.
 pub type PolicyProblems = HashMap<((UserId, BucketId), Destination), PolicyProblem>;
 
 /// Returns the policy to replicate. If public access is blocked here, the policy loses what it allows, because the block

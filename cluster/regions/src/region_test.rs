@@ -1,4 +1,4 @@
-//! Two clusters in one process, and a link between them that is cut, loses answers, and interrupts bodies.
+//! Tests two clusters in one process. The link between them is cut, loses responses, and interrupts bodies.
 
 mod imported;
 mod rollback;
@@ -46,7 +46,7 @@ use crate::{RegionCall, RegionLink, RegionMethod, RegionReceiver, RegionSender};
 
 const BUCKET: BucketId = BucketId(1);
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Pieces of large versions that can be sent at once.
+/// The number of pieces of large versions that can be sent at once.
 const PIECES_MAX: u32 = 1_000;
 
 fn owner() -> OwnerKey {
@@ -60,7 +60,7 @@ struct Region {
 }
 
 impl Region {
-    /// With buckets `b` and `c`, both versioned.
+    /// Starts a region with the versioned buckets `b` and `c`.
     async fn new() -> Self {
         let engine = TestEngine::new();
         let cluster = start(&engine).await;
@@ -271,16 +271,16 @@ impl RegionLink for NoRegions {
 struct Wire {
     receiver: RegionReceiver,
     is_cut: AtomicBool,
-    /// Every third call is made but its answer is lost, and every fifth body is interrupted.
+    /// If set, every third call is executed but its response is lost, and every fifth body is interrupted.
     is_faulty: bool,
     /// Number of batches that will arrive with corrupted content.
     spoiled: AtomicU64,
     /// Pieces of large versions wait for a permit.
     pieces: Arc<Semaphore>,
     calls: AtomicU64,
-    /// Bytes of bodies, which contain large versions.
+    /// The bytes sent in the bodies of calls, which carry large versions.
     bytes: Arc<AtomicU64>,
-    /// Bytes of heads, which contain small versions.
+    /// The bytes sent in the heads of calls, which carry small versions.
     head_bytes: AtomicU64,
 }
 
@@ -431,7 +431,7 @@ async fn a_copy_within_the_cluster_names_the_same_bytes() {
     region.stop().await;
 }
 
-/// The rows stay, the status shows the reason, and replication continues once the problem is fixed.
+/// The outbox rows are kept, the status shows the reason, and replication continues once the problem is fixed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_destination_that_takes_nothing_says_why() {
     let here = Region::new().await;

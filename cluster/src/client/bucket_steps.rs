@@ -114,7 +114,7 @@ impl MetadataClient {
         self.finish_creation(&name, &record, &new, false).await
     }
 
-    /// Runs steps 2 and 3 of a creation. `again` means that step 2 may have been done before.
+    /// Runs steps 2 and 3 of a creation. `is_retry` means that step 2 may have been done before.
     async fn finish_creation(
         &self,
         name: &str,
@@ -341,7 +341,7 @@ const PAGE: usize = 500;
 const PIECES_MAX: usize = 10_000;
 
 impl MetadataClient {
-    /// Aborts uploads from other regions whose last part came more than `keep` ago. Until then, their parts count
+    /// Aborts uploads from other regions whose last part came more than `retention` ago. Until then, their parts count
     /// against the quota.
     pub async fn abort_abandoned_replica_uploads(
         &self,

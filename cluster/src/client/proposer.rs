@@ -1,5 +1,5 @@
-//! Proposer: brings a command to the leader of its group, wherever that is.
-//! Owns: retries under the same request id, and whether a failed attempt may have been applied.
+//! Proposer: brings a command to the leader of its group, wherever that is. It retries under the same request id, and
+//! tracks whether a failed attempt may have been applied.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +18,8 @@ use crate::metadata::command::{Change, Command};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::peer::Method;
 
-/// A leader that cannot reach a majority never answers; another attempt under the same id, elsewhere, then finds out
-/// the outcome. This is longer than a commit takes on a busy disk.
+/// The timeout of one attempt, which is longer than a commit takes on a busy disk. A leader that cannot reach a
+/// majority never answers. Another attempt under the same id, on another node, then finds out the outcome.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]

@@ -138,7 +138,7 @@ impl Reader {
         Some(answer)
     }
 
-    /// Runs a query that may wait for this node's disk, if `is_here`, or else for another node.
+    /// Runs a query that may wait for this node's disk, if `is_local`, or else for another node.
     pub async fn on_thread<T: Send + 'static>(
         &self,
         is_here: bool,
@@ -152,8 +152,8 @@ impl Reader {
         .await
     }
 
-    /// Waits until this node's replica steps aside for the others, or has failed. Race it against a read of that
-    /// replica.
+    /// Waits until reads should avoid this node's replica, because its disk is slow or has failed. Race it against a
+    /// read of that replica.
     pub async fn until_replica_steps_aside(&self, route: Route) {
         let group = match route {
             Route::System => GroupId::SYSTEM,

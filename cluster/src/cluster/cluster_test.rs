@@ -39,7 +39,7 @@ fn new_user() -> Change {
     Change::System(SystemChange::CreateUser { name: "anna".to_owned(), admin: false, quota_bytes: None })
 }
 
-/// Retries would keep the disk open, and with that delay its next opening.
+/// Retries would keep the disk open, and so delay its next opening.
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_are_not_retried_on_a_stopped_node() {
     let engine = TestEngine::new();

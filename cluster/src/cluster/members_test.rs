@@ -55,7 +55,7 @@ struct Nodes {
     faults: BTreeMap<NodeId, Arc<Faults>>,
     authority: AuthorityRecord,
     gone_after: Duration,
-    /// Newest level of the nodes that are started next.
+    /// The newest format level that the nodes which are started next support.
     newest_level: Level,
     raft: RaftOptions,
 }
@@ -332,7 +332,7 @@ async fn a_node_that_is_cut_off_knows_it_whoever_led() {
     }
 }
 
-/// A node that counts what is left to copy need not be the one that decides it.
+/// The node that counts what is left to copy may be another one than the node that runs the rebalancer.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_hears_from_the_rebalancer_who_is_gone() {
     let mut nodes = Nodes::found_with(Level::NEWEST, Duration::from_secs(1)).await;
@@ -391,9 +391,9 @@ async fn a_node_hands_over_a_group_whose_followers_lack_the_last_entry() {
     }
     nodes.placed_on(&[1, 2, 3]).await;
     let group = nodes.on(FIRST).placement().group_of(UserId::ROOT.owner_key());
-    // An entry is on its way for so long that the hand-over can begin meanwhile.
+    // The network delays an entry for long enough that the leadership transfer can begin while it is in flight.
     nodes.network.set_delay(Duration::from_millis(50)..=Duration::from_millis(50));
-    // An attempt in which the entry was not seen on its way does not count.
+    // An attempt does not count unless the entry was seen in flight.
     for attempt in 0.. {
         assert!(attempt < 20, "the followers were never behind");
         let cluster = nodes.on(nodes.wait_for_leader(group).await);
@@ -437,7 +437,7 @@ async fn a_full_disk_refuses_where_it_leads_and_nowhere_else() {
 
     let replica = |node: NodeId| nodes.on(node).groups().find(group).unwrap();
     let term_led_by = |node: NodeId| replica(node).is_leader().then(|| replica(node).status().term);
-    // Leaders are redistributed now and then, so an attempt during a hand-over does not count.
+    // Leaders are rebalanced from time to time, so an attempt during a leadership transfer does not count.
     for attempt in 0.. {
         assert!(attempt < 10, "the leader changed again and again");
         let leader = nodes.wait_for_leader(group).await;
@@ -462,7 +462,7 @@ async fn a_full_disk_refuses_where_it_leads_and_nowhere_else() {
         for (name, body) in [("small", &small), ("large", &large)] {
             let key = format!("{name} through {}", node.0);
             put(nodes.on(node), bucket, &key, body).await.unwrap();
-            // The node with the full disk takes no entries, so it has to read on another one.
+            // The node with the full disk accepts no log entries, so it has to forward reads to another node.
             for reader in all {
                 assert_eq!(get(nodes.on(reader), bucket, &key).await.unwrap(), *body, "{key}, read on {reader:?}");
             }

@@ -295,7 +295,7 @@ mod tests {
         Ok(pieces.map(|piece| opener.decrypt_piece(piece)).collect::<Result<Vec<_>>>()?.concat())
     }
 
-    /// Near the ends of segments, or anywhere.
+    /// Generates an offset, either near the end of a segment or anywhere.
     fn offset() -> impl Strategy<Value = usize> {
         prop_oneof![(0_usize..4, 0_usize..3).prop_map(|(n, by)| (n * SEGMENT + by).saturating_sub(1)), 0..3 * SEGMENT]
     }
@@ -346,7 +346,8 @@ mod tests {
         assert_eq!(whole(DataKey::derive(&[8; 32]), blob(5), &sealed), Err(ErrorKind::Corrupt));
     }
 
-    /// Returns what is read of three segments if `change` gets their stored pieces first. No segment ends in the first one.
+    /// Reads a body of three segments after `change` has modified its stored pieces. No segment ends in the first
+    /// piece.
     async fn read_changed(permits: &Arc<Semaphore>, change: fn(&mut [Result<Bytes>])) -> Vec<Result<Bytes>> {
         let mut sealed = Bytes::from(seal(key(), blob(5), &body(3 * SEGMENT), BLOCK));
         let bytes = 3 * SEGMENT_BYTES;
@@ -380,7 +381,8 @@ mod tests {
         }
     }
 
-    /// Fixed, because stored objects depend on it. The bytes were computed with Python's `cryptography`.
+    /// These bytes must not change, because stored objects depend on them. They were computed with Python's
+    /// `cryptography`.
     #[test]
     fn a_known_body() {
         let hex = |key| hex::encode(seal(key, blob(5), b"kimchi jar", 10));

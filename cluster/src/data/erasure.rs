@@ -16,8 +16,8 @@ pub fn shard_bytes(chunk_bytes: u32, data: u8) -> u32 {
     chunk_bytes.div_ceil(u32::from(data.max(1)))
 }
 
-/// Divides a chunk into `data` shards, and adds the parity. The last data shards end with zeros if necessary. Data is not
-/// copied.
+/// Divides a chunk into `data_shards` shards, and adds the parity. The last data shards end with zeros if necessary.
+/// Data is not copied.
 pub fn encode(payload: &[Bytes], data: u8, parity: usize) -> Vec<Vec<Bytes>> {
     let bytes: usize = payload.iter().map(Bytes::len).sum();
     let size = shard_bytes(bytes as u32, data) as usize;
@@ -226,7 +226,7 @@ mod tests {
         shard.concat().into()
     }
 
-    /// Shards that a release wrote must be restored by every later one.
+    /// Every later release must be able to decode the shards that an earlier release wrote.
     #[test]
     fn the_shards_of_a_chunk_stay_as_they_are() {
         let payload = [Bytes::from_static(&[0x01, 0x80, 0xFF, 0x10]), Bytes::from_static(&[0x20, 0x53, 0xCA])];

@@ -304,7 +304,7 @@ impl ReplicaMap {
         self.new.contains_key(&(0, 0))
     }
 
-    /// Restricts new blobs to the volumes for which `takes` is true.
+    /// Restricts new blobs to the volumes for which `accepts_new_blobs` is true.
     pub fn with_new_blobs_in(mut self, takes: impl Fn(VolumeId) -> bool) -> Self {
         self.new.values_mut().for_each(|volumes| volumes.retain(|volume| takes(*volume)));
         self

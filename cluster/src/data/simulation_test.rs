@@ -38,9 +38,9 @@ struct World {
     commands: u64,
     /// The objects that a reader would see, and their bytes.
     referenced: BTreeMap<String, (NewContent, Bytes)>,
-    /// Acknowledged by the data path and not committed yet, with the time of the acknowledgement.
+    /// Blobs that the data path has acknowledged but that are not committed yet, with the time of the acknowledgement.
     pending: Vec<(NewContent, Bytes, Duration)>,
-    /// The one node that has a problem, and which one.
+    /// The only node that currently has a fault, and the kind of fault.
     trouble: Option<(u64, Trouble)>,
     /// Blobs of which a copy was damaged.
     damaged: BTreeSet<BlobId>,
@@ -51,7 +51,7 @@ enum Trouble {
     Down,
     /// The node runs, but reaches no other one.
     CutOff,
-    /// The data that the node sends is damaged on the way.
+    /// The data that the node sends is corrupted in transit.
     Lies,
 }
 
@@ -138,7 +138,7 @@ impl World {
         self.trouble == Some((node, trouble))
     }
 
-    /// Returns whether a node is up and learns what the others agree on.
+    /// Returns whether a node is up and receives the committed log entries.
     fn hears(&self, node: u64) -> bool {
         !self.is(node, Trouble::Down) && !self.is(node, Trouble::CutOff)
     }
@@ -223,7 +223,7 @@ impl World {
         self.referenced.remove(&key);
     }
 
-    /// At most one node has a problem, so a majority agrees.
+    /// Commits a change. At most one node has a fault, so there is always a majority.
     fn commit(&mut self, change: OwnerChange) {
         self.commands += 1;
         let mut request = [0; 16];
@@ -233,14 +233,14 @@ impl World {
         self.nodes.log.append(&Command::new(RequestId(request), time_ms, change));
     }
 
-    // ---- trouble ----
+    // ---- faults ----
 
     async fn make_trouble(&mut self) {
         if self.trouble.is_some() {
             return;
         }
         let trouble = [Trouble::Down, Trouble::CutOff, Trouble::Lies][self.dice.random_range(0..3)];
-        // If two nodes are equally near, the first one is asked.
+        // Of two equally near nodes, a reader asks the first one.
         let node = if trouble == Trouble::Lies { NODES[0] } else { self.any_node() };
         match trouble {
             Trouble::Down => self.nodes.network.stop(NodeId(node)),
@@ -303,7 +303,7 @@ impl World {
         false
     }
 
-    // ---- what must hold during the run ----
+    // ---- invariants during the run ----
 
     async fn read(&mut self, node: u64) {
         if self.referenced.is_empty() || self.is(node, Trouble::Down) {
@@ -342,8 +342,7 @@ impl World {
     async fn sweep(&mut self) {
         let mut id = self.any_node();
         if self.dice.random_range(0..2) == 0 {
-            // All chunks are older than the grace period here, and the node preferably is one that cannot know what is
-            // referenced.
+            // Make all chunks older than the grace period, and prefer a node that cannot know what is referenced.
             self.pass_time(GRACE + Duration::from_secs(1));
             id = self.trouble.map_or(id, |(node, _)| node);
         }
@@ -365,14 +364,15 @@ impl World {
         }
     }
 
-    /// A commit follows within half a grace period of the acknowledgement, or never.
+    /// Advances the clock. A commit follows within half a grace period of the acknowledgement or never, so older
+    /// pending blobs are dropped.
     fn pass_time(&mut self, time: Duration) {
         self.nodes.pass_time(time);
         let now = self.nodes.passed();
         self.pending.retain(|(_, _, at)| now - *at < GRACE / 2);
     }
 
-    // ---- the end ----
+    // ---- final checks ----
 
     async fn heal(&mut self) {
         self.end_trouble().await;
@@ -416,7 +416,7 @@ impl World {
     }
 
     async fn check_nothing_else(&mut self) {
-        // The first sweep closes silent writers. Their blobs are protected for one more grace period, and freed then.
+        // The first sweep closes idle writers. Their blobs are protected for one more grace period, and are then freed.
         for _ in 0..4 {
             self.pass_time(GRACE + Duration::from_secs(1));
             for node in NODES {

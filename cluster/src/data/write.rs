@@ -249,7 +249,7 @@ impl BlobWriter {
     }
 
     /// Chooses the replicas and starts writing to them, unless that has happened already. The ID of the blob then
-    /// contains its volume. `first` is the size of the first chunk.
+    /// contains its volume.
     fn begin(&mut self, first: usize) -> Result<&mut WriteTarget> {
         if self.way.is_none() {
             let shards_max = self.options.data_shards_max(first);
@@ -471,7 +471,7 @@ impl Destination {
         (self.spaces.is_up(node), self.spaces.get(node))
     }
 
-    /// Like `look`, but reports a slow disk as down.
+    /// Like `disk_status`, but reports a slow disk as down.
     fn disk_status_unless_slow(&self, node: NodeId) -> (bool, Option<DiskSpace>) {
         if self.remote.is_slow(node) { (false, None) } else { self.disk_status(node) }
     }

@@ -30,7 +30,7 @@ impl Machines {
         Self { hosts, each, network }
     }
 
-    /// Lets a host serve clients for some seconds, whose commits take so many milliseconds.
+    /// Makes a host serve clients for `seconds`, with commits that take `commit_ms`.
     pub fn serve(&self, host: usize, seconds: u64, commit_ms: u64) -> impl Future<Output = ()> + use<> {
         let host = self.each[host].clone();
         async move {

@@ -120,7 +120,7 @@ mod tests {
     }
 
     impl Host {
-        /// Has had a p99 of 10 ms for a minute.
+        /// Returns a host that has had a p99 latency of 10 ms for a minute.
         fn with_history() -> Self {
             let mut host = Self::new();
             host.seconds(60, false, |_| 10);

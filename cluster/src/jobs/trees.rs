@@ -197,8 +197,8 @@ impl Tree<'_> {
         let before_ms = keep.map_or(0, |keep| self.cutoff_ms(keep));
         let mut thinning = Thinning::new(self.now_ms);
         let mut after: Option<(EntryId, u64)> = None;
-        // The file and time of the previous revision in the list. If that belongs to the same file, it replaced the
-        // current one.
+        // The file and time of the previous revision in the list. If it belongs to the same file, it is the one that
+        // replaced the revision at hand.
         let mut newer: Option<(EntryId, u64)> = None;
         loop {
             let revisions = self.read(move |view, tree| tree::query::all_revisions(view, tree, after, PAGE)).await?;

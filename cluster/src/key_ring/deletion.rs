@@ -57,7 +57,7 @@ pub enum KeyDeletion {
 pub struct LockedVersion {
     pub bucket: String,
     pub key: String,
-    /// As clients see it.
+    /// The version id, as clients see it.
     pub version_id: String,
 }
 
@@ -135,7 +135,8 @@ impl KeyRing {
         })
     }
 
-    /// The level comes from the same state as the key, because the level that this node has heard of may be older.
+    /// Returns the named key and the cluster's format level. The level is read from the same state as the key, because
+    /// the level that this node has heard of may be older.
     async fn key_and_level(&self, name: &str) -> Result<(NamedKeyRecord, Level), KeyFault> {
         let sought = name.to_owned();
         let read = move |view: &dyn MetadataView| {
@@ -146,7 +147,8 @@ impl KeyRing {
         Ok((key, level.max(self.metadata.level())))
     }
 
-    /// Returns false if `sealed` belongs to an earlier key of the same name. While the key service fails, it may not.
+    /// Returns `false` if `sealed` belongs to an earlier key of the same name. While the key service fails, that cannot
+    /// be known, and the result is `true`.
     async fn may_open(&self, key: &NamedKeyRecord, sealed: &SealedKey) -> bool {
         match self.version(key, sealed.version).await {
             Ok(version) => version.open(&sealed.context, &sealed.sealed).is_ok(),
@@ -169,7 +171,8 @@ impl KeyRing {
         }
     }
 
-    /// Pages may come from different states: a listing still has every version that exists throughout.
+    /// Returns the first locked version under `key` in one bucket. Its pages may come from different states, but the
+    /// listing still has every version that exists throughout.
     async fn find_locked_in(&self, key: &NamedKeyRecord, owner: OwnerKey, name: &str) -> Result<Option<LockedVersion>> {
         let sought = name.to_owned();
         let found =
@@ -228,7 +231,8 @@ fn deletable(view: &dyn MetadataView, name: &str) -> Result<Result<NamedKeyRecor
     })
 }
 
-/// The change is committed, so the error must not say that nothing has happened.
+/// Turns a fault after the commit into `OutcomeUnknown`. The change is committed, so the error must not say that
+/// nothing has happened.
 fn unconfirmed(fault: KeyFault) -> KeyFault {
     Error::caused_by(ErrorKind::OutcomeUnknown, "confirm the encryption key of a committed version", fault).into()
 }

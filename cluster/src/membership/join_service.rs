@@ -79,7 +79,8 @@ impl Membership {
         self.admit_and_issue_certificate(SystemChange::AdmitNode { token, node }, &public_key, &authority).await
     }
 
-    /// Admits one more disk of this process, beside a node that is a member. The same disk always gives the same node.
+    /// Admits one more disk of this process, next to `sibling`, which is a member. The same disk always gives the same
+    /// node.
     pub async fn admit_disk(&self, beside: NodeId, request: JoinRequest) -> Result<JoinResponse> {
         check(&request.node).map_err(|problem| Error::new(ErrorKind::Conflict, problem))?;
         let authority = self.authority().await?;

@@ -93,7 +93,7 @@ async fn an_invited_node_gets_what_makes_it_a_member() {
     let name = PeerName { bearer: Caller::Node(NodeId(2)), cluster: CLUSTER }.to_string();
     assert!(first.certificate.windows(name.len()).any(|window| window == name.as_bytes()));
 
-    // The answer was lost, so the new node asks again, perhaps with a new key.
+    // The response was lost, so the new node repeats its request, perhaps with a new key.
     let again = call(&membership, from, request(2).to_bytes()).await.unwrap();
     assert_eq!(again.node, NodeId(2));
     assert_ne!(again.certificate, first.certificate);

@@ -1,4 +1,4 @@
-//! Targets that refuse events, never answer, come back, and are removed, with a real group.
+//! Tests notifications with a real group, and with targets that refuse events, never respond, recover, or are removed.
 
 use std::collections::HashSet;
 use std::future::{pending, ready};
@@ -22,11 +22,11 @@ use crate::testing::{TestEngine, initialize, put_object, start, until};
 #[derive(Default)]
 struct Receivers {
     called: AtomicUsize,
-    /// `TARGET KEY`, in the order of arrival.
+    /// The accepted events as `TARGET KEY`, in the order of arrival.
     taken: Mutex<Vec<String>>,
     refused_keys: Mutex<HashSet<String>>,
     mute_targets: Mutex<HashSet<String>>,
-    /// The answer that a target gives to everything, and how often it was asked.
+    /// The error with which a target responds to every call, and how often the target was called.
     answers: Mutex<HashMap<String, (DeliveryError, usize)>>,
 }
 
@@ -60,7 +60,8 @@ impl Receivers {
     }
 }
 
-/// Starts a cluster with a bucket that notifies `left` and `right` of keys below their names.
+/// Starts a cluster with a bucket that notifies the targets `left` and `right`, each of the keys that begin with its
+/// name.
 async fn told_cluster(engine: &TestEngine) -> (Cluster, BucketId) {
     let cluster = start(engine).await;
     initialize(&cluster).await;
@@ -146,7 +147,7 @@ async fn a_target_is_left_alone_as_it_asks() {
         let (_, stop) = send(&cluster, &receivers);
         put(&cluster, bucket, &["left/1"]).await;
         until("it is said why", async || counts(&cluster, "left").await.problem.starts_with("it is ")).await;
-        // Each of these takes longer than the first pauses of a target that does not say when to try again.
+        // Each round takes longer than the first backoff for a target that does not say when to retry.
         for key in ["right/1", "right/2", "right/3"] {
             receivers.taken.lock().clear();
             put(&cluster, bucket, &[key]).await;
@@ -175,7 +176,7 @@ async fn a_mute_target_holds_no_more_connections_for_more_owners() {
     };
     let owners = 1..=100;
     let mut told = join_all(owners.map(|user| sender.send(target("mute"), events_of(UserId(user)))));
-    // One poll does not reach all of them.
+    // A single poll does not start all calls.
     for _ in 0..1000 {
         assert!(futures::poll!(&mut told).is_pending());
         tokio::task::yield_now().await;

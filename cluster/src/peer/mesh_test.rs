@@ -1,4 +1,4 @@
-//! Tests with real connections over loopback: what is limited, and what a broken network does to calls.
+//! Tests the limits of real connections over loopback, and the effect of a broken network on calls.
 
 mod authentication;
 mod local_nodes;
@@ -37,7 +37,7 @@ const ANNA: NodeId = NodeId(1);
 const BERTA: NodeId = NodeId(2);
 /// Only a failing test waits this long.
 const LIMIT: Duration = Duration::from_secs(30);
-/// Time after which a stalled peer is given up, in tests that wait for this. A busy machine stalls for a shorter time.
+/// The timeout for a stalled peer, in tests that wait for it to expire. It is longer than the stalls of a busy machine.
 const STALL: Duration = Duration::from_secs(3);
 
 fn disk(node: NodeId) -> DiskId {
@@ -54,7 +54,8 @@ fn credentials(authority: &Authority, node: NodeId) -> PeerCredentials {
     PeerCredentials { certificate: certificate.expect("issues"), key, authority: authority.certificate().clone() }
 }
 
-/// Limits with frequent checks, which never give up a peer that is only slow. Tests about that set their own limits.
+/// Returns limits with frequent checks, under which a peer that is only slow never times out. Tests of timeouts set
+/// their own limits.
 fn patient() -> PeerLimits {
     PeerLimits {
         connect: LIMIT,
@@ -99,7 +100,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Berta serves, and Anna calls.
+    /// Starts two nodes: Berta is the server, and Anna is the caller.
     async fn start(handlers: Handlers) -> Self {
         Self::start_with(handlers, patient()).await
     }
@@ -239,7 +240,7 @@ async fn what_does_not_belong_ends_its_connection_and_no_other() {
         let end = tokio::time::timeout(LIMIT, reader.next(FRAME_BYTES_MAX)).await.expect("is closed");
         assert!(matches!(end, Ok(None) | Err(_)), "{end:?}");
     }
-    // A call for bulk data on a control connection.
+    // Send a call for bulk data on a control connection.
     let Dialed { mut reader, mut writer, .. } = cluster.dial_as_anna(Class::Control).await;
     writer.send(&Outgoing::request(1, Method::CHUNK_APPEND, Vec::new())).await.expect("writes");
     let answer = reader.next(FRAME_BYTES_MAX).await.expect("reads");
@@ -251,7 +252,7 @@ async fn what_does_not_belong_ends_its_connection_and_no_other() {
 async fn connections_that_say_nothing_are_closed() {
     let limits = PeerLimits { handshake: Duration::from_secs(1), ..patient() };
     let cluster = Cluster::start_with(handlers(), limits).await;
-    // As many as may be in their handshake at once, and none of them continues.
+    // Open as many connections as may be in their handshake at once, and send nothing on them.
     let mut silent = Vec::new();
     for _ in 0..super::limits::HANDSHAKES_MAX {
         silent.push(TcpStream::connect(&cluster.berta_address).await.expect("connects"));
@@ -299,7 +300,7 @@ async fn a_caller_that_reads_no_answers_is_not_worked_for_without_bound() {
     let Dialed { reader, mut writer, .. } = cluster.dial_as_anna(Class::Bulk).await;
     let mut sent = 0_u64;
     let start = Instant::now();
-    // This goes on until the other side gives up, because its answers are not read.
+    // Send requests until the server closes the connection because its responses are not read.
     while writer.send(&Outgoing::request(sent + 1, Method::CHUNK_READ, Vec::new())).await.is_ok() {
         sent += 1;
         assert!(start.elapsed() < LIMIT, "the connection is still open");
@@ -322,8 +323,8 @@ async fn chunks_do_not_hold_up_heartbeats() {
         finished.clone().cancelled_owned().map(move |()| Ok(vec![payload]))
     });
     let cluster = Cluster::start(handlers().with(Method::CHUNK_READ, held_up)).await;
-    // Twice as many as Berta processes at once. Some of them wait on every bulk connection, and further calls would
-    // wait, too.
+    // Make twice as many calls as Berta processes at once. Some of them wait on every bulk connection, and further
+    // calls would wait too.
     let works_on_max = BULK_CONNECTIONS * BULK_REQUESTS_MAX;
     let chunk = Bytes::from(vec![1; 256 * 1024]);
     let calls = (0..2 * works_on_max).map(|_| cluster.anna.call(BERTA, Method::CHUNK_READ, vec![chunk.clone()], LIMIT));
@@ -425,7 +426,7 @@ async fn a_node_that_is_taken_off_the_book_is_cut_off() {
     until("calls are refused, too", async || cluster.call(Method::PROPOSE, Vec::new()).now_or_never().is_some()).await;
 }
 
-/// A connection between Anna and Berta that forwards bytes, or holds them back.
+/// Starts a proxy between Anna and Berta that either forwards bytes or holds them back.
 async fn proxy(to: String) -> (String, watch::Sender<bool>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let address = listener.local_addr().expect("address").to_string();

@@ -165,8 +165,8 @@ pub fn steps(disks: &[DiskView], aim: VolumeGoal, volumes: &[VolumeRecord]) -> V
     steps
 }
 
-/// Returns whether a volume takes new blobs. It does not while a domain has two of its shards: one shard of a blob may
-/// be missing when it is acknowledged, and then the loss of two more would be too much.
+/// Returns a predicate that says whether a volume takes new blobs. A volume does not while a domain has two of its
+/// shards: one shard of a blob may be missing when it is acknowledged, and then the loss of two more would be too much.
 pub fn takes_new_blobs(placement: &Placement) -> impl Fn(&VolumeRecord) -> bool {
     let nodes: Vec<NodeView> = placement.nodes.values().map(|record| NodeView::from_record(record, true)).collect();
     let by_host = member_hosts(&nodes) >= HOSTS_MIN;
@@ -198,7 +198,7 @@ fn full_copies(by_host: bool, failures: usize) -> usize {
 }
 
 impl<'a> Disks<'a> {
-    /// Collects the disks. `counts` says whether a disk is considered for placements.
+    /// Collects the disks. `is_considered` says whether a disk may get placements.
     fn new(disks: &'a [DiskView], home: HostId, volumes: &[VolumeRecord], counts: impl Fn(&DiskView) -> bool) -> Self {
         let nodes: Vec<NodeView> = disks.iter().map(|disk| disk.node.clone()).collect();
         let by_host = member_hosts(&nodes) >= HOSTS_MIN;
@@ -281,8 +281,8 @@ impl<'a> Disks<'a> {
         (beside.count(), others.iter().filter(|other| **other == node).count())
     }
 
-    /// Returns a step if shards should move: from domains that are lost or being emptied, and from crowded ones to
-    /// emptier ones. Each shard that stays keeps its position in the code.
+    /// Returns a step if shards should move: from domains that are lost or being emptied, and from those with several
+    /// shards to emptier ones. Each shard that stays keeps its position in the code.
     fn new_shard_target(&mut self, volume: &VolumeRecord) -> Option<VolumeStep> {
         let is_up = |node: &&NodeId| self.known.get(*node).is_some_and(|disk| disk.node.up);
         if volume.holders.iter().filter(is_up).count() < usize::from(volume.data_shards) {

@@ -1,4 +1,4 @@
-//! The install of a snapshot that takes long or is interrupted harms no other group, and its half state is never used.
+//! Tests that a slow or interrupted snapshot install affects no other group, and that its partial state is never used.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IoSlice;
@@ -62,7 +62,7 @@ fn put(engine: &StorageEngine, key: &[u8], value: &[u8]) {
     engine.metadata_store().apply(batch).expect("writes");
 }
 
-/// Damages a byte, or repairs it again.
+/// Flips bits in one byte of the snapshot. A second call restores the byte.
 fn flip(engine: &StorageEngine, snapshot: &SnapshotFile, offset: u64) {
     let file = engine.environment().fs.open(snapshot.path(), OpenMode::ReadWrite).expect("opens");
     let mut byte = [0_u8];
@@ -166,7 +166,7 @@ fn a_group_that_is_retired_during_an_install_leaves_nothing() {
             .run_now_or_in_background(GROUP, async move { set.retire(retired).await }.boxed())
             .await
             .expect("does not wait");
-        // Longer than a stop waits for an install.
+        // Wait for longer than a stop waits for an install.
         tokio::time::sleep(Duration::from_secs(35)).await;
         assert!(groups.has_late_groups() && groups.find(GROUP).is_none());
         go_on.send(()).expect("the install waits");

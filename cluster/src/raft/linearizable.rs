@@ -41,7 +41,7 @@ use crate::store_view::StoreView;
 
 pub struct ReadGate {
     node: NodeId,
-    /// Whether the gate is open. It is loaded for every read, and changed only while `seen` is locked.
+    /// Whether the gate is open. It is loaded for every read, and changed only while `state` is locked.
     sole_voter: AtomicBool,
     /// True while a snapshot replaces the state record by record.
     installing: AtomicBool,
@@ -211,7 +211,7 @@ impl ReadRounds {
         Self { next: Mutex::new(None), turn: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Returns the result of `ask` from a round that began after this call.
+    /// Returns the result of `confirm` from a round that began after this call.
     pub async fn join<A, F>(self: &Arc<Self>, ask: A) -> Result<u64>
     where
         A: FnOnce() -> F + Send + 'static,
@@ -409,7 +409,7 @@ mod tests {
         assert!(gate.is_sole_voter());
         gate.membership_appended(7, &voters(&[1, 2]));
         assert!(!gate.is_sole_voter());
-        // An older membership that is applied late must not open it again.
+        // An older membership that is applied late must not open the gate again.
         gate.applied(Some(&log_id(1, 6)), &member(0, &[1]));
         assert!(!gate.is_sole_voter());
         gate.applied(Some(&log_id(1, 7)), &member(7, &[1, 2]));

@@ -305,7 +305,7 @@ mod tests {
             (400, 1390, 1399, &[0], true),
             (400, 1390, 1400, &[0], false),
             (0, 5, 7, &[0], false),
-            // No other member is up, or there is none.
+            // No other member is up, or the group has no other member.
             (0, 500, 510, &[], false),
         ] {
             let ends = LogEnds { purged, flushed, last, snapshot_pairs: 0 };

@@ -1,4 +1,5 @@
-//! A voter whose database was replaced helps nobody to lead who lacks what it had confirmed, and catches up.
+//! Tests that a voter whose database was replaced catches up, and never helps to elect a leader that lacks the entries
+//! which this voter had acknowledged.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use crate::testing::simulate;
 
 const GROUP: GroupId = GroupId::SYSTEM;
 
-/// Gives a stopped node a new disk, which has already got `entries` from a leader.
+/// Gives a stopped node a new disk, which has already received `entries` from a leader.
 async fn replace(nodes: &mut Nodes, node: NodeId, longest: &StoredReplica, entries: Vec<(u64, Bytes)>) {
     nodes.wipe(node);
     let engine = nodes.stores_of_stopped(node).await;

@@ -133,7 +133,7 @@ fn a_leader_that_is_cut_off_commits_nothing_and_answers_no_read() {
     });
 }
 
-/// The peers still count as up, so the proposal is made, but no answer comes.
+/// The peers still count as up, so the proposal is made, but no response arrives.
 #[test]
 fn a_proposal_whose_majority_goes_away_has_an_unknown_outcome_soon() {
     simulate(1, async || {
@@ -166,7 +166,7 @@ fn a_follower_that_does_not_hear_its_leader_disturbs_nobody() {
     });
 }
 
-/// No other code calls the voters for a learner, and a peer that is never called counts as up.
+/// Nothing else makes a learner call the voters, and a peer that is never called counts as up.
 #[test]
 fn a_learner_that_hears_no_leader_looks_for_the_voters() {
     simulate(1, async || {
@@ -230,8 +230,8 @@ fn a_snapshot_is_offered_until_a_follower_that_was_away_is_back() {
         leader.add_learner(BERTA).await.expect("adds");
         let asked = |test: &Nodes| test.network.calls().contains_key(&(ANNA, BERTA, Method::RAFT_SNAPSHOT_BEGIN.0));
         nodes.until("Berta is asked", asked).await;
-        // Berta has answered that she would take a snapshot. It is measured after she was killed, and offered until she
-        // is back.
+        // Berta has responded that she would accept a snapshot. The snapshot is measured after she was killed, and
+        // offered until she is back.
         tokio::time::sleep(Duration::from_millis(100)).await;
         nodes.kill(BERTA).await;
         drop(held_up);
@@ -278,7 +278,7 @@ fn one_snapshot_is_enough_however_much_is_written_meanwhile() {
         leader.add_learner(BERTA).await.expect("adds");
         let asked = |test: &Nodes| test.network.calls().contains_key(&(ANNA, BERTA, Method::RAFT_SNAPSHOT_BEGIN.0));
         nodes.until("a snapshot is on its way", asked).await;
-        // Far more entries than the log keeps if no member needs them.
+        // Write far more entries than the log keeps if no member needs them.
         let late = names("late", 2000);
         for some in late.iter().collect::<Vec<_>>().chunks(250) {
             join_all(some.iter().map(|name| create_user(leader, name))).await;
@@ -445,7 +445,7 @@ fn who_left_and_comes_back_votes_for_no_lesser_log() {
                 let answer =
                     nodes.network.peers(CLARA).call(BERTA, method, vec![message], LIMIT).await.expect("answers");
                 let VoteAnswer(answer) = VoteAnswer::from_bytes(&answer).expect("is an answer");
-                // The only log position that it can report is the one that it left with.
+                // The only log position that the node can report is the one that it had when it left.
                 assert_eq!(answer.last_log_id.is_some(), is_owed_more, "{method:?} {last:?}");
                 assert!(!(answer.vote_granted && is_owed_more), "{method:?} {last:?}");
             }
@@ -481,7 +481,7 @@ fn an_idle_group_keeps_its_leader() {
         let nodes = Nodes::start_as_voters().await;
         create_user(nodes.system(ANNA), "before").await.expect("commits");
         let term = nodes.system(ANNA).status().term;
-        // Ten times the longest election timeout.
+        // Wait for ten times the longest election timeout.
         tokio::time::sleep(Duration::from_secs(3)).await;
         for node in ALL {
             assert_eq!((nodes.system(node).status().term, nodes.system(node).leader_hint()), (term, Some(ANNA)));

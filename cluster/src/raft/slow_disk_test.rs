@@ -1,4 +1,4 @@
-//! A node with a slow disk leaves its groups to the others, if they can do without it.
+//! Tests that a node with a slow disk transfers the leadership of its groups, if the other nodes form a majority.
 
 use std::time::Duration;
 

@@ -83,9 +83,9 @@ impl Snapshots {
     /// the log was purged.
     pub fn current(&self, applied: &AppliedRecord) -> Option<Snapshot> {
         self.taken.as_ref()?;
-        // `taken` does not change: openraft purges nothing up to this snapshot, and must still be able to get a marker
-        // at its position. So nothing needs to be flushed here, although openraft asks again and again while the peer
-        // is down.
+        // `last_snapshot` does not change: openraft purges nothing up to this snapshot, and must still be able to get a
+        // marker at its position. So nothing needs to be flushed here, although openraft asks again and again while the
+        // peer is down.
         let meta = SnapshotMeta { last_log_id: applied.last_applied, last_membership: applied.membership.clone() };
         Some(Snapshot { meta, snapshot: SnapshotData::State(self.state(applied)) })
     }

@@ -162,7 +162,7 @@ impl SnapshotFile {
         self.range
     }
 
-    /// Calls `take` with each block of pairs, in order.
+    /// Calls `visit` with each block of pairs, in order.
     pub fn for_each_block(
         &self,
         fs: &dyn FileSystem,

@@ -282,8 +282,7 @@ fn verify(files: &SnapshotFiles, group: GroupId, receiving: &Receiving) -> Resul
     Ok(file)
 }
 
-/// Returns until when the sender of a block may be kept waiting, if the fraction `part` of the snapshot has arrived at
-/// `now`.
+/// Returns until when the sender of a block may be kept waiting, if `fraction` of the snapshot has arrived at `now`.
 fn may_wait_until(begun: Instant, part: f64, now: Instant) -> Instant {
     (begun + PACED_TIME_MAX.mul_f64(part)).min(now + BLOCK_WAIT_MAX)
 }
@@ -385,7 +384,7 @@ mod tests {
         let receiver = receiver(&engine, 64 << 20).await;
         for _ in 0..20 {
             let mut begun = Box::pin(receiver.begin(NodeId(2), GroupId(3), VOTE, 100));
-            // Polled once, so that the file is being created when the caller goes away.
+            // Poll once, so that the file is being created when the call is cancelled.
             let _ = futures::poll!(&mut begun);
         }
         let begun = async {

@@ -1,5 +1,5 @@
-//! A group that has lost its majority continues with a replica that takes over, and has everything that this replica
-//! had.
+//! Tests that a group which has lost its majority continues on a replica that takes over, with all the data of that
+//! replica.
 
 use std::collections::BTreeSet;
 

@@ -77,7 +77,7 @@ impl Disk {
 }
 
 impl Nodes {
-    /// Anna has founded the system group; the other nodes are not members yet.
+    /// Starts the nodes. Anna has founded the system group, and the other nodes are not members yet.
     pub async fn start(options: NetworkOptions) -> Self {
         let network = Network::new(options);
         let disks = ALL.into_iter().map(|node| (node, Disk::new())).collect();
@@ -89,7 +89,7 @@ impl Nodes {
         nodes
     }
 
-    /// All three vote in the system group; Anna leads.
+    /// Starts three nodes that are all voters of the system group, with Anna as the leader.
     pub async fn start_as_voters() -> Self {
         let nodes = Self::start(NetworkOptions::default()).await;
         nodes.make_voters(&ALL).await;
@@ -181,7 +181,7 @@ impl Nodes {
         }
     }
 
-    /// Returns the names of the users that `node` has applied; none while it installs a snapshot.
+    /// Returns the names of the users that `node` has applied. The set is empty while the node installs a snapshot.
     pub fn users(&self, node: NodeId) -> BTreeSet<String> {
         self.system(node).local_view().map(|view| user_names(&view)).unwrap_or_default()
     }
@@ -228,7 +228,7 @@ pub async fn create_user(group: &Group, name: &str) -> Result<Outcome> {
     propose(group, SystemChange::CreateUser { name: name.to_owned(), admin: false, quota_bytes: None }).await
 }
 
-/// Creates users through whichever node leads, each at least once.
+/// Creates users through the current leader, and retries until each creation has succeeded at least once.
 pub async fn create_users_somewhere(nodes: &Nodes, among: &[NodeId], names: impl IntoIterator<Item = String>) {
     for name in names {
         let deadline = Instant::now() + WAIT_MAX;
@@ -244,7 +244,7 @@ async fn propose(group: &Group, change: SystemChange) -> Result<Outcome> {
     group.propose(command.encode()).await
 }
 
-/// Shorter times than those of a real node.
+/// Returns Raft options with shorter intervals than those of a real node.
 fn quick() -> RaftOptions {
     RaftOptions {
         heartbeat: Duration::from_millis(40),

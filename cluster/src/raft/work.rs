@@ -148,7 +148,7 @@ pub struct Middle {
 }
 
 impl Middle {
-    /// Returns the smaller half of `all`.
+    /// Returns the smaller half of `total`.
     pub fn smaller_half(&self, all: u64) -> u64 {
         self.below.min(all - self.below)
     }

@@ -152,7 +152,8 @@ mod tests {
 
     const GROUP: GroupId = GroupId(7);
 
-    /// Node 1 asks. Each answer is a node, its sets of voters (none: it has no replica), its term and its last index.
+    /// Runs the check for node 1. Each answer has a node, its sets of voters (empty if it has no replica), its term and
+    /// its last index.
     fn check(answers: &[(u64, &[&[u64]], u64, u64)], damaged: &[u64]) -> Result<(u64, u64), ReplacementBlocker> {
         let answer = |(node, sets, term, end_index): &(u64, &[&[u64]], u64, u64)| {
             let voters = sets.iter().map(|set| set.iter().copied().map(NodeId).collect()).collect();

@@ -296,7 +296,7 @@ impl Client {
         self.records.history.lock().listings.push(listing);
     }
 
-    /// Overwrites a key of every owner through this node. Panics if that does not succeed within `patience`.
+    /// Overwrites a key of every owner through this node. Panics if that does not succeed within `timeout`.
     pub async fn write_for_all(&mut self, up: &Up, patience: Duration) {
         let end = Instant::now() + patience;
         for owner in self.world.owners() {
@@ -315,7 +315,7 @@ impl Client {
         }
     }
 
-    /// Reads every key through this node at the end of a run. Panics if that does not succeed within `patience`.
+    /// Reads every key through this node at the end of a run. Panics if that does not succeed within `timeout`.
     pub async fn read_all(&mut self, up: &Up, patience: Duration) {
         let end = Instant::now() + patience;
         for owner in self.world.owners() {

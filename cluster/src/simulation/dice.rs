@@ -14,13 +14,15 @@ use onggi_tasks::simulation;
 /// Replaces the function of the C library in this test binary. Its contract is that of getrandom(2).
 ///
 /// # Safety
-/// `buffer` must have room for `bytes` bytes.
+///
+/// `buffer` must be valid for writes of `bytes` bytes.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getrandom(buffer: *mut u8, bytes: usize, _flags: u32) -> isize {
     if bytes == 0 {
         return 0;
     }
-    // SAFETY: the caller guarantees the room. It is zeroed first, because it may not be initialised.
+    // SAFETY: the caller guarantees that the buffer has this size. It is zeroed first, because it may not be
+    // initialised.
     let buffer = unsafe {
         buffer.write_bytes(0, bytes);
         std::slice::from_raw_parts_mut(buffer, bytes)

@@ -28,7 +28,7 @@ pub enum DiskFaults {
     Two,
 }
 
-/// Lets disks fail while `trouble` runs. When this returns, every member is up, or about to be.
+/// Lets disks fail while `other_faults` runs. When this returns, every member is up, or about to be.
 pub async fn during(world: &World, faults: DiskFaults, trouble: impl Future<Output = ()>) {
     until_any_may_fail(world).await;
     let deaths = async {

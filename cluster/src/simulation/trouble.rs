@@ -88,7 +88,7 @@ fn pause(world: &World, ms: std::ops::Range<u64>) -> impl Future<Output = ()> + 
     tokio::time::sleep(Duration::from_millis(world.random_in(ms)))
 }
 
-/// Calls `take_back` after a random time, to end a fault.
+/// Calls `undo` after a random time, to end a fault.
 fn for_a_while(world: &World, ms: std::ops::Range<u64>, take_back: impl FnOnce(&World) + Send + 'static) {
     let over = pause(world, ms);
     let world = world.clone();

@@ -115,7 +115,7 @@ mod tests {
             assert_eq!(view().try_query(first).ok().unwrap().unwrap(), Some("x".into()));
             let short = u64::from(VISITS_MAX);
             assert_eq!(view().try_query(|view| count(view, short)).ok().unwrap().unwrap(), short);
-            // Also if the query ignores the error.
+            // It also gives up if the query ignores the error.
             let waiting = view().try_query(|view| Ok(count(view, OWNERS).unwrap_or(0))).expect_err("gives up");
             assert_eq!(count(&waiting, OWNERS).unwrap(), OWNERS);
             engine.close().await.unwrap();

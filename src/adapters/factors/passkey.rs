@@ -182,7 +182,7 @@ mod tests {
     const HANDLE: [u8; 16] = [1; 16];
     const CHALLENGE: [u8; 32] = [2; 32];
 
-    /// What an authenticator and its browser say.
+    /// The data that an authenticator and its browser send.
     struct Said {
         host: &'static str,
         client: Value,
@@ -190,7 +190,7 @@ mod tests {
         handle: Vec<u8>,
         flags: u8,
         counter: u32,
-        /// In CBOR.
+        /// The key's algorithm, encoded in CBOR.
         algorithm: u8,
         seed: u8,
     }

@@ -32,7 +32,7 @@ pub fn uri(secret: &[u8], account: &str) -> String {
 mod tests {
     use super::*;
 
-    /// RFC 4226, appendix D, where the code of step 3 is 969429.
+    /// The secret from RFC 4226, appendix D, where the code of step 3 is 969429.
     const SECRET: &[u8] = b"12345678901234567890";
 
     #[test]

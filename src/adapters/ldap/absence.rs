@@ -101,7 +101,8 @@ impl Connection {
         })
     }
 
-    /// Active Directory also takes `name@domain` and `DOMAIN\name` in place of a DN.
+    /// Returns the DN of the search account. Active Directory also accepts `name@domain` and `DOMAIN\name` as
+    /// `bind_dn`, so such a name is looked up.
     async fn own_dn(&mut self) -> Result<String> {
         let bind_dn = self.directory.config().bind_dn.clone();
         if bind_dn.contains('=') {

@@ -152,7 +152,7 @@ impl Connection {
         }
     }
 
-    /// Returns the entries below the bases that match the filter, up to `enough` for each base.
+    /// Returns the entries below the bases that match the filter, up to `limit` for each base.
     pub(crate) async fn search(
         &mut self,
         bases: Vec<String>,
@@ -191,7 +191,8 @@ impl Connection {
         Ok(entries)
     }
 
-    /// Searches the entry with this DN alone. A refusal is an answer, too.
+    /// Searches only the entry with this DN. If the server refuses the search, its result code is returned instead of
+    /// an error.
     pub(crate) async fn look_up(&mut self, dn: &str, filter: &str, attribute: &str) -> Result<Lookup> {
         let time_max = self.directory.config.timeout;
         let searching = self.ldap.search(dn, Scope::Base, filter, vec![attribute.to_owned()]);

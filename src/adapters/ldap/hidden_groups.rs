@@ -26,11 +26,11 @@ const MEMBER_ATTRIBUTES: [(&str, &str); 5] = [
 /// The groups of a person.
 #[derive(Default)]
 pub struct Memberships {
-    /// Also the hidden ones, and the groups that contain those.
+    /// All groups, including the hidden ones and the groups that contain those.
     pub groups: Vec<Group>,
     /// The names of the groups in which the directory shows the person, sorted.
     pub shown: Vec<String>,
-    /// The other names, sorted.
+    /// The names of the remaining groups, which the directory hides, sorted.
     pub hidden: Vec<String>,
 }
 

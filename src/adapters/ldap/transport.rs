@@ -160,7 +160,7 @@ fn malformed() -> io::Error {
 mod tests {
     use super::*;
 
-    /// Binds at a server that gives this answer.
+    /// Binds to a mock server that sends this response.
     async fn bind(answer: &'static [u8]) -> Option<(u32, String)> {
         let (near, mut far) = tokio::io::duplex(1024);
         let (mut ldap, _) = attach(near).await.unwrap();

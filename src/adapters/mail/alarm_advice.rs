@@ -75,7 +75,7 @@ mod tests {
 
     use crate::alarm_advice::KOREAN;
 
-    /// Hosts report alarms by name, so only their source lists them all.
+    /// Hosts report alarms by name, so the only complete list of alarms is their source code.
     #[test]
     fn every_alarm_has_korean_advice() {
         let source = concat!(
@@ -83,7 +83,7 @@ mod tests {
             include_str!("../../server/node/status/alarm_mail.rs")
         );
         let mut raised: BTreeSet<&str> = source.split('"').filter(|text| text.starts_with("Onggi")).collect();
-        // Only the beginning of two names.
+        // This is not an alarm, only the common prefix of two names.
         raised.remove("OnggiDrive");
         let advised: BTreeSet<&str> = KOREAN.iter().map(|(name, _)| *name).collect();
         assert_eq!(raised, advised);

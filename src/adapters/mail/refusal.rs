@@ -73,7 +73,7 @@ pub struct Refusal<'a> {
 pub enum Cause {
     /// A change of the settings, here or on the server, may get the mail through.
     Settings,
-    /// It is expected to pass, like a full mailbox.
+    /// The cause is expected to end by itself, like a full mailbox.
     Transient,
     /// No change of the settings would get the mail through.
     Permanent,

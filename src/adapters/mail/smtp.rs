@@ -44,9 +44,9 @@ const QUIT_TIME_MAX: Duration = Duration::from_secs(1);
 pub enum Failure {
     /// The server accepts no mail at all: it is down, or refuses TLS, the password or the sender.
     Server(String),
-    /// This mail may be taken once an operator has mended the settings.
+    /// The mail may be accepted once an operator has corrected the settings.
     Held(String),
-    /// This mail may be taken later.
+    /// The mail may be accepted later.
     Deferred(String),
     Refused(String),
 }
@@ -256,7 +256,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let smtp = client(&listener, first_time);
         assert!(smtp.open_with_timeout().await.is_err());
-        // It greets every connection, because the first attempt may not have come as far as making one.
+        // The server greets every connection, because the first attempt may time out before it has connected.
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 std::thread::sleep(10 * first_time);

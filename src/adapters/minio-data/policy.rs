@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 pub const BUILT_IN: [&str; 5] = ["consoleAdmin", "diagnostics", "readonly", "readwrite", "writeonly"];
 
-/// The `Sid` of statements that `stored` adds.
+/// The `Sid` of statements that `to_stored` adds.
 const ADDED: &str = "AddedByOnggi";
 
 /// Pairs of actions. For a request about versions, MinIO requires the first action, and S3 the second.
@@ -125,7 +125,7 @@ fn implied_buckets(resources: &Value, is_withheld: bool) -> Vec<String> {
     buckets.filter(|bucket| is_safe(bucket) && !all.contains(bucket)).map(str::to_owned).collect()
 }
 
-/// Returns a stored document without the statements that `stored` has added.
+/// Returns a stored document without the statements that `to_stored` has added.
 pub fn to_original(stored: &str) -> Value {
     let policy: Value = serde_json::from_str(stored).unwrap_or_default();
     let statements: Vec<_> = list(&policy["Statement"]).filter(|statement| statement["Sid"] != ADDED).collect();
@@ -169,7 +169,7 @@ mod tests {
         assert!(!of("Allow").unwrap().contains("s3:DeleteObjectVersion"));
     }
 
-    /// Without a key, it asks about the bucket.
+    /// Returns whether the statements allow an action. With an empty key, it checks access to the bucket.
     fn may(statements: &Value, action: Action, bucket: &str, key: &str) -> bool {
         let policy = Policy::parse_identity_policy(&to_stored(&policy(statements.clone())).unwrap()).unwrap();
         let target = ObjectKey::parse(key).map_or(AccessTarget::BUCKET, AccessTarget::Object);

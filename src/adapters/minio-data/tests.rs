@@ -1,4 +1,5 @@
-//! Against disks that two releases of MinIO have written (`fixtures/make.py`), and what they served.
+//! Tests with disks that two releases of MinIO have written (`fixtures/make.py`), compared with what those releases
+//! served.
 
 use std::fs;
 use std::path::Path;
@@ -81,7 +82,7 @@ fn why_not(data: &MinioData, key: &str) -> String {
     format!("{:#}", bytes_of(&latest(data, key)).unwrap_err())
 }
 
-/// In the form of the file `served`.
+/// Returns all contents in the format of the file `served`.
 fn contents(data: &MinioData) -> String {
     let mut text = String::new();
     for bucket in data.buckets() {
@@ -113,7 +114,7 @@ fn it_reads_what_minio_served_from_half_of_the_disks() {
 fn it_reads_the_layout_of_before_2020() {
     let disks = Disks::from_zip(include_bytes!("fixtures/legacy.zip"));
     fs::rename(disks.path("d1/jars/streaming/xl.json"), disks.path("d1/jars/streaming/xl.meta")).unwrap();
-    // Some releases move the parts when they take a version over.
+    // Some releases move the parts when they migrate a version.
     fs::create_dir(disks.path("d1/jars/under-large/legacy")).unwrap();
     fs::rename(disks.path("d1/jars/under-large/part.1"), disks.path("d1/jars/under-large/legacy/part.1")).unwrap();
     for half in ALL.chunks(2) {
@@ -155,7 +156,7 @@ fn a_disk_that_missed_changes_is_outvoted() {
     assert!(data.warnings()[0].starts_with("the folder gone is left out"));
     assert_eq!(latest(&data, "tagged").object().unwrap().headers["x-amz-tagging"], b"a=new");
     assert!(matches!(latest(&data, "deleted").state, State::Leftover(_)));
-    // The newer write may have been acknowledged, so the older one must not pass for the object.
+    // The newer write may have been acknowledged, so the older one must not be returned as the object.
     assert_eq!(why_not(&disks.open(&["stale", "d2"]), "replaced"), "only 1 disks have it, and it needs 2");
 }
 
@@ -195,7 +196,8 @@ fn metadata_that_is_wrong_despite_its_checksum_does_not_panic() {
     }
 }
 
-/// No release of 2021 is at hand, so a newer file is rewritten: the versions are one list, without summaries.
+/// There is no fixture from a release of 2021, so a newer file is rewritten to the older format: one list of versions,
+/// without summaries.
 #[test]
 fn the_older_form_of_xl_meta_is_read() {
     let disks = Disks::from_zip(RELEASES[0]);
@@ -314,7 +316,7 @@ fn plain_files_are_read_with_users_that_the_root_credentials_encrypted() {
     disks.write("d/jars/a.html", "by hand");
     disks.write("d/.minio.sys/buckets/jars/policy.json", "{}");
     fs::create_dir(disks.path("d/jars/empty")).unwrap();
-    // By the `encrypt` of minio-py.
+    // These bytes were produced by the `encrypt` function of minio-py.
     let sealed = "bb518db0d8fe779c59349a07d1afe9382ee2d56060082060b31b5b0e94b3f9c900b43b75925f5e60a8759cdd855215fd\
         fc98e98f75fcd6a8706e644a5fc0f7bf854aa6191f773f92caa73387b3f253666b0e95af510a099a977150a206e1456b\
         4bdbd6d59a1f7635576e934fcf50b858aa80aa47a4053c2f";

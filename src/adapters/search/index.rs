@@ -151,7 +151,7 @@ impl Index {
     }
 
     /// Stores changes and the new cursor together. Returns `false`, and stores nothing, unless the cursor is still
-    /// `before`: the index may have been removed since it was read.
+    /// `expected_cursor`: the index may have been removed since it was read.
     pub fn commit(&self, before: Option<&str>, changes: &Changes, cursor: &str) -> tantivy::Result<bool> {
         let _writing = self.all.writing.lock();
         self.write(before, changes, cursor).inspect_err(|error| self.discard(error))

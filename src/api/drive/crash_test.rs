@@ -1,11 +1,11 @@
-//! Crash test: a node crashes right before and right after every step in which its drive changes, while a client
-//! uploads, moves, deletes and restores. After each crash, the drive must be as before the request or as after it, byte
-//! for byte, and as after it if it was acknowledged. A client that got no answer must reach the same result as without
-//! the crash, with nothing left over.
+//! Crashes a node right before and right after every step that changes its drive, while a client uploads, moves,
+//! deletes and restores. After each crash, the drive must be byte for byte as before the request or as after it, and as
+//! after it if the request was acknowledged. A client that got no response must reach the same result as without the
+//! crash, with nothing left over.
 //!
-//! One run covers all crashes: before each step, it records what a crash would leave at that moment (`recorder`), and a
-//! node is started on each of these states. So every step is tested once, and what the node finds can be compared with
-//! what was there.
+//! One run covers all crashes. Before each step, it records the state that a crash would leave at that moment
+//! (`recorder`), and a node is started on each of these states. Every step is therefore tested once, and what the node
+//! finds can be compared with what was there.
 
 mod node;
 mod person;
@@ -26,7 +26,7 @@ use crate::crash_test::person::{ClientState, Person, Step};
 use crate::crash_test::recorder::{CrashState, Recorder, Records};
 
 const DRIVE_BYTES: u64 = 1 << 40;
-/// Larger than what fits in a command, than a chunk, and than each piece that is sent.
+/// A file size that exceeds the inline limit, a chunk, and each piece that is sent.
 const FILM: usize = 100_000;
 
 const UPLOADS: &[Step] = &[
@@ -111,7 +111,7 @@ async fn run(script: &[Step]) -> Run {
         person.take(*step).await;
         recorder.answered(&person.notes);
         trees.push(person.tree().await);
-        // The database flushes whenever it likes. Earlier changes then do not depend on the log.
+        // A real database may flush at any time. After a flush, earlier changes no longer depend on the log.
         if number.is_multiple_of(2) {
             node.flush().await;
         }
@@ -122,7 +122,7 @@ async fn run(script: &[Step]) -> Run {
     Run { account, left, states, trees, ending }
 }
 
-/// Starts a node on what a crash left, and continues as a client that got no answer.
+/// Starts a node on the state that a crash left, and continues as a client that got no response.
 async fn resume(run: &Run, left: &CrashState, script: &[Step]) {
     let node = Node::start(&left.disk, &left.database).await;
     let found = node.records_of(&run.account)();

@@ -117,7 +117,7 @@ fn connections(connector: &Connector) -> HttpClient<CallBody, Connector> {
     client::with_connector(connector.clone(), Some(IDLE_MAX))
 }
 
-/// Builds the body of a call. `turn` is released when it has been written.
+/// Builds the body of a call. `permit` is released when the body has been written.
 fn body(message: Message, moved: Progress, turn: Option<OwnedSemaphorePermit>) -> Result<CallBody> {
     let Message { head, pieces, throttle } = message;
     let front = stream::iter([Ok(wire::encode_head(&head)?)]);

@@ -20,8 +20,8 @@ use crate::{KnownRegions, Peering, wire};
 
 /// The most concurrent calls. Each may hold a head of 4 MiB and a few pieces of an object.
 const CALLS_MAX: usize = 64;
-/// Responses with data of a drive that wait for the throttle, of up to 2 MB each. Enough for the requests of three
-/// nodes.
+/// The most responses with data of a drive that may wait for the throttle. Each has up to 2 MB. The limit is enough for
+/// the requests of three nodes.
 const READS_MAX: usize = 96;
 /// The least that a low memory limit reduces `CALLS_MAX` and `READS_MAX` to. It covers the batches and pieces that one
 /// node sends at once, and a few more.

@@ -49,8 +49,8 @@ impl Throttle {
         Self { state: Mutex::new(State { free_at: Instant::now(), bytes_per_second }) }
     }
 
-    /// Delays each piece until the limit allows it. `moves` is called in advance with the time at which a piece will be
-    /// sent.
+    /// Delays each piece until the limit allows it. `on_scheduled` is called in advance with the time at which a piece
+    /// will be sent.
     pub fn pace(
         self: Arc<Self>,
         pieces: impl Stream<Item = Result<Bytes>> + Send,
@@ -109,7 +109,7 @@ mod tests {
         assert!((Duration::from_secs(10)..Duration::from_millis(10_500)).contains(&start.elapsed()));
     }
 
-    /// Independent of the number of concurrent calls and of who started them.
+    /// The limit is independent of the number of concurrent calls and of who started them.
     #[tokio::test(start_paused = true)]
     async fn all_that_goes_to_a_region_shares_its_limit_and_moves() {
         let throttles = Throttles::default();

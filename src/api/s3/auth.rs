@@ -230,7 +230,7 @@ fn unsigned_body(headers: &HeaderMap) -> Result<BodyIntegrity> {
 // Credentials: looks up the secret of an access key, and the principal that it belongs to.
 
 /// Returns the secret of an access key that exists and is enabled. `token` is the session token of temporary
-/// credentials. The key's principal is stored in `found`, and may only be trusted after the signature has been
+/// credentials. The key's principal is stored in `principal_slot`, and may only be trusted after the signature has been
 /// verified.
 pub async fn look_up_secret(
     services: &Services,

@@ -330,7 +330,7 @@ mod tests {
         }
     }
 
-    /// The rows of the table in the docs that clients depend on.
+    /// Checks those rows of the manual's error table on which clients depend.
     #[test]
     fn statuses_that_clients_rely_on() {
         let expected = [

@@ -68,7 +68,7 @@ impl MarkedPage<'_> {
     }
 }
 
-/// Parses a page size and limits it to `most`.
+/// Parses a page size and limits it to `max`, which is also the default.
 pub fn limit(query: &Query, name: &'static str, most: u32) -> Result<u32> {
     let Some(text) = query.get(name).filter(|text| !text.is_empty()) else {
         return Ok(most);

@@ -41,8 +41,8 @@ pub enum Treatment {
     Harmless(&'static str),
 }
 
-/// Operations (empty: all), names separated by spaces, and their treatment. `x-amz-meta-` stands for all names with
-/// this prefix.
+/// A row of a table: the operations (empty means all), the names separated by spaces, and their treatment.
+/// `x-amz-meta-` stands for all names with this prefix.
 pub type Row = (&'static [Operation], &'static str, Treatment);
 
 const WRITES: &[Operation] = &[PutObject, CopyObject, CreateMultipartUpload];

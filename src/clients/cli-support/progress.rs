@@ -144,7 +144,7 @@ pub struct Transfers {
 }
 
 impl Transfers {
-    /// Creates the status line. `all` is the total size of the files in bytes.
+    /// Creates the status line. `total` is the size of all files in bytes.
     pub fn new(all: u64) -> Self {
         Self { line: Mutex::default(), done: AtomicU64::new(0), all }
     }

@@ -150,7 +150,7 @@ impl Store {
         Ok(Self { endpoint, region: region.to_owned(), keys, http })
     }
 
-    /// Sends a request once. `passed_on` is a body that is streamed from the source of an import.
+    /// Sends a request once. `streamed_body` is a body that is streamed from the source of an import.
     pub async fn send(&self, call: Call, passed_on: Option<AnyBody>) -> Result<Response<Incoming>> {
         let head = Request::builder().method(call.method).uri(format!("{}{}", self.endpoint, call.path));
         let head = call.headers.into_iter().fold(head, |head, (name, value)| head.header(name, value));

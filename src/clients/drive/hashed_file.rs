@@ -114,7 +114,7 @@ mod tests {
         let file = File::options().write(true).open(&path).unwrap();
         let changes = |range| seen.read(range).is_err_and(|error| error.is::<FileKeepsChanging>());
 
-        // A log that grows holds what it held.
+        // Appending, as to a log file, does not change the earlier bytes.
         file.write_all_at(b"more", end).unwrap();
         assert!(!changes(0..end));
         file.write_all_at(&[2], BLOCK as u64).unwrap();
@@ -123,7 +123,7 @@ mod tests {
         file.set_len(end - 1).unwrap();
         assert!(changes(2 * BLOCK as u64..end));
 
-        // Another file under its name is another file.
+        // Replacing the file by a rename does not affect the file that is already open.
         fs::write(dir.path().join("b"), "new").unwrap();
         fs::rename(dir.path().join("b"), &path).unwrap();
         assert!(!changes(0..BLOCK as u64));

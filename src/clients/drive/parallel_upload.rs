@@ -35,7 +35,7 @@ struct StoredRange {
     last: u64,
 }
 
-/// Sends all pieces of `file` that the session does not have. Each piece takes a permit of `room` while it is sent.
+/// Sends all pieces of `file` that the session does not have. Each piece holds one of the `permits` while it is sent.
 pub async fn send(
     client: &DriveClient,
     session: &UploadSession<'_>,

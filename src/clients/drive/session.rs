@@ -73,7 +73,7 @@ struct Unfinished {
 }
 
 impl<'a> UploadSession<'a> {
-    /// Continues the session in the state file `memory`, if the server still has it. Otherwise starts a new one and
+    /// Continues the session that `state_file` names, if the server still has it. Otherwise starts a new session and
     /// stores it there.
     pub async fn open(
         client: &'a DriveClient,
@@ -127,8 +127,8 @@ impl<'a> UploadSession<'a> {
         self.bytes
     }
 
-    /// Returns whether the session can be resumed. `is_of_this` is whether the file is unchanged since the session was
-    /// started.
+    /// Returns whether the session can be resumed. `is_same_file` says whether the file is unchanged since the session
+    /// was started.
     async fn can_resume(&self, is_of_this: bool) -> Result<bool> {
         let get = || self.client.json(Method::GET, &self.url, HeaderMap::new(), Bytes::new());
         let SessionStatus { finished } = with_retries(get).await?;

@@ -182,7 +182,7 @@ pub async fn is_read_only(client: &DriveClient) -> Result<bool> {
     Ok(folders.iter().any(|shared| shared.root == root && shared.role == "viewer"))
 }
 
-/// Shares a folder with a user. `role` is "viewer" or "editor".
+/// Shares a folder with a user. `role` is "viewer", "editor" or "manager".
 async fn add_member(client: &DriveClient, path: &str, user: &str, role: &str, json: bool) -> Result<()> {
     let member: Value = client.call("/members/set", &json!({ "path": path, "user": user, "role": role })).await?;
     if json {

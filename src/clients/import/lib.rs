@@ -379,8 +379,8 @@ impl Import<'_> {
         .await
     }
 
-    /// Imports one key. `there` and `here` are its versions in the two stores, oldest first. If one version fails, the
-    /// others are still copied.
+    /// Imports one key. `source_side` and `target_side` are its versions in the two stores, oldest first. If one
+    /// version fails, the others are still copied.
     async fn import_key(&self, bucket: Bucket<'_>, key: &str, mut there: Vec<Entry>, here: Vec<Entry>) -> Result<()> {
         let is_complete = keep_readable(&mut there, bucket, &self.report)?;
         // Detects that source and target are the same store. Aliases are skipped, since they are meant to be equal in

@@ -59,8 +59,8 @@ impl Version<'_> {
         }
     }
 
-    /// Returns a request for the imported version. Unlike `here`, it never addresses a null version that a program has
-    /// written since.
+    /// Returns a request for the imported version. Unlike `target_call`, it never addresses a null version that a
+    /// program has written since.
     pub fn imported_call(&self, method: Method) -> Call {
         self.key(method).query("versionId", &id_text(self.origin.version, false, self.origin.alias()))
     }
@@ -69,7 +69,7 @@ impl Version<'_> {
         Call::object(method, self.bucket.name, &self.entry.key)
     }
 
-    /// Copies the version. `may_be_here` means that it may have been imported already, with another ETag.
+    /// Copies the version. `may_be_imported` means that it may have been imported already, with another ETag.
     pub async fn copy(&self, may_be_here: bool) -> Result<()> {
         let report = &self.import.report;
         let to = self.bucket.to;
@@ -212,7 +212,7 @@ impl Version<'_> {
         .await
     }
 
-    /// Copies the version as a multipart upload, with one part for each of `spans`. `proof` is the expected MD5 of the
+    /// Copies the version as a multipart upload, with one part for each of `spans`. `expected_md5` is the MD5 of the
     /// parts' MD5s.
     async fn copy_multipart(&self, begin: Call, spans: Vec<Span>, proof: Option<[u8; 16]>) -> Result<()> {
         let to = self.bucket.to;

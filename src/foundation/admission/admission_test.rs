@@ -1,4 +1,4 @@
-//! Requests from their arrival to their end, without a gateway.
+//! Tests requests from their arrival to their end, without a gateway.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZeroUsize;
@@ -27,7 +27,7 @@ const EVE: Sender = Sender::User(UserId(4));
 /// Longer than a client may stall.
 const LONG: Duration = Duration::from_secs(4);
 
-/// A connection on which nothing has moved since it was opened.
+/// A mock connection that has transferred nothing since it was opened.
 struct Line {
     waiting: AtomicUsize,
     last_work: parking_lot::Mutex<Option<Instant>>,
@@ -78,7 +78,7 @@ fn count(count: usize) -> NonZeroUsize {
     NonZeroUsize::new(count).unwrap()
 }
 
-/// With a memory limit of 512 MiB.
+/// Returns the admission control of a listener, with a memory limit of 512 MiB.
 fn listener(gateway: &GatewayConfig) -> Arc<Admission> {
     let mut config = Config::default();
     config.node.memory_bytes = Some(ByteSize::mib(512));
@@ -94,7 +94,7 @@ fn admission(working: usize, waiting: usize, of_user: usize) -> Arc<Admission> {
     })
 }
 
-/// A request on a connection of its own, after these calls of its API.
+/// Admits a request on its own connection, and then runs `calls` as its API would.
 async fn request(
     admission: &Arc<Admission>,
     calls: impl Future<Output = Result<(), Overload>>,
@@ -123,7 +123,7 @@ async fn upload(sender: Sender, bytes: u64) -> Result<(), Overload> {
     ticket::buffer_upload(20 << 20).await
 }
 
-/// Like `request`, on the given connection and with a body that holds up other streams while it is not read.
+/// Like `request`, but on the given connection, and with a body that blocks other streams until it is read.
 async fn stream(
     admission: &Arc<Admission>,
     line: &Arc<Line>,
@@ -133,7 +133,7 @@ async fn stream(
     with_ticket(Some(slot.clone()), calls).await.map(|()| slot)
 }
 
-/// Returns `false` if the request was ended.
+/// Records that the request is waiting for its body. Returns `false` if the request was cancelled.
 fn awaits_body(slot: &RequestSlot) -> bool {
     slot.note_body_read_poll(Some(Waker::noop()))
 }

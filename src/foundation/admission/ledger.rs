@@ -27,8 +27,8 @@ pub enum Party {
     /// A client that sends a body before it has authenticated.
     Stranger(IpAddr),
     User(UserId),
-    /// Everybody who uses the share links or public buckets of this user. They are one party, so that a crowd starves
-    /// nobody.
+    /// Everybody who uses the share links or public buckets of this user. They are one party, so that many visitors
+    /// together cannot starve other users.
     Visitors(UserId),
     /// Work that no request waits for, such as indexing.
     Background,
@@ -129,8 +129,8 @@ impl Ledger {
         Some(Charge { ledger: self.clone(), party, amount: 1 })
     }
 
-    /// Takes `amount`, waiting at most for `patience`. An amount counts as half of the capacity at most, so that it can
-    /// be granted.
+    /// Takes `amount`, and returns `None` if the wait exceeds the given time. An amount counts as half of the capacity
+    /// at most, so that it can be granted.
     pub async fn take(self: &Arc<Self>, party: Party, amount: u64, patience: Duration) -> Option<Charge> {
         let (granted, charge) = oneshot::channel();
         let amount = amount.min(self.capacity / 2);

@@ -16,7 +16,7 @@ const CONNECTION_BYTES: u64 = 32 << 10;
 /// The memory for things of a fixed size: the program, the kept buffers of large reads and of parity, and password
 /// hashes.
 const FIXED_BYTES: u64 = 160 << 20;
-/// The least budget. With less, a node could not work at all, so it rather exceeds its limit.
+/// The smallest budget. With less, a node could not work at all, so it exceeds its limit instead.
 const BUDGET_BYTES_MIN: u64 = 64 << 20;
 /// The largest budget if no limit is stated, because other programs and the page cache need the machine, too. It is
 /// enough for 400 large uploads.

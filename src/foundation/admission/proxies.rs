@@ -57,8 +57,8 @@ impl Proxies {
         self.trusted.iter().any(|network| network.contains(&address.to_canonical()))
     }
 
-    /// Determines the client of a request. `told` is the client's address from the PROXY protocol header of a trusted
-    /// peer.
+    /// Determines the client of a request. The optional address is the client's, from the PROXY protocol header of a
+    /// trusted peer.
     pub fn client(&self, peer: IpAddr, told: Option<IpAddr>, headers: &HeaderMap) -> Client {
         let is = |address: IpAddr, is_known| Client { address: address.to_canonical(), is_known, over_tls: false };
         if !self.is_trusted(peer) {

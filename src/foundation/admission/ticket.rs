@@ -168,7 +168,7 @@ pub fn enter_bucket(name: &str) -> Result<(), Overload> {
 }
 
 /// Like `enter_bucket`, for a request that the ACL of its object may still deny. It counts only from `object_allows`
-/// on. `visited` is the owner of the bucket, if the sender has no credentials.
+/// on. The user is the owner of the bucket, and is given if the sender has no credentials.
 pub async fn enter_bucket_later(name: &str, visited: Option<UserId>) -> Result<(), Overload> {
     let Some(RequestSlot(ticket)) = current() else { return Ok(()) };
     if let Some(party) = visited.map(Party::Visitors) {

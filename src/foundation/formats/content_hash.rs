@@ -5,7 +5,8 @@ use sha2::{Digest, Sha256};
 /// Size of the blocks of Dropbox's content hash. Pieces of a concurrent upload begin at multiples of it.
 pub const BLOCK_BYTES: u64 = 4 << 20;
 
-/// Hashes `piece`, which follows after `at` bytes. Calls `completed` for every block that it completes.
+/// Hashes the next piece of a file, which begins at the given offset. Calls `completed` for every block that the piece
+/// completes.
 pub fn hash_blocks(block: &mut Sha256, at: u64, piece: &[u8], mut completed: impl FnMut([u8; 32])) {
     let mut at = at;
     let mut rest = piece;

@@ -34,7 +34,7 @@ pub struct Note {
     pub operation: Option<&'static str>,
     /// Whether the request waits for a change, in which case it does not count as slow.
     pub waits: bool,
-    /// This field and the following ones are only set for an audit log or traces.
+    /// The id of the request. This field and the following ones are only set for an audit log or traces.
     pub request_id: Option<String>,
     /// What the request names: buckets, objects, files.
     pub objects: Vec<String>,
@@ -110,7 +110,7 @@ pub fn request_id() -> Option<String> {
     NOTE.try_with(|note| note.lock().request_id.clone()).ok().flatten()
 }
 
-/// Runs `answering` and collects its notes in `note`.
+/// Runs the future and collects its notes in `note`.
 pub fn with_note<F: Future>(note: Arc<Mutex<Note>>, answering: F) -> impl Future<Output = F::Output> {
     NOTE.scope(note, answering)
 }

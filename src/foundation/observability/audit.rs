@@ -1,7 +1,7 @@
-//! Audit log: who did what, as one JSON object for each request that changes something or is refused, and for each event
-//! with the target `onggi::audit` (docs/operate/monitor.md).
-//! Does not own: how entries get to the file or the webhook (`export`).
-//! Invariant: entries have no secrets. Of a body, they have only the details that its API has chosen.
+//! Audit log: who did what, as one JSON object for each request that changes something or is refused, and for each
+//! event with the target `onggi::audit` (docs/operate/monitor.md). `export` delivers the entries to the file or the
+//! webhook.
+//! Invariant: entries have no secrets. From a body, they have only the details that its API has chosen.
 
 use std::fmt::Debug;
 use std::time::SystemTime;

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-/// The code of new large bodies, as the operator sets it.
+/// The erasure code of new large bodies, as the operator sets it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Code {
     /// The code is chosen by the number of disks or hosts (`placement::volumes`).
@@ -37,7 +37,7 @@ pub enum Tolerance {
 /// Whether new buckets get a key of their own (docs/internals/partitions.md).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SpreadBuckets {
-    /// If the cluster has more than one disk.
+    /// Buckets are spread if the cluster has more than one disk.
     #[default]
     Auto,
     Always,

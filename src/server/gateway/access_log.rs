@@ -1,5 +1,6 @@
-//! Access log: one log line and one metrics observation per request, written when its response has ended. Recent
-//! requests, the audit log and traces get the same.
+//! Access log: one log line and one metrics observation per request, written when its response has ended. The request
+//! is then also reported to the list of recent requests, the audit log and the traces.
+//!
 //! Invariant: the query is never logged, because presigned URLs carry their signature there; nor is the token of a
 //! share link.
 

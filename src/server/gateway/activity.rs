@@ -95,7 +95,7 @@ impl Activity {
         self.share.is_held()
     }
 
-    /// Returns `Ready` once the connection must be closed in favour of a lighter party.
+    /// Returns `Ready` once admission closes the connection, to make room for a party that uses fewer resources.
     pub fn poll_closed(&self, cx: &Context<'_>) -> Poll<()> {
         self.closed.1.register(cx.waker());
         if self.closed.0.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }

@@ -35,11 +35,11 @@ const STREAMS_MAX: u32 = 128;
 const BUFFER_BYTES_MAX: usize = 128 * 1024;
 /// Replaces `BUFFER_BYTES_MAX` where memory is scarce. A connection keeps its buffer between requests.
 const SCARCE_BUFFER_BYTES_MAX: usize = 64 * 1024;
-/// Where memory is scarce, what the kernel may hold of a response beyond the bytes in flight. Otherwise it takes megabytes
-/// for each slow reader, which count towards the limit of the cgroup.
+/// The most bytes of a response that the kernel may hold beyond those in flight, where memory is scarce. Otherwise it
+/// takes megabytes for each slow reader, which count towards the limit of the cgroup.
 const SCARCE_UNSENT_BYTES_MAX: u32 = 64 * 1024;
-/// Where memory is scarce, the window of an HTTP/2 stream, which otherwise grows to 16 MiB. That of the connection is
-/// larger than all of them together, so a stream that waits for memory holds up no other.
+/// The window of an HTTP/2 stream where memory is scarce. Otherwise it grows to 16 MiB. The connection's window is
+/// larger than those of all its streams together, so a stream that waits for memory holds up no other.
 const SCARCE_WINDOW_BYTES: u32 = 128 * 1024;
 /// A new connection has this time to send its first request, also to a listener that is nearly full.
 const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(1);

@@ -21,12 +21,12 @@ use crate::activity::RequestGuard;
 use crate::body::{ReceivedBody, Receiving, RequestBody, Sending, SentBody, UnreadBody};
 use crate::connection::{BoxError, ConnectionInfo, Service};
 
-/// In seconds, for 429 and 503 responses without their own `Retry-After`. Without it, some clients retry at once and
-/// others never.
+/// The delay in seconds for 429 and 503 responses without their own `Retry-After`. Without the header, some clients
+/// retry at once and others never.
 const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
 
-/// In milliseconds. aws-cli 2.36 reads this header and not `Retry-After`. Without it, all its attempts are made within 150 ms
-/// unless the error is `SlowDown`, so they fail before a new leader is elected.
+/// The same delay in milliseconds. aws-cli 2.36 reads this header and not `Retry-After`. Without it, all its attempts
+/// are made within 150 ms unless the error is `SlowDown`, so they fail before a new leader is elected.
 const SDK_RETRY_AFTER: (HeaderName, HeaderValue) =
     (HeaderName::from_static("x-amz-retry-after"), HeaderValue::from_static("1000"));
 
@@ -107,7 +107,8 @@ impl<A: Api> Service for Front<A> {
         let line = guard.connection();
         let mut end = RequestEnd::begin(A::NAME, id, connection, &request, self.observers.clone(), guard);
         let is_for_operators = A::is_for_operators(request.uri());
-        // An unread body would use up the window that the streams of an HTTP/2 connection share, unless theirs are small.
+        // A request that waits leaves its body unread. In HTTP/2, that would use up the window that all streams of the
+        // connection share, unless the streams have small windows, as they do where memory is scarce.
         let has_own_window = request.version() < Version::HTTP_2 || self.admission.is_memory_scarce();
         let may_wait = has_own_window || request.body().is_end_stream();
         let mut slot =

@@ -1,4 +1,5 @@
-//! Access decisions, as tables of settings and requests. `OWNER` owns the bucket, `ANA` and `BEN` are other users.
+//! Tests access decisions with tables of settings and requests. `OWNER` owns the bucket, and `ANA` and `BEN` are other
+//! users.
 
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::acl::{Acl, GRANTS_MAX, Grant, Grantee, Permission};
@@ -42,7 +43,7 @@ fn key() -> ObjectKey {
     ObjectKey::parse("k").unwrap()
 }
 
-/// `object` is the ACL of the requested object.
+/// Returns whether the user may perform the action. `object` is the ACL of the requested object.
 fn may(access: &BucketAccess, user: Option<UserId>, action: Action, object: Option<&Acl>) -> bool {
     let target = if format!("{action:?}").contains("Object") {
         AccessTarget::Object(key())
@@ -56,7 +57,7 @@ fn may(access: &BucketAccess, user: Option<UserId>, action: Action, object: Opti
     }
 }
 
-/// Returns which of anonymous (`-`), Ben, Ana and the owner may do it.
+/// Returns which of anonymous (`-`), Ben, Ana and the owner may perform the action.
 fn who(access: &BucketAccess, action: Action, object: Option<&Acl>) -> String {
     let names = EVERYBODY.iter().zip(["-", "ben", "ana", "owner"]);
     names.filter(|(user, _)| may(access, **user, action, object)).map(|(_, name)| name).collect::<Vec<_>>().join(" ")
@@ -163,7 +164,7 @@ fn the_settings_of_the_bucket_come_first() {
     assert_eq!(reads(&access(&Value::Null, block(restricted))), "- ben ana owner");
 }
 
-/// Terraform modules deny everybody plain HTTP, and mean the owner, too.
+/// Terraform modules deny plain HTTP to everybody, and that is meant to include the owner.
 #[test]
 fn a_policy_may_deny_the_owner_all_but_the_policy() {
     let deny = json!({"Effect": "Deny", "Principal": "*", "Action": "s3:*",
@@ -171,7 +172,7 @@ fn a_policy_may_deny_the_owner_all_but_the_policy() {
     let access = access(&json!([deny]), record(Ownership::Unset));
     assert!(access.restricts_owner() && !with_acl(None).restricts_owner());
     let open = [Action::GetBucketPolicy, Action::PutBucketPolicy, Action::DeleteBucketPolicy];
-    // No bucket decides about these.
+    // These actions are not authorized by any bucket.
     let of_service = [
         Action::CreateBucket,
         Action::ListAllMyBuckets,
@@ -230,7 +231,7 @@ fn acls_that_a_bucket_refuses() {
     assert_eq!(with_acl(None).acl_of_bucket(&long(GRANTS_MAX + 1)), Err(AclFault::TooLong));
 }
 
-/// Otherwise restricted callers of buckets that exist could publish there what their owner does not want.
+/// Otherwise restricted callers could publish objects in an existing bucket against the wishes of its owner.
 #[test]
 fn another_account_opens_objects_only_where_the_owner_lets_it() {
     let opens = |access: &BucketAccess, user| {

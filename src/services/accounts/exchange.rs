@@ -168,7 +168,7 @@ mod tests {
 
     use crate::accounts::exchange::Challenge;
 
-    /// RFC 7636, appendix B.
+    /// The example from RFC 7636, appendix B.
     const VERIFIER: &str = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
 
     const CHALLENGE: &str = "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM";

@@ -148,7 +148,7 @@ mod tests {
         let now = Instant::now();
         let failures = FailureLimiter::new(now);
         for attempt in 0..100 {
-            // Names may share a cell, but none has ten names.
+            // Names may share a counter, but no counter is shared by ten names.
             let _ = fail(&failures, &format!("user {attempt}"), 1, now);
         }
         while failures.token_failed(address(1), now).is_ok() {}

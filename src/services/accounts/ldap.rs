@@ -63,9 +63,10 @@ pub struct Profile {
     /// The groups that become teams.
     pub teams: Vec<String>,
     pub verdict: Verdict,
-    /// Those of the groups that the directory hides now. They keep what they gave, but give nothing new.
+    /// The person's groups that the directory currently hides. The person keeps the rights that these groups gave, but
+    /// gains no new ones.
     hidden_groups: Vec<String>,
-    /// The person is in, but no group that is visible admits them.
+    /// Whether the person is admitted only through a group that the directory hides.
     is_admitted_by_hidden_group: bool,
     /// All groups of the person, if they differ from those on record.
     changed_groups: Option<Vec<Group>>,

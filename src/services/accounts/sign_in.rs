@@ -48,7 +48,7 @@ pub struct ConsoleSession {
     pub csrf: String,
 }
 
-/// A user whose password was right, or for whom the identity provider has vouched.
+/// A user whose password was correct, or whom the identity provider has authenticated.
 struct VerifiedUser {
     user: UserRecord,
     password: PasswordRecord,
@@ -77,7 +77,7 @@ impl AccountService {
         self.create_console_session(self.authenticate(&sign_in).await?, &sign_in).await
     }
 
-    /// Like `open_console`, for a user for whom the identity provider has vouched.
+    /// Like `open_console`, for a user whom the identity provider has authenticated.
     pub async fn open_vouched_console(
         &self,
         user: UserRecord,
@@ -88,7 +88,7 @@ impl AccountService {
         self.create_console_session(self.verified_by_provider(user).await?, &sign_in).await
     }
 
-    /// Like `authorize_client`, for a user for whom the identity provider has vouched.
+    /// Like `authorize_client`, for a user whom the identity provider has authenticated.
     pub async fn authorize_vouched(
         &self,
         user: UserRecord,

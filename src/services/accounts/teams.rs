@@ -117,8 +117,8 @@ impl TeamService {
         Ok(())
     }
 
-    /// Like `sync_group_teams`, for a directory, in which a name has no case: a group keeps its team under any spelling.
-    /// Those of the groups that are `hidden` keep the user in their teams, but add them to none.
+    /// Like `sync_group_teams`, for a directory, whose names are not case-sensitive: a group keeps its team under any
+    /// spelling. A group in `hidden` keeps the user in its team, but does not add the user to it.
     pub(crate) async fn sync_directory_teams(
         &self,
         check: &CredentialCheck,
@@ -218,8 +218,8 @@ pub(crate) fn find(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Resul
     team::team_by_key(view, &user_name::key(typed))
 }
 
-/// Returns the groups that one of the patterns matches, in which `*` stands for any text. Keycloak writes the path of a
-/// group, so a slash at the beginning is dropped.
+/// Returns the groups that match one of the patterns. In a pattern, `*` stands for any text. Keycloak writes the path
+/// of a group, so a slash at the beginning is dropped.
 pub fn matching_groups(patterns: &[String], groups: &[String]) -> Vec<String> {
     let is_chosen = |group: &&str| patterns.iter().any(|pattern| matches_glob(pattern.trim_start_matches('/'), group));
     groups.iter().map(|group| group.trim_start_matches('/')).filter(is_chosen).map(str::to_owned).collect()

@@ -386,7 +386,8 @@ mod tests {
         }
     }
 
-    /// `parts` have one byte each. `?` is of a release without names, and `!` begins a tombstone.
+    /// Each of `parts` has one byte. `?` is a part from a release that stored no names, and the prefix `!` marks a
+    /// tombstone.
     fn file_of(is_counted: bool, parts: &str) -> String {
         let mut log = ChunkLog::new(is_counted);
         for part in parts.split(' ') {

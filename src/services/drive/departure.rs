@@ -1,6 +1,7 @@
-//! Ends people's shares inside a space when they lose the space through a team (docs/files/teams.md).
-//! Owns: who loses which shares. Does not own: the change of the team or of the space's members, and what a space that
-//! is unavailable leaves for later (`postponed`).
+//! Ends people's shares inside a space when they lose the space through a team (docs/files/teams.md). This module
+//! decides who loses which shares. Its callers change the team or the space's members, and `postponed` finishes the
+//! work for a space that was unavailable.
+//!
 //! Invariant: whoever is still a member of the space, in person or through another team, keeps their shares.
 
 pub(crate) mod postponed;
@@ -24,9 +25,10 @@ use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
 use crate::{CredentialCheck, Principal};
 
-/// How long a change of a team waits for its spaces, before and again after it.
+/// How long a change of a team waits for the shares in its spaces to end. The limit applies once before the change and
+/// once after it.
 const WAIT_MAX: Duration = Duration::from_secs(2);
-/// Spaces whose shares are ended concurrently.
+/// The most spaces whose shares are ended concurrently.
 const SPACES_AT_ONCE: usize = 32;
 
 /// People who are about to leave some teams.
@@ -37,7 +39,8 @@ pub(crate) struct Departure {
     spaces: Vec<NotedSpace>,
 }
 
-/// A space of which some of the teams may be members. A note outlasts its share.
+/// A space of which some of the teams may be members. It was found through the teams' notes of their shares, and a note
+/// can remain after its share has ended.
 struct NotedSpace {
     owner: Principal,
     teams: Vec<UserId>,
@@ -101,7 +104,8 @@ impl Departure {
         Box::pin(self.end_or_postpone(finished, &[])).await.map(drop)
     }
 
-    /// Returns the spaces in which the shares have ended. Before level 4, nothing can be postponed.
+    /// Ends the shares in each space, and records a postponed departure for each space that fails or is too slow.
+    /// Returns the spaces in which the shares have ended. Before format level 4, nothing can be postponed.
     async fn end_or_postpone<'a>(
         &self,
         spaces: Vec<&'a NotedSpace>,
@@ -144,7 +148,8 @@ pub(crate) async fn around_removal(
     if !members(metadata, space).await?.of_space.contains(&team) {
         return removal.await;
     }
-    // Afterwards, nothing shows that those who left the team earlier were members.
+    // Finish the postponed departures first. After the removal, nothing shows that those who left the team earlier were
+    // members of the space.
     Box::pin(postponed::finish_in_space(metadata, space)).await?;
     let people = metadata.read_system(move |view| team::members(view, team, usize::MAX)).await?;
     let holders = people.into_iter().chain([team]).collect();
@@ -155,7 +160,7 @@ pub(crate) async fn around_removal(
 }
 
 impl Leavers {
-    /// Does nothing unless one of the teams is a member of the space. The record of a deleted team counts.
+    /// Ends the shares if one of the teams is a member of the space. The member record of a deleted team counts too.
     async fn end_shares_if_member(&self, space: &Principal, joining: &[UserId]) -> Result<()> {
         let members = members(&self.metadata, space).await?;
         if self.teams.iter().any(|team| members.of_space.contains(team)) {

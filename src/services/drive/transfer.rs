@@ -297,7 +297,8 @@ impl TransferService {
         found.folder.folder().map(|folder| folder.totals)
     }
 
-    /// `who` is `None` for the job. The entry is written even if the names cannot be read.
+    /// Writes an entry to the audit log, even if the owners' names cannot be read. `who` is `None` if the background
+    /// job acts.
     async fn audit(&self, who: Option<&Principal>, action: &'static str, job: &TransferRecord) {
         let owners = self.owners(job).await.unwrap_or_default();
         let name_of = |user: UserId| owners.get(&user).map(|owner| owner.name.as_str());

@@ -249,7 +249,7 @@ impl EncryptionService {
         self.change_key(name, KeyChange::EnableKey(is_enabled)).await
     }
 
-    /// Refused while the key is enabled, or a locked version needs it.
+    /// Deletes a named key. This is refused while the key is enabled, or while a locked version needs it.
     pub async fn delete_key(&self, name: &str) -> Result<()> {
         self.metadata.require_level(KeyChange::DELETION_LEVEL).await?;
         check_text("ChangeNamedKey.name", name.len())?;

@@ -181,7 +181,7 @@ async fn a_scrub_gives_way_to_repairs_and_still_ends() {
     let directory = tempfile::tempdir().expect("directory");
     let (store, _) = open(directory.path(), rocks(directory.path()));
     tokio::spawn(store.background().run(CancellationToken::new()));
-    // The scrub needs half a second for these, in four steps.
+    // The scrub needs half a second for these chunks, in four steps.
     for number in 0..4 {
         let one = store.append(blob(number).chunk(0), vec![vec![7; 3 << 20].into()]).await.expect("append");
         store.sync(&[one]).await.expect("sync");
@@ -205,7 +205,7 @@ async fn a_scrub_gives_way_to_clients_only_on_a_hard_disk() {
     for (rotates, is_read, expected) in [(true, true, 9..14), (true, false, 1..4), (false, true, 1..4)] {
         let directory = tempfile::tempdir().expect("directory");
         let (store, _) = open_on(directory.path(), rocks(directory.path()), rotates);
-        // The scrub needs an eighth of a second for this.
+        // The scrub needs an eighth of a second for this chunk.
         let one = store.append(blob(1).chunk(0), vec![vec![7; 3 << 20].into()]).await.expect("append");
         store.sync(&[one]).await.expect("sync");
         let stop = CancellationToken::new();
@@ -289,7 +289,7 @@ async fn a_hard_disk_prefetches_the_chunks_of_a_run_and_no_others() {
         return;
     }
     store.prefetch(blob(1), 1..3).await;
-    // A disk may end its requests in any order.
+    // A disk may complete its requests in any order.
     for _ in 0..1000 {
         if cached()[1..3] == [true; 2] {
             break;

@@ -14,10 +14,10 @@ use crate::env::{FileSystem, OpenMode};
 
 const PAYLOAD_BYTES: u32 = 70_000;
 
-/// One extent with three chunks of two blocks each.
+/// Returns a store with one extent, which has three chunks of two blocks each.
 fn bed() -> TestBed {
     let mut bed = TestBed::new(1);
-    // The collector meets damage only where it copies.
+    // The garbage collector notices damage only when it copies chunks, so holes are disabled.
     bed.fs.refuse_holes();
     bed.append(&[PAYLOAD_BYTES; 3]).expect("append");
     bed.sync().expect("sync");
@@ -70,7 +70,7 @@ fn a_rebuild_past_damage_gives_right_bytes_or_none() {
     let path = bed.extent_paths().remove(0);
     let file_bytes = bed.fs.content(&path).len() as u64;
     for offset in offsets(file_bytes) {
-        // A new index each time, so that everything must come from the extent.
+        // Use a new index each time, so that everything must be rebuilt from the extent.
         let index = Arc::new(MemoryIndexStore::new(Fuse::never()));
         let fs = bed.fs.after_crash(Crash::Kill, &mut || 0, Fuse::never());
         fs.flip_bits(&path, offset, 0x10);
@@ -143,7 +143,7 @@ fn the_collector_leaves_an_extent_with_damage_alone() {
     bed.collect_garbage(20).expect("collect");
     assert!(bed.extent_paths().contains(&path), "the last copy, damaged as it is, must not be thrown away");
     assert_eq!(bed.store.status().damaged[0].chunk, chunks[0]);
-    // Its second block can still be read.
+    // The chunk's second block can still be read.
     let rest = bed.store.read(chunks[0], 65_536..PAYLOAD_BYTES).expect("intact block");
     assert_eq!(rest, payload(chunks[0], PAYLOAD_BYTES).slice(65_536..));
 }
@@ -175,7 +175,7 @@ fn a_file_that_was_cut_stops_neither_scrub_nor_collector() {
     bed.store.close().expect("close");
     let whole = bed.extent_paths().into_iter().find(|path| *path != cut).expect("a second extent");
     let chunks: Vec<_> = bed.model.keys().copied().collect();
-    // The cut is within the second chunk.
+    // Truncate the file within the second chunk.
     let file = bed.fs.open(&cut, OpenMode::ReadWrite).expect("open");
     file.truncate(4096 + frame_bytes(PAYLOAD_BYTES) + 20_000).expect("truncate");
     bed.fs.flip_bits(&whole, 4096 + 64 + 500, 0x04);

@@ -1,4 +1,4 @@
-//! A full disk: appends are refused, nothing is lost, reads and deletes continue, and freed space is used again.
+//! Tests a full disk: appends are refused, nothing is lost, reads and deletes continue, and freed space is reused.
 
 use onggi_types::error::ErrorKind;
 

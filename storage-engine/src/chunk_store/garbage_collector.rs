@@ -62,7 +62,7 @@ pub enum Pace {
     Usual,
     /// Garbage grows faster than it is collected.
     Behind,
-    /// The disk has less space for objects than garbage.
+    /// The garbage exceeds the free space that is left for objects.
     Urgent,
 }
 

@@ -1,4 +1,4 @@
-//! Tests of what saves seeks on a hard disk.
+//! Tests the optimizations that save seeks on a hard disk.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -37,7 +37,7 @@ fn zeros_are_written_once_for_many_short_syncs_and_not_for_long_ones() {
         for _ in 0..3 {
             bed.append(&[bytes]).and_then(|()| bed.sync()).expect("stores");
         }
-        // The others are the header and three frames.
+        // The other four writes are the header and three frames.
         assert_eq!(writes.load(Ordering::Relaxed) - 4, expected, "{rotates}, {bytes}");
     }
 }

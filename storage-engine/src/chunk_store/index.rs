@@ -370,7 +370,7 @@ impl<'a> Change<'a> {
     }
 
     pub fn replace(&mut self, chunk: ChunkId, old: Option<ChunkLocation>, new: Option<ChunkLocation>) {
-        // If the old place is in an extent that is gone, there is no record to update.
+        // If the old location is in an extent that is gone, there is no record to update.
         if let Some(old) = old.filter(|old| self.has_extent(old.extent)) {
             let record = self.record(old.extent);
             assert!(record.live_chunks > 0, "an entry points into an extent without live chunks");

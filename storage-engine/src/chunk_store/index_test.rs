@@ -25,7 +25,7 @@ fn place(extent: u64, number: u64) -> ChunkLocation {
 }
 
 impl Bench {
-    /// There is one chunk, durable in extent 1.
+    /// Returns an index with one chunk, which is durable in extent 1.
     fn new() -> Self {
         let index = Index::open(Arc::new(MemoryIndexStore::new(Fuse::never()))).expect("index");
         let bench = Self { index, chunk: BlobId::new(OwnerKey(1), 2, 3).chunk(0) };

@@ -1,4 +1,5 @@
-//! The space of freed chunks comes back, however full the disk is: by holes, and by compaction where there are none.
+//! Tests that the space of freed chunks is reclaimed however full the disk is: by punching holes, or by compaction if
+//! the file system cannot.
 
 use onggi_types::error::ErrorKind;
 
@@ -9,7 +10,7 @@ use crate::env::simulated_disk::Crash;
 
 const RESERVE_BYTES: u64 = 1_000_000;
 
-/// One extent takes the whole disk, and its live chunks do not fit into the reserve.
+/// Returns a store in which one extent can fill the whole disk, so that its live chunks do not fit into the reserve.
 fn bed(available_bytes: u64, has_holes: bool) -> TestBed {
     let options = ChunkStoreOptions { lanes: 1, extent_bytes_max: 1 << 30, reserve_bytes: RESERVE_BYTES, ..options() };
     let bed = TestBed::with_options(1, RESERVE_BYTES + available_bytes, options);
@@ -19,7 +20,7 @@ fn bed(available_bytes: u64, has_holes: bool) -> TestBed {
     bed
 }
 
-/// Returns the number of chunks that fit.
+/// Appends chunks until the disk is full, and returns their number.
 fn fill(bed: &mut TestBed, bytes: u32) -> usize {
     for chunks in 0.. {
         if let Err(error) = bed.append(&[bytes]) {
@@ -31,7 +32,7 @@ fn fill(bed: &mut TestBed, bytes: u32) -> usize {
     unreachable!()
 }
 
-/// Returns the most bytes that were in use after any step.
+/// Runs the collector until it is idle, and returns the peak of the bytes in use after any step.
 fn collect(bed: &TestBed, collector: &mut GarbageCollector) -> u64 {
     let mut most = 0;
     for _ in 0..2000 {

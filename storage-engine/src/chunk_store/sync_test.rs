@@ -81,7 +81,7 @@ impl Bench {
         Self { extent, index, poison: Poison::default(), began, end }
     }
 
-    /// Returns the end of the frame.
+    /// Writes a frame, and returns its end offset.
     fn write(&self, number: u32) -> u64 {
         let chunk = BlobId::new(OwnerKey(1), 1, 1).chunk(number);
         let place = ChunkLocation { extent: ExtentId(1), offset: self.extent.written(), payload_bytes: 1000 };
@@ -113,7 +113,7 @@ fn a_waiter_is_released_only_by_a_sync_that_began_after_its_write() {
     let bench = Bench::new();
     let first = bench.sync(bench.write(0));
     bench.began.recv_timeout(LATE).expect("first sync began");
-    // Written while the first fdatasync runs, which may not cover it.
+    // This frame is written while the first fdatasync runs, which may not cover it.
     let second = bench.sync(bench.write(1));
     assert!(first.recv_timeout(SOON).is_err() && second.recv_timeout(SOON).is_err(), "released before any sync ended");
     assert_eq!(bench.live_chunks(), 0, "indexed before it was durable");

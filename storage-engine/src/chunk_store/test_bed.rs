@@ -24,16 +24,16 @@ use crate::env::{Clock, Environment, SystemRandom};
 
 pub const DISK: [u8; 16] = *b"drive under test";
 
-/// State of a chunk that the store has promised.
+/// What the store guarantees about a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Promise {
-    /// Appended but not synced: present until a crash, and possibly after it.
+    /// Appended but not synced. The chunk is present until a crash, and may be present after it.
     Written,
-    /// Acknowledged: present.
+    /// Acknowledged. The chunk must be present.
     Durable,
-    /// Freed: absent until a crash, and possibly after it.
+    /// Freed. The chunk is absent until a crash, and may reappear after it.
     Freed,
-    /// There was a crash, or a call has failed: present or absent, but never with other bytes.
+    /// There was a crash, or a call has failed. The chunk may be present or absent, but never has wrong bytes.
     Open,
 }
 
@@ -44,8 +44,8 @@ pub struct TestBed {
     pub recovery: Recovery,
     pub unsynced: Vec<Appended>,
     pub model: BTreeMap<ChunkId, (u32, Promise)>,
-    /// A sync has failed, so the page cache may have frames that are not on disk, which a restart cannot tell. They
-    /// were never acknowledged, so after a power loss they may be damaged instead of absent.
+    /// Whether a sync has failed. The page cache may then have frames that are not on disk, and a restart cannot detect
+    /// that. These frames were never acknowledged, so after a power loss they may be damaged instead of absent.
     pub sync_failed: bool,
     next_blob: u64,
     dice: u64,
@@ -173,7 +173,7 @@ impl TestBed {
         Ok(self.store.status().scrub.errors)
     }
 
-    /// Returns the store as it may be after a crash at this moment. This one stays as it is.
+    /// Returns a copy of the store as it may be after a crash at this moment. The original is not changed.
     pub fn after_crash(&mut self, crash: Crash) -> Self {
         let fuse = Fuse::never();
         let batches = self.index.unflushed_batches() as u64;
@@ -193,7 +193,7 @@ impl TestBed {
         Self { fs, index, store, recovery, unsynced: Vec::new(), model, sync_failed, next_blob, dice }
     }
 
-    /// A clean stop and start.
+    /// Closes the store cleanly and opens it again.
     pub fn reopen(&mut self) -> Result<()> {
         self.store.close()?;
         for (_, promise) in self.model.values_mut() {
@@ -269,7 +269,7 @@ impl TestBed {
     }
 }
 
-/// SplitMix64, so that a run can be repeated by its seed.
+/// Returns the next number of SplitMix64, so that a run can be repeated from its seed.
 fn next(state: &mut u64) -> u64 {
     let value = OwnerKey::for_user(*state).0;
     *state = state.wrapping_add(0x9E37_79B9_7F4A_7C15);

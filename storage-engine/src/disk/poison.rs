@@ -3,7 +3,7 @@
 //! Invariant: once set, it stays until the engine is dropped. After a failed fsync, the kernel may have dropped the
 //! dirty pages and report success the next time, so only the operator's restart may open the disk again. There are
 //! exceptions: exhausted process resources, a lack of space and damage in the database are not faults of the disk
-//! (`is_curable`), and a hang loses no page.
+//! (`is_recoverable`), and a hang loses no page.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

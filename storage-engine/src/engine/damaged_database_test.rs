@@ -20,7 +20,7 @@ async fn open(options: &EngineOptions) -> StorageEngine {
     StorageEngine::open(options.clone(), Environment::real()).await.expect("opens")
 }
 
-/// Leaves a closed disk whose largest table has only records.
+/// Creates a closed disk whose largest SST file contains only metadata records.
 async fn filled(directory: &Path) -> EngineOptions {
     let options = EngineOptions::new(directory.to_owned());
     let engine = open(&options).await;
@@ -39,7 +39,7 @@ async fn filled(directory: &Path) -> EngineOptions {
 fn flip(directory: &Path, part_of_name: &str) {
     let files = std::fs::read_dir(directory.join("rocks")).expect("lists").map(|file| file.expect("file").path());
     let named = files.filter(|path| path.file_name().expect("name").to_string_lossy().contains(part_of_name));
-    // Of manifests, the last one counts.
+    // Choose the largest SST file, or the last manifest.
     let rank =
         |path: &PathBuf| (if part_of_name == ".sst" { path.metadata().expect("size").len() } else { 0 }, path.clone());
     let path = named.max_by_key(rank).expect("has such a file");

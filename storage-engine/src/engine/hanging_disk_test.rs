@@ -1,4 +1,5 @@
-//! A disk that does not end a sync has failed, and nobody waits for it any longer. The thread that does stays behind.
+//! Tests that a disk whose sync hangs counts as failed, and that callers stop waiting for it. The thread that is
+//! blocked in the sync is abandoned.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::env::{Clock, Environment, SystemClock};
 use crate::rocks::MemoryDatabase;
 use crate::{EngineOptions, StorageEngine};
 
-/// The time of tokio, which a test moves.
+/// A clock that follows tokio's time, which the test advances.
 struct TokioClock;
 
 impl Clock for TokioClock {
@@ -69,20 +70,20 @@ impl Bench {
         self.engine.disk().health().status().failed
     }
 
-    /// Lets the threads end, for which the runtime waits.
+    /// Unblocks the hanging threads, because the runtime waits for them.
     fn release(&self) {
         self.fs.hold_syncs.store(false, Ordering::SeqCst);
         self.log_hangs.store(false, Ordering::SeqCst);
     }
 }
 
-/// Time stands still while a thread waits for the disk, so the test moves it.
+/// Advances the clock. Paused time does not advance by itself while a thread waits for the disk.
 async fn pass(time: Duration) {
     let end = Instant::now() + time;
     while Instant::now() < end {
         advance(Duration::from_millis(50)).await;
         tokio::task::yield_now().await;
-        // The threads that look at the disk run in real time.
+        // The threads that monitor the disk run in real time.
         std::thread::sleep(Duration::from_millis(1));
     }
 }
@@ -184,7 +185,7 @@ fn callers_that_give_up_do_not_take_the_threads_of_other_disks() {
     });
 }
 
-/// Many syncs one after the other may take long together.
+/// The limit applies to each sync, so a series of syncs may take longer in total.
 #[tokio::test(start_paused = true)]
 async fn a_disk_that_is_only_slow_has_not_failed() {
     let bench = Bench::new().await;
@@ -193,7 +194,7 @@ async fn a_disk_that_is_only_slow_has_not_failed() {
         let mut result = bench.append(index);
         pass(Duration::from_secs(20)).await;
         bench.log_hangs.store(false, Ordering::SeqCst);
-        // Awaiting it would move the time, too.
+        // Awaiting the result would also advance the paused clock.
         let durable = loop {
             match result.try_recv() {
                 Err(TryRecvError::Empty) => tokio::task::yield_now().await,

@@ -200,19 +200,19 @@ mod tests {
     }
 
     enum Step {
-        /// After the last write.
+        /// Writes this many bytes after the last write.
         Append(usize),
-        /// So many bytes before the end of the last write.
+        /// Writes at a position that is the given number of bytes before the end of the last write.
         Overwrite(usize, usize),
         Skip(usize),
-        /// So many bytes beyond the end of the file.
+        /// Allocates this many bytes beyond the end of the file.
         Allocate(usize),
-        /// The file then ends so many bytes before the last write did.
+        /// Truncates the file to this many bytes before the end of the last write.
         Cut(usize),
     }
 
-    /// Compares the file with a vector after each step. Reading fills the page cache, which a direct write must not leave
-    /// with old bytes.
+    /// Compares the file with a vector after each step. Reading fills the page cache, in which a direct write must not
+    /// leave stale bytes.
     fn check(steps: &[Step]) {
         let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
         let path = directory.path().join("extent");
@@ -265,7 +265,7 @@ mod tests {
         check(&[Allocate(8 * LARGE), Append(LARGE), Cut(0), Append(LARGE)]);
     }
 
-    /// Otherwise the tests above say nothing about direct writes.
+    /// Without this check, the tests above might not exercise direct writes at all.
     #[test]
     fn large_frames_in_allocated_space_leave_nothing_to_the_page_cache() {
         let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
@@ -287,7 +287,8 @@ mod tests {
             end += bytes as u64;
             found
         });
-        // The small frame begins with its page, and the next one shares its last. The last one ends beyond the space.
+        // The small frame begins at a page boundary, and the next frame shares its last page. The last frame ends
+        // beyond the allocated space.
         assert_eq!(buffered, [vec![], vec![], vec![(0, 5208)], vec![(1112, 2984)], vec![(0, 1320)]]);
     }
 

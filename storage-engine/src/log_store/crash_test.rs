@@ -1,7 +1,7 @@
-//! Power loss tests: several groups work at random, and then the disk is checked in many states in which a crash could
-//! leave it.
-//! Synced data is untouched. The write-ahead log after it is cut, zeroed or overwritten at random places. The store
-//! must come back as it was after one of the calls, but not before the last completed one.
+//! Tests power losses. Several groups make random calls, and then the disk is checked in many states in which a crash
+//! could leave it. Synced data is untouched, and the rest of the write-ahead log is truncated, zeroed or overwritten at
+//! random places. The store must recover to its state after one of the calls, and no earlier than the last completed
+//! call.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -74,7 +74,7 @@ async fn damage_before_the_sync_mark_is_noticed() {
         run.sync_point().await;
         let image = Image::from_directory(place.path());
         let mut damaged = image.after_power_loss(&early, &mut run.dice);
-        // The mark is that of the end, but the log is an earlier one.
+        // Combine the final sync mark with an earlier state of the log.
         damaged.files.insert("log-mark".into(), image.files[Path::new("log-mark")].clone());
         damaged.cut_wal(&early);
         let directory = damaged.restore();
@@ -83,7 +83,7 @@ async fn damage_before_the_sync_mark_is_noticed() {
     }
 }
 
-/// The in-memory database gives the same guarantees, so a simulation finds what would be found with the real one.
+/// The in-memory database gives the same guarantees, so a simulation finds the same bugs as the real database would.
 #[test]
 fn the_same_in_memory() {
     let came_back_short: u64 = (0..40).map(|seed| simulation::run(seed, || crash_in_memory(seed))).sum();
@@ -119,7 +119,7 @@ fn crash_in_memory(seed: u64) -> u64 {
     })
 }
 
-/// A store at work, and what it should have after each call.
+/// A running store, and its expected contents after each call.
 struct Run {
     rocks: Rocks,
     store: LogStore,
@@ -160,7 +160,8 @@ impl Run {
         }
     }
 
-    /// Numbers the calls in a column family without a write-ahead log, as a state machine does beside the log.
+    /// Writes the number of the call to a column family without a write-ahead log, as a state machine does beside the
+    /// log.
     fn apply_unlogged(&self) {
         let mut batch = self.rocks.batch();
         batch.put(ColumnFamily::Metadata, APPLIED, &(self.history.len() as u64).to_be_bytes());
@@ -195,7 +196,7 @@ impl Run {
                 let entries: Vec<(u64, Bytes)> =
                     (0..=self.dice.below(4)).map(|number| (model.next() + number, self.dice.bytes())).collect();
                 model.entries.extend(entries.iter().map(|(_, entry)| entry.clone()));
-                // Not awaited, so that the next calls share its round.
+                // The completion is not awaited, so that the next calls share its group commit.
                 self.store.append(group, entries, |result| result.expect("appends")).await;
             }
         }
@@ -229,7 +230,7 @@ async fn recover_and_compare(
         assert!(applied <= position as u64, "applied up to {applied}, but the log ends at {position}");
     }
     if go_on {
-        // Entries that were cut off must not come back after new ones.
+        // Truncated entries must not reappear after new entries are appended.
         let entry = Bytes::from_static(b"after the crash");
         let group = found.get_mut(&1).expect("group");
         store.append(1, vec![(group.next(), entry.clone())], |result| result.expect("appends")).await;
@@ -344,20 +345,21 @@ impl Image {
 
     fn cut_wal(&mut self, earlier: &Self) {
         for (path, bytes) in self.files.iter_mut().filter(|(path, _)| is_wal(path)) {
-            // A log with zeros ahead keeps them.
+            // A log that was padded with zeros keeps its padding.
             *bytes = earlier.files.get(path).cloned().unwrap_or_default();
         }
     }
 }
 
-/// In memory, if possible. The image decides what was synced, not the device.
+/// Returns a temporary directory, in memory if possible. The image decides what was synced, not the device.
 fn temporary_directory() -> tempfile::TempDir {
     let in_memory = Path::new("/dev/shm");
     let directory = if in_memory.is_dir() { tempfile::tempdir_in(in_memory) } else { tempfile::tempdir() };
     directory.expect("directory")
 }
 
-/// Leaves out the zeros that a log on a hard disk has ahead. Each record here ends with a round or a text, so not with 0.
+/// Returns the end of the records, without the zeros that pad a log on a hard disk. Each record in these tests ends
+/// with a round number or a text, so its last byte is not 0.
 fn records_end(log: &[u8]) -> usize {
     log.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
@@ -366,7 +368,7 @@ fn is_wal(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "log")
 }
 
-/// SplitMix64: the same work for the same seed, on every machine.
+/// A SplitMix64 generator, so that a seed gives the same run on every machine.
 struct Dice(u64);
 
 impl Dice {
@@ -381,7 +383,7 @@ impl Dice {
         self.next() % bound
     }
 
-    /// Mostly small, and sometimes larger than a block of the write-ahead log (32 KiB).
+    /// Returns random bytes, which are mostly few, and sometimes more than a block of the write-ahead log (32 KiB).
     fn bytes(&mut self) -> Bytes {
         let length = if self.below(12) == 0 { self.below(50_000) } else { self.below(300) };
         (0..length).map(|_| self.next() as u8).collect()

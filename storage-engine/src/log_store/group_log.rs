@@ -16,7 +16,8 @@ pub struct LogState {
     pub purged: Option<Bytes>,
     pub vote: Option<Bytes>,
     pub committed: Option<Bytes>,
-    /// The value that was passed to `LogStore::forget`.
+    /// The value that was passed to `LogStore::forget`, which tells the caller what the log contained before it was
+    /// reset.
     pub promised: Option<Bytes>,
 }
 

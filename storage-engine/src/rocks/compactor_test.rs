@@ -1,4 +1,4 @@
-//! RocksDB gives back what was deleted, on a disk whose size the test sets.
+//! Tests that RocksDB reclaims the space of deleted data, on a disk whose size the test sets.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ const PAYLOADS: ColumnFamily = ColumnFamily::InlinePayload;
 const PAYLOAD_BYTES: u64 = 16 << 10;
 const RESERVE: Reserve = Reserve { store_bytes: 64 << 20, change_bytes: 32 << 20, vote_bytes: 1 << 20 };
 
-/// Has nothing on it but the tables and blob files of one database.
+/// A disk that contains only the tables and blob files of one database.
 struct SmallDisk {
     rocks: Rocks,
     bytes: AtomicU64,
@@ -62,7 +62,7 @@ struct Bench {
     _directory: tempfile::TempDir,
 }
 
-/// Cannot be compressed.
+/// Returns a payload that cannot be compressed.
 fn payload(number: u64) -> Vec<u8> {
     (0..PAYLOAD_BYTES / 8).flat_map(|at| mix64(number << 32 | at).to_le_bytes()).collect()
 }
@@ -73,7 +73,7 @@ fn key(number: u64) -> Vec<u8> {
 }
 
 impl Bench {
-    /// Has 48 MiB in twelve files.
+    /// Creates a database with 48 MiB in twelve files.
     fn new(cf: ColumnFamily) -> Self {
         let directory = tempfile::tempdir().expect("directory");
         let rocks = Rocks::open(directory.path(), &RocksOptions::default(), Default::default()).expect("opens");
@@ -104,7 +104,7 @@ impl Bench {
         self.rocks.write(batch, Durability::Unlogged).expect("deletes");
     }
 
-    /// Runs until the compactor stays idle. Returns the steps that did something.
+    /// Runs the compactor until it stays idle. Returns the number of steps that did something.
     fn settle(&mut self) -> usize {
         let mut steps = 0;
         let mut idle = 0;
@@ -145,7 +145,7 @@ fn payloads_are_not_copied_into_the_space_for_deletes() {
     bench.leave_free(RESERVE.change_bytes);
     bench.settle();
     assert_eq!(bench.used_mib(), 48);
-    // Files without a live payload need no copy, and make space for the others.
+    // Files without a live payload need no copying, and deleting them frees space for rewriting the other files.
     bench.delete(1536..3072);
     bench.settle();
     assert!(bench.used_mib() <= 18, "{} MiB", bench.used_mib());

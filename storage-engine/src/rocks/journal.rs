@@ -1,9 +1,10 @@
 //! Journal: takes the place of the write-ahead log while the disk has no space for RocksDB (docs/internals/storage.md).
-//! Owns: the file `journal` beside RocksDB's files, whose blocks are allocated in advance.
-//! Does not own: when it is used, and moving its batches into the database (`open`).
+//! It is the file `journal` beside RocksDB's files, and its blocks are allocated in advance. `open` decides when it is
+//! used, and moves its batches into the database.
 //!
-//! file = frame …; frame = length:4 ‖ crc:4 ‖ payload; big endian. Each checksum continues the one before it, so that the
-//! remains of a torn end never follow a later frame. The first payload is the header, and each other one is a batch.
+//! file = frame …; frame = length:4 ‖ crc:4 ‖ payload; big endian. Each checksum continues the one before it, so that
+//! the remains of a torn end never follow a later frame. The first payload is the header, and each other one is a
+//! batch.
 
 use std::fs::File;
 use std::io::{self, Read};

@@ -28,7 +28,7 @@ fn range() -> KeyRange {
         0 => KeyRange::all(),
         1 => KeyRange::prefix(key()),
         2 => KeyRange::starting_at(key()),
-        // Sometimes this ends before it begins.
+        // The end of this range is sometimes before its start.
         _ => KeyRange::new(key(), key()),
     }
 }
@@ -114,8 +114,8 @@ fn write(both: &[Rocks; 2]) {
     }
 }
 
-/// Returns the keys in the log and in the metadata that `crash` leaves. In the log, one was synced, and two were
-/// written after it. In the metadata, one was flushed, and one was not.
+/// Returns the keys in the log and in the metadata that survive `crash`. In the log, one key was synced, and two were
+/// written after it. In the metadata, one key was flushed, and one was not.
 fn left_by(crash: Crash, dice: u64) -> String {
     let (database, rocks) = in_memory();
     let write = |cf, key: &str, durability| {

@@ -132,7 +132,7 @@ mod tests {
         let rocks = open(directory.path());
         for key in [b"a", b"b", b"c"] {
             let mut batch = rocks.batch();
-            // With 19 bytes of the batch, each record fills a block.
+            // Together with the 19 bytes of the batch's overhead, each record fills exactly one block.
             batch.put(ColumnFamily::RaftLog, key, &[1; BLOCK_BYTES - HEADER_BYTES - 19]);
             rocks.write(batch, Durability::Synced).expect("writes");
         }

@@ -1,5 +1,5 @@
-//! Client of the drive API, which uses any node and signs in with an app password.
-//! Invariant: a 503 or a missing answer does not tell whether a file exists. Any other unexpected answer is a panic, in
+//! A client of the drive API, which uses a random node for each request and signs in with an app password. After a 503
+//! or a missing response, it is unknown whether a file exists. Any other unexpected response causes a panic, in
 //! particular a 404.
 
 use std::io::Write as _;
@@ -29,14 +29,14 @@ use crate::http::tls_config;
 use crate::load::{Endpoint, any_endpoint};
 
 const PASSWORD: &str = "a password under faults";
-/// Time after which a node that is paused or cut off is given up.
+/// The timeout for a request to a node that is paused or cut off.
 const REPLY_MAX: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(50);
-/// Small, so that listings and changes need many requests.
+/// The page size is small, so that listings and changes need many requests.
 const PAGE_ENTRIES: usize = 20;
 const BLOCK_BYTES: usize = 4 << 20;
 
-/// Cheap to clone.
+/// A client of the drive API. It is cheap to clone.
 #[derive(Clone)]
 pub struct Client {
     http: legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
@@ -71,7 +71,7 @@ impl Client {
         Self::sign_in(fleet, name).await
     }
 
-    /// Signs in as a user that was created here or came from another region.
+    /// Signs in as a user who was created in this cluster or replicated from another region.
     pub async fn sign_in(fleet: &Fleet, name: &str) -> Self {
         let authorities: Vec<_> = fleet.members.iter().map(|member| member.authority()).collect();
         let tls = tls_config(&authorities.iter().map(|path| path.as_path()).collect::<Vec<_>>());
@@ -140,7 +140,7 @@ impl Client {
         }
     }
 
-    /// Repeats a request until it is answered. Only for requests that may be repeated.
+    /// Repeats a request until it gets a response. The request must be safe to repeat.
     pub async fn until_answered(&self, asked: &ApiRequest) -> Response<Bytes> {
         let begun = Instant::now();
         loop {
@@ -157,8 +157,8 @@ impl Client {
         ok(asked, &self.until_answered(asked).await)
     }
 
-    /// Uploads a file in pieces, each of which is repeated until it is answered: the file is created once, or refused.
-    /// Returns the last request and its answer.
+    /// Uploads a file in pieces, and repeats each piece until it gets a response, so the file is either created once or
+    /// refused. Returns the last request and its response.
     pub async fn store_in_pieces(
         &self,
         metadata: &Value,
@@ -196,7 +196,7 @@ impl Client {
         }
     }
 
-    /// Returns a cursor behind all current entries.
+    /// Returns a cursor that is positioned after all current entries.
     pub async fn latest_cursor(&self) -> String {
         let answer = self.answered(&ApiRequest::call("list/latest_cursor", &json!({ "recursive": true }))).await;
         answer["cursor"].as_str().unwrap().to_owned()
@@ -240,7 +240,7 @@ pub fn ok(asked: &ApiRequest, answer: &Response<Bytes>) -> Value {
     serde_json::from_slice(answer.body()).unwrap()
 }
 
-/// The offset at which an upload continues, from the refusal of a wrong one.
+/// Returns the offset at which an upload continues, taken from the error response to a wrong offset.
 fn expected_offset(answer: &Response<Bytes>) -> Option<usize> {
     let refused: Value = serde_json::from_slice(answer.body()).ok()?;
     refused["error"]["expected_offset"].as_u64().map(|offset| offset as usize)

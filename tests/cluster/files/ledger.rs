@@ -1,6 +1,5 @@
-//! What one program knows of its folder: acknowledged changes, and changes without an answer.
-//! Invariant: a change without an answer happened completely, possibly later, or not at all. Its paths are not used
-//! again.
+//! What one client knows about its folder: the acknowledged changes, and the changes that got no response. A change
+//! without a response happens either completely, possibly later, or not at all. Its paths are not used again.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! A program that uses a folder of its own and sends one random request after the other, each through any node.
+//! A client that uses its own folder and sends random requests one after the other, each through a random node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The S3 operations of clients. Each is recorded as one entry of the history, or not at all if it certainly did not
-//! happen. They return whether all requests were answered.
+//! The S3 operations of clients. Each operation is recorded as one entry of the history, unless it certainly did not
+//! happen. Each returns whether all its requests got a response.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use super::outcome::{Outcome, settle};
 use crate::checker::{Action, Condition, Keeps, Listed, Listing, Reply, Value};
 use crate::recorder::Called;
 
-/// Small pages, so that a listing needs several requests.
+/// The page size is small, so that a listing needs several requests.
 const PAGE_KEYS: i32 = 4;
 const PAGES_MAX: usize = 100_000;
-/// Metadata key with the value of an object, because a HEAD has no body.
+/// The metadata key that carries the value of an object, because a HEAD has no body.
 const VALUE_HEADER: &str = "value";
 
 impl Worker {
@@ -54,7 +54,7 @@ impl Worker {
         self.note(called, outcome, |_| Reply::Done)
     }
 
-    /// Uploads an object in one part. The completion is recorded as the write.
+    /// Makes a multipart upload with one part. The completion is recorded as the write.
     pub(super) async fn upload(&mut self, client: &Client, key: &str) -> bool {
         let bytes = self.bytes();
         let (value, body) = self.bucket.recorder.new_part(bytes);
@@ -180,7 +180,7 @@ impl Worker {
         self.note(called, outcome, |versions| Reply::Versions(versions.clone()))
     }
 
-    /// Lists all pages. Each is recorded as a separate read of the keys that it covers.
+    /// Lists all pages. Each page is recorded as a separate read of the keys that it covers.
     pub(super) async fn list(&mut self, client: &Client, prefix: &str) -> bool {
         let mut after: Option<String> = None;
         for _ in 0..PAGES_MAX {

@@ -6,19 +6,19 @@ use std::time::Duration;
 use aws_sdk_s3::config::http::HttpResponse;
 use aws_sdk_s3::error::SdkError;
 
-/// Time after which a node that is paused or cut off is given up.
+/// The timeout for a request to a node that is paused or cut off.
 const REPLY_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub enum Outcome<T> {
     Done(T),
-    /// 412
+    /// The response was 412 Precondition Failed.
     Refused,
-    /// 404
+    /// The response was 404 Not Found.
     Absent,
-    /// It certainly did not happen, so it is not in the history.
+    /// The operation certainly did not happen, so it is not in the history.
     DidNotHappen,
-    /// It happened completely or not at all, possibly after the request ended.
+    /// The operation happened either completely or not at all, possibly after the request ended.
     Unknown,
 }
 

@@ -1,4 +1,4 @@
-//! A bucket with the history of its operations. Each has a user of its own, and so mostly a group of its own.
+//! A bucket with the history of its operations. Each bucket has its own user, and therefore usually its own group.
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::types::{BucketVersioningStatus, VersioningConfiguration};

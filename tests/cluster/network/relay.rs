@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use super::ip;
 
-/// Packets arrive through a TUN device and leave through the real one after the delay. Those that would wait too long
-/// for their turn are dropped, as on a real link.
+/// The source of the relay. Packets arrive through a TUN device and leave through the real device after the delay.
+/// Packets that would be queued for too long are dropped, as on a real link.
 const RELAY: &str = "import collections, fcntl, os, random, select, socket, struct, sys, time
 DELAY, LOST, BYTES_PER_SECOND = (float(argument) for argument in sys.argv[1:])
 PACKETS_MAX, QUEUE_SECONDS_MAX, TUNSETIFF, IFF_TUN_NO_PI = 20000, 0.2, 0x400454CA, 0x1001
@@ -47,7 +47,7 @@ const DEVICE: &str = "relay0";
 pub struct BadLink {
     pub delay: Duration,
     pub lost_per_mille: u32,
-    /// `INFINITY`: not limited.
+    /// `INFINITY` means no limit.
     pub bytes_per_second: f64,
 }
 

@@ -1,6 +1,6 @@
-//! Tests a drive that people use in two regions of three nodes each while nodes die and the regions are cut off from
-//! each other. In the end, both regions have the same files, including all acknowledged ones that nobody replaced or
-//! deleted.
+//! Tests a drive that people use in two regions of three nodes each, while nodes are killed and the regions are cut off
+//! from each other. In the end, both regions must have the same files, including all acknowledged files that nobody
+//! replaced or deleted.
 
 mod person;
 
@@ -21,17 +21,17 @@ use crate::proof::{rounds, seeded};
 use person::{Contents, Person};
 
 const USER: &str = "ana";
-/// People in each region.
+/// The number of simulated users in each region.
 const PEOPLE: usize = 3;
 const READS_AT_ONCE: usize = 8;
 const POLL: Duration = Duration::from_millis(500);
-/// With fewer steps, a run proves little.
+/// The minimum number of steps. With fewer, a run proves little.
 const STEPS_MIN: usize = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_drive_in_two_regions_loses_nothing() {
     let mut random = seeded();
-    // A single group, whose leader merges the drives.
+    // Use a single group, whose leader reconciles the drives.
     let options = FleetOptions { groups: 1, ..FleetOptions::EQUIPPED };
     let mut home = block_in_place(|| Fleet::three_nodes(options));
     let mut away = block_in_place(|| Fleet::beside(&home, options).grown_to_three());
@@ -95,7 +95,7 @@ fn send_users(home: &Fleet, away: &Fleet) {
     }
 }
 
-/// Waits until both regions have the same files. To be called when nobody changes them.
+/// Waits until both regions have the same files. Call it only while no client changes them.
 async fn wait_until_same(home: &Fleet, at_home: &Client, at_away: &Client) -> Replica {
     let begun = Instant::now();
     loop {

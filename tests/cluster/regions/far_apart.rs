@@ -1,6 +1,6 @@
-//! Tests two regions with a slow link of high latency: how much of its bandwidth they use, how far replication lags
-//! behind, and how they recover from a long cut. Times are only printed (for docs/internals/benchmarks.md). The test
-//! checks that both regions end with the same versions.
+//! Tests two regions over a slow link with high latency: how much of its bandwidth they use, how far replication lags
+//! behind, and how they recover from a long partition. Times are only printed (for docs/internals/benchmarks.md). The
+//! test checks that both regions end with the same versions.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -24,11 +24,12 @@ const ONE_WAY: Duration = Duration::from_millis(50);
 const SENT_BYTES: usize = 32 << 20;
 const LARGE_BYTES: usize = 16 << 20;
 const SMALL_BYTES: usize = 16 << 10;
-/// Time in a round with half of the load that the link can carry. 50 rounds write more than 10,000 objects, enough for
-/// a p99.99.
+/// How long each round runs at half of the load that the link can carry. 50 rounds write more than 10,000 objects,
+/// which is enough for a p99.99.
 const LOADED_FOR: Duration = Duration::from_secs(5);
 const LOADED_BYTES: usize = 25_000;
-/// Objects written in a round while the regions are cut off from each other, and the time of the cut.
+/// The number of objects that a round writes while the regions are cut off from each other, and the duration of that
+/// partition.
 const BEHIND: usize = 2_000;
 const CUT_FOR: Duration = Duration::from_secs(12);
 const CLIENTS: usize = 32;
@@ -68,7 +69,7 @@ async fn regions_that_are_far_apart() {
     let begun = Instant::now();
     block_in_place(|| home.fleet.cut_off(&away.fleet));
     put_all(&home.client(0), "behind", BEHIND * rounds(1), 1_000).await;
-    // The other region writes newer versions of some of them during the cut.
+    // During the partition, the other region writes newer versions of some of these objects.
     put_all(&away.client(0), "behind", BEHIND / 10, 1_000).await;
     tokio::time::sleep((CUT_FOR * rounds(1) as u32).saturating_sub(begun.elapsed())).await;
     let cut_for = begun.elapsed();
@@ -90,7 +91,8 @@ async fn put_all(client: &Client, prefix: &str, count: usize, bytes: usize) {
     puts.buffer_unordered(CLIENTS).for_each(|put| async { _ = put.unwrap() }).await;
 }
 
-/// Returns the times from the answer to a PUT until a listing in the other region has the object, in ascending order.
+/// Returns the replication lags in ascending order. A lag is the time from the response to a PUT until the other region
+/// lists the object.
 async fn lags_at_half_load(home: &Client, away: &Client) -> Vec<Duration> {
     let interval = Duration::from_secs_f64(LOADED_BYTES as f64 / (BYTES_PER_SECOND / 2.0));
     let count = (LOADED_FOR.as_secs_f64() / interval.as_secs_f64()) as usize * rounds(1);

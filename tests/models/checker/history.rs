@@ -1,6 +1,6 @@
-//! A history of the operations of clients: their requests, times and replies.
-//! Invariants: each written value is unique, so that a read identifies the write that it saw. An operation that
-//! certainly did not happen (a 503) is not in the history; one that may have happened is, as `Reply::Unknown`.
+//! A history of the operations of clients, with their requests, times and replies. Each written value is unique, so
+//! that a read identifies the write that it saw. An operation that certainly did not happen (a 503) is not in the
+//! history. An operation that may have happened has `Reply::Unknown`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ pub enum Action {
         value: Value,
         condition: Condition,
     },
-    /// In a versioned bucket, `marker` becomes the latest version.
+    /// A DELETE. In a versioned bucket, `marker` becomes the latest version.
     Delete {
         marker: Value,
     },
@@ -49,12 +49,12 @@ pub enum Action {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     Done,
-    /// 412
+    /// 412 Precondition Failed.
     Refused,
-    /// 404
+    /// 404 Not Found.
     Absent,
     Holds(Value),
-    /// Newest first.
+    /// The listed versions, newest first.
     Versions(Vec<Listed>),
     /// The operation happened completely or not at all, possibly after the request ended.
     Unknown,
@@ -63,11 +63,11 @@ pub enum Reply {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listed {
     Value(Value),
-    /// `None`: the delete was never acknowledged, so its version id is not known.
+    /// A delete marker. It is `None` if the delete was never acknowledged, so that its version id is not known.
     Marker(Option<Value>),
 }
 
-/// An operation on one key. All times are of one clock. If the reply is unknown, `replied` has no meaning.
+/// An operation on one key. All times come from the same clock. If the reply is unknown, `replied` has no meaning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
     pub client: u32,
@@ -84,9 +84,9 @@ pub struct Listing {
     pub called: u64,
     pub replied: u64,
     pub prefix: String,
-    /// The page covers keys after this one …
+    /// The exclusive start of the key range that the page covers.
     pub after: Option<String>,
-    /// … up to and including this one; `None`: to the end.
+    /// The inclusive end of the key range that the page covers, or `None` if it reaches the end.
     pub until: Option<String>,
     pub found: BTreeMap<String, Value>,
 }

@@ -66,7 +66,7 @@ impl KeyState {
     }
 }
 
-/// Whether the client's reply `told` is possible if the model replies `reply`.
+/// Returns whether the client can have received `told` if the model replies `reply`.
 pub fn agrees(reply: &Reply, told: &Reply) -> bool {
     match (reply, told) {
         (_, Reply::Unknown) => true,

@@ -7,7 +7,7 @@ use super::{Action, Condition, History, Keeps, Listed, Listing, Operation, Reply
 
 const KEY: &str = "key";
 
-/// A history of one client whose operations start every ten ticks and take five.
+/// Returns a history of one client whose operations start every ten ticks and take five ticks.
 fn in_order(keeps: Keeps, steps: &[(Action, Reply)]) -> History {
     let mut history = History::new(keeps);
     for (number, (action, reply)) in steps.iter().enumerate() {
@@ -147,7 +147,7 @@ fn a_write_that_is_applied_twice() {
         |last| [(put(1), Reply::Done), (put(2), Reply::Done), (Action::Read, Reply::Holds(2)), (Action::Read, last)];
     passes(&in_order(Keeps::Latest, &steps(Reply::Holds(2))));
     is_found(&in_order(Keeps::Latest, &steps(Reply::Holds(1))));
-    // A versioned bucket has two versions of it, even if the client never got an answer.
+    // A versioned bucket then has two versions of the write, even if the client never got a response.
     for reply in [Reply::Done, Reply::Unknown] {
         let steps =
             |versions: &[Listed]| [(put(1), reply.clone()), (Action::ReadVersions, Reply::Versions(versions.to_vec()))];

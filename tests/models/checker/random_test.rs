@@ -19,7 +19,7 @@ struct Pending {
     called: u64,
     key: &'static str,
     action: Action,
-    /// The operation is a listing of all keys, not `action`.
+    /// If set, the operation is a listing of all keys, and `action` is ignored.
     lists: bool,
     /// Set when the operation takes effect.
     reply: Option<Reply>,
@@ -30,7 +30,7 @@ struct Run {
     keeps: Keeps,
     store: Store,
     clients: Vec<Option<Pending>>,
-    /// Operations that their clients gave up. They may still take effect.
+    /// Operations that their clients have abandoned. They may still take effect.
     lost: Vec<Pending>,
     history: History,
     now: u64,
@@ -158,7 +158,7 @@ impl Run {
 
 fn history(keeps: Keeps, dice: &[u32]) -> History {
     let mut run = Run::new(keeps);
-    // A read of each key, so that no listing has a key that is missing in the history.
+    // Add a read of each key, so that no listing has a key that is missing in the history.
     for key in KEYS {
         let action = Action::Read;
         let read = Operation { client: 0, called: 0, replied: 0, action, reply: Reply::Absent };

@@ -18,9 +18,9 @@ pub struct Search {
     operations: Vec<Operation>,
     /// Indexes of the operations that read all versions.
     version_reads: Vec<usize>,
-    /// Whether a listing has a delete marker of an unknown delete.
+    /// Whether a listing has a delete marker from a delete with an unknown outcome.
     sees_strange_markers: bool,
-    /// Values whose version was to be deleted, so that an older version may become the latest again.
+    /// The values whose versions some operation tried to delete, so that an older version may become the latest again.
     deleted: Vec<Value>,
 }
 
@@ -41,7 +41,7 @@ type Tried = HashMap<(Set, KeyState), Vec<Set>>;
 struct Frame {
     before: KeyState,
     placed: usize,
-    /// The next one to try is the last.
+    /// The alternatives. The last element is tried next.
     others: Vec<usize>,
 }
 
@@ -130,9 +130,9 @@ impl Search {
         Some(after)
     }
 
-    /// Whether an unanswered write changes the result of an operation that may directly follow it. If not, the two can
-    /// change places, or the write is overwritten for good and can be left out. It is not overwritten for good if the
-    /// version above it may be deleted.
+    /// Returns whether an unanswered write changes the result of an operation that may directly follow it. If it does
+    /// not, either the two can be swapped, or the write is permanently overwritten and can be left out. It is not
+    /// permanently overwritten if the newer version may be deleted.
     fn is_needed(&self, at: usize, before: &KeyState, after: &KeyState, placed: &Set, unanswered: &Set) -> bool {
         let write = &self.operations[at].action;
         let is_read = |at: &usize| placed[at / 64] >> (at % 64) & 1 == 1;
@@ -168,8 +168,8 @@ impl Search {
         set[at / 64] ^= 1 << (at % 64);
     }
 
-    /// Returns the operations that may come next. The last one is tried first: it has the earliest answer. Those with
-    /// an unknown outcome are tried only if no other one works.
+    /// Returns the operations that may come next. The last element has the earliest reply, and is tried first.
+    /// Operations with an unknown outcome are tried only if no other operation works.
     fn candidates(&self, placed: &[u64], unanswered: &[u64]) -> Vec<usize> {
         let is_left = |at: &usize| (placed[at / 64] | unanswered[at / 64]) >> (at % 64) & 1 == 0;
         let whole_words = placed.iter().zip(unanswered).take_while(|(one, other)| **one | **other == u64::MAX).count();

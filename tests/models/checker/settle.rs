@@ -8,8 +8,8 @@ use super::history::{Action, Condition, Listed, Operation, Reply, Value};
 /// Replaces every value that no operation saw or named.
 const UNSEEN: Value = Value::MAX;
 
-/// Marks writes whose value was seen as done before it was first seen. Writes whose value was neither seen nor named
-/// become equal, because nothing distinguishes them.
+/// Marks each write whose value was seen as completed before that value was first seen. Writes whose value was neither
+/// seen nor named become equal, because nothing distinguishes them.
 pub fn settle(mut operations: Vec<Operation>) -> Vec<Operation> {
     let mut seen: BTreeMap<Value, u64> = BTreeMap::new();
     let mut named: Vec<Value> = Vec::new();

@@ -1,4 +1,4 @@
-//! Changes that signed requests could undergo on their way to the server: one each.
+//! Modifications that a signed request could undergo on its way to the server, applied one at a time.
 
 use super::routes::{BUCKET, OTHER_BUCKET};
 use super::signer::{Framed, Proof, is_unsigned_by_v2};
@@ -10,7 +10,7 @@ pub struct Changes<'a> {
     all: Vec<(String, Wire)>,
 }
 
-/// A correctly signed request with each change applied. None of the results may be accepted.
+/// Returns one copy of a correctly signed request for each modification. None of the copies may be accepted.
 pub fn changes(signed: &Wire, framed: Option<&Framed>, proof: Proof, other_access_key: &str) -> Vec<(String, Wire)> {
     let mut changes = Changes { signed, proof, all: Vec::new() };
     changes.change_request_line();
@@ -79,7 +79,7 @@ impl Changes<'_> {
         ] {
             self.add(format!("unsigned {name}"), |wire| wire.headers.push((name.to_owned(), value.to_owned())));
         }
-        // These headers are always present; `change_signature` and the lines below change them.
+        // These headers are always present, and are changed by `change_signature` and the lines below.
         let own = ["host", "authorization", "x-amz-content-sha256"];
         for (at, (name, _)) in self.signed.headers.clone().into_iter().enumerate() {
             if own.contains(&name.as_str()) || (self.proof == Proof::QueryV2 && name == "content-encoding") {
@@ -155,7 +155,8 @@ impl Changes<'_> {
                 self.add("another algorithm", |wire| replace(wire, "AWS4-HMAC-SHA256 ", "AWS4-HMAC-SHA1 "));
                 self.add("Version 2", |wire| wire.set_header("authorization", format!("AWS {access_key}:{signature}")));
                 self.add("a second signature", |wire| wire.set_parameter("X-Amz-Signature", signature.as_str()));
-                // The first and the last are one character off, because some requests really have no body or no trailer.
+                // The first and the last value are wrong by one character, because the exact values are correct for
+                // requests without a body or without a trailer.
                 for (name, payload) in [
                     ("another hash of the body", "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b856"),
                     ("body not signed", "UNSIGNED-PAYLOAD"),

@@ -1,5 +1,6 @@
-//! Each operation of the router's table, through each door, under a Deny of each access that it makes: it is refused, and
-//! changes nothing. `limited` shows that the same requests succeed without the Deny.
+//! Sends each operation of the router's table, in every way of authenticating, under a Deny for each action that it
+//! needs. The request must be refused and change nothing. `limited` shows that the same requests succeed without the
+//! Deny.
 
 use onggi_s3::router::Operation;
 use onggi_s3::router::operation::{Row, Support};
@@ -12,8 +13,9 @@ use super::signer::{Proof, Signer};
 use super::wire::{Connection, Wire};
 use super::{World, is_signed_by_v2};
 
-/// Returns a key that may do everything but this action. The Deny is tried as it is, and with a condition on what is written,
-/// which an operation must not leave open. No request here has a key of its own.
+/// Returns signers for two keys that may do everything except this action. One Deny is unconditional. The other has a
+/// condition on what is written, which an operation must not leave unevaluated. No request in this test has its own
+/// encryption key.
 async fn denied(world: &World, action: Action) -> [Signer; 2] {
     let with = async |condition: Value| {
         let deny = json!({"Effect": "Deny", "Action": format!("s3:{}", action.name()), "Resource": "*", "Condition": condition});
@@ -123,7 +125,7 @@ async fn a_deny_holds_for_every_operation_at_every_door() {
     let mut passed = Vec::new();
     for (what, request) in &requests {
         let answer = connection.send(request).await;
-        // DeleteObjects refuses each key alone.
+        // DeleteObjects reports the denial for each key separately.
         if answer.status != 403 && answer.code != "AccessDenied" || answer.code == "SignatureDoesNotMatch" {
             passed.push(format!("{what}: {answer:?}"));
         }

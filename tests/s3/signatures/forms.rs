@@ -25,7 +25,7 @@ pub struct Form {
 }
 
 impl Form {
-    /// A form that is accepted.
+    /// Returns a form that the server accepts.
     pub fn signed(signer: &Signer, version: Version) -> Self {
         Self::with_policy(signer, version, "2035-01-01T00:00:00Z", json!(["content-length-range", 1, 100]))
     }

@@ -1,4 +1,4 @@
-//! The same requests with limited access keys: one that reaches only another bucket can do nothing, and one whose policy
+//! Sends the same requests with limited access keys. A key for another bucket can do nothing, and a key whose policy
 //! allows everything can do all that its user can.
 
 use onggi_cluster::id::UserId;
@@ -34,7 +34,7 @@ async fn a_key_reaches_nothing_else() {
             let expected = match row.support {
                 Support::NotImplemented => 501,
                 _ if row.operation == Operation::ListBuckets => 200,
-                // Each key is refused alone.
+                // DeleteObjects reports the denial for each key separately.
                 _ if row.operation == Operation::DeleteObjects && answer.code == "AccessDenied" => 200,
                 _ => 403,
             };

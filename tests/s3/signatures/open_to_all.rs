@@ -1,5 +1,5 @@
-//! The same requests to buckets whose policies allow everybody everything: which operations are open then, and that a
-//! wrong signature is still refused.
+//! Sends the same requests to buckets whose policies allow everything to everybody. It checks which operations become
+//! public, and that a wrong signature is still refused.
 
 use aws_sdk_s3::Client;
 use futures::StreamExt;
@@ -11,8 +11,8 @@ use super::wire::{Connection, Wire};
 use super::{World, is_refusal};
 use crate::support::client_with;
 
-/// All operations that a policy can allow for everybody. It repeats the list of `s3::authorize` on purpose, so that
-/// none is opened by mistake. Operations that are not here are tested to be closed.
+/// All operations that a policy can allow for everybody. This deliberately repeats the list in `s3::authorize`, so that
+/// no operation becomes public by mistake. The test checks that all other operations stay closed.
 const OPEN: &[Operation] = &[
     Operation::HeadBucket,
     Operation::GetBucketLocation,

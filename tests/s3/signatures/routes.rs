@@ -1,5 +1,5 @@
 //! One request for each row of the router's table, and the buckets and objects that it needs to succeed. Requests are
-//! made from the rows; operations are named here only if they need something else, such as a body.
+//! generated from the rows. An operation is named here only if it needs something more, such as a body.
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::primitives::{ByteStream, DateTime};
@@ -24,16 +24,17 @@ use crate::support::{pattern, unique};
 pub const BUCKET: &str = "bucket-one";
 pub const OTHER_BUCKET: &str = "bucket-two";
 const EMPTY_BUCKET: &str = "bucket-empty";
-/// Has replication, which prevents its versioning from being suspended. That of `BUCKET` is suspended.
+/// A bucket with replication, which prevents its versioning from being suspended. The versioning of `BUCKET` is
+/// suspended.
 const FOLLOWED_BUCKET: &str = "bucket-followed";
-/// Has Object Lock, which also prevents its versioning from being suspended.
+/// A bucket with Object Lock, which also prevents its versioning from being suspended.
 const LOCKED_BUCKET: &str = "bucket-locked";
 const ROLE: &str = "arn:aws:iam::0:role/any";
 const KEY: &str = "dir/key";
 const YEAR_2100_S: i64 = 4_102_444_800;
-/// Applies to keys that no test uses.
+/// A lifecycle rule that applies only to keys which no test uses.
 const LIFECYCLE: &str = "<LifecycleConfiguration><Rule><Prefix>none/</Prefix><Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
-/// Allows access only for the owner.
+/// A policy that allows access only to the owner.
 const POLICY: &str = r#"{"Statement": {"Effect": "Allow", "Principal": {"AWS": "000000000001"}, "Action": "s3:GetObject", "Resource": "arn:aws:s3:::bucket-one/*"}}"#;
 const PART: &[u8] = b"part";
 
@@ -44,7 +45,8 @@ pub struct Fixture {
 }
 
 impl Fixture {
-    /// Must be called again after a request that deleted what the next one names.
+    /// Creates the buckets and objects. Call it again after a request has deleted something that the next request
+    /// needs.
     pub async fn prepare(client: &Client) -> Self {
         for bucket in [BUCKET, OTHER_BUCKET, EMPTY_BUCKET, FOLLOWED_BUCKET] {
             let _ = client.create_bucket().bucket(bucket).send().await;
@@ -111,8 +113,8 @@ impl Fixture {
         Self { upload, version }
     }
 
-    /// The unsigned request of a row. `None` for requests with another kind of authentication (forms, preflight
-    /// requests) and for those that never come here.
+    /// Returns the unsigned request of a row. Returns `None` for requests with another kind of authentication (forms
+    /// and preflight requests), and for requests that are never sent to this endpoint.
     pub fn request(&self, row: &Row, host: &str) -> Option<Wire> {
         if matches!(row.marker, Marker::Form | Marker::ElsewhereOnly) || row.operation == Operation::Preflight {
             return None;

@@ -16,7 +16,7 @@ use super::wire::{Wire, encode};
 pub struct Signer {
     pub access_key: String,
     pub secret: String,
-    /// Unix seconds.
+    /// The time of the signature, in Unix seconds.
     pub at: i64,
     /// The time in the scope, in Unix seconds. It differs from `at` only in some tests.
     pub scope_at: i64,
@@ -35,11 +35,11 @@ pub enum Proof {
     ChunksAndTrailer,
 }
 
-/// A framed body in its parts.
+/// The parts of a body in `aws-chunked` encoding.
 #[derive(Clone, Debug, Default)]
 pub struct Framed {
     pub chunks: Vec<(Vec<u8>, String)>,
-    /// Name, value, signature.
+    /// The trailer's name, value and signature.
     pub trailer: Option<(String, String, String)>,
 }
 
@@ -221,8 +221,8 @@ impl Framed {
     }
 }
 
-/// Version 2 signs sub-resources, but not the parameters that come with them. The tests use no others that it does not
-/// sign.
+/// Returns whether Version 2 leaves a parameter unsigned. It signs sub-resources, but not the parameters that accompany
+/// them. The tests use no other unsigned parameters.
 pub fn is_unsigned_by_v2(name: &str) -> bool {
     let comes_with = |marker| matches!(marker, Marker::QueryWith(_, second) if second == name);
     name == "list-type" || Operation::TABLE.iter().any(|row| comes_with(row.marker))

@@ -18,9 +18,9 @@ pub fn encode(text: &str) -> String {
 #[derive(Clone, Debug, Default)]
 pub struct Wire {
     pub method: String,
-    /// Encoded, as in the request line.
+    /// The encoded path, as in the request line.
     pub path: String,
-    /// Decoded, in order.
+    /// The decoded parameters, in order.
     pub query: Vec<(String, String)>,
     pub headers: Vec<(String, String)>,
     pub body: Vec<u8>,

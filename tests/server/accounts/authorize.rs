@@ -1,4 +1,4 @@
-//! Authorising a client: the page, the code, and that no other client can use it.
+//! Tests the authorisation of a client: the page, the code, and that no other client can use the code.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

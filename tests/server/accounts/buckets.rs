@@ -1,5 +1,5 @@
-//! The buckets of a user on the web page: what is stored, deleted and brought back there, and what S3 would refuse.
-//! `matrix` tests who gets in.
+//! Tests a user's buckets on the web page: storing, deleting and restoring objects, and refusing what S3 would refuse.
+//! `matrix` tests who has access.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::s3_client::{client_with, pattern};
 
 const MIB: usize = 1 << 20;
 
-/// A person at the page of one bucket.
+/// A signed-in user on the page of one bucket.
 struct At<'n> {
     node: &'n Node,
     page: Page,

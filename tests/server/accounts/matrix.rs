@@ -83,7 +83,8 @@ async fn nobody_gets_at_an_account_that_is_not_theirs() {
         ("an app password of another", Proof::Basic("bob", &app_password)),
     ];
     for (method, path, body) in routes() {
-        // Clients with many wrong tokens have to wait, and all routes of buckets check them in one place.
+        // Clients that send many wrong tokens are throttled, and all bucket routes check tokens in one place, so one
+        // caller is enough for them.
         let tried = if path.starts_with("/account/buckets") { &strangers[..1] } else { &strangers[..] };
         for &(name, stranger) in tried {
             let answer = call(&node, stranger, method.clone(), &path_of(path), body.clone()).await;

@@ -1,4 +1,4 @@
-//! Programs of users at the web port of a node.
+//! Helpers that act as a user's client on the web port of a node.
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
@@ -38,7 +38,7 @@ pub async fn call(node: &Node, proof: Proof<'_>, method: Method, path: &str, bod
     transmit(node, proof, method, path, headers, body).await
 }
 
-/// Sends any body. `path` may also be a URL.
+/// Sends a request with an arbitrary body. `path` may also be a URL.
 pub async fn transmit(
     node: &Node,
     proof: Proof<'_>,
@@ -77,7 +77,7 @@ pub async fn get(node: &Node, proof: Proof<'_>, path: &str) -> Answer {
 /// Whether credentials are accepted.
 pub async fn is_in(node: &Node, proof: Proof<'_>) -> bool {
     match get(node, proof, "/account/sessions").await.status {
-        // An app password is valid, but may not do this.
+        // 403 means that an app password is valid, but may not use this route.
         StatusCode::OK | StatusCode::FORBIDDEN => true,
         StatusCode::UNAUTHORIZED => false,
         other => panic!("{other}"),

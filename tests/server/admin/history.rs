@@ -1,4 +1,4 @@
-//! The traffic and the stored bytes of the whole cluster, as the overview of the web page asks for them.
+//! Tests the traffic and the stored bytes of the whole cluster, as the overview on the web page requests them.
 
 use http::{Method, StatusCode};
 use serde_json::Value;

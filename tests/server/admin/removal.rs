@@ -1,4 +1,5 @@
-//! Users and buckets are deleted with their contents, or after another user got the files.
+//! Tests the deletion of users and buckets, either with their contents or after the files were transferred to another
+//! user.
 
 use bytes::Bytes;
 use http::{Method, StatusCode};

@@ -14,7 +14,7 @@ use crate::s3_client::pattern;
 
 const BLOCK: usize = 4 << 20;
 const BYTES: usize = 3 * BLOCK + 7;
-/// Enough for an election or two on a busy machine.
+/// The time limit, which is enough for an election or two on a busy machine.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// Retries like a client, but only after a 503, which is returned while there is no leader.
@@ -61,7 +61,7 @@ async fn uploads_go_on_at_another_node() {
             assert!(read(node, &token, path).await == bytes, "{path}");
         }
     }
-    // The first node serves both after its restart.
+    // After its restart, the first node serves both files.
     let first = place.start();
     assert!(read(&first, &token, "/side by side.bin").await == bytes);
 }

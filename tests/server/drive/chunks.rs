@@ -1,4 +1,5 @@
-//! Nextcloud's uploads in chunks: the file is the chunks as they were last sent, in the order of their names.
+//! Tests Nextcloud's chunked uploads. The file consists of the latest version of each chunk, in the order of their
+//! names.
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -20,7 +21,7 @@ async fn ask(ana: &Client<'_>, method: &str, name: &str, total: usize, body: &[u
 
 async fn finishes_as(ana: &Client<'_>, whole: &[u8]) {
     assert_eq!(ask(ana, "MOVE", ".file", whole.len() + 1, b"").await.status, 400);
-    // A client asks again if it did not get the answer.
+    // A client repeats the request if it did not get the response.
     for _ in 0..2 {
         let moved = ask(ana, "MOVE", ".file", whole.len(), b"").await;
         assert!(moved.status.is_success(), "{}", moved.text());

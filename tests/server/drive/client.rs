@@ -1,4 +1,4 @@
-//! A program of one user at the web port of a node.
+//! A client of one user on the web port of a node.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub const PASSWORD: &str = "a password of the drive's tests";
 
 pub struct Client<'n> {
     pub node: &'n Node,
-    /// Empty: the client is not signed in.
+    /// The access token. It is empty if the client is not signed in.
     pub token: String,
 }
 
@@ -51,7 +51,7 @@ impl<'n> Client<'n> {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        // Hyper omits it for an empty body.
+        // Hyper omits this header for an empty body.
         request = request.header("content-length", body.len());
         send(&[&self.node.authority()], request.body(Full::new(body)).unwrap()).await.unwrap().into()
     }
@@ -82,7 +82,7 @@ impl<'n> Client<'n> {
         self.send(Method::POST, path, &[], document.to_string().into()).await
     }
 
-    /// `more` is added to the query: `&mode=overwrite`.
+    /// Uploads a file. `more` is appended to the query, for example `&mode=overwrite`.
     pub async fn put(&self, path: &str, more: &str, body: &[u8]) -> Answer {
         let url = format!("/files/upload?uploadType=media&path={path}{more}");
         self.send(Method::POST, &url, &[], Bytes::copy_from_slice(body)).await
@@ -121,7 +121,7 @@ pub fn path_of(entry: &Value) -> String {
     format!("{}{slash}", entry["path"].as_str().unwrap())
 }
 
-/// The path of an upload session, which is the same at every node, from the URL that one of them returned.
+/// Extracts the path of an upload session from the URL that a node returned. The path is valid on every node.
 pub fn at_any_node(session: &str) -> String {
     format!("/files/upload/{}", session.rsplit_once('/').unwrap().1)
 }

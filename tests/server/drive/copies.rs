@@ -9,11 +9,11 @@ use super::client::{Client, path_of};
 use crate::node::Node;
 use crate::until::until;
 
-/// Entries below `/big`: six folders, each with twelve folders of twelve folders of twelve files.
+/// The number of entries below `/big`: six folders, each with twelve folders of twelve folders of twelve files.
 const ENTRIES: usize = 6 * (1 + 12 * (1 + 12 * 13));
 const FILES: usize = 6 * 12 * 12 * 12;
 
-/// Copies of copies, so that few files are sent.
+/// Builds `/big` from copies of copies, so that few files are uploaded.
 async fn big_folder(client: &Client<'_>) {
     for number in 0..12 {
         client.put(&format!("/one/{number}.txt"), "", number.to_string().as_bytes()).await.ok();
@@ -48,7 +48,8 @@ async fn used(client: &Client<'_>) -> u64 {
     account["quota"]["used"].as_u64().unwrap()
 }
 
-/// Requests a copy and disconnects while it is being made, which the used space shows. Returns the path of the copy.
+/// Requests a copy, and disconnects as soon as the used space shows that the copy has begun. Returns the path of the
+/// copy.
 async fn ask_and_leave(client: &Client<'_>, name: &str) -> String {
     // A copy may be complete before this test sees that it began. Then try again.
     for number in 0..100 {

@@ -11,7 +11,7 @@ use crate::s3_client::pattern;
 
 const BYTES: usize = 20 << 20;
 
-/// A file of `BYTES`, and an upload of its next revision of `size`.
+/// Stores a file of `BYTES` bytes, and begins an upload of its next revision with `size` bytes.
 async fn begin(ana: &Client<'_>, size: usize, more: Value) -> (Value, String) {
     let file = ana.put("/big.bin", "", &pattern(BYTES, 1)).await.ok();
     let mut document = json!({ "path": "/big.bin", "mode": "update", "rev": file["rev"] });

@@ -1,4 +1,5 @@
-//! Pages of other origins: which may send requests, which headers browsers get, and that cookies give no access.
+//! Tests requests from pages of other origins: which origins are allowed, which headers browsers get, and that cookies
+//! give no access.
 
 use bytes::Bytes;
 use http::{Method, StatusCode};

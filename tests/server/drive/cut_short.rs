@@ -1,4 +1,4 @@
-//! Uploads whose bodies end early, in every protocol: none may become a file.
+//! Tests uploads whose bodies end early, in every protocol. None of them may become a file.
 
 use bytes::Bytes;
 use http::Method;
@@ -17,11 +17,11 @@ const HALF: &[u8] = b"half of another";
 /// How an incomplete body ends.
 #[derive(Clone, Copy, Debug)]
 enum Truncation {
-    /// After fewer bytes than Content-Length announced.
+    /// The body ends after fewer bytes than Content-Length announced.
     Length,
-    /// Without the last chunk.
+    /// The body ends without the last chunk.
     Chunks,
-    /// With RST_STREAM and NO_ERROR, as Envoy sends it when its client leaves.
+    /// The body ends with RST_STREAM and NO_ERROR, as Envoy sends when its client disconnects.
     Reset,
 }
 
@@ -34,7 +34,7 @@ struct Upload {
     before: String,
 }
 
-/// One upload for each protocol, and a good file in `folder` that it would replace.
+/// Returns one upload for each protocol, and stores in `folder` the intact files that they would replace.
 async fn uploads(ana: &Client<'_>, folder: &str) -> Vec<Upload> {
     let mut ids = Vec::new();
     for name in ["media", "parts", "session", "google", "google-parts", "dropbox", "finish", "tus", "shared"] {

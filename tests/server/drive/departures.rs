@@ -16,7 +16,7 @@ fn voters(group: &Value) -> Vec<u64> {
     group["voters"].as_array().unwrap().iter().map(|voter| voter.as_u64().unwrap()).collect()
 }
 
-/// Creates spaces until one is in a group with other voters than `avoided`. Returns its name and its voters.
+/// Creates spaces until one is in a group whose voters differ from `avoided`. Returns its name and its voters.
 fn create_space_apart(node: &Node, avoided: &[u64]) -> (String, Vec<u64>) {
     let groups = node.admin_json(&["group", "list"])["groups"].take();
     for number in 0..50 {

@@ -10,10 +10,10 @@ use crate::node::Node;
 
 pub struct Operation {
     pub method: Method,
-    /// With placeholders: `/files/upload/{session}`.
+    /// The path with placeholders, such as `/files/upload/{session}`.
     pub path: String,
     pub query: Vec<Field>,
-    /// Of the JSON document in the body. Empty if the body is something else.
+    /// The fields of the JSON document in the body. It is empty if the body is not JSON.
     pub document: Vec<Field>,
 }
 
@@ -22,7 +22,8 @@ pub struct Field {
     pub is_required: bool,
 }
 
-/// Every operation that accepts `proof`: those that require it, or with `or_without` those that do not.
+/// Returns the operations that accept the credentials `proof`: those that require them, or with `or_without`, those for
+/// which they are optional.
 pub async fn operations(node: &Node, proof: &str, or_without: bool) -> Vec<Operation> {
     let nobody = Client { node, token: String::new() };
     let api = nobody.send(Method::GET, "/docs/openapi.json", &[], Bytes::new()).await.ok();

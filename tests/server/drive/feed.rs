@@ -12,7 +12,8 @@ use crate::node::Node;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// The pages of a listing with changes in between, and then the changes, add up to the state at the end.
+/// Applying the pages of a listing, between which the drive changes, and then the later changes must give the final
+/// state.
 #[tokio::test]
 async fn a_listing_and_its_changes_are_the_state() {
     let node = Node::start(&[]);

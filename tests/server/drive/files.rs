@@ -1,4 +1,4 @@
-//! Files: written, read, kept as revisions.
+//! Tests writing and reading files, and their revisions.
 
 use bytes::Bytes;
 use http::Method;

@@ -1,4 +1,4 @@
-//! Finding files again: activity, stars, and the conditions of a search.
+//! Tests the ways to find files: activity, stars, and the conditions of a search.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -96,7 +96,7 @@ async fn a_star_stays_with_its_entry() {
     ana.call("/files/undelete", json!({ "trashed": deleted["trashed"] })).await.ok();
     assert_eq!(starred().await, ["/g/", "/g/a", "/b"]);
 
-    // Nextcloud's clients call it a favourite.
+    // Nextcloud's clients call a star a favourite.
     let dav = async |method: &str, name: &str, element: &str, inner: &str| {
         let body = format!(r#"<{element} xmlns="DAV:" xmlns:oc="http://owncloud.org/ns">{inner}</{element}>"#);
         let method = Method::from_bytes(method.as_bytes()).unwrap();

@@ -45,7 +45,7 @@ async fn folders_move_copy_and_come_back_whole() {
     assert_eq!(ana.paths("").await, ["/a (1)/", "/a (1)/B/", "/a (1)/B/2.txt", "/a (1)/B/3.txt"]);
 }
 
-/// A program cannot delete files that were added to a folder after it last looked.
+/// A client cannot delete files that were added to a folder after it last read the folder.
 #[tokio::test]
 async fn a_folder_is_deleted_as_it_was_seen() {
     let node = Node::start(&[]);

@@ -1,5 +1,5 @@
-//! A proxy in front of a node that forwards only a given number of bytes until it is opened. So a program cannot finish
-//! its transfer before the test has seen it begin.
+//! A proxy in front of a node that forwards only a given number of bytes until it is opened. It keeps a client from
+//! finishing its transfer before the test has seen it begin.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -18,7 +18,7 @@ struct Flow {
 }
 
 impl LimitedProxy {
-    /// Starts a proxy that is open. `node`: `host:port`.
+    /// Starts a proxy without a limit. `node` is the target as `host:port`.
     pub fn to(node: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let node = node.to_owned();

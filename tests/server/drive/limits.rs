@@ -8,7 +8,7 @@ use super::client::Client;
 use crate::node::Node;
 use crate::until::until;
 
-/// More than fits into all sockets and buffers between a disk and a client.
+/// A size that exceeds all sockets and buffers between a disk and a client.
 const LARGE_BYTES: usize = 48 << 20;
 
 #[tokio::test]

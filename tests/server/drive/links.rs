@@ -91,7 +91,7 @@ async fn a_link_shows_what_was_shared_and_nothing_else() {
     let stolen = json!({ "path": "", "cursor": elsewhere["cursor"] }).to_string();
     assert_eq!(visitor.send(Method::POST, "/list", &[], stolen.into()).await.error(), (410, "cursor_reset".into()));
 
-    // The folder is shared, not its path: the link follows it.
+    // The link refers to the folder, not to its path, so it follows a move.
     ana.call("/files/move", json!({ "from": "/shared", "to": "/moved" })).await.ok();
     ana.put("/shared/secret.txt", "", b"secret").await.ok();
     assert_eq!(visitor.paths("").await, ["/a.txt", "/sub"]);
@@ -181,7 +181,7 @@ async fn a_password_is_asked_for_and_cannot_be_guessed() {
     for _ in 0..10 {
         assert_eq!(other.unlock("wrong").await.error().0, 403);
     }
-    // One more attempt is allowed every thirty seconds, on a slow machine perhaps this one.
+    // One more attempt is allowed every thirty seconds, so on a slow machine the next attempt may still be allowed.
     until("visitors have to wait", async || other.unlock("wrong").await.error().0 == 429).await;
     assert_eq!(other.unlock("another one").await.error(), (429, "too_many_attempts".into()));
 }
@@ -225,7 +225,7 @@ async fn a_link_ends_with_its_time_its_downloads_and_its_owner() {
     assert_eq!(forged.list("").await.error(), (404, "not_found".into()));
 }
 
-/// Access is checked for each piece: a changed password or a revoked link applies to the next one.
+/// Access is checked for each piece, so a changed password or a revoked link applies to the next piece.
 #[tokio::test]
 async fn a_visitor_sends_a_large_file_in_pieces() {
     let node = Node::start(&[]);
@@ -239,7 +239,7 @@ async fn a_visitor_sends_a_large_file_in_pieces() {
     assert_eq!((first.status.as_u16(), first.header("range")), (308, "bytes=0-4999999"));
     assert_eq!(ana.call("/files/metadata", json!({ "path": "/f/sub/big.bin" })).await.error().0, 404);
 
-    // An upload belongs to its link: other links do not accept it, and this one does not accept the owner's.
+    // An upload belongs to its link. Other links do not accept it, and this link does not accept the owner's uploads.
     let other = Visitor::for_link(&node, &share(&ana, json!({ "path": "/f", "role": "edit" })).await);
     let id = session.rsplit_once('/').unwrap().1;
     let elsewhere = format!("{}/upload/{id}", other.base);

@@ -1,4 +1,4 @@
-//! A program that deletes most of a drive is held, in every protocol, until the owner decides.
+//! Tests that a client which deletes most of a drive is blocked, in every protocol, until the owner decides.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::client::Client;
 use crate::node::Node;
 
-/// Folders of 51 entries each.
+/// The number of folders, each of which has 51 entries.
 const FOLDERS: usize = 27;
 
 async fn fill(ana: &Client<'_>) {

@@ -75,7 +75,7 @@ async fn a_shared_folder_has_what_roles_allow() {
     let too_many = vec!["/desk"; 101];
     assert_eq!(ana.call("/members/count", json!({ "paths": too_many })).await.error(), because(400, "invalid"));
 
-    // A viewer.
+    // The member is a viewer.
     assert_eq!(member.paths().await, ["/a.txt"]);
     assert_eq!(member.get("/a.txt").await.body, "a");
     assert_eq!(member.put("/new.txt", "", b"new").await.error(), because(403, "denied"));
@@ -83,7 +83,7 @@ async fn a_shared_folder_has_what_roles_allow() {
     let history = member.call("list_revisions", json!({ "path": "/a.txt" })).await;
     assert_eq!(history.error(), because(403, "denied"));
 
-    // An editor.
+    // The member becomes an editor.
     let_in(&ana, "/desk/plans", "ben", "editor").await;
     member.put("/a.txt", "&mode=overwrite", b"by ben").await.ok();
     member.call("create_folder", json!({ "path": "/sub" })).await.ok();
@@ -120,7 +120,7 @@ async fn a_shared_folder_has_what_roles_allow() {
     assert_eq!(member.get("/sub/b.txt").await.error(), because(404, "not_found"));
 }
 
-/// Ids, roots, cursors and uploads are no secrets: knowing them must not give access.
+/// Ids, roots, cursors and upload sessions are not secrets, so knowing them must not give access.
 #[tokio::test]
 async fn nobody_gets_further_than_they_were_let_in() {
     let node = Node::start(&[]);
@@ -133,7 +133,7 @@ async fn nobody_gets_further_than_they_were_let_in() {
     let member = enter(&ben, "in").await;
     let secret = ana.call("/files/metadata", json!({ "path": "/secret.txt" })).await.ok()["id"].clone();
 
-    // An editor who knows ids of entries outside the folder.
+    // An editor knows the ids of entries outside the folder.
     for (operation, argument) in [
         ("metadata", json!({ "id": secret })),
         ("download", json!({ "id": secret })),
@@ -170,7 +170,7 @@ async fn nobody_gets_further_than_they_were_let_in() {
     let presigned = ben.call(&format!("/files/upload?uploadType=presigned&root={root}"), presigned).await;
     assert_eq!(presigned.error(), because(403, "denied"), "the URLs would be signed with ana's key");
 
-    // A user who was never a member, but has the root, a cursor, and an upload.
+    // A user who was never a member knows the root, a cursor and an upload session.
     let stranger = Member { client: &eve, root: root.clone() };
     let cursor = member.call("list", json!({})).await.ok()["cursor"].clone();
     let begin = format!("/files/upload?uploadType=resumable&root={root}");
@@ -182,7 +182,7 @@ async fn nobody_gets_further_than_they_were_let_in() {
         assert_eq!(stranger.call(operation, argument).await.error(), because(404, "not_found"), "{operation}");
     }
     assert_eq!(eve.put_piece(&session, b"eve", 0, 3).await.error(), because(404, "not_found"));
-    // Without the root, the upload would go into one's own drive, or into the owner's root.
+    // Without the root, the upload would go into the caller's own drive, or into the owner's root.
     let bare = session.split('?').next().unwrap();
     for client in [&ana, &ben] {
         assert_eq!(client.put_piece(bare, b"ben", 0, 3).await.error(), because(404, "not_found"));
@@ -192,7 +192,7 @@ async fn nobody_gets_further_than_they_were_let_in() {
         because(410, "cursor_reset")
     );
 
-    // An editor who loses the role in the middle of an upload.
+    // An editor loses the role in the middle of an upload.
     let_in(&ana, "/in", "eve", "editor").await;
     assert_eq!(
         eve.put_piece(&session, b"eve", 0, 3).await.error(),
@@ -231,8 +231,8 @@ async fn members_hear_of_changes_and_of_nothing_else() {
         changes["entries"].as_array().unwrap().iter().map(|entry| (&entry["type"], &entry["path"])).collect();
     assert_eq!(changes, [(&json!("file"), &json!("/b.txt")), (&json!("removed"), &json!("/a.txt"))]);
 
-    // Once a folder has left the shared one, its changes are not reported either: the request fails before anything
-    // changes.
+    // Once a subfolder has been moved out of the shared folder, its changes are not reported either. The request fails
+    // without waiting for a change.
     ana.put("/in/sub/deep/c.txt", "", b"c").await.ok();
     let cursor = member.call("list", json!({ "path": "/sub/deep" })).await.ok()["cursor"].clone();
     ana.call("/files/move", json!({ "from": "/in/sub", "to": "/sub" })).await.ok();

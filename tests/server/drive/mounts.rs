@@ -1,4 +1,4 @@
-//! Shares in WebDAV: the matrix of who may do what, and what sync clients rely on.
+//! Tests shares in WebDAV: the matrix of who may do what, and the behaviour that sync clients rely on.
 
 use bytes::Bytes;
 use http::Method;
@@ -23,14 +23,15 @@ impl<'n> Dav<'n> {
         Self { name, client: Client::for_user(node, name).await }
     }
 
-    /// `~` stands for the folder of what ana shares, and `@` for the folders beside `files`.
+    /// Expands a path into a URL. `~` stands for the folder with ana's shares, and `@` for the collections beside
+    /// `files`.
     fn url(&self, path: &str) -> String {
         let (kind, path) =
             path.strip_prefix('@').map_or(("files", path), |path| path.split_at(path.find('/').unwrap()));
         format!("/remote.php/dav/{kind}/{}{}", self.name, path.replace('~', &format!("{SHARED}/ana")))
     }
 
-    /// `line` is a method, a path, and perhaps a destination.
+    /// Sends a request. `line` has a method, a path, and optionally a destination.
     async fn with(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
         let words: Vec<&str> = line.split(' ').collect();
         let to = words.get(2).map(|to| self.url(to));
@@ -55,7 +56,7 @@ impl<'n> Dav<'n> {
         self.ask(line).await.status.as_u16()
     }
 
-    /// The values of a property: of the entry, and of those in it.
+    /// Returns the values of a property for an entry and for its children.
     async fn values(&self, path: &str, name: &str) -> Vec<String> {
         let (space, prefix) = if ["getetag", "displayname"].contains(&name) { ("DAV:", "d") } else { (OWNCLOUD, "oc") };
         let asked = format!(r#"<propfind xmlns="DAV:"><prop><{name} xmlns="{space}"/></prop></propfind>"#);
@@ -100,7 +101,7 @@ async fn the_matrix_of_roles() {
         ana.client.call("/members/remove", json!({ "path": path, "user": "former" })).await.ok();
     }
 
-    // For a stranger and a former member, a viewer, an editor.
+    // The statuses are for a non-member or former member, a viewer, and an editor.
     for (line, [outsider, viewer, editor]) in [
         ("PROPFIND ~", [404, 207, 207]),
         ("PROPFIND ~/in", [404, 207, 207]),
@@ -290,7 +291,7 @@ async fn the_root_tells_of_each_change_in_a_share_and_of_no_other() {
     assert!(has_changed().await);
     assert_eq!(ben.values("~/in/sub", "permissions").await, ["SGDNVCK", "SGDNVW", "SGDNVW"]);
 
-    // The same name twice, and the same entry twice.
+    // Share a second entry with the same name, and a file that is already inside a share.
     ana.share("/y/IN", "ben", "viewer").await;
     ana.share("/x/in/sub/a", "ben", "editor").await;
     let second = format!("IN ({})", ana.values("/y/IN", "fileid").await[0]);
@@ -302,7 +303,7 @@ async fn the_root_tells_of_each_change_in_a_share_and_of_no_other() {
     let received = &ben.client.send(Method::GET, received, &[], Bytes::new()).await.ok()["ocs"]["data"][2];
     assert_eq!([&received["path"], &received["uid_owner"]], ["/Shared with me/ana/a", "ana"]);
 
-    // An entry of the user's own is never hidden.
+    // A user's own entry is never hidden by the folder of shares.
     ben.has(&["/shared%20with%20me/mine"]).await;
     assert_eq!(ben.values("/", "displayname").await, ["", "Shared with me (2)", "shared with me"]);
     assert_eq!(ben.status(&format!("GET {SHARED}/mine")).await, 200);
@@ -424,7 +425,7 @@ async fn chunks_and_moves_respect_the_owner() {
         assert_eq!(used().await["ocs"]["data"]["quota"]["used"], 0);
     }
 
-    // The copy would lie in the source, so deleting that would take both.
+    // The copy would be inside the source, so deleting the source would delete both.
     let before = ana.client.paths("").await;
     assert_eq!(ben.status("MOVE ~/in/sub ~/sub/deeper").await, 412);
     ben.has(&["/mine/small"]).await;

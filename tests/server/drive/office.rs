@@ -1,4 +1,4 @@
-//! Office files: what an editor can do with its token, and that its saves overwrite nothing that it has not seen.
+//! Tests office files: what an editor can do with its token, and that its saves overwrite nothing that it has not seen.
 
 use std::collections::HashMap;
 
@@ -20,7 +20,7 @@ const DISCOVERY: &str = r#"<wopi-discovery><net-zone><app>
     <action name="view" ext="pages" urlsrc="https://office.example/view?"/>
     </app></net-zone></wopi-discovery>"#;
 
-/// Starts a node whose editor has nothing but its discovery document.
+/// Starts a node with a mock editor that serves only its discovery document.
 async fn with_editor() -> Node {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let setting = format!("office.url=http://{}", listener.local_addr().unwrap());
@@ -70,7 +70,7 @@ impl<'n> Open<'n> {
         get(&self.editor, &format!("{}{rest}?access_token={}", self.source, self.token)).await
     }
 
-    /// Returns the status. `header` carries the time of the revision that the editor has.
+    /// Saves the document and returns the status. `header` carries the timestamp of the revision that the editor has.
     async fn save(&mut self, header: &str, text: &'static str) -> u16 {
         let address = format!("{}/contents?access_token={}", self.source, self.token);
         let headers = [("x-wopi-override", "PUT"), (header, &self.timestamp)];
@@ -82,7 +82,7 @@ impl<'n> Open<'n> {
     }
 }
 
-/// The contents of all files, in the order of their texts.
+/// Returns the contents of all files, sorted.
 async fn contents(client: &Client<'_>) -> Vec<String> {
     let mut all = Vec::new();
     for path in client.paths("").await.into_iter().filter(|path| !path.ends_with('/')) {
@@ -118,7 +118,7 @@ async fn a_save_replaces_only_what_the_editor_has_seen() {
     let before = open.timestamp.clone();
     assert_eq!(open.save(ONLYOFFICE, "third").await, 200);
     assert_eq!(open.get("").await.text_of("LastModifiedTime"), open.timestamp);
-    // The answer was lost.
+    // Repeat the save as if its response had been lost.
     open.timestamp = before;
     assert_eq!(open.save(ONLYOFFICE, "third").await, 200);
     assert_eq!(contents(&ana).await, ["third"]);
@@ -131,7 +131,7 @@ async fn a_save_replaces_only_what_the_editor_has_seen() {
     assert_eq!(open.save("x-no-time", "forced").await, 200);
     assert_eq!(contents(&ana).await, ["copy: fifth", "copy: forced", "of the laptop"]);
 
-    // OnlyOffice fills an empty file before it knows a time.
+    // OnlyOffice saves into an empty file before it knows a timestamp.
     ana.put("/new.odt", "", b"").await.ok();
     assert_eq!(Open::new(&ana, "path=/new.odt").await.save("x-no-time", "blank").await, 200);
     assert_eq!(ana.get("/new.odt").await.text(), "blank");

@@ -39,7 +39,7 @@ async fn pieces_in_any_order_make_a_file_once_also_over_a_crash() {
         );
         assert_eq!((last.status.as_u16(), last.header("range")), (308, ""));
         assert_eq!(third.status.as_u16(), 308);
-        // Repeated, as if the response had been lost.
+        // Repeat the piece, as if the response had been lost.
         assert_eq!(ana.put_piece(&session, &bytes, 5 * BLOCK, BYTES).await.status.as_u16(), 308);
         (at_any_node(&session), ana.token)
     };

@@ -1,4 +1,4 @@
-//! What Nextcloud's apps for phones ask for: previews, the gallery's search, and favourites.
+//! Tests the requests of Nextcloud's phone apps: previews, the gallery's search, and favourites.
 
 use std::io::Cursor;
 
@@ -45,7 +45,7 @@ fn values(answer: &Answer, name: &str) -> String {
     answer.text().split(&begin).skip(1).map(|rest| rest.split('<').next().unwrap()).collect::<Vec<_>>().join(",")
 }
 
-/// Ana has three pictures of the years 2001 to 2008 and a text, and shares `/trip` with ben.
+/// Creates two users. Ana has three pictures from the years 2001 to 2008 and a text file, and shares `/trip` with ben.
 async fn ana_and_ben(node: &Node) -> (Client<'_>, Client<'_>) {
     let ana = Client::for_user(node, "ana").await;
     let ben = Client::for_user(node, "ben").await;
@@ -164,7 +164,7 @@ async fn strangers_and_former_members_get_nothing() {
     let by_id = async |client: &Client<'_>, route: &str, id: &str| {
         ask(client, "GET", &format!("/index.php/{route}/preview?fileId={id}"), &[], Vec::new()).await.status
     };
-    // The trash and the stars are the owner's, even for a member.
+    // The trash and the stars belong to the owner, so even a member cannot use them.
     for id in shared.split(',') {
         assert_eq!(by_id(&ben, "apps/files_trashbin", id).await, 403);
     }

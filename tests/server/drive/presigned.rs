@@ -1,4 +1,4 @@
-//! `uploadType=presigned`: the parts of a file go to S3, and the URL is the only credential.
+//! Tests `uploadType=presigned`, in which the parts of a file are sent to S3 and the URL is the only credential.
 
 use std::time::Duration;
 
@@ -94,7 +94,7 @@ async fn what_is_given_up_takes_no_part_and_what_does_not_fit_is_not_begun() {
         ana.call(UPLOAD, asked)
     };
 
-    // As in any other upload, a file with this name is noticed at the end.
+    // As in any other upload, a conflict with an existing file is detected at the end.
     let add = begin(json!({})).await.ok();
     assert_eq!(put(&node, &url(&add, 1), b"0123456789").await.status, 200);
     let path =

@@ -17,7 +17,7 @@ async fn status(client: &Client<'_>, session: &str) -> Answer {
     client.send(Method::PUT, session, &[("content-range", &format!("bytes */{BYTES}"))], Bytes::new()).await
 }
 
-/// How many bytes are stored.
+/// Returns how many bytes of the upload are stored.
 async fn stored(client: &Client<'_>, session: &str) -> usize {
     let answer = status(client, session).await;
     answer.header("range").strip_prefix("bytes=0-").map_or(0, |last| last.parse::<usize>().unwrap() + 1)
@@ -41,7 +41,7 @@ async fn pieces_make_a_file_once() {
     assert_eq!(gap.json()["error"]["expected_offset"], 6_000_000);
     let made = ana.put_piece(&session, &bytes, 6_000_000, BYTES).await.ok();
     assert_eq!(made["size"].as_u64(), Some(BYTES as u64));
-    // The response may have been lost, so it is repeated.
+    // The response may have been lost, so a repeated request gets it again.
     assert_eq!(status(&ana, &session).await.ok()["rev"], made["rev"]);
     assert_eq!(ana.put_piece(&session, &bytes, 6_000_000, BYTES).await.ok()["rev"], made["rev"]);
     assert_eq!(&ana.get("/big.bin").await.body[..], &bytes[..]);

@@ -1,4 +1,4 @@
-//! A drive is rewound to an earlier state, over HTTPS and after a restart.
+//! Tests rewinding a drive to an earlier state, over HTTPS and after a restart.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use super::client::Client;
 use crate::node::Node;
 
-/// Requests have times in milliseconds: the pauses keep events clearly before or after the returned one.
+/// Returns the current time. Times have a resolution of milliseconds, so the pauses keep other events clearly before or
+/// after it.
 async fn moment() -> String {
     tokio::time::sleep(Duration::from_millis(20)).await;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();

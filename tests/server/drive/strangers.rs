@@ -1,5 +1,5 @@
-//! Access to the drive: every route is requested by everybody who must not use it. The routes are read from what is
-//! served: the description of the API, and the tables of the compatible protocols. Expiry is tested with the code that
+//! Tests access to the drive: every route is requested by everybody who must not use it. The routes are read from the
+//! API's description and from the routing tables of the compatible protocols. Expiry is tested with the code that
 //! checks credentials (`services::accounts::access`), and the routes of accounts in `accounts::matrix`.
 
 use std::time::Duration;
@@ -15,9 +15,9 @@ use crate::node::Node;
 
 const DROPBOX: &str = include_str!("../../../src/api/drive/compat/dropbox.rs");
 const GOOGLE: &str = include_str!("../../../src/api/drive/compat/google.rs");
-/// Routes without a token: their responses are public, or the URL or cursor is the credential.
+/// The routes that need no token, because their responses are public or because the URL or cursor is the credential.
 const OPEN: [&str; 3] = ["/discovery/v1/apis/drive/v3/rest", "/t/{link}", "/2/files/list_folder/longpoll"];
-/// Operations that cannot name anything of another user.
+/// The operations that cannot refer to anything of another user.
 const OF_ONESELF: [(Method, &str); 10] = [
     (Method::GET, "/account"),
     (Method::POST, "/files/create_folder"),
@@ -30,14 +30,14 @@ const OF_ONESELF: [(Method, &str); 10] = [
     (Method::POST, "/shared/list"),
     (Method::POST, "/transfers/list"),
 ];
-/// Optional fields that are set. The last two give an update something to change.
+/// The optional fields that requests set. The last two give an update something to change.
 const SET_IF_OPTIONAL: [&str; 4] = ["id", "trashed", "label", "password"];
 const SECRET: &[u8] = b"of ana alone";
 
-/// The path has placeholders: `/files/upload/{session}`.
+/// A method and a path with placeholders, such as `/files/upload/{session}`.
 type Route = (Method, String);
 
-/// The routes in source text like `.route("/drive/v3/files", get(files::list).post(files::create))`.
+/// Extracts the routes from source text like `.route("/drive/v3/files", get(files::list).post(files::create))`.
 fn door(source: &str) -> Vec<Route> {
     let methods = [("get(", Method::GET), ("post(", Method::POST), ("put(", Method::PUT), ("patch(", Method::PATCH)];
     let methods = methods.into_iter().chain([("delete(", Method::DELETE)]);
@@ -51,7 +51,7 @@ fn door(source: &str) -> Vec<Route> {
     routes
 }
 
-/// Everything that ana has, by all ids that another user could know.
+/// Everything that ana has, with all its ids that another user could know.
 struct Things {
     file: Value,
     trashed: Value,
@@ -100,8 +100,8 @@ impl Things {
             .replace("{rev}", &text(&self.file["rev"]))
     }
 
-    /// The path with its query, and the document, of a request that refers to something of ana's. Documents refer to an
-    /// entry by its id if they can, and queries by its path.
+    /// Returns the path with its query, and the document, of a request that refers to something that ana owns.
+    /// Documents refer to an entry by its id if they can, and queries refer to it by its path.
     fn request(&self, operation: &Operation) -> (String, Map<String, Value>) {
         let has_id = operation.document.iter().any(|field| field.name == "id");
         let in_query = operation.query.iter().filter(|field| field.is_required || field.name == "path");
@@ -183,7 +183,7 @@ async fn every_route_asks_for_a_proof() {
         ("a revoked token", over.token.clone()),
         ("a token of nobody", "ona_nobody".to_owned()),
     ];
-    // Only one of the forged tokens for each route, because clients with many wrong tokens have to wait.
+    // Try only one of the forged tokens for each route, because clients that send many wrong tokens are throttled.
     for ((method, path), forged) in routes.iter().zip(forged.iter().cycle()) {
         for (name, token) in [&("nobody", String::new()), forged] {
             let stranger = Client { node: &node, token: token.clone() };
@@ -220,7 +220,7 @@ async fn nobody_gets_at_a_tree_that_is_not_theirs() {
         let (path, document) = things.request(operation);
         let body = if document.is_empty() { String::new() } else { Value::from(document.clone()).to_string() };
         let told = bob.send(method.clone(), &path, &[], body.clone().into()).await;
-        // 410, because the cursor is not bob's.
+        // A cursor gets 410, because it is not bob's.
         let expected = if path.contains("cursor=") || document.contains_key("cursor") { 410 } else { 404 };
         assert_eq!(
             told.status.as_u16(),
@@ -232,7 +232,7 @@ async fn nobody_gets_at_a_tree_that_is_not_theirs() {
 
         let within = format!("{path}{}root={}", if path.contains('?') { '&' } else { '?' }, things.root);
         let told = bob.send(method.clone(), &within, &[], body.into()).await;
-        // 400, because the operation does not support shared folders.
+        // The status is 400 if the operation does not support shared folders.
         assert!(matches!(told.status.as_u16(), 400 | 404), "{method} {within}: {:?}", told.body);
     }
     assert_eq!(bob.paths("").await, Vec::<String>::new());

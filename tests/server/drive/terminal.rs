@@ -1,4 +1,4 @@
-//! `onggi drive`: `put` and `get` of a large file are killed and repeated; the trash and links.
+//! Tests `onggi drive`: `put` and `get` of a large file that are killed and repeated, the trash, and links.
 
 use std::fs;
 use std::io::Write;
@@ -19,10 +19,10 @@ use crate::sync::machine::Machine;
 const PIECE: usize = 16 << 20;
 const BYTES: usize = 5 * PIECE + 5;
 const WAIT_MAX: Duration = Duration::from_secs(120);
-/// A few pieces, but not the whole file.
+/// Enough bytes for a few pieces, but not for the whole file.
 const LET_THROUGH_BYTES: usize = 3 * PIECE;
 
-/// Runs the command until `begun` and kills it. The proxy keeps it from finishing earlier.
+/// Runs the command until `begun` returns true, and kills it. The proxy keeps it from finishing earlier.
 fn kill_once(proxy: &LimitedProxy, machine: &Machine, arguments: &[&str], begun: impl Fn() -> bool) {
     proxy.let_through(LET_THROUGH_BYTES);
     let mut command = machine.command();
@@ -133,7 +133,7 @@ async fn a_large_file_whose_name_is_taken_is_sent_once_at_most() {
     refused("/taken");
     assert_eq!(memory(&machine), None, "no upload was begun");
 
-    // The name is taken during the upload.
+    // Another file takes the name during the upload.
     let (memory, session) = kill_upload(&proxy, &machine, &["put", local, "--to", "/"]);
     ana.put("/big.bin", "", b"another").await.ok();
     for first in (0..BYTES).step_by(PIECE) {

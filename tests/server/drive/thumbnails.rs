@@ -1,4 +1,4 @@
-//! Thumbnails: what they show, who gets them, and what the processes that make them cannot do.
+//! Tests what thumbnails show, who gets them, and the sandbox of the processes that render them.
 
 use std::io::Cursor;
 use std::os::unix::fs::PermissionsExt;
@@ -26,7 +26,7 @@ fn encoded(picture: impl Into<DynamicImage>, format: ImageFormat) -> Vec<u8> {
     bytes.into_inner()
 }
 
-/// The left half is red, the right one blue.
+/// Returns a picture whose left half is red and whose right half is blue.
 fn flag(width: u32, format: ImageFormat) -> Vec<u8> {
     encoded(RgbImage::from_fn(width, width / 2, |x, _| if x < width / 2 { RED } else { BLUE }), format)
 }
@@ -35,7 +35,7 @@ async fn get(client: &Client<'_>, address: &str) -> Answer {
     client.send(Method::GET, address, &[], Bytes::new()).await
 }
 
-/// The size, and the colours near the first and the last corner.
+/// Describes a thumbnail by its size and by the colours near its first and last corners.
 fn seen(answer: &Answer) -> String {
     assert_eq!(answer.status, 200, "{:?}", answer.body);
     let format = ImageFormat::from_mime_type(answer.header("content-type")).unwrap();
@@ -142,7 +142,7 @@ async fn a_kept_thumbnail_needs_the_rights_of_its_file() {
     assert_eq!(get(&ana, &format!("/files/thumbnail?{outside}")).await.status, 404);
 }
 
-/// Whether the answer says that this machine cannot confine programs.
+/// Returns whether the response says that this machine cannot sandbox programs.
 fn lacks_landlock(answer: &Answer) -> bool {
     let lacks = answer.status == 409 && answer.text().contains("Landlock");
     if lacks {
@@ -186,7 +186,7 @@ async fn pdfs_and_videos_show_their_beginning() {
     assert_eq!(get(&ana, "/files/thumbnail?path=/list.mp4").await.error(), (409, "no_thumbnail".into()));
 }
 
-/// `flag` of 600 pixels, as `heif-enc` writes it.
+/// The `flag` picture with a width of 600 pixels, as `heif-enc` encodes it.
 const HEIC: &str = "\
     AAAAHGZ0eXBoZWljAAAAAG1pZjFoZWljbWlhZgAAAURtZXRhAAAAAAAAACFoZGxyAAAAAAAAAABwaWN0AAAAAAAAAAAAAAAAAAAAAA5waXRtAA\
     AAAAABAAAAImlsb2MAAAAAREAAAQABAAAAAAFoAAEAAAAAAAAAlQAAACNpaW5mAAAAAAABAAAAFWluZmUCAAAAAAEAAGh2YzEAAAAAxGlwcnAA\
@@ -228,7 +228,7 @@ async fn a_program_gets_the_bytes_and_nothing_else() {
     std::fs::set_permissions(at("pdftoppm"), std::fs::Permissions::from_mode(0o755)).unwrap();
     let mut command = server(&at("data"));
     command.env("PATH", directory.path()).env("OF_THE_SERVER", "a secret");
-    // With less memory, a thumbnail gets less.
+    // Fix the node's memory limit, because a lower limit would reduce the memory of a thumbnail's process.
     command.env("ONGGI_MEMORY_BYTES", "64GiB");
     command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);
     let node = Node::run(command, &at("data"));

@@ -1,5 +1,5 @@
-//! `onggi drive put` and `get` of files that change meanwhile, have their own dates, exist already, or cannot be
-//! stored.
+//! Tests `onggi drive put` and `get` with files that change during the transfer, have their own modification times,
+//! exist already, or cannot be stored.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, PermissionsExt, symlink};
@@ -38,7 +38,7 @@ pub fn date_of(told: &Value) -> SystemTime {
     OffsetDateTime::parse(told.as_str().unwrap(), &Rfc3339).unwrap().into()
 }
 
-/// Runs the command while `write` is called again and again.
+/// Runs the command while `write` is called repeatedly.
 fn run_while(machine: &Machine, arguments: &[&str], mut write: impl FnMut(u64) + Send) -> Done {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -101,7 +101,7 @@ async fn sync_stores_no_mixture_of_a_file_that_is_being_written() {
     let machine = Machine::for_user(&node, "ana", "laptop");
     let file = File::create(machine.at("machine.img")).unwrap();
     file.set_len(BYTES).unwrap();
-    // Sync waits a minute for a file to come to rest, so the writing ends earlier.
+    // Sync waits up to a minute for a file to stop changing, so the writes end before that.
     let done = run_while(&machine, &["sync", machine.dir().to_str().unwrap(), "/Docs", "--once"], |number| {
         if number <= 1000 {
             file.write_all_at(&number.to_be_bytes(), 0).unwrap();
@@ -148,7 +148,7 @@ async fn a_download_has_its_own_date_and_replaces_nothing_unasked() {
     assert_eq!(fs::read(&got).unwrap(), b"picture");
     assert_eq!(got.metadata().unwrap().permissions().mode() & 0o777, 0o600);
 
-    // A file without a date of its own gets that of its upload. An old revision has its own date.
+    // A file without its own modification time gets the time of its upload. An old revision keeps its own time.
     let revision = ana.call("/files/metadata", json!({ "path": "/photo.jpg" })).await.text_of("rev");
     let stored = ana.put("/photo.jpg", "&mode=overwrite", b"another").await.ok();
     assert_eq!(run(&machine, &[&get[..], &["--overwrite", "--rev", &revision]].concat()).error, Value::Null);

@@ -1,4 +1,4 @@
-//! Folders as one archive: a snapshot that is complete, or visibly incomplete.
+//! Tests the download of a folder as an archive, which is either a complete snapshot or visibly incomplete.
 
 use bytes::Bytes;
 use http::Method;
@@ -10,12 +10,12 @@ use super::links::{Visitor, share};
 use crate::answer::Answer;
 use crate::node::Node;
 
-/// More than fits into all sockets and buffers between a disk and a client.
+/// A size that exceeds all sockets and buffers between a disk and a client.
 const LARGE_BYTES: usize = 48 << 20;
-/// More files than are opened ahead of sending them.
+/// More files than the server opens ahead of sending them.
 const SMALL_FILES: usize = 20;
 
-/// Names and the beginnings of the contents, in order.
+/// Returns the name and the beginning of each member of an archive, in order.
 fn members(archive: &[u8]) -> Vec<(String, String)> {
     let archive = rawzip::ZipArchive::from_slice(archive).unwrap();
     let mut entries = archive.entries();

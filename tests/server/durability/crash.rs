@@ -1,5 +1,5 @@
-//! The node crashes under load, again and again, on one data directory. After each start everything that was
-//! acknowledged is there, nothing else is, and listings and counters agree.
+//! Crashes the node under load repeatedly, on one data directory. After each start, all acknowledged data must exist,
+//! no other data may exist, and listings and counters must agree.
 
 use std::path::Path;
 use std::time::Duration;
@@ -82,7 +82,7 @@ async fn nothing_acknowledged_is_lost_when_power_is() {
         if crash == Crash::PowerLoss {
             faults.cut_power();
             disk.lose_power();
-            // The process runs on for a while: its further writes must do no harm.
+            // The process keeps running for a while, and its further writes must do no harm.
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         node.kill();
@@ -168,11 +168,11 @@ impl Run {
         }
         verify(&node, &client, &mut self.writers, &self.races).await;
         self.at_work = self.writers.drain(..).map(|writer| tokio::spawn(writer.run(round))).collect();
-        // Sometimes the next crash comes at once: what the verification just read must stay.
+        // Sometimes the next crash comes immediately, and must not lose what the verification has just read.
         let load_ms = if self.random.random_ratio(1, 6) { 0 } else { self.random.random_range(100..2500) };
         tokio::time::sleep(Duration::from_millis(load_ms)).await;
         let ended = self.at_work.iter().filter(|writer| writer.is_finished()).count();
-        // A writer ends when a request fails: while the node is alive, none may.
+        // A writer ends when a request fails, which must not happen while the node is alive.
         assert_eq!(ended, 0, "round {round}: writers ended within {load_ms} ms, although the node was alive");
         (node, faults)
     }

@@ -1,4 +1,5 @@
-//! A full disk, whoever filled it: writes are refused, reads and deletes continue, and the node recovers by itself.
+//! Tests a full disk, whichever program filled it: writes are refused, reads and deletes continue, and the node
+//! recovers by itself.
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::error::SdkError;
@@ -37,7 +38,8 @@ async fn a_full_disk_refuses_writes_reads_on_deletes_and_recovers() {
     }
     let ana = DriveClient::for_user(&node, "ana").await;
     ana.put("/before.txt", "", b"before").await.ok();
-    // With less than 768 MiB free, nothing is stored or copied; the space from there down to 512 MiB is for deletes.
+    // With less than 768 MiB free, nothing is stored or copied. The space from there down to 512 MiB is reserved for
+    // deletes.
     let ballast = disk.path().join("ballast");
     allocate(&ballast, free_bytes(&disk) - (700 << 20));
     until("writes are refused", async || put(&client, "probe", Piece { seed: 0, bytes: 10 }).await == 507).await;
@@ -74,7 +76,7 @@ async fn a_full_disk_refuses_writes_reads_on_deletes_and_recovers() {
     });
     assert_eq!(put(&client, "refused", pieces[0]).await, 507);
     verify(&client, stay, 1).await;
-    // A write that finds no space has the disk opened again, which cuts off the requests that are running.
+    // A write that finds no space makes the node reopen the disk, which interrupts running requests.
     until("deletes are taken", async || delete(&client, "nothing").await == 200).await;
     verify(&patient(&client), stay, 1).await;
 
@@ -177,7 +179,8 @@ async fn a_start_without_a_journal_says_how_much_to_free() {
     verify(&Node::start_in(&data_dir, &FLAGS).s3_client(), &[], 0).await;
 }
 
-/// Of two voters, each is needed. The full one therefore takes every entry, and only the leader can refuse.
+/// With two voters, both are needed for a majority. The full follower therefore accepts every entry, and only the
+/// leader can refuse writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_free_space_spares_the_reserve_of_a_follower_that_it_needs() {
     let Some(disks) = (0..2).map(|_| Disk::new(2 << 30)).collect::<Option<Vec<Disk>>>() else { return };
@@ -251,7 +254,8 @@ fn status<T, E: std::fmt::Debug>(reply: Result<T, SdkError<E>>) -> u16 {
     }
 }
 
-/// Expects exactly these objects, apart from the one that the upload became, and this number of uploads.
+/// Checks that exactly these objects exist, apart from the object of the completed upload, and that there are `uploads`
+/// uploads.
 async fn verify(client: &Client, pieces: &[Piece], uploads: usize) {
     for piece in pieces {
         let reply = client.get_object().bucket(BUCKET).key(key(piece)).send().await.unwrap();

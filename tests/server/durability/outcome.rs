@@ -19,7 +19,7 @@ pub enum Outcome<T> {
     Unknown,
 }
 
-/// Faults of the node, announced before they begin.
+/// Flags with which the test announces a fault of the node before it begins.
 #[derive(Clone, Default)]
 pub struct FaultFlags(Arc<Flags>);
 
@@ -30,14 +30,14 @@ struct Flags {
 }
 
 impl FaultFlags {
-    /// After this, requests may fail.
+    /// Announces a fault. From now on, requests may fail.
     pub fn begin(&self) {
         self.0.has_begun.store(true, Ordering::SeqCst);
     }
 
-    /// After this, no reply counts: a machine without power sends none. This process runs on, and the kernel reports
-    /// success for a sync that is under way when ext4 is shut down, though nothing of it is kept
-    /// (docs/internals/testing.md).
+    /// Announces a power loss. Later replies do not count, because a machine without power sends none. The node's
+    /// process keeps running, and the kernel reports success for a sync that is in progress when ext4 is shut down,
+    /// although its data is lost (docs/internals/testing.md).
     pub fn cut_power(&self) {
         self.0.has_no_power.store(true, Ordering::SeqCst);
     }

@@ -10,7 +10,7 @@ pub struct Race {
     pub winner: Option<Value>,
     /// Values of requests without a reply.
     pub maybe: Vec<Value>,
-    /// A writer was told that the key exists.
+    /// Whether a writer got the response that the key exists.
     pub lost: bool,
 }
 
@@ -31,7 +31,7 @@ impl Races {
         self.0.lock().unwrap().keys().cloned().collect()
     }
 
-    /// Checks the value found after a restart, which then decides the race for ever.
+    /// Checks the value that is found after a restart. That value is the winner of the race from then on.
     pub fn verify(&self, key: &str, stored: Option<&[u8]>) {
         self.note(key, |race| {
             let found = stored.map(|stored| {

@@ -1,4 +1,4 @@
-//! Deleting gives space back on a full disk, with default settings.
+//! Tests that deletes reclaim space on a full disk, with default settings.
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart};
@@ -27,7 +27,7 @@ async fn fill(client: &Client, sizes: &[usize]) -> Vec<Piece> {
     stored
 }
 
-/// Waits until the disk has taken so many bytes more.
+/// Stores `bytes` more bytes, and retries until the disk has accepted them.
 async fn store_again(client: &Client, prefix: &str, bytes: usize) {
     for seed in 0..bytes.div_ceil(1 << 20) as u64 {
         let key = format!("{prefix}-{seed}");
@@ -55,7 +55,7 @@ async fn a_full_disk_takes_again_what_was_deleted_and_a_download_goes_on() {
     let client = node.s3_client();
     client.create_bucket().bucket(BUCKET).send().await.unwrap();
     allocate(&disk.path().join("ballast"), free_bytes(&disk) - RESERVE_BYTES - SPACE_BYTES);
-    // Far more than sockets and reading ahead hold, with a last part that lies in the metadata.
+    // The object is far larger than the socket buffers and the read-ahead, and its last part is stored inline.
     let film = Value([20 << 20, 20 << 20, 1000].map(|bytes| Piece { seed: bytes as u64, bytes }).into());
     put_in_parts(&client, "film", &film).await;
     let stored = fill(&client, &[40_000, 300_000, 1 << 20, 3 << 20]).await;
@@ -69,7 +69,7 @@ async fn a_full_disk_takes_again_what_was_deleted_and_a_download_goes_on() {
     store_again(&client, "first", gone.iter().map(|piece| piece.bytes).sum::<usize>() * 8 / 10).await;
     assert!(film.is(&download.body.collect().await.unwrap().into_bytes()));
 
-    // The film is still to be freed, which a restart must not forget.
+    // The film's data has not been freed yet, which a restart must not forget.
     assert!(node.terminate().success());
     let node = Node::start_in(&data_dir, &["--log", "error"]);
     let client = node.s3_client();

@@ -1,4 +1,4 @@
-//! Stored bytes as the seeds that generate them, so that a history of gigabytes fits in memory.
+//! Represents stored bytes by the seeds that generate them, so that a history of gigabytes fits in memory.
 
 use md5::{Digest, Md5};
 

@@ -1,5 +1,5 @@
-//! Compares what is stored after a restart with what the writers know. The value found settles an unknown outcome, and
-//! must stay from then on.
+//! Compares what is stored after a restart with what the writers know. The value that is found resolves an unknown
+//! outcome, and must not change afterwards.
 
 use std::collections::BTreeMap;
 
@@ -81,7 +81,7 @@ impl Writer {
 }
 
 impl Object {
-    /// Whether the request with the unknown outcome was applied.
+    /// Checks the value that was found. Returns whether the request with the unknown outcome was applied.
     fn verify(&mut self, key: &str, found: Option<&[u8]>) -> bool {
         let is = |value: &Option<Value>| match (value, found) {
             (Some(value), Some(found)) => value.is(found),
@@ -141,7 +141,7 @@ impl Versions {
 }
 
 impl Upload {
-    /// `None` if the upload has ended. `completed`: its object exists.
+    /// Checks the upload, and returns `None` if it has ended. `completed` says whether its object exists.
     async fn verify(mut self, client: &Client, listed: &[MultipartUpload], completed: bool) -> Option<Self> {
         let maybe = self.maybe.take();
         let is_listed = listed.iter().any(|found| found.upload_id.as_ref() == Some(&self.id));

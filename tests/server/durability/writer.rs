@@ -67,7 +67,7 @@ pub struct Writer {
     pub objects: BTreeMap<String, Object>,
     pub versions: BTreeMap<String, Versions>,
     pub upload: Option<Upload>,
-    /// An upload of this key was begun, but its id did not arrive.
+    /// The key of an upload that was begun, but whose id the writer never received.
     pub upload_begun: Option<String>,
     pub acknowledged: u64,
     random: StdRng,
@@ -128,7 +128,7 @@ impl Writer {
         self.note(&key, outcome, None)
     }
 
-    /// Afterwards two keys share their stored bytes.
+    /// Copies an object, so that two keys share their stored bytes.
     async fn copy(&mut self) -> Step {
         let from = self.any_key();
         let to = self.any_key();
@@ -254,7 +254,8 @@ impl Writer {
         Step::Continue(())
     }
 
-    /// The next step of this writer's upload: begin, upload a part (also again), complete or abort.
+    /// Runs the next step of this writer's multipart upload: begin it, upload or replace a part, complete it, or abort
+    /// it.
     async fn multipart(&mut self) -> Step {
         let Some(parts) = self.upload.as_ref().map(|upload| upload.parts.len()) else {
             return self.begin_upload().await;
@@ -387,7 +388,7 @@ impl Writer {
         Piece { seed: self.random.random(), bytes }
     }
 
-    /// Sizes of inline objects, of one chunk, of several chunks, and at the limits between them.
+    /// Returns a random size: inline, one chunk, several chunks, or at a boundary between these.
     fn bytes(&mut self) -> usize {
         let range = match self.random.random_range(0..20) {
             0 => 1..=1,

@@ -1,4 +1,5 @@
-//! A flipped bit in a small file or in RocksDB: the machine serves on, and the file is replaced from a good copy.
+//! Tests a flipped bit in a small file or in RocksDB: the machine keeps serving, and the file is replaced from an
+//! intact copy.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use crate::node::Node;
 use crate::place::{three_nodes, wait_until_safe};
 use crate::s3_client::{patient, pattern};
 
-/// In RocksDB's blob files, and in extents.
+/// Returns objects that are stored in RocksDB's blob files, and some that are stored in extents.
 fn objects() -> impl Iterator<Item = (String, Vec<u8>)> {
     (0..24).map(|number| (number.to_string(), pattern(if number < 20 { 4000 } else { 100_000 }, number)))
 }
@@ -46,7 +47,7 @@ fn small_objects(data_dir: &Path) -> PathBuf {
     blobs.max_by_key(|file| file.metadata().unwrap().len()).unwrap()
 }
 
-/// The text of an alarm. A machine whose only disk is closed does not answer.
+/// Returns the text of an alarm. A machine whose only disk is closed does not respond, which also gives `None`.
 fn alarm(node: &Node, name: &str) -> Option<String> {
     let status: Value = serde_json::from_slice(&node.admin(&["status", "--json"]).stdout).ok()?;
     let alarm = status["alarms"].as_array()?.iter().find(|alarm| alarm["name"] == name)?;
@@ -111,7 +112,7 @@ async fn the_database_of_one_disk_of_three_is_replaced() {
     store(&node).await;
     assert!(node.terminate().success());
 
-    // One does not open, and the founder's has a bit that only the scrub finds.
+    // The second database cannot be opened, and the founder's database has a flipped bit that only the scrub finds.
     flip(&second.join("rocks/CURRENT"));
     flip(&small_objects(first));
     let node = place.start();

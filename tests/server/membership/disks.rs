@@ -1,4 +1,4 @@
-//! Several disks in one process: they share the groups, and if one fails, the others go on.
+//! Tests several disks in one process: they share the groups, and if one disk fails, the others keep serving.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ pub const WAIT_MAX: Duration = Duration::from_secs(120);
 /// One process and its directories.
 pub struct Place {
     pub data_dirs: Vec<PathBuf>,
-    /// Addresses that stay the same if the process starts itself again.
+    /// Addresses that stay the same if the process restarts itself.
     s3: String,
     web: String,
     peer: String,
@@ -75,8 +75,8 @@ pub fn wait(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
-/// The number of groups on each node, without the system group. `None` while a group is moving, or the process starts
-/// itself again.
+/// Returns the number of groups on each node, without the system group. Returns `None` while a group is moving or the
+/// process is restarting itself.
 fn spread(node: &Node) -> Option<BTreeMap<u64, usize>> {
     let said = node.admin(&["cluster", "status", "--json"]);
     if !said.status.success() {
@@ -118,7 +118,7 @@ pub fn hide(data_dir: &Path) -> PathBuf {
     hidden
 }
 
-/// With two disks, everything is on both. If one is lost, the process starts itself again and goes on with the other.
+/// With two disks, all data is on both. If one is lost, the process restarts itself and continues with the other.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn either_of_two_disks_may_fail() {
     let directory = TempDir::new().unwrap();
@@ -140,7 +140,7 @@ async fn either_of_two_disks_may_fail() {
     assert_eq!(status, 200, "{ready}");
     assert!(ready["failures"][0].as_str().unwrap().contains("is the disk mounted?"), "{ready}");
 
-    // It comes back with old contents, and gets what it missed.
+    // The disk returns with old contents, and catches up.
     assert_eq!(node.terminate().code(), Some(0));
     std::fs::rename(&hidden, &place.data_dirs[1]).unwrap();
     let node = place.start();
@@ -152,7 +152,8 @@ async fn either_of_two_disks_may_fail() {
     }
 }
 
-/// Small objects lie with the names on some of the disks. When these are full, they go to the others.
+/// Small objects are stored with the metadata, on some of the disks. When those disks are full, small objects go to the
+/// other disks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn small_objects_go_to_the_disks_that_have_space() {
     let disks: Option<Vec<Disk>> = (0..4).map(|_| Disk::new(2 << 30)).collect();
@@ -210,7 +211,7 @@ async fn a_disk_that_is_added_takes_its_share() {
     wait_until_safe(&node);
     let client = node.s3_client();
     client.create_bucket().bucket("bucket").send().await.unwrap();
-    // 30 % of each disk.
+    // Fill 30 % of each disk.
     let objects = 0..100;
     for number in objects.clone() {
         let body = ByteStream::from(pattern(6 << 20, number));
@@ -220,7 +221,7 @@ async fn a_disk_that_is_added_takes_its_share() {
 
     place.data_dirs.push(disks[2].path().join("data"));
     let node = start(&place);
-    // What has moved is freed where it was, long before the next regular sweep.
+    // Data that has moved is freed on its old disk long before the next regular sweep.
     wait("no disk has a third less than another", || {
         let status = node.admin_json(&["status"]);
         let live = |disk: &Value| disk["chunks"]["live_bytes"].as_u64().unwrap();
@@ -256,7 +257,7 @@ async fn a_disk_is_added_removed_and_added_again_under_load() {
     let mut place = Place::new(&directory, &["a", "b", "c"]);
     let start = |place: &Place| {
         let mut command = place.command();
-        // So often, the disks count what they have.
+        // The disks count their stored bytes at this interval.
         command.args(["--set", "storage.repair_interval=5s"]);
         Node::run(command, &place.data_dirs[0])
     };
@@ -306,7 +307,7 @@ async fn the_status_of_a_rebuild_does_not_count_the_failed_disk() {
     wait_for_spread(&node, &[(1, 16), (2, 16), (3, 16)]);
     wait_until_safe(&node);
     let client = patient(&Users::create(&node).await.client(&node, 0));
-    // The rebuild needs ten seconds or more for these.
+    // Rebuilding these objects takes at least ten seconds.
     let body = pattern(1 << 20, 1);
     for number in 0..48 {
         client.put_object().bucket(bucket(0)).key(number.to_string()).body(body.clone().into()).send().await.unwrap();
@@ -345,7 +346,7 @@ async fn a_third_disk_is_added_and_any_of_them_may_fail() {
     })
     .await;
 
-    // It vanishes while it is in use.
+    // The disk disappears while it is in use.
     let hidden = hide(&place.data_dirs[2]);
     wait_for_failure(&node);
     users.verify(&node, "first").await;
@@ -419,7 +420,7 @@ fn a_new_disk_joins_where_one_was_removed_while_the_machine_was_off() {
     node.admin_ok(&["node", "drain", "4"]);
     wait("it is removed", || node.admin(&["node", "remove", "4"]).status.success());
     assert_eq!(node.terminate().code(), Some(0));
-    // A machine that was off has not noted the removal.
+    // A machine that was off has not recorded the removal.
     files.iter().for_each(|file| std::fs::write(file, &before).unwrap());
     place.data_dirs[..3].iter().for_each(|data_dir| std::fs::remove_dir_all(data_dir.join("spare")).unwrap());
     hide(&place.data_dirs[3]);
@@ -477,14 +478,14 @@ async fn three_hosts_of_two_disks_lose_one() {
     }
     users.put(&second, "without").await;
 
-    // Its replicas are created again on other disks, and it leaves the cluster.
+    // The failed disk's replicas are rebuilt on other disks, and it leaves the cluster.
     first.admin_ok(&["node", "drain", &failed.to_string()]);
     wait("its replicas are elsewhere", || {
         let nodes = first.admin_json(&["node", "list"]);
         let emptied = nodes["nodes"].as_array().unwrap().iter().any(|node| node["id"] == failed && node["groups"] == 0);
         emptied && spread(&first).is_some_and(|held| held.values().sum::<usize>() == 48)
     });
-    // Refused until its volumes are elsewhere, too.
+    // The removal is refused until the disk's volumes have moved too.
     wait("it is removed", || first.admin(&["node", "remove", &failed.to_string()]).status.success());
     for node in [&first, &second, &third] {
         users.verify(node, "before").await;

@@ -1,4 +1,4 @@
-//! Fast disks beside other disks: groups and their leaders move there, and large objects do not.
+//! Tests fast disks beside other disks: groups and their leaders move to the fast disks, and large objects do not.
 
 use std::process::Command;
 
@@ -57,7 +57,7 @@ async fn groups_leave_ssds_that_another_program_fills_at_once() {
     users.put(&node, "before").await;
 
     fill(&disk.path().join("filler"));
-    // Every disk follows the system group.
+    // Every disk keeps a replica of the system group.
     node.wait_until("the groups have left", &["status"], |status| groups_on_ssds(status) == [1, 1]);
     until("uploads are taken", async || {
         users.client(&node, 0).put_object().bucket(bucket(0)).key("empty").send().await.is_ok()
@@ -82,7 +82,7 @@ fn five_hard_disks_and_one_ssd_tolerate_two_failures() {
     });
 }
 
-/// Returns the last status.
+/// Checks a machine with two fast disks, and returns its last status.
 async fn check_two_fast_disks(place: &Place, mut command: Command, kind: &str) -> Value {
     command.args(["--set", "cluster.groups=3"]);
     let node = Node::run(command, &place.data_dirs[0]);

@@ -1,4 +1,5 @@
-//! The first disk of a machine may be lost like any other: clients trust the same authority, and the operator has root's key.
+//! Tests that the first disk of a machine may be lost like any other: clients still trust the certificate authority,
+//! and the operator still has root's key.
 
 use std::fs;
 use std::path::Path;
@@ -15,7 +16,7 @@ use crate::node::{Node, error_of, onggi};
 
 const FILES: [&str; 3] = ["tls/ca.pem", "tls/ca-key.pem", "root-credentials"];
 
-/// Starts with the root credentials that the server makes.
+/// Starts the node with root credentials that the server generates.
 fn start(place: &Place, with: impl FnOnce(&mut Command) -> &mut Command) -> Node {
     let mut command = place.command();
     with(command.env_remove("ONGGI_ROOT_ACCESS_KEY").env_remove("ONGGI_ROOT_SECRET_KEY"));

@@ -45,8 +45,8 @@ fn status_has(node: &Node, field: &str, text: &str) -> Option<bool> {
     Some(status[field].to_string().contains(text))
 }
 
-/// A store of three disks and one of two wait out the same half minute. Had the second one started itself again, it would
-/// wait for the pipe, and have no status.
+/// A store of three disks and a store of two disks wait for the same half minute. If the second store had restarted
+/// itself, it would block on the pipe and report no status.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_hung_is_opened_again_once_its_call_has_ended() {
     let directories = [TempDir::new().unwrap(), TempDir::new().unwrap()];

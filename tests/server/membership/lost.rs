@@ -1,4 +1,5 @@
-//! After more disks were lost than the store survives, the operator learns what is gone, saves the rest, and goes on.
+//! Tests the loss of more disks than the store tolerates: the operator learns what is lost, backs up the rest, and
+//! continues.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -13,7 +14,8 @@ use crate::node::{Node, error_of, onggi};
 use crate::place::wait_until_safe;
 use crate::s3_client::{patient, pattern};
 
-/// In the metadata, in copies, and in shards. Of 25, some lie on any two of four disks, and some do not.
+/// Object sizes: inline, replicated, and erasure-coded. Among 25 objects of a size, some are on any given two of four
+/// disks, and some are not.
 const SIZES: [usize; 3] = [3_000, 60_000, 300_000];
 const COUNT: usize = 100;
 
@@ -21,7 +23,7 @@ fn body(number: usize) -> Vec<u8> {
     pattern(SIZES[number % 3], number as u64)
 }
 
-/// Every fourth one is an upload of one part.
+/// Stores an object. Every fourth object is a multipart upload with one part.
 async fn put(client: &Client, number: usize) {
     let key = format!("key-{number}");
     let body = body(number).into();
@@ -59,7 +61,7 @@ fn has_alarm(status: &serde_json::Value) -> bool {
     status["alarms"].as_array().unwrap().iter().any(|alarm| alarm["name"] == "OnggiDataUnreadable")
 }
 
-/// Lets the groups go on with the first two disks.
+/// Recovers the groups on the first two disks.
 fn recover(directory: &TempDir, left: &[PathBuf]) {
     let disks = || left.iter().flat_map(|path| ["--data-dir", path.to_str().unwrap()]);
     let file = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();

@@ -1,4 +1,4 @@
-//! Machines after a move: all have new addresses, or no disk is mounted.
+//! Tests machines after a relocation, when all have new addresses or no disk is mounted.
 
 use std::fs;
 
@@ -26,7 +26,7 @@ fn all_machines_get_new_addresses_at_once() {
     nodes[0].wait_until("the new addresses are on record", &["node", "list"], |list| {
         (0..3).all(|at| list["nodes"][at]["peer_address"] == *places[at].peer && list["nodes"][at]["up"] == true)
     });
-    // The next start has only these files to go by.
+    // The next start can find the other nodes only through these files.
     for place in &places {
         let saved = || fs::read_to_string(place.data_dir.join("peer/nodes.json")).unwrap();
         wait("the new addresses are saved", || places.iter().all(|other| saved().contains(&other.peer)));

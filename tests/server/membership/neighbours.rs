@@ -1,4 +1,4 @@
-//! Other programs on the machine fill a disk, or remove files of the store.
+//! Tests other programs on the machine that fill a disk, or remove files of the store.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::place::wait_until_safe;
 use crate::s3_client::pattern;
 use crate::until::until;
 
-/// Leaves less than a vote needs on the first of so many disks.
+/// Starts a node with `count` disks, and fills the first one until even a vote does not fit.
 async fn with_first_disk_filled(count: usize) -> Option<(Node, Users, Vec<Disk>, TempDir)> {
     let disks: Vec<Disk> = (0..count).map(|_| Disk::new(2 << 30)).collect::<Option<_>>()?;
     let directory = TempDir::new().unwrap();

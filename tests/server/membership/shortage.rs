@@ -36,7 +36,7 @@ async fn put(client: &aws_sdk_s3::Client, number: u64) -> bool {
     client.put_object().bucket("bucket").key(number.to_string()).body(body(number).into()).send().await.is_ok()
 }
 
-/// Most are in RocksDB, which needs new files after 150 of them.
+/// Returns the body of an object. Most bodies are stored in RocksDB, which needs new files after 150 of them.
 fn body(number: u64) -> Vec<u8> {
     pattern(if number.is_multiple_of(50) { 300_000 } else { 30_000 }, number)
 }
@@ -46,7 +46,7 @@ async fn clients_do_not_get_the_descriptors_of_the_store() {
     let directory = TempDir::new().unwrap();
     let node = start_with_limits(&Place::new(&directory, &["a"]), 100, 200);
     let address = node.s3.trim_start_matches("http://");
-    // One connection for all requests: an SDK may open another, which would wait behind the idle ones.
+    // Use one connection for all requests. An SDK may open another, which would wait behind the idle connections.
     let stream = TokioIo::new(tokio::net::TcpStream::connect(address).await.unwrap());
     let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.unwrap();
     tokio::spawn(connection);
@@ -58,7 +58,7 @@ async fn clients_do_not_get_the_descriptors_of_the_store() {
         assert_eq!(sender.send_request(request).await.unwrap().status(), 200, "{path}");
     };
     put("/bucket", b"").await;
-    // Those that are not accepted wait in the kernel's queue.
+    // Connections that are not accepted wait in the kernel's queue.
     let _idle: Vec<TcpStream> = (0..165).map(|_| TcpStream::connect(address).unwrap()).collect();
     for number in 0..200 {
         put(&format!("/bucket/{number}"), &body(number)).await;

@@ -1,4 +1,5 @@
-//! Two disks that have each gone on alone do not start together, and the advice leads to a store that works.
+//! Tests that two disks which have each continued alone refuse to start together, and that following the error's advice
+//! gives a working store.
 
 use std::fs;
 
@@ -22,7 +23,7 @@ fn the_start_says_which_half_to_keep_and_how() {
     wait_until_safe(&node);
     assert!(node.terminate().success());
 
-    // A snapshot of the system disk brings back a state file that vouches for both disks.
+    // A snapshot of the system disk restores a state file that lists both disks as current.
     let state = directory.path().join("state/onggi");
     let files = fs::read_dir(&state).unwrap().map(|entry| entry.unwrap().path());
     let saved: Vec<_> = files.filter_map(|path| Some((fs::read(&path).ok()?, path))).collect();

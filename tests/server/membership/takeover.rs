@@ -1,4 +1,5 @@
-//! When one of two disks fails, the process starts itself again. Clients have few attempts, so it must use up only one.
+//! When one of two disks fails, the process restarts itself. Clients retry only a few times, so the restart must cost
+//! them at most one attempt.
 
 use std::io::{ErrorKind, Read};
 use std::net::TcpStream;
@@ -14,7 +15,7 @@ use crate::s3_client::{patient, pattern};
 fn connect_until_closed(address: &str, mut open: TcpStream) {
     open.set_read_timeout(Some(Duration::from_millis(2))).unwrap();
     while open.read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
-        // The old process may have accepted this one, too.
+        // The old process may have accepted this connection too.
         let error = TcpStream::connect(address).err().map(|error| error.kind());
         assert_ne!(error, Some(ErrorKind::ConnectionRefused));
     }

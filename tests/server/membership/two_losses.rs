@@ -1,4 +1,4 @@
-//! One machine loses two disks at once, and goes on with every object.
+//! Tests a machine that loses two disks at once, and continues with every object.
 
 use std::process::Command;
 
@@ -20,7 +20,7 @@ fn start(place: &Place, with: impl FnOnce(&mut Command) -> &mut Command) -> Node
     Node::run(command, &place.data_dirs[0])
 }
 
-/// Returns nothing while the process starts itself again.
+/// Returns the status, or JSON null while the process is restarting itself.
 fn status(node: &Node) -> Value {
     serde_json::from_slice(&node.admin(&["status", "--json"]).stdout).unwrap_or_default()
 }
@@ -58,7 +58,7 @@ async fn what_one_disk_stored_is_recoded_on_six_and_survives_the_loss_of_two() {
     let users = Users::create(&node).await;
     users.put(&node, "before").await;
 
-    // Nothing is given time to reach further disks.
+    // Kill the node at once, so that no data has time to reach further disks.
     drop(node);
     six.data_dirs[..2].iter().for_each(|data_dir| drop(hide(data_dir)));
     let mut command = six.command();
@@ -89,7 +89,7 @@ async fn two_of_four_disks_take_over_by_themselves_or_when_the_others_are_declar
     users.put(&node, "second").await;
     wait("the takeover has ended", || place.data_dirs[..2].iter().all(|disk| !disk.join("peer/lost.json").exists()));
 
-    // They come back with old contents, and get what they missed.
+    // The disks return with old contents, and catch up.
     assert_eq!(node.terminate().code(), Some(0));
     hidden.iter().zip(&place.data_dirs[2..]).for_each(|(from, to)| std::fs::rename(from, to).unwrap());
     let node = start(&place, |command| command.args(code));

@@ -1,4 +1,4 @@
-//! Users whose objects lie on all disks of a machine, to be read back after a fault.
+//! Users whose objects are spread over all disks of a machine, and are read back after a fault.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -10,9 +10,9 @@ use super::disks::WAIT_MAX;
 use crate::node::Node;
 use crate::s3_client::{client_with, patient, pattern};
 
-/// Enough that every disk has some of them.
+/// There are enough users that every disk has the data of some of them.
 pub const USERS: usize = 12;
-/// Inline, one chunk.
+/// Object sizes: inline, and one chunk.
 pub const SIZES: [usize; 2] = [3_000, 100_000];
 
 /// Users with a bucket each, in any groups.
@@ -67,8 +67,8 @@ impl Users {
         }
     }
 
-    /// Users with objects that are not served, and the status of the response. Served objects must have the right
-    /// bytes.
+    /// Returns the users whose objects are not served, with the status of the response. Served objects must have the
+    /// right bytes.
     async fn lost(&self, node: &Node, name: &str) -> BTreeMap<usize, u16> {
         let mut lost = BTreeMap::new();
         for number in 0..USERS {

@@ -1,4 +1,4 @@
-//! Commands for replicated buckets: compare both sides, and retry versions that were given up.
+//! Tests the commands for replicated buckets, which compare both sides and retry versions whose replication has failed.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -21,7 +21,7 @@ pub(super) async fn put(client: &Client, key: &str, body: &[u8]) -> String {
     put.send().await.unwrap().version_id().unwrap().to_owned()
 }
 
-/// The comparison with the only destination, and whether the command succeeded.
+/// Compares the bucket with its only destination. Returns the result, and whether the command succeeded.
 fn verify(node: &Node) -> (Value, bool) {
     let output = node.admin(&["region", "verify", "photos", "--json"]);
     let compared: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", error_of(&output)));
@@ -68,7 +68,7 @@ async fn verify_compares_both_sides() {
     until("both buckets are the same", async || verify(&here).1).await;
 }
 
-/// The files of a node that contain these bytes, and at which offset.
+/// Returns the files of a node that contain these bytes, each with the offset.
 fn places_of(needle: &[u8], data_dir: &Path) -> Vec<(PathBuf, u64)> {
     let mut files = Vec::new();
     list(data_dir, &mut files);
@@ -105,7 +105,7 @@ async fn what_was_given_up_is_sent_when_an_operator_asks_for_it() {
     }
     follow(&home, "there", "photos").await;
     here.admin_ok(&["region", "pause", "there"]);
-    // Too large to be stored inline.
+    // The body is too large to be stored inline.
     let body = pattern(100_000, 11);
     put(&home, "k", &body).await;
     let places = places_of(&body[50_000..50_032], directory.path());

@@ -1,5 +1,5 @@
-//! A drive fails over: files are changed in the other region while home is down, and are the same in both when it is
-//! back.
+//! Tests the failover of a drive: files are changed in the other region while the home region is down, and are the same
+//! in both when it is back.
 
 use std::path::Path;
 

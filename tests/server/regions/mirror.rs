@@ -1,4 +1,5 @@
-//! An application fails over: its key and password are valid in the other region, and one rule replicates its bucket.
+//! Tests the failover of an application: its key and password are valid in the other region, and one rule replicates
+//! its bucket.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -24,7 +25,7 @@ use crate::s3_client::client_with;
 use crate::secrets::{holds, list};
 use crate::until::until;
 
-/// `there` knows `here` as `home`, and is known as `there`.
+/// Connects two regions. The region `there` calls its peer "home", and the region `here` calls its peer "there".
 pub(super) fn introduce(here: &Node, there: &Node) {
     there.admin_ok(&["region", "add", "home", &here.web, "--token", &token(here), "--as", "there"]);
 }
@@ -37,7 +38,7 @@ pub(super) fn user_with_key(node: &Node, name: &str) -> (String, String) {
     (text("access_key"), text("secret_key"))
 }
 
-/// Connects the regions, and returns a client for each of them with the key of ana, whose home is `here`.
+/// Connects the regions, and returns a client for each of them with the key of ana, whose home region is `here`.
 pub(super) async fn replicated_owner(here: &Node, there: &Node) -> (Client, Client) {
     introduce(here, there);
     let (access_key, secret) = user_with_key(here, "ana");
@@ -47,7 +48,7 @@ pub(super) async fn replicated_owner(here: &Node, there: &Node) -> (Client, Clie
     (client_with(&here.s3, &access_key, &secret), client_with(&there.s3, &access_key, &secret))
 }
 
-/// The number of a user, as policies write it.
+/// Returns the account number of a user, as policies write it.
 fn account_number(node: &Node, name: &str) -> String {
     let users = node.admin_json(&["user", "list"]);
     let user = users["users"].as_array().unwrap().iter().find(|user| user["name"] == name).unwrap();
@@ -71,7 +72,7 @@ pub(super) async fn follow(client: &Client, region: &str, bucket: &str) {
     follow_by(client, region, bucket, &[("all", "")]).await;
 }
 
-/// Replicates by rules, given as name and prefix. If two match, the later one applies.
+/// Sets replication rules, each given as a name and a prefix. If two rules match, the later one applies.
 pub(super) async fn follow_by(client: &Client, region: &str, bucket: &str, rules: &[(&str, &str)]) {
     let rule = |(priority, (name, prefix)): (i32, &(&str, &str))| {
         let markers = DeleteMarkerReplication::builder().status(DeleteMarkerReplicationStatus::Enabled).build();
@@ -108,7 +109,8 @@ async fn tag_of(client: &Client, bucket: &str) -> Option<String> {
     tagging.tag_set().first().map(|tag| tag.value().to_owned())
 }
 
-/// `outsider` may read every object, and everybody those whose key begins with `new`.
+/// Sets a policy that lets `outsider` read every object, and lets everybody read the objects whose keys begin with
+/// `new`.
 async fn let_in(client: &Client, bucket: &str, outsider: &str) {
     let reads = |who: Value, keys: &str| {
         let resource = format!("arn:aws:s3:::{bucket}/{keys}");
@@ -119,7 +121,7 @@ async fn let_in(client: &Client, bucket: &str, outsider: &str) {
     client.put_bucket_policy().bucket(bucket).policy(policy).send().await.unwrap();
 }
 
-/// Unfinished uploads are aborted after a week.
+/// Sets a lifecycle rule that aborts unfinished uploads after a week.
 async fn abort_uploads(client: &Client, bucket: &str) {
     let after = AbortIncompleteMultipartUpload::builder().days_after_initiation(7).build();
     let rule = LifecycleRule::builder().id("uploads").status(ExpirationStatus::Enabled);
@@ -156,7 +158,7 @@ impl LoggedNode {
         self.directory
     }
 
-    /// Stops the node, and finds none of the secrets in its log and data directory.
+    /// Stops the node, and checks that none of the secrets is in its log or data directory.
     fn stop_without(self, secrets: &[&[u8]]) {
         assert!(self.node.terminate().success());
         let mut files: Vec<PathBuf> = Vec::new();
@@ -173,7 +175,7 @@ async fn put(client: &Client, key: &str, body: &str) {
     client.put_object().bucket("photos").key(key).body(body).send().await.unwrap();
 }
 
-/// Key, id, and whether it is the latest.
+/// Returns the key and id of each version, and whether it is the latest.
 async fn versions(client: &Client) -> Vec<(String, String, bool)> {
     let listed = client.list_object_versions().bucket("photos").send().await.unwrap();
     let text = |text: Option<&str>| text.unwrap().to_owned();
@@ -203,7 +205,7 @@ async fn an_application_fails_over_and_back_with_its_credentials() {
     let here = LoggedNode::start("here");
     let there = LoggedNode::start("there");
     introduce(&here.node, &there.node);
-    // The same user must have another number in each region.
+    // Make sure that the same user has a different number in each region.
     create_user(&there.node, "somebody");
     let (access_key, secret) = user_with_key(&here.node, "ana");
     let (outsiders_key, outsiders_secret) = user_with_key(&here.node, "ben");
@@ -248,7 +250,7 @@ async fn an_application_fails_over_and_back_with_its_credentials() {
     .await;
     assert_eq!(tag_of(&elsewhere, "photos").await.as_deref(), Some("fail-over"));
 
-    // Home fails, and its last write may or may not have been replicated.
+    // The home region fails, and its last write may or may not have been replicated.
     follow(&elsewhere, "home", "photos").await;
     put(&at_home, "new", "the last at home").await;
     let directory = here.crash();

@@ -1,4 +1,4 @@
-//! Replication to a region is paused or limited, and metrics show how much waits.
+//! Tests that replication to a region can be paused or rate-limited, and that metrics show the backlog.
 
 use std::time::{Duration, Instant};
 
@@ -55,7 +55,7 @@ async fn metrics_and_status_say_how_far_each_rule_is_behind() {
     }
 }
 
-/// The drive of a user whose home is `here`, seen in both regions. It has one file.
+/// Returns a client in each region for the drive of a user whose home region is `here`. The drive has one file.
 async fn drive_in_both<'a>(here: &'a Node, there: &'a Node) -> (Client<'a>, Client<'a>) {
     introduce(here, there);
     let ana = Client::for_user(here, "ana").await;
@@ -68,7 +68,7 @@ async fn drive_in_both<'a>(here: &'a Node, there: &'a Node) -> (Client<'a>, Clie
     (ana, elsewhere)
 }
 
-/// Home fetches the files, and the limit is set in the other region.
+/// The home region fetches the files, and the limit is set in the other region.
 #[tokio::test(flavor = "multi_thread")]
 async fn files_that_a_region_fetches_keep_to_its_limit() {
     let here = cluster("here");
@@ -79,14 +79,15 @@ async fn files_that_a_region_fetches_keep_to_its_limit() {
     let begun = Instant::now();
     let film = pattern(10 << 20, 3);
     elsewhere.put("/film", "", &film).await.ok();
-    // Without this change, home would ask for news only after ten seconds, which would look like a limit.
+    // Without this change, the home region would poll for changes only after ten seconds, which would look like a
+    // limit.
     ana.put("/second", "", b"2").await.ok();
     until("the film is at home", async || ana.paths("/").await == ["/film", "/first", "/second"]).await;
     assert!(begun.elapsed() > Duration::from_millis(4_500), "{:?}", begun.elapsed());
     assert!(ana.get("/film").await.body == film);
 }
 
-/// Replication is paused in the other region only, and home must stop, too.
+/// Replication is paused in the other region only, and the home region must stop too.
 #[tokio::test(flavor = "multi_thread")]
 async fn drives_rest_whichever_side_pauses() {
     let here = cluster("here");

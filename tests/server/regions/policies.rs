@@ -1,4 +1,5 @@
-//! What the policy of a bucket denies is denied in the other region too, or no versions go there.
+//! Tests that whatever a bucket's policy denies is also denied in the other region, or else no versions are replicated
+//! there.
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::error::ProvideErrorMetadata;
@@ -56,7 +57,7 @@ async fn versions_wait_while_the_region_refuses_a_policy_with_a_deny() {
     let here = cluster("here");
     let there = cluster("there");
     introduce(&here, &there);
-    // Each region has its own ana, so the destination takes versions but no settings.
+    // Each region has its own user named ana, so the destination accepts versions but no settings.
     let [at_home, elsewhere] = [&here, &there].map(|node| {
         let (access_key, secret) = user_with_key(node, "ana");
         client_with(&node.s3, &access_key, &secret)

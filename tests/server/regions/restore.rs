@@ -1,4 +1,5 @@
-//! The home of users is restored from a backup: first as a trial beside the original, then in its place.
+//! Tests restoring the users' home region from a backup: first as a trial beside the original, and then as its
+//! replacement.
 
 use std::fs;
 
@@ -20,7 +21,7 @@ async fn is_unknown(node: &Node, (access_key, secret): &(String, String)) -> boo
     listed.is_err_and(|error| error.code() == Some("InvalidAccessKeyId"))
 }
 
-/// `name` is that of `home` in the other region.
+/// Replicates the users of `home` to `there`. `name` is the name under which the other region knows `home`.
 async fn send_users(home: &Node, there: &Node, name: &str) {
     there.admin_ok(&["region", "accounts", name, "take"]);
     home.admin_ok(&["region", "accounts", "there", "send"]);
@@ -48,7 +49,7 @@ async fn a_restored_home_changes_its_users_once_it_has_replaced_the_original() {
     restored.admin_ok(&["backup", "restore", backups.to_str().unwrap()]);
     restored.admin_ok(&["key", "delete", &ana.0]);
 
-    // Even a trial that is connected changes no user of the original, which stays their home.
+    // Even when the trial cluster is connected, it changes no user of the original, which remains their home region.
     there.admin_ok(&["region", "add", "trial", &restored.web, "--token", &token(&restored), "--as", "there"]);
     send_users(&restored, &there, "trial").await;
     assert!(is_accepted(&there, &ana).await && is_accepted(&there, &after_backup).await);

@@ -1,4 +1,4 @@
-//! The disks of a region are put back to an earlier state, and nobody writes anything afterwards.
+//! Tests a region whose disks are rolled back to an earlier state, with no writes afterwards.
 
 use std::fs;
 use std::path::PathBuf;
@@ -165,7 +165,8 @@ async fn a_deleted_destination_is_filled_again_while_it_has_a_rule() {
     let version = put(&at_home, "k", b"1").await;
     wait_until_in_sync(&here).await;
     elsewhere.delete_object().bucket("photos").key("k").version_id(version).send().await.unwrap();
-    // Without the agreement, the rule cannot create the bucket, so the status can be read before the repair ends.
+    // While the region accepts no users, the rule cannot recreate the bucket, so the status can be read before the
+    // repair ends.
     there.admin_ok(&["region", "accounts", "home", "none"]);
     elsewhere.delete_bucket().bucket("photos").send().await.unwrap();
     let status = || here.admin_ok(&["region", "status"]);

@@ -1,4 +1,5 @@
-//! Dates and the executable bit, which come along with files and also change without their contents.
+//! Tests modification times and the executable bit, which are synced with files and can also change without their
+//! contents.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -27,7 +28,7 @@ async fn a_date_and_the_executable_bit_follow_without_new_contents() {
     let ana = Client::for_user(&node, "ana").await;
     let one = Machine::for_user(&node, "ana", "one");
     let two = Machine::for_user(&node, "ana", "two");
-    // The second one goes through an upload session when it changes.
+    // The large file goes through an upload session when it changes.
     let names = ["small", "large"];
     one.write("small", b"#!/bin/sh");
     one.write("large", &random_bytes(1, 5 << 20));
@@ -43,7 +44,7 @@ async fn a_date_and_the_executable_bit_follow_without_new_contents() {
     two.sync();
     assert_eq!(ana.call("/files/metadata", json!({ "path": "/Docs/large" })).await.ok()["revisions"], 3);
 
-    // A program that knows nothing of the bit does not take it away.
+    // A client that does not know about the executable bit does not clear it.
     set(&one.at("small"), (1_100_000_000, true));
     one.sync();
     ana.put("/Docs/small", "&mode=overwrite", b"edited on the page").await.ok();
@@ -80,7 +81,7 @@ async fn a_private_file_stays_private() {
     assert!(two.command().args(["get", "/key", "--to"]).arg(two.at("got")).output().unwrap().status.success());
     assert_eq!(["key", "ssh/key", "got/key"].map(|name| two.at(name).metadata().unwrap().mode() & 0o777), [0o600; 3]);
     assert_eq!(two.at("ssh").metadata().unwrap().mode() & 0o777, 0o700);
-    // Only a client that knows permissions can open the file up.
+    // Only a client that knows about permissions can make the file non-private.
     fs::set_permissions(two.at("key"), Permissions::from_mode(0o644)).unwrap();
     two.sync();
     assert!(ana.call("/files/metadata", json!({ "path": "/Docs/key" })).await.ok()["private"].is_null());

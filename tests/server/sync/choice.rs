@@ -1,4 +1,4 @@
-//! What is synced: the ignore file, chosen subfolders, and folders that others share.
+//! Tests what is synced: the ignore file, selected subfolders, and folders that other users share.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -81,7 +81,7 @@ async fn what_was_not_chosen_is_neither_fetched_nor_deleted() {
     let sync = |only: &str| succeeds(&one.sync_command().args(["--once", "--only", only]).output().unwrap());
     sync("Work");
     assert_eq!(names(&one), ["Work", "Work/c.txt"]);
-    // A folder that is no longer chosen can be deleted here to free space.
+    // A folder that is no longer selected can be deleted locally to free space.
     fs::remove_dir_all(one.at("Work")).unwrap();
     sync("photos/2026");
     assert_eq!(names(&one), ["Photos", "Photos/2026", "Photos/2026/b.jpg"]);
@@ -105,7 +105,7 @@ async fn a_shared_folder_is_synced_as_far_as_the_role_allows() {
     succeeds(&sync());
     let is_read_only = || bobs.at("plan.txt").metadata().unwrap().permissions().readonly();
     assert!(is_read_only());
-    // An edit is kept beside the owner's file, and what is deleted comes back.
+    // A viewer's edit is kept beside the owner's file, and deleted files are downloaded again.
     fs::set_permissions(bobs.at("plan.txt"), Permissions::from_mode(0o644)).unwrap();
     bobs.write("plan.txt", b"of bob");
     assert!(!sync().status.success());
@@ -133,7 +133,7 @@ async fn a_shared_folder_is_synced_as_far_as_the_role_allows() {
     succeeds(&sync());
     assert_eq!(ana.paths("/Team/Docs").await, ["/Team/Docs/large"]);
 
-    // Neither the user's own drive nor the end of the membership is taken for a deletion.
+    // Neither syncing with the user's own drive nor the end of the membership is mistaken for a deletion.
     assert!(error_of(&bobs.run_sync()).contains("already synced with another folder"));
     ana.call("/members/remove", json!({ "path": "/Team", "user": "bob" })).await.ok();
     assert!(!sync().status.success());

@@ -15,7 +15,7 @@ use crate::node::Node;
 const ROUNDS: usize = 25;
 const EDITS: usize = 6;
 const SETTLE_ROUNDS_MAX: usize = 10;
-/// Some are above the size from which files are sent in pieces.
+/// File sizes. Some are above the threshold for sending files in pieces.
 const SIZES: [usize; 6] = [0, 1, 10, 5000, 300_000, 6 << 20];
 
 /// Random numbers that depend on the seed only.
@@ -42,7 +42,7 @@ struct Written {
     given_up: BTreeSet<u64>,
 }
 
-/// The contents begin with the number of the write.
+/// Returns contents that begin with the number of the write.
 fn contents(number: u64, bytes: usize) -> Vec<u8> {
     let mut contents = number.to_be_bytes().to_vec();
     contents.extend(super::machine::random_bytes(number, bytes));
@@ -58,8 +58,8 @@ fn number(contents: &[u8]) -> u64 {
 }
 
 impl Written {
-    /// Moves files out of the folder before it reads or deletes them, because a sync may change them at the same
-    /// moment.
+    /// Makes a random edit. It moves files out of the folder before it reads or deletes them, because a sync may change
+    /// them at the same moment.
     fn edit(&mut self, random: &mut SeededRandom, machine: &Machine) {
         let aside = machine.dir().with_extension("aside");
         let tree: Vec<String> = machine.tree().into_keys().collect();

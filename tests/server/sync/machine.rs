@@ -26,7 +26,7 @@ impl Machine {
         Self::through(&node.web, node, user, name)
     }
 
-    /// Calls the node at this address instead of its own.
+    /// Creates a machine that calls the node at `address` instead of the node's own address.
     pub fn through(address: &str, node: &Node, user: &str, name: &str) -> Self {
         let home = Rc::new(TempDir::new().unwrap());
         let dir = home.path().join("synced");
@@ -41,12 +41,12 @@ impl Machine {
         machine
     }
 
-    /// The same folder and sync state, as after a restart.
+    /// Returns a machine with the same folder and sync state, as after a restart.
     pub fn with_memory_of(other: &Self) -> Self {
         Self { home: Rc::clone(&other.home), dir: other.dir.clone(), name: other.name.clone() }
     }
 
-    /// `onggi drive`, signed in.
+    /// Returns an `onggi drive` command that is signed in.
     pub fn command(&self) -> Command {
         let mut command = onggi();
         command.args(["drive", "--json", "--home"]).arg(self.home());
@@ -69,7 +69,7 @@ impl Machine {
         self.sync_command().arg("--once").output().unwrap()
     }
 
-    /// The report of a sync that must succeed.
+    /// Runs a sync that must succeed, and returns its report.
     pub fn sync(&self) -> Value {
         let output = self.run_sync();
         assert!(output.status.success(), "{}: {}", self.name, error_of(&output));
@@ -98,7 +98,7 @@ impl Machine {
         fs::read(self.at(path)).unwrap()
     }
 
-    /// Paths and contents; folders have none. Files that a sync removes meanwhile are left out.
+    /// Returns the contents of each path, or `None` for a folder. Files that a sync removes meanwhile are left out.
     pub fn tree(&self) -> BTreeMap<String, Option<Vec<u8>>> {
         let mut tree = BTreeMap::new();
         let mut folders = vec![self.dir.clone()];
@@ -131,7 +131,7 @@ impl Drop for Running {
     }
 }
 
-/// Pseudorandom bytes, the same for each seed.
+/// Returns pseudorandom bytes that depend only on the seed.
 pub fn random_bytes(seed: u64, bytes: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut contents = Vec::with_capacity(bytes + 8);

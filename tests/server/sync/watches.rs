@@ -1,5 +1,5 @@
-//! A running sync on a system that has too few inotify watches or instances. The limits are those of a user namespace of
-//! its own, so the machine keeps its own.
+//! Tests a running sync on a system that has too few inotify watches or instances. The limits are lowered in a separate
+//! user namespace, so the machine's own limits do not change.
 
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
@@ -43,7 +43,7 @@ async fn runs_out_of(what: &str, limit: usize, held: usize) {
     until("the user is told", async || told() > 0).await;
     assert_eq!(watches(&sync), held, "other programs can still watch");
 
-    // The second one cannot be found by a pass that was under way.
+    // Write two files, because a scan that was already running could find the first one but not the second.
     for name in ["first", "second"] {
         laptop.write(&format!("{FOLDERS}/{name}"), b"not watched");
         until("a scan finds it", async || ana.get(&format!("/Docs/{FOLDERS}/{name}")).await.status == 200).await;

@@ -30,7 +30,7 @@ use tokio::task::block_in_place;
 
 use super::objects::{self, BUCKET, SOURCE};
 
-/// The objects are dated so many to a millisecond, and before `SOURCE`, so that the group's clock is ahead of them.
+/// This many objects share each millisecond. All are dated before `SOURCE`, so that the group's clock is ahead of them.
 const OBJECTS_PER_MS: u64 = 1000;
 /// Objects whose records are compared with those of `apply`.
 const COMPARED: u64 = 2500;
@@ -39,7 +39,7 @@ const PROGRESS_OBJECTS: u64 = 10_000_000;
 
 type Rows = BTreeMap<Vec<u8>, Bytes>;
 
-/// What a store has of the bucket.
+/// The number of objects of the bucket in a store.
 pub struct Counted {
     /// Records of objects that `fill` wrote.
     pub filled: u64,

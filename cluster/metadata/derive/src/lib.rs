@@ -45,8 +45,8 @@ pub fn derive_record(input: proc_macro::TokenStream) -> proc_macro::TokenStream 
 
 /// Gives an enum of commands the methods `effects` and, if any is checked against a quota, `quota_mut`.
 ///
-/// Each variant has `#[effects(regions = …, quota = …)]` (`onggi_metadata::command::effects`). What holds for all variants
-/// can stand at the enum instead.
+/// Each variant has `#[effects(regions = …, quota = …)]` (`onggi_metadata::command::effects`). A value that holds for
+/// all variants can be given on the enum instead.
 #[proc_macro_derive(Effects, attributes(effects))]
 pub fn derive_effects(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     syn::parse(input).and_then(|input| effects::derive(&input)).unwrap_or_else(Error::into_compile_error).into()

@@ -18,7 +18,8 @@ use crate::testing::initialization;
 /// The lineage of every grant in these tests.
 const LINEAGE: u64 = 99;
 
-/// Runs a script and compares it, with the result after each line. Tokens are numbers; `at=` is the time in seconds.
+/// Runs a script and compares the transcript, in which each line is followed by its result, with `expected`. Tokens are
+/// numbers, and `at=` is the time in seconds.
 fn check(script: &str, expected: Expect) {
     let mut group = TestGroup::new();
     script::check(script, expected, |line| run(&mut group, line));

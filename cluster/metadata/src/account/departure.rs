@@ -11,7 +11,8 @@ use crate::key::SystemSpace;
 use crate::replication::query::rows;
 use crate::view::{KeyRange, MetadataView};
 
-/// It is written before the user leaves, so it means nothing while they are still in the team.
+/// A note that a user leaves a team. It is written before the user leaves, so it means nothing while the user is still
+/// in the team.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
 #[record("departure record")]
 pub struct DepartureRecord {

@@ -293,7 +293,7 @@ mod tests {
         commit(group, FactorChange::EditFactors { user: ANN, sign_ins, revision, edit, recovery_codes: Vec::new() })
     }
 
-    /// Ann has an app, at `sign_ins` 2 and revision 1. Root has only a password.
+    /// Returns a group in which Ann has an authenticator app, at `sign_ins` 2 and revision 1. Root has only a password.
     fn group() -> TestGroup {
         let mut group = TestGroup::new();
         group.commit_system(initialization());

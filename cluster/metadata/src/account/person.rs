@@ -37,10 +37,11 @@ pub struct PersonRecord {
     pub is_out: bool,
     /// Rises with each new token and each check, so that one node at a time uses a token.
     pub step: u64,
-    /// Stored names of the IAM groups that temporary credentials for the directory's password may have.
+    /// Stored names of the IAM groups that temporary credentials may have, if they are issued for the person's
+    /// directory password.
     #[since(level = 3)]
     pub iam_groups: Vec<String>,
-    /// The groups in which the directory last showed the person, by which a group that it hides later is noticed.
+    /// The groups in which the directory last listed the person. They reveal when the directory later hides a group.
     #[since(level = 4)]
     pub directory_groups: Vec<DirectoryGroup>,
 }

@@ -24,7 +24,7 @@ use crate::{contents, notification, upload};
 
 /// The most rows that one command deletes, whatever its `limit` is.
 const ROWS_MAX: u32 = 10_000;
-/// The rows that a multipart object counts for, since the rows of its parts are deleted with it.
+/// How many rows a multipart object counts as, since the rows of its parts are deleted with it.
 const ROWS_OF_PARTS: usize = 100;
 
 /// Hides a bucket and marks it as dropped. It is idempotent. The remaining rows count towards no counter and no quota.

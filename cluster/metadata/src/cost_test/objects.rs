@@ -28,9 +28,9 @@ use crate::testing::put_object;
 use crate::upload::{CompleteUpload, ManifestRecord, NewPart, PartRecord, PartReference};
 use crate::usage::DAY_MS;
 
-/// With versioning, replication and notifications.
+/// The bucket with versioning, replication and notifications.
 pub(super) const MAIN: BucketId = BucketId(2);
-/// With versioning and lifecycle rules.
+/// The bucket with versioning and lifecycle rules.
 pub(super) const HISTORY: BucketId = BucketId(3);
 pub(super) const LOCKED: BucketId = BucketId(4);
 /// The upload with many parts.
@@ -117,7 +117,7 @@ fn set_lifecycle() -> OwnerChange {
     OwnerChange::SetLifecycle(SetLifecycle { bucket: HISTORY, lifecycle })
 }
 
-/// Newest first.
+/// Returns the versions of a key, newest first.
 fn versions_of(bed: &Bed, bucket: BucketId, key: &str) -> Vec<VersionId> {
     let list = ListVersions { prefix: key.to_owned(), limit: usize::MAX, ..ListVersions::default() };
     let page = query::list_versions(&bed.disk, owner(), bucket, &list).unwrap();
@@ -305,7 +305,7 @@ fn histories(bed: &mut Bed) {
     let bucket = HISTORY;
     bed.flat(set_lifecycle());
     bed.time_ms += 3 * DAY_MS;
-    // The first write of a day notes the size of each bucket.
+    // The first write of a day records the size of each bucket.
     bed.linear(OwnerChange::put_object(PutObject { content: trees::one_byte(10_000), ..put_object(bucket, "new") }));
     let oldest = versions_of(bed, bucket, &key()).pop().unwrap();
     bed.flat(OwnerChange::ExpireVersions(ExpireVersions { bucket, versions: vec![(key(), oldest)] }));

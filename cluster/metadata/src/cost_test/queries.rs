@@ -116,7 +116,8 @@ fn measure_teams(bed: &mut Bed) {
     }
 }
 
-/// Lists of nodes, groups, regions, targets and named keys are linear in their own few rows, which do not grow here.
+/// The lists of nodes, groups, regions, targets and named keys are linear in their own few rows, whose number does not
+/// grow in this test.
 fn measure_cluster(bed: &mut Bed) {
     let ann = UserRecord { id: ANN, admin: false, ..any() };
     measure! { bed, view, FLAT:

@@ -126,7 +126,7 @@ pub(super) fn fill(bed: &mut Bed) {
 }
 
 pub(super) fn measure(bed: &mut Bed) {
-    // Only the first one reads the rows of entries that stay.
+    // Only the first trim reads the feed rows that are kept.
     bed.linear(TreeChange::TrimFeed { before_ms: 0, limit: PAGE as u32 });
     bed.flat(TreeChange::TrimFeed { before_ms: bed.time_ms, limit: PAGE as u32 });
     uploads(bed);
@@ -167,7 +167,7 @@ fn revisions(bed: &mut Bed) {
     bed.flat(TreeChange::SetModified { entry, rev, client_modified_ms: 1, may_end_upload: false });
     let from = changed(bed.commit(put("revised.tmp"))).entry.id;
     let mode = WriteMode::Overwrite;
-    // It reads the links, up to a limit.
+    // A save reads the links, up to a limit.
     bed.linear(TreeChange::Save(SaveFile { from, rev: None, to: path("revised"), mode, is_move: true }));
     bed.flat(TreeChange::MarkRevision { entry, rev, keep: Some(true), label: None });
     bed.flat(TreeChange::RemoveRevision { entry, rev });

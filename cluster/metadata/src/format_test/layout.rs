@@ -47,7 +47,7 @@ impl Layout {
         hex(&encode(&samples[0]))
     }
 
-    /// Has the bytes of each level at which they differ.
+    /// Describes a record by its bytes at each format level at which they change.
     pub(crate) fn describe_record<R: Record>(samples: &[R]) -> String {
         let at = |level: Level| {
             for bytes in samples.iter().map(|value| value.to_bytes_at(level)) {

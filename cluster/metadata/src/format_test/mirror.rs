@@ -1,4 +1,4 @@
-//! Samples of users and buckets that follow to other regions.
+//! Samples of users and buckets that are mirrored to other regions.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Sample: a value, its bytes, and how to read them again.
+//! Defines `Sample`, an encoded value together with the function that decodes it.
 
 use std::fmt::{Debug, Write as _};
 
@@ -12,11 +12,11 @@ use crate::outcome::Outcome;
 use crate::owner_change::OwnerChange;
 use crate::tree::command::PathOrigin;
 
-/// The bytes of a value, and how to read them again.
+/// The bytes of a value, and the function that decodes them.
 pub(super) struct Sample {
     pub(super) name: String,
     pub(super) bytes: Bytes,
-    /// Reads bytes as this type and writes them again; `None` if they are corrupt.
+    /// Decodes bytes as this type and encodes them again. Returns `None` if they are corrupt.
     pub(super) rewrite: fn(&[u8]) -> Option<Bytes>,
 }
 

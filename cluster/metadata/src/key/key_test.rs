@@ -19,7 +19,7 @@ fn bucket() -> BucketSpace {
     BucketSpace::new(OwnerKey(0x0102_0304_0506_0708), BucketId(9))
 }
 
-/// A key of each row of the table: its bytes, and what they mean.
+/// Returns one key for each row of the key table, both encoded and parsed.
 fn samples() -> Vec<(Vec<u8>, Key)> {
     let owner = OwnerKey(0x0102_0304_0506_0708);
     let upload = UploadId([7; 16]);
@@ -250,7 +250,7 @@ fn every_row_of_the_table_has_a_sample_and_a_number_of_its_own() {
     assert_eq!(of_samples, super::tables().map(|table| table.name).collect());
 }
 
-/// Disks have these bytes: lines may be added, but not changed.
+/// These bytes are stored on disks, so lines may be added but not changed.
 #[test]
 fn the_bytes_of_keys_never_change() {
     let line = |(bytes, key): (Vec<u8>, Key)| {

@@ -206,14 +206,14 @@ keys! {
 
         /// `RegionDriveRecord`: how far this drive and the other one are synchronised.
         0x58 region_drive = RegionDrive { other: OtherDriveId },
-            /// For the drives in all regions.
+            /// The records for the drives in all other regions.
             region_drives();
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         0x59 twin = Twin { entry: EntryId, other: OtherDriveId },
             /// The twins of an entry in all other drives.
             twins_of(entry: EntryId);
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
-        /// The entry here whose twin is `there`.
+        /// The local entry whose twin in the other drive is `there`.
         0x5A twin_there = TwinThere { other: OtherDriveId, there: EntryId }, twins_there(other: OtherDriveId);
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         /// An entry that is not synchronised yet. Entries with `is_last` sort after all others.

@@ -277,7 +277,8 @@ fn rules() -> impl Strategy<Value = LifecycleRule> {
 }
 
 proptest! {
-    /// The pages contain what `apply` expires, and at their ends at most some additional delete markers.
+    /// The paged scan finds every version that `apply` expires. At the ends of pages, it may also find some additional
+    /// delete markers.
     #[test]
     fn pages_find_what_may_go(steps in steps(), rule in rules(), page in 1usize..6) {
         const KEYS: [&str; 3] = ["a", "a/b", "b"];

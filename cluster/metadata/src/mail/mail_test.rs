@@ -38,7 +38,7 @@ fn set_address(group: &mut TestGroup, user: UserId, address: &str) {
     commit(group, MailChange::SetMailAddress { user, address: Some(address.to_owned()), is_managed: false });
 }
 
-/// Ann has accepted her invitation.
+/// Returns a group in which Ann has accepted her invitation.
 fn group() -> TestGroup {
     let mut group = TestGroup::new();
     group.level = Level::NEWEST;

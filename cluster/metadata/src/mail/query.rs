@@ -14,7 +14,7 @@ use crate::mail::outbox::{AHEAD_MAX_MS, life_ms};
 use crate::mail::{ContactRecord, MailKind, MailLinkRecord, MailStateRecord, QueuedMailRecord};
 use crate::view::{MetadataView, record};
 
-/// A user, with all that decides about their mail.
+/// A user, with everything that decides which mail the user gets.
 #[derive(Clone, Debug)]
 pub struct Recipient {
     pub user: UserRecord,

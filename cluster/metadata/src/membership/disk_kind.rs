@@ -77,7 +77,7 @@ mod tests {
     const METADATA: DiskKindRecord =
         DiskKindRecord { node: NodeId(2), kind: DiskKind::Metadata, free_bytes_needed: None };
 
-    /// Node 1 has a volume, and node 2 is a metadata disk beside it.
+    /// Returns a machine on which node 1 has a volume and node 2 is a metadata disk.
     fn machine() -> TestGroup {
         let new = |disk: u8, weight| NewNode {
             disk: [disk; 16],

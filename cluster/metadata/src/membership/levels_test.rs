@@ -1,4 +1,4 @@
-//! Scenarios of format levels: what nodes can write, and which level the cluster therefore has.
+//! Scenarios of format levels: the levels that the nodes can write, and the resulting level of the cluster.
 
 use std::fmt::Write as _;
 

@@ -14,7 +14,8 @@ use crate::script;
 use crate::system_change::SystemChange;
 use crate::test_group::TestGroup;
 
-/// Runs a script and compares it, with the result after each line. Tokens and disks are named by one letter or digit.
+/// Runs a script and compares the transcript, in which each line is followed by its result, with `expected`. Tokens and
+/// disks are named by one letter or digit.
 fn check(script: &str, expected: Expect) {
     let mut group = TestGroup::new();
     script::check(script, expected, |line| run(&mut group, line));

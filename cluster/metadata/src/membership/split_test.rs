@@ -31,7 +31,8 @@ struct Bench {
     time_ms: u64,
 }
 
-/// Runs a script and compares it, with the result after each line. A line begins with the group that decides it.
+/// Runs a script and compares the transcript, in which each line is followed by its result, with `expected`. A line
+/// begins with the group that applies it.
 fn check(script: &str, expected: Expect) {
     let mut bench = Bench { time_ms: 1_000, ..Bench::default() };
     script::check(script, expected, |line| bench.run(line));

@@ -1,4 +1,4 @@
-//! Model: a plain list of the versions of each key, oldest first.
+//! The model of a bucket: a plain list of the versions of each key, oldest first.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::outcome::Refusal;
 #[derive(Clone, Debug)]
 struct Version {
     is_null: bool,
-    /// `None`: a delete marker.
+    /// `None` for a delete marker.
     object: Option<(u64, ETag)>,
     upload: Option<UploadId>,
 }
@@ -83,7 +83,7 @@ impl Model {
         Ok(())
     }
 
-    /// `pick` is the place of a version, newest first; past the last one it means the null version.
+    /// `pick` is the position of a version, newest first. A position past the last version selects the null version.
     pub(super) fn delete(
         &mut self,
         bucket: u64,
@@ -150,7 +150,7 @@ impl Model {
         Ok(())
     }
 
-    /// The ETag of multipart objects has tests of its own, so the model takes it from the answer.
+    /// The ETag of multipart objects has its own tests, so the model takes it from the outcome.
     pub(super) fn set_latest_etag(&mut self, bucket: u64, upload: UploadId, etag: ETag) {
         let of_bucket = self.keys.iter_mut().filter(|((of, _), _)| *of == bucket);
         for version in of_bucket.flat_map(|(_, versions)| versions).filter(|version| version.upload == Some(upload)) {

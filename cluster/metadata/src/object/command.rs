@@ -134,7 +134,7 @@ pub enum WriteCondition {
     #[default]
     #[tag(0, level = 1)]
     None,
-    /// If-None-Match: * — a delete marker counts as nothing there.
+    /// `If-None-Match: *`. A key whose latest version is a delete marker counts as missing.
     #[tag(1, level = 1)]
     MustNotExist,
     /// If-Match: * — a missing key or a delete marker is `NoSuchKey`.

@@ -1,4 +1,4 @@
-//! The cost of listings: seeks and records read, not time.
+//! Tests the cost of listings, measured in seeks and records read instead of time.
 
 use std::cell::Cell;
 use std::ops::{ControlFlow, Range};
@@ -20,7 +20,7 @@ use crate::view::{MemoryView, MetadataView, Visit};
 const PREFIXES: usize = 10;
 const KEYS_PER_PREFIX: usize = 2_000;
 
-/// Counts the scans of the view behind it, and the records that they visit.
+/// Counts the scans of the wrapped view, and the records that they visit.
 struct Counting {
     records: MemoryView,
     scans: Cell<usize>,

@@ -12,7 +12,6 @@ use crate::object::command::VersionSelector;
 use crate::object::{VersionKind, query};
 use crate::outcome::{Outcome, Refusal};
 
-// Records of Object Lock: the lock of a version, and the default of a bucket for new ones (docs/s3/lifecycle.md).
 
 /// The lock of a version. Nothing else protects it from deletion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

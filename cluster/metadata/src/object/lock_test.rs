@@ -60,7 +60,7 @@ enum Step {
     SetDefault(Option<DefaultRetention>),
     Suspend,
     DropBucket,
-    /// A replica arrives of a version that exists here, and then one of a new version.
+    /// Delivers a replica of a version that exists here, and then a replica of a new version.
     Arrive {
         pick: usize,
         is_marker: bool,
@@ -311,7 +311,7 @@ fn what_arrives_from_elsewhere_is_locked_as_new_versions_are() {
     assert_eq!(versions[&("old".to_owned(), marker)].lock, ObjectLock::NONE, "a delete marker can always go");
 }
 
-/// Repeats the rule, independently of the code under test.
+/// Reimplements the rule, independently of the code under test.
 fn is_locked(lock: &ObjectLock, bypass: bool, now_ms: u64) -> bool {
     let is_retained = match lock.retention {
         Some(Retention { mode: RetentionMode::Compliance, until_s }) => now_ms < until_s * 1000,

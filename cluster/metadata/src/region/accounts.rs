@@ -166,8 +166,8 @@ pub(super) fn retire(draft: &mut Draft<'_>, known: &MirroredUserRecord) -> Decis
     }
 }
 
-/// `policy_level` is the lowest level that can express the policy, because the policy may be older in its own region than
-/// the newest actions.
+/// Copies the settings of a bucket in another region, unless their digest is unchanged. `policy_level` is the lowest
+/// level that can express the policy, because the policy may be older in its own region than the newest actions.
 pub(crate) fn mirror_bucket(
     draft: &mut Draft<'_>,
     owner: OwnerKey,
@@ -240,7 +240,8 @@ mod tests {
 
     const ANN: UserId = UserId(2);
 
-    /// Returns whether the revision rises for a key from an admin, for a new secret, and for a change of no account.
+    /// Returns whether the accounts revision rises in three cases: an admin creates a key, a secret is replaced, and a
+    /// change touches no account.
     fn raised_at(level: Level) -> [bool; 3] {
         let mut group = TestGroup::new();
         group.level = level;

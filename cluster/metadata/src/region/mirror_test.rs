@@ -17,8 +17,8 @@ use crate::system_change::SystemChange;
 use crate::test_group::TestGroup;
 use crate::testing::{access_key, initialization};
 
-/// Clusters that run a script, which is compared with the result after each line. Each cluster is named by a letter.
-/// All of them know each other, and send each other their users.
+/// The clusters on which a script runs. Each cluster is named by a letter. All of them are connected, and send each
+/// other their users.
 struct World {
     clusters: BTreeMap<char, TestGroup>,
 }
@@ -106,8 +106,8 @@ impl World {
         if outcome.starts_with("refused") { outcome } else { String::new() }
     }
 
-    /// Sends the users of one cluster to another, and who was deleted, like the real sender and receiver. Returns
-    /// refusals.
+    /// Sends the existing and the deleted users of one cluster to another, like the real sender and receiver. Returns
+    /// the refusals.
     fn tell(&mut self, here: char, there: char) -> String {
         let records = &self.clusters[&here].records;
         let from = HomeRevision { home: cluster(here), revision: query::accounts_revision(records).unwrap() };

@@ -31,7 +31,7 @@ pub(crate) fn identify_home(draft: &mut Draft<'_>, home: &ClusterId, founded_ms:
     Ok(Outcome::Unfinished)
 }
 
-/// The user keeps its digest, so the next comparison finds what differs at the new home.
+/// Moves a mirrored user to the new home. The user keeps its digest, so the next comparison finds what differs there.
 fn move_user(draft: &mut Draft<'_>, home: &ClusterId, number: UserId, known: &MirroredUserRecord) -> Decision<Outcome> {
     let user_exists = draft.exists(&SystemSpace.user(known.user))?;
     if user_exists {

@@ -60,7 +60,7 @@ enum Step {
         pick: usize,
         value: u8,
     },
-    /// Delivers one row of the outbox. The row may stay there, as after a lost answer.
+    /// Delivers one row of the outbox. The row may stay in the outbox, as it does after a lost response.
     Deliver {
         region: usize,
         pick: usize,
@@ -98,7 +98,7 @@ struct Regions {
 }
 
 impl Regions {
-    /// Each bucket sends everything to all others.
+    /// Creates regions whose buckets replicate everything to all other regions.
     fn new(count: usize) -> Self {
         let groups = (0..count).map(|_| TestGroup::new()).collect();
         let none = vec![BTreeSet::new(); count];
@@ -401,7 +401,7 @@ fn what_is_given_up_says_so_and_can_be_tried_again() {
     regions.check();
 }
 
-/// The other region has its own rules.
+/// The other region applies its own lifecycle rules.
 #[test]
 fn a_delete_marker_of_lifecycle_rules_is_not_sent() {
     let mut regions = Regions::new(2);
@@ -446,7 +446,7 @@ fn what_one_destination_gave_up_stays_so_when_another_has_it() {
     }
 }
 
-/// Rules are removed while a version is being sent, or after it was given up.
+/// Rules are removed while a version is being sent, or after its replication has failed permanently.
 #[test]
 fn a_destination_that_no_rule_names_any_more_fails_nothing() {
     let mut regions = Regions::new(3);
@@ -478,7 +478,8 @@ fn a_destination_that_no_rule_names_any_more_fails_nothing() {
     assert_eq!(query::outbox_counts(&regions.groups[0].records, space).unwrap(), []);
 }
 
-/// Two senders upload one version in pieces. The slower one had asked for it before the other one was done.
+/// Two senders upload the same version in pieces. The slower sender queried the destination before the faster one had
+/// finished.
 #[test]
 fn pieces_that_became_a_version_are_nobody_elses() {
     let mut regions = Regions::new(2);
@@ -522,8 +523,7 @@ fn pieces_that_became_a_version_are_nobody_elses() {
     regions.check();
 }
 
-/// A version is `COMPLETED` when the last destination has it. When a destination is filled, replicas are sent only on
-/// request.
+/// A version is `COMPLETED` when the last destination has it. A refill of a destination sends replicas only on request.
 #[test]
 fn each_destination_counts_and_replicas_stay() {
     let mut regions = Regions::new(3);
@@ -545,7 +545,7 @@ fn each_destination_counts_and_replicas_stay() {
     }
 }
 
-/// More permanently deleted replicas are remembered than one log entry can remove.
+/// The bucket has more records of permanently deleted replicas than one log entry can remove.
 #[test]
 fn a_bucket_goes_however_much_it_remembers() {
     let mut group = Regions::new(2).groups.remove(0);
@@ -561,7 +561,7 @@ fn a_bucket_goes_however_much_it_remembers() {
     assert_eq!(left, 0);
 }
 
-/// Nobody could read the bytes elsewhere without the client's key.
+/// Another region could not read the data without the client's key.
 #[test]
 fn versions_with_a_key_of_the_client_stay_here() {
     let mut regions = Regions::new(2);

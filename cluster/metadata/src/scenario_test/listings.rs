@@ -403,7 +403,7 @@ fn uploads_are_paged_by_key_and_upload() {
     );
 }
 
-/// Keys that are not folded, and the common prefixes.
+/// Computes a listing naively. Returns the keys that are listed individually, and the common prefixes.
 fn naive(keys: &BTreeSet<String>, prefix: &str, delimiter: Option<&str>) -> (Vec<String>, Vec<String>) {
     let mut own = Vec::new();
     let mut folded = BTreeSet::new();

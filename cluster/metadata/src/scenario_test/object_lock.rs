@@ -6,7 +6,7 @@ use crate::object::command::VersionSelector;
 use crate::object::lock::{DefaultRetention, ObjectLock, Retention, RetentionMode, RetentionPeriod};
 use crate::owner_change::OwnerChange;
 
-/// `governance:100` ends at second 100. Scripts begin at second 1.
+/// Parses a retention such as `governance:100`, which ends at second 100. Scripts begin at second 1.
 fn retention(text: &str) -> Retention {
     let (mode, until_s) = text.split_once(':').unwrap();
     Retention { mode: mode_of(mode), until_s: until_s.parse().unwrap() }
@@ -28,7 +28,8 @@ impl Line<'_> {
 }
 
 impl Scenario {
-    /// `lock b governance` with a default of a day, `retain b/k version=v1 governance:100`, `hold b/k version=v1 on`.
+    /// Parses `lock b governance` (a default retention of one day), `retain b/k version=v1 governance:100` and `hold
+    /// b/k version=v1 on`.
     pub(super) fn change_lock(&self, line: &Line<'_>) -> OwnerChange {
         if line.word(0) == "lock" {
             let default = |mode: &&str| DefaultRetention { mode: mode_of(mode), period: RetentionPeriod::Days(1) };

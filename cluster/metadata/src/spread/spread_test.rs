@@ -33,7 +33,7 @@ fn system() -> TestGroup {
     group
 }
 
-/// Returns the id that the name gets.
+/// Reserves the name of a spread bucket, and returns the id that it gets.
 fn reserve(group: &mut TestGroup, owner: UserId, name: &str) -> Option<BucketId> {
     let location = String::new();
     let object_lock = false;
@@ -52,7 +52,7 @@ fn commit_in(group: &mut TestGroup, bucket: BucketId, change: OwnerChange) -> Ou
     group.apply(&[command]).remove(0)
 }
 
-/// Root has `PLAIN` and three spread buckets.
+/// Returns a group in which root has the bucket `PLAIN` and three spread buckets.
 fn with_buckets() -> (TestGroup, [BucketId; 3]) {
     let mut group = system();
     let spread = [1, 2, 3].map(BucketId::spread);
@@ -84,7 +84,7 @@ fn drop_and_clear(group: &mut TestGroup, bucket: BucketId) {
     assert_eq!(commit_in(group, bucket, OwnerChange::ClearBucket(clear)), Outcome::BucketCleared { next: None });
 }
 
-/// Returns the bytes in the total that lies under the key of a bucket.
+/// Returns the total of bytes that is stored under the owner key of a bucket.
 fn total(group: &TestGroup, bucket: BucketId) -> Option<u64> {
     let total: Option<TotalRecord> = record(&group.records, &OwnerSpace(ROOT.key_of(bucket)).total()).unwrap();
     total.map(|total| total.bytes)
@@ -119,7 +119,7 @@ fn a_key_is_assigned_once_and_never_to_a_drive() {
 
 #[test]
 fn the_keys_of_a_user_end_before_another_user_a_partition_and_the_limit() {
-    // The next key after this user's is that of user 394,333,442,680.
+    // The owner key that follows this user's key belongs to user 394,333,442,680.
     let mut group = system();
     let close = UserId(19_804_568);
     assert!(is_user_key(OwnerKey(close.owner_key().0 + 1)));

@@ -14,7 +14,6 @@ use crate::tree::query::list::page;
 use crate::tree::{EntryName, query};
 use crate::view::{self, MetadataView};
 
-// Records of a drive that also exists in another region (docs/internals/regions.md).
 
 /// Identifies a drive in another region: its cluster (16 bytes), and the time when it was created there (8 bytes),
 /// which differs for each drive of a user.

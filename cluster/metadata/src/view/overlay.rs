@@ -130,7 +130,7 @@ mod tests {
     }
 
     proptest! {
-        /// Every read through the overlay equals the read of a state that has the changes.
+        /// Every read through the overlay equals the same read of a state to which the changes were applied.
         #[test]
         fn reads_as_if_written(
             base in prop::collection::btree_map(0u8..20, any::<u8>(), 0..12),

@@ -1,5 +1,5 @@
-//! Tests with a drive at home and its counterpart in another region, in one process. Both are changed, and reconciled
-//! over a link that loses answers.
+//! Tests a drive in its home region and its replica in another region, in one process. Both are changed, and reconciled
+//! over a link that loses responses.
 
 mod people;
 mod region;
@@ -43,7 +43,7 @@ impl Regions {
         Self { home, away, calls: AtomicUsize::new(0), late_file: Mutex::default() }
     }
 
-    /// `people` make changes while the reconciliation runs.
+    /// Runs one reconciliation, during which `people` make changes.
     async fn run(&self, seed: u64, loss: f64, people: Option<&People>) -> Result<Reconciled> {
         let dice = Mutex::new(StdRng::seed_from_u64(seed));
         let wire = Wire { there: &self.away, dice, loss, people, calls: &self.calls, late_file: &self.late_file };
@@ -177,7 +177,7 @@ async fn what_both_sides_did_is_kept() {
     regions.stop().await;
 }
 
-/// The deletion was decided before the file could be seen.
+/// The deletion was planned before the new file was visible.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_comes_while_its_folder_is_thrown_away_saves_it() {
     let regions = Regions::new().await;
@@ -215,8 +215,8 @@ async fn a_region_that_was_set_back_to_a_backup_gets_everything_again() {
     let lost = std::mem::replace(&mut regions.away, Region::from_cluster(backup, cluster).await);
     lost.stop().await;
     assert_eq!(texts(&regions.away.tree().await), BTreeSet::from(["1", "8", "9"].map(str::to_owned)));
-    // Users make changes there before the restore is noticed: more changes than were lost, and to entries that reuse
-    // the numbers of lost ones.
+    // Users change the restored region before the restore is detected. They make more changes than were lost, to
+    // entries that reuse the ids of lost entries.
     for number in 0..20 {
         regions.away.put("passing", &number.to_string(), false).await;
         regions.away.trash("passing").await;
@@ -256,7 +256,7 @@ async fn a_region_that_was_set_back_to_a_backup_gets_everything_again() {
     regions.stop().await;
 }
 
-/// The files were on both sides. A side on which one was permanently deleted does not fetch it again.
+/// The files existed in both regions. A region in which a file was permanently deleted does not fetch it again.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_deleted_for_good_does_not_come_back() {
     let regions = Regions::new().await;
@@ -273,8 +273,7 @@ async fn what_is_deleted_for_good_does_not_come_back() {
     regions.stop().await;
 }
 
-/// The speed must not depend on the distance: 200 files take some concurrent calls, and four round trips one after the
-/// other.
+/// Throughput must not depend on latency: 200 files take a few concurrent calls, and four sequential round trips.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_region_is_filled_in_few_calls() {
     let regions = Regions::new().await;
@@ -289,7 +288,7 @@ async fn a_new_region_is_filled_in_few_calls() {
     regions.stop().await;
 }
 
-/// Other files are not affected, and this one follows when there is space.
+/// Other files are not affected, and the large file is replicated once there is space.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_does_not_fit_holds_up_no_other() {
     let home = Region::new().await;
@@ -333,7 +332,7 @@ async fn whatever_is_done_both_become_the_same_and_nothing_is_lost() {
             }
             let home = regions.home.tree().await;
             let away = regions.away.tree().await;
-            // Lost calls interrupt these runs. In every other stretch, users make changes meanwhile.
+            // Lost calls interrupt these runs. In every second phase, users make changes during the runs.
             let busy = (stretch % 2 == 1).then_some(&people);
             for attempt in 0..dice.random_range(0..4) {
                 regions.run(seed * 1_000 + stretch * 10 + attempt, 0.1, busy).await.ok();

@@ -25,7 +25,8 @@ pub struct DriveInRegion {
     pub sequence_there: u64,
     /// The region has answered that it has no drive of this user (`verify_drives`).
     pub is_missing_there: bool,
-    /// Path in this region and reason. The path is empty if the entry exists only in the other region.
+    /// The unsettled entries, each as its path in this region and the reason. The path is empty if the entry exists
+    /// only in the other region.
     pub problems: Vec<(String, String)>,
 }
 

@@ -61,7 +61,7 @@ impl Turn {
     }
 }
 
-/// A step and its result: the answer of the changed side, or the reason why it was not asked.
+/// A step and its result: the answer of the side that was changed, or the reason why the change was not sent.
 pub type StepResult = (Pair, PlannedChange, std::result::Result<DriveChanged, UnsettledRecord>);
 
 #[expect(clippy::large_enum_variant, reason = "almost every step is a change")]

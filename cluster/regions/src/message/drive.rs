@@ -90,7 +90,8 @@ pub struct FolderPage {
     pub next: Option<String>,
 }
 
-/// The changes are independent of each other. Answered by `DriveChangeResults`, in the same order.
+/// Changes files and folders of a drive. The changes are independent of each other. Answered by `DriveChangeResults`,
+/// in the same order.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("change drive")]
 pub struct ChangeDrive {
@@ -119,7 +120,7 @@ pub struct ReplacedFile {
 pub enum DriveChange {
     #[tag(1)]
     MakeFolder { at: Place },
-    /// `over`: `None` if no file is replaced.
+    /// Writes a small file. `over` is the file that is replaced, if any.
     #[tag(2)]
     PutFile { at: Place, over: Option<ReplacedFile>, file: NewFile, payload: Bytes },
     /// The same as `PutFile`, for bytes that were uploaded before.

@@ -1,5 +1,5 @@
-//! Two clusters in one process, each with its own master key, that replicate their users over a link that is cut, loses
-//! answers, and behaves like an older release for a while.
+//! Tests two clusters in one process, each with its own master key, that replicate their users. The link is cut, loses
+//! responses, and behaves like an older release for a while.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -82,7 +82,7 @@ impl Region {
         self.change(SystemChange::AgreeAccounts { region: name.to_owned(), sends, takes }).await;
     }
 
-    /// Only changes are sent, so that calls can be counted.
+    /// Starts a sender that sends only changes and makes no periodic comparison, so that calls can be counted.
     fn send(&self, wire: &Arc<Wire>) {
         self.send_and_compare(wire, Duration::from_secs(3_600));
     }
@@ -157,15 +157,15 @@ impl Region {
 /// Calls the receiver of the other cluster directly.
 struct Wire {
     receiver: RegionReceiver,
-    /// Name of this side at the receiver.
+    /// The name under which the receiver knows the sending region.
     from: String,
     calls: AtomicU64,
-    /// Every seventh call is made, but its answer is lost.
+    /// If set, every seventh call is executed, but its response is lost.
     is_faulty: bool,
     is_old: AtomicBool,
-    /// The region has the calls of format level 3 only.
+    /// If set, the region supports only the calls of format level 3.
     is_of_level_3: AtomicBool,
-    /// Users that a manipulated other side asks for, instead of its real answer.
+    /// If set, the other region requests these users instead of giving its real response.
     wish: Mutex<Option<Vec<UserId>>>,
 }
 
@@ -215,7 +215,7 @@ impl RegionLink for Wire {
     }
 }
 
-/// There are more than two pages of users, and the link loses answers. Then one user changes, and only that change is
+/// There are more than two pages of users, and the link loses responses. Then one user changes, and only that change is
 /// sent.
 #[tokio::test(flavor = "multi_thread")]
 async fn users_arrive_once_and_then_it_is_quiet() {
@@ -289,7 +289,7 @@ async fn what_is_in_the_way_is_reported_and_tried_again() {
     assert!(there.user("ann").await.is_some());
     let (_, accounts) = here.accounts("there").await;
     assert_eq!(accounts.report.left_out, [("bob".to_owned(), "the name belongs to another user".to_owned())]);
-    // Other users do not wait until bob is tried again.
+    // Other users do not have to wait for the retry of bob.
     here.create_user("carl").await;
     let begun = Instant::now();
     here.wait_until_told("there").await;
@@ -321,7 +321,7 @@ async fn an_older_release_gets_users_but_is_not_compared_at_the_usual_interval()
     there.stop().await;
 }
 
-/// The region is made to forget a change, as a rollback does, and the home changes nothing afterwards.
+/// The region loses a change, as in a rollback, and the home region changes nothing afterwards.
 #[tokio::test(flavor = "multi_thread")]
 async fn users_are_compared_again_without_a_change() {
     let here = Region::new(1).await;

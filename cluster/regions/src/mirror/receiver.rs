@@ -167,8 +167,8 @@ impl MirrorReceiver {
         }
     }
 
-    /// A home that was restored or rolled back gives out numbers again. The user who had the number before does not
-    /// exist there, and must not keep its keys here.
+    /// Forgets the user who had this number before, if the home region has given the number to another user. A home
+    /// that was restored or rolled back reuses numbers, and the earlier user must not keep its keys here.
     async fn free_number(&self, from: HomeRevision, number: UserId, name: String) -> Result<()> {
         let is_reused = move |view: &dyn MetadataView| {
             let Some((_, known)) = region::query::mirrored_users(view, &from.home, number.0..=number.0)?.pop() else {

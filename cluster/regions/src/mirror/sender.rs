@@ -34,7 +34,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Interval for comparing all users again. Until then, a deleted key works in a region that was rolled back.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The same for a region that runs an older release, which writes to its Raft log for every comparison.
+/// The interval for comparing all users with a region that runs an older release, which writes to its Raft log for
+/// every comparison.
 const OLDER_RELEASE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Interval for telling a region the lineage of this cluster. The answer also shows whether the region was upgraded.

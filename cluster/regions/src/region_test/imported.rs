@@ -25,7 +25,7 @@ async fn an_alias_follows_its_version() {
     here.wait_until_sent().await;
     assert_eq!(there_region.versions(BUCKET).await[0].record.options.alias(), Some(alias));
 
-    // A comparison with an empty bucket can name what is missing as clients know it.
+    // A comparison with an empty bucket reports the missing version by the id that clients know.
     let destination = (DestinationId(1), Destination { region: String::new(), bucket: "c".to_owned() });
     let compared = Compared { owner: owner(), owner_name: String::new(), bucket: BUCKET, destination };
     let comparison = RegionComparison::new(here.cluster.metadata(), Arc::new(NoRegions));

@@ -1,4 +1,5 @@
-//! A destination is replaced by one that lacks what was sent, at the moments that real servers cannot be made to hit.
+//! Tests rollbacks of a destination, at moments that a test with real servers cannot hit. The destination is replaced
+//! by one that lacks what was sent.
 
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_metadata::key::BucketSpace;
@@ -9,7 +10,7 @@ use parking_lot::Mutex;
 use crate::region_test::*;
 use crate::{RegionComparison, RegionFault, Verdict};
 
-/// Sends calls to one of several regions, which stand for the states of one region.
+/// Routes calls to one of several regions, which represent different states of the same region.
 #[derive(Default)]
 struct Switch {
     current: Mutex<Option<Arc<Wire>>>,
@@ -43,7 +44,7 @@ async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
     }
 }
 
-/// Returns a source, and two empty destinations. The switch is turned to the first one.
+/// Returns a source and two empty destinations. The switch routes calls to the first destination.
 async fn regions() -> ([Region; 3], Arc<Switch>) {
     let regions = [Region::new().await, Region::new().await, Region::new().await];
     let have_marks =
@@ -86,7 +87,8 @@ async fn a_version_that_is_lost_before_its_mark_is_sent_again() {
     stop(regions).await;
 }
 
-/// The earlier state has the mark of its time but not the version, like one that has long forgotten deleting it.
+/// The earlier state has the mark of its time but not the version, like a destination that deleted the version and no
+/// longer remembers the deletion.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_version_that_was_deleted_before_the_snapshot_is_not_sent_again() {
     let (regions, switch) = regions().await;
@@ -131,7 +133,7 @@ async fn a_rollback_is_repaired_while_the_rule_is_disabled() {
     stop(regions).await;
 }
 
-/// The first destination keeps a mark that is newer than the version, so it is the state before the resync.
+/// The first destination keeps a mark that is newer than the version, so it represents the state before the resync.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_resync_has_sent_is_repaired_too() {
     let (regions, switch) = regions().await;

@@ -1,4 +1,4 @@
-//! Replication does not wait for other buckets, for large versions, or for lost ones.
+//! Tests that replication is not held up by other buckets, by large versions, or by versions whose data is lost.
 
 use onggi_metadata::id::BlobId;
 use onggi_metadata::key::BucketSpace;
@@ -57,7 +57,7 @@ async fn nothing_waits_behind_a_large_version() {
     there_region.stop().await;
 }
 
-/// This does not depend on how long the region was unreachable.
+/// The time to catch up does not depend on how long the region was unreachable.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_that_is_back_gets_soon_what_it_missed() {
     let here = Region::new().await;
@@ -70,7 +70,7 @@ async fn a_region_that_is_back_gets_soon_what_it_missed() {
     wire.is_cut.store(false, Ordering::Relaxed);
     let healed = Instant::now();
     here.wait_until_sent().await;
-    // At this point, a destination that answers but accepts nothing would be left alone for 15 s.
+    // At this point, the backoff for a destination that responds but accepts nothing would be 15 s.
     assert!(healed.elapsed() < Duration::from_secs(12), "{:?}", healed.elapsed());
     here.stop().await;
     there_region.stop().await;

@@ -29,7 +29,7 @@ fn target(owner: &str) -> Target {
     Target { owner: owner.to_owned(), bucket: "b".to_owned() }
 }
 
-/// Returns a version with the content `x`, written `ahead` of the clock here.
+/// Returns a version with the content `x`, whose timestamp is `ahead` of the region's clock.
 fn version(region: &Region, ahead: Duration, tags: &[(&str, u64)]) -> Replica {
     let now_ms = region.cluster.metadata().now_ms() + ahead.as_millis() as u64;
     let object = ReplicaObject {
@@ -158,7 +158,7 @@ async fn the_outbox_ends_empty_whatever_becomes_of_its_rows() {
     there_region.stop().await;
 }
 
-/// The other side says what it has before any content is sent.
+/// The destination reports which versions it has before any content is sent.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_resync_sends_what_is_not_there() {
     let here = Region::new().await;
@@ -213,7 +213,7 @@ async fn wait_until_empty(region: &Region) {
     }
 }
 
-/// The source version or the rule was deleted during the transfer. A client's upload stays.
+/// The source version or the rule was deleted during the transfer. An upload that a client began is not dropped.
 #[tokio::test(flavor = "multi_thread")]
 async fn pieces_that_nobody_goes_on_with_are_dropped() {
     let region = Region::new().await;

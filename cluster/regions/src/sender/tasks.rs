@@ -70,12 +70,12 @@ impl SenderTasks {
         is_new
     }
 
-    /// Returns the number of large versions for this place that are in progress or waiting.
+    /// Returns the number of large versions for this destination that are in progress or waiting.
     pub fn large_count(&self, place: BucketDestination) -> usize {
         self.with(|running| running.range(SenderTask::Large(place, 0)..=SenderTask::Large(place, u64::MAX)).count())
     }
 
-    /// Cancels the tasks for which `is_over` is true, at whatever point they are.
+    /// Cancels the tasks that match the predicate, at whatever point they are.
     pub fn cancel_where(&self, is_over: impl Fn(&SenderTask) -> bool) {
         self.with(|running| running.iter().filter(|(task, _)| is_over(task)).for_each(|(_, stop)| stop.cancel()));
     }
@@ -100,7 +100,7 @@ impl Drop for TaskGuard {
 
 // Runs calls concurrently, until a result shows that further ones are useless.
 
-/// Runs at most `at_once` calls at a time. After a result that `ends` the run no other call starts, and those in
+/// Runs a limited number of calls at a time. Once a result tells the run to stop, no other call starts. Calls in
 /// progress are completed, because their data would have to be sent again. The results are in any order.
 pub async fn run_concurrently<T>(calls: Vec<BoxFuture<'_, T>>, at_once: usize, ends: fn(&T) -> bool) -> Vec<T> {
     let mut waiting = calls.into_iter();

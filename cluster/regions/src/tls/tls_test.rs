@@ -1,4 +1,4 @@
-//! Handshakes between regions, in memory: who is accepted, and as whom.
+//! Tests TLS handshakes between regions, in memory: which callers are accepted, and with which identity.
 
 use onggi_cluster::peer::authority::{Authority, PeerKey};
 use onggi_metadata::region::NewRegion;
@@ -32,7 +32,8 @@ fn tls_of(cluster: u8, authority: &Authority) -> RegionTls {
     RegionTls::new([cluster; 16], authority.issue_region(now_ms()).unwrap())
 }
 
-/// Returns how the server identifies the caller, which expects cluster `called` with the authority `pinned`.
+/// Runs a handshake and returns the caller's identity as the server sees it. The caller expects the cluster `called`
+/// with the authority `pinned`.
 async fn meet(
     server: &RegionTls,
     known: &[RegionRecord],
@@ -92,7 +93,7 @@ async fn strangers_do_not_get_past_the_handshake() {
     let known = [record("eu", 2, &eu)];
     let refused = meet(&server, &known, &tls_of(3, &us), 1, &home).await.unwrap_err();
     assert!(refused.contains("UnknownIssuer"), "{refused}");
-    // The server is not the one that was meant, or has a certificate of another authority.
+    // The server is not the expected cluster, or its certificate is from another authority.
     for (called, pinned) in [(2, &home), (1, &eu)] {
         let refused = meet(&server, &known, &tls_of(2, &eu), called, pinned).await.unwrap_err();
         assert!(refused.starts_with("caller"), "{refused}");

@@ -1,4 +1,4 @@
-//! Buckets in two steps, interrupted after each step.
+//! Tests the steps of creating and deleting a bucket, with an interruption after each step.
 
 use tokio_util::sync::CancellationToken;
 
@@ -49,7 +49,7 @@ async fn reserve(cluster: &Cluster, object_lock: bool) -> BucketNameRecord {
     name_record(cluster).await.expect("is reserved")
 }
 
-/// Step 2, as sent by the creation and by the janitor.
+/// Runs step 2, which both the creating request and the janitor send.
 async fn create_in_group(cluster: &Cluster, reservation: RequestId, time_ms: u64, retry: bool) -> Outcome {
     let change = OwnerChange::create_bucket(NAME.to_owned(), String::new());
     let change = Change::Owner { owner: UserId::ROOT.owner_key(), change };
@@ -113,7 +113,7 @@ async fn a_creation_that_was_cut_short_ends_with_the_lock_it_began_with() {
     cluster.stop().await;
 }
 
-/// The client lost the answer in a crash, and repeats the request.
+/// The client lost the response in a crash, and repeats the request.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_creation_that_is_asked_for_again_has_its_settings() {
     let engine = TestEngine::new();

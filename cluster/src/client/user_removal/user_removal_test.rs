@@ -1,4 +1,4 @@
-//! Removing users, and what prevents it.
+//! Tests the removal of users, and what prevents it.
 
 use onggi_types::format::Level;
 

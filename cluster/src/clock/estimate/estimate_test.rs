@@ -1,4 +1,4 @@
-//! A machine whose clocks are set by hand. All times are errors against the true time.
+//! Tests a machine whose clocks are set by hand. All times are given as offsets from the true time.
 
 use super::*;
 
@@ -17,7 +17,7 @@ struct Machine {
 }
 
 impl Machine {
-    /// One of `machines`, which has run with right clocks everywhere.
+    /// Returns one of `machines` machines, which has so far run with correct clocks on all of them.
     fn with_machines(machines: usize) -> Self {
         let mut machine =
             Self { estimate: Estimate::new(BEGIN_MS), machines, started_ms: BEGIN_MS, running_ms: 0, wrong_ms: 0 };
@@ -29,7 +29,8 @@ impl Machine {
         ClockSample { running_ms: self.running_ms, wall_ms: self.started_ms + self.running_ms + self.wrong_ms }
     }
 
-    /// Takes the error of each other machine's clock, and that of the time which it knows to be agreed.
+    /// Feeds in a reading from each other machine: the error of its clock, and the error of the agreed time that it
+    /// knows.
     fn hears(&mut self, others: &[(i64, Option<i64>)]) -> (i64, i64) {
         let reading = |(host, (wall, agreed)): (u64, &(i64, Option<i64>))| PeerClockReading {
             host: HostId(host),
@@ -54,7 +55,7 @@ impl Machine {
         self.estimate.resume(checkpoint, self.now());
     }
 
-    /// Of the earliest and the latest time.
+    /// Returns the errors of the earliest and the latest estimated time.
     fn errors(&self) -> (i64, i64) {
         let range = self.estimate.range(self.now());
         let true_ms = self.started_ms + self.running_ms;

@@ -1,4 +1,5 @@
-//! A snapshot carries the small bodies of a group to another node. Those that are encrypted cannot be read in its files.
+//! A snapshot carries the inline bodies of a group to another node. Encrypted bodies must not be readable in the
+//! snapshot's files.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A held view leaves a disk that does not answer, but never shows two states.
+//! Tests that a held view fails over from a disk that does not respond, but never shows two different states.
 
 use std::sync::{Arc, mpsc};
 
@@ -18,7 +18,7 @@ fn count_users(view: &dyn MetadataView) -> Result<u64> {
     Ok(account::query::users(view)?.len() as u64)
 }
 
-/// The first attempt hangs until the read is over.
+/// Counts the users with a query whose first attempt hangs until the read has finished.
 async fn count_with_a_hang(mut held: HeldView) -> std::result::Result<u64, ErrorKind> {
     let (release, released) = mpsc::channel::<()>();
     let first = Arc::new(Mutex::new(Some(released)));

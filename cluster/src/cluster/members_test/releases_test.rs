@@ -63,7 +63,8 @@ impl Nodes {
         self.on(FIRST).placement().group_of(UserId::ROOT.owner_key())
     }
 
-    /// Makes each node lead in turn. Under each leader, every node takes an object and returns those of all others.
+    /// Makes each node the leader in turn. Under each leader, every node stores an object and reads the objects of all
+    /// other nodes.
     async fn each_leads_and_serves(&self, bucket: BucketId, round: &str) {
         for leader in ALL {
             self.lead(leader).await;
@@ -164,7 +165,7 @@ async fn nodes_are_upgraded_one_at_a_time_and_newer_forms_come_after_the_last() 
 
     nodes.install(LAST, NEW).await;
     nodes.rises().await;
-    // Each node learns of the level within a moment. The first command of one that has is enough.
+    // Each node soon learns the new level. The first command from a node that knows it is enough.
     let deadline = Instant::now() + WAIT_MAX;
     while nodes.forms() != [2; 3] {
         assert!(Instant::now() < deadline, "newer forms are not written: {:?}", nodes.forms());
@@ -184,7 +185,7 @@ async fn an_older_release_that_comes_back_too_late_does_not_start_and_says_why()
     for node in [ALL[1], LAST] {
         nodes.install(node, NEW).await;
     }
-    // The node has reported what it can write, and is down when the last one does so.
+    // The node has reported the level that it can write, and is down when the last node reports its level.
     let deadline = Instant::now() + WAIT_MAX;
     while nodes.on(FIRST).metadata().read(Route::System, membership::query::levels).await.unwrap().newest_level(LAST)
         != NEW

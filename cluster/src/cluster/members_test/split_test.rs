@@ -30,7 +30,7 @@ mod busy;
 
 const LIMIT: Duration = Duration::from_secs(60);
 const PARENT: GroupId = GroupId(1);
-/// All of them are in the first of four groups.
+/// The number of owners. All of them are in the first of four groups.
 const OWNERS: u64 = 16;
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -133,7 +133,7 @@ impl Nodes {
     }
 }
 
-/// Returns the records of the owners on the disk, whichever group decides about them.
+/// Returns the owners' records on the disk, whichever group they belong to.
 fn records(cluster: &Cluster) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let view = StoreView::new(cluster.engine().metadata_store().snapshot());
     let mut records = BTreeMap::new();
@@ -154,7 +154,7 @@ async fn begin_split(cluster: &Cluster, at: OwnerKey) -> GroupId {
     }
 }
 
-/// The answers that one writer got.
+/// The results that one writer got.
 #[derive(Default)]
 struct Written {
     acknowledged: BTreeMap<String, VersionId>,
@@ -164,8 +164,8 @@ struct Written {
     slowest: Duration,
 }
 
-/// One writer for each owner, which uses all `clusters` in turn. From time to time, each reads what it wrote on another
-/// node.
+/// One writer for each owner, which uses all `clusters` in turn. From time to time, a writer reads its writes back
+/// through another node.
 struct Load {
     stop: Arc<AtomicBool>,
     writers: Vec<JoinHandle<Written>>,
@@ -235,7 +235,7 @@ async fn write(
     written
 }
 
-/// Checks on every node that everything that was acknowledged is there, once, and that the counters agree.
+/// Checks on every node that each acknowledged write exists exactly once, and that the counters agree.
 async fn check(nodes: &Nodes, buckets: &[BucketId], written: &[Written]) {
     for cluster in nodes.running.values() {
         for ((number, bucket), written) in (0..).zip(buckets).zip(written) {
@@ -325,7 +325,7 @@ async fn a_group_of_one_node_is_split_and_the_node_starts_again() {
     check(&nodes, &buckets, &written).await;
 }
 
-/// A node without any of the groups uses a map that may be out of date, and reads views on other nodes.
+/// A node that has none of the groups uses a partition map that may be out of date, and reads through other nodes.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outsider_notices_nothing_of_a_split() {
     let mut nodes = Nodes::found().await;
@@ -468,7 +468,7 @@ async fn the_leader_is_killed_at_any_step() {
     nodes.until_equal(&ALL).await;
 }
 
-/// Everything is still there after all nodes died in the middle of a split, which continues by itself.
+/// All nodes are killed in the middle of a split. No data is lost, and the split resumes by itself.
 #[tokio::test(flavor = "multi_thread")]
 async fn everybody_is_killed_at_any_step() {
     let (mut nodes, buckets) = Nodes::three_with_buckets().await;
@@ -507,7 +507,7 @@ async fn both_halves_move_to_a_new_node() {
     let child = begin_split(nodes.on(FIRST), boundary()).await;
     nodes.until_split(child).await;
     let written = load.end().await;
-    // Data moves with its owner, wherever a group ends.
+    // Object data moves with its owner, wherever the boundary of a group lies.
     let roots = make_bucket(nodes.on(FIRST)).await;
     let body = bytes::Bytes::from(vec![7; 5_000_000]);
     put(nodes.on(FIRST), roots, "large", &body).await.unwrap();

@@ -155,7 +155,8 @@ impl Conditions {
         self.parts.repairs.dropped() + self.parts.chunks.extents_lost() + self.state.lock().doubts
     }
 
-    /// Records a comparison that left nothing missing. `doubts` is the count at the start of that comparison.
+    /// Records a comparison that left nothing missing. `missed_writes` is the value of `missed_write_count` at the
+    /// start of that comparison.
     pub(crate) fn note_compared(&self, doubts: u64) {
         self.state.lock().compared = Some(doubts);
     }

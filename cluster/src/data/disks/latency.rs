@@ -96,7 +96,7 @@ impl LatencyMonitor {
         let mut samples = interval(SAMPLE_INTERVAL);
         samples.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut probing: Option<Task<Result<Duration>>> = None;
-        // When the disk was last found slow, and for how long that holds.
+        // When the disk was last found slow, and for how long it then counts as slow.
         let mut found: Option<(Instant, Duration)> = None;
         let mut was_slow = false;
         loop {
@@ -245,8 +245,8 @@ fn probe_panicked(panic: JoinError) -> Error {
     Error::caused_by(ErrorKind::Internal, "probe the disk", panic)
 }
 
-/// Returns how long the disk now counts as slow. `last` is how long ago it was last found slow, and for how long that
-/// held.
+/// Returns how long the disk now counts as slow. `last` is how long ago it was last found slow, and the duration that
+/// it got then.
 fn next_hold(last: Option<(Duration, Duration)>) -> Duration {
     match last {
         Some((ago, hold)) if ago < hold => hold,

@@ -1,4 +1,4 @@
-//! What one node frees depends on what the others read, write and have.
+//! Tests how the garbage collection of one node depends on the reads, writes and data of the other nodes.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ async fn nodes() -> TestNodes {
     nodes
 }
 
-/// Returns what node 1 has when each node has looked at its queue twice, which takes half of the grace period.
+/// Returns the blobs on node 1 after each node has processed its queue twice, which takes half of the grace period.
 async fn left(nodes: &TestNodes) -> Vec<BlobId> {
     for pause in [Duration::from_secs(10), GRACE / 2 - Duration::from_secs(10)] {
         nodes.pass_time(pause);
@@ -88,7 +88,7 @@ async fn a_moved_blob_goes_early_only_if_it_is_referenced_and_whole_on_the_new_d
     let old = nodes.node(1);
     let new = nodes.node(2).engine.chunk_store();
     let mut blobs = Vec::new();
-    // The chunks that the new disk has, of two, and whether the blob is referenced.
+    // Each case gives how many of the two chunks the new disk has, and whether the blob is referenced.
     for (chunks, is_referenced) in [(2, true), (1, true), (0, true), (2, false)] {
         let bytes = body(2 * CHUNK_BYTES as usize, 1);
         let blob = layout_of(&old.put(&bytes).await.expect("stores")).blob;

@@ -46,7 +46,7 @@ struct Bench {
     sweeper: Sweeper,
 }
 
-/// The group's answer to a request for its current state.
+/// A mock group that gives a configurable response when it is asked for its current state.
 struct States {
     metadata: MetadataStore,
     answer: Mutex<Answer>,
@@ -154,7 +154,8 @@ impl Bench {
         self.sweeper.pass(&mut None, &CancellationToken::new()).await.expect("passes");
     }
 
-    /// Returns what is stored when the sweep has looked at its queue after so many seconds.
+    /// Advances the clock by `seconds`, lets the sweeper process its queue, and returns the blobs that are still
+    /// stored.
     async fn stored_after(&self, seconds: u64) -> Vec<BlobId> {
         self.clock.advance(Duration::from_secs(seconds));
         self.sweeper.free_due().await;

@@ -30,9 +30,9 @@ pub struct Answers<T> {
     pub faults: Vec<Fault>,
 }
 
-/// Asks the first `needed` sources, and another one for each that fails. If none has answered for `patience`, `may_hurry`
-/// decides whether the next one is asked in parallel to the slow ones. After a refusal it is called again after the same
-/// time.
+/// Asks the first `needed` sources, and another one for each that fails. If none has answered for `hedge_delay`,
+/// `may_hedge` decides whether the next one is asked in parallel to the slow ones. After a refusal it is called again
+/// after the same time.
 pub async fn hedged_read<T>(
     attempts: Vec<Attempt<T>>,
     needed: usize,
@@ -80,7 +80,7 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_millis(50);
 
-    /// Sources are given as node, time until the answer in ms, and whether they have the data.
+    /// Each source is given as its node, its response time in ms, and whether it has the data.
     async fn ask_for(
         needed: usize,
         sources: &[(u64, u64, bool)],

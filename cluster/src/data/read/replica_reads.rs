@@ -225,7 +225,7 @@ impl Sources {
         }
     }
 
-    /// Runs hedged reads until `needed` attempts have succeeded. `helps` decides whether it is worth also asking a node
+    /// Runs hedged reads until `needed` attempts have succeeded. `is_worth_hedging` decides whether to also ask a node
     /// after the given wait.
     async fn hedged<T>(
         &self,

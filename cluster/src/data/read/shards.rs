@@ -103,7 +103,7 @@ mod tests {
     use crate::data::replica_map::ReplicaSetId;
     use crate::id::VolumeId;
 
-    /// Asks for shard 0 of 2 + 2. `answers` are those of nodes 2, 3 and 4.
+    /// Requests shard 0 of a 2 + 2 code. `answers` are the responses of nodes 2, 3 and 4.
     async fn ask(answers: [std::result::Result<(), ErrorKind>; 3]) -> std::result::Result<Bytes, ErrorKind> {
         let holders: Vec<NodeId> = (1..=4).map(NodeId).collect();
         let id = ReplicaSetId::Volume(VolumeId(1));

@@ -78,7 +78,7 @@ mod tests {
         pass_interval: Duration::MAX,
     };
 
-    /// Repairs for some seconds in which the commits of a host take ten times as long as before.
+    /// Runs repairs for some seconds, during which the commits of a host take ten times as long as before.
     async fn delay_clients(machines: &Machines, host: usize, rate: &RepairRate) {
         machines.serve(host, 10, 5).await;
         let clients = tokio::spawn(machines.serve(host, 4, 50));

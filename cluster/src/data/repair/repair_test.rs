@@ -1,4 +1,4 @@
-//! A replica ends up with every chunk that its records name, for whatever reason it lacked them.
+//! Tests that a replica eventually has every chunk that its records reference, whatever the reason why it lacked them.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::id::NodeId;
 use crate::testing::until;
 
 const BODY_BYTES: usize = 3 * CHUNK_BYTES as usize + 1000;
-/// Time between the reference to a blob and the check.
+/// The delay between the reference to a blob and the check that its chunks are stored.
 const DELAY: Duration = Duration::from_secs(2);
 
 /// Stores a blob on all replicas except node 3.

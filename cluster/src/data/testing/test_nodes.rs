@@ -1,5 +1,5 @@
-//! The data paths of a few nodes over a network in memory, each with a real chunk store. Tests pause the clock, which
-//! then stands still while a disk works, so that timeouts do not depend on the speed of the machine.
+//! Runs the data paths of a few nodes over an in-memory network, each with a real chunk store. Tests pause the clock,
+//! which then does not advance during disk I/O, so that timeouts do not depend on the speed of the machine.
 
 use std::io::Read as _;
 use std::sync::Arc;
@@ -134,7 +134,7 @@ impl TestNodes {
         self.replicas.send_replace(Arc::new(map.with_volumes([record])));
     }
 
-    /// Puts this node on record as the only SSD, so that it takes the others for hard disks.
+    /// Records this node as the only SSD, so that it treats the other nodes as hard disks.
     pub fn set_ssd(&self, id: u64) {
         self.set_kinds([(NodeId(id), DiskKind::Ssd)].into_iter());
     }
@@ -157,7 +157,7 @@ impl TestNodes {
         self.clock.elapsed()
     }
 
-    /// Kills the process, so that everything is lost that was only in memory.
+    /// Simulates a kill and a restart, which loses everything that was only in memory.
     pub async fn kill_and_restart(&mut self, id: u64) {
         let at = id as usize - 1;
         self.network.stop(NodeId(id));
@@ -269,7 +269,7 @@ impl TestNode {
         assert_eq!(self.damage_all(piece, how), 1, "the piece is stored once");
     }
 
-    /// Does the same to every copy of `piece`, including dead ones.
+    /// Damages every stored copy of `piece`, including freed ones. Returns their number.
     pub fn damage_all(&self, piece: &[u8], how: impl Fn(&std::fs::File, u64)) -> usize {
         let extents = std::fs::read_dir(self.directory.path().join("extents")).expect("reads");
         let mut damaged = 0;
@@ -294,7 +294,7 @@ impl TestNode {
         damaged
     }
 
-    /// Makes all repairs that are due.
+    /// Runs all repairs that are due.
     pub async fn repair(&self) {
         let stop = CancellationToken::new();
         while self.data.repairer().process_due_jobs(&stop).await > 0 {}

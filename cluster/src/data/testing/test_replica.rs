@@ -22,7 +22,7 @@ use crate::metadata::view::{MetadataView, Overlay};
 use crate::metadata::volume::VolumeRecord;
 use crate::store_view::StoreView;
 
-/// The entries on which a majority has agreed.
+/// The committed log entries.
 #[derive(Clone, Default)]
 pub struct TestLog(Arc<Mutex<Vec<Bytes>>>);
 
@@ -43,14 +43,14 @@ pub struct TestReplica {
     pub metadata: MetadataStore,
     pub changes: BlobChanges,
     pub replicas: ReplicaMapWatch,
-    /// The node reaches no majority, so it cannot know what was agreed on.
+    /// If set, the node reaches no majority, so it cannot know what was committed.
     pub cut_off: Arc<AtomicBool>,
-    /// A snapshot is about to replace the records, which are deleted already.
+    /// If set, the records have been deleted and a snapshot is about to replace them.
     pub installing: Arc<AtomicBool>,
 }
 
 impl TestReplica {
-    /// Returns the number of entries that are applied here; after a crash, of those that were flushed.
+    /// Returns the number of entries that this replica has applied. After a crash, only flushed entries count.
     pub fn applied(&self) -> usize {
         let view = StoreView::new(self.metadata.snapshot());
         let stored = view.get(&GroupSpace(self.group).applied()).expect("reads");
@@ -68,7 +68,7 @@ impl TestReplica {
         let base = StoreView::new(self.metadata.snapshot());
         let mut applier = Applier::open(&base, self.group).expect("opens");
         let mut overlay = Overlay::new(&base);
-        // Only a real log contains the members, which decide whose copies count.
+        // The voters decide whose copies count, but only a real log contains them.
         let voters = VoterSets::default();
         let mut batch = self.metadata.batch();
         let mut referenced = Vec::new();

@@ -94,7 +94,7 @@ enum Step {
 }
 
 impl ReplicatedBlob {
-    /// Starts writing a body. Fails with `Unavailable` immediately if no majority is up.
+    /// Starts writing a body. Fails with `Unavailable` immediately if too few replicas are up for a write quorum.
     pub fn begin(destination: Arc<Destination>, set: Arc<ReplicaSet>, may_move: bool) -> Result<Self> {
         // No node is listed twice, because volumes in which a node has two shards accept no new blobs.
         let quorum = Quorum::new(set.holders.clone(), set.write_quorum(), set.newcomers().map(|member| member.node));
@@ -152,7 +152,7 @@ impl ReplicatedBlob {
         }
     }
 
-    /// Waits until the whole body is durable on a majority.
+    /// Waits until the whole body is durable on a write quorum, or should move to another volume.
     pub async fn sync(&mut self, layout: BlobLayout) -> Result<ReplicaWaitOutcome> {
         let mut stalled = Duration::ZERO;
         loop {
@@ -259,7 +259,7 @@ impl ReplicatedBlob {
         (layout, self.set.clone())
     }
 
-    /// Waits while too many chunks are in flight to a majority, and a little for the other replicas.
+    /// Waits while too many chunks are in flight to a write quorum, and a little for the other replicas.
     pub async fn wait_for_capacity(&mut self) -> Result<ReplicaWaitOutcome> {
         let in_flight_max = APPENDS_IN_FLIGHT_MAX as u32;
         let mut stalled = Duration::ZERO;
@@ -402,8 +402,8 @@ impl ReplicatedBlob {
 
     /// Waits until a step has ended, or for `limit`.
     async fn wait(&mut self, limit: Duration) {
-        // Ask for the disks' throughput now, so that the answers are there by the time the majority is done and the
-        // laggards are known.
+        // Ask for the disks' throughput now, so that the answers are there by the time the quorum is done and the
+        // stragglers are known.
         self.with_shards(&self.behind_by(1)).for_each(|node| self.destination.intakes.refresh(node));
         match tokio::time::timeout(limit, self.steps.join_next()).await {
             Ok(Some(ended)) => self.handle_step_result(ended),

@@ -154,7 +154,7 @@ mod tests {
     use crate::metadata::membership::partition_map::PartitionMap;
     use crate::metadata::volume::VolumeRecord;
 
-    /// Nodes: free GiB; 0 is full, -1 is down.
+    /// The free GiB of each node. 0 means that it is full, and -1 that it is down.
     const DISKS: [i64; 6] = [9, 5, 7, 0, -1, 3];
 
     fn look(node: NodeId) -> (bool, Option<DiskSpace>) {
@@ -169,7 +169,7 @@ mod tests {
         (free >= 0, Some(space))
     }
 
-    /// The volumes on four disks have two data shards.
+    /// Builds a replica map, in which volumes on four disks have two data shards.
     fn map_of(volumes: &[&[u64]]) -> ReplicaMap {
         let record = |(number, holders): (u32, &&[u64])| {
             let holders: Vec<NodeId> = holders.iter().copied().map(NodeId).collect();
@@ -238,7 +238,7 @@ mod tests {
     #[test]
     fn small_bodies_leave_a_group_whose_disks_are_fuller_than_others() {
         let all: &[&[u64]] = &[&[1, 2], &[1, 3], &[3, 4], &[5, 6]];
-        // Node: free and total GiB. Volume 4 has a disk that is down.
+        // `disks` has the free and total GiB of each node. Volume 4 has a disk that is down.
         let chosen = |group: [u64; 2], disks: [(u64, u64); 5]| {
             let look = |node: NodeId| {
                 let (free_bytes, total_bytes) = disks.get(node.0 as usize - 1).copied().unwrap_or((99, 99));

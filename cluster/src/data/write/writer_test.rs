@@ -21,7 +21,7 @@ use crate::metadata::volume::VolumeRecord;
 use crate::peer::{Caller, Handlers, Method, Payload};
 use crate::testing::until;
 
-/// Six chunks, the last one shorter.
+/// The size of a body of six chunks, the last of which is shorter.
 const BODY_BYTES: usize = 5 * CHUNK_BYTES as usize + 1000;
 
 fn blob_of(content: &NewContent) -> BlobId {
@@ -97,7 +97,7 @@ async fn bodies_below_256_kib_are_replicated_if_their_shards_would_be_on_hard_di
     let shards = VolumeId(2);
     nodes.add_volumes(&[&[1, 2]]);
     nodes.set_volume(&VolumeRecord::settled(shards, vec![NodeId(1), NodeId(2), NodeId(3)], 2));
-    // Node 4 takes the bodies, and holds none.
+    // Node 4 receives the bodies from the client, and stores none of them.
     for (kinds, bytes, expected) in [
         ([Hdd, Hdd, Hdd, Ssd], (256 << 10) - 1, copies),
         ([Hdd, Hdd, Hdd, Ssd], 256 << 10, shards),
@@ -106,7 +106,7 @@ async fn bodies_below_256_kib_are_replicated_if_their_shards_would_be_on_hard_di
     ] {
         nodes.set_kinds((1..).map(NodeId).zip(kinds));
         let mut writer = nodes.node(4).data.client().blob_writer(OWNER, false);
-        // The defaults of a server.
+        // Use the default options of a server.
         writer.options.shard_bytes_min = 64 << 10;
         writer.options.chunk_bytes = 4 << 20;
         writer.push(body(bytes, 1)).await.expect("goes on its way");
@@ -155,7 +155,7 @@ async fn a_majority_that_is_lost_on_the_way_names_nothing() {
     let body = body(BODY_BYTES, 1);
     let mut writer = nodes.node(1).data.client().blob_writer(OWNER, false);
     writer.push(body.slice(..3 * CHUNK_BYTES as usize)).await.expect("goes on its way");
-    // The nodes do not refuse calls, but do not answer them.
+    // Calls to the other nodes are not refused, but get no response.
     nodes.network.isolate(NodeId(1), [NodeId(2), NodeId(3)]);
     let rest = async {
         writer.push(body.slice(3 * CHUNK_BYTES as usize..)).await?;
@@ -165,7 +165,7 @@ async fn a_majority_that_is_lost_on_the_way_names_nothing() {
     assert_eq!(error.expect_err("is refused").kind(), ErrorKind::Unavailable);
 }
 
-/// Delays each call for a body on that node.
+/// Delays each data call that the node serves.
 fn slow_down(nodes: &TestNodes, id: u64, delay: Duration) {
     let prompt = nodes.node(id).data.handlers(Handlers::new());
     let intake = move |from: Caller, request: Bytes| prompt.handle(from, Method::DISK_INTAKE, request);
@@ -221,7 +221,8 @@ async fn after_a_body_has_left_a_disk_that_hangs_the_next_ones_go_elsewhere() {
 
 #[tokio::test(start_paused = true)]
 async fn a_busy_disk_keeps_its_shards_and_a_slow_one_does_not() {
-    // Each chunk takes as long in both cases, but the disk stores 25 MiB/s in one and 3 in the other.
+    // Each chunk takes equally long in both cases, but the disk stores 25 MiB/s in the first case and 3 MiB/s in the
+    // second.
     for (clients, dropped) in [(8, 0), (1, 1)] {
         let nodes = TestNodes::start(4, 3).await;
         nodes.set_shards(2, &[1, 2, 3, 4], &[1, 2, 3, 4]);
@@ -284,7 +285,7 @@ async fn a_short_body_waits_for_a_busy_disk_but_not_for_one_that_has_stopped() {
 #[tokio::test(start_paused = true)]
 async fn a_straggler_gets_the_rest_in_the_background() {
     let nodes = TestNodes::start(3, 3).await;
-    // Two chunks fit into the window of a replica, so the writer waits for nobody before the end.
+    // Two chunks fit into the window of a replica, so the writer does not wait for any replica before it finishes.
     let body = body(2 * CHUNK_BYTES as usize, 1);
     slow_down(&nodes, 3, Duration::from_millis(300));
     let content = nodes.node(1).put(&body).await.expect("is stored");
@@ -306,7 +307,7 @@ async fn a_replica_whose_sync_fails_does_not_count() {
         let expected: Vec<u64> = [1, 2, 3].into_iter().filter(|node| *node != failing).collect();
         assert_eq!(holders(&nodes, blob, &body).await, expected);
         assert!(nodes.node(failing).engine.disk().poison().check().is_err());
-        // The node answers with this kind of error, and the others continue.
+        // The failed node responds with an error, and the other nodes continue.
         nodes.node(1).put(&body).await.expect("is stored");
         nodes.node(3).faults.syncs_fail.store(true, Ordering::Relaxed);
         let error = nodes.node(1).put(&body).await.expect_err("two of three disks failed");
@@ -471,8 +472,8 @@ async fn the_chunks_of_a_writer_that_vanished_are_swept() {
     writer.push(body(BODY_BYTES, 1)).await.expect("goes on its way");
     drop(writer);
     until("chunks have arrived", async || nodes.node(2).data.replication_status().received_chunks > 0).await;
-    // The writer is silent for one grace period, and its blob is protected for one more, like any slow body. Another
-    // chunk may still be on its way when the first one has arrived.
+    // The writer is idle for one grace period, and its blob is protected for one more, like any slow body. Another
+    // chunk may still be in flight when the first one has arrived.
     until("they are swept", async || {
         nodes.pass_time(GRACE);
         nodes.node(2).data.sweeper().pass(&mut None, &Default::default()).await.expect("passes");
@@ -488,7 +489,8 @@ async fn where_two_failures_are_tolerated_a_reply_waits_for_every_disk_that_work
     nodes.tolerate(2);
     let body = body(BODY_BYTES, 1);
     let conditions = nodes.node(4).data.conditions();
-    // Returns the holders at the reply, and whether node 4 is then told that it missed a write.
+    // Returns the nodes that have the body when the put returns, and whether node 4 is then notified that it missed a
+    // write.
     let put = async || {
         let blob = blob_of(&nodes.node(1).put(&body).await.expect("is stored"));
         let doubts = conditions.missed_write_count();

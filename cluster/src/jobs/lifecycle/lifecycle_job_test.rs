@@ -1,4 +1,4 @@
-//! Passes over a real group.
+//! Tests passes of the lifecycle job over a real group.
 
 use crate::cluster::Cluster;
 use crate::id::{RequestId, UploadId};

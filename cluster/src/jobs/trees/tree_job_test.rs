@@ -1,4 +1,4 @@
-//! A pass over a real group: expired data is deleted, the rest stays.
+//! Tests a pass of the tree job over a real group: expired data is deleted, and the rest is kept.
 
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ async fn session(cluster: &Cluster, bucket: BucketId, id: u8, expires_ms: u64) {
     change(cluster, bucket, TreeChange::CreateSession(create)).await;
 }
 
-/// The numbers of trash items, vacated places and sessions.
+/// Returns the numbers of trash items, vacated places and upload sessions.
 async fn left(cluster: &Cluster, bucket: BucketId) -> (usize, usize, usize) {
     let owner = UserId::ROOT.owner_key();
     let tree = TreeSpace(BucketSpace::new(owner, bucket));

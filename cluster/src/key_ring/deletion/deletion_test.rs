@@ -1,4 +1,4 @@
-//! Deletions of a key, with the steps of a lock placed between their own.
+//! Tests the deletion of a key when the steps of locking an object are interleaved with the steps of the deletion.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Checks certificates like the other side does: by chain, time, usage and name.
+//! Checks certificates as a peer does: by chain, time, usage and name.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn secret_box() -> SecretBox {
     SecretBox::new(&[7; 32])
 }
 
-/// Returns the bearer of the certificate, if `authority` issued it for this use and it is valid at this time.
+/// Returns the subject of the certificate, if `authority` issued it for this usage and it is valid at this time.
 fn check(authority: &Bytes, certificate: &Bytes, at_ms: u64, usage: KeyUsage) -> Result<PeerName, WebpkiError> {
     verify(authority, certificate, at_ms, usage).map(|name| PeerName::parse(&name).unwrap())
 }

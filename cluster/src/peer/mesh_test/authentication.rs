@@ -1,4 +1,4 @@
-//! Who is accepted: certificates, the hello, and invitations.
+//! Tests the authentication of peers: certificates, the hello message, and invitations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Several nodes in one process, which share a port.
+//! Tests several nodes in one process, which share a port.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! One node that was started twice.
+//! Tests a node that was started twice.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +28,7 @@ async fn of_a_node_that_runs_twice_one_is_let_in() {
     assert!(refused.kind() == ErrorKind::Unavailable && refused.to_string().contains("already running"), "{refused}");
     call(&original).await.expect("is not disturbed");
     drop(original);
-    // This happens long before the original counts as silent.
+    // The copy is accepted long before the original would count as silent.
     let deadline = Instant::now() + LIMIT / 2;
     while let Err(refused) = call(&copy).await {
         assert!(Instant::now() < deadline, "nobody else is there any more: {refused}");
@@ -36,7 +36,7 @@ async fn of_a_node_that_runs_twice_one_is_let_in() {
     }
 }
 
-/// Its connections may stay open after a loss of power, or a broken network.
+/// The connections of the earlier process may stay open after a power loss or a network failure.
 #[tokio::test(start_paused = true)]
 async fn a_start_that_fell_silent_makes_way_for_the_next() {
     let berta = mesh(&authority(CLUSTER), BERTA, AddressBook::new(BTreeMap::new()));

@@ -107,8 +107,8 @@ mod tests {
         assert_eq!(GoneAnswer::from_bytes(&answer.to_bytes()).expect("reads"), answer);
     }
 
-    /// Each letter is a node, named for its zone; a capital is a node that is gone. Prefixes: `-` it drains, `.` it has
-    /// no replicas, `+` it is on the host of the node before it.
+    /// Each letter of `text` is a node, named for its zone. A capital letter is a node that is gone. The prefix `-`
+    /// marks a draining node, `.` a node without replicas, and `+` a node on the same host as the node before it.
     fn check(text: &str, expected: Option<&str>) {
         let mut nodes = Vec::new();
         let mut groups = Vec::new();

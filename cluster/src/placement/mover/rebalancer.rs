@@ -69,8 +69,8 @@ pub struct Rebalancer {
 }
 
 impl Rebalancer {
-    /// Creates the rebalancer. It sets `is_held` while nothing is moved because too many nodes look gone. That flag is
-    /// always `false` on a node that does not lead the system group.
+    /// Creates the rebalancer. It sets `is_suspended` while nothing is moved because too many nodes look gone. That
+    /// flag is always `false` on a node that does not lead the system group.
     pub fn new(
         parts: NodeComponents,
         volumes: VolumeRebalancer,

@@ -201,7 +201,7 @@ mod tests {
             });
             assert_eq!(next_step(&record(&[1, 2, 3], target), &seen(&[2])), taken, "{target:?}");
         }
-        // A group that should get smaller is not affected.
+        // A group that is meant to shrink is not affected.
         let steps = next_step(&record(&[1, 2, 3], &[2]), &seen(&[2]));
         assert_eq!(steps, Step::Record(record(&[2], &[2])));
     }

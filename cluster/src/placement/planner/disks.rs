@@ -81,7 +81,7 @@ fn as_hosts(nodes: &[NodeView], host: HostId) -> Vec<NodeView> {
 mod tests {
     use super::*;
 
-    /// `(node, host)`
+    /// Builds node views from `(node, host)` pairs.
     fn nodes(of: &[(u64, u64)]) -> Vec<NodeView> {
         let view = |(node, host): &(u64, u64)| NodeView {
             node: NodeId(*node),

@@ -101,8 +101,8 @@ impl<'a> LeaderAssignment<'a> {
         }
     }
 
-    /// Makes the shortest chain of leadership transfers from one of `sources` to a disk for which `ends` is true
-    /// (breadth-first search). Returns whether there was one.
+    /// Makes the shortest chain of leadership transfers from one of `sources` to a disk for which `is_destination` is
+    /// true (breadth-first search). Returns whether there was one.
     fn transfer_along_chain(&mut self, sources: Vec<usize>, ends: impl Fn(&Self, usize) -> bool) -> bool {
         let mut by: Vec<Option<(usize, usize)>> = vec![None; self.topology.len()];
         let mut seen: BTreeSet<usize> = sources.iter().copied().collect();

@@ -1,4 +1,5 @@
-//! Compares the planner with its rules and with the exact minimum of moves (a flow), in clusters of up to 1,000 nodes.
+//! Checks the planner against its rules and against the exact minimum of moves, computed as a flow, in clusters of up
+//! to 1,000 nodes.
 
 mod disks;
 mod kinds;
@@ -25,7 +26,7 @@ fn on_host(first: u64, view: NodeView) -> NodeView {
     NodeView { host: HostId(first), ..view }
 }
 
-/// The start of a cluster: all groups are on node 1.
+/// Returns the groups of a new cluster, which are all on node 1.
 fn on_node_1(count: u32) -> Vec<GroupView> {
     let group = |number| GroupView {
         group: GroupId(number),
@@ -152,7 +153,7 @@ fn a_failure_never_takes_replicas_away() {
     assert!(one_down.targets.values().all(|target| target.len() == 3), "there is nobody to repair to");
     assert!(one_down.leaders.values().all(|leader| *leader != NodeId(3)));
 
-    // This must hold even if an operator drains another node against the refusal.
+    // This must hold even if an operator overrides the refusal and drains another node.
     nodes[1].state = NodeState::Draining;
     let drained_too = plan(&nodes, &groups, REPLICATION);
     assert!(drained_too.targets.values().all(|target| target.len() == 3));

@@ -217,7 +217,7 @@ mod tests {
     use crate::placement::planner::topology::{Topology, shares};
     use crate::placement::planner::{NodeState, NodeView};
 
-    /// Each disk is on a host of its own.
+    /// Builds a topology in which each disk is on its own host.
     fn topology(zones: &[&str]) -> Topology {
         let view = |(number, zone): (usize, &&str)| NodeView {
             node: NodeId(number as u64 + 1),

@@ -1,4 +1,4 @@
-//! What may fail is counted from the replicas that work, and space from the disks that have some.
+//! Tests that fault tolerance is computed from the working replicas, and capacity from the disks that have free space.
 
 use super::*;
 use crate::client::disk_roles::{DiskRole, Tier};
@@ -144,7 +144,8 @@ fn a_rebuild_takes_as_long_as_its_busiest_disk() {
     assert_eq!(left([(2, 0), (1, 0), (0, 0)]), (0, 0));
 }
 
-/// Returns six disks of one host with groups of five voters, three copies, and 3 + 2 shards. `change` gets each disk.
+/// Returns the safety of six disks on one host, with groups of five voters, three copies, and 3 + 2 shards. `change`
+/// can modify the condition of each disk.
 fn safety_of_six_disks(change: impl Fn(u64, &mut Condition)) -> Safety {
     let mut placement = placement(&[&[1, 2, 3], &[2, 3, 4, 5, 6]], &[1, 2, 3, 4, 5]);
     placement.volumes.get_mut(&VolumeId(2)).unwrap().data_shards = 3;

@@ -227,8 +227,8 @@ impl Disks<'_> {
         moves
     }
 
-    /// Returns the largest volume that can go from one disk to the other, with its size and new target. `held` has the
-    /// volumes on `from`, with their sizes.
+    /// Returns the largest volume that can go from one disk to the other, with its size and new target. `candidates`
+    /// has the volumes on `from`, with their sizes.
     fn best_move<'a>(
         &self,
         held: &[(u64, &'a VolumeRecord)],

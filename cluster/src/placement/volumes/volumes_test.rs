@@ -1,4 +1,4 @@
-//! The planner of volumes: machines grow, disks fail and return, and what is planned is carried out.
+//! Tests the volume planner: machines gain disks, disks fail and return, and each plan is carried out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,7 @@ struct Machines {
 }
 
 impl Machines {
-    /// Each item is a host with so many disks.
+    /// Creates one host for each item of `hosts`, which gives its number of disks.
     fn new(hosts: &[u64]) -> Self {
         let mut machines = Self { disks: Vec::new(), volumes: Vec::new(), code: Code::Auto, failures: 1 };
         hosts.iter().for_each(|disks| machines.add_host(*disks));
@@ -101,15 +101,15 @@ impl Machines {
         self.volumes.iter().filter(|volume| volume.data_shards == 0)
     }
 
-    /// Returns the number of data shards, and how many volumes have so many.
+    /// Returns the number of volumes for each number of data shards.
     fn shards(&self) -> BTreeMap<u16, usize> {
         let mut shards = BTreeMap::new();
         self.volumes.iter().for_each(|volume| *shards.entry(volume.data_shards).or_default() += 1);
         shards
     }
 
-    /// Returns for each volume with shards how many of them are on each host, most first, and checks that a disk has two
-    /// only if its host has no other one.
+    /// Returns, for each erasure-coded volume, its number of shards on each host in descending order. Checks that a
+    /// disk has two shards only if its host has no other disk.
     fn crowds(&self) -> Vec<Vec<usize>> {
         let of_volume = |volume: &VolumeRecord| {
             let mut hosts: BTreeMap<HostId, Vec<NodeId>> = BTreeMap::new();
@@ -138,7 +138,7 @@ impl Machines {
         counts.into_values().collect()
     }
 
-    /// Returns the smallest number of hosts, and of disks, that have a volume.
+    /// Returns the minimum number of hosts, and of disks, over which a volume is spread.
     fn spread(&self) -> (usize, usize) {
         let hosts_of = |volume: &VolumeRecord| {
             let hosts = volume.holders.iter().map(|node| self.disks[node.0 as usize - 1].node.host);
@@ -188,7 +188,7 @@ fn a_lost_disk_is_rebuilt_on_all_others() {
     machines.settle();
     let counts = machines.counts();
     assert!(counts[1] == 0 && counts.iter().enumerate().all(|(disk, count)| disk == 1 || (36..=41).contains(count)));
-    // All others are lost at once: nothing could be copied from anywhere, so everything waits.
+    // All other disks are lost at once. There is no source to copy from, so nothing moves.
     let before = machines.volumes.clone();
     machines.disks.iter_mut().for_each(|disk| disk.node.up = false);
     assert_eq!((machines.settle(), &machines.volumes), (0, &before));
@@ -209,7 +209,7 @@ fn shards_move_one_by_one_and_stay_in_order() {
             (usize::from(before.holders.contains(&NodeId(2))), false)
         );
     }
-    // Three disks have space for five shards, two only for four: the fifth one is waited for.
+    // Three disks can hold five shards, but two disks only four, so the fifth shard stays on the lost disk.
     for (lost, waiting) in [(1, 0), (3, 0), (4, 1)] {
         machines.disk(lost).node.up = false;
         machines.settle();
@@ -282,13 +282,13 @@ fn a_cluster_shrinks_to_half_its_shards_and_any_host_may_still_be_lost() {
                     "{left} of {hosts}: {volume:?}"
                 );
             }
-            // Full disks give shards to emptier ones, and volumes stay as safe as they are.
+            // Shards move from full disks to emptier ones, without reducing the fault tolerance of any volume.
             let usable_bytes = (0..hosts as u64 * disks).map(|disk| 1_000_000_000 * (2 + disk % 2)).collect();
             let before = machines.crowds();
             Bytes::new(&machines, |_| 1_000_000, usable_bytes).balance(&mut machines);
             assert_eq!((machines.crowds(), machines.settle()), (before, 0));
         }
-        // New hosts relieve the others.
+        // New hosts take over shards from the existing hosts.
         (least..hosts).for_each(|_| machines.add_host(disks));
         machines.settle();
         assert!(machines.crowds().iter().all(|crowd| crowd[0] == 1), "{hosts}: {:?}", machines.crowds());
@@ -460,12 +460,12 @@ fn second_copies_leave_space_for_new_data() {
     assert_eq!(machines.spread(), (1, 2));
 }
 
-/// Sizes of volumes, and their moves until the disks are equally full.
+/// The sizes of the volumes, for simulating moves until the disks are equally full.
 struct Bytes {
     sizes: BTreeMap<VolumeId, u64>,
-    /// The bytes that volumes can use of each disk.
+    /// The bytes of each disk that volumes can use.
     usable_bytes: Vec<u64>,
-    /// The disks are directories of one file system.
+    /// Whether the disks are directories of one file system.
     is_one_file_system: bool,
 }
 
@@ -505,7 +505,7 @@ impl Bytes {
         let stored = self.stored(machines);
         let all: u64 = stored.iter().sum();
         for ((disk, usable_bytes), stored) in disks.iter_mut().zip(&self.usable_bytes).zip(stored) {
-            // Chunks that are freed later are still on the disk, and make no difference.
+            // Chunks that have not been freed yet still use disk space, which must not affect the plan.
             let used_bytes = if self.is_one_file_system { stored } else { stored.midpoint(*usable_bytes) };
             let free_bytes = usable_bytes.saturating_sub(if self.is_one_file_system { all } else { used_bytes });
             let total_bytes = 2 * usable_bytes;
@@ -520,7 +520,7 @@ impl Bytes {
         balance(&disks, HostId(1), &machines.volumes, &self.sizes)
     }
 
-    /// Returns how much the volumes have on each disk.
+    /// Returns the bytes that the volumes store on each disk.
     fn stored(&self, machines: &Machines) -> Vec<u64> {
         let stored = |disk: &DiskView| {
             let here = machines.volumes.iter().filter(|volume| volume.holders.contains(&disk.node.node));

@@ -1,10 +1,11 @@
-//! Plans, as text.
+//! Tests recovery plans, with reports and plans written as text.
 
 use expect_test::{Expect, expect};
 
 use super::*;
 
-/// `node: group=voters@term.index …`. There are two sets of voters while one replaces the other: `1,2,3/1,4,5`.
+/// Parses a report of the form `node: group=voters@term.index …`. A joint configuration has two sets of voters:
+/// `1,2,3/1,4,5`.
 fn report(text: &str) -> DiskReport {
     let (node, replicas) = text.split_once(':').unwrap();
     let set = |text: &str| text.split(',').map(|node| node.parse().unwrap()).collect::<BTreeSet<u64>>();
@@ -166,7 +167,7 @@ fn what_does_not_belong_together_is_refused() {
 
 #[test]
 fn a_takeover_loses_nothing_only_if_half_of_the_voters_are_left() {
-    // Group 3 had three voters, group 4 was getting a fourth one, and node 2 has seen group 5 move on.
+    // Group 3 had three voters, group 4 was getting a fourth one, and node 2 has seen group 5 move to other nodes.
     let reports = [
         report("1: 1=1,2,3,4@2.9 2=1,3@2.9 3=1,3,4@2.9 4=1,3,4/1,2,3,4@2.9 5=1,2,3,4@2.9 6=1,2,3,4@2.9"),
         report("2: 1=1,2,3,4@2.11 4=1,3,4@2.7 5=3,4@2.12"),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::index::{Changes, Document, Index, Indexes, Limits};
 use crate::words::{Query, terms};
 
-/// Each call is like a new start of the process.
+/// Opens the index as a newly started process would.
 fn open(folder: &Path, key: u8) -> Index {
     let limits = Limits { cache_bytes: 8 << 20, commit_bytes: 32 << 20, free_bytes_min: 0 };
     Arc::new(Indexes::new(folder.join("search"), limits)).for_drive(7, &[key; 32])

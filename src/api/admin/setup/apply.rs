@@ -297,7 +297,7 @@ impl Run<'_> {
 }
 
 impl Key {
-    /// Returns the key's rights and its expiry. `standing` is the key as it exists now. Limits that the document leaves
+    /// Returns the key's rights and its expiry. `current` is the key as it exists now. Limits that the document leaves
     /// out are kept, so that no key gains rights by omission.
     fn terms(&self, standing: Option<&KeyEntry>) -> (Option<KeyRights>, Option<u64>) {
         let expires_ms = self.expires_ms.unwrap_or_else(|| standing?.expires_ms);

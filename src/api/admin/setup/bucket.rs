@@ -91,8 +91,8 @@ impl Bucket {
         self.lock.is_some_and(|lock| lock != Lock::Off)
     }
 
-    /// Returns the policy that the bucket must have, given its current policy `standing`. `public_read` leaves the
-    /// other statements unchanged.
+    /// Returns the policy that the bucket must have, given its `current` policy. `public_read` leaves the other
+    /// statements unchanged.
     pub fn policy_after(&self, standing: &str) -> Result<String> {
         let base = self.policy.as_deref().unwrap_or(standing);
         let Some(is_public) = self.public_read else { return Ok(base.to_owned()) };

@@ -1,4 +1,4 @@
-//! The committed document must be current, and sound where the macros that generate it do not check.
+//! Tests that the committed OpenAPI document is current, and checks what the macros that generate it do not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use utoipa_axum::router::UtoipaMethodRouter;
 
 use crate::description::document;
 
-/// After a change: `UPDATE_EXPECT=1 cargo test --workspace --lib description`.
+/// After a change of the API, run `UPDATE_EXPECT=1 cargo test --workspace --lib description`.
 #[test]
 fn the_committed_document_is_the_one_that_is_served() {
     let document = document().to_pretty_json().unwrap() + "\n";

@@ -1,4 +1,4 @@
-//! Node: the whole server below the drive API, on a simulated disk and database.
+//! A test node: the whole server below the drive API, on a simulated disk and database.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -39,7 +39,7 @@ const PASSWORD: &str = "a password that crashes";
 const KEY: MasterKey = MasterKey([7; 32]);
 const QUOTA_BYTES: u64 = 1 << 30;
 const SWEEP_GRACE: Duration = Duration::from_secs(15);
-/// Expired records are removed every ten minutes.
+/// The time to wait for expired records to be removed, which happens every ten minutes.
 const KEPT: Duration = Duration::from_secs(11 * 60);
 /// Offset of the table in a record's key, after `0x02 ‖ owner (8) ‖ bucket (8)` (docs/internals/data-layout.md).
 const TABLE_AT: usize = 17;
@@ -74,13 +74,13 @@ pub struct FinalState {
 }
 
 impl Node {
-    /// Starts a node, and creates what it does not find.
+    /// Starts a node, and initializes whatever is missing on its disk.
     pub async fn start(disk: &SimulatedDisk, database: &MemoryDatabase) -> Self {
         let clock = Arc::new(SimulatedClock::new());
         let environment =
             Environment { clock: clock.clone(), random: Arc::new(SystemRandom), fs: Arc::new(disk.clone()) };
         let mut options = EngineOptions::new("/drive".into());
-        // These are small, because the disk is copied for every crash.
+        // These sizes are small, because the disk is copied for every crash.
         options.chunk_store.lanes = 1;
         options.chunk_store.extent_bytes_max = 1 << 20;
         options.chunk_store.preallocation_bytes = 64 << 10;
@@ -140,7 +140,7 @@ impl Node {
     /// The state once everything that was abandoned has expired.
     pub async fn ending(&self, account: &Account, person: &Person<'_>) -> FinalState {
         let tree = person.tree().await;
-        // The services take the time of sessions from the real clock, which may be a span ahead.
+        // The services take the time of sessions from the real clock, which may be up to `SPAN_MS` ahead.
         self.clock.jump(SESSION_AGE_MAX + SWEEP_GRACE + Duration::from_millis(SPAN_MS));
         self.cluster.clock().confirm();
         tokio::time::sleep(KEPT).await;
@@ -181,11 +181,12 @@ fn records(view: &StoreView, owner: OwnerKey) -> Records {
 /// A tree records its state every ten minutes by the clock. All runs are compared, so they must be within one such span.
 const SPAN_MS: u64 = 600_000;
 
-/// The first node starts at the beginning of the current span, and those that start on what a crash left a little later.
+/// The start time. The first node starts at the beginning of the current span, and nodes that recover from a crash
+/// start a little later.
 static BEGUN: LazyLock<(u64, std::time::Instant)> =
     LazyLock::new(|| (SystemClock.unix_ms() / SPAN_MS * SPAN_MS, std::time::Instant::now()));
 
-/// Follows the simulation's time, and can jump ahead.
+/// A clock that follows the simulation's time, and can jump ahead.
 struct SimulatedClock {
     begun: Instant,
     begun_ms: AtomicU64,

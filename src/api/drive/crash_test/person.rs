@@ -1,5 +1,5 @@
-//! Person: a client that uses the drive and does not give up. It makes every request in such a way that it can repeat
-//! it if there was no answer.
+//! A drive client that retries until it succeeds. It makes every request in such a way that it can repeat the request
+//! if no response arrives.
 
 use std::net::Ipv4Addr;
 
@@ -103,7 +103,7 @@ impl<'n> Person<'n> {
         }
     }
 
-    /// Continues from the offset that the node reports.
+    /// Sends a piece of the upload, beginning at the offset that the node reports.
     async fn send(&self, to: usize) {
         let (session, bytes) = &self.notes.upload;
         let progress = self.ask(Method::PUT, session, &format!("bytes */{bytes}"), Bytes::new()).await;
@@ -129,8 +129,8 @@ impl<'n> Person<'n> {
         answer.status().is_success()
     }
 
-    /// All entries. Asserts that the changes since the beginning lead to the same tree, and that every file can be
-    /// read.
+    /// Returns all entries. Asserts that replaying the changes since the beginning gives the same tree, and that every
+    /// file can be read.
     pub async fn tree(&self) -> Replica {
         let mut listed = Replica::default();
         let mut followed = Replica::default();
@@ -152,7 +152,7 @@ impl<'n> Person<'n> {
         ok(&self.ask(Method::POST, &format!("/files/{operation}"), "", document.to_string().into()).await)
     }
 
-    /// `range`: the Content-Range of `body`, if it is not empty.
+    /// Sends a request. `range` is the Content-Range of `body`, or empty for none.
     async fn ask(&self, method: Method, path: &str, range: &str, body: Bytes) -> Response<Bytes> {
         let mut request = Request::builder().method(method).uri(path).header("authorization", &self.proof);
         request = request.header("content-length", body.len());

@@ -1,5 +1,4 @@
-//! Recorder: the state that a crash would leave, recorded before each step in which the drive changes, and before each
-//! answer.
+//! Records the state that a crash would leave, before each step that changes the drive and before each response.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -24,8 +23,8 @@ pub struct CrashState {
     pub answered: usize,
     /// The client's state at that time.
     pub notes: ClientState,
-    /// The states in which the records may be found: from the last acknowledged one to the one that the next log entry
-    /// makes.
+    /// The range of states that are valid after recovery, from the last acknowledged state to the state that the next
+    /// log entry produces.
     pub may_be: RangeInclusive<usize>,
 }
 
@@ -40,7 +39,7 @@ pub struct Recorder {
 struct Recorded {
     is_over: bool,
     left: Vec<CrashState>,
-    /// Finds crashes that leave the same state, of which there are many.
+    /// Fingerprints that deduplicate crashes, because many of them leave the same state.
     fingerprints: BTreeSet<(usize, u64, u64)>,
     states: Vec<Records>,
     answered: usize,
@@ -49,7 +48,7 @@ struct Recorded {
 }
 
 impl Recorder {
-    /// `records`: reads the user's current records.
+    /// Begins the recording. `records` reads the user's current records.
     pub fn begin(
         disk: SimulatedDisk,
         database: MemoryDatabase,
@@ -78,7 +77,7 @@ impl Recorder {
         recorded.notes = notes.clone();
     }
 
-    /// Ends with one more crash after everything. Also returns all states of the records, in order.
+    /// Records a final crash, and returns all crash states together with all states of the records, in order.
     pub fn end(&self) -> (Vec<CrashState>, Vec<Records>) {
         self.take("end");
         let mut recorded = self.recorded();

@@ -20,7 +20,7 @@ fn parts(body: &[u8], piece_bytes: usize) -> Result<(String, Option<String>, Vec
 
 const CRLF: &[u8] =
     b"--b7\r\nContent-Type: application/json\r\n\r\n{\"path\":\"/a\"}\r\n--b7\r\nContent-Type: text/plain\r\n\r\nline\r\n--b no\r\n\r\n--b7--\r\n";
-/// As google-api-python-client writes it.
+/// A multipart body as google-api-python-client writes it, with LF line endings.
 const LF: &[u8] = b"--b7\nContent-Type: application/json\nMIME-Version: 1.0\n\n{\"path\":\"/a\"}\n--b7\nContent-Type: text/plain\nMIME-Version: 1.0\nContent-Transfer-Encoding: binary\n\nline\r\n--b no\r\n\n--b7--";
 
 #[test]

@@ -22,7 +22,7 @@ use onggi_services::drive::shares::{FolderMember, SharedWithMe};
 
 const COUNTED_PATHS_MAX: usize = 100;
 
-/// A `viewer` can read, an `editor` can also make changes. The `managing_user` of a team space can do what an owner can.
+/// A `viewer` can read, an `editor` can also make changes. The `manager` of a team space can do what an owner can.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = MemberRole)]

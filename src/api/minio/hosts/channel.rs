@@ -101,7 +101,7 @@ impl Channel {
         }
     }
 
-    /// Decrypts a request that is addressed to the host `own`, and returns its id and its content.
+    /// Decrypts a request that is addressed to the host `own_origin`, and returns its id and its content.
     pub fn open(&self, own: &str, headers: &HeaderMap) -> Option<(String, Question)> {
         self.unseal(&format!("to {own}"), headers.get(HEADER)?.to_str().ok()?)
     }

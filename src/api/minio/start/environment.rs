@@ -100,7 +100,7 @@ impl Environment {
         self.variables.remove(name).filter(|value| !value.is_empty())
     }
 
-    /// Returns the rest of each variable's name after the prefix `beginning`, such as the name of a target.
+    /// Returns the rest of each variable's name after `prefix`, such as the name of a target.
     pub fn suffixes(&self, beginning: &str) -> Vec<String> {
         self.variables.keys().filter_map(|name| Some(name.strip_prefix(beginning)?.to_owned())).collect()
     }

@@ -21,7 +21,7 @@ pub struct Record {
     /// When the takeover began, in nanoseconds since 1970. This is before the first object was read.
     pub began_ns: u64,
     pub trace: Trace,
-    /// The number of versions, and below of bytes, that MinIO has in total.
+    /// The number of versions that MinIO has in total. `bytes` is their total size.
     pub versions: u64,
     pub bytes: u64,
     /// The buckets up to this name are finished, and their result is in `done`.

@@ -143,7 +143,8 @@ async fn a_call_carries_a_head_and_bytes_and_brings_an_answer_or_a_reason() {
     assert_eq!(route.call("put", message(3, 1_000_001)).await.unwrap(), "put head 3000003");
     let refused = route.call("refuse", message(0, 0)).await.unwrap_err();
     assert_eq!((refused.kind(), refused.to_string().as_str()), (ErrorKind::NotFound, "no such bucket"));
-    // The error of the object's data is returned, and the server does not take the incomplete body for a complete one.
+    // An error in reading the object's data is returned to the caller, and the server does not accept the incomplete
+    // body as complete.
     let broken = stream::iter([Ok(Bytes::from_static(b"x")), Err(Error::new(ErrorKind::Corrupt, "no good copy"))]);
     let broken = Message { pieces: Some(Box::pin(broken)), ..message(0, 0) };
     assert_eq!(route.call("put", broken).await.unwrap_err().kind(), ErrorKind::Corrupt);
@@ -190,7 +191,7 @@ async fn a_region_that_is_back_is_found_soon_however_long_it_was_away() {
     assert_eq!(route.call("put", message(0, 0)).await.unwrap(), "put head 0");
 }
 
-/// The kernel of the other side has taken all it can buffer, and nothing moves, as on a link that is cut.
+/// The peer's kernel buffers are full and no data moves, as on a link that is cut.
 #[tokio::test]
 async fn a_call_on_a_dead_connection_fails_before_others_that_do_not_move() {
     let pair = Pair::new();

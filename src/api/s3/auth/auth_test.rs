@@ -1,5 +1,5 @@
-//! Requests signed by others: examples of the AWS documentation, URLs created by boto3, random requests signed by the
-//! signer of the AWS SDK. The same requests with changes must be refused.
+//! Tests with requests that other software has signed: examples from the AWS documentation, URLs from boto3, and random
+//! requests from the signer of the AWS SDK. The same requests must be refused after a change.
 
 mod changed;
 mod hostile;
@@ -86,7 +86,7 @@ impl WireRequest {
         Authenticator::new(self.options.clone()).authenticate(request, lookup).await
     }
 
-    /// `ok`, or the code of the error.
+    /// Authenticates the request, and returns `ok` or the error code.
     async fn answer(&self) -> &'static str {
         self.authenticate().await.map_or_else(|error| error.code.as_str(), |_| "ok")
     }

@@ -120,7 +120,8 @@ impl SignatureV4 {
         check_validity(request.latest.unix_seconds(), signed_at, expires)?;
         require_signed(request, &signed_headers)?;
 
-        // If the hash is in a header, it is signed, because `require_signed` refuses unsigned `x-amz-*` headers.
+        // A hash from the header is signed even if `SignedHeaders` omits it, because it is the last line of the
+        // canonical request.
         let header = request.headers.get("x-amz-content-sha256").and_then(|value| value.to_str().ok());
         let payload_hash = request.query.get("X-Amz-Content-Sha256").or(header).unwrap_or(UNSIGNED_PAYLOAD).to_owned();
         let left_out = Some(SIGNATURE);

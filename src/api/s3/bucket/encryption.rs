@@ -41,7 +41,8 @@ const CUSTOMER_ALGORITHM: &str = "x-amz-server-side-encryption-customer-algorith
 const CUSTOMER_KEY: &str = "x-amz-server-side-encryption-customer-key";
 const CUSTOMER_KEY_MD5: &str = "x-amz-server-side-encryption-customer-key-md5";
 
-/// The headers that carry a customer's key (SSE-C): for the object, and below for the source of a copy.
+/// The headers that carry a customer's key (SSE-C) for the object. `SOURCE_KEY_HEADERS` carry the key for the source of
+/// a copy.
 const OBJECT_KEY_HEADERS: [&str; 3] = [CUSTOMER_ALGORITHM, CUSTOMER_KEY, CUSTOMER_KEY_MD5];
 const SOURCE_KEY_HEADERS: [&str; 3] = [
     "x-amz-copy-source-server-side-encryption-customer-algorithm",

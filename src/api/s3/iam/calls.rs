@@ -467,7 +467,8 @@ impl Call {
         }
     }
 
-    /// Only for authenticated calls, so that strangers cannot fill the log with their forms.
+    /// Adds the call's parameters to the audit log. Call it only after authentication, so that anonymous clients cannot
+    /// fill the log with their forms.
     fn add_audit_details(&self) {
         for (name, value) in self.form.iter() {
             if !value.is_empty() && name != "Version" && !SECRET_PARAMETERS.contains(&name) {

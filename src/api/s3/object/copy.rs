@@ -140,7 +140,7 @@ async fn copy(services: &Services, request: &mut Request) -> Result<Reply> {
     let target = request.object()?;
     let mut options = options(request)?;
     let named = CopySource::from_request(request)?;
-    // There is only one storage class, but a client that specifies it wants the object to be rewritten.
+    // A client that specifies a storage class wants the object to be rewritten, even if the class stays the same.
     let changes = options.headers.is_some()
         || options.redirect.is_some()
         || options.checksum.is_some()

@@ -244,7 +244,7 @@ impl Excluded {
         self.is_temporary(path) || self.is_excluded_by_user(path)
     }
 
-    /// Like `has`, but does not count temporary files, which nobody misses if they are deleted with their folder.
+    /// Like `contains`, but does not count temporary files, which nobody misses if they are deleted with their folder.
     pub fn is_excluded_by_user(&self, path: &str) -> bool {
         let is_chosen = || {
             let path = key(path);

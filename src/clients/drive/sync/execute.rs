@@ -172,7 +172,7 @@ impl OperationContext<'_> {
         Ok(self.record_synced(key, local, &Remote { path, id: folder.id, item: RemoteItem::Folder }))
     }
 
-    /// Downloads a file. `has_rival` means that the local file has changed since the last sync and must be kept.
+    /// Downloads a file. `has_conflict` means that the local file has changed since the last sync and must be kept.
     async fn download(&self, key: &str, has_rival: bool) -> Result<Vec<Change>> {
         let remote = self.remote(key)?;
         let file = remote.file().context("only files can be downloaded")?;
@@ -230,7 +230,7 @@ impl OperationContext<'_> {
         spawn_blocking(cut).await?.map(Some)
     }
 
-    /// Uploads a file. `over` is the revision that it replaces.
+    /// Uploads a file. `base_rev` is the revision that it replaces.
     async fn upload(&self, key: &str, over: Option<&str>) -> Result<Vec<Change>> {
         let local = self.local(key)?;
         let file = local.file().context("only files can be uploaded")?;
@@ -381,7 +381,7 @@ impl OperationContext<'_> {
     }
 }
 
-/// Returns the argument of an upload. The server only replaces the revision `over`, and only stores data with the
+/// Returns the argument of an upload. The server only replaces the revision `base_rev`, and only stores data with the
 /// given hash.
 fn new_revision(path: &str, file: &LocalFile, over: Option<&str>, executable: bool) -> Result<Value> {
     Ok(json!({

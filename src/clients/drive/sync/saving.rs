@@ -67,8 +67,8 @@ impl Round {
         Self { operations, is_busy, missing }
     }
 
-    /// Scans again with `again` if files are missing. A scan can fall between two steps of a save, so a file is only
-    /// deleted or moved in the drive if it is missing in two scans.
+    /// Awaits `rescan` if files are missing. A scan can fall between two steps of a save, so a file is only deleted or
+    /// moved in the drive if it is missing in two scans.
     pub async fn confirmed(self, again: impl Future<Output = Result<Self>>) -> Result<Self> {
         if self.missing.is_empty() {
             return Ok(self);

@@ -266,7 +266,7 @@ impl Synced {
         })
     }
 
-    /// Returns whether this state should replace `then` in the database. If only the time of the hash differs, the
+    /// Returns whether this state should replace `previous` in the database. If only the time of the hash differs, the
     /// state is replaced only if that gives a stronger `Proof`.
     pub fn should_replace(&self, then: &Self) -> bool {
         match (self.file(), then.file()) {

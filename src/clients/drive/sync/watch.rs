@@ -135,9 +135,9 @@ impl Watch {
         })
     }
 
-    /// Waits for the next change. `spent` is the duration of the last pass, which is also the minimum delay, so that
-    /// constant changes use at most half of a core. `at_most` limits the wait if there is work left. Returns whether a
-    /// local change ended the wait.
+    /// Waits for the next change. `last_pass` is the duration of the last pass, which is also the minimum delay, so
+    /// that constant changes use at most half of a core. `wait_max` limits the wait if there is work left. Returns
+    /// whether a local change ended the wait.
     pub async fn wait_for_change(
         &self,
         client: &DriveClient,
@@ -195,7 +195,7 @@ mod tests {
         fs::write(dir.path().join("a/b"), "1").unwrap();
         watch.changed.notified().await;
 
-        // Another folder under the same name.
+        // Replace the folder with a new one of the same name.
         fs::remove_dir_all(dir.path().join("a")).unwrap();
         fs::create_dir(dir.path().join("a")).unwrap();
         assert!(watch.watch_folders(folders()));

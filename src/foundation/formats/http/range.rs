@@ -14,8 +14,8 @@ pub enum ByteRange {
 }
 
 impl ByteRange {
-    /// Returns `None` if the header is malformed or has several ranges, which S3 does not support. The whole object is
-    /// then returned.
+    /// Parses a `Range` header. Returns `None` if it is malformed or has several ranges, which S3 does not support. The
+    /// whole object is then returned.
     pub fn parse(header: &str) -> Option<Self> {
         let (unit, spec) = header.trim().split_once('=')?;
         let (first, last) = spec.trim().split_once('-')?;

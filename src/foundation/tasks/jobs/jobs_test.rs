@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{BACKOFF_MAX, BACKOFF_MIN, HEALTHY_RUN, Jobs, count_panic, failures, supervise};
 
-/// All tests share the record of failures, so each job has its own name.
+/// Returns the number of failures of a job. All tests share the record of failures, so each job needs a unique name.
 fn count(name: &str) -> u64 {
     failures()[name].count
 }

@@ -5,7 +5,7 @@ use proptest::{prop_assert, prop_assert_eq, proptest};
 use super::{Decoder, Encoder, Level, Record};
 use crate::error::Result;
 
-/// Has a field of each type that the codec knows.
+/// A record with a field of each type that the codec supports.
 #[derive(Clone, PartialEq, Debug)]
 struct Sample {
     byte: u8,
@@ -96,7 +96,7 @@ proptest! {
     }
 }
 
-/// Has a second field since version 2, which came with level 2.
+/// A record that has a second field since version 2, which came with format level 2.
 #[derive(Debug, PartialEq)]
 struct Grown {
     old: u8,

@@ -125,7 +125,7 @@ where
     timeout(time_max, to_the_end).await.unwrap_or(false)
 }
 
-/// The request's body while the API has it. Dropping it returns the body to `home`.
+/// The request's body while the API has it. Dropping it returns the body to the slot that it shares with `UnreadBody`.
 struct ReturnedBody<B> {
     body: Option<B>,
     home: SharedBody<B>,

@@ -52,8 +52,8 @@ use crate::startup::identity::{EstablishedIdentity, PeerFiles};
 use crate::startup::{member, options};
 use crate::status::{host_reports, waiting};
 
-/// How long startup waits before the log says which nodes this node waits for, and below, how often it repeats that. If
-/// the other nodes are up, startup takes seconds.
+/// How long startup waits before the log says which nodes this node waits for. The message is repeated every
+/// `LOG_WAIT_INTERVAL`. If the other nodes are up, startup takes seconds.
 const LOG_WAIT_AFTER: Duration = Duration::from_secs(5);
 const LOG_WAIT_INTERVAL: Duration = Duration::from_secs(60);
 

@@ -6,8 +6,8 @@
 //! groups.
 //!
 //! Invariant: only disks that were up to date take over. Disks that are missing at startup may themselves have
-//! continued alone, so either the witness vouches for the present disks, or the operator has to declare the missing
-//! disks lost.
+//! continued alone, so either the witness confirms that the present disks were up to date, or the operator has to
+//! declare the missing disks lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

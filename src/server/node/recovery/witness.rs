@@ -32,7 +32,7 @@ impl Witness {
         Self { path: state_dir().map(|directory| directory.join(name)) }
     }
 
-    /// Returns whether all these disks were up to date. A file that cannot be read vouches for none.
+    /// Returns whether all these disks were up to date. If the file cannot be read, no disk counts as up to date.
     pub fn vouches_for(&self, nodes: &BTreeSet<NodeId>) -> bool {
         let text = self.path.as_ref().and_then(|path| private_file::read(path).ok().flatten());
         let file = text.and_then(|text| serde_json::from_str::<WitnessFile>(&text).ok());

@@ -12,7 +12,7 @@ const LIMIT_MAX: u64 = 1 << 20;
 const RESERVED_FOR_PROCESS: usize = 48;
 /// Descriptors reserved per disk for locks, RocksDB's logs, flushes and compactions, the open extents, and snapshots.
 const RESERVED_PER_DISK: usize = 32;
-/// The most RocksDB table files, and below the most extents, that a disk keeps open for reads.
+/// The most RocksDB table files that a disk keeps open for reads. `EXTENTS_MAX` is the same limit for extents.
 const TABLES_MAX: usize = 1024;
 const EXTENTS_MAX: usize = 256;
 const TABLES_MIN: usize = 20;

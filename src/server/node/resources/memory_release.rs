@@ -118,7 +118,8 @@ impl Schedule {
 mod tests {
     use super::*;
 
-    /// Returns the releases of a node with 512 MiB that has this many MiB each second, of which 100 are in use.
+    /// Returns the memory releases of a node with a limit of 512 MiB, given its size in MiB at each second. 100 MiB of
+    /// that are in use.
     fn releases(seconds: impl Iterator<Item = (u64, bool)>) -> Vec<(u64, Release)> {
         let start = Instant::now();
         let mut schedule = Schedule::new(512 << 20, start);

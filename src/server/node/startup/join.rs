@@ -175,7 +175,7 @@ mod tests {
     use crate::startup::join::{RetryPolicy, ask};
     use onggi_config::setting::HostPort;
 
-    /// Asks `a` and `b`, and returns the result and who was asked.
+    /// Calls the members `a` and `b`. Returns the result, and which members were called.
     async fn run(answer: impl Fn(&str, usize) -> Result<Bytes, ErrorKind>) -> (Result<Bytes, String>, String) {
         let members = ["a:1", "b:1"].map(|text| HostPort(text.to_string()));
         let asked = RefCell::new(String::new());

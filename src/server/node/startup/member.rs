@@ -86,7 +86,7 @@ async fn check_advertised_address(config: &Config, own_address: &str) -> Result<
     Ok(())
 }
 
-/// Adds a disk to a process that already has a running member, `beside`.
+/// Adds a disk to a process that already has a running member, whose identity is `sibling`.
 pub async fn add_disk(
     config: &Config,
     data_dir: &Path,

@@ -1,4 +1,4 @@
-//! Words and logs the warnings that tell the operator what is wrong with this machine's clock, and what the effects
+//! Builds and logs the warnings that tell the operator what is wrong with this machine's clock, and what the effects
 //! are. `onggi_cluster::clock` decides which time is right.
 
 use std::time::Duration;

@@ -71,7 +71,8 @@ pub(super) fn full_fast_disk(node: &LocalNode) -> Option<String> {
     Some(format!("the fast disk of {disk} has filled up: groups avoid it until {needed_mib} MiB are free for objects"))
 }
 
-/// Returns a warning for each slow disk of the cluster. `here` lists the nodes of this process.
+/// Returns a warning for each slow disk of the cluster, as `observer` sees it. `local_nodes` are the nodes of this
+/// process.
 pub(super) fn slow_disks(seen_by: &LocalNode, here: &[Arc<LocalNode>]) -> Vec<String> {
     let placement = seen_by.cluster.placement();
     let slow = placement.nodes.keys().filter(|node| seen_by.cluster.is_slow(**node));
@@ -85,8 +86,8 @@ pub(super) fn slow_disks(seen_by: &LocalNode, here: &[Arc<LocalNode>]) -> Vec<St
     slow.map(sentence).collect()
 }
 
-/// Returns a warning for a disk that keeps a write waiting but is not marked slow. One of two disks, or most of
-/// several, never count as slow.
+/// Returns a warning for a disk that keeps a write waiting but is not marked slow. That happens because a disk is never
+/// marked slow if it is one of only two, or if most disks are slow.
 pub(super) fn stuck_disk(node: &LocalNode) -> Option<String> {
     let waited = node.cluster.engine().disk().poison().write_wait();
     let disk = node.data_dir.display();

@@ -115,7 +115,8 @@ mod tests {
 
     #[test]
     fn all_policies_and_all_keys_of_a_request_share_it() {
-        // It allows everything, but only after it has tried its first resource at each character of the key.
+        // This statement allows everything, but only after it has tried its first resource at each character of the
+        // key.
         let slow = json!({"Resource": [format!("arn:aws:s3:::jars/*{}b", "a".repeat(400)), "arn:aws:s3:::jars/*"]});
         let with = |policies: usize| {
             (0..policies).fold(all(), |limits, _| limits.restrict_to(&document("Allow", &slow)).unwrap())

@@ -46,7 +46,7 @@ pub(super) fn who(user: Option<UserId>) -> Requester<'static> {
     Requester::for_user(user)
 }
 
-/// Returns who may do what, with a row for each request.
+/// Returns a table of who may do what, with a row for each request.
 fn table(document: &Value, asks: &[Access]) -> String {
     let policy = parse(document).unwrap();
     let mut table = String::new();
@@ -178,7 +178,7 @@ fn what_is_excepted_is_all_else() {
     );
 }
 
-/// A new release must not give restricted callers new rights by itself.
+/// A new release must not give new rights to restricted callers without a change of the policy.
 #[test]
 fn wildcards_of_an_old_policy_allow_no_new_actions() {
     let allows = |action: &str, level, ask: Action| {
@@ -474,7 +474,7 @@ fn wildcards_that_take_long_are_refused() {
     assert!(matches!(parse(&one(&listing)), Err(PolicyFault::NotEnforced(_))));
 }
 
-/// Evaluates the JSON directly, as far as `any_statement` uses it.
+/// A reference evaluator that reads the JSON directly. It supports only what `any_statement` generates.
 fn allows_by_the_book(document: &Value, user: Option<UserId>, ask: &Access) -> bool {
     let texts = |value: &Value| -> Vec<String> {
         match value {
@@ -572,7 +572,7 @@ proptest! {
         }
     }
 
-    /// Every document is parsed or refused.
+    /// Every document is either parsed or refused, without a panic.
     #[test]
     fn no_document_panics(document in r#"[{}\[\]",:a-z*0-9]{0,60}"#) {
         let _ = Policy::parse_stored(&document, &bucket(), Level::NEWEST);

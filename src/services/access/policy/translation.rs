@@ -236,8 +236,8 @@ mod tests {
 
     use super::*;
 
-    /// Translates a policy of the bucket `jars`. Its owner is user 2 there and user 12 here; user 3 there is user 2
-    /// here.
+    /// Translates a policy of the bucket `jars`. Its owner is user 2 in the sending region and user 12 here. User 3 of
+    /// the sending region is user 2 here.
     fn translate_at(level_max: Level, document: String) -> TranslatedPolicy {
         let sent = SentPolicy { document, bucket: "pots".to_owned(), owner: UserId(12), level_max };
         let here = |number: UserId| match number.0 {

@@ -61,7 +61,8 @@ fn who_may_assume_a_role() {
         ci("AIDA1", "Deny", "*"),
         ci("AIDA2", "Allow", "s3:*"),
     ];
-    // In the order above, for a role of their own account and of another.
+    // Each letter is the result for one of the callers above, first for a role of their own account and then for a role
+    // of another account.
     for (principal, own, other) in [
         ("000000000003", "y--y--", "y--y--"),
         ("arn:aws:iam::000000000003:user/ana", "y-----", "y-----"),

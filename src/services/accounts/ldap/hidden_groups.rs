@@ -1,7 +1,9 @@
-//! Groups that the directory hides from the account that searches, wholly or in part (docs/ldap.md).
-//! Owns: the record of each person's groups, and what a hidden group still counts for.
-//! Does not own: telling a hidden group from a deleted one (`onggi-ldap`).
-//! Invariant: a hidden group takes nothing away, and makes nobody an admin, a member of a team or enabled.
+//! Handles groups that the directory hides, wholly or in part, from the account that searches it (docs/ldap.md). This
+//! module records each person's groups, and decides which rights a hidden group still gives. `onggi-ldap` distinguishes
+//! a hidden group from a deleted one.
+//!
+//! Invariant: a hidden group takes no right away, but it also enables nobody, and makes nobody an admin or a member of
+//! a team.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +21,7 @@ use crate::accounts::ldap::{
 };
 use crate::accounts::user_name;
 
-/// Groups that the alarm names.
+/// The most hidden groups that the alarm names.
 const REPORTED_MAX: usize = 10;
 
 /// What the records say about a person.
@@ -53,7 +55,8 @@ impl LdapService {
         Ok(LastSeen { groups: groups.collect(), is_out: record.is_out })
     }
 
-    /// The next sign-in or check repeats what fails.
+    /// Stores the person's groups if they have changed. A failure is only logged, because the next sign-in or check
+    /// tries again.
     pub(super) async fn remember_groups(&self, user: UserId, profile: &Profile) {
         let do_groups_count = groups_give_rights(self.config()) || !admits_everybody(self.config());
         if do_groups_count

@@ -20,9 +20,10 @@ use crate::metadata_access::MetadataAccess;
 use crate::{CredentialCheck, Principal};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
-/// Notes in one command.
+/// The most departures in one command.
 const NOTES_MAX: usize = 1_000;
-/// If a person is still in the team so long after the note, their departure has failed, or they have returned.
+/// If a person is still in the team this long after their departure was recorded, the departure has failed, or they
+/// have returned.
 const ABANDONED_AFTER_MS: u64 = 60 * 60 * 1000;
 
 /// Notes that the users are about to leave the teams, which may be members of the space.
@@ -43,7 +44,7 @@ pub(super) async fn note(
     Ok(())
 }
 
-/// Finishes the departures of a user from those of the owners that are spaces.
+/// Finishes the postponed departures of a user from the spaces among `owners`.
 pub(crate) async fn finish_for_user(
     metadata: &MetadataAccess,
     check: &CredentialCheck,
@@ -69,7 +70,7 @@ pub(super) async fn finish_in_space(metadata: &MetadataAccess, space: &Principal
     finish(metadata, &space.credential_check, departures).await
 }
 
-/// The job, which works on the leader of the system group.
+/// The background job that finishes postponed departures. It works only on the leader of the system group.
 pub(crate) async fn run(metadata: MetadataAccess, stop: CancellationToken) {
     while stop.run_until_cancelled(sleep(LOOK_INTERVAL)).await.is_some() {
         if metadata.leads_system()
@@ -85,7 +86,7 @@ async fn finish_all(metadata: &MetadataAccess) -> Result<()> {
     finish(metadata, &CredentialCheck::none(), departures).await
 }
 
-/// A space that is still unavailable does not keep the others from being finished.
+/// Finishes these departures. A space that is still unavailable does not keep the others from being finished.
 async fn finish(metadata: &MetadataAccess, check: &CredentialCheck, departures: Vec<DepartureRecord>) -> Result<()> {
     let mut by_space_and_team = BTreeMap::<(UserId, UserId), BTreeSet<UserId>>::new();
     for departure in departures {

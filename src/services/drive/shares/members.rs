@@ -154,7 +154,7 @@ impl ShareService {
         }
     }
 
-    /// Ends those of these shares that the user has lost with a team, while their space was unavailable.
+    /// Ends those of these shares that the user lost by leaving a team while the share's space was unavailable.
     async fn finish_departures(&self, who: &Principal, roots: Vec<SharedRoot>) -> Result<()> {
         let owners = roots.into_iter().filter(|root| root.folder != EntryId::ROOT).map(|root| root.owner).collect();
         Ok(postponed::finish_for_user(&self.metadata, &who.credential_check, who.user, owners).await?)

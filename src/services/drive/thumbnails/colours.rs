@@ -133,7 +133,7 @@ mod tests {
         assert_eq!(Profile(b"damaged".to_vec()).apply_to(picture.clone()), (picture, None));
     }
 
-    /// Of a press whose paper is white, and whose inks all print a middle grey.
+    /// Returns the profile of a printing press whose paper is white, and whose inks all print a middle grey.
     fn press() -> Profile {
         let words = |words: &[u16]| words.iter().flat_map(|word| word.to_be_bytes()).collect::<Vec<u8>>();
         let mut table = [b"mft2\0\0\0\0\x04\x03\x02\0".to_vec(), vec![0; 36], words(&[2, 2])].concat();

@@ -118,8 +118,8 @@ impl ThumbnailDiskCache {
         .await?
     }
 
-    /// Like `blocking`, with a timeout for requests. While the disk is late, the work is started but not awaited; its
-    /// completion shows that the disk is back.
+    /// Like `blocking`, with a timeout for requests. While the disk is stalled, the work is started but not awaited;
+    /// its completion shows that the disk is back.
     async fn blocking_with_timeout<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Folder) -> Result<T, BoxError> + Send + 'static,

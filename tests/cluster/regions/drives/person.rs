@@ -1,5 +1,5 @@
-//! One of several people who use the same drive in one region, through any of its nodes. People only replace or delete
-//! what they have seen.
+//! A simulated user. Several of them use the same drive in one region, through any of its nodes. They only replace or
+//! delete what they have seen.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,12 +16,12 @@ use serde_json::{Value, json};
 use crate::files::{ApiRequest, Client, Replica, content_hash, ok};
 use crate::s3_client::pattern;
 
-/// Few names, so that people change the same files.
+/// There are few names, so that users change the same files.
 const PLACES: [&str; 5] = ["a", "b.txt", "C", "d", "e.txt"];
 const DEPTH_MAX: usize = 3;
-/// Slow enough for both regions to apply all changes.
+/// The pause between steps, which is long enough for both regions to keep up with all changes.
 const PAUSE_MS: std::ops::Range<u64> = 20..200;
-/// More entries than there are possible paths.
+/// The limit of a listing, which exceeds the number of possible paths.
 const LISTED_MAX: usize = 2_000;
 
 pub struct Person {
@@ -38,7 +38,7 @@ pub struct Contents(Arc<Mutex<Known>>);
 struct Known {
     sent: BTreeSet<String>,
     acknowledged: BTreeSet<String>,
-    /// Replaced or deleted, or possibly so, because there was no answer.
+    /// Contents that were replaced or deleted, or that may have been because the request got no response.
     dropped: BTreeSet<String>,
 }
 
@@ -47,7 +47,7 @@ impl Contents {
         self.0.lock().unwrap()
     }
 
-    /// Checks that every content that must exist does, under any name, and that no other one exists.
+    /// Checks that all contents which must exist are present under some name, and that no other contents exist.
     pub fn check(&self, tree: &Replica) {
         let known = self.known();
         let there = tree.files_below("").into_values().collect::<BTreeSet<_>>();
@@ -146,7 +146,7 @@ impl Person {
         }
     }
 
-    /// Returns the entry at a path, null if there is none, or `None` if there was no answer.
+    /// Returns the entry at a path, JSON null if there is no entry, or `None` if there was no response.
     async fn look(&self, path: &str) -> Option<Value> {
         match self.change("metadata", json!({ "path": path })).await {
             Done::Yes(entry) => Some(entry),
@@ -189,7 +189,7 @@ enum Done {
     Perhaps,
 }
 
-/// Classifies an answer. 404 and 409 are expected: others may have moved, deleted or replaced what was seen.
+/// Classifies a response. 404 and 409 are expected, because other users may have moved, deleted or replaced the entry.
 fn done(asked: &ApiRequest, answer: Option<Response<Bytes>>) -> Done {
     match answer {
         None => Done::Perhaps,

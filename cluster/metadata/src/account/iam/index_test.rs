@@ -1,4 +1,4 @@
-//! The IAM index and the lists: an account gives the same answers before it has its index, and after.
+//! Tests that IAM queries and lists give the same results before and after an account gets its index.
 
 use onggi_types::format::Level;
 
@@ -17,7 +17,7 @@ use crate::test_group::TestGroup;
 use crate::testing::access_key;
 use crate::view::{MetadataView, first_keys};
 
-/// The users lie before, between and after the other kinds.
+/// These names sort before, between and after the keys of the other kinds of identities.
 const USERS: [&str; 5] = ["ada", "group", "kim", "quinn", "zoe"];
 const ARN: &str = "arn:aws:iam::000000000002:user/ada";
 
@@ -135,7 +135,7 @@ fn an_older_account_with_very_many_keys_is_indexed_renamed_and_deleted_in_steps(
     commit_all(&mut group, (0..2_500).map(full_key));
     group.level = Level(3);
 
-    // Keys go and come on both sides of the place where the building goes on.
+    // Keys are deleted and created on both sides of the position at which the index build resumes.
     let own = |name: &str| key(name, KeyRights::Policy("{}".to_owned()));
     let mut meanwhile = vec![delete_key("Z"), delete_key("B"), delete_key("K09999"), own("Z"), own("B")];
     let refused = in_steps(&mut group, &key_of_kim(IAM_KEYS + 1), |group| {

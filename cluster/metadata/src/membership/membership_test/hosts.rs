@@ -1,4 +1,4 @@
-//! Disks of one host: how they join, and what the other hosts must be able to hold when they leave.
+//! Tests how the disks of one host join, and what the other hosts must be able to hold when those disks leave.
 
 use expect_test::expect;
 

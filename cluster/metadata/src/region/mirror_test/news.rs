@@ -48,7 +48,7 @@ fn the_settings_of_a_bucket_follow_when_they_change_at_home() {
     let has_rules = |group: &TestGroup| lifecycle::query::lifecycle(&group.records, owner(), bucket).unwrap().is_some();
     assert!(has_rules(&group));
     group.commit(OwnerChange::SetBucketSetting { bucket, setting: BucketSetting::Tags(tags("here")) });
-    // Another leader sends it again, because it does not know what was sent before.
+    // A new leader sends the settings again, because it does not know what was sent before.
     group.commit(told("one"));
     assert_eq!(standing(&group).1, tags("here"));
     group.commit(told("two"));

@@ -290,7 +290,7 @@ mod tests {
     fn what_a_rule_has_left_to_send_stays_while_others_send_there() {
         let mut record = record(vec![rule("a", 1, "", &[]), rule("a", 2, "logs/", &[]), rule("b", 3, "", &[])]);
         assert_eq!(numbers(&record), [(1, "a-1", "a"), (2, "a-2", "a"), (3, "b-3", "b")]);
-        // The same rule under another name, and one rule less.
+        // One rule is renamed, and another is removed.
         record.rules = vec![rule("a", 7, "", &[])];
         number_destinations(&mut record, |id| id == DestinationId(2));
         assert_eq!(numbers(&record), [(1, "a-7", "a"), (2, "a-2", "a")]);
@@ -321,7 +321,7 @@ mod tests {
             counts.into_iter().map(|(id, counts)| (id.0, counts.rows, counts.rows_max)).collect::<Vec<_>>()
         };
         assert_eq!(rows(&group), [(1, 1, 1), (2, 2, 2)]);
-        // Either rule can be named: both are filled together.
+        // Either rule can be named, because both are refilled together.
         let begin = RefillOutbox::Begin { destination: DestinationId(2), with_replicas: true };
         for refill in [begin, RefillOutbox::Step { destination: DestinationId(1), versions: 10 }] {
             group.commit(OwnerChange::RefillOutbox { bucket, refill });

@@ -27,7 +27,7 @@ pub(super) const DRAFT_MS_MAX: u64 = 60 * 60_000;
 const DRAFT_REVISIONS_MAX: usize = 16;
 const LINKS_MAX: usize = 1_000;
 
-/// The whereabouts of a file that has just left its name.
+/// Where a file is that has just left its name.
 pub(crate) enum DisplacedFile {
     Trashed(TrashRecord),
     /// The file was renamed to a backup name.
@@ -164,7 +164,8 @@ pub(crate) fn restore_displaced_file(
     tree.attach_entry(route, name, record, None)
 }
 
-/// Returns whether an upload to the name of a deleted file may continue that file, although `departed` did not find it.
+/// Returns whether an upload to the name of a deleted file may continue that file, although `find_displaced_file` did
+/// not find it.
 pub(crate) fn may_continue(tree: &TreeDraft<'_, '_>, item: &TrashRecord) -> Result<bool> {
     if tree.bucket.draft.level < Level(3) {
         return Ok(true);

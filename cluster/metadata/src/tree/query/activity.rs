@@ -26,7 +26,7 @@ const ROWS_PER_FILE_MAX: usize = 10;
 pub enum Action {
     Added,
     Changed,
-    /// It came back from the trash, or got earlier contents again.
+    /// The entry came back from the trash, or got earlier contents again.
     Restored,
     /// The entry was renamed. `from` is `None` if its folder was outside the requested folder at that time.
     Renamed {

@@ -68,12 +68,12 @@ enum PlaceAtTime {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RewindAction {
-    /// Restore it from the trash, with this many entries.
+    /// Restore the entry from the trash. It has this many entries, counting those below it.
     Restore {
         entries: u64,
     },
     Move,
-    /// Move it to the trash, with this many entries.
+    /// Move the entry to the trash. It has this many entries, counting those below it.
     Remove {
         entries: u64,
     },

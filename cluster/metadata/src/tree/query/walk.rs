@@ -146,7 +146,7 @@ pub struct OriginalsPage {
     pub next: Option<String>,
 }
 
-/// `after` is a value of `OriginalsPage::next`.
+/// Returns a page of the entries to copy. `after` is a value of `OriginalsPage::next`.
 pub fn originals(
     view: &dyn MetadataView,
     space: TreeSpace,

@@ -1,4 +1,4 @@
-//! Through S3, a tree lists like a bucket that holds the same keys.
+//! Tests that a tree gives the same S3 listing as a bucket with the same keys.
 
 use crate::object;
 use crate::object::command::VersionSelector;
@@ -10,7 +10,7 @@ use crate::tree::tree_test::*;
 const KEYS: [&str; 12] =
     ["a.txt", "a/b", "a/b.c", "a/c/d", "a-b", "b/c/d/e", "b/x", "ab", "a0", "c/c/c", "ü/ß", "a/c!"];
 
-/// The same keys in a tree and in a bucket.
+/// Stores the same keys in a tree and in a bucket.
 fn both(keys: &[usize]) -> (Bed, BucketId) {
     let mut bed = Bed::new();
     let create = OwnerChange::create_bucket("plain".to_owned(), String::new());
@@ -44,7 +44,7 @@ proptest! {
     }
 }
 
-/// Compares all pages of both.
+/// Compares all pages of the tree's listing with those of the bucket's listing.
 fn list_both(keys: &[usize], mut list: ListObjects) {
     let (bed, bucket) = both(keys);
     loop {

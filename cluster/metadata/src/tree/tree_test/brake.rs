@@ -1,4 +1,4 @@
-//! Brake: which devices are held, and for how long.
+//! Tests the protection against mass deletion: which devices are blocked, and for how long.
 
 use crate::tree::command::{Brake, PathOrigin};
 use crate::tree::tree_test::*;

@@ -1,4 +1,4 @@
-//! Comments: who may change which, their limits, and how they follow their file.
+//! Tests comments on files: who may change them, their limits, and how they follow their file.
 
 use crate::tree::MemberRole;
 use crate::tree::command::PathOrigin;

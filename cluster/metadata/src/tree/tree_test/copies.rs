@@ -1,5 +1,5 @@
-//! Copies in steps: whatever happens between them, a linked copy shows the folder in one state, and a dropped one
-//! leaves nothing.
+//! Tests copies that take several steps. Whatever happens between the steps, a linked copy shows the folder at one
+//! point in time, and a dropped copy leaves no records.
 
 use crate::bucket::query::owner_totals;
 use crate::outcome::EntryChanged;
@@ -7,13 +7,13 @@ use crate::tree::query::{self, DEPTH_MAX};
 use crate::tree::tree_test::*;
 use crate::view::MemoryView;
 
-/// A copy as its maker sees it.
+/// The client's state of a copy in progress.
 pub(crate) struct Copying {
     pub(crate) copy: EntryId,
     original: EntryId,
     to: String,
     rename: bool,
-    /// The state that the copy shows.
+    /// The snapshot from which the copy is made.
     moment: MemoryView,
     after: Option<String>,
     pub(crate) is_full: bool,
@@ -53,7 +53,7 @@ impl Bed {
             copying.at.truncate(entry.depth as usize);
             copying.at.push(entry.name.name.clone());
             let Some(rev) = entry.rev else { continue };
-            // Files that are gone for good by now are left out.
+            // Files that have been permanently deleted in the meantime are left out.
             let path = copying.at.join("/");
             match query::wherever(&self.group.records, space(), entry.original).unwrap() {
                 None => drop(copying.inside.remove(&path)),
@@ -134,7 +134,7 @@ impl Run {
         }
     }
 
-    /// Perhaps only a part; `drop_all_copies` removes the rest.
+    /// Runs one step of dropping a copy, which may remove only a part of it. `drop_all_copies` removes the rest.
     pub(crate) fn drop_copy(&mut self, pick: usize, limit: u32) {
         if pick < self.copies.len() {
             let dropped = self.copies.remove(pick);

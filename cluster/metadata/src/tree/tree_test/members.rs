@@ -1,4 +1,4 @@
-//! Members of shared folders: to them the folder is a drive of its own, and they can reach nothing outside.
+//! Tests the members of shared folders. A member sees the folder as a separate drive, and can reach nothing outside it.
 
 use crate::tree::MemberRole;
 use crate::tree::command::{Brake, LinkUpdate, PathOrigin, Rewind};
@@ -37,7 +37,7 @@ impl Bed {
         outcome
     }
 
-    /// The entries in `in/`, by their path from there, and all others.
+    /// Returns the entries in `in/` by their relative paths, and all other entries.
     fn parts(&self) -> [BTreeMap<String, Option<u8>>; 2] {
         let (inside, outside): (Vec<_>, Vec<_>) =
             self.live().into_iter().partition(|(path, _)| path.starts_with("in/"));
@@ -92,7 +92,7 @@ impl Side {
         }
     }
 
-    /// The path in the answer; `None` if the change was refused.
+    /// Attempts a change. Returns the path in its outcome, or `None` if the change was refused.
     fn attempt(&mut self, attempt: &Attempt) -> Option<String> {
         let other = |rename: bool, to: usize| rename.then(|| other_name(BELOW[to]));
         let change = match *attempt {
@@ -149,7 +149,7 @@ fn told(outcome: &Outcome) -> Option<String> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
-    /// An editor can do in the folder what an owner can do in a drive with the same contents, gets the same answers,
+    /// An editor can do in the folder what an owner can do in a drive with the same contents, gets the same outcomes,
     /// and changes nothing elsewhere.
     #[test]
     fn a_shared_folder_is_a_drive_of_its_own(attempts in prop::collection::vec(attempts(), 1..40)) {
@@ -214,7 +214,7 @@ fn ids_of_elsewhere_are_nothing_to_an_editor() {
     bed.check();
 }
 
-/// A place beside the folder is outside of it, also for an entry that is renamed because its name is taken.
+/// An entry must not become a sibling of the shared folder, even when it is renamed because its name is taken.
 #[test]
 fn nothing_comes_to_stand_beside_the_folder() {
     let (mut bed, folder) = bed(MemberRole::Editor);

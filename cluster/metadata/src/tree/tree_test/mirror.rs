@@ -1,4 +1,4 @@
-//! Mirror: a client that lists once, a page at a time, and then follows the feed.
+//! A model client that lists the tree once, page by page, and then follows the feed.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::view::MetadataView;
 pub(crate) struct Mirror {
     pub(crate) folder: EntryId,
     cursor: Option<Cursor>,
-    /// Folded path → path and contents; `None` for a folder.
+    /// Maps each case-folded path to the path and the contents, which are `None` for a folder.
     files: BTreeMap<String, (String, Option<u8>)>,
 }
 
@@ -22,7 +22,7 @@ enum Cursor {
 }
 
 impl Mirror {
-    /// Mirrors everything below a folder, wherever that is.
+    /// Mirrors everything below a folder, even if the folder is moved.
     pub(crate) fn for_folder(folder: EntryId) -> Self {
         Self { folder, cursor: None, files: BTreeMap::new() }
     }
@@ -91,7 +91,7 @@ impl Mirror {
         if letter.is_some() || was_file {
             self.remove(path);
         }
-        // The spelling of folders above may have changed: a client uses the latest one.
+        // The letter case of the parent folders may have changed. A client uses the latest spelling.
         for (at, _) in path.match_indices('/') {
             let parent = &path[..at];
             self.files.entry(parent.to_lowercase()).or_insert_with(|| (parent.to_owned(), None));

@@ -1,4 +1,4 @@
-//! Model: a tree in its simplest form.
+//! A naive model of a tree.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,17 @@ use crate::tree::command::WriteMode;
 pub(crate) struct Model {
     root: Folder,
     trash: BTreeMap<u64, Item>,
-    /// The last number of a folder. Numbers are never reused, so a place is known after its folder moved.
+    /// The last id that was given to a folder. Ids are never reused, so a location stays identifiable after its folder
+    /// has moved.
     last_folder: u64,
 }
 
 #[derive(Clone, Default)]
 struct Folder {
     id: u64,
-    /// Folded name → name and entry.
+    /// Maps each case-folded name to the name and the entry.
     entries: BTreeMap<String, (String, Entry)>,
-    /// Folded name → the item of the trash that was last deleted here.
+    /// Maps each case-folded name to the trash item that was last deleted under that name.
     left: BTreeMap<String, u64>,
 }
 
@@ -53,7 +54,7 @@ impl Folder {
         }
     }
 
-    /// Creates missing folders; `None` if a file is in the way.
+    /// Returns the folder at a path, and creates missing folders. Returns `None` if a file is in the way.
     fn ensure(&mut self, path: &[&str], last_folder: &mut u64) -> Option<&mut Folder> {
         let [first, rest @ ..] = path else {
             return Some(self);
@@ -145,7 +146,8 @@ impl Model {
             match folder.entries.get_mut(&key) {
                 None if matches!(mode, WriteMode::Update { .. }) => None,
                 None => {
-                    // The file that was last deleted here comes back, below the new contents.
+                    // The file that was last deleted at this path is restored, and the new contents become its newest
+                    // revision.
                     let folder_id = folder.id;
                     let item = folder.left.get(&key).copied();
                     let back = item
@@ -263,7 +265,7 @@ impl Model {
         })
     }
 
-    /// The contents of a folder, by their path from there; `None`: there is no folder.
+    /// Returns the contents of a folder by their relative paths, or `None` if there is no such folder.
     pub(crate) fn inside(&mut self, path: &str) -> Option<BTreeMap<String, Option<u8>>> {
         let mut inside = BTreeMap::new();
         self.root.at(&path.split('/').collect::<Vec<_>>())?.list("", &mut inside);
@@ -292,7 +294,7 @@ impl Model {
         })
     }
 
-    /// `trashed`: the seq of the new item in the trash, if there is one.
+    /// `trashed` is the sequence number of the new item in the trash, if there is one.
     pub(crate) fn trash(&mut self, path: &str, trashed: Option<u64>) -> bool {
         self.change(|model| {
             let (parents, name) = split(path);

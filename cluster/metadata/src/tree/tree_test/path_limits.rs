@@ -1,11 +1,12 @@
-//! The limits on paths hold for whatever gives entries another parent, and longer paths of earlier releases work.
+//! Tests that the path limits apply to every change that gives entries another parent, and that longer paths from
+//! earlier releases still work.
 
 use crate::limits::{ENTRY_PATH_BYTES, ENTRY_PATH_NAMES, PAGE_PATH_BYTES};
 use crate::object::query::ListObjects;
 use crate::tree::command::{Below, PathOrigin, Rewind, RewindCursor, RewindStage};
 use crate::tree::tree_test::*;
 
-/// Returns a path of equal names.
+/// Returns a path that repeats one name.
 fn chain(name: &str, names: usize) -> String {
     vec![name; names].join("/")
 }
@@ -145,7 +146,7 @@ fn a_large_folder_of_an_earlier_release_is_measured_in_steps_and_once() {
     let too_deep = TreeChange::Move { from: At::Path(path("top")), to: path(&to), rename: None };
     assert_eq!(bed.change(too_deep.clone()), Outcome::Unfinished);
     assert!(bed.find("top").is_some() && bed.find("b").is_none());
-    // It comes into a folder that is measured already.
+    // The new entries are added to a folder that has already been measured.
     bed.folder(&format!("top/0/0/{}", chain("c", 50)));
     bed.check();
     assert_eq!(bed.refusal_of(too_deep), Some(Refusal::PathTooDeep));
@@ -192,7 +193,7 @@ fn a_page_that_ends_with_a_folder_continues_beside_it_unless_the_walk_is_recursi
 proptest! {
     #![proptest_config(ProptestConfig { cases: 12, ..ProptestConfig::default() })]
 
-    /// Some folders are of an earlier release, and bounds get stale.
+    /// Some folders were written by an earlier release, and the recorded bounds become stale.
     #[test]
     fn a_move_is_refused_exactly_if_a_path_would_exceed_a_limit(
         old_chains in 0usize..5,

@@ -1,4 +1,5 @@
-//! Recent files: a page is not spent on folders and deleted files, and has those of earlier releases too.
+//! Tests the list of recent files. Folders and deleted files do not use up a page, and files from earlier releases are
+//! listed too.
 
 use crate::tree::query::{Activity, TreeEvent};
 use crate::tree::tree_test::*;

@@ -1,11 +1,11 @@
-//! Rewind: a drive can be brought back, step by step, to its state at any time, and forward again.
+//! Tests that a drive can be rewound, step by step, to its state at any time, and then moved forward again.
 
 use crate::outcome::RewindCounts;
 use crate::tree::command::{Rewind, RewindCursor, RewindStage};
 use crate::tree::tree_test::*;
 use crate::tree::{MomentRecord, query};
 
-/// Passes after which a rewind must find nothing to do.
+/// The number of passes after which a rewind must find nothing to do.
 const PASSES_MAX: usize = 4;
 
 impl Bed {
@@ -77,7 +77,7 @@ impl Bed {
         assert_eq!(refusal(&self.change(TreeChange::CreateFolder { path: path(at), rename: None })), None);
     }
 
-    /// One entry a line: `a/b.txt 3`, folders with a slash.
+    /// Formats the tree with one entry per line, such as `a/b.txt 3`. Folders end with a slash.
     fn shown(&self) -> String {
         let line = |(path, letter): (String, Option<u8>)| match letter {
             Some(letter) => format!("{path} {letter}"),
@@ -337,7 +337,7 @@ proptest! {
         let mut run = Run::new();
         let mut states = vec![(run.bed.group.time_ms, run.bed.live())];
         for (step, spans) in &steps {
-            // Contents that are gone for good cannot be restored.
+            // Permanently deleted contents cannot be restored.
             if !matches!(step, Step::Purge { .. } | Step::RemoveRevision { .. }) {
                 run.step(step);
                 states.push((run.bed.group.time_ms, run.bed.live()));

@@ -1,4 +1,5 @@
-//! Saves through other names keep the file, real renames do not, and helper files skip the trash.
+//! Tests that a save through temporary names preserves a file's identity, that a real rename does not, and that
+//! temporary files skip the trash.
 
 use crate::id::LinkId;
 use crate::tree::command::{Brake, PathOrigin, Rewind, SaveFile};
@@ -29,7 +30,7 @@ impl Desk {
         desk
     }
 
-    /// Runs steps like `put a 2; move a b`, with paths from `in`. A client follows the feed in small steps.
+    /// Runs steps like `put a 2; move a b`, with paths relative to `in`. A client follows the feed in small steps.
     fn run(&mut self, steps: &str) {
         for step in steps.split("; ") {
             let outcome = self.step(&step.split(' ').collect::<Vec<_>>());

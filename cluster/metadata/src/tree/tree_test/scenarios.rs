@@ -1,4 +1,4 @@
-//! Scenarios that the random changes seldom meet: quota, sessions out of step, modes, ids.
+//! Scenarios that the random changes seldom reach: quotas, upload sessions that are out of step, write modes and ids.
 
 use crate::bucket::BucketSetting;
 use crate::id::LinkId;
@@ -78,7 +78,7 @@ fn new_contents_go_to_the_file_wherever_it_stands() {
     bed.check();
 }
 
-/// Somebody moved the file after it was looked at.
+/// Another client moved the file after it was read.
 #[test]
 fn what_was_planned_upon_an_older_state_changes_nothing() {
     let mut bed = Bed::new();

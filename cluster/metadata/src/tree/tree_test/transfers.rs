@@ -28,7 +28,7 @@ fn comment(file: EntryId, token: u8) -> TreeChange {
     TreeChange::Comment { file, change: CommentChange::PostComment { token: [token; 16], text: "fine".to_owned() } }
 }
 
-/// Reads them one by one, so that a page ends in each table.
+/// Reads all attachments one by one, so that a page ends in each table.
 fn all_attachments(bed: &Bed) -> Vec<(EntryId, Attachment)> {
     let mut all = Vec::new();
     let mut next = Some(Vec::<u8>::new());
@@ -162,7 +162,7 @@ fn a_copy_arrives_whole_with_its_history_and_only_from_the_latest_attempt() {
     let totals = Totals { files: 1, folders: 1, bytes: 80, revisions: 2, revision_bytes: 160 };
     assert_eq!(refusal(&step(&mut bed, 2, arrive(totals))), None);
     assert_eq!(bed.find("new/sub/a").unwrap().record.file().unwrap().head.modified_ms, original.modified_ms);
-    // The check finds a new head whose number is not the greatest.
+    // The check would detect a new head revision whose number is not the greatest.
     bed.put("new/sub/a", WriteMode::Overwrite, false, 1);
     bed.check();
 }

@@ -1,4 +1,5 @@
-//! The announced size of a multipart upload counts against the quota until its parts are there, or it is aborted.
+//! Tests that the announced size of a multipart upload counts against the quota until its parts have arrived or it is
+//! aborted.
 
 use crate::tree::command::{CompleteFile, CreateUpload};
 use crate::tree::query;

@@ -32,7 +32,7 @@ pub struct Region {
     pub engine: TestEngine,
 }
 
-/// The drive, with the changes that users make.
+/// A handle of the drive, with methods for the changes that users make.
 #[derive(Clone)]
 pub struct Files {
     pub drive: LocalDrive,

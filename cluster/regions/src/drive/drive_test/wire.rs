@@ -17,7 +17,8 @@ use crate::drive::drive_test::people::People;
 use crate::drive::drive_test::region::Files;
 use crate::message::{DriveChange, DriveChanged, DriveQuery, DriveSnapshot, DriveUpload, UploadSource};
 
-/// Loses calls and answers with the probability `loss`. Users may make changes while a call is in progress.
+/// A link that loses calls and responses with the probability `loss`. Users may make changes while a call is in
+/// progress.
 pub struct Wire<'a> {
     pub there: &'a Files,
     pub dice: Mutex<StdRng>,

@@ -1,4 +1,4 @@
-//! A group is split where its work is halved, not its records.
+//! Tests that a busy group is split at the key that halves its load, not its records.
 
 use futures::future::join_all;
 use tokio::time::Instant;

@@ -1,4 +1,4 @@
-//! A disk is slow only beside faster ones, and returns by itself.
+//! Tests that a disk counts as slow only in comparison with faster disks, and that it recovers by itself.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ impl Disks {
         }
     }
 
-    /// Returns the disks that each node takes for slow after this time.
+    /// Waits for this time, and returns the disks that each node considers slow.
     async fn slow_after(&self, seconds: u64) -> Vec<Vec<u64>> {
         sleep(Duration::from_secs(seconds)).await;
         let all = 1..=self.nodes.len() as u64;
@@ -110,7 +110,7 @@ fn a_disk_that_hangs_or_is_sluggish_is_known_to_all_and_returns() {
     }
 }
 
-/// All spin up, all are busy, most hang, and one of two or the only one hangs.
+/// The cases are: all disks spin up, all are busy, most hang, one of two hangs, and the only disk hangs.
 #[test]
 fn without_enough_faster_disks_none_is_slow() {
     let cases: [&[u64]; 5] =

@@ -1,4 +1,5 @@
-//! A pass finds everything that is referenced in the records and missing here. Only then is a back-fill complete.
+//! Tests that a pass finds all data that the records reference and this node lacks. A backfill is complete only after
+//! such a pass.
 
 use std::sync::atomic::Ordering;
 

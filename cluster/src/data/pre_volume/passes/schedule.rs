@@ -113,7 +113,7 @@ impl PassSchedule {
         let mut entries = self.inner.groups.lock();
         entries.retain(|group, entry| entry.running || groups.binary_search(group).is_ok());
         let is_due = |entry: &Entry| !entry.running && entry.due.is_none_or(|due| due <= now);
-        // Groups whose back-fill is awaited come first.
+        // Groups whose backfill is awaited come first.
         let turn = |group: &GroupId, wanted: bool, entries: &BTreeMap<GroupId, Entry>| {
             entries.get(group).map_or(!wanted, |entry| is_due(entry) && (!wanted || entry.wanted.is_some()))
         };

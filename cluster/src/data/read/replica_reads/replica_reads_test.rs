@@ -108,7 +108,7 @@ async fn three_disks_take_the_shards_of_five_and_one_of_them_may_fail() {
     [4, 5].into_iter().for_each(|id| nodes.network.stop(NodeId(id)));
     assert_eq!(read_all(nodes.node(3), &content).await, Ok(body.clone()));
 
-    // With node 3 away, node 1 restores a shard from its other one and those of node 2.
+    // With node 3 down, node 1 reconstructs a shard from its other shard and the shards of node 2.
     nodes.network.stop(NodeId(3));
     let part = layout.for_shard(Some(0), 3);
     let lost = nodes.node(1).stored(part.blob).await;
@@ -153,7 +153,7 @@ async fn readers_that_are_short_of_memory_still_read_each_shard_once() {
     let reader = nodes.node(5).data.client();
     let before = reads(&nodes);
     let mut streams: Vec<_> = (0..6).map(|_| reader.read(&content, body.len() as u64, 0..body.len() as u64)).collect();
-    // They take turns, and so all have pieces ahead at the same time.
+    // The readers take turns, so all of them have read ahead at the same time.
     let mut read = vec![Vec::new(); streams.len()];
     for _ in 0..4 * 3 {
         for (stream, read) in streams.iter_mut().zip(&mut read) {
@@ -242,7 +242,7 @@ async fn a_slow_copy_is_not_waited_for() {
     let (content, body) = stored(&nodes).await;
     let node = nodes.node(1);
     node.faults.reads_held.store(true, Ordering::Relaxed);
-    // A paused clock would stand still while the disk does not answer.
+    // A paused clock would not advance while the disk does not respond.
     tokio::time::resume();
     let read = tokio::time::timeout(Duration::from_secs(20), node.read(&content, 0..1000)).await;
     node.faults.reads_held.store(false, Ordering::Relaxed);
@@ -262,7 +262,7 @@ async fn a_slow_shard_is_restored_only_if_the_others_are_faster() {
         let pieces = nodes.node(6).data.client().read(&content, body.len() as u64, 0..body.len() as u64);
         assert!(pieces.try_collect::<Vec<_>>().await.expect("reads").concat() == body);
         let time = begun.elapsed();
-        // The reads that lost end meanwhile.
+        // Wait for the hedged reads that lost the race to finish.
         sleep(SLOW).await;
         (reads(&nodes) - before, time)
     };
@@ -270,12 +270,12 @@ async fn a_slow_shard_is_restored_only_if_the_others_are_faster() {
     let (count, time) = read().await;
     assert!(count == 8 * (3 + 3) && time < 2 * SLOW, "{count} reads in {time:?}");
     (2..=5).for_each(|id| delay_reads(&nodes, id, SLOW));
-    // The first read shows that all are slow.
+    // The first read reveals that all nodes are slow.
     read().await;
     assert_eq!(read().await.0, 8 * 3);
 }
 
-/// Lets the nodes with shards take one read after the other, each for this time.
+/// Makes these nodes serve reads one at a time, each of which takes the time `each`.
 fn queue_reads(nodes: &TestNodes, ids: impl IntoIterator<Item = u64>, each: Duration) {
     for id in ids {
         let prompt = nodes.node(id).data.handlers(Handlers::new());
@@ -295,7 +295,7 @@ fn queue_reads(nodes: &TestNodes, ids: impl IntoIterator<Item = u64>, each: Dura
 
 const BUSY: Duration = Duration::from_millis(35);
 const BUSY_CHUNKS: u32 = 30;
-/// More than a reader gets at once without a permit.
+/// A shard size that is larger than what a reader gets at once without a permit.
 const BUSY_SHARD_BYTES: u32 = 40_000;
 
 /// Reads the whole body at a node. Returns how many shards were read for it, and how long it took.
@@ -303,7 +303,7 @@ async fn timed_read(nodes: &TestNodes, id: u64, (content, body): &(Content, Byte
     let before = reads(nodes);
     let begun = Instant::now();
     let pieces = nodes.node(id).data.client().read(content, body.len() as u64, 0..body.len() as u64);
-    // Pieces that are kept would keep their permits.
+    // Copy the pieces, because a piece holds its permit for as long as it is kept.
     assert!(pieces.map_ok(|piece| piece.to_vec()).try_concat().await.expect("reads") == *body);
     (reads(nodes) - before, begun.elapsed())
 }
@@ -312,7 +312,7 @@ async fn unread(nodes: &TestNodes) -> (Content, Bytes) {
     in_shards(nodes, 3 * BUSY_SHARD_BYTES, (BUSY_CHUNKS * 3 * BUSY_SHARD_BYTES) as usize).await
 }
 
-/// Stores a body on nodes 1 to 5, of which the node `reader` knows that the others are busy.
+/// Stores a body on nodes 1 to 5, after the node `reader` has learned that the other nodes are busy.
 async fn on_busy_disks(nodes: &TestNodes, reader: u64) -> (Content, Bytes) {
     queue_reads(nodes, (1..=5).filter(|id| *id != reader), BUSY);
     timed_read(nodes, reader, &unread(nodes).await).await;
@@ -413,7 +413,7 @@ fn delay_reads(nodes: &TestNodes, id: u64, delay: Duration) {
     nodes.network.serve(NodeId(id), Handlers::new().with(Method::CHUNK_READ, late));
 }
 
-/// Damages everything that the node answers.
+/// Corrupts every response of the node.
 fn lie(nodes: &TestNodes, id: u64) {
     let honest = nodes.node(id).data.handlers(Handlers::new());
     let lie = move |method: Method| {
@@ -485,7 +485,7 @@ async fn a_small_object_is_not_read_twice_because_all_hard_disks_have_a_queue() 
         };
         nodes.network.serve(NodeId(id), Handlers::new().with(Method::INLINE_READ, late));
     }
-    // The first read shows that all are slow.
+    // The first read reveals that all nodes are slow.
     for expected in [3, 3 + 1] {
         assert_eq!(read_all(nodes.node(4), &content).await, Ok(Bytes::from_static(b"small")));
         assert_eq!(calls(&nodes, Method::INLINE_READ), expected);
@@ -500,7 +500,7 @@ fn calls(nodes: &TestNodes, method: Method) -> u64 {
 /// The shards that the nodes have prefetched.
 type Prefetched = Arc<parking_lot::Mutex<BTreeSet<ChunkId>>>;
 
-/// Lets a node take so long for each run, and refuse to read what it has not prefetched.
+/// Makes a node take the time `each` to prefetch a run, and refuse to read what it has not prefetched.
 fn prefetch_first(nodes: &TestNodes, id: u64, each: Duration, prefetched: &Prefetched) {
     let prompt = nodes.node(id).data.handlers(Handlers::new());
     let noted = prefetched.clone();

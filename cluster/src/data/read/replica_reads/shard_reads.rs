@@ -41,7 +41,7 @@ pub struct RowSources {
 }
 
 impl Sources {
-    /// Reads a range of an erasure-coded chunk. `size` is the size of each shard, and `range` must not be empty.
+    /// Reads a range of an erasure-coded chunk. `shard_bytes` is the size of each shard, and `range` must not be empty.
     pub(super) async fn read_shards(
         self: &Arc<Self>,
         set: Arc<ReplicaSet>,

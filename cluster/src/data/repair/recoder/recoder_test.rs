@@ -1,4 +1,5 @@
-//! Every byte is read back through each change of the code, and no upload slips past the seal.
+//! Tests that every byte can be read during each change of the erasure code, and that no upload is accepted after a
+//! volume is sealed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +67,7 @@ async fn bodies_of_any_length_are_read_through_four_codes_and_without_two_disks(
     let mut record = VolumeRecord::settled(VolumeId(1), numbers([1]), 0);
     nodes.set_volume(&record);
     let mut stored = Vec::new();
-    // The last chunks are shorter than the number of shards, or fill none of the codes evenly.
+    // The last chunks have fewer bytes than there are shards, or do not divide evenly under any of the codes.
     for (seed, bytes) in (1..).zip([1025, 1031, CHUNK, CHUNK + 1, CHUNK + 2, CHUNK + 7, 3 * CHUNK + 4999]) {
         let body = body(bytes, seed);
         let content = nodes.node(1).put(&body).await.expect("is stored");
@@ -82,7 +83,7 @@ async fn bodies_of_any_length_are_read_through_four_codes_and_without_two_disks(
         assert!(recode(&nodes, &record).await);
         record = switch(&nodes, &record);
 
-        // With a data shard down, whole rows are read, which must all be of one code.
+        // With a data shard down, whole stripes are read, and all their shards must belong to the same code.
         let down = &record.holders[..record.parity_shards()];
         down.iter().for_each(|node| nodes.network.isolate(*node, [NodeId(8)]));
         let rest: Vec<Bytes> = under_way.try_collect().await.expect("goes on");
@@ -118,7 +119,7 @@ async fn a_replica_either_confirms_uploads_or_lists_for_a_recoding() {
     let layout = layout_of(&nodes.node(3).put(&body(CHUNK, 1)).await.expect("is stored"));
     for (record, is_sealed) in [(open.clone(), false), (sealed(&open, 2, numbers(1..=3)), true)] {
         nodes.set_volume(&record);
-        // The writer may know nothing of the seal.
+        // The writer may not know that the volume is sealed.
         let confirmed = RemoteChunks::new(nodes.node(3).peers.clone()).sync(NodeId(1), layout).await;
         let listed = nodes.node(3).data.lists().page(NodeId(1), Listing::Sealed, &[open.volume], None).await;
         assert_eq!((confirmed.is_ok(), listed.is_ok()), (!is_sealed, is_sealed));

@@ -1,4 +1,4 @@
-//! No upload or download waits for a slow disk if others can do its work.
+//! Tests that no upload or download waits for a slow disk if other disks can do its work.
 
 use std::time::Duration;
 
@@ -44,7 +44,8 @@ fn freed_volumes(nodes: &TestNodes) -> Vec<u32> {
     volumes
 }
 
-/// The chunk goes to volume 1 on `first`, where the slow disk hangs. Then volume 2 is added on `other`.
+/// Sends the first chunk to volume 1 on the nodes `first`, where the slow disk hangs. Then adds volume 2 on the nodes
+/// `other`.
 async fn send_first_chunk(body: &Bytes, first: &[u64], other: &[u64], data_shards: u16) -> (TestNodes, BlobWriter) {
     let nodes = TestNodes::start(4, 3).await;
     add_volume(&nodes, 1, first, data_shards);
@@ -78,8 +79,8 @@ async fn a_body_that_needs_a_slow_disk_moves_to_another_volume() {
     }
 }
 
-/// The client pauses for longer than an append may take. The short body finds that out at its sync, and the long one
-/// before its second chunk.
+/// The client pauses for longer than the timeout of an append. A short body notices the timeout at its sync, and a long
+/// one before its second chunk.
 #[tokio::test(start_paused = true)]
 async fn the_body_of_a_slow_client_moves_after_its_append_has_timed_out() {
     let chunk_bytes = CHUNK_BYTES as usize;
@@ -99,7 +100,7 @@ async fn the_body_of_a_slow_client_moves_after_its_append_has_timed_out() {
     }
 }
 
-/// No disk is slow when the client returns: it has recovered, or was marked failed.
+/// When the client resumes, the disk no longer counts as slow: it has recovered, or was marked failed.
 #[tokio::test(start_paused = true)]
 async fn the_body_of_a_slow_client_moves_after_the_hang_is_over() {
     let chunk_bytes = CHUNK_BYTES as usize;
@@ -124,7 +125,8 @@ async fn the_body_of_a_slow_client_moves_after_the_hang_is_over() {
     }
 }
 
-/// Without shards, a body gets its volume at its first bytes. It is encrypted partly before the move, and partly after it.
+/// A replicated body is assigned its volume when its first bytes arrive. It is encrypted partly before the move, and
+/// partly after it.
 #[tokio::test(start_paused = true)]
 async fn a_body_whose_disk_fails_before_its_first_chunk_moves_without_a_copy() {
     for bytes in [10_001, 20 * CHUNK_BYTES as usize + 1000] {
@@ -164,7 +166,7 @@ async fn a_body_moves_onto_a_disk_that_it_has_lost_if_no_other_will_do() {
     writer.push(body.clone()).await.expect("goes on its way");
     nodes.network.heal_all();
     add_volume(&nodes, 2, &[1, 2, 3], 0);
-    // Of equally fit volumes, the one that was added last is chosen.
+    // Among equally suitable volumes, the one that was added last is chosen.
     add_volume(&nodes, 1, &[1, 2, 3], 0);
     nodes.network.set_slow(&[SLOW]);
     let blob = layout_of(&writer.finish().await.expect("is stored")).blob;

@@ -26,7 +26,8 @@ fn the_disks_of_one_host_share_its_groups_by_weight() {
     nodes.push(on_host(1, node(3, "", 200)));
     assert_eq!((steps(&nodes, &mut groups), counts(&nodes, &groups)), (8, vec![4, 4, 8]));
 
-    // The groups of a draining disk move to the other disks of its host, not to the host that waits for a third one.
+    // The groups of a draining disk move to the other disks of its host, not to the second host, which gets replicas
+    // only once there is a third.
     nodes.push(node(4, "", 1000));
     nodes[2].state = NodeState::Draining;
     assert_eq!((steps(&nodes, &mut groups), counts(&nodes, &groups)), (8, vec![8, 8, 0, 0]));

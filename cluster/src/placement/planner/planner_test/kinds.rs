@@ -9,7 +9,7 @@ use crate::client::disk_roles::Tier;
 use crate::id::NodeId;
 use crate::placement::planner::{GroupView, NodeView, leaders, on_disks, plan};
 
-/// Plans like the rebalancer, and carries it out, until nothing changes.
+/// Plans like the rebalancer and carries out the plan, until nothing changes.
 fn settle(nodes: &[NodeView], mut groups: Vec<GroupView>, voters: usize) -> Vec<GroupView> {
     for _ in 0..4 {
         let mut targets = plan(nodes, &groups, voters).targets;
@@ -61,7 +61,8 @@ fn each_host_keeps_its_replicas_on_its_ssd() {
     assert_eq!((held(&nodes, &groups), leading(&nodes, &groups)), (vec![0, 16, 0, 16, 8, 8], vec![2, 4]));
 }
 
-/// Returns the fewest voters and hosts of any group, and its most voters in one zone.
+/// Returns the minimum number of voters and of hosts in any group, and the maximum number of a group's voters in one
+/// zone.
 fn spread(nodes: &[NodeView], groups: &[GroupView]) -> (usize, usize, usize) {
     let view = |node: &NodeId| &nodes[node.0 as usize - 1];
     let hosts = |group: &GroupView| group.voters.iter().map(|node| view(node).host).collect::<BTreeSet<_>>().len();

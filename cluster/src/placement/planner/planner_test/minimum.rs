@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use crate::placement::planner::topology::{Topology, shares};
 use crate::placement::planner::{GroupView, NodeView};
 
-/// Returns the number of copies that are needed so that every group has `replicas`, and every disk a whole number next
-/// to its share.
+/// Returns the number of copies that are needed so that every group has `replicas` replicas, and every disk has its
+/// share, rounded up or down.
 pub fn minimum_moves(nodes: &[NodeView], groups: &[GroupView], replicas: usize) -> u64 {
     let topology = Topology::new(nodes);
     let per_zone_max = topology.per_zone_max(replicas) as i64;
@@ -32,7 +32,7 @@ pub fn minimum_moves(nodes: &[NodeView], groups: &[GroupView], replicas: usize) 
         }
     }
     for (disk, share) in shares(&topology, groups.len(), replicas).into_iter().enumerate() {
-        // A reward above all costs enforces the lower bound of this flow.
+        // A reward that exceeds all costs enforces the lower bound of this edge.
         flow.edge(disk_at(disk), sink, share.floor as i64, -FLOOR_REWARD);
         flow.edge(disk_at(disk), sink, (share.ceil - share.floor) as i64, 0);
     }
@@ -49,7 +49,7 @@ struct Flow {
     from: Vec<Vec<usize>>,
 }
 
-/// The reverse edge has the neighbouring number (`^ 1`).
+/// An edge of the flow network. The index of its reverse edge is its own index `^ 1`.
 struct Edge {
     to: usize,
     room: i64,
@@ -68,7 +68,7 @@ impl Flow {
         self.edges.push(Edge { to: from, room: 0, cost: -cost });
     }
 
-    /// Finds the cheapest path again and again (Bellman-Ford with a queue, because costs may be negative).
+    /// Repeatedly sends flow along the cheapest path. It uses Bellman-Ford with a queue, because costs may be negative.
     fn send_all(&mut self, source: usize, sink: usize) -> (i64, i64) {
         let mut sent = 0;
         let mut total = 0;

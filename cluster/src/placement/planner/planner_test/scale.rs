@@ -1,4 +1,5 @@
-//! With up to 1,000 nodes, the rules hold. Moves are compared with a lower bound if the exact flow is too large.
+//! Tests that the rules hold with up to 1,000 nodes. Moves are compared with a lower bound if the exact flow is too
+//! large to compute.
 
 use super::minimum::minimum_moves;
 use super::{REPLICATION, assert_rules, carried_out, held_by, node, on_node_1};
@@ -73,7 +74,7 @@ fn the_groups_of_one_node_are_spread_over_all_others() {
         let others: std::collections::BTreeSet<NodeId> =
             planned.targets.values().filter(with).flatten().copied().collect();
         assert_eq!(held_by(&planned, NodeId(id)), 60);
-        // If 60 groups chose two other nodes each at random, they would meet about 70 of 99.
+        // If 60 groups chose two other nodes each at random, they would cover about 70 of the 99 other nodes.
         assert!(others.len() > 60, "node {id} shares groups with {}", others.len());
     }
 }

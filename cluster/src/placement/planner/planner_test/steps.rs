@@ -35,7 +35,7 @@ fn change() -> impl Strategy<Value = Change> {
     ]
 }
 
-/// The first hosts: their zones, and the weights of their disks.
+/// Generates the initial hosts, each with its zone and the weights of its disks.
 fn cluster() -> impl Strategy<Value = Vec<(usize, Vec<u32>)>> {
     let disks =
         || prop_oneof![2 => proptest::collection::vec(weight(), 1), 1 => proptest::collection::vec(weight(), 1..5)];

@@ -1,4 +1,4 @@
-//! Moves to emptier disks.
+//! Tests how volumes move to emptier disks.
 
 use super::*;
 
@@ -103,7 +103,7 @@ fn only_whole_volumes_move_to_emptier_disks_that_are_there() {
     let [VolumeStep::SetTarget { target, volume, .. }, _, ..] = &steps[..] else { panic!("{steps:?}") };
     assert!(target.contains(&NodeId(4)));
 
-    // While it moves, its disks take part in nothing else.
+    // While the volume moves, its disks take part in no other move.
     let moving = machines.volumes[volume.0 as usize - 1].clone();
     machines.volumes[volume.0 as usize - 1].target = target.clone();
     assert_eq!(bytes.steps(&machines), []);

@@ -1,4 +1,4 @@
-//! Volumes keep off fast disks, where that costs no safety.
+//! Tests that volumes avoid fast disks, unless that would reduce fault tolerance.
 
 use onggi_types::layout::Tolerance;
 use proptest::prelude::*;
@@ -25,7 +25,7 @@ impl Machines {
         self.volumes.iter().map(|volume| (volume.volume, bytes)).collect()
     }
 
-    /// Carries out all steps and moves, with volumes of so many bytes on disks of 1,000, until none is left.
+    /// Carries out steps and moves until none is left. Each volume has the size `bytes`, and each disk has 1,000 bytes.
     fn come_to_rest(&mut self, bytes: u64) {
         for _ in 0..1000 {
             let nodes: Vec<NodeView> = self.disks.iter().map(|disk| disk.node.clone()).collect();
@@ -57,7 +57,8 @@ impl Machines {
         panic!("planning does not end: {:?}", self.disks);
     }
 
-    /// Returns how many disks, or hosts from three on, may fail. Groups survive no more than `failures`.
+    /// Returns how many failure domains may fail: hosts if there are at least three, and otherwise disks. Groups
+    /// survive at most `failures`.
     fn may_fail(&self) -> usize {
         let by_host = self.disks.iter().map(|disk| disk.node.host).collect::<BTreeSet<_>>().len() >= 3;
         let domain = |node: &NodeId| if by_host { self.disks[node.0 as usize - 1].node.host.0 } else { node.0 };
@@ -122,7 +123,8 @@ fn an_ssd_replaces_a_lost_hard_disk_if_nothing_else_can() {
     assert_eq!((machines.volumes_on(2), machines.may_fail()), (0, 1));
 }
 
-/// Returns six disks with 3+2 shards, of which two then got this role, and the recodings that begin.
+/// Sets up six disks with 3+2 shards, and then gives two of them this role. Returns the disks and the recodings that
+/// begin.
 fn six_of_which_two_become(role: DiskRole) -> (Machines, Vec<SystemChange>) {
     let mut machines = Machines::new(&[6]);
     machines.come_to_rest(1);

@@ -1,4 +1,5 @@
-//! What was stored on fewer disks is brought up to the failures to tolerate, and to the code of new bodies.
+//! Tests that data which was stored on fewer disks is recoded to the required fault tolerance, and to the erasure code
+//! of new bodies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use crate::placement::volumes::{Sizes, advance_recodings, begin_recodings};
 type Bytes = BTreeMap<VolumeId, u64>;
 
 impl Machines {
-    /// Makes one turn of the rebalancer. Returns whether anything changed.
+    /// Runs one round of the rebalancer. Returns whether anything changed.
     fn recode_once(&mut self, all: &Bytes, large: &Bytes) -> bool {
         let mut changes = advance_recodings(&self.disks, self.aim(), &self.volumes);
         changes.extend(begin_recodings(&self.disks, self.aim(), &self.volumes, &Sizes { all, large }));
@@ -21,7 +22,7 @@ impl Machines {
         !changes.is_empty()
     }
 
-    /// The nodes of a target finish at once.
+    /// Applies a change of a recoding. The target nodes finish their work immediately.
     fn apply(&mut self, change: &SystemChange) {
         use SystemChange::{BeginRecoding, SetRecodingTarget, SwitchCode};
         let (BeginRecoding { volume, .. } | SetRecodingTarget { volume, .. } | SwitchCode { volume, .. }) = change
@@ -48,7 +49,7 @@ impl Machines {
         record.recoding.get_or_insert_default().next = Some(next);
     }
 
-    /// Returns the codes of all volumes in the end.
+    /// Runs all recodings to their end, and returns the erasure codes of the volumes.
     fn recode(&mut self, all: &Bytes, large: &Bytes) -> Vec<(u16, usize)> {
         assert!((0..100).any(|_| self.settle() == 0 && !self.recode_once(all, large)), "the recodings do not end");
         let codes = self.volumes.iter().map(|volume| (volume.data_shards, volume.holders.len()));

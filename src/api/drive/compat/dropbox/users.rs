@@ -44,7 +44,7 @@ pub struct AccountArgument {
     account_id: String,
 }
 
-/// Only returns the caller's own account. Others are not accessible, and whether they exist is not revealed.
+/// Returns only the caller's own account. Other accounts are not accessible, and whether they exist is not revealed.
 pub async fn get_account(OwnDrive(actor): OwnDrive, Argument(asked): Argument<AccountArgument>) -> Result<Json<Value>> {
     if asked.account_id != account_id(actor.principal.user) {
         return Err(RouteError::Tagged(tag("no_account")));

@@ -373,7 +373,7 @@ mod tests {
     use crate::compat::google::query::{FileQuery, Order, TERMS_MAX};
     use onggi_services::drive::entries::Entry;
 
-    /// Whether a folder at `path` matches, created on 2026-01-01.
+    /// Returns whether the query matches a folder at `path` that was created on 2026-01-01.
     fn is_met(query: &str, path: &str) -> bool {
         let kind = EntryKind::Folder(FolderRecord::default());
         let record = EntryRecord { id: EntryId(7), created_ms: 1_767_225_600_000, changed_seq: 1, kind };

@@ -232,12 +232,12 @@ mod tests {
 
     #[test]
     fn where_the_file_shall_stand() {
-        // "a.txt", "/A/", "/A/b.txt"
+        // The base64 values are "a.txt", "/A/" and "/A/b.txt".
         assert_eq!(path("filename YS50eHQ=").as_deref(), Some("/a.txt"));
         assert_eq!(path("filename YS50eHQ=,path L0Ev").as_deref(), Some("/A/a.txt"));
         assert_eq!(path("path L0EvYi50eHQ=,filename YS50eHQ=,is_new").as_deref(), Some("/A/b.txt"));
         assert_eq!(path(""), None);
-        // "3/4.txt"
+        // The base64 value is "3/4.txt".
         assert_eq!(file_metadata("filename My80LnR4dA==").unwrap_err().code, "name_invalid");
         assert!(file_metadata("filename !").is_err());
         assert!(file_metadata("filename /w==").is_err());

@@ -310,7 +310,7 @@ fn is_like(text: &str, pattern: &[Wildcard]) -> bool {
 mod tests {
     use super::*;
 
-    /// Whether the condition finds `Sea_1.png` of 2001-09-09, or the status of the refusal.
+    /// Returns whether the condition matches `Sea_1.png` of 2001-09-09, or else the status of the error.
     fn finds(condition: &str) -> String {
         let from = "<select><allprop/></select><from><scope><href>/files/ana</href></scope></from>";
         let search = format!("<basicsearch>{from}<where>{condition}</where></basicsearch>");

@@ -1,4 +1,4 @@
-//! Signatures that were published or created by others.
+//! Tests with signatures that AWS has published or that other software has created.
 
 use crate::auth::AuthOptions;
 use crate::auth::auth_test::{ACCESS_KEY, WireRequest};
@@ -157,7 +157,7 @@ async fn version_2_urls_of_boto3() {
     }
 }
 
-/// Version 2 signs decoded values, so a value must not pass for another parameter.
+/// Version 2 signs decoded values, so a value must not be mistaken for another parameter.
 #[tokio::test]
 async fn a_version_2_url_of_one_version_opens_no_other() {
     let proof = "&AWSAccessKeyId=AKIAIOSFODNN7EXAMPLE&Signature=xQHLIxKj4riIS%2FgQkk%2Fl1HuGZ9o%3D&Expires=1795348330";

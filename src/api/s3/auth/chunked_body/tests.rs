@@ -86,7 +86,7 @@ fn signed_trailers_of_the_documentation() {
 #[test]
 fn any_changed_byte_of_a_signed_body_is_refused() {
     let (_, body) = signed_trailer_example("\r\n");
-    // The line breaks at the very end have no meaning.
+    // The line breaks at the very end are not significant.
     let interesting = (0..100).chain(65_500..body.len() - 4);
     for at in interesting {
         let (mode, mut body) = signed_trailer_example("\r\n");

@@ -1,4 +1,4 @@
-//! Documents of clients, and the documents that are returned for them.
+//! Tests the lifecycle documents that clients send, and the documents that they read back.
 
 use expect_test::expect;
 
@@ -50,7 +50,7 @@ fn both_forms_come_back() {
         <Rule><ID>rule-2</ID><Prefix></Prefix><Status>Enabled</Status><Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration></Rule></LifecycleConfiguration>"#]].assert_eq(&answer(first));
 }
 
-/// Terraform's provider sends these and waits until it reads the same.
+/// Terraform's provider sends these filters, and waits until it reads back identical ones.
 #[test]
 fn filters_come_back_as_they_were() {
     for filter in [

@@ -1,4 +1,4 @@
-//! Documents of clients, and the documents that are returned for them.
+//! Tests the replication documents that clients send, and the documents that they read back.
 
 use expect_test::expect;
 

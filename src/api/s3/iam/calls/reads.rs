@@ -135,8 +135,8 @@ impl Call {
         Ok(Content::Users { caller: caller.clone(), subject: self.subject, users, next: page.next })
     }
 
-    /// Returns the number of identities that each record in `of` is attached to. Only responses about managed policies
-    /// show this number, so it is 0 for other subjects.
+    /// Returns the number of identities that each of the `records` is attached to. Only responses about managed
+    /// policies show this number, so it is 0 for other subjects.
     async fn attachments(&self, services: &Services, caller: &Principal, of: &[IamUserRecord]) -> Result<Vec<usize>> {
         if self.subject != Subject::Policy {
             return Ok(vec![0; of.len()]);

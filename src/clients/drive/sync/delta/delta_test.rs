@@ -1,10 +1,11 @@
-//! Cuts that stay where they were, and runs that make the new file.
+//! Tests that chunk boundaries are stable, and that the runs of a delta reproduce the new file.
 
 use std::io::{Seek, Write};
 
 use super::{Chunks, runs, split_into_chunks};
 
-/// The same on every machine and in every release: chunks are compared with those of years ago.
+/// Returns bytes that are the same on every machine and in every release, because chunks are compared with chunks that
+/// were stored years ago.
 fn contents(bytes: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut contents = Vec::with_capacity(bytes + 8);

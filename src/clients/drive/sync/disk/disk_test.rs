@@ -1,4 +1,4 @@
-//! A file that the scan did not see is neither replaced nor removed.
+//! Tests that a file which the scan did not see is neither replaced nor removed.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -25,7 +25,7 @@ impl Fixture {
         stamp(&path.symlink_metadata().unwrap())
     }
 
-    /// Names and contents of the folder.
+    /// Returns the names and contents of the files in the folder.
     fn files(&self) -> Vec<(String, String)> {
         let entries = fs::read_dir(self.dir.path()).unwrap().map(Result::unwrap);
         let mut files: Vec<_> = entries
@@ -54,7 +54,7 @@ fn a_file_takes_the_place_of_what_was_seen() {
     fs::set_permissions(fixture.dir.path().join("a.sh"), fs::Permissions::from_mode(0o755)).unwrap();
     let new = fixture.disk.hidden("down-1");
     fs::write(&new, "new").unwrap();
-    // Even a change of permissions alone is one.
+    // Even a change of permissions alone counts as a change.
     assert!(fixture.disk.place(&new, "a.sh", Some(&seen), None, false).unwrap_err().is::<Changed>());
     let seen = stamp(&fixture.dir.path().join("a.sh").symlink_metadata().unwrap());
     let (placed, _) = fixture.disk.place(&new, "a.sh", Some(&seen), None, false).unwrap();
@@ -62,7 +62,7 @@ fn a_file_takes_the_place_of_what_was_seen() {
     let now = fixture.dir.path().join("a.sh").symlink_metadata().unwrap();
     assert_eq!((stamp(&now), now.permissions().mode() & 0o777), (placed, 0o755));
     assert!(!new.exists());
-    // Where nothing was seen, nothing may stand.
+    // If the scan saw no file at the path, an existing file must not be replaced.
     fs::write(&new, "newer").unwrap();
     assert!(fixture.disk.place(&new, "a.sh", None, None, false).unwrap_err().is::<Changed>());
     assert_eq!(pairs(&fixture.files()), [("a.sh", "new")]);
@@ -74,7 +74,7 @@ fn what_is_written_in_the_last_moment_is_kept_beside() {
     let seen = fixture.write("a.txt", "old");
     let new = fixture.disk.hidden("down-1");
     fs::write(&new, "new").unwrap();
-    // After it was looked at, before the exchange.
+    // The file is written after it was checked, and before the exchange.
     fixture.write("a.txt", "of the last moment");
     fixture.disk.exchange(&new, &fixture.dir.path().join("a.txt"), "a.txt", &seen).unwrap();
     let expected = [("a (conflicted copy lap top DATE).txt", "of the last moment"), ("a.txt", "new")];

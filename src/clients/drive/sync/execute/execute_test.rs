@@ -1,4 +1,4 @@
-//! Steps in their order, and what counts as seen.
+//! Tests the order of the sync's steps, and which entries count as seen by the scan.
 
 use super::{is_unchanged, new_revision, set_aside};
 use crate::sync::disk::Disk;
@@ -43,7 +43,7 @@ fn what_is_set_aside_is_forgotten_first() {
         item: SyncedItem::Folder,
     };
     state.commit(&[Change::Put("a".into(), Box::new(synced))]).unwrap();
-    // It cannot be renamed: as if the process ended before.
+    // The rename fails, which simulates a process that ended just before it.
     assert!(set_aside(&disk, &state, "a", &[Change::Remove("a".into())]).is_err());
     assert_eq!(state.synced().unwrap().len(), 0);
     drop(state);

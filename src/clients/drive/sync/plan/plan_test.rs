@@ -1,4 +1,5 @@
-//! The plan, carried out by machines that are edited, interrupted and killed meanwhile: they converge, and nothing is lost.
+//! Runs the sync plan on simulated machines that are edited, interrupted and killed meanwhile. They must converge
+//! without losing data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,18 +13,18 @@ use crate::sync::tree::{
 
 const ROUNDS_MAX: usize = 100;
 
-/// Contents are numbers; each is written once.
+/// A file's contents are a number, and each number is written once.
 type Contents = u32;
 
-/// The drive, with as much of its rules as the sync relies on.
+/// A model of the drive, with those of its rules on which the sync relies.
 #[derive(Default)]
 struct Drive {
     entries: BTreeMap<String, Remote>,
     last: u32,
-    /// All that ever was a revision: it can be brought back.
+    /// All contents that were ever a revision, and can therefore be restored.
     kept: BTreeSet<String>,
-    /// Files that were replaced on a disk with another one of the same name in the other case: the drive has one name for
-    /// both, and the older contents among its revisions.
+    /// Files that were replaced on a disk by a file whose name differs only in case. The drive has one name for both,
+    /// and keeps the older contents as a revision.
     behind_twins: BTreeSet<String>,
 }
 
@@ -50,7 +51,7 @@ impl Drive {
         }
     }
 
-    /// `over`: as of `update`; else as of `add`.
+    /// Writes a file in `update` mode if `over` is given, and otherwise in `add` mode.
     fn put(&mut self, path: &str, hash: &str, over: Option<&str>) -> Option<Remote> {
         let existing = self.entries.get(&key(path)).cloned();
         let head = existing.as_ref().and_then(Remote::file);
@@ -103,14 +104,14 @@ impl Drive {
 #[derive(Clone, Debug, PartialEq)]
 struct Node {
     inode: u64,
-    /// `None`: a folder.
+    /// `None` for a folder.
     contents: Option<Contents>,
 }
 
 /// A computer with a synced folder.
 #[derive(Default)]
 struct Machine {
-    /// By path: this disk knows no folding.
+    /// The entries by path. This disk is case-sensitive.
     disk: BTreeMap<String, Node>,
     trees: Trees,
     pending: Vec<Operation>,
@@ -151,7 +152,7 @@ impl Machine {
             && ancestors(path).all(|parent| self.disk.get(parent).is_some_and(|node| node.contents.is_none()))
     }
 
-    /// Where an entry of the drive stands here.
+    /// Returns the local path of an entry of the drive.
     fn local_path(&self, remote: &Remote) -> String {
         let parent = parent_of(&remote.path).and_then(|parent| self.trees.local.get(&key(parent)));
         parent.map_or(remote.path.clone(), |parent| format!("{}/{}", parent.path, name_of(&remote.path)))
@@ -196,7 +197,7 @@ impl Machine {
                     rekey(&mut self.trees, place, &here, to);
                 }
             }
-            // Forgotten before it goes: else it would look like a move.
+            // The entry is forgotten before it is renamed, because the rename would otherwise look like a move.
             (Action::SetAside | Action::Resolve, Some(seen), _) => {
                 self.forget(place);
                 *fresh += 1;
@@ -346,7 +347,7 @@ struct World {
     machines: [Machine; 2],
     fresh: u64,
     written: BTreeSet<Contents>,
-    /// Deleted or written over by somebody who had them before their eyes.
+    /// Contents that were deleted or overwritten by a user who had seen them.
     given_up: BTreeSet<Contents>,
 }
 
@@ -370,7 +371,7 @@ impl World {
                     return;
                 }
                 self.given_up.extend(existing.as_ref().and_then(|node| node.contents));
-                // As editors do: written in place, or put in the place of the old one.
+                // Like an editor, either write the file in place or replace it with a new file.
                 let inode = match existing {
                     Some(node) if !anew => node.inode,
                     _ => fresh * 100 + 99,
@@ -425,7 +426,7 @@ impl World {
         }
     }
 
-    /// Whether there was anything to do.
+    /// Runs one round of the sync on a machine. Returns whether there was anything to do.
     fn round(&mut self, machine: usize) -> bool {
         self.happen(Event::Plan { machine });
         let any = !self.machines[machine].pending.is_empty();
@@ -463,7 +464,7 @@ impl World {
                 .map(|(key, local)| (key.clone(), local.file().and_then(|file| file.hash.parse().ok())))
                 .collect();
             assert_eq!(here, on_the_drive);
-            // Twins of a name stay where they are.
+            // Files whose names differ only in case stay on their disk.
             kept.extend(machine.disk.values().filter_map(|node| node.contents));
         }
         let lost: Vec<_> = self
@@ -490,7 +491,7 @@ proptest! {
     }
 }
 
-/// Another name takes a file's place on the disk, which tells their cases apart, and the sync is killed in between.
+/// On a case-sensitive disk, a file is replaced by one with another name, and the sync is killed in between.
 #[test]
 fn a_file_is_moved_beside_its_twin_and_back() {
     let mut world = World::default();

@@ -18,7 +18,7 @@ fn what_cannot_be_synced_is_named_and_left_alone() {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, "1").unwrap();
     }
-    // Composed otherwise, and in another case: one name on the drive.
+    // These names differ in Unicode normalization and in case, so they are the same name on the drive.
     std::fs::write(dir.path().join("a\u{308}.txt"), "2").unwrap();
     symlink("A", dir.path().join("link")).unwrap();
     let mut trees = Trees::default();
@@ -52,7 +52,7 @@ fn a_stamp_that_is_too_young_proves_nothing() {
     assert_eq!(coarse(6_900_000_000).proof(), Proof::Nothing);
     assert_eq!(coarse(7_100_000_000).proof(), Proof::ButForMaps);
     assert_eq!(coarse(46_000_000_000).proof(), Proof::All);
-    // It is read once more when that can prove something.
+    // The file is hashed again as soon as its timestamp is old enough to be conclusive.
     let known = |hashed_ns: i64, now_ns: i64| coarse(hashed_ns).is_hash_valid(&whole_seconds, now_ns);
     assert!(known(8_000_000_000, 44_000_000_000) && !known(8_000_000_000, 46_000_000_000));
     assert!(known(46_000_000_000, 99_000_000_000));
@@ -64,7 +64,8 @@ fn what_is_written_to_all_the_time_is_not_read_all_the_time() {
     let file = std::fs::File::create(dir.path().join("machine.img")).unwrap();
     let mut trees = Trees::default();
     let excluded = Excluded::default();
-    // So long that a minute of rest is not over, however slow this machine is; it has no bytes on the disk.
+    // The file is so large that it must be unchanged for a minute before it is read, however slow this machine is. It
+    // is sparse, so it uses no disk space.
     file.set_len(1 << 40).unwrap();
     assert!(scan(dir.path(), "", &excluded, &mut trees).unwrap());
     assert_eq!((seen(&trees).len(), &*trees.busy), (0, &["machine.img".to_owned()][..]));

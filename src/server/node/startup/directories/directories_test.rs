@@ -58,7 +58,7 @@ impl Fixture {
         Ok((found.members, found.new))
     }
 
-    /// The directory of the lost disk is not used, and the others are.
+    /// Checks that the directory of the lost disk is not used, and that the other directories are.
     fn left_alone(&self, names: &[&str], why: &str) {
         let found = classify(&self.paths(names), &[]).unwrap();
         assert_eq!((found.members.len(), found.new.len()), (names.len() - 1, 0));
@@ -111,7 +111,7 @@ fn the_node_of_a_disk_that_was_declared_lost_is_remembered() {
         classify(&fixture.paths(names), &fixture.paths(replaced)).unwrap().declared_lost.into_iter().collect::<Vec<_>>()
     };
     assert_eq!((declared_lost(&["a", "b"], &[]), declared_lost(&["a", "b"], &["b"])), (vec![], vec![NodeId(2)]));
-    // The new disk is there, and the flag was not removed.
+    // The new disk has joined, but the operator has not removed the flag.
     fixture.member("b", 3, 1, Some((1, &[(1, "a"), (3, "b")])));
     assert_eq!(declared_lost(&["a", "b"], &["b"]), []);
     let known = HostFile::load(&fixture.path("a")).unwrap().unwrap();

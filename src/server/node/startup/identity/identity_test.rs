@@ -99,8 +99,8 @@ fn node(node: u64, disk: DiskId, state: NodeState) -> NodeRecord {
     }
 }
 
-/// The file is written at every change, while records may be as old as the last flush. They are only used for nodes
-/// that the file lacks.
+/// The file is written at every change, while the records may be as old as the last flush. The records are therefore
+/// used only for nodes that the file lacks.
 #[test]
 fn the_others_are_known_before_the_records_are_here() {
     let directory = tempfile::tempdir().unwrap();
@@ -125,7 +125,7 @@ fn what_must_not_start_says_why() {
     assert!(removed.contains("disk 1 was removed"), "{removed}");
     let wiped = refused([2; 16], nothing());
     assert!(wiped.contains("has the identity of disk 1 but not its data"), "{wiped}");
-    // A new disk gets a new cluster id at its first start, which no node belongs to yet.
+    // At its first start, a new disk gets a new cluster id, to which no node belongs yet.
     let of_another = |recorded| run_in([0xC2; 16], data_dir, [2; 16], recorded, NOW_MS).err().unwrap();
     let new_disk = of_another(nothing());
     assert!(new_disk.contains("this disk is empty") && new_disk.contains("drain and remove disk 1"), "{new_disk}");

@@ -1,4 +1,4 @@
-//! Tests of the joining node. The test plays the cluster.
+//! Tests a joining node, while the test plays the role of the cluster.
 
 use std::path::Path;
 

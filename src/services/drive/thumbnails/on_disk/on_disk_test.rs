@@ -75,7 +75,7 @@ async fn they_are_encrypted_and_last_as_long_as_their_revisions() {
     let path_of = |file| before.0.path.join(names(file, ThumbnailSource::Picture, 480).0);
     assert!(!fs::read(path_of(&files[0])).unwrap().windows(8).any(|part| PICTURE.windows(8).any(|of| of == part)));
 
-    // The files are no pictures, so a thumbnail can only come from the disk.
+    // The files are not pictures, so a thumbnail can only come from the disk cache.
     let after = on_disk(parent.path(), 1 << 20, 0);
     let thumbnails = Thumbnails::new(Slots::new(NonZeroUsize::MIN, u64::MAX), 1 << 20).with_disk_cache(after.clone());
     let wanted = ThumbnailRequest { owner: ana.principal.user, file: &files[0], media_type: "image/png", edge: 480 };
@@ -102,7 +102,7 @@ async fn a_disk_that_hangs_keeps_few_threads_and_no_request() {
     let (cluster, drive, ana) = drive_of_ana().await;
     let hanging = on_disk(parent.path(), 1 << 20, 0);
     let file = upload(&drive, &ana, "/a", "a").await;
-    // Whoever opens a pipe for reading waits until somebody opens it for writing.
+    // Opening a pipe for reading blocks until the pipe is opened for writing.
     let pipe = hanging.0.path.join(names(&file, ThumbnailSource::Picture, 480).0);
     fs::create_dir(&hanging.0.path).unwrap();
     rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, rustix::fs::Mode::RWXU, 0).unwrap();
@@ -134,7 +134,7 @@ fn the_one_that_was_used_longest_ago_makes_space() {
     on_disk(parent.path(), 1 << 20, u64::MAX).0.write("1-1-1-6", b"on a full disk").unwrap();
     assert_eq!(listed(&of_three), ["1-1-1-1", "1-1-1-3", "1-1-1-4"]);
 
-    // The operator has turned it off.
+    // The operator has turned the disk cache off.
     fs::write(of_three.0.path.join("notes"), "not ours").unwrap();
     on_disk(parent.path(), 0, 0).0.trim(&mut None, 0).unwrap();
     assert_eq!(listed(&of_three), ["notes"]);

@@ -1,4 +1,4 @@
-//! Transfers that stall between two steps while their drives change.
+//! Tests transfers that stall between two steps while their drives change.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::{BucketName, CredentialCheck, KeyPair, Services};
 const DONE: TransferState = TransferState::Ended(TransferEnd::Done);
 const GONE: TransferState = TransferState::Ended(TransferEnd::Gone);
 
-/// No job runs by itself. The first of the people has the folder `/box`, with a link.
+/// A cluster in which no job runs by itself. The first of `people` has the folder `/box`, with a link.
 struct Office {
     _cluster: Cluster,
     services: Services,
