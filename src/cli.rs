@@ -94,9 +94,10 @@ fn with_aliases(command: clap::Command) -> clap::Command {
         |sub: &clap::Command| sub.get_all_aliases().chain([sub.get_name()]).map(str::to_owned).collect::<Vec<_>>();
     let taken: Vec<String> = command.get_subcommands().flat_map(taken).collect();
     command.mut_subcommands(|sub| {
-        let is_free = |(word, name): &(&str, &str)| *name == sub.get_name() && !taken.iter().any(|taken| taken == word);
-        let words: Vec<&str> = ALIASES.into_iter().filter(is_free).map(|(word, _)| word).collect();
-        with_aliases(sub).aliases(words)
+        let is_free =
+            |(alias, name): &(&str, &str)| *name == sub.get_name() && !taken.iter().any(|taken| taken == alias);
+        let aliases: Vec<&str> = ALIASES.into_iter().filter(is_free).map(|(alias, _)| alias).collect();
+        with_aliases(sub).aliases(aliases)
     })
 }
 

@@ -146,11 +146,11 @@ fn problems_of(source: &Source) -> Vec<String> {
         problems.extend(length(source));
         problems.extend(name(source));
         problems.extend(globs(source));
-        problems.extend(only_places(source));
+        problems.extend(confined_paths(source));
         problems.extend(http_clients(source));
         problems.extend(layers(source));
-        problems.extend(outside_world(source));
-        problems.extend(repeatable(source));
+        problems.extend(environment_bypasses(source));
+        problems.extend(nondeterminism(source));
         problems.extend(unsupervised_tasks(source));
         problems.extend(undescribed_routes(source));
     }
@@ -192,7 +192,7 @@ fn globs(source: &Source) -> Vec<String> {
 }
 
 /// Checks the Rust paths that may be used in only one folder.
-fn only_places(source: &Source) -> Vec<String> {
+fn confined_paths(source: &Source) -> Vec<String> {
     let rules = [
         ("rocksdb::", "storage-engine/src/rocks"),
         ("use rocksdb", "storage-engine/src/rocks"),
@@ -231,7 +231,7 @@ fn layers(source: &Source) -> Vec<String> {
         }
         for upper in above {
             let name = format!("crate::{upper}");
-            let found = code_lines(source).filter(|(_, line)| names(line, &name));
+            let found = code_lines(source).filter(|(_, line)| mentions_path(line, &name));
             problems.extend(
                 found.map(|(at, _)| format!("{}:{at}: {layer} is below {upper} and must not name it", source.path)),
             );
@@ -245,7 +245,7 @@ fn layers(source: &Source) -> Vec<String> {
 }
 
 /// Returns whether a line contains this whole path. For example, `crate::node_id` does not count as `crate::node`.
-fn names(line: &str, path: &str) -> bool {
+fn mentions_path(line: &str, path: &str) -> bool {
     line.match_indices(path).any(|(at, _)| {
         let before = line[..at].chars().next_back();
         let after = line[at + path.len()..].chars().next();
@@ -256,7 +256,7 @@ fn names(line: &str, path: &str) -> bool {
 
 /// Checks that the storage engine uses the clock, random numbers and the disk through traits, so that tests can make
 /// them fail. RocksDB is exempt, because it accesses its files itself.
-fn outside_world(source: &Source) -> Vec<String> {
+fn environment_bypasses(source: &Source) -> Vec<String> {
     let inside = source.path.starts_with("storage-engine/src/");
     let room = ["storage-engine/src/env", "storage-engine/src/rocks"];
     let exempt = room.iter().any(|room| source.path.starts_with(room)) || is_test_code(&source.path);
@@ -277,7 +277,7 @@ fn outside_world(source: &Source) -> Vec<String> {
 
 /// The simulation must be repeatable: blocking work goes through `onggi_tasks::spawn_blocking`, and no `select!` chooses at
 /// random between branches that are ready.
-fn repeatable(source: &Source) -> Vec<String> {
+fn nondeterminism(source: &Source) -> Vec<String> {
     if !["cluster/src/", "cluster/regions/"].iter().any(|code| source.path.starts_with(code))
         || is_test_code(&source.path)
     {

@@ -50,7 +50,7 @@ impl State {
                 | Write::DeleteInline { .. }
                 | Write::ReferenceBlob { .. }
                 | Write::FreeBlob { .. }
-                | Write::FoundGroup { .. } => {}
+                | Write::CreateGroup { .. } => {}
             }
         }
         applied.outcome

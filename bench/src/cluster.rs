@@ -36,7 +36,7 @@ const SMALL_BYTES: u64 = 4096;
 const LARGE_STREAMS: usize = 1;
 const SMALL_STREAMS: usize = 4;
 /// Time after which the effects of an election or a move have been seen.
-const AFTERMATH: Duration = Duration::from_secs(3);
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 const KILLS: usize = 3;
 
 #[derive(clap::Args)]
@@ -115,7 +115,7 @@ pub async fn run(options: &ClusterOptions) -> anyhow::Result<Figures> {
 /// Measures PUTs of all users, through all nodes at once.
 async fn throughput(nodes: &Nodes, users: &Users, options: &ClusterOptions) -> anyhow::Result<Vec<Figure>> {
     let drive = sequential(&options.folder, 1024)?;
-    let fair_part = drive.value / COPIES as f64;
+    let rate_per_copy = drive.value / COPIES as f64;
     let mut rows = vec![drive];
     for (size, streams) in [(LARGE_BYTES, LARGE_STREAMS), (SMALL_BYTES, SMALL_STREAMS)] {
         let mut clients = JoinSet::new();
@@ -131,10 +131,10 @@ async fn throughput(nodes: &Nodes, users: &Users, options: &ClusterOptions) -> a
             per_second += report.operations_per_second();
         }
         let cpu = nodes.cpu_seconds()? - cpu_before;
-        let what = format!("PUT of {size} bytes by {} clients", USERS * streams);
-        rows.push(Figure::new(format!("{what} through {} nodes", nodes.count()), per_second, "/s"));
+        let label = format!("PUT of {size} bytes by {} clients", USERS * streams);
+        rows.push(Figure::new(format!("{label} through {} nodes", nodes.count()), per_second, "/s"));
         rows.push(Figure::new("  CPU of all nodes per 1,000", cpu / (per_second * options.seconds) * 1000.0, "s"));
-        let share = per_second * size as f64 / 1e9 / fair_part;
+        let share = per_second * size as f64 / 1e9 / rate_per_copy;
         rows.push(Figure::new(format!("  bytes ÷ sequential write / {COPIES}"), share, "×"));
     }
     Ok(rows)
@@ -145,11 +145,11 @@ async fn failover(nodes: &mut Nodes, users: &Users) -> anyhow::Result<Vec<Figure
     let mut rows = Vec::new();
     for kill in 1..=KILLS {
         let probes = Probes::start(nodes, users, 0..nodes.count())?;
-        sleep(AFTERMATH).await;
-        let (leader, led) = nodes.most_leading().await?;
+        sleep(SETTLE_TIME).await;
+        let (leader, led) = nodes.node_with_most_leaders().await?;
         let killed = Instant::now();
         nodes.kill(leader)?;
-        sleep(3 * AFTERMATH).await;
+        sleep(3 * SETTLE_TIME).await;
         rows.extend(probes.stop().await?.since(killed, &format!("kill -9 of the leader of {led} groups, {kill}")));
         nodes.start_again(leader)?;
         nodes.settle().await?;
@@ -163,16 +163,16 @@ async fn silence(nodes: &Nodes, users: &Users) -> anyhow::Result<Vec<Figure>> {
     let mut rows = Vec::new();
     for time in 1..=KILLS {
         nodes.settle_leaders().await?;
-        let (leader, led) = nodes.most_leading().await?;
+        let (leader, led) = nodes.node_with_most_leaders().await?;
         let others = (0..nodes.count()).filter(|node| *node != leader);
         let probes = Probes::start(nodes, users, others)?;
-        sleep(AFTERMATH).await;
+        sleep(SETTLE_TIME).await;
         let silent = Instant::now();
         let paused = nodes.pause(leader)?;
-        sleep(3 * AFTERMATH).await;
-        let seen = probes.stop().await?;
+        sleep(3 * SETTLE_TIME).await;
+        let results = probes.stop().await?;
         drop(paused);
-        rows.extend(seen.since(silent, &format!("pause of the leader of {led} groups, {time}")));
+        rows.extend(results.since(silent, &format!("pause of the leader of {led} groups, {time}")));
     }
     nodes.settle().await?;
     Ok(rows)
@@ -180,8 +180,8 @@ async fn silence(nodes: &Nodes, users: &Users) -> anyhow::Result<Vec<Figure>> {
 
 async fn split(nodes: &Nodes, users: &Users) -> anyhow::Result<Vec<Figure>> {
     let probes = Probes::start(nodes, users, 0..nodes.count())?;
-    sleep(AFTERMATH).await;
-    let begun = Instant::now();
+    sleep(SETTLE_TIME).await;
+    let started = Instant::now();
     let mut done = 0;
     for group in 1..=GROUPS {
         // A group with a single user cannot be split.
@@ -190,19 +190,19 @@ async fn split(nodes: &Nodes, users: &Users) -> anyhow::Result<Vec<Figure>> {
             sleep(Duration::from_millis(500)).await;
         }
     }
-    sleep(AFTERMATH).await;
-    Ok(probes.stop().await?.since(begun, &format!("{done} groups are split")))
+    sleep(SETTLE_TIME).await;
+    Ok(probes.stop().await?.since(started, &format!("{done} groups are split")))
 }
 
 async fn join(nodes: &mut Nodes, users: &Users) -> anyhow::Result<Vec<Figure>> {
     let probes = Probes::start(nodes, users, 0..nodes.count())?;
-    sleep(AFTERMATH).await;
-    let begun = Instant::now();
+    sleep(SETTLE_TIME).await;
+    let started = Instant::now();
     nodes.join(1).await?;
-    let took = begun.elapsed();
-    sleep(AFTERMATH).await;
-    let mut rows = probes.stop().await?.since(begun, &format!("node {} joins", nodes.count()));
-    rows.push(Figure::new("  time until it has its share of the groups", took.as_secs_f64(), "s"));
+    let elapsed = started.elapsed();
+    sleep(SETTLE_TIME).await;
+    let mut rows = probes.stop().await?.since(started, &format!("node {} joins", nodes.count()));
+    rows.push(Figure::new("  time until it has its share of the groups", elapsed.as_secs_f64(), "s"));
     Ok(rows)
 }
 
@@ -211,14 +211,14 @@ async fn drain(nodes: &Nodes, users: &Users) -> anyhow::Result<Vec<Figure>> {
     let drained = 1;
     let number = "2";
     let probes = Probes::start(nodes, users, 0..nodes.count())?;
-    sleep(AFTERMATH).await;
-    let begun = Instant::now();
+    sleep(SETTLE_TIME).await;
+    let started = Instant::now();
     nodes.admin(&["node", "drain", number]).await?;
     nodes.settle_without(drained).await?;
-    let took = begun.elapsed();
-    sleep(AFTERMATH).await;
-    let mut rows = probes.stop().await?.since(begun, &format!("one of {} nodes is drained", nodes.count()));
-    rows.push(Figure::new("  time until it is empty", took.as_secs_f64(), "s"));
+    let elapsed = started.elapsed();
+    sleep(SETTLE_TIME).await;
+    let mut rows = probes.stop().await?.since(started, &format!("one of {} nodes is drained", nodes.count()));
+    rows.push(Figure::new("  time until it is empty", elapsed.as_secs_f64(), "s"));
     nodes.admin(&["node", "drain", "--cancel", number]).await?;
     nodes.settle().await?;
     Ok(rows)
@@ -228,17 +228,17 @@ async fn drain(nodes: &Nodes, users: &Users) -> anyhow::Result<Vec<Figure>> {
 async fn repair(nodes: &mut Nodes, users: &Users) -> anyhow::Result<Vec<Figure>> {
     let last = nodes.count() - 1;
     let probes = Probes::start(nodes, users, 0..last)?;
-    sleep(2 * AFTERMATH).await;
+    sleep(2 * SETTLE_TIME).await;
     let killed = Instant::now();
     nodes.kill(last)?;
     let before = nodes.repaired_bytes().await?;
     sleep(REPAIR_AFTER).await;
-    let begun = Instant::now();
+    let started = Instant::now();
     nodes.settle_without(last).await?;
     let ended = Instant::now();
     let bytes = nodes.repaired_bytes().await? - before;
-    let seen = probes.stop().await?;
-    let seconds = (ended - begun).as_secs_f64();
+    let results = probes.stop().await?;
+    let seconds = (ended - started).as_secs_f64();
     let mut rows = vec![
         Figure::new("repair of a dead node: bytes that the other nodes fetched", bytes / 1e6, "MB"),
         Figure::new("  duration", seconds, "s"),
@@ -247,12 +247,12 @@ async fn repair(nodes: &mut Nodes, users: &Users) -> anyhow::Result<Vec<Figure>>
     // A dead node alone adds latency, because its groups wait for both other replicas. So the repair is compared with
     // the time between the death and the repair.
     for (name, quantile) in [("p50", 0.5), ("p99", 0.99)] {
-        let mut row = |when, time| rows.push(Figure::new(format!("  {name} of small writes {when}"), time, "ms"));
-        row("with all nodes", seen.latency_ms(quantile, ..killed));
-        row("with one node dead", seen.latency_ms(quantile, killed + AFTERMATH..begun));
-        row("during the repair", seen.latency_ms(quantile, begun..ended));
+        let mut row = |phase, time| rows.push(Figure::new(format!("  {name} of small writes {phase}"), time, "ms"));
+        row("with all nodes", results.latency_ms(quantile, ..killed));
+        row("with one node dead", results.latency_ms(quantile, killed + SETTLE_TIME..started));
+        row("during the repair", results.latency_ms(quantile, started..ended));
     }
-    rows.extend(seen.since(killed, "death and repair of a node"));
+    rows.extend(results.since(killed, "death and repair of a node"));
     Ok(rows)
 }
 
@@ -265,8 +265,8 @@ async fn idle(options: &ClusterOptions) -> anyhow::Result<Vec<Figure>> {
         let before = nodes.cpu_seconds()?;
         sleep(period).await;
         let used = (nodes.cpu_seconds()? - before) / period.as_secs_f64() * 100.0;
-        let what = format!("idle, {} groups × {COPIES} on {} nodes, {state}", IDLE_GROUPS + 1, options.nodes);
-        rows.push(Figure::new(what, used, "% of a core"));
+        let label = format!("idle, {} groups × {COPIES} on {} nodes, {state}", IDLE_GROUPS + 1, options.nodes);
+        rows.push(Figure::new(label, used, "% of a core"));
         if rows.len() == 1 {
             nodes.kill(nodes.count() - 1)?;
         }

@@ -91,11 +91,11 @@ fn ratios(runs: &[Report]) -> Vec<Ratio> {
         ("bytes written per user byte", |run| run.server.as_ref()?.written_per_user_byte),
     ];
     let ratio = |(name, figure): (&'static str, Figure)| {
-        let of_round = |round: &[Report; 4]| {
+        let round_means = |round: &[Report; 4]| {
             let [Some(a1), Some(b1), Some(b2), Some(a2)] = round.each_ref().map(figure) else { return None };
             Some(((a1 * a2).sqrt(), (b1 * b2).sqrt()))
         };
-        let rounds: Option<Vec<(f64, f64)>> = runs.as_chunks::<4>().0.iter().map(of_round).collect();
+        let rounds: Option<Vec<(f64, f64)>> = runs.as_chunks::<4>().0.iter().map(round_means).collect();
         rounds.map(|rounds| Ratio::from_rounds(name, &rounds))
     };
     figures.into_iter().filter_map(ratio).collect()

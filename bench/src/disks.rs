@@ -36,9 +36,9 @@ const WARM_UP_SECONDS: f64 = 10.0;
 /// left must have space for copies of all of them.
 const PART_OF_FREE_SPACE: u64 = 32;
 /// Time after which the loss of a disk has been noticed and groups have new leaders.
-const AFTERMATH: Duration = Duration::from_secs(4);
+const SETTLE_TIME: Duration = Duration::from_secs(4);
 /// MinIO rebuilds nothing while a disk is absent. Onggi's rebuild would slow it down, and end before the last run.
-const HARDLY_ANY_REBUILD: &str = "storage.repair_bytes_per_second=1MiB";
+const THROTTLED_REBUILD: &str = "storage.repair_bytes_per_second=1MiB";
 
 #[derive(clap::Args)]
 pub struct DisksOptions {
@@ -134,7 +134,7 @@ pub async fn run(options: &DisksOptions) -> anyhow::Result<Comparison> {
         }
     }
     if options.lose {
-        setups.iter_mut().for_each(|setup| setup.settings.insert(0, HARDLY_ANY_REBUILD.into()));
+        setups.iter_mut().for_each(|setup| setup.settings.insert(0, THROTTLED_REBUILD.into()));
     }
     let mut failures = Vec::new();
     for load in LOADS.iter().filter(|load| options.sizes.is_empty() || options.sizes.contains(&load.bytes)) {
@@ -166,32 +166,34 @@ async fn measure(setups: &[Setup], options: &DisksOptions, load: &Load, results:
     let servers = try_join_all(setups.iter().map(Server::start)).await?;
     let bytes_max = setups[0].free_bytes()? / PART_OF_FREE_SPACE;
     let mut stored = Vec::new();
-    let put = async |at: usize| {
-        let (objects, puts) = StoredObjects::put(&servers[at].endpoint, load.puts(options.seconds, bytes_max)).await?;
+    let put = async |index: usize| {
+        let (objects, puts) =
+            StoredObjects::put(&servers[index].endpoint, load.puts(options.seconds, bytes_max)).await?;
         stored.push(objects);
         Ok(puts)
     };
-    ensure!(in_turns(&format!("PUT {}", load.name), results, put).await? == 0, "PUTs failed");
+    ensure!(run_alternating(&format!("PUT {}", load.name), results, put).await? == 0, "PUTs failed");
     let mut unread = stored.split_off(servers.len());
     unread.reverse();
     first_gets(&servers, &unread, load, results).await?;
     // Each reads as many objects, so that as many reads are the first ones of their object.
     let count = stored.iter().map(StoredObjects::count).min().unwrap_or(0);
-    let get = async |at: usize| stored[at].get(&servers[at].endpoint, count, options.seconds).await;
-    ensure!(in_turns(&format!("GET {}", load.name), results, get).await? == 0, "GETs failed");
+    let get = async |index: usize| stored[index].get(&servers[index].endpoint, count, options.seconds).await;
+    ensure!(run_alternating(&format!("GET {}", load.name), results, get).await? == 0, "GETs failed");
     if !options.lose {
         return Ok(());
     }
     servers.iter().try_for_each(Server::lose_disk)?;
-    let gaps = servers.iter().map(|server| probes::longest_gap(&server.endpoint, BUCKET, AFTERMATH));
+    let gaps = servers.iter().map(|server| probes::longest_gap(&server.endpoint, BUCKET, SETTLE_TIME));
     for (gap, results) in try_join_all(gaps).await?.into_iter().zip(&mut *results) {
         results.add(&format!("disk lost after {}: longest time without a PUT, ms", load.name), gap.as_secs_f64() * 1e3);
     }
     let seconds = options.seconds;
-    let get = async |at: usize| stored[at].get(&servers[at].endpoint, count, seconds).await;
-    in_turns(&format!("disk lost: GET {}", load.name), results, get).await?;
-    let put = async |at: usize| Ok(StoredObjects::put(&servers[at].endpoint, load.puts(seconds, bytes_max)).await?.1);
-    in_turns(&format!("disk lost: PUT {}", load.name), results, put).await?;
+    let get = async |index: usize| stored[index].get(&servers[index].endpoint, count, seconds).await;
+    run_alternating(&format!("disk lost: GET {}", load.name), results, get).await?;
+    let put =
+        async |index: usize| Ok(StoredObjects::put(&servers[index].endpoint, load.puts(seconds, bytes_max)).await?.1);
+    run_alternating(&format!("disk lost: PUT {}", load.name), results, put).await?;
     for ((server, objects), results) in servers.iter().zip(&stored).zip(results) {
         let whole = whole_percent(&server.endpoint, objects).await?;
         results.add(&format!("disk lost: objects of {} read back whole, %", load.name), whole);
@@ -212,27 +214,27 @@ async fn first_gets(
         return Ok(());
     }
     let mut read = vec![0; servers.len()];
-    let get = async |at: usize| {
-        read[at] += half;
-        unread[at].get_once(&servers[at].endpoint, read[at] - half..read[at]).await
+    let get = async |index: usize| {
+        read[index] += half;
+        unread[index].get_once(&servers[index].endpoint, read[index] - half..read[index]).await
     };
-    ensure!(in_turns(&format!("first GET {}", load.name), results, get).await? == 0, "GETs failed");
+    ensure!(run_alternating(&format!("first GET {}", load.name), results, get).await? == 0, "GETs failed");
     Ok(())
 }
 
 /// Runs `work` twice for each server, which it gets by its number. Returns the number of failed requests.
-async fn in_turns(
-    what: &str,
+async fn run_alternating(
+    label: &str,
     results: &mut [Results],
     mut work: impl AsyncFnMut(usize) -> anyhow::Result<Report>,
 ) -> anyhow::Result<u64> {
     let mut runs: Vec<Vec<Report>> = results.iter().map(|_| Vec::new()).collect();
-    for at in (0..results.len()).chain((0..results.len()).rev()) {
+    for index in (0..results.len()).chain((0..results.len()).rev()) {
         // What the run before left to write must not slow this one down.
         rustix::fs::sync();
-        runs[at].push(work(at).await.with_context(|| format!("{}: {what}", results[at].product.name()))?);
+        runs[index].push(work(index).await.with_context(|| format!("{}: {label}", results[index].product.name()))?);
     }
-    results.iter_mut().zip(&runs).for_each(|(results, runs)| results.add_runs(what, runs));
+    results.iter_mut().zip(&runs).for_each(|(results, runs)| results.add_runs(label, runs));
     Ok(runs.iter().flatten().map(|run| run.failures).sum())
 }
 
@@ -242,7 +244,7 @@ async fn rebuild(server: &Server, bytes: u64, results: &mut Results) -> anyhow::
     rustix::fs::sync();
     let rebuilt = rebuilds::lose_disk_and_wait(server).await?;
     results.add("rebuild: lost MiB", rebuilt.lost_bytes as f64 / f64::from(1 << 20));
-    results.add("rebuild: s from the loss to its begin", rebuilt.begun.as_secs_f64());
+    results.add("rebuild: s from the loss to its begin", rebuilt.started.as_secs_f64());
     results.add("rebuild: s from the loss to its end", rebuilt.ended.as_secs_f64());
     results.add("rebuild: written per lost byte", rebuilt.written_bytes as f64 / rebuilt.lost_bytes as f64);
     results.add("rebuild: objects read back whole, %", whole_percent(&server.endpoint, &objects).await?);
@@ -263,15 +265,15 @@ async fn writes_beside_rebuild(server: &Server, bytes: u64, seconds: f64, result
     small(WARM_UP_SECONDS).await?;
     results.add_runs("before a rebuild: PUT 4 KiB", &[small(seconds).await?]);
     server.lose_disk()?;
-    probes::longest_gap(&server.endpoint, BUCKET, AFTERMATH).await?;
+    probes::longest_gap(&server.endpoint, BUCKET, SETTLE_TIME).await?;
     monitor.wait_for_move().await?;
     // The last disk is the lost one.
     let stored = async || anyhow::Ok(monitor.stored_bytes().await?.iter().rev().skip(1).sum::<u64>());
     let before = stored().await?;
-    let begun = Instant::now();
+    let started = Instant::now();
     results.add_runs("during a rebuild: PUT 4 KiB", &[small(seconds).await?]);
     let rebuilt_mib = stored().await?.saturating_sub(before) as f64 / f64::from(1 << 20);
-    results.add("during a rebuild: its MiB per second", rebuilt_mib / begun.elapsed().as_secs_f64());
+    results.add("during a rebuild: its MiB per second", rebuilt_mib / started.elapsed().as_secs_f64());
     ensure!(monitor.is_moving().await?, "the rebuild was too short for the small writes: store more");
     rebuilds::wait_for_end(monitor).await?;
     results.add_runs("after a rebuild: PUT 4 KiB", &[small(seconds).await?]);
@@ -306,7 +308,7 @@ impl Results {
     }
 
     /// Adds the geometric means of these runs. After the loss of a disk, requests that fail are a result, too.
-    fn add_runs(&mut self, what: &str, runs: &[Report]) {
+    fn add_runs(&mut self, label: &str, runs: &[Report]) {
         let mean = |figure: fn(&Report) -> Option<f64>| {
             Some(runs.iter().map(figure).product::<Option<f64>>()?.powf(1.0 / runs.len() as f64))
         };
@@ -318,15 +320,15 @@ impl Results {
             ("failed requests", (failures > 0).then_some(failures as f64)),
         ];
         for (name, value) in figures.into_iter().filter_map(|(name, value)| Some((name, value?))) {
-            self.add(&format!("{what}, {name}"), value);
+            self.add(&format!("{label}, {name}"), value);
         }
         for message in runs.iter().flat_map(|run| &run.failure_messages) {
-            eprintln!("{}: {what}: {message}", self.product.name());
+            eprintln!("{}: {label}: {message}", self.product.name());
         }
     }
 
-    fn fail(&mut self, what: &str, error: &anyhow::Error) {
-        let failure = format!("{}: {what}: {error:#}", self.product.name());
+    fn fail(&mut self, label: &str, error: &anyhow::Error) {
+        let failure = format!("{}: {label}: {error:#}", self.product.name());
         eprintln!("{failure}");
         self.failures.push(failure);
     }

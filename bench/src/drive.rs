@@ -44,7 +44,7 @@ struct Account {
 impl Account {
     /// Returns the endpoint and an access token.
     async fn sign_in(&self) -> anyhow::Result<(Endpoint, String)> {
-        let endpoint = Endpoint::parse(&keyless(&self.endpoint)?, Some(&self.ca))?;
+        let endpoint = Endpoint::parse(&with_placeholder_keys(&self.endpoint)?, Some(&self.ca))?;
         let token = Client::sign_in(&endpoint, &self.user, &self.password).await?;
         Ok((endpoint, token))
     }
@@ -121,8 +121,8 @@ pub async fn run(options: DriveOptions) -> anyhow::Result<Report> {
     let mut first = Client::connect(&endpoint, &token).await?;
     first.call("/files/create_folder", &json!({ "path": folder })).await?;
     let cpu_before = options.pid.map(ProcessCounters::read).transpose()?;
-    let begun = Instant::now();
-    let until = begun + Duration::try_from_secs_f64(options.duration)?;
+    let started = Instant::now();
+    let until = started + Duration::try_from_secs_f64(options.duration)?;
     let number = Arc::new(AtomicU64::new(0));
     let mut workers = JoinSet::new();
     for _ in 0..options.concurrency {
@@ -138,8 +138,8 @@ pub async fn run(options: DriveOptions) -> anyhow::Result<Report> {
         files += done.files;
         latencies_us.add(done.latencies_us)?;
     }
-    let seconds = begun.elapsed().as_secs_f64();
-    let spent = match (options.pid, cpu_before) {
+    let seconds = started.elapsed().as_secs_f64();
+    let used = match (options.pid, cpu_before) {
         (Some(pid), Some(before)) => Some(ProcessCounters::read(pid)?.since(before)),
         _ => None,
     };
@@ -154,12 +154,12 @@ pub async fn run(options: DriveOptions) -> anyhow::Result<Report> {
         p50_ms: ms(latencies_us.value_at_quantile(0.5)),
         p99_ms: ms(latencies_us.value_at_quantile(0.99)),
         max_ms: ms(latencies_us.max()),
-        cpu_ms_each: spent.map(|spent| spent.cpu_seconds * 1000.0 / files.max(1) as f64),
+        cpu_ms_each: used.map(|used| used.cpu_seconds * 1000.0 / files.max(1) as f64),
     })
 }
 
 /// `Endpoint` requires S3 keys, which a drive does not use: this adds placeholders.
-fn keyless(url: &str) -> anyhow::Result<String> {
+fn with_placeholder_keys(url: &str) -> anyhow::Result<String> {
     let rest = url.strip_prefix("https://").context("the endpoint of a drive is https://HOST:PORT")?;
     Ok(format!("https://none:none@{rest}"))
 }
@@ -167,17 +167,17 @@ fn keyless(url: &str) -> anyhow::Result<String> {
 impl Run {
     async fn work(&self, client: &mut Client, folder: &str) -> anyhow::Result<Done> {
         let mut done = Done { files: 0, latencies_us: Histogram::new_with_bounds(1, LATENCY_MICROSECONDS_MAX, 3)? };
-        let asked = json!({ "path": folder, "recursive": true });
-        let cursor = client.call("/files/list/latest_cursor", &asked).await?["cursor"].clone();
+        let request = json!({ "path": folder, "recursive": true });
+        let cursor = client.call("/files/list/latest_cursor", &request).await?["cursor"].clone();
         while Instant::now() < self.until {
-            let (files, took) = match self.options.operation {
+            let (files, elapsed) = match self.options.operation {
                 Operation::Put => self.put(client, folder).await?,
                 Operation::Batch => self.batch(client, folder).await?,
                 Operation::Poll => poll(client, &cursor).await?,
                 Operation::Finish => self.finish(client, folder).await?,
             };
             done.files += files;
-            done.latencies_us.saturating_record((took.as_micros() as u64).max(1));
+            done.latencies_us.saturating_record((elapsed.as_micros() as u64).max(1));
         }
         Ok(done)
     }
@@ -199,14 +199,14 @@ impl Run {
     async fn put(&self, client: &mut Client, folder: &str) -> anyhow::Result<(u64, Duration)> {
         let path = self.path(folder);
         let body = self.contents(&path, self.options.size)?;
-        let begun = Instant::now();
+        let started = Instant::now();
         let target = format!("/files/upload?uploadType=media&path={path}");
-        client.ok("POST", &target, &[("content-type", "application/octet-stream")], body).await?;
-        Ok((1, begun.elapsed()))
+        client.send_checked("POST", &target, &[("content-type", "application/octet-stream")], body).await?;
+        Ok((1, started.elapsed()))
     }
 
     async fn batch(&self, client: &mut Client, folder: &str) -> anyhow::Result<(u64, Duration)> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut entries = Vec::with_capacity(self.options.batch);
         for _ in 0..self.options.batch {
             let path = self.path(folder);
@@ -214,37 +214,37 @@ impl Run {
             entries.push(client.stage(&path, body).await?);
         }
         client.finish_batch(&entries).await?;
-        Ok((entries.len() as u64, begun.elapsed()))
+        Ok((entries.len() as u64, started.elapsed()))
     }
 
     async fn finish(&self, client: &mut Client, folder: &str) -> anyhow::Result<(u64, Duration)> {
         let path = self.path(folder);
         let size = self.options.size;
-        let session = client.begin(&json!({ "path": path }), size).await?;
+        let session = client.start_upload_session(&json!({ "path": path }), size).await?;
         let piece = self.contents(&path, PIECE_BYTES.min(size))?;
         let last = size - 1;
-        let mut at = 0;
-        while at < last {
-            let bytes = PIECE_BYTES.min(last - at);
-            let range = format!("bytes {at}-{}/{size}", at + bytes - 1);
+        let mut offset = 0;
+        while offset < last {
+            let bytes = PIECE_BYTES.min(last - offset);
+            let range = format!("bytes {offset}-{}/{size}", offset + bytes - 1);
             let sent = client
                 .send("PUT", &session, &[("content-range", &range)], piece.slice(..usize::try_from(bytes)?))
                 .await?;
             ensure!(sent.status == StatusCode::PERMANENT_REDIRECT, "a piece was answered {}", sent.status);
-            at += bytes;
+            offset += bytes;
         }
         let range = format!("bytes {last}-{last}/{size}");
-        let begun = Instant::now();
-        client.ok("PUT", &session, &[("content-range", &range)], Bytes::from_static(b".")).await?;
-        Ok((1, begun.elapsed()))
+        let started = Instant::now();
+        client.send_checked("PUT", &session, &[("content-range", &range)], Bytes::from_static(b".")).await?;
+        Ok((1, started.elapsed()))
     }
 }
 
 async fn poll(client: &mut Client, cursor: &Value) -> anyhow::Result<(u64, Duration)> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let page = client.call("/files/list/continue", &json!({ "cursor": cursor })).await?;
     ensure!(page["entries"].as_array().is_some_and(Vec::is_empty), "something changed: {page}");
-    Ok((1, begun.elapsed()))
+    Ok((1, started.elapsed()))
 }
 
 impl Report {

@@ -30,7 +30,7 @@ impl Figures {
     }
 
     /// Adds a figure of a long run, and shows it at once on standard error.
-    pub fn tell(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
+    pub fn add_and_print(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
         let figure = Figure::new(name, value, unit);
         eprintln!("{}: {value:.2} {unit}", figure.name);
         self.rows.push(figure);

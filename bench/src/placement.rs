@@ -11,7 +11,7 @@ use onggi_cluster::placement::planner::{NodeState, plan};
 use serde::Serialize;
 
 use crate::table::Table;
-use described::Described;
+use described::SimulatedPlacement;
 use loss::{LossOptions, LossReport};
 
 #[derive(clap::Args)]
@@ -63,7 +63,7 @@ struct ChangeReport {
     plan_ms: f64,
 }
 
-type Change = (&'static str, fn(&mut Described));
+type Change = (&'static str, fn(&mut SimulatedPlacement));
 
 /// Made in this order, each to the cluster that the previous one left.
 const CHANGES: [Change; 5] = [
@@ -81,7 +81,7 @@ pub fn run(options: &PlacementOptions) -> anyhow::Result<PlacementReport> {
     let mut described = Vec::new();
     for nodes in &options.nodes {
         let groups = nodes * options.replicas_per_node / options.replication as u64;
-        let mut cluster = Described::new(*nodes, options.zones, groups as u32, options.even_weights);
+        let mut cluster = SimulatedPlacement::new(*nodes, options.zones, groups as u32, options.even_weights);
         // Distributes the groups from the first node, which holds everything.
         let mut changes = vec![change("first placement", &mut cluster, options.replication)];
         described.push(cluster.clone());
@@ -95,20 +95,20 @@ pub fn run(options: &PlacementOptions) -> anyhow::Result<PlacementReport> {
     Ok(PlacementReport { replication: options.replication, zones: options.zones, clusters, loss })
 }
 
-fn change(change: &'static str, cluster: &mut Described, replication: usize) -> ChangeReport {
+fn change(change: &'static str, cluster: &mut SimulatedPlacement, replication: usize) -> ChangeReport {
     let copies_min = cluster.fewest_copies(replication);
-    let begun = Instant::now();
+    let started = Instant::now();
     let planned = plan(&cluster.nodes, &cluster.groups, replication);
-    let took: Duration = begun.elapsed();
-    cluster.carry_out(&planned);
+    let elapsed: Duration = started.elapsed();
+    cluster.apply_plan(&planned);
     let replicas = cluster.groups.len() * replication;
     ChangeReport {
         change,
-        off_by_max: cluster.off_by_max(replication),
+        off_by_max: cluster.max_deviation(replication),
         copies: planned.moves.replicas,
         copies_min,
         copies_of_all: planned.moves.replicas as f64 / replicas as f64,
-        plan_ms: took.as_secs_f64() * 1000.0,
+        plan_ms: elapsed.as_secs_f64() * 1000.0,
     }
 }
 

@@ -26,9 +26,9 @@ pub async fn scrape(endpoint: &Endpoint, path: &str) -> anyhow::Result<Samples> 
 }
 
 /// Returns the increase of each counter that changed.
-pub fn counted(before: &Samples, after: &Samples) -> Samples {
-    let moved = after.iter().map(|(name, value)| (name.clone(), value - before.get(name).unwrap_or(&0.0)));
-    moved.filter(|(name, value)| *value > 0.0 && is_counter(name)).collect()
+pub fn counter_increases(before: &Samples, after: &Samples) -> Samples {
+    let deltas = after.iter().map(|(name, value)| (name.clone(), value - before.get(name).unwrap_or(&0.0)));
+    deltas.filter(|(name, value)| *value > 0.0 && is_counter(name)).collect()
 }
 
 fn is_counter(name: &str) -> bool {
@@ -47,13 +47,13 @@ fn parse(text: &str) -> Samples {
 
 #[cfg(test)]
 mod tests {
-    use super::{counted, parse};
+    use super::{counter_increases, parse};
 
     #[test]
     fn only_counters_that_moved_are_reported() {
         let before = parse("# TYPE syncs counter\nsyncs_total{drive=\"a b\"} 5\nidle_total 3\nmemory_bytes 10\n");
         let after = parse("syncs_total{drive=\"a b\"} 9\nidle_total 3\nmemory_bytes 99\nnew_total 1\nbroken\n");
-        let moved: Vec<_> = counted(&before, &after).into_iter().collect();
-        assert_eq!(moved, [("new_total".to_string(), 1.0), ("syncs_total{drive=\"a b\"}".to_string(), 4.0)]);
+        let deltas: Vec<_> = counter_increases(&before, &after).into_iter().collect();
+        assert_eq!(deltas, [("new_total".to_string(), 1.0), ("syncs_total{drive=\"a b\"}".to_string(), 4.0)]);
     }
 }

@@ -137,7 +137,7 @@ pub async fn measure(
     };
     let counted = match (metrics, samples_before) {
         (Some((endpoint, path)), Some(before)) => {
-            prometheus::counted(&before, &prometheus::scrape(endpoint, path).await?)
+            prometheus::counter_increases(&before, &prometheus::scrape(endpoint, path).await?)
         }
         _ => prometheus::Samples::new(),
     };

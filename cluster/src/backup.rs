@@ -109,8 +109,8 @@ fn read_first_pack(view: &dyn MetadataView, range: &KeyRange) -> Result<(Pack, B
         }
         pack.rows.push(StoredRow { key: Bytes::copy_from_slice(key), value: Bytes::copy_from_slice(value) });
         pack_bytes += row_bytes;
-        let dice = Sha256::digest(key).iter().take(8).fold(0, |dice, byte| dice << 8 | u64::from(*byte));
-        if dice % PACK_BYTES_MEAN < row_bytes || pack_bytes >= PACK_BYTES_MAX || failure.is_some() {
+        let hash = Sha256::digest(key).iter().take(8).fold(0, |hash, byte| hash << 8 | u64::from(*byte));
+        if hash % PACK_BYTES_MEAN < row_bytes || pack_bytes >= PACK_BYTES_MAX || failure.is_some() {
             ControlFlow::Break(())
         } else {
             ControlFlow::Continue(())
@@ -262,9 +262,9 @@ impl Backups {
             backup::translate(view, owner, &mut rows, level).map(|clock| (rows, clock))
         };
         let (rows, clock) = self.metadata.read(Route::Owner(owner), translate).await?;
-        let of_payloads = batches(payloads, |inline| inline.payload.len());
-        let of_payloads = of_payloads.into_iter().map(|payloads| (Vec::new(), payloads));
-        for (rows, payloads) in of_payloads.chain(row_batches(rows).into_iter().map(|rows| (rows, Vec::new()))) {
+        let payload_batches = batches(payloads, |inline| inline.payload.len());
+        let payload_batches = payload_batches.into_iter().map(|payloads| (Vec::new(), payloads));
+        for (rows, payloads) in payload_batches.chain(row_batches(rows).into_iter().map(|rows| (rows, Vec::new()))) {
             let change = OwnerChange::Restore(RestoreOwner::RestoreRows { rows, payloads, clock });
             self.commit(Change::Owner { owner, change }).await?;
         }
@@ -289,10 +289,10 @@ impl Backups {
         let derive = move |view: &dyn MetadataView, owner: OwnerKey| backup::derived_rows(view, user, owner, level);
         let mut rows = self.metadata.read_keys(user, derive).await?.concat();
         let taken = self.names_taken_by_others(user, &rows).await?;
-        let is_of = |row: &StoredRow, name: &String| {
+        let belongs_to = |row: &StoredRow, name: &String| {
             row.key == SystemSpace.bucket_name(name) || row.key == SystemSpace.user_bucket(user, name)
         };
-        rows.retain(|row| !taken.iter().any(|name| is_of(row, name)));
+        rows.retain(|row| !taken.iter().any(|name| belongs_to(row, name)));
         self.put_system_rows(backup_ms, rows).await?;
         Ok(taken)
     }
@@ -332,7 +332,7 @@ impl Backups {
             let mut taken = Vec::new();
             for key in &keys {
                 if let key::Key::System(key::SystemKey::BucketName { name }) = key::parse(key)?
-                    && bucket::query::bucket_name(view, &name)?.is_some_and(|of| of.owner != user)
+                    && bucket::query::bucket_name(view, &name)?.is_some_and(|record| record.owner != user)
                 {
                     taken.push(name);
                 }

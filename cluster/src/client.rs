@@ -73,7 +73,7 @@ struct ClientParts {
     host: ThisHost,
     in_flight: Arc<Semaphore>,
     spread_buckets: SpreadBuckets,
-    readings: UsageCache,
+    usage_cache: UsageCache,
 }
 
 impl MetadataClient {
@@ -89,9 +89,18 @@ impl MetadataClient {
         let in_flight = Arc::new(Semaphore::new(proposals_in_flight_max));
         let proposer = Proposer::new(routing.clone(), admission);
         let reader = Reader::new(routing);
-        let readings = UsageCache::default();
+        let usage_cache = UsageCache::default();
         Self {
-            inner: Arc::new(ClientParts { proposer, reader, random, clock, host, in_flight, spread_buckets, readings }),
+            inner: Arc::new(ClientParts {
+                proposer,
+                reader,
+                random,
+                clock,
+                host,
+                in_flight,
+                spread_buckets,
+                usage_cache,
+            }),
         }
     }
 
@@ -107,13 +116,13 @@ impl MetadataClient {
         if let Change::Owner { owner, change } = &mut change
             && let Some((bucket, quota_bytes)) = change.quota_mut()
         {
-            let elsewhere = self.bytes_in_other_groups(bucket.user_key(*owner), *owner, *quota_bytes).await;
-            *quota_bytes = quota_bytes.saturating_sub(elsewhere);
+            let other_groups_bytes = self.bytes_in_other_groups(bucket.user_key(*owner), *owner, *quota_bytes).await;
+            *quota_bytes = quota_bytes.saturating_sub(other_groups_bytes);
         }
         for _ in 0..ENTRIES_MAX {
-            let again = change.may_be_unfinished().then(|| Box::new(change.clone()));
-            match (self.commit_once(request, change).await?, again) {
-                (Outcome::Unfinished, Some(again)) => change = *again,
+            let next_attempt = change.may_be_unfinished().then(|| Box::new(change.clone()));
+            match (self.commit_once(request, change).await?, next_attempt) {
+                (Outcome::Unfinished, Some(next_attempt)) => change = *next_attempt,
                 (outcome, _) => return Ok(outcome),
             }
         }
@@ -124,8 +133,8 @@ impl MetadataClient {
         // Wait for the level first, because it decides which times and request the command can carry.
         self.require_level(change.needed_level()).await?;
         let TimeRange { earliest_ms: time_ms, latest_ms } = self.inner.clock.range();
-        let is_far = latest_ms - time_ms > FAR_OFF_MS;
-        if is_far
+        let is_time_uncertain = latest_ms - time_ms > FAR_OFF_MS;
+        if is_time_uncertain
             && matches!(change, Change::Owner { .. })
             && !self.has_reached_level(Command::OWNER_LATEST_LEVEL).await
         {
@@ -181,14 +190,14 @@ impl MetadataClient {
         };
         // Run in a task of its own: a closed connection must not cancel the proposal, because a retry needs its answer.
         let proposer = self.inner.proposer.clone();
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let proposal = spawn(async move {
             let outcome = proposer.propose(command).await;
             drop(permit);
             outcome
         });
         let outcome = proposal.await.map_err(|panic| Error::caused_by(ErrorKind::OutcomeUnknown, "commit", panic))?;
-        self.inner.host.note_commit(begun.elapsed());
+        self.inner.host.note_commit(started_at.elapsed());
         outcome
     }
 

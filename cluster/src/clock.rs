@@ -28,19 +28,19 @@ struct Shared {
     origin: Instant,
     estimate: Estimate,
     /// When a node of this host last began to ask the others.
-    asked_at: Option<Instant>,
+    polled_at: Option<Instant>,
 }
 
 /// The time that the cluster agrees on. Cheap to clone. As a `Clock`, it returns the earliest possible time.
 #[derive(Clone)]
 pub struct ClusterClock {
-    machine: Arc<dyn Clock>,
+    system_clock: Arc<dyn Clock>,
     host: HostTime,
 }
 
 impl ClusterClock {
-    pub(crate) fn new(machine: Arc<dyn Clock>, host: HostTime) -> Self {
-        Self { machine, host }
+    pub(crate) fn new(system_clock: Arc<dyn Clock>, host: HostTime) -> Self {
+        Self { system_clock, host }
     }
 
     pub fn range(&self) -> TimeRange {
@@ -64,10 +64,10 @@ impl ClusterClock {
 
     fn with<T>(&self, work: impl FnOnce(&mut Shared, ClockSample) -> T) -> T {
         let mut shared = self.host.0.lock();
-        let instant = self.machine.now();
-        let wall_ms = signed(self.machine.unix_ms());
+        let instant = self.system_clock.now();
+        let wall_ms = signed(self.system_clock.unix_ms());
         let shared =
-            shared.get_or_insert_with(|| Shared { origin: instant, estimate: Estimate::new(wall_ms), asked_at: None });
+            shared.get_or_insert_with(|| Shared { origin: instant, estimate: Estimate::new(wall_ms), polled_at: None });
         let running_ms = millis(instant.saturating_duration_since(shared.origin));
         work(shared, ClockSample { running_ms, wall_ms })
     }
@@ -79,7 +79,7 @@ impl Clock for ClusterClock {
     }
 
     fn now(&self) -> Instant {
-        self.machine.now()
+        self.system_clock.now()
     }
 }
 

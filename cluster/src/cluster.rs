@@ -48,7 +48,7 @@ pub struct ClusterStatus {
     pub lifecycle: LifecycleStatus,
     /// Whether moves of groups are suspended, because too many nodes appear to be lost at once. Set only on the leader
     /// of the system group.
-    pub repair_is_held: bool,
+    pub is_repair_suspended: bool,
     /// Format level of the data that this node writes for other nodes.
     pub level: Level,
 }
@@ -58,7 +58,7 @@ pub struct ClusterStatus {
 pub struct GroupWithoutQuorum {
     pub group: GroupId,
     /// Voters that do not answer.
-    pub silent: Vec<NodeId>,
+    pub unreachable_voters: Vec<NodeId>,
 }
 
 /// A handle to this node's part of the cluster. Clones are cheap and share the same state.
@@ -79,8 +79,8 @@ struct ClusterParts {
     membership: Option<Membership>,
     data: DataNode,
     engine: Arc<StorageEngine>,
-    repair_is_held: Arc<AtomicBool>,
-    gone: GoneNodes,
+    is_repair_suspended: Arc<AtomicBool>,
+    gone_nodes: GoneNodes,
     host: ThisHost,
     code: Code,
     tolerance: Tolerance,
@@ -130,11 +130,11 @@ impl Cluster {
     pub fn groups_without_quorum(&self) -> Vec<GroupWithoutQuorum> {
         let groups = self.inner.groups.all();
         let without_majority = groups.iter().filter(|group| !group.majority_is_up());
-        let lack = |group: &Arc<Group>| GroupWithoutQuorum {
+        let describe = |group: &Arc<Group>| GroupWithoutQuorum {
             group: group.id(),
-            silent: group.voters().into_iter().filter(|voter| !self.is_up(*voter)).collect(),
+            unreachable_voters: group.voters().into_iter().filter(|voter| !self.is_up(*voter)).collect(),
         };
-        without_majority.map(lack).collect()
+        without_majority.map(describe).collect()
     }
 
     /// Returns why this node cannot remain a member, if it or another node lost log entries that were acknowledged.
@@ -178,10 +178,11 @@ impl Cluster {
     /// acknowledged before it lost their logs.
     pub async fn has_caught_up(&self) -> bool {
         let placement = self.placement();
-        let here = placement.known_groups().filter(|group| placement.replicas(*group).contains(&self.inner.node));
-        for group in here.chain([GroupId::SYSTEM]).collect::<Vec<_>>() {
+        let local_groups =
+            placement.known_groups().filter(|group| placement.replicas(*group).contains(&self.inner.node));
+        for group in local_groups.chain([GroupId::SYSTEM]).collect::<Vec<_>>() {
             match self.inner.groups.find(group) {
-                Some(open) if !open.is_behind_promise().await => {}
+                Some(replica) if !replica.is_behind_promise().await => {}
                 _ => return false,
             }
         }
@@ -227,7 +228,7 @@ impl Cluster {
             sweep: self.inner.data.sweep_status(),
             replication: self.inner.data.replication_status(),
             lifecycle: self.inner.lifecycle.status(),
-            repair_is_held: self.inner.repair_is_held.load(Ordering::Relaxed),
+            is_repair_suspended: self.inner.is_repair_suspended.load(Ordering::Relaxed),
             level: self.inner.metadata.level(),
         }
     }
@@ -275,7 +276,7 @@ impl Cluster {
     pub async fn progress(&self) -> Result<Progress> {
         let placement = self.placement();
         let members = placement.nodes.values().filter(|record| record.state != NodeState::Removed);
-        let asked = members.map(|record| record.node).map(async |node| {
+        let calls = members.map(|record| record.node).map(async |node| {
             let report = if node == self.inner.node {
                 Ok(self.inner.data.fill_report())
             } else {
@@ -284,7 +285,7 @@ impl Cluster {
             // A node that does not answer is left out.
             report.ok().map(|report| (node, report))
         });
-        let (reports, gone) = tokio::join!(join_all(asked), self.gone_nodes());
+        let (reports, gone) = tokio::join!(join_all(calls), self.gone_nodes());
         let reports = reports.into_iter().flatten().collect();
         let nodes = placement.nodes.values();
         let nodes =
@@ -301,7 +302,7 @@ impl Cluster {
             Some(leader) if leader != self.inner.node => {
                 GoneNodes::ask(&self.inner.peers, leader).await.unwrap_or_default()
             }
-            _ => self.inner.gone.current(),
+            _ => self.inner.gone_nodes.current(),
         }
     }
 
@@ -318,15 +319,15 @@ impl Cluster {
     /// election.
     pub async fn transfer_leadership(&self, limit: Duration) {
         let led = self.inner.groups.all().into_iter().filter(|group| group.is_leader());
-        let handed_over = led.filter_map(|group| {
-            let is_able = |voter: &NodeId| *voter != self.inner.node && self.is_up(*voter) && !self.is_slow(*voter);
-            let others = group.voters().into_iter().filter(is_able);
+        let transfers = led.filter_map(|group| {
+            let is_eligible = |voter: &NodeId| *voter != self.inner.node && self.is_up(*voter) && !self.is_slow(*voter);
+            let others = group.voters().into_iter().filter(is_eligible);
             // Under load every voter lacks the last entries. The successor still catches up, since the leader accepts
             // no new ones.
             let (_, successor) = others.filter_map(|voter| Some((group.entries_behind(voter)?, voter))).min()?;
             Some(async move { group.transfer_leader(successor, limit).await })
         });
-        for error in join_all(handed_over).await.into_iter().filter_map(Result::err) {
+        for error in join_all(transfers).await.into_iter().filter_map(Result::err) {
             tracing::debug!(%error, "could not transfer the leadership of a group");
         }
     }

@@ -86,10 +86,10 @@ impl DataOptions {
     /// in memory, so chunks get smaller as the number of bodies grows: 64 bodies hold 144 MiB, not the 768 MiB of 4 MiB
     /// chunks. They stay large enough for `data_shards`.
     fn for_concurrent_writers(&self, writers: usize, data_shards: u8) -> Self {
-        let crowd = (writers / WRITERS_OF_FULL_CHUNKS_MAX + 1).next_power_of_two() as u32;
-        let of_shards = u32::try_from(u64::from(data_shards) * self.shard_bytes_min).unwrap_or(u32::MAX);
-        let least = CHUNK_BYTES_MIN.max(self.inline_bytes_max + 1).max(of_shards).min(self.chunk_bytes);
-        Self { chunk_bytes: (self.chunk_bytes / crowd.max(1)).max(least), ..self.clone() }
+        let divisor = (writers / WRITERS_OF_FULL_CHUNKS_MAX + 1).next_power_of_two() as u32;
+        let min_for_shards = u32::try_from(u64::from(data_shards) * self.shard_bytes_min).unwrap_or(u32::MAX);
+        let min_bytes = CHUNK_BYTES_MIN.max(self.inline_bytes_max + 1).max(min_for_shards).min(self.chunk_bytes);
+        Self { chunk_bytes: (self.chunk_bytes / divisor.max(1)).max(min_bytes), ..self.clone() }
     }
 
     /// Returns the most data shards for a body whose first chunk has this size.
@@ -119,12 +119,12 @@ pub struct DataClient {
 
 struct DataClientParts {
     environment: Environment,
-    open: OpenBlobs,
+    open_blobs: OpenBlobs,
     destination: Arc<Destination>,
-    replicas: ReplicaReads,
+    reads: ReplicaReads,
     readers: Readers,
     holdings: Holdings,
-    freed: FreedQueue,
+    freed_queue: FreedQueue,
     budget: ReadBudget,
     options: DataOptions,
 }
@@ -133,12 +133,12 @@ impl DataClient {
     #[expect(clippy::too_many_arguments, reason = "one for each part")]
     fn new(
         environment: Environment,
-        open: OpenBlobs,
+        open_blobs: OpenBlobs,
         destination: Destination,
-        replicas: ReplicaReads,
+        reads: ReplicaReads,
         readers: Readers,
         holdings: Holdings,
-        freed: FreedQueue,
+        freed_queue: FreedQueue,
         options: DataOptions,
     ) -> Self {
         let destination = Arc::new(destination);
@@ -146,12 +146,12 @@ impl DataClient {
         Self {
             inner: Arc::new(DataClientParts {
                 environment,
-                open,
+                open_blobs,
                 destination,
-                replicas,
+                reads,
                 readers,
                 holdings,
-                freed,
+                freed_queue,
                 budget,
                 options,
             }),
@@ -169,14 +169,14 @@ impl DataClient {
     /// Keeps the chunks of these contents while the result exists, even if they are deleted. A read does that for its own
     /// content, so this is for contents that are read later, such as the parts of an object.
     pub fn pin<'a>(&self, contents: impl IntoIterator<Item = &'a Content>) -> ReadPin {
-        let in_chunks = contents.into_iter().filter(|content| matches!(content, Content::Blob { .. }));
-        self.inner.readers.pin(in_chunks.filter_map(content_blob).collect())
+        let chunked = contents.into_iter().filter(|content| matches!(content, Content::Blob { .. }));
+        self.inner.readers.pin(chunked.filter_map(content_blob).collect())
     }
 
     /// Returns the encryption settings, unless this node's master key may not be the cluster's. Other nodes could then
     /// not read what this one writes.
     fn encryption(&self) -> Option<&Encryption> {
-        self.inner.options.encryption.as_ref().filter(|encryption| !encryption.options.key.is_doubted())
+        self.inner.options.encryption.as_ref().filter(|encryption| !encryption.options.key.is_suspect())
     }
 
     /// Returns whether the node has the key for encrypted bodies.
@@ -191,7 +191,7 @@ impl DataClient {
 
     /// Returns whether every new body is to be encrypted.
     pub fn encrypts_all(&self) -> bool {
-        self.inner.options.encryption.as_ref().is_some_and(|encryption| encryption.options.is_for_all)
+        self.inner.options.encryption.as_ref().is_some_and(|encryption| encryption.options.encrypts_all)
     }
 
     /// Returns a writer for one uploaded body. If it is dropped or never committed, the sweep frees its bytes.
@@ -224,23 +224,23 @@ impl DataClient {
         let options = self
             .inner
             .options
-            .for_concurrent_writers(self.inner.open.writers(), self.inner.destination.data_shards_max());
-        BlobWriter::new(self.inner.destination.clone(), self.inner.open.register(blob), options, key)
-            .freed_if_dropped(self.inner.freed.clone())
+            .for_concurrent_writers(self.inner.open_blobs.writers(), self.inner.destination.data_shards_max());
+        BlobWriter::new(self.inner.destination.clone(), self.inner.open_blobs.register(blob), options, key)
+            .freed_if_dropped(self.inner.freed_queue.clone())
     }
 
     /// Returns a writer for the stored bytes of a blob of a backup, whose plain size is `bytes`. Only its volume changes.
     pub(crate) fn restoring_writer(&self, blob: BlobId, bytes: u64, chunk_bytes: u32) -> Result<BlobWriter> {
         BlobLayout::for_body(blob, bytes, chunk_bytes).check()?;
         let options = DataOptions { inline_bytes_max: 0, chunk_bytes, ..self.inner.options.clone() };
-        let open = self.inner.open.register(blob.without_volume());
+        let open = self.inner.open_blobs.register(blob.without_volume());
         Ok(BlobWriter::new(self.inner.destination.clone(), open, options, None).restoring(bytes))
     }
 
     /// Like `read`, but does not decrypt, so `range` refers to the stored bytes.
     pub(crate) fn read_stored(&self, blob: BlobId, bytes: u64, chunk_bytes: u32, range: Range<u64>) -> ContentStream {
         let content = Content::Blob { blob, chunk_bytes };
-        let stored = read::read(&self.inner.replicas, &self.inner.budget, &content, stored_bytes(blob, bytes), range);
+        let stored = read::read(&self.inner.reads, &self.inner.budget, &content, stored_bytes(blob, bytes), range);
         self.pin([&content]).attach_to(Box::pin(stored.map_ok(Piece::into_bytes)))
     }
 
@@ -266,17 +266,17 @@ impl DataClient {
     }
 
     fn open(&self, key: Option<&DataKey>, content: &Content, bytes: u64, range: Range<u64>) -> ContentStream {
-        let DataClientParts { replicas, budget, .. } = &*self.inner;
+        let DataClientParts { reads, budget, .. } = &*self.inner;
         let is_valid = !range.is_empty() && range.end <= bytes;
         let Some(blob) = content_blob(content).filter(|blob| blob.is_encrypted() && is_valid) else {
-            return Box::pin(read::read(replicas, budget, content, bytes, range).map_ok(Piece::into_bytes));
+            return Box::pin(read::read(reads, budget, content, bytes, range).map_ok(Piece::into_bytes));
         };
-        let of_key = if matches!(content, Content::Blob { .. }) { blob.without_volume() } else { blob };
-        let Some(opener) = key.map(|key| BodyDecryptor::new(key, of_key, bytes, range)) else {
+        let key_blob = if matches!(content, Content::Blob { .. }) { blob.without_volume() } else { blob };
+        let Some(decryptor) = key.map(|key| BodyDecryptor::new(key, key_blob, bytes, range)) else {
             return read::failed(ErrorKind::Internal, "this machine has no key for encrypted data".to_owned());
         };
-        let stored = read::read(replicas, budget, content, stored_bytes(blob, bytes), opener.stored_range());
-        opener.decrypt_stream(stored)
+        let stored = read::read(reads, budget, content, stored_bytes(blob, bytes), decryptor.stored_range());
+        decryptor.decrypt_stream(stored)
     }
 }
 

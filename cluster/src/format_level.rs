@@ -51,8 +51,8 @@ impl FormatLevel {
     /// the cluster's level yet.
     pub async fn has_reached(&self, level: Level) -> bool {
         let mut cluster = self.cluster.subscribe();
-        let risen = cluster.wait_for(|cluster| *cluster >= level);
-        level <= self.newest && tokio::time::timeout(LEVEL_WAIT_MAX, risen).await.is_ok_and(|risen| risen.is_ok())
+        let reached = cluster.wait_for(|cluster| *cluster >= level);
+        level <= self.newest && tokio::time::timeout(LEVEL_WAIT_MAX, reached).await.is_ok_and(|reached| reached.is_ok())
     }
 
     /// Records that the cluster is at `level`, according to a record or a proposed command. Fails if this release does

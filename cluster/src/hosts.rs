@@ -38,8 +38,8 @@ const POLL_DURATION: Duration = Duration::from_secs(60);
 /// The host of this process. Cheap to clone; all its nodes share it.
 #[derive(Clone, Debug, Default)]
 pub struct ThisHost {
-    last_use: Arc<Mutex<Option<Instant>>>,
-    failed: Arc<Mutex<BTreeSet<NodeId>>>,
+    last_client_activity: Arc<Mutex<Option<Instant>>>,
+    failed_disks: Arc<Mutex<BTreeSet<NodeId>>>,
     kinds: Arc<Mutex<BTreeMap<DiskId, DiskKind>>>,
     fast_disks: Arc<AtomicUsize>,
     repair_share: Arc<Mutex<RepairShare>>,
@@ -70,20 +70,20 @@ impl Default for HostState {
 impl ThisHost {
     /// Records client traffic: a request or a piece of a body.
     pub fn note_client_activity(&self) {
-        *self.last_use.lock() = Some(Instant::now());
+        *self.last_client_activity.lock() = Some(Instant::now());
     }
 
     pub fn is_idle(&self) -> bool {
-        self.last_use.lock().is_none_or(|last| last.elapsed() >= IDLE_AFTER)
+        self.last_client_activity.lock().is_none_or(|last| last.elapsed() >= IDLE_AFTER)
     }
 
     /// Records that the disk of `node` has failed and is no longer used.
     pub fn note_failed(&self, node: NodeId) {
-        self.failed.lock().insert(node);
+        self.failed_disks.lock().insert(node);
     }
 
-    pub fn note_returned(&self, node: NodeId) {
-        self.failed.lock().remove(&node);
+    pub fn note_recovered(&self, node: NodeId) {
+        self.failed_disks.lock().remove(&node);
     }
 
     /// Records the kind of a disk. Must be called before a new disk is admitted, because the disk counts from then on,
@@ -106,8 +106,8 @@ impl ThisHost {
     }
 
     /// Notes how long a change that was made from this host took.
-    pub(crate) fn note_commit(&self, took: Duration) {
-        self.repair_share.lock().note_commit(took, Instant::now());
+    pub(crate) fn note_commit(&self, elapsed: Duration) {
+        self.repair_share.lock().note_commit(elapsed, Instant::now());
     }
 
     fn note_repair(&self) {
@@ -129,7 +129,7 @@ impl ThisHost {
         if HostStateRequest::from_bytes(request)?.has_repaired {
             self.note_repair();
         }
-        let failed = self.failed.lock().iter().copied().collect();
+        let failed = self.failed_disks.lock().iter().copied().collect();
         Ok(vec![HostState { is_idle: self.is_idle(), failed, repair_percent: self.repair_percent() }.to_bytes()])
     }
 }
@@ -138,7 +138,7 @@ impl ThisHost {
 /// their state.
 #[derive(Clone, Default)]
 pub struct Hosts {
-    here: ThisHost,
+    local: ThisHost,
     others: Arc<Others>,
 }
 
@@ -146,55 +146,55 @@ pub struct Hosts {
 struct Others {
     /// The combined answers of all other hosts.
     state: Mutex<HostState>,
-    wanted_until: Mutex<Option<Instant>>,
-    wanted: Notify,
+    poll_until: Mutex<Option<Instant>>,
+    poll_requested: Notify,
     /// Whether this node has repaired something since the other hosts were last polled.
     has_repaired: AtomicBool,
 }
 
 impl Hosts {
-    pub fn new(here: ThisHost) -> Self {
-        Self { here, others: Arc::default() }
+    pub fn new(local: ThisHost) -> Self {
+        Self { local, others: Arc::default() }
     }
 
     /// Returns whether no host has served a client lately.
     pub fn are_idle(&self) -> bool {
         self.extend_polling();
-        self.here.is_idle() && self.others.state.lock().is_idle
+        self.local.is_idle() && self.others.state.lock().is_idle
     }
 
     /// Notes that this node has repaired something, which may delay the clients of any host.
     pub fn note_repair(&self) {
         self.others.has_repaired.store(true, Ordering::Relaxed);
-        self.here.note_repair();
+        self.local.note_repair();
         self.extend_polling();
     }
 
     /// Returns the smallest percentage of the repair rate that any host allows. This does not start polling;
     /// `note_repair` does.
     pub fn repair_percent(&self) -> u32 {
-        self.here.repair_percent().min(self.others.state.lock().repair_percent).max(PERCENT_MIN)
+        self.local.repair_percent().min(self.others.state.lock().repair_percent).max(PERCENT_MIN)
     }
 
     /// Returns whether the node's host has marked its disk failed.
     pub fn has_failed(&self, node: NodeId) -> bool {
         self.extend_polling();
-        self.here.failed.lock().contains(&node) || self.others.state.lock().failed.contains(&node)
+        self.local.failed_disks.lock().contains(&node) || self.others.state.lock().failed.contains(&node)
     }
 
     fn extend_polling(&self) {
-        *self.others.wanted_until.lock() = Some(Instant::now() + POLL_DURATION);
-        self.others.wanted.notify_one();
+        *self.others.poll_until.lock() = Some(Instant::now() + POLL_DURATION);
+        self.others.poll_requested.notify_one();
     }
 
     /// Polls the other hosts from `node` while their state is needed. Runs until it is dropped.
     pub async fn run(self, node: NodeId, peers: Peers, placement: PlacementView) {
         loop {
-            self.others.wanted.notified().await;
-            while self.others.wanted_until.lock().is_some_and(|until| Instant::now() < until) {
-                let question =
+            self.others.poll_requested.notified().await;
+            while self.others.poll_until.lock().is_some_and(|until| Instant::now() < until) {
+                let request =
                     HostStateRequest { has_repaired: self.others.has_repaired.swap(false, Ordering::Relaxed) };
-                let state = poll_hosts(&peers, other_hosts(&placement.current(), node, &peers), &question).await;
+                let state = poll_hosts(&peers, other_hosts(&placement.current(), node, &peers), &request).await;
                 *self.others.state.lock() = state;
                 sleep(POLL_INTERVAL).await;
             }
@@ -205,19 +205,19 @@ impl Hosts {
 
 /// Returns a node of each other host that is up.
 fn other_hosts(placement: &Placement, node: NodeId, peers: &Peers) -> Vec<NodeId> {
-    let here = placement.nodes.get(&node).map(|record| record.host);
-    let others = placement.nodes.values().filter(|record| Some(record.host) != here && peers.is_up(record.node));
+    let local_host = placement.nodes.get(&node).map(|record| record.host);
+    let others = placement.nodes.values().filter(|record| Some(record.host) != local_host && peers.is_up(record.node));
     let by_host: BTreeMap<HostId, NodeId> = others.map(|record| (record.host, record.node)).collect();
     by_host.into_values().collect()
 }
 
-async fn poll_hosts(peers: &Peers, nodes: Vec<NodeId>, question: &HostStateRequest) -> HostState {
-    let ask_one = async |node| {
-        let answer = peers.call(node, Method::HOST_STATE, vec![question.to_bytes()], CALL_LIMIT).await.ok()?;
+async fn poll_hosts(peers: &Peers, nodes: Vec<NodeId>, request: &HostStateRequest) -> HostState {
+    let poll_host = async |node| {
+        let answer = peers.call(node, Method::HOST_STATE, vec![request.to_bytes()], CALL_LIMIT).await.ok()?;
         HostState::from_bytes(&answer).ok()
     };
     let states: Vec<HostState> =
-        join_all(nodes.into_iter().map(ask_one)).await.into_iter().map(Option::unwrap_or_default).collect();
+        join_all(nodes.into_iter().map(poll_host)).await.into_iter().map(Option::unwrap_or_default).collect();
     HostState {
         is_idle: states.iter().all(|state| state.is_idle),
         repair_percent: states.iter().map(|state| state.repair_percent).fold(100, u32::min),

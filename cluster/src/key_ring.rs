@@ -73,7 +73,7 @@ impl KeyFault {
     pub fn into_error(self, kind: ErrorKind) -> Error {
         match self {
             Self::Failed(error) => error,
-            lasting => Error::new(kind, lasting.to_string()),
+            fault => Error::new(kind, fault.to_string()),
         }
     }
 }
@@ -109,14 +109,14 @@ type Unwrapped = (Instant, Arc<OnceCell<Result<KeyBytes, Arc<Error>>>>);
 pub struct KeyRing {
     metadata: MetadataClient,
     master: Arc<SecretBox>,
-    outside: Option<Arc<dyn KeyService>>,
+    external: Option<Arc<dyn KeyService>>,
     /// The cache of unwrapped versions, keyed by their wrapped bytes.
-    unwrapped: Arc<Mutex<HashMap<Bytes, Unwrapped>>>,
+    cache: Arc<Mutex<HashMap<Bytes, Unwrapped>>>,
 }
 
 impl KeyRing {
-    pub fn new(metadata: MetadataClient, master: Arc<SecretBox>, outside: Option<Arc<dyn KeyService>>) -> Self {
-        Self { metadata, master, outside, unwrapped: Arc::default() }
+    pub fn new(metadata: MetadataClient, master: Arc<SecretBox>, external: Option<Arc<dyn KeyService>>) -> Self {
+        Self { metadata, master, external, cache: Arc::default() }
     }
 
     /// Returns a random key for an object in a bucket of `owner`, and what to store of it. All nodes must have format
@@ -140,26 +140,26 @@ impl KeyRing {
         &self,
         name: &str,
         user: Option<UserId>,
-        outside: Option<String>,
+        external_key: Option<String>,
     ) -> Result<KeyChange, KeyFault> {
-        let wrapped = self.wrap(name, outside.as_deref(), &rand::random()).await?;
+        let wrapped = self.wrap(name, external_key.as_deref(), &rand::random()).await?;
         // Test decryption too, because a service that may only encrypt would accept objects that nobody can read.
-        self.unwrap(name, outside.as_deref(), &wrapped).await?;
-        Ok(KeyChange::CreateKey { user, outside, wrapped })
+        self.unwrap(name, external_key.as_deref(), &wrapped).await?;
+        Ok(KeyChange::CreateKey { user, outside: external_key, wrapped })
     }
 
     /// Returns the change that adds a version. The existing versions are wrapped again, so that the external service
     /// can retire the old versions of its own key.
     pub async fn prepare_rotation(&self, key: &NamedKeyRecord) -> Result<KeyChange, KeyFault> {
         let name = key.name.as_str();
-        let outside = key.outside.as_deref();
-        let again = |wrapped: Bytes| async move {
-            let plain = self.unwrap(name, outside, &wrapped).await?;
-            self.wrap(name, outside, &plain).await
+        let external_key = key.outside.as_deref();
+        let rewrap = |wrapped: Bytes| async move {
+            let plain = self.unwrap(name, external_key, &wrapped).await?;
+            self.wrap(name, external_key, &plain).await
         };
         let mut versions: Vec<Bytes> =
-            stream::iter(key.versions.clone()).map(again).buffered(WRAPS_AT_ONCE).try_collect().await?;
-        versions.push(self.wrap(name, outside, &rand::random()).await?);
+            stream::iter(key.versions.clone()).map(rewrap).buffered(WRAPS_AT_ONCE).try_collect().await?;
+        versions.push(self.wrap(name, external_key, &rand::random()).await?);
         Ok(KeyChange::RotateKey { first: key.versions.first().cloned().unwrap_or_default(), versions })
     }
 
@@ -180,8 +180,8 @@ impl KeyRing {
     }
 
     async fn enabled_key(&self, name: &str) -> Result<NamedKeyRecord, KeyFault> {
-        let sought = name.to_owned();
-        match self.metadata.read(Route::System, move |view| named_key::named_key(view, &sought)).await? {
+        let key_name = name.to_owned();
+        match self.metadata.read(Route::System, move |view| named_key::named_key(view, &key_name)).await? {
             Some(key) if key.enabled => Ok(key),
             Some(key) => Err(KeyFault::Disabled(key.name)),
             None => Err(KeyFault::Missing(name.to_owned())),
@@ -205,7 +205,7 @@ impl KeyRing {
     async fn version(&self, key: &NamedKeyRecord, version: u32) -> Result<SecretBox, KeyFault> {
         let wrapped = key.versions.get(version as usize).ok_or_else(|| KeyFault::Missing(key.name.clone()))?;
         let cell = {
-            let mut unwrapped = self.unwrapped.lock();
+            let mut unwrapped = self.cache.lock();
             let now = Instant::now();
             let is_fresh = |(since, _): &Unwrapped| now < *since + UNWRAPPED_CACHE_TTL;
             if !unwrapped.get(wrapped).is_some_and(is_fresh) {
@@ -214,12 +214,12 @@ impl KeyRing {
             unwrapped.entry(wrapped.clone()).or_insert_with(|| (now, Arc::default())).1.clone()
         };
         let name = &key.name;
-        let outside = key.outside.as_deref();
-        let service = self.service(name, outside)?;
+        let external_key = key.outside.as_deref();
+        let service = self.service(name, external_key)?;
         // Waiting requests share a failure too. Otherwise each would wait for the timeouts of all before it.
         let attempt = || async {
-            let plain = unwrap(service, outside.unwrap_or(name), wrapped).await;
-            plain.inspect_err(|_| drop(self.unwrapped.lock().remove(wrapped))).map_err(Arc::new)
+            let plain = unwrap(service, external_key.unwrap_or(name), wrapped).await;
+            plain.inspect_err(|_| drop(self.cache.lock().remove(wrapped))).map_err(Arc::new)
         };
         match cell.get_or_init(attempt).await {
             Ok(plain) => Ok(SecretBox::new(plain)),
@@ -227,19 +227,19 @@ impl KeyRing {
         }
     }
 
-    async fn wrap(&self, name: &str, outside: Option<&str>, plain: &KeyBytes) -> Result<Bytes, KeyFault> {
-        let wrapped = self.service(name, outside)?.wrap(outside.unwrap_or(name), plain).await;
+    async fn wrap(&self, name: &str, external_key: Option<&str>, plain: &KeyBytes) -> Result<Bytes, KeyFault> {
+        let wrapped = self.service(name, external_key)?.wrap(external_key.unwrap_or(name), plain).await;
         wrapped.map_err(|error| service_error_to_fault(name, error))
     }
 
-    async fn unwrap(&self, name: &str, outside: Option<&str>, wrapped: &[u8]) -> Result<KeyBytes, KeyFault> {
-        unwrap(self.service(name, outside)?, outside.unwrap_or(name), wrapped)
+    async fn unwrap(&self, name: &str, external_key: Option<&str>, wrapped: &[u8]) -> Result<KeyBytes, KeyFault> {
+        unwrap(self.service(name, external_key)?, external_key.unwrap_or(name), wrapped)
             .await
             .map_err(|error| service_error_to_fault(name, error))
     }
 
-    fn service(&self, name: &str, outside: Option<&str>) -> Result<&dyn KeyService, KeyFault> {
-        match (outside, &self.outside) {
+    fn service(&self, name: &str, external_key: Option<&str>) -> Result<&dyn KeyService, KeyFault> {
+        match (external_key, &self.external) {
             (None, _) => Ok(&*self.master),
             (Some(_), Some(service)) => Ok(&**service),
             (Some(_), None) => {

@@ -95,7 +95,7 @@ impl Losses {
         if rows.is_empty() {
             return Ok((Vec::new(), next));
         }
-        let name = move |view: &dyn MetadataView| {
+        let describe_rows = move |view: &dyn MetadataView| {
             let mut lost = Vec::new();
             for row in &rows {
                 // Skip what was deleted meanwhile, which is gone from the disks too.
@@ -105,7 +105,7 @@ impl Losses {
             }
             Ok(lost)
         };
-        Ok((self.metadata.read(Route::Owner(owner), name).await?, next))
+        Ok((self.metadata.read(Route::Owner(owner), describe_rows).await?, next))
     }
 
     async fn unreadable(&self, blobs: BTreeSet<(BlobId, u64, u32)>) -> Result<BTreeSet<BlobId>> {
@@ -116,9 +116,9 @@ impl Losses {
         let layout =
             |&(blob, bytes, chunk_bytes): &(BlobId, u64, u32)| BlobLayout::for_body(blob, bytes, chunk_bytes).check();
         let layouts: Vec<BlobLayout> = stored.iter().map(layout).collect::<Result<_>>()?;
-        let held = self.data.holdings().availability(&layouts).await?;
-        for (((blob, bytes, chunk_bytes), layout), held) in stored.into_iter().zip(layouts).zip(held) {
-            let is_readable = match held {
+        let availability = self.data.holdings().availability(&layouts).await?;
+        for (((blob, bytes, chunk_bytes), layout), availability) in stored.into_iter().zip(layouts).zip(availability) {
+            let is_readable = match availability {
                 BlobAvailability::Whole => true,
                 BlobAvailability::TooLittle => false,
                 BlobAvailability::Scattered => {
@@ -133,15 +133,15 @@ impl Losses {
 
     /// Runs one step of giving up the data that only the `lost` nodes had. Returns where the next step begins, or
     /// `None` after the last.
-    pub async fn declare(&self, lost: &[NodeId], at: Option<Position>) -> Result<Option<Position>> {
+    pub async fn declare(&self, lost: &[NodeId], position: Option<Position>) -> Result<Option<Position>> {
         self.check_level().await?;
         let placement = self.placement(lost).await?;
-        let is_short = |volume: &&VolumeRecord| {
+        let has_no_redundancy = |volume: &&VolumeRecord| {
             volume.data_shards > 0 && surviving_holders(volume, lost) <= volume.data_shards.into()
         };
-        let survivors = placement.volumes.values().filter(is_short).flat_map(VolumeRecord::nodes);
+        let survivors = placement.volumes.values().filter(has_no_redundancy).flat_map(VolumeRecord::nodes);
         let survivors: BTreeSet<NodeId> = survivors.filter(|node| !lost.contains(node)).collect();
-        let (first, after) = at.unwrap_or((NodeId(0), None));
+        let (first, after) = position.unwrap_or((NodeId(0), None));
         if let Some(node) = survivors.range(first..).next().copied() {
             let after = if node == first { after } else { None };
             let next = self.data.holdings().drop_remnants(node, lost, after).await?;
@@ -209,14 +209,14 @@ fn replace_lost_holder(
     lost: &[NodeId],
     is_up: impl Fn(NodeId) -> bool,
 ) -> Option<Result<[SystemChange; 2]>> {
-    let place = volume.holders.iter().position(|node| lost.contains(node))?;
+    let position = volume.holders.iter().position(|node| lost.contains(node))?;
     if surviving_holders(volume, lost) >= usize::from(volume.data_shards.max(1)) {
         return None;
     }
     let is_usable = |record: &&NodeRecord| {
         record.state == NodeState::Active && is_up(record.node) && !volume.holders.contains(&record.node)
     };
-    let beside = |record: &NodeRecord| {
+    let holders_on_host = |record: &NodeRecord| {
         volume
             .holders
             .iter()
@@ -225,18 +225,19 @@ fn replace_lost_holder(
             .count()
     };
     // A disk that was the target for this position may have some of its blobs.
-    let was_getting = |node: NodeId| match volume.data_shards {
+    let was_target = |node: NodeId| match volume.data_shards {
         0 => volume.target.contains(&node),
-        _ => volume.target.get(place) == Some(&node),
+        _ => volume.target.get(position) == Some(&node),
     };
-    let dice = |node: NodeId| onggi_types::id::mix64(node.0 << 32 | u64::from(volume.volume.0));
+    let tie_breaker = |node: NodeId| onggi_types::id::mix64(node.0 << 32 | u64::from(volume.volume.0));
     let usable = placement.nodes.values().filter(is_usable);
-    let best = usable.min_by_key(|record| (!was_getting(record.node), beside(record), dice(record.node)));
+    let best =
+        usable.min_by_key(|record| (!was_target(record.node), holders_on_host(record), tie_breaker(record.node)));
     let Some(node) = best.map(|record| record.node) else {
         return Some(Err(Error::new(ErrorKind::Conflict, "too few disks are left: add one, and repeat the command")));
     };
     let mut target = volume.holders.clone();
-    target[place] = node;
+    target[position] = node;
     let target = if volume.data_shards == 0 { vec![node] } else { target };
     let step = volume.step;
     Some(Ok([
@@ -261,9 +262,9 @@ fn rows(view: &dyn MetadataView, keys: RangeRecord, from: Option<Vec<u8>>) -> Re
             return Ok((rows, Some(key)));
         }
         // Parts count with the object that they belong to.
-        let mut naming =
-            ReferencingRecord::read(&key, &value)?.filter(|naming| !matches!(naming, ReferencingRecord::Part(_)));
-        let contents = match naming.as_mut().and_then(ReferencingRecord::content) {
+        let mut referencing = ReferencingRecord::read(&key, &value)?
+            .filter(|referencing| !matches!(referencing, ReferencingRecord::Part(_)));
+        let contents = match referencing.as_mut().and_then(ReferencingRecord::content) {
             Some((Content::Parts { bucket, upload }, _)) => {
                 let owner = OwnerSpace::owner_of(&key).unwrap_or(keys.first);
                 let parts = upload::query::parts(view, owner, *bucket, *upload, 0, usize::MAX)?;
@@ -285,33 +286,35 @@ fn rows(view: &dyn MetadataView, keys: RangeRecord, from: Option<Vec<u8>>) -> Re
 
 /// Returns the bucket, name and kind of a lost record, or `None` if its bucket was dropped.
 fn describe(view: &dyn MetadataView, row: &Row) -> Result<Option<LostContent>> {
-    let (Key::Bucket(space, key), Some(mut naming)) =
+    let (Key::Bucket(space, key), Some(mut referencing)) =
         (key::parse(&row.key)?, ReferencingRecord::read(&row.key, &row.value)?)
     else {
         return Ok(None);
     };
     let Some(bucket) = bucket::query::bucket_by_id(view, space.owner, space.bucket)? else { return Ok(None) };
-    let bytes = naming.content().map_or(0, |(_, bytes)| bytes);
+    let bytes = referencing.content().map_or(0, |(_, bytes)| bytes);
     // Below a folder in the trash, only the name is known.
     let in_folder = |parent: EntryId, name: String, kind| -> Result<(String, LostKind)> {
         let route = tree::route_of(view, TreeSpace(space), parent)?;
         Ok(route.map_or((name.clone(), LostKind::InTrash), |route| (format!("{}/{name}", route.path()), kind)))
     };
-    let (name, kind) = match (key, naming) {
+    let (name, kind) = match (key, referencing) {
         (BucketKey::Object { key }, _) => (key, LostKind::Object),
         (BucketKey::Version { key, .. }, ReferencingRecord::Version(record)) => {
             (key, LostKind::OlderVersion(record.id_text()))
         }
         (_, ReferencingRecord::Trash(item)) => (item.path, LostKind::InTrash),
         (BucketKey::Tree(TreeKey::Entry { parent, name }), _) => in_folder(parent, name, LostKind::File)?,
-        (BucketKey::Tree(TreeKey::Revision { entry, .. }), _) => match tree::wherever(view, TreeSpace(space), entry)? {
-            Some((_, PlaceRecord::Live { parent, name })) => in_folder(parent, name.name, LostKind::OlderRevision)?,
-            Some((_, PlaceRecord::Trashed { seq })) => {
-                let item = tree::trash_item(view, TreeSpace(space), seq)?;
-                (item.map(|item| item.path).unwrap_or_default(), LostKind::InTrash)
+        (BucketKey::Tree(TreeKey::Revision { entry, .. }), _) => {
+            match tree::find_anywhere(view, TreeSpace(space), entry)? {
+                Some((_, PlaceRecord::Live { parent, name })) => in_folder(parent, name.name, LostKind::OlderRevision)?,
+                Some((_, PlaceRecord::Trashed { seq })) => {
+                    let item = tree::trash_item(view, TreeSpace(space), seq)?;
+                    (item.map(|item| item.path).unwrap_or_default(), LostKind::InTrash)
+                }
+                None => return Ok(None),
             }
-            None => return Ok(None),
-        },
+        }
         _ => return Ok(None),
     };
     Ok(Some(LostContent { bucket: bucket.name, name, kind, bytes }))

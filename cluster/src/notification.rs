@@ -58,7 +58,7 @@ pub enum DeliveryError {
     /// The target refused this event, but may accept others.
     Refused(String),
     /// The target accepts no events at the moment. `retry_after` is the pause that it asks for.
-    Unavailable { why: String, rest: Option<Duration> },
+    Unavailable { reason: String, retry_after: Option<Duration> },
     /// The target will never accept events. Nothing is sent until an operator sets it again.
     Gone(String),
 }
@@ -86,20 +86,20 @@ pub struct NotificationSender {
     link: Arc<dyn NotificationLink>,
     status: Arc<Mutex<NotificationStatus>>,
     /// State of each target, by its name.
-    conducts: Arc<Mutex<HashMap<String, Arc<TargetState>>>>,
+    targets: Arc<Mutex<HashMap<String, Arc<TargetState>>>>,
 }
 
 /// State of a target on this node, for all owners.
 struct TargetState {
-    turns: Semaphore,
+    permits: Semaphore,
     /// The current pause of the target, if any.
-    rest: Mutex<Option<TargetPause>>,
+    pause: Mutex<Option<TargetPause>>,
 }
 
 struct TargetPause {
-    why: String,
+    reason: String,
     /// End of the pause. If `None`, it lasts until the target's record changes.
-    end: Option<Instant>,
+    until: Option<Instant>,
     target: Arc<NotificationTargetRecord>,
 }
 
@@ -115,7 +115,7 @@ struct PageResult {
 
 impl NotificationSender {
     pub fn new(metadata: MetadataClient, link: Arc<dyn NotificationLink>) -> Self {
-        Self { metadata, link, status: Arc::default(), conducts: Arc::default() }
+        Self { metadata, link, status: Arc::default(), targets: Arc::default() }
     }
 
     /// Returns the numbers as of the last check.
@@ -131,24 +131,24 @@ impl NotificationSender {
 
     async fn dispatch_loop(self) {
         let mut users = Vec::new();
-        let mut seen = None;
-        let mut works: HashMap<EventQueueId, AbortOnDropHandle<()>> = HashMap::new();
+        let mut seen_index = None;
+        let mut tasks: HashMap<EventQueueId, AbortOnDropHandle<()>> = HashMap::new();
         loop {
             if users.is_empty() {
                 // No user has ever had notification rules, so wait until the system group changes.
-                seen = Some(self.metadata.wait_for_system_index_after(seen).await);
+                seen_index = Some(self.metadata.wait_for_system_index_after(seen_index).await);
             }
             match self.metadata.read(Route::System, notified_keys).await {
                 Ok(found) => users = found,
                 Err(error) => tracing::debug!(%error, "could not read which users have notification rules"),
             }
-            works.retain(|_, work| !work.is_finished());
-            for place in self.find_waiting_queues(&users).await {
+            tasks.retain(|_, task| !task.is_finished());
+            for queue in self.find_waiting_queues(&users).await {
                 let begin = || {
-                    let work = count_panic("notification sender", self.clone().drain_queue(place.clone()));
-                    AbortOnDropHandle::new(tokio::spawn(work))
+                    let task = count_panic("notification sender", self.clone().drain_queue(queue.clone()));
+                    AbortOnDropHandle::new(tokio::spawn(task))
                 };
-                works.entry(place.clone()).or_insert_with(begin);
+                tasks.entry(queue.clone()).or_insert_with(begin);
             }
             tokio::time::sleep(INTERVAL).await;
         }
@@ -156,7 +156,7 @@ impl NotificationSender {
 
     /// Returns the queues that have waiting events, in the groups that this node leads, and updates the status.
     async fn find_waiting_queues(&self, users: &[(UserId, RangeRecord)]) -> Vec<EventQueueId> {
-        let mut places = Vec::new();
+        let mut queues = Vec::new();
         let mut status = NotificationStatus::default();
         let mut led = Vec::new();
         for (user, keys) in users {
@@ -170,7 +170,7 @@ impl NotificationSender {
                         status.waiting += counts.waiting;
                         status.dropped += counts.dropped;
                         if counts.waiting > 0 {
-                            places.push((user, target, owner));
+                            queues.push((user, target, owner));
                         }
                     }
                 }
@@ -178,31 +178,31 @@ impl NotificationSender {
             }
         }
         *self.status.lock() = status;
-        places
+        queues
     }
 
-    async fn drain_queue(self, place: EventQueueId) {
-        if let Err(error) = self.try_drain_queue(&place).await {
+    async fn drain_queue(self, queue: EventQueueId) {
+        if let Err(error) = self.try_drain_queue(&queue).await {
             // The next check starts again.
-            tracing::warn!(%error, user = place.0.0, target = place.1, "could not send events; they are tried again");
+            tracing::warn!(%error, user = queue.0.0, target = queue.1, "could not send events; they are tried again");
         }
     }
 
     /// Sends the events of one queue until none are waiting, or another node leads the group.
-    async fn try_drain_queue(&self, place: &EventQueueId) -> Result<()> {
+    async fn try_drain_queue(&self, queue: &EventQueueId) -> Result<()> {
         let mut pause = PAUSE_MIN;
         let mut known_problem = String::new();
-        while self.metadata.leads(place.2) {
-            let Some(told) = self.send_page(place).await? else { break };
-            let is_stuck = told.clocks.is_empty();
-            let problem = told.problem.clone();
+        while self.metadata.leads(queue.2) {
+            let Some(result) = self.send_page(queue).await? else { break };
+            let is_stuck = result.clocks.is_empty();
+            let problem = result.problem.clone();
             if !is_stuck || problem != known_problem {
-                self.commit_page_result(place, told).await?;
+                self.commit_page_result(queue, result).await?;
             }
             if !problem.is_empty() {
                 // Do not wait for the whole of a long pause, because an operator may set the target again.
-                let rest = self.target_state(&place.1).pause_remaining().min(PAUSE_MAX);
-                tokio::time::sleep(pause.max(rest)).await;
+                let remaining = self.target_state(&queue.1).pause_remaining().min(PAUSE_MAX);
+                tokio::time::sleep(pause.max(remaining)).await;
             }
             pause = if is_stuck { (pause * 2).min(PAUSE_MAX) } else { PAUSE_MIN };
             known_problem = problem;
@@ -237,16 +237,16 @@ impl NotificationSender {
         for event in events {
             keys.entry((event.record.bucket.clone(), event.record.key.clone())).or_default().push(event);
         }
-        let is_silent = AtomicBool::new(false);
-        let conduct = self.target_state(&target.name);
+        let is_unavailable = AtomicBool::new(false);
+        let state = self.target_state(&target.name);
         let in_order = keys.into_values().map(async |events| {
             let mut clocks = Vec::new();
             for event in events {
-                let _turn = conduct.turns.acquire().await;
-                if let Some(problem) = conduct.pause_reason(&target) {
+                let _permit = state.permits.acquire().await;
+                if let Some(problem) = state.pause_reason(&target) {
                     return PageResult { clocks, problem };
                 }
-                if is_silent.load(Ordering::Relaxed) {
+                if is_unavailable.load(Ordering::Relaxed) {
                     break;
                 }
                 let clock = event.clock;
@@ -255,24 +255,24 @@ impl NotificationSender {
                         clocks.push(clock);
                         continue;
                     }
-                    Err(DeliveryError::Refused(why)) => why,
-                    Err(DeliveryError::Unavailable { why, rest }) => {
-                        is_silent.store(true, Ordering::Relaxed);
-                        if let Some(rest) = rest {
-                            conduct.pause(&target, &why, Some(rest.min(REQUESTED_PAUSE_MAX)));
+                    Err(DeliveryError::Refused(reason)) => reason,
+                    Err(DeliveryError::Unavailable { reason, retry_after }) => {
+                        is_unavailable.store(true, Ordering::Relaxed);
+                        if let Some(retry_after) = retry_after {
+                            state.pause(&target, &reason, Some(retry_after.min(REQUESTED_PAUSE_MAX)));
                         }
-                        why
+                        reason
                     }
-                    Err(DeliveryError::Gone(why)) => {
-                        if conduct.pause_reason(&target).is_none() {
+                    Err(DeliveryError::Gone(reason)) => {
+                        if state.pause_reason(&target).is_none() {
                             tracing::warn!(
                                 name = target.name,
-                                why,
+                                why = reason,
                                 "a notification target refuses all events; set it again to resume"
                             );
                         }
-                        conduct.pause(&target, &why, None);
-                        why
+                        state.pause(&target, &reason, None);
+                        reason
                     }
                 };
                 return PageResult { clocks, problem };
@@ -280,10 +280,10 @@ impl NotificationSender {
             PageResult { clocks, problem: String::new() }
         });
         let all = stream::iter(in_order).buffer_unordered(SENDS_PER_PAGE_MAX);
-        all.fold(PageResult { clocks: Vec::new(), problem: String::new() }, async |mut all, one| {
-            all.clocks.extend(one.clocks);
+        all.fold(PageResult { clocks: Vec::new(), problem: String::new() }, async |mut all, result| {
+            all.clocks.extend(result.clocks);
             if all.problem.is_empty() {
-                all.problem = one.problem;
+                all.problem = result.problem;
             }
             all
         })
@@ -291,8 +291,8 @@ impl NotificationSender {
     }
 
     fn target_state(&self, target: &str) -> Arc<TargetState> {
-        let new = || Arc::new(TargetState { turns: Semaphore::new(SENDS_PER_TARGET_MAX), rest: Mutex::default() });
-        self.conducts.lock().entry(target.to_owned()).or_insert_with(new).clone()
+        let new = || Arc::new(TargetState { permits: Semaphore::new(SENDS_PER_TARGET_MAX), pause: Mutex::default() });
+        self.targets.lock().entry(target.to_owned()).or_insert_with(new).clone()
     }
 
     async fn commit_page_result(
@@ -315,8 +315,8 @@ fn notified_keys(view: &dyn MetadataView) -> Result<Vec<(UserId, RangeRecord)>> 
 fn counts_in(view: &dyn MetadataView, keys: RangeRecord) -> Result<Vec<(OwnerKey, String, EventCounts)>> {
     let mut all = Vec::new();
     for owner in spread::keys_in(view, keys)? {
-        let of_key = notification::query::event_counts(view, owner)?;
-        all.extend(of_key.into_iter().map(|(target, counts)| (owner, target, counts)));
+        let key_counts = notification::query::event_counts(view, owner)?;
+        all.extend(key_counts.into_iter().map(|(target, counts)| (owner, target, counts)));
     }
     Ok(all)
 }
@@ -324,20 +324,20 @@ fn counts_in(view: &dyn MetadataView, keys: RangeRecord) -> Result<Vec<(OwnerKey
 impl TargetState {
     /// Returns why the target is paused, or `None` if it is not.
     fn pause_reason(&self, target: &Arc<NotificationTargetRecord>) -> Option<String> {
-        let mut rest = self.rest.lock();
+        let mut pause = self.pause.lock();
         let is_over =
-            |rest: &mut TargetPause| rest.target != *target || rest.end.is_some_and(|end| Instant::now() >= end);
-        drop(rest.take_if(is_over));
-        rest.as_ref().map(|rest| rest.why.clone())
+            |pause: &mut TargetPause| pause.target != *target || pause.until.is_some_and(|end| Instant::now() >= end);
+        drop(pause.take_if(is_over));
+        pause.as_ref().map(|pause| pause.reason.clone())
     }
 
-    fn pause(&self, target: &Arc<NotificationTargetRecord>, why: &str, time: Option<Duration>) {
-        let end = time.map(|time| Instant::now() + time);
-        *self.rest.lock() = Some(TargetPause { why: why.to_owned(), end, target: target.clone() });
+    fn pause(&self, target: &Arc<NotificationTargetRecord>, reason: &str, time: Option<Duration>) {
+        let until = time.map(|time| Instant::now() + time);
+        *self.pause.lock() = Some(TargetPause { reason: reason.to_owned(), until, target: target.clone() });
     }
 
     fn pause_remaining(&self) -> Duration {
-        let end = self.rest.lock().as_ref().and_then(|rest| rest.end);
+        let end = self.pause.lock().as_ref().and_then(|pause| pause.until);
         end.map(|end| end.saturating_duration_since(Instant::now())).unwrap_or_default()
     }
 }

@@ -2,7 +2,7 @@
 //! limit, meaning of a failure), and its transports. What a method does is in its handler's module, and the system
 //! group knows who is a member.
 //!
-//! Transports: `Mesh` uses the connections of a real node. `Neighbours` calls nodes of the same process without the
+//! Transports: `Mesh` uses the connections of a real node. `InProcessTransport` calls nodes of the same process without the
 //! network. `memory` loses, delays and cuts off messages as a test demands.
 
 mod address_book;
@@ -38,7 +38,7 @@ pub use handler::{Class, Method};
 pub use health::PeerError;
 pub use limits::{LogThrottle, PeerLimits};
 pub use mesh::{Mesh, MeshOptions};
-pub use neighbours::Neighbours;
+pub use neighbours::InProcessTransport;
 pub use neighbours::NoPeers;
 pub use server::LocalNodes;
 pub use slow_disks::SlowDisks;

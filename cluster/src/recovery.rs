@@ -27,8 +27,8 @@ pub async fn apply(plan: &Plan, node: NodeId, engine: &StorageEngine) -> Result<
     let mut done = Vec::new();
     for takeover in plan.takeovers.iter().filter(|takeover| takeover.node == node.0) {
         let group = GroupId(takeover.group);
-        let taken = StoredReplica::take_over(engine, group, node, takeover.end, takeover.term).await?;
-        done.push((group, taken == TakeOver::Done));
+        let result = StoredReplica::take_over(engine, group, node, takeover.end, takeover.term).await?;
+        done.push((group, result == TakeOver::Done));
     }
     Ok(done)
 }

@@ -50,10 +50,10 @@ use crate::testing;
 /// cluster. `make soak` runs more.
 const SEEDS: u64 = 80;
 const CLIENTS: u32 = 4;
-const TROUBLE: Duration = Duration::from_secs(25);
+const FAULT_TIME: Duration = Duration::from_secs(25);
 /// These seeds inject faults for a shorter time than the others, so that more scenarios fit into a run.
 const BRIEF_SEEDS: RangeInclusive<u64> = 41..=200;
-const BRIEF_TROUBLE: Duration = Duration::from_secs(8);
+const BRIEF_FAULT_TIME: Duration = Duration::from_secs(8);
 /// After a node is lost, everything must be readable again within this time.
 const LOSS_NOTICED_WITHIN: Duration = Duration::from_secs(30);
 /// Number of events before a failure that are printed.
@@ -77,12 +77,12 @@ struct Scenario {
     /// The operator drains and removes nodes until the cluster refuses to let another one leave.
     shrinks: bool,
     /// The owners of a group are the spread buckets of one user with a quota, so that splits fall between them.
-    spreads: bool,
+    has_spread_buckets: bool,
     disk_faults: Option<DiskFaults>,
     accident: Option<Accident>,
     code: Code,
     allowed: AllowedFaults,
-    trouble: Duration,
+    fault_time: Duration,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -95,7 +95,7 @@ enum Accident {
 
 impl Scenario {
     fn from_seed(seed: u64) -> Self {
-        let trouble = if BRIEF_SEEDS.contains(&seed) { BRIEF_TROUBLE } else { TROUBLE };
+        let fault_time = if BRIEF_SEEDS.contains(&seed) { BRIEF_FAULT_TIME } else { FAULT_TIME };
         // Runs that shrink the cluster take six times as long as other runs, so they are rare.
         let shrinks = seed % 23 == 7;
         let nodes = if shrinks { [8, 6][(seed / 23 % 2) as usize] } else { [3, 3, 4, 6][(seed % 4) as usize] };
@@ -107,18 +107,18 @@ impl Scenario {
             groups,
             is_one_host,
             shrinks,
-            spreads: seed % 7 >= 5,
+            has_spread_buckets: seed % 7 >= 5,
             disk_faults: None,
             accident: None,
             code: Code::Auto,
             allowed,
-            trouble,
+            fault_time,
         };
         let with = |accident: Accident, allowed, sizes: [(u64, bool); 5]| {
             let (nodes, is_one_host) = sizes[(seed / 40 % 5) as usize];
             // The run with full disks measures space, which moving groups would change.
-            let spreads = plain.spreads && accident != Accident::FullDisks;
-            Self { nodes, is_one_host, spreads, accident: Some(accident), allowed, ..plain }
+            let has_spread_buckets = plain.has_spread_buckets && accident != Accident::FullDisks;
+            Self { nodes, is_one_host, has_spread_buckets, accident: Some(accident), allowed, ..plain }
         };
         let splits = AllowedFaults { groups: true, ..AllowedFaults::NOTHING };
         match seed % 40 {
@@ -153,7 +153,7 @@ impl Scenario {
             DiskFaults::One => AllowedFaults { members: false, ..allowed },
             DiskFaults::Two => splits,
         };
-        Self { nodes, is_one_host, code, disk_faults: Some(disk_faults), allowed, trouble: TROUBLE, ..plain }
+        Self { nodes, is_one_host, code, disk_faults: Some(disk_faults), allowed, fault_time: FAULT_TIME, ..plain }
     }
 }
 
@@ -175,11 +175,11 @@ async fn simulate(seed: u64, scenario: Scenario, shown: &Mutex<Option<World>>) -
     let world = World::bootstrap(seed, scenario).await;
     *shown.lock() = Some(world.clone());
     let records = Records::new();
-    let life = run_scenario(seed, scenario, &world, &records);
+    let scenario_run = run_scenario(seed, scenario, &world, &records);
     tokio::select! {
         biased;
         () = invariants::watch(world.clone()) => {}
-        () = life => {}
+        () = scenario_run => {}
     }
     let history = records.history();
     if let Err(violation) = checker::check(&history) {
@@ -208,8 +208,8 @@ async fn run_scenario(seed: u64, scenario: Scenario, world: &World, records: &Ar
             .await;
     }
     let shrinking = scenario.shrinks.then(|| tokio::spawn(shrink(world.clone())));
-    let trouble = async {
-        let faults = inject_faults(world.clone(), scenario.allowed, scenario.trouble);
+    let inject = async {
+        let faults = inject_faults(world.clone(), scenario.allowed, scenario.fault_time);
         match scenario.accident {
             Some(Accident::Losses) => {
                 futures::join!(losses::grow_and_lose(world, scenario, client(CLIENTS + 1)), faults);
@@ -228,8 +228,8 @@ async fn run_scenario(seed: u64, scenario: Scenario, world: &World, records: &Ar
         world.heal().await;
     };
     match scenario.disk_faults {
-        Some(faults) => failing_disks::during(world, faults, trouble).await,
-        None => trouble.await,
+        Some(faults) => failing_disks::during(world, faults, inject).await,
+        None => inject.await,
     }
     if let Some(shrinking) = shrinking {
         resume_if_panicked(shrinking.await);
@@ -267,9 +267,9 @@ async fn run_scenario(seed: u64, scenario: Scenario, world: &World, records: &Ar
 }
 
 /// Resumes the panic of a task, so that a failed check in the task fails the simulation.
-fn resume_if_panicked(ended: std::result::Result<(), JoinError>) {
-    match ended {
-        Err(ended) if ended.is_panic() => resume_unwind(ended.into_panic()),
+fn resume_if_panicked(result: std::result::Result<(), JoinError>) {
+    match result {
+        Err(result) if result.is_panic() => resume_unwind(result.into_panic()),
         _ => {}
     }
 }
@@ -282,9 +282,9 @@ fn run_in_subprocess(seed: u64) -> String {
         .args(["--exact", "simulation::one_run", "--nocapture", "--test-threads=1"])
         .env(SEED_OF_ONE_RUN, seed.to_string());
     let output = command.output().expect("starts");
-    let [said, failed] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
-    assert!(output.status.success(), "{failed}{said}\nfailed with ONGGI_TEST_SEED={seed}");
-    said.lines().find(|line| line.starts_with("Ending")).expect("an ending").to_owned()
+    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
+    assert!(output.status.success(), "{stderr}{stdout}\nfailed with ONGGI_TEST_SEED={seed}");
+    stdout.lines().find(|line| line.starts_with("Ending")).expect("an ending").to_owned()
 }
 
 /// The entry point of the subprocess that `run_in_subprocess` starts. It does nothing in an ordinary test run.
@@ -307,7 +307,13 @@ fn the_same_seed_ends_in_the_same_way() {
 fn without_trouble_everything_is_answered() {
     let ending = run(
         1,
-        Scenario { nodes: 3, groups: 2, allowed: AllowedFaults::NOTHING, trouble: TROUBLE, ..Scenario::from_seed(1) },
+        Scenario {
+            nodes: 3,
+            groups: 2,
+            allowed: AllowedFaults::NOTHING,
+            fault_time: FAULT_TIME,
+            ..Scenario::from_seed(1)
+        },
     );
     assert!(ending.operations > 100, "{}", ending.operations);
     assert!(!ending.events.iter().any(|event| event.contains("Unknown")), "{:#?}", ending.events);

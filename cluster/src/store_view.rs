@@ -46,9 +46,9 @@ impl StoreView {
         let Some(owners) = self.owners else { return Ok(()) };
         let all = OwnerSpace::everyone();
         let own = OwnerSpace::owners_between(owners.first, owners.last);
-        let is_of_owners = range.start < all.bounds().end && range.end > all.bounds().start;
+        let touches_owner_keys = range.start < all.bounds().end && range.end > all.bounds().start;
         let is_inside = own.bounds().start <= range.start && range.end <= own.bounds().end;
-        if is_of_owners && !is_inside { Err(owner_elsewhere_error()) } else { Ok(()) }
+        if touches_owner_keys && !is_inside { Err(owner_elsewhere_error()) } else { Ok(()) }
     }
 
     fn only_in_memory(&mut self, only: bool) {

@@ -40,7 +40,7 @@ pub fn node_record(node: NodeId) -> NodeRecord {
 /// Time limit for operations that take milliseconds, so that tests also pass on a busy machine.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of attempts to copy a directory while it changes.
-const KILLS_MAX: usize = 100;
+const COPY_ATTEMPTS_MAX: usize = 100;
 
 /// A data directory; the engine on it can be opened again after it was closed.
 pub struct TestEngine {
@@ -85,7 +85,7 @@ impl TestEngine {
     /// Returns a copy of the files as they are, without data that is only in memory, like a kill of the process would
     /// leave them at this moment.
     pub fn killed(&self) -> Self {
-        for _ in 0..KILLS_MAX {
+        for _ in 0..COPY_ATTEMPTS_MAX {
             let copy = Self::new();
             if copy_directory(self.directory.path(), copy.directory.path()) {
                 return copy;
@@ -130,10 +130,10 @@ pub fn simulate<T: Send>(seed: u64, work: impl AsyncFnOnce() -> T + Send) -> T {
 }
 
 /// Waits until `condition` returns true. Panics after `WAIT_MAX`.
-pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+pub async fn until(description: &str, mut condition: impl AsyncFnMut() -> bool) {
     let deadline = Instant::now() + WAIT_MAX;
-    while !holds().await {
-        assert!(Instant::now() < deadline, "timed out while waiting for: {what}");
+    while !condition().await {
+        assert!(Instant::now() < deadline, "timed out while waiting for: {description}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -150,8 +150,8 @@ fn copy_directory(from: &Path, to: &Path) -> bool {
         let target = to.join(path.file_name().expect("name"));
         if path.is_dir() { copy_directory(path, &target) } else { std::fs::copy(path, &target).is_ok() }
     });
-    let still_there = list(from);
-    copied && listed.iter().all(|entry| still_there.contains(entry))
+    let listed_after = list(from);
+    copied && listed.iter().all(|entry| listed_after.contains(entry))
 }
 
 /// Lists the files in a directory, with the size for manifests and 0 for other files. A manifest that grows spoils the

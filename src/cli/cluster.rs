@@ -57,12 +57,12 @@ pub async fn run(client: &AdminClient, command: ClusterCommand, json: bool) -> R
         },
         ClusterCommand::Rebalance { wait } => {
             let mut moves = status(client).await?.moves;
-            let mut track = ProgressTracker::default();
+            let mut tracker = ProgressTracker::default();
             let mut line = Line::default();
             while wait && moves.groups_left + moves.volumes_left > 0 {
                 line.show(format!(
                     "{}  {} left",
-                    track.bar(moves.groups_left, moves.bytes_left),
+                    tracker.bar(moves.groups_left, moves.bytes_left),
                     progress::left(&moves)
                 ));
                 tokio::time::sleep(POLL_INTERVAL).await;
@@ -88,30 +88,30 @@ fn print_status(status: &ClusterStatus) {
     let members = status.nodes.iter().filter(|node| node.state != "removed").count();
     let unavailable: Vec<_> =
         status.groups.iter().filter(|group| !group.available).map(|group| group.id.to_string()).collect();
-    let lacking = status.groups.iter().filter(|group| group.up < group.voters.len() as u64).count();
+    let degraded = status.groups.iter().filter(|group| group.up < group.voters.len() as u64).count();
     println!("cluster   {}", status.name);
     status.problems.iter().for_each(|problem| println!("problem   {problem}"));
     if status.outdated {
         println!("          outdated: this is the last state that the responding machine knew");
     }
     println!("disks     {members}, {up} up");
-    println!("groups    {}, {lacking} with a copy on a disk that is down", status.groups.len());
+    println!("groups    {}, {degraded} with a copy on a disk that is down", status.groups.len());
     if !unavailable.is_empty() {
         println!("          unavailable, because they have no majority: {}", unavailable.join(", "));
     }
     println!("moving    {}", progress::left(&status.moves));
-    let on_their_way = status.groups.iter().filter(|group| group.moving);
+    let moving_groups = status.groups.iter().filter(|group| group.moving);
     let copies: Vec<_> =
-        on_their_way.flat_map(|group| group.copies.iter().map(|copy| progress::copy(group.id, copy))).collect();
+        moving_groups.flat_map(|group| group.copies.iter().map(|copy| progress::copy(group.id, copy))).collect();
     copies.iter().take(COPIES_SHOWN_MAX).for_each(|copy| println!("          {copy}"));
     if copies.len() > COPIES_SHOWN_MAX {
         println!("          and {} more", copies.len() - COPIES_SHOWN_MAX);
     }
     let is_wrong = |ms: &i64| ms.unsigned_abs() > CLOCK_AHEAD_MS_MAX;
     for (node, ms) in status.nodes.iter().filter_map(|node| Some((node.id, node.clock_ahead_ms.filter(is_wrong)?))) {
-        let which_way = if ms > 0 { "ahead of" } else { "behind" };
+        let direction = if ms > 0 { "ahead of" } else { "behind" };
         println!(
-            "clocks    the machine of disk {node} is {} s {which_way} the responding machine",
+            "clocks    the machine of disk {node} is {} s {direction} the responding machine",
             ms.unsigned_abs() / 1000
         );
     }

@@ -68,8 +68,8 @@ fn print_groups(groups: OwnersGroups, json: bool) -> Result<()> {
         return output::print_json(&groups);
     }
     let rows: Vec<_> = groups.groups.iter().map(row).collect();
-    let heads = ["GROUP", "FROM", "TO", "DISKS", "LEADER", "USERS", "OBJECTS", "BYTES", "OPS/MIN", "SPREAD BUCKETS"];
-    print!("{}", output::table(&heads, &rows));
+    let headings = ["GROUP", "FROM", "TO", "DISKS", "LEADER", "USERS", "OBJECTS", "BYTES", "OPS/MIN", "SPREAD BUCKETS"];
+    print!("{}", output::table(&headings, &rows));
     Ok(())
 }
 

@@ -33,8 +33,8 @@ pub async fn run(client: &AdminClient, command: LdapCommand, json: bool) -> Resu
     }
 }
 
-async fn link(client: &AdminClient, asked: LinkLdap, json: bool) -> Result<()> {
-    let person: LdapPerson = client.post("/ldap/link", &asked).await?;
+async fn link(client: &AdminClient, request: LinkLdap, json: bool) -> Result<()> {
+    let person: LdapPerson = client.post("/ldap/link", &request).await?;
     if json {
         return output::print_json(&person);
     }

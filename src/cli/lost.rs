@@ -82,8 +82,8 @@ async fn collect_for_user(client: &AdminClient, user: u64, lost: &mut Vec<LostIt
 }
 
 fn row(item: &LostItem) -> Vec<String> {
-    let what = item.version.as_ref().map_or(item.kind.clone(), |version| format!("version {version}"));
+    let kind = item.version.as_ref().map_or(item.kind.clone(), |version| format!("version {version}"));
     // Object names must not be able to control the terminal.
     let name = item.name.replace(char::is_control, "\u{fffd}");
-    vec![item.user.clone(), item.bucket.clone(), what, output::bytes(item.bytes), name]
+    vec![item.user.clone(), item.bucket.clone(), kind, output::bytes(item.bytes), name]
 }

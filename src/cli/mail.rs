@@ -83,16 +83,16 @@ pub async fn run(client: &AdminClient, endpoint: &str, command: MailCommand, jso
         }
         MailCommand::Address { name, address } => {
             let path = format!("/users/{}/mail", segment(&name));
-            let now: MailRecipient = match address {
+            let addressee: MailRecipient = match address {
                 Some(address) => {
                     client.post(&path, &Addressee { address: (address != "none").then_some(address) }).await?
                 }
                 None => client.get(&path).await?,
             };
             if json {
-                return output::print_json(&now);
+                return output::print_json(&addressee);
             }
-            println!("{}", now.address.as_deref().unwrap_or(pick("none", "없음")));
+            println!("{}", addressee.address.as_deref().unwrap_or(pick("none", "없음")));
             Ok(())
         }
     }

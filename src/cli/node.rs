@@ -64,7 +64,7 @@ pub async fn run(client: &AdminClient, command: NodeCommand, json: bool) -> Resu
         NodeCommand::Drain { id, host, wait, cancel } => {
             let state = if cancel { "active" } else { "draining" };
             let first = set_state(client, id, state, host).await?;
-            let mut track = ProgressTracker::default();
+            let mut tracker = ProgressTracker::default();
             let mut line = Line::default();
             loop {
                 let ClusterStatus { mut nodes, moves, .. } = client.get("/cluster").await?;
@@ -74,7 +74,7 @@ pub async fn run(client: &AdminClient, command: NodeCommand, json: bool) -> Resu
                     line.end();
                     return print_nodes(nodes, json);
                 }
-                line.show(format!("disk {id}  {}", left.text(&mut track)));
+                line.show(format!("disk {id}  {}", left.text(&mut tracker)));
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
@@ -110,8 +110,8 @@ impl RemainingData {
         Self { groups, moves: Moves { groups_left: groups, volumes_left, bytes_left, ..moves.clone() } }
     }
 
-    fn text(&self, track: &mut ProgressTracker) -> String {
-        format!("{}  {} left", track.bar(self.groups, self.moves.bytes_left), progress::left(&self.moves))
+    fn text(&self, tracker: &mut ProgressTracker) -> String {
+        format!("{}  {} left", tracker.bar(self.groups, self.moves.bytes_left), progress::left(&self.moves))
     }
 }
 

@@ -130,26 +130,26 @@ pub async fn replay(client: &AdminClient, bucket: &str, region: Option<String>, 
 /// Compares a bucket with its destinations and changes nothing. Returns an error if they differ.
 pub async fn verify(client: &AdminClient, bucket: &str, region: Option<String>, json: bool) -> Result<()> {
     let Outboxes { outboxes, .. } = client.get("/outboxes").await?;
-    let is_asked =
+    let is_selected =
         |outbox: &&Outbox| outbox.bucket == bucket && region.as_ref().is_none_or(|region| *region == outbox.region);
-    let mut asked: Vec<_> = outboxes.iter().filter(is_asked).collect();
+    let mut selected: Vec<_> = outboxes.iter().filter(is_selected).collect();
     // The server lists rules with the same destination next to each other.
-    asked.dedup_by_key(|outbox| destination_label(outbox));
-    if asked.is_empty() {
+    selected.dedup_by_key(|outbox| destination_label(outbox));
+    if selected.is_empty() {
         bail!("no replication rule of {bucket} matches; run `onggi admin region status` to see all rules");
     }
     let mut line = Line::default();
     let mut verified = Vec::new();
-    for outbox in asked {
+    for outbox in selected {
         verified.push((destination_label(outbox), compare(client, outbox, &mut line).await?));
     }
     line.end();
     if json {
-        let of = |(to, compared): &(String, ComparedOutbox)| {
+        let to_json = |(to, compared): &(String, ComparedOutbox)| {
             let ComparedOutbox { versions_seen: seen, missing, extra, different, .. } = compared;
             json!({ "to": to, "versions_seen": seen, "missing": missing, "extra": extra, "different": different })
         };
-        output::print_json(&verified.iter().map(of).collect::<Vec<_>>())?;
+        output::print_json(&verified.iter().map(to_json).collect::<Vec<_>>())?;
     } else {
         verified.iter().for_each(|(to, compared)| print_compared(to, compared));
     }
@@ -193,7 +193,7 @@ async fn compare(client: &AdminClient, outbox: &Outbox, line: &mut Line) -> Resu
 fn differences(compared: &ComparedOutbox) -> impl Iterator<Item = (&ObjectVersion, &'static str)> {
     let ComparedOutbox { missing, extra, different, .. } = compared;
     let all = [(missing, "missing there"), (extra, "only there"), (different, "different there")];
-    all.into_iter().flat_map(|(versions, what)| versions.iter().map(move |version| (version, what)))
+    all.into_iter().flat_map(|(versions, difference)| versions.iter().map(move |version| (version, difference)))
 }
 
 fn print_compared(to: &str, compared: &ComparedOutbox) {
@@ -205,8 +205,9 @@ fn print_compared(to: &str, compared: &ComparedOutbox) {
         extra.len(),
         different.len()
     );
-    let row =
-        |(version, what): (&ObjectVersion, &str)| vec![version.key.clone(), version.version_id.clone(), what.into()];
+    let row = |(version, difference): (&ObjectVersion, &str)| {
+        vec![version.key.clone(), version.version_id.clone(), difference.into()]
+    };
     let rows: Vec<_> = differences(compared).map(row).collect();
     if !rows.is_empty() {
         print!("{}", output::table(&["KEY", "VERSION", "STATE"], &rows));

@@ -33,8 +33,8 @@ pub struct Whom {
 pub async fn run(client: &AdminClient, command: FactorCommand, json: bool) -> Result<()> {
     match command {
         FactorCommand::List => print_factors(&client.get::<SecondFactors>("/second-factor").await?, json),
-        FactorCommand::Require(whom) => require(client, whom, true, json).await,
-        FactorCommand::Waive(whom) => require(client, whom, false, json).await,
+        FactorCommand::Require(scope) => require(client, scope, true, json).await,
+        FactorCommand::Waive(scope) => require(client, scope, false, json).await,
         FactorCommand::Reset { name } => {
             client.delete(&factor_path(&name)).await?;
             output::done(
@@ -45,8 +45,8 @@ pub async fn run(client: &AdminClient, command: FactorCommand, json: bool) -> Re
     }
 }
 
-async fn require(client: &AdminClient, whom: Whom, required: bool, json: bool) -> Result<()> {
-    let (path, who) = match whom {
+async fn require(client: &AdminClient, scope: Whom, required: bool, json: bool) -> Result<()> {
+    let (path, who) = match scope {
         Whom { name: Some(name), all: false } => (factor_path(&name), say!("user {name}", "{name} 사용자")),
         _ => ("/second-factor".to_owned(), pick("everybody", "모든 사용자").to_owned()),
     };

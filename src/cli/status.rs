@@ -54,10 +54,14 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
     }
     status.warnings.iter().for_each(|warning| println!("warning   {warning}"));
     // Only these alarms are printed here, because the lines above and below already show the others.
-    let is_new = |name: &str| {
-        ["OnggiCertificate", "OnggiRequests", "OnggiAudit", "OnggiMail"].iter().any(|new| name.starts_with(new))
+    let is_not_shown_elsewhere = |name: &str| {
+        ["OnggiCertificate", "OnggiRequests", "OnggiAudit", "OnggiMail"].iter().any(|prefix| name.starts_with(prefix))
     };
-    status.alarms.iter().filter(|alarm| is_new(&alarm.name)).for_each(|alarm| println!("warning   {}", alarm.text));
+    status
+        .alarms
+        .iter()
+        .filter(|alarm| is_not_shown_elsewhere(&alarm.name))
+        .for_each(|alarm| println!("warning   {}", alarm.text));
     if status.drives.len() > 1 || !status.failures.is_empty() {
         println!();
         print!("{}", disks(&status.drives));

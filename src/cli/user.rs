@@ -139,9 +139,9 @@ async fn hand_over(client: &AdminClient, name: &str, to: String, json: bool) -> 
     let path = format!("/users/{}/handover", segment(name));
     let request = HandOver { to };
     loop {
-        let now: Handover = client.post(&path, &request).await?;
-        if let Some(problem) = now.problem {
-            let problem = language::current().refusal("", &now.problem_detail.unwrap_or_else(|| problem.into()));
+        let handover: Handover = client.post(&path, &request).await?;
+        if let Some(problem) = handover.problem {
+            let problem = language::current().refusal("", &handover.problem_detail.unwrap_or_else(|| problem.into()));
             bail!(say!(
                 "{problem}; user {name} is disabled, but nothing was deleted. Run the same command again to continue, or \
                  `onggi admin user enable` to cancel",
@@ -149,9 +149,9 @@ async fn hand_over(client: &AdminClient, name: &str, to: String, json: bool) -> 
                  다시 실행하고, 취소하려면 `onggi admin user enable`을 실행하세요"
             ));
         }
-        if now.done {
+        if handover.done {
             let to = &request.to;
-            let folder = &now.folder;
+            let folder = &handover.folder;
             return output::done(
                 json,
                 &say!(
@@ -166,10 +166,10 @@ async fn hand_over(client: &AdminClient, name: &str, to: String, json: bool) -> 
                 say!(
                     "copied {} of {}, {} of {}",
                     "{1} 중 {0}개, {3} 중 {2} 복사함",
-                    now.files_done,
-                    output::files(now.files),
-                    output::bytes(now.bytes_done),
-                    output::bytes(now.bytes)
+                    handover.files_done,
+                    output::files(handover.files),
+                    output::bytes(handover.bytes_done),
+                    output::bytes(handover.bytes)
                 )
             );
         }

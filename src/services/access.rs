@@ -61,21 +61,21 @@ pub struct ObjectGrant {
 /// Which ACL decides about an action, and the permission that it needs there ("Mapping of ACL permissions and access
 /// policy permissions", Amazon S3 User Guide). A policy can allow all actions, ACLs only these.
 enum AclRequirement {
-    OfBucket(Permission),
-    OfObject(Permission),
+    Bucket(Permission),
+    Object(Permission),
 }
 
 fn acl_requirement(action: Action) -> Option<AclRequirement> {
     Some(match action {
         Action::ListBucket | Action::ListBucketVersions | Action::ListBucketMultipartUploads => {
-            AclRequirement::OfBucket(Permission::Read)
+            AclRequirement::Bucket(Permission::Read)
         }
-        Action::PutObject => AclRequirement::OfBucket(Permission::Write),
-        Action::GetBucketAcl => AclRequirement::OfBucket(Permission::ReadAcp),
-        Action::PutBucketAcl => AclRequirement::OfBucket(Permission::WriteAcp),
-        Action::GetObject | Action::GetObjectVersion => AclRequirement::OfObject(Permission::Read),
-        Action::GetObjectAcl | Action::GetObjectVersionAcl => AclRequirement::OfObject(Permission::ReadAcp),
-        Action::PutObjectAcl | Action::PutObjectVersionAcl => AclRequirement::OfObject(Permission::WriteAcp),
+        Action::PutObject => AclRequirement::Bucket(Permission::Write),
+        Action::GetBucketAcl => AclRequirement::Bucket(Permission::ReadAcp),
+        Action::PutBucketAcl => AclRequirement::Bucket(Permission::WriteAcp),
+        Action::GetObject | Action::GetObjectVersion => AclRequirement::Object(Permission::Read),
+        Action::GetObjectAcl | Action::GetObjectVersionAcl => AclRequirement::Object(Permission::ReadAcp),
+        Action::PutObjectAcl | Action::PutObjectVersionAcl => AclRequirement::Object(Permission::WriteAcp),
         _ => return None,
     })
 }
@@ -127,34 +127,34 @@ impl BucketAccess {
     }
 
     /// Decides about a request, in the order of Amazon S3.
-    pub fn decide(&self, asker: Requester<'_>, ask: &Access) -> Verdict {
-        let is_owner = asker.user == Some(self.owner);
+    pub fn decide(&self, requester: Requester<'_>, access: &Access) -> Verdict {
+        let is_owner = requester.user == Some(self.owner);
         // The owner can always manage the policy. Otherwise owners could lock themselves out permanently.
-        let is_of_policy =
-            matches!(ask.action, Action::GetBucketPolicy | Action::PutBucketPolicy | Action::DeleteBucketPolicy);
-        if self.denies(asker, ask) && !(is_owner && is_of_policy) {
+        let is_policy_action =
+            matches!(access.action, Action::GetBucketPolicy | Action::PutBucketPolicy | Action::DeleteBucketPolicy);
+        if self.denies(requester, access) && !(is_owner && is_policy_action) {
             return Verdict::Refused;
         }
         if is_owner {
             return Verdict::Allowed;
         }
-        if self.is_restricted() || ask.action.is_reserved() {
+        if self.is_restricted() || access.action.is_reserved() {
             return Verdict::Refused;
         }
-        if self.role_allows(asker.user, ask.action)
-            || self.policy.as_ref().is_some_and(|policy| policy.allows(asker, ask))
+        if self.role_allows(requester.user, access.action)
+            || self.policy.as_ref().is_some_and(|policy| policy.allows(requester, access))
         {
             return Verdict::Allowed;
         }
         if !self.has_acls() {
             return Verdict::Refused;
         }
-        match acl_requirement(ask.action) {
-            Some(AclRequirement::OfObject(permission)) => {
-                Verdict::IfObjectAllows(self.required_grant(asker.user, permission))
+        match acl_requirement(access.action) {
+            Some(AclRequirement::Object(permission)) => {
+                Verdict::IfObjectAllows(self.required_grant(requester.user, permission))
             }
-            Some(AclRequirement::OfBucket(permission)) if self.acl_grants(asker.user, permission) => Verdict::Allowed,
-            Some(AclRequirement::OfBucket(_)) | None => Verdict::Refused,
+            Some(AclRequirement::Bucket(permission)) if self.acl_grants(requester.user, permission) => Verdict::Allowed,
+            Some(AclRequirement::Bucket(_)) | None => Verdict::Refused,
         }
     }
 
@@ -172,13 +172,16 @@ impl BucketAccess {
     }
 
     /// Returns whether the policy denies the request explicitly.
-    pub fn denies(&self, asker: Requester<'_>, ask: &Access) -> bool {
-        self.policy.as_ref().is_some_and(|policy| policy.denies(asker, ask) || policy.denies_caller(asker, ask))
+    pub fn denies(&self, requester: Requester<'_>, access: &Access) -> bool {
+        self.policy
+            .as_ref()
+            .is_some_and(|policy| policy.denies(requester, access) || policy.denies_caller(requester, access))
     }
 
     /// Returns whether the policy allows the access to an IAM user or role of the bucket's own account.
-    pub fn allows_own_identity(&self, asker: Requester<'_>, ask: &Access) -> bool {
-        asker.user == Some(self.owner) && self.policy.as_ref().is_some_and(|policy| policy.allows_identity(asker, ask))
+    pub fn allows_own_identity(&self, requester: Requester<'_>, access: &Access) -> bool {
+        requester.user == Some(self.owner)
+            && self.policy.as_ref().is_some_and(|policy| policy.allows_identity(requester, access))
     }
 
     pub fn needs_object_tags(&self) -> bool {
@@ -204,11 +207,11 @@ impl BucketAccess {
 
     /// Returns whether somebody who writes an object may also open it to others. A policy that only allows
     /// `s3:PutObject` does not let restricted callers publish anything.
-    pub fn may_set_acl_on_write(&self, asker: Requester<'_>, write: &Access) -> bool {
-        match self.decide(asker, &write.with_action(Action::PutObjectAcl)) {
+    pub fn may_set_acl_on_write(&self, requester: Requester<'_>, write: &Access) -> bool {
+        match self.decide(requester, &write.with_action(Action::PutObjectAcl)) {
             Verdict::Allowed => true,
             Verdict::Refused => false,
-            Verdict::IfObjectAllows(_) => self.acl_grants(asker.user, Permission::Write),
+            Verdict::IfObjectAllows(_) => self.acl_grants(requester.user, Permission::Write),
         }
     }
 
@@ -234,8 +237,8 @@ impl ObjectGrant {
     /// Returns whether `acl` grants the permission. `None` means the private ACL of the bucket's owner.
     pub(super) fn is_granted_by(self, acl: Option<&Acl>) -> bool {
         let Some(acl) = acl else { return false };
-        let is_of_list = matches!(self.permission, Permission::ReadAcp | Permission::WriteAcp);
-        let is_given = |grant: &Grant| {
+        let is_acl_permission = matches!(self.permission, Permission::ReadAcp | Permission::WriteAcp);
+        let is_granted = |grant: &Grant| {
             let is_enough = grant.permission == Permission::FullControl || grant.permission == self.permission;
             is_enough
                 && match grant.grantee {
@@ -245,7 +248,7 @@ impl ObjectGrant {
                     Grantee::LogDelivery => false,
                 }
         };
-        (is_of_list && self.user == Some(acl.owner)) || acl.grants.iter().any(is_given)
+        (is_acl_permission && self.user == Some(acl.owner)) || acl.grants.iter().any(is_granted)
     }
 }
 
@@ -338,43 +341,43 @@ impl BucketAccess {
     }
 
     /// Validates a requested bucket ACL and returns the ACL to store. `None` means private.
-    pub fn acl_of_bucket(&self, asked: &RequestedAcl) -> Result<Option<Acl>, AclFault> {
-        self.validate_acl(self.owner, asked)
+    pub fn acl_of_bucket(&self, requested: &RequestedAcl) -> Result<Option<Acl>, AclFault> {
+        self.validate_acl(self.owner, requested)
     }
 
     /// Returns the ACL to store for a new object. `writer` is `None` if the request is anonymous; the object then
     /// belongs to the owner of the bucket.
-    pub fn acl_of_new_object(&self, writer: Option<UserId>, asked: &RequestedAcl) -> Result<Option<Acl>, AclFault> {
-        let is_given_away = match self.ownership {
+    pub fn acl_of_new_object(&self, writer: Option<UserId>, requested: &RequestedAcl) -> Result<Option<Acl>, AclFault> {
+        let belongs_to_bucket_owner = match self.ownership {
             Ownership::BucketOwnerEnforced => true,
             Ownership::ObjectWriter => false,
             Ownership::Unset | Ownership::BucketOwnerPreferred => {
-                *asked == RequestedAcl::Canned(CannedAcl::BucketOwnerFullControl)
+                *requested == RequestedAcl::Canned(CannedAcl::BucketOwnerFullControl)
             }
         };
-        let acl_owner = if is_given_away { self.owner } else { writer.unwrap_or(self.owner) };
-        self.validate_acl(acl_owner, asked)
+        let acl_owner = if belongs_to_bucket_owner { self.owner } else { writer.unwrap_or(self.owner) };
+        self.validate_acl(acl_owner, requested)
     }
 
     /// Returns the new ACL to store for an existing object. The object's owner stays the same.
-    pub fn acl_of_object(&self, existing: Option<&Acl>, asked: &RequestedAcl) -> Result<Option<Acl>, AclFault> {
-        self.validate_acl(existing.map_or(self.owner, |acl| acl.owner), asked)
+    pub fn acl_of_object(&self, existing: Option<&Acl>, requested: &RequestedAcl) -> Result<Option<Acl>, AclFault> {
+        self.validate_acl(existing.map_or(self.owner, |acl| acl.owner), requested)
     }
 
-    fn validate_acl(&self, owner: UserId, asked: &RequestedAcl) -> Result<Option<Acl>, AclFault> {
+    fn validate_acl(&self, owner: UserId, requested: &RequestedAcl) -> Result<Option<Acl>, AclFault> {
         let private = Acl::private(owner);
-        let acl = match asked {
+        let acl = match requested {
             RequestedAcl::Canned(canned) => {
                 let grants = private.grants.iter().copied().chain(canned.grants(owner, self.owner));
                 Acl { owner, grants: grants.collect() }
             }
             RequestedAcl::Grants(grants) => Acl { owner, grants: grants.clone() },
         };
-        let is_closed = match asked {
+        let is_private = match requested {
             RequestedAcl::Canned(canned) => canned.is_owners_only(),
             RequestedAcl::Grants(_) => acl == private,
         };
-        if !self.has_acls() && !is_closed {
+        if !self.has_acls() && !is_private {
             return Err(AclFault::Disabled);
         }
         if acl.grants.len() > GRANTS_MAX {

@@ -52,19 +52,19 @@ pub use grants::{AppPassword, NewAppPassword, SignedIn};
 pub use password::check_password;
 pub use sign_in::{CodeRequest, ConsoleSession, SignIn};
 
-pub const ACCESS_TOKEN_LIFE: Duration = Duration::from_secs(4 * 60 * 60);
+pub const ACCESS_TOKEN_LIFETIME: Duration = Duration::from_secs(4 * 60 * 60);
 
 /// Lifetime of a refresh token, which starts again at each use.
-const REFRESH_TOKEN_LIFE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
+const REFRESH_TOKEN_LIFETIME: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
 /// Lifetime of a browser session, which starts again at each use.
-pub const CONSOLE_LIFE: Duration = Duration::from_secs(14 * 24 * 60 * 60);
+pub const CONSOLE_SESSION_LIFETIME: Duration = Duration::from_secs(14 * 24 * 60 * 60);
 
 /// Lifetime of an authorization code that a program takes directly from the redirect.
-const CODE_LIFE: Duration = Duration::from_secs(60);
+const CODE_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Lifetime of an authorization code that a person copies by hand.
-const SHOWN_CODE_LIFE: Duration = Duration::from_secs(10 * 60);
+const SHOWN_CODE_LIFETIME: Duration = Duration::from_secs(10 * 60);
 
 /// Maximum number of concurrent updates of the last use of a grant. If one is skipped, the next request makes it.
 const TOUCHES_MAX: usize = 16;
@@ -77,8 +77,8 @@ pub struct AccountService {
     ldap: Option<LdapService>,
     failures: Arc<FailureLimiter>,
     seals: Arc<Seals>,
-    recent: Arc<ShortCache<TokenHash, Caller>>,
-    touches: Arc<Semaphore>,
+    caller_cache: Arc<ShortCache<TokenHash, Caller>>,
+    touch_permits: Arc<Semaphore>,
 }
 
 /// Records of a user in the system group.
@@ -97,8 +97,8 @@ impl AccountService {
             hasher: PasswordHasher::new(),
             ldap: None,
             failures: Arc::new(FailureLimiter::new(Instant::now())),
-            recent: Arc::default(),
-            touches: Arc::new(Semaphore::new(TOUCHES_MAX)),
+            caller_cache: Arc::default(),
+            touch_permits: Arc::new(Semaphore::new(TOUCHES_MAX)),
         }
     }
 
@@ -119,10 +119,10 @@ impl AccountService {
     async fn account_by_name(&self, name: &str) -> Result<Option<Account>> {
         let name = name.to_owned();
         let account = self.metadata.read_system(move |view| {
-            let is_roots = |key: &AccessKeyRecord| {
+            let is_root_key = |key: &AccessKeyRecord| {
                 key.enabled && key.user == UserId::ROOT && key.description == identity::ROOT_KEY
             };
-            let root = account::query::access_key(view, name.trim())?.filter(is_roots);
+            let root = account::query::access_key(view, name.trim())?.filter(is_root_key);
             let root = root.map(|key| account::query::user(view, key.user)).transpose()?.flatten();
             let Some(user) = user_name::find(view, &name)?.or(root) else { return Ok(None) };
             let password = account::query::password(view, user.id)?;
@@ -138,19 +138,19 @@ impl AccountService {
 
     /// Clears the cached callers after a change of users.
     pub(super) fn clear_caller_cache(&self) {
-        self.recent.clear();
+        self.caller_cache.clear();
     }
 
     /// Commits a change to a user's grants, and clears the cached callers so that it takes effect on this node at once.
     async fn commit(&self, user: UserId, change: OwnerChange) -> Result<Outcome> {
         let outcome = self.metadata.commit_grant(user.owner_key(), change).await;
-        self.recent.clear();
+        self.caller_cache.clear();
         outcome.map_err(map_refusal)
     }
 
     async fn commit_system(&self, change: SystemChange) -> Result<Outcome> {
         let outcome = self.metadata.commit_system(change).await;
-        self.recent.clear();
+        self.caller_cache.clear();
         outcome.map_err(map_refusal)
     }
 }

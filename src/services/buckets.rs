@@ -59,20 +59,21 @@ impl BucketService {
         Self { metadata, policies, ignores_public_acls }
     }
 
-    pub async fn create(&self, principal: &Principal, name: &BucketName, new: NewBucket) -> Result<()> {
+    pub async fn create(&self, principal: &Principal, name: &BucketName, settings: NewBucket) -> Result<()> {
         // A drive is created at its first use, and this request counts as one.
         if name.is_drive() && !drive::bucket_names(principal).contains(&name.to_string()) {
             return Err(Error::InvalidBucketName("the suffix --drive is reserved for the buckets of drives"));
         }
-        if name.is_drive() && (new.object_lock || new.ownership != Ownership::Unset || new.acl.is_some()) {
+        if name.is_drive() && (settings.object_lock || settings.ownership != Ownership::Unset || settings.acl.is_some())
+        {
             return Err(Error::Refused(Refusal::WrongBucketKind));
         }
         // These settings are committed after the bucket, which must not be left without them.
-        if new.acl.is_some() {
+        if settings.acl.is_some() {
             self.metadata.require_level(BucketSetting::Acl(None).needed_level()).await?;
         }
-        self.metadata.require_level(BucketSetting::OwnershipControls(new.ownership).needed_level()).await?;
-        self.metadata.create_bucket(principal, name, new).await?;
+        self.metadata.require_level(BucketSetting::OwnershipControls(settings.ownership).needed_level()).await?;
+        self.metadata.create_bucket(principal, name, settings).await?;
         if self.ignores_public_acls && !name.is_drive() {
             let block = PublicAccessBlock { ignore_public_acls: true, ..PublicAccessBlock::default() };
             self.set_bucket_setting(principal, name, BucketSetting::PublicAccessBlock(Some(block))).await?;
@@ -80,12 +81,12 @@ impl BucketService {
         Ok(())
     }
 
-    /// Returns the bucket if it has all settings of `new`, so that creating it again would change nothing.
+    /// Returns the bucket if it has all settings of `settings`, so that creating it again would change nothing.
     pub async fn find_with_settings(
         &self,
         principal: &Principal,
         name: &BucketName,
-        new: &NewBucket,
+        settings: &NewBucket,
     ) -> Result<Option<BucketRecord>> {
         let in_bucket = self
             .metadata
@@ -93,10 +94,10 @@ impl BucketService {
             .await?;
         let bucket = in_bucket.bucket;
         let access = in_bucket.found.unwrap_or_default();
-        let has_all = (bucket.object_lock.is_some() || !new.object_lock)
-            && (access.ownership == new.ownership || new.ownership == Ownership::Unset)
-            && (access.acl == new.acl || new.acl.is_none())
-            && (bucket.tags == new.tags || new.tags.is_empty());
+        let has_all = (bucket.object_lock.is_some() || !settings.object_lock)
+            && (access.ownership == settings.ownership || settings.ownership == Ownership::Unset)
+            && (access.acl == settings.acl || settings.acl.is_none())
+            && (bucket.tags == settings.tags || settings.tags.is_empty());
         Ok(has_all.then_some(bucket))
     }
 

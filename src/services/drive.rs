@@ -73,7 +73,7 @@ pub struct DriveService {
     content: ContentReader,
     notifier: ChangeNotifier,
     late_hashes: LateHashes,
-    places: FolderPermits,
+    folder_permits: FolderPermits,
     thumbnail_box: Arc<SecretBox>,
 }
 
@@ -82,9 +82,9 @@ impl DriveService {
         let content = ContentReader::new(metadata.clone(), data.clone());
         let notifier = ChangeNotifier::default();
         let late_hashes = LateHashes::default();
-        let places = FolderPermits::default();
+        let folder_permits = FolderPermits::default();
         let thumbnail_box = Arc::new(SecretBox::new(master_key.derived("onggi thumbnails v1")));
-        Self { metadata, data, content, notifier, late_hashes, places, thumbnail_box }
+        Self { metadata, data, content, notifier, late_hashes, folder_permits, thumbnail_box }
     }
 
     /// Reads a consistent snapshot of what the actor can access, which may be in another user's tree.
@@ -99,8 +99,8 @@ impl DriveService {
         self.check_team(&member).await?;
         let found = self
             .read_existing(actor, move |view, tree| {
-                let reach = TreeScope::for_member(view, tree, &member)?;
-                reach.map(|reach| query(view, &reach)).transpose()
+                let scope = TreeScope::for_member(view, tree, &member)?;
+                scope.map(|scope| query(view, &scope)).transpose()
             })
             .await?;
         found.flatten().ok_or(Error::Refused(Refusal::NotAMember))
@@ -161,7 +161,7 @@ impl DriveService {
                 Err(Error::Refused(Refusal::BucketNameTaken)) => {}
                 // A concurrent request created it.
                 Err(Error::Refused(Refusal::BucketOwnedByYou)) => return Ok(()),
-                made => return made,
+                result => return result,
             }
         }
         Err(Error::Refused(Refusal::BucketNameTaken))

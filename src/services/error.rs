@@ -57,10 +57,10 @@ pub enum Error {
     Disabled,
     #[error("the temporary credentials have expired")]
     SessionExpired,
-    /// The requested version is a delete marker. `named` is whether the caller requested this version, and not the
+    /// The requested version is a delete marker. `is_explicit_version` is whether the caller requested this version, and not the
     /// latest one.
     #[error("the version is a delete marker")]
-    DeleteMarker { marker: Box<VersionRecord>, named: bool },
+    DeleteMarker { marker: Box<VersionRecord>, is_explicit_version: bool },
     #[error("bucket name is not valid: {0}")]
     InvalidBucketName(&'static str),
     #[error("the key is empty")]
@@ -84,10 +84,10 @@ pub enum Error {
     Name(#[from] NameRule),
     #[error(transparent)]
     DriveText(#[from] TextTooLong),
-    /// Too many folders are being downloaded. `of_user` is true if the limit of the caller's own drive was reached, and
+    /// Too many folders are being downloaded. `is_per_drive_limit` is true if the limit of the caller's own drive was reached, and
     /// false for the limit of all drives.
     #[error("too many folders are being downloaded: try again when a download has finished")]
-    TooManyArchives { of_user: bool },
+    TooManyArchives { is_per_drive_limit: bool },
     #[error(transparent)]
     CustomerKey(#[from] CustomerKeyFault),
     /// A fault of a named key. It is never `KeyFault::Failed`, which becomes a cluster error.
@@ -98,7 +98,7 @@ pub enum Error {
          `{}`, which needs the key; leave the key disabled until all its locks have ended",
         .0.version_id, .0.key, .0.bucket
     )]
-    KeyNeeded(Box<LockedVersion>),
+    KeyInUseByLockedVersion(Box<LockedVersion>),
     #[error("policy: {0}")]
     Policy(#[from] PolicyFault),
     #[error("destination of a replication rule: {0}")]
@@ -118,9 +118,9 @@ pub enum Error {
         "only the files of a drive can be handed over, but the user also owns the bucket `{0}`: delete it first \
          (`onggi admin bucket delete`)"
     )]
-    BucketInTheWay(String),
+    BucketBlocksHandover(String),
     #[error("files can only be handed over to another user who is enabled, or to a team space")]
-    NoHeir,
+    InvalidHandoverTarget,
     #[error("no user has exactly this name: if you mean `{0}`, type it that way to delete the user or hand over files")]
     InexactUserName(String),
     #[error("{0}")]
@@ -206,8 +206,11 @@ impl Error {
             | Self::Policy(_)
             | Self::Destination(_)
             | Self::Body(_) => ErrorKind::Invalid,
-            Self::CursorReset | Self::BucketInTheWay(_) | Self::NoHeir | Self::SecretIsPassword => ErrorKind::Conflict,
-            Self::NamedKey(_) | Self::KeyNeeded(_) => ErrorKind::Conflict,
+            Self::CursorReset
+            | Self::BucketBlocksHandover(_)
+            | Self::InvalidHandoverTarget
+            | Self::SecretIsPassword => ErrorKind::Conflict,
+            Self::NamedKey(_) | Self::KeyInUseByLockedVersion(_) => ErrorKind::Conflict,
             Self::Vanished | Self::SearchIndexBusy => ErrorKind::Unavailable,
             Self::HashPending | Self::TooManyArchives { .. } | Self::Busy(_) | Self::Overload(_) => {
                 ErrorKind::Overloaded

@@ -83,7 +83,7 @@ pub struct MailService {
     metadata: MetadataAccess,
     accounts: AccountService,
     secrets: Arc<SecretBox>,
-    forgotten: Arc<Semaphore>,
+    password_reset_permits: Arc<Semaphore>,
     gauges: Arc<Mutex<MailGauges>>,
 }
 
@@ -95,8 +95,8 @@ impl MailService {
         master_key: &MasterKeys,
     ) -> Self {
         let secrets = Arc::new(SecretBox::new(master_key.derived("onggi mail v1")));
-        let forgotten = Arc::new(Semaphore::new(PASSWORD_RESETS_MAX));
-        Self { options, metadata, accounts, secrets, forgotten, gauges: Arc::default() }
+        let password_reset_permits = Arc::new(Semaphore::new(PASSWORD_RESETS_MAX));
+        Self { options, metadata, accounts, secrets, password_reset_permits, gauges: Arc::default() }
     }
 
     pub fn has_server(&self) -> bool {
@@ -156,9 +156,10 @@ impl MailService {
         if !self.has_server() {
             return Ok(());
         }
-        let known = read_recipient(&self.metadata, user).await?;
-        let is_news = known.is_some_and(|to| !to.contact.has_chosen_language && to.contact.language != language);
-        if !is_news || self.metadata.require_level(SystemChange::MAIL_LEVEL).await.is_err() {
+        let recipient = read_recipient(&self.metadata, user).await?;
+        let has_changed =
+            recipient.is_some_and(|to| !to.contact.has_chosen_language && to.contact.language != language);
+        if !has_changed || self.metadata.require_level(SystemChange::MAIL_LEVEL).await.is_err() {
             return Ok(());
         }
         commit(&self.metadata, MailChange::FollowLanguage { user, language }).await
@@ -179,9 +180,10 @@ impl MailService {
 pub(crate) async fn sync_address(metadata: &MetadataAccess, user: UserId, address: &str) -> Result<()> {
     let Ok(address) = MailAddress::parse(address) else { return Ok(()) };
     let address = Some(address.text());
-    let known = read_recipient(metadata, user).await?;
-    let is_news = known.is_some_and(|known| !known.contact.is_managed || known.contact.address != address);
-    if !is_news || metadata.require_level(SystemChange::MAIL_LEVEL).await.is_err() {
+    let recipient = read_recipient(metadata, user).await?;
+    let has_changed =
+        recipient.is_some_and(|recipient| !recipient.contact.is_managed || recipient.contact.address != address);
+    if !has_changed || metadata.require_level(SystemChange::MAIL_LEVEL).await.is_err() {
         return Ok(());
     }
     commit(metadata, MailChange::SetMailAddress { user, address, is_managed: true }).await
@@ -193,14 +195,14 @@ pub(crate) async fn sync_addresses(metadata: &MetadataAccess, user: UserId, addr
     let valid: Vec<String> =
         addresses.iter().filter_map(|address| Some(MailAddress::parse(address).ok()?.text())).collect();
     let Some(first) = valid.first() else { return remove_synced_address(metadata, user).await };
-    let present = read_recipient(metadata, user).await?.and_then(|known| known.contact.address);
-    let kept = valid.iter().find(|address| present.as_ref() == Some(*address));
+    let current = read_recipient(metadata, user).await?.and_then(|recipient| recipient.contact.address);
+    let kept = valid.iter().find(|address| current.as_ref() == Some(*address));
     sync_address(metadata, user, kept.unwrap_or(first)).await
 }
 
 /// Removes the address of a person for whom the directory no longer has one. An address that was set in Onggi stays.
 async fn remove_synced_address(metadata: &MetadataAccess, user: UserId) -> Result<()> {
-    if !read_recipient(metadata, user).await?.is_some_and(|known| known.contact.is_managed) {
+    if !read_recipient(metadata, user).await?.is_some_and(|recipient| recipient.contact.is_managed) {
         return Ok(());
     }
     commit(metadata, MailChange::SetMailAddress { user, address: None, is_managed: false }).await

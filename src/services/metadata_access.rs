@@ -51,7 +51,7 @@ pub(super) struct MetadataAccess {
     client: MetadataClient,
     /// A cache of each bucket's user and owner key. A stale entry cannot lead to another bucket, because owner keys are
     /// never reused.
-    keys: Arc<ShortCache<String, (UserId, OwnerKey)>>,
+    owner_key_cache: Arc<ShortCache<String, (UserId, OwnerKey)>>,
     /// A cache of each user's teams. It is kept here so that all `TeamService` values of a node share it.
     pub teams: Arc<ShortCache<UserId, Vec<UserId>>>,
 }
@@ -65,7 +65,7 @@ pub(super) struct InBucket<T> {
 
 impl MetadataAccess {
     pub fn new(client: MetadataClient) -> Self {
-        Self { client, keys: Arc::default(), teams: Arc::default() }
+        Self { client, owner_key_cache: Arc::default(), teams: Arc::default() }
     }
 
     /// Returns the format level that every node of the cluster can read.
@@ -190,18 +190,18 @@ impl MetadataAccess {
         T: Send + 'static,
         Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + Sync + 'static,
     {
-        let asked = Arc::new((name.as_str().to_owned(), query));
-        let known = self.keys.get(name.as_str(), Instant::now());
-        let mut known = known.filter(|(owner, _)| *owner == user).map(|(_, key)| key);
+        let name_and_query = Arc::new((name.as_str().to_owned(), query));
+        let cached_key = self.owner_key_cache.get(name.as_str(), Instant::now());
+        let mut cached_key = cached_key.filter(|(owner, _)| *owner == user).map(|(_, key)| key);
         loop {
-            let (owner, is_current) = match known.take() {
+            let (owner, is_current) = match cached_key.take() {
                 Some(owner) => (owner, false),
                 None => (self.key_of_name(user, name).await?, true),
             };
-            let asked = asked.clone();
+            let name_and_query = name_and_query.clone();
             let in_bucket = self
                 .read_owner(owner, move |view| {
-                    let (name, query) = &*asked;
+                    let (name, query) = &*name_and_query;
                     let Some(bucket) = bucket::query::bucket(view, owner, name)? else {
                         return Ok(None);
                     };
@@ -221,11 +221,11 @@ impl MetadataAccess {
         let name = name.as_str().to_owned();
         Box::pin(async move {
             let now = Instant::now();
-            let sought = name.clone();
+            let bucket_name = name.clone();
             let key = if is_drive {
                 user.owner_key()
             } else {
-                self.read_system(move |view| bucket::query::key_of_name(view, user, &sought)).await?
+                self.read_system(move |view| bucket::query::key_of_name(view, user, &bucket_name)).await?
             };
             self.cache_owner_key(now, name, user, key);
             Ok(key)
@@ -235,7 +235,7 @@ impl MetadataAccess {
     /// Caches a bucket's owner key, so that the next requests need not read its name. `read_at` is when the read of the
     /// name began.
     pub fn cache_owner_key(&self, read_at: Instant, name: String, user: UserId, key: OwnerKey) {
-        self.keys.put(read_at, name, (user, key));
+        self.owner_key_cache.put(read_at, name, (user, key));
     }
 
     /// Returns buckets of a user by name, each with what `query` finds in it.
@@ -302,11 +302,12 @@ impl MetadataAccess {
         Ok(existing.filter(|record| !record.pending))
     }
 
-    pub async fn create_bucket(&self, owner: &Principal, name: &BucketName, new: NewBucket) -> Result<()> {
-        check_text("CreateBucket.location", new.location.len())?;
+    pub async fn create_bucket(&self, owner: &Principal, name: &BucketName, settings: NewBucket) -> Result<()> {
+        check_text("CreateBucket.location", settings.location.len())?;
         owner.credential_check.repeat_if_stale().await?;
         let _step = access::commit_step();
-        refusal_to_error(self.client.create_bucket_with(owner.user, name.as_str().to_owned(), new).await?).map(drop)
+        refusal_to_error(self.client.create_bucket_with(owner.user, name.as_str().to_owned(), settings).await?)
+            .map(drop)
     }
 
     /// Creates the bucket of a drive. Its name determines that it is one.

@@ -58,7 +58,7 @@ pub struct ObjectService {
     data: DataClient,
     content: ContentReader,
     encryption: EncryptionService,
-    live: Arc<LiveEvents>,
+    live_events: Arc<LiveEvents>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -107,10 +107,10 @@ impl ObjectService {
         metadata: MetadataAccess,
         data: DataClient,
         encryption: EncryptionService,
-        live: Arc<LiveEvents>,
+        live_events: Arc<LiveEvents>,
     ) -> Self {
         let content = ContentReader::new(metadata.clone(), data.clone());
-        Self { metadata, data, content, encryption, live }
+        Self { metadata, data, content, encryption, live_events }
     }
 
     /// Returns whether every new object is encrypted.
@@ -147,43 +147,43 @@ impl ObjectService {
         let acl = options.acl;
         let storage_class = options.storage_class;
         let origin = options.origin;
-        let mut of_version = VersionOptions { acl, storage_class, origin, ..VersionOptions::default() };
-        let place = TargetBucket { user: principal.user, bucket: &bucket };
-        let own_key = self.encryption.key_for_new_object(&encryption, place, &mut of_version).await?;
-        let of_version = self.metadata.storable_options(of_version).await?;
+        let mut version_options = VersionOptions { acl, storage_class, origin, ..VersionOptions::default() };
+        let target_bucket = TargetBucket { user: principal.user, bucket: &bucket };
+        let own_key = self.encryption.key_for_new_object(&encryption, target_bucket, &mut version_options).await?;
+        let version_options = self.metadata.storable_options(version_options).await?;
         let expiry = expiry_after_write(rules, key.as_str(), &options.tags);
         ticket::expect_upload(body.bytes);
         let writer = self.metadata.blob_writer(&self.data, owner, encryption == Encryption::Cluster, own_key).await?;
-        let mut taken = Box::pin(body::receive(body, writer, None)).await?;
+        let mut received = Box::pin(body::receive(body, writer, None)).await?;
         if matches!(encryption, Encryption::None | Encryption::Cluster) {
-            encryption = Encryption::from_stored(taken.content.content.is_encrypted(), None, None);
+            encryption = Encryption::from_stored(received.content.content.is_encrypted(), None, None);
         }
         if matches!(encryption, Encryption::Customer(_)) {
             // Replace the MD5 by random bytes. It would let anybody who may list the bucket confirm a guess of the
             // body.
-            fresh::fill(&mut taken.md5);
+            fresh::fill(&mut received.md5);
         }
         let put = PutObject {
             bucket: bucket.id,
             key: key.into_string(),
             condition: options.condition,
-            content: taken.content,
-            etag: ETag { md5: taken.md5, parts: None },
-            checksum: Some(taken.checksum),
+            content: received.content,
+            etag: ETag { md5: received.md5, parts: None },
+            checksum: Some(received.checksum),
             headers: options.headers,
             tags: options.tags,
             lock: options.lock,
             random: fresh::random(),
             quota_bytes: principal.quota_bytes,
         };
-        let watched = if origin.is_none() { self.live.key_if_watched(&bucket, &put.key) } else { None };
-        let written = if bucket_view::is_drive(&bucket) && of_version == VersionOptions::default() {
+        let watched = if origin.is_none() { self.live_events.key_if_watched(&bucket, &put.key) } else { None };
+        let written = if bucket_view::is_drive(&bucket) && version_options == VersionOptions::default() {
             Box::pin(self.drive_bucket(principal, owner, &bucket).put(put)).await?
         } else {
-            let change = OwnerChange::PutObject { options: of_version, event: options.event, put };
+            let change = OwnerChange::PutObject { options: version_options, event: options.event, put };
             self.write(principal, (owner, &bucket), change).await?
         };
-        self.live.record_write(options.event, (principal, &bucket), watched, &written);
+        self.live_events.record_write(options.event, (principal, &bucket), watched, &written);
         Ok(Written { expiry: expiry(&written), object: written, encryption, alias: origin.and_then(Origin::alias) })
     }
 
@@ -203,10 +203,10 @@ impl ObjectService {
         let admitted = self
             .metadata
             .read_bucket(principal, &target.bucket, move |view, owner, bucket| {
-                let holds = metadata_access::check_early(view, owner, bucket, &key, &condition)?;
-                let fits =
+                let condition_result = metadata_access::check_early(view, owner, bucket, &key, &condition)?;
+                let quota_result =
                     incoming.check_early(view, owner, Some(bucket), || replaced_bytes(view, owner, bucket, &key))?;
-                Ok(match holds.and(fits) {
+                Ok(match condition_result.and(quota_result) {
                     Ok(()) => Ok(lifecycle::query::lifecycle_of(view, owner, bucket)?),
                     Err(refusal) => Err(refusal),
                 })
@@ -265,17 +265,17 @@ impl ObjectService {
         };
         let (mut version, is_latest, manifest, expiry, is_encrypted) =
             in_bucket.found.ok_or(Error::Refused(missing))?;
-        let named = selector != VersionSelector::Latest;
-        let is_refused = match (&version.kind, principal.needs) {
+        let is_explicit_version = selector != VersionSelector::Latest;
+        let is_refused = match (&version.kind, principal.required_grant) {
             (_, None) => false,
             (VersionKind::Object(_), Some(needed)) => !needed.is_granted_by(version.options.acl.as_ref()),
             // Delete markers have no ACL. For the latest version, the error is that of a missing key.
-            (VersionKind::DeleteMarker, Some(_)) => named,
+            (VersionKind::DeleteMarker, Some(_)) => is_explicit_version,
         };
         if is_refused {
             return Err(Error::AccessDenied);
         }
-        if principal.needs.is_some() && matches!(version.kind, VersionKind::Object(_)) {
+        if principal.required_grant.is_some() && matches!(version.kind, VersionKind::Object(_)) {
             ticket::object_allows()?;
         }
         if let (Some(seen), VersionKind::Object(object)) = (&principal.tags_seen, &version.kind)
@@ -284,7 +284,7 @@ impl ObjectService {
             return Err(Error::Vanished);
         }
         let VersionKind::Object(object) = version.kind else {
-            return Err(Error::DeleteMarker { marker: Box::new(version), named });
+            return Err(Error::DeleteMarker { marker: Box::new(version), is_explicit_version });
         };
         Ok(FoundObject {
             owner: in_bucket.owner,
@@ -352,7 +352,7 @@ impl ObjectService {
         let source_condition = options.source_condition;
         let target_condition = options.target_condition;
         let watched =
-            |key: &str| if source == target { None } else { self.live.key_if_watched(&in_bucket.bucket, key) };
+            |key: &str| if source == target { None } else { self.live_events.key_if_watched(&in_bucket.bucket, key) };
         let watched_source = watched(&source);
         let watched_target = watched(&target);
         let random = fresh::random();
@@ -363,11 +363,11 @@ impl ObjectService {
             Box::pin(self.encryption.keys.confirm_version(in_bucket.owner, bucket, &target_key, written.version))
                 .await?;
         }
-        let place = (principal, &in_bucket.bucket);
-        self.live.record_write(EventKind::Copy, place, watched_target, &written);
+        let target_bucket = (principal, &in_bucket.bucket);
+        self.live_events.record_write(EventKind::Copy, target_bucket, watched_target, &written);
         // The outcome does not have the id of the source's delete marker.
         let deleted = ObjectDeleted { version: None, is_null: false, delete_marker: written.versioned };
-        self.live.record_delete(place, watched_source, &deleted, VersionSelector::Latest);
+        self.live_events.record_delete(target_bucket, watched_source, &deleted, VersionSelector::Latest);
         Ok(written)
     }
 
@@ -421,13 +421,18 @@ impl ObjectService {
         while !deletes.is_empty() {
             let change = OwnerChange::DeleteObjects { bucket, deletes: deletes.clone(), bypass_governance };
             match self.metadata.commit_in_bucket(principal, (owner, &in_bucket.bucket), change).await? {
-                Outcome::ObjectsDeleted(decided) => {
-                    for (delete, result) in deletes.drain(..decided.len()).zip(&decided) {
+                Outcome::ObjectsDeleted(batch_results) => {
+                    for (delete, result) in deletes.drain(..batch_results.len()).zip(&batch_results) {
                         let Ok(deleted) = result else { continue };
-                        let watched = self.live.key_if_watched(&in_bucket.bucket, &delete.key);
-                        self.live.record_delete((principal, &in_bucket.bucket), watched, deleted, delete.version);
+                        let watched = self.live_events.key_if_watched(&in_bucket.bucket, &delete.key);
+                        self.live_events.record_delete(
+                            (principal, &in_bucket.bucket),
+                            watched,
+                            deleted,
+                            delete.version,
+                        );
                     }
-                    results.extend(decided);
+                    results.extend(batch_results);
                 }
                 outcome => return Err(Error::unexpected(outcome)),
             }
@@ -481,7 +486,7 @@ impl ObjectService {
     async fn write(
         &self,
         principal: &Principal,
-        place: (OwnerKey, &BucketRecord),
+        target_bucket: (OwnerKey, &BucketRecord),
         change: OwnerChange,
     ) -> Result<ObjectWritten> {
         let sealed_key = match &change {
@@ -490,7 +495,7 @@ impl ObjectService {
             }
             _ => None,
         };
-        let commit = self.metadata.commit_in_bucket(principal, place, change);
+        let commit = self.metadata.commit_in_bucket(principal, target_bucket, change);
         match self.encryption.keys.commit_under(sealed_key.as_ref(), commit).await? {
             Outcome::ObjectWritten(written) => Ok(written),
             outcome => Err(Error::unexpected(outcome)),
@@ -512,11 +517,11 @@ fn key_to_be_locked(
     Ok(latest.and_then(|(version, _)| version.options.sealed_key))
 }
 
-/// Fails if the object will be locked and its body has no checksum (`is_proven`), because a locked version cannot be
+/// Fails if the object will be locked and its body has no checksum (`has_checksum`), because a locked version cannot be
 /// deleted for years. `apply` makes the final decision on the lock.
-fn check_lock(bucket: &BucketRecord, asked: ObjectLock, is_proven: bool) -> Result<()> {
-    let lock = object::lock::for_new_version(bucket, asked, fresh::unix_ms()).map_err(Error::Refused)?;
-    if lock != ObjectLock::NONE && !is_proven { Err(Error::LockedWithoutChecksum) } else { Ok(()) }
+fn check_lock(bucket: &BucketRecord, requested: ObjectLock, has_checksum: bool) -> Result<()> {
+    let lock = object::lock::for_new_version(bucket, requested, fresh::unix_ms()).map_err(Error::Refused)?;
+    if lock != ObjectLock::NONE && !has_checksum { Err(Error::LockedWithoutChecksum) } else { Ok(()) }
 }
 
 /// Returns the size of the version that a write of `key` replaces. This is the null version, unless every write creates

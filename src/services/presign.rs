@@ -35,24 +35,24 @@ pub struct PartAddress<'a> {
 impl Presigner {
     /// Returns the base URL. `host` is the name by which the client reaches this node.
     pub fn base(&self, host: &str) -> String {
-        let here = || format!("{}://{host}:{}", self.scheme, self.port);
-        self.public_url.as_ref().map_or_else(here, |url| url.trim_end_matches('/').to_owned())
+        let local_url = || format!("{}://{host}:{}", self.scheme, self.port);
+        self.public_url.as_ref().map_or_else(local_url, |url| url.trim_end_matches('/').to_owned())
     }
 
-    /// Returns a URL for a `PUT` with the data of the part as body, valid for `life`.
+    /// Returns a URL for a `PUT` with the data of the part as body, valid for `lifetime`.
     pub fn upload_part(
         &self,
         base: &str,
         key: &KeyPair,
         part: &PartAddress<'_>,
         now: LatestTime,
-        life: Duration,
+        lifetime: Duration,
     ) -> Result<String, BoxError> {
         let query = format!("partNumber={}&uploadId={}", part.number, part.upload);
-        self.sign("PUT", format!("{}?{query}", address(base, part.bucket, part.key)), base, key, now, life)
+        self.sign("PUT", format!("{}?{query}", address(base, part.bucket, part.key)), base, key, now, lifetime)
     }
 
-    /// Returns a URL with which browsers save an object under its name, valid for `life`. `version` is the ID of a
+    /// Returns a URL with which browsers save an object under its name, valid for `lifetime`. `version` is the ID of a
     /// version, if it is not the latest.
     pub fn download(
         &self,
@@ -61,14 +61,14 @@ impl Presigner {
         object: &ObjectTarget,
         version: Option<&str>,
         now: LatestTime,
-        life: Duration,
+        lifetime: Duration,
     ) -> Result<String, BoxError> {
         let name = object.key.as_str().rsplit('/').find(|name| !name.is_empty()).unwrap_or_default();
         let disposition = format!("attachment; filename*=UTF-8''{}", segment(name));
         let version = version.map(|version| format!("&versionId={}", segment(version))).unwrap_or_default();
         let query = format!("response-content-disposition={}{version}", segment(&disposition));
         let url = format!("{}?{query}", address(base, object.bucket.as_str(), object.key.as_str()));
-        self.sign("GET", url, base, key, now, life)
+        self.sign("GET", url, base, key, now, lifetime)
     }
 
     /// Adds a signature to a URL that has a query.
@@ -79,7 +79,7 @@ impl Presigner {
         base: &str,
         key: &KeyPair,
         now: LatestTime,
-        life: Duration,
+        lifetime: Duration,
     ) -> Result<String, BoxError> {
         let host = base.split_once("://").map_or("", |(_, host)| host);
         let identity = Credentials::new(&key.access_key, key.secret.expose(), None, None, "onggi").into();
@@ -87,7 +87,7 @@ impl Presigner {
         settings.percent_encoding_mode = PercentEncodingMode::Single;
         settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
         settings.signature_location = SignatureLocation::QueryParams;
-        settings.expires_in = Some(life);
+        settings.expires_in = Some(lifetime);
         let parameters = v4::SigningParams::builder()
             .identity(&identity)
             .region(&self.region)

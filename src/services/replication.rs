@@ -117,8 +117,8 @@ impl ReplicationService {
     }
 
     async fn check_region(&self, name: &str) -> Result<()> {
-        let sought = name.to_owned();
-        let known = self.metadata.read_system(move |view| region::query::region(view, &sought)).await?;
+        let region_name = name.to_owned();
+        let known = self.metadata.read_system(move |view| region::query::region(view, &region_name)).await?;
         known.map(drop).ok_or_else(|| DestinationFault::NoSuchRegion(name.to_owned()).into())
     }
 }

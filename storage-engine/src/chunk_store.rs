@@ -62,7 +62,7 @@ const EARLY_SYNCS_MERGED: u64 = 8;
 pub struct ChunkStore {
     store: Arc<Store>,
     wake: Arc<Wake>,
-    disk: Arc<Health>,
+    health: Arc<Health>,
     rocks: Rocks,
     prefetches: PrefetchQueue,
 }
@@ -72,13 +72,13 @@ impl ChunkStore {
     pub fn open(
         options: ChunkStoreOptions,
         environment: Environment,
-        disk: Arc<Health>,
+        health: Arc<Health>,
         rocks: Rocks,
     ) -> Result<(Self, Recovery)> {
         let index_store = Arc::new(RocksIndexStore::new(rocks.clone()));
-        let (store, recovery) = Store::open(options, environment, disk.poison().clone(), index_store)?;
+        let (store, recovery) = Store::open(options, environment, health.poison().clone(), index_store)?;
         let prefetches = PrefetchQueue::default();
-        Ok((Self { store: Arc::new(store), wake: Arc::default(), disk, rocks, prefetches }, recovery))
+        Ok((Self { store: Arc::new(store), wake: Arc::default(), health, rocks, prefetches }, recovery))
     }
 
     /// Deletes a damaged index, so that the next `open` rebuilds it from the extents alone. Freed chunks that are still
@@ -106,7 +106,7 @@ impl ChunkStore {
             Ok(appended) => self.sync_early(appended),
             Err(error) if error.kind == ErrorKind::Full => {
                 let frame_bytes = layout::frame_bytes(u32::try_from(bytes).unwrap_or(u32::MAX));
-                self.disk.record_refused_write(layout::EXTENT_HEADER_BYTES + frame_bytes);
+                self.health.record_refused_write(layout::EXTENT_HEADER_BYTES + frame_bytes);
                 self.wake.garbage.notify_one();
             }
             Err(_) => {}
@@ -119,8 +119,8 @@ impl ChunkStore {
     async fn wait_if_far_ahead(&self, appended: &Appended) {
         let options = &self.store.options;
         let cached_bytes = appended.end.saturating_sub(appended.extent.written_back_through());
-        if options.rotates && cached_bytes >= EARLY_SYNCS_AHEAD_MAX * options.early_sync_bytes {
-            drop(appended.extent.queue.lock().await);
+        if options.is_rotational && cached_bytes >= EARLY_SYNCS_AHEAD_MAX * options.early_sync_bytes {
+            drop(appended.extent.sync_queue.lock().await);
         }
     }
 
@@ -128,13 +128,13 @@ impl ChunkStore {
     /// short.
     fn sync_early(&self, appended: &Appended) {
         let options = &self.store.options;
-        let merged = if options.rotates { EARLY_SYNCS_MERGED } else { 1 };
-        let is_sync_due = appended.unsynced_bytes() >= merged * options.early_sync_bytes;
+        let factor = if options.is_rotational { EARLY_SYNCS_MERGED } else { 1 };
+        let is_sync_due = appended.unsynced_bytes() >= factor * options.early_sync_bytes;
         if !is_sync_due && !appended.extent.has_run_before(appended.end) {
             return;
         }
         // If the lock is taken, a sync is already in progress.
-        let Ok(turn) = appended.extent.queue.clone().try_lock_owned() else { return };
+        let Ok(guard) = appended.extent.sync_queue.clone().try_lock_owned() else { return };
         let store = self.store.clone();
         let appended = appended.clone();
         spawn_blocking(move || {
@@ -144,7 +144,7 @@ impl ChunkStore {
             } else {
                 appended.extent.write_back(appended.end, &store.poison)
             };
-            drop(turn);
+            drop(guard);
         });
     }
 
@@ -154,16 +154,16 @@ impl ChunkStore {
     }
 
     async fn group_sync(&self, appended: &[Appended]) -> Result<()> {
-        for one in appended {
-            if one.is_synced() {
+        for frame in appended {
+            if frame.is_synced() {
                 continue;
             }
             // After waiting here, either the previous sync has covered this chunk, or this caller syncs for all others
             // that wait.
-            let _turn = one.extent.queue.lock().await;
-            if !one.is_synced() {
-                let one = one.clone();
-                self.blocking(move |store| store.sync(&[one])).await?;
+            let _guard = frame.extent.sync_queue.lock().await;
+            if !frame.is_synced() {
+                let frame = frame.clone();
+                self.blocking(move |store| store.sync(&[frame])).await?;
             }
         }
         self.store.acknowledge(appended)
@@ -176,9 +176,9 @@ impl ChunkStore {
             &range,
             self.store.environment.clock.unix_ms(),
         ) {
-            Caching::Only => match self.store.read_cached(chunk, range.clone()) {
+            Caching::CacheOnly => match self.store.read_cached(chunk, range.clone()) {
                 Some(bytes) => return Ok(bytes),
-                None => Caching::Keep,
+                None => Caching::Buffered,
             },
             caching => caching,
         };
@@ -236,7 +236,7 @@ impl ChunkStore {
 
     /// Returns whether this is a hard disk.
     pub fn is_rotational(&self) -> bool {
-        self.store.options.rotates
+        self.store.options.is_rotational
     }
 
     pub fn scrub_status(&self) -> ScrubStatus {
@@ -261,10 +261,10 @@ impl ChunkStore {
         kind: DiskWorkKind,
         work: impl FnOnce(&Store) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let turn = self.store.poison.acquire_thread(kind).await;
+        let permit = self.store.poison.acquire_thread(kind).await;
         let store = self.store.clone();
         on_blocking_thread(move || {
-            let _turn = turn;
+            let _permit = permit;
             work(&store)
         })
         .await
@@ -280,7 +280,7 @@ pub struct ChunkStoreOptions {
     /// Id of the disk, from its identity. Frames of another disk are refused.
     pub disk: DiskId,
     /// The extents are on a hard disk. `StorageEngine::open` sets this.
-    pub rotates: bool,
+    pub is_rotational: bool,
     /// Number of extents that are open for appends. SSDs merge concurrent flushes, so a few lanes sync as fast as one,
     /// and do not wait for each other's writes. Each lane costs the space of one preallocation step.
     pub lanes: usize,
@@ -315,7 +315,7 @@ impl ChunkStoreOptions {
         Self {
             directory,
             disk,
-            rotates: false,
+            is_rotational: false,
             lanes: 4,
             extent_bytes_max: 1 << 30,
             preallocation_bytes: 32 << 20,

@@ -69,15 +69,15 @@ impl Disk {
     }
 
     /// Checks whether a write is allowed. Fails with `Full` or `DiskFailed` if not. Costs two atomic loads.
-    pub fn admit(&self, write: WritePurpose) -> Result<()> {
-        self.health.admit(write)
+    pub fn admit(&self, purpose: WritePurpose) -> Result<()> {
+        self.health.admit(purpose)
     }
 }
 
 /// Returns how much garbage a store may keep beside its live bytes: a sixteenth of them or `min_bytes`, whichever is
 /// more, but less as the space for objects runs out.
-pub(crate) fn tolerated_garbage(live_bytes: u64, least_bytes: u64, available_bytes: u64) -> u64 {
-    (live_bytes / 16).max(least_bytes).min(available_bytes / 8)
+pub(crate) fn tolerated_garbage(live_bytes: u64, min_bytes: u64, available_bytes: u64) -> u64 {
+    (live_bytes / 16).max(min_bytes).min(available_bytes / 8)
 }
 
 /// Locks a data directory. Fails while an engine, or anything that reads its database, has the directory open.
@@ -89,8 +89,8 @@ pub fn lock(directory: &Path) -> Result<ProcessLock> {
     })
 }
 
-fn corrupt_identity(path: &Path, what: &str) -> Error {
-    Error::corrupt(format!("read {}: {what}", path.display()))
+fn corrupt_identity(path: &Path, reason: &str) -> Error {
+    Error::corrupt(format!("read {}: {reason}", path.display()))
 }
 
 // Identity: `drive.json`, which has the format of the data directory, and the ids of the disk and its cluster. Written

@@ -25,7 +25,7 @@ pub struct EngineOptions {
     pub reserve: Reserve,
     /// Whether this is a hard disk, for which the stores trade bytes and processor time for seeks. `None`: `open` asks
     /// the operating system.
-    pub rotates: Option<bool>,
+    pub is_rotational: Option<bool>,
     pub rocks: RocksOptions,
     pub log_store: LogStoreOptions,
     /// `directory` and `disk` are ignored, because they follow from the data directory.
@@ -41,7 +41,7 @@ impl EngineOptions {
             data_dir,
             cluster: None,
             reserve,
-            rotates: Some(false),
+            is_rotational: Some(false),
             rocks: RocksOptions::default(),
             log_store: LogStoreOptions::default(),
             chunk_store,
@@ -60,7 +60,7 @@ pub struct StorageEngine {
     disk: Disk,
     jobs: Jobs,
     /// Monitoring jobs, which run until all stores are closed.
-    watches: Jobs,
+    monitors: Jobs,
 }
 
 impl StorageEngine {
@@ -70,9 +70,9 @@ impl StorageEngine {
             let directory = &options.data_dir;
             let disk = Disk::open(directory, &environment, options.cluster, options.reserve.clone())?;
             rocks::check_not_lost(directory)?;
-            let rotates = options.rotates.or_else(|| disk::is_rotational(directory)).unwrap_or(false);
-            (options.rocks.rotates, options.log_store.rotates, options.chunk_store.rotates) =
-                (rotates, rotates, rotates);
+            let is_rotational = options.is_rotational.or_else(|| disk::is_rotational(directory)).unwrap_or(false);
+            (options.rocks.is_rotational, options.log_store.is_rotational, options.chunk_store.is_rotational) =
+                (is_rotational, is_rotational, is_rotational);
             let poison = disk.poison().clone();
             let lock = disk.lock.clone();
             let rocks = Rocks::open_with_lock(&directory.join("rocks"), &options.rocks, poison, lock)?;
@@ -134,8 +134,8 @@ impl StorageEngine {
     fn spawn_jobs(&self) {
         let health = self.disk.health().clone();
         let clock = self.environment.clock.clone();
-        self.watches.spawn_resumable("disk health", health.clone(), move |health| health.watch(clock.clone()));
-        self.log_store.spawn_watchdog(&self.watches);
+        self.monitors.spawn_resumable("disk health", health.clone(), move |health| health.watch(clock.clone()));
+        self.log_store.spawn_watchdog(&self.monitors);
         self.jobs.spawn("chunk store", self.chunk_store.background(), |background, stop| background.run(stop));
         // This job ends when the disk has failed.
         self.jobs.spawn_finite("compaction", self.rocks.clone(), move |rocks, stop| {
@@ -171,7 +171,7 @@ impl StorageEngine {
             chunk_store,
             disk,
             jobs: Jobs::default(),
-            watches: Jobs::default(),
+            monitors: Jobs::default(),
         })
     }
 
@@ -222,7 +222,7 @@ impl StorageEngine {
     /// Tries every step, and returns the first error. Nothing may be written after this.
     pub async fn close(&self) -> Result<()> {
         let closed = self.disk.poison().unless_it_hangs(self.close_stores()).await;
-        self.watches.stop().await;
+        self.monitors.stop().await;
         closed.context("close storage engine")
     }
 

@@ -56,8 +56,8 @@ pub struct LogStore {
     shared: Arc<Shared>,
     queue: Arc<Queue>,
     /// The free capacity of the queue, in units of `QUEUE_UNIT_BYTES`.
-    room: Arc<Semaphore>,
-    room_max: u32,
+    capacity: Arc<Semaphore>,
+    capacity_max: u32,
 }
 
 /// State that the callers and the writer share.
@@ -89,7 +89,7 @@ impl LogStore {
         let recovered = recovery::recover(&rocks).context("recover logs")?;
         let mark = SyncMark::open(&*environment.fs, directory, recovered.round)?;
         let groups = recovered.groups.into_iter().map(|(group, log)| (group, Arc::new(Mutex::new(log)))).collect();
-        let room_max = u32::try_from(options.queue_bytes_max / QUEUE_UNIT_BYTES).unwrap_or(u32::MAX).max(1);
+        let capacity_max = u32::try_from(options.queue_bytes_max / QUEUE_UNIT_BYTES).unwrap_or(u32::MAX).max(1);
         let shared = Arc::new(Shared {
             rocks,
             poison,
@@ -100,7 +100,12 @@ impl LogStore {
             waiting: Mutex::default(),
         });
         let queue = Queue::start(Writer::new(shared.clone(), mark, recovered.round))?;
-        Ok(Self { shared, queue: Arc::new(queue), room: Arc::new(Semaphore::new(room_max as usize)), room_max })
+        Ok(Self {
+            shared,
+            queue: Arc::new(queue),
+            capacity: Arc::new(Semaphore::new(capacity_max as usize)),
+            capacity_max,
+        })
     }
 
     /// Adds entries with consecutive indexes to the end of a log. They are readable when this returns; `done` is called
@@ -108,9 +113,9 @@ impl LogStore {
     pub async fn append(&self, group: u32, entries: Vec<(u64, Bytes)>, done: impl FnOnce(Result<()>) + Send + 'static) {
         let completion = Completion::new(done);
         let bytes: usize = entries.iter().map(|(_, entry)| entry.len()).sum();
-        let room = self.reserve_capacity(bytes).await;
-        let queued = room.and_then(|room| {
-            self.change(group, room, completion.clone(), |log, sequence| {
+        let permit = self.reserve_capacity(bytes).await;
+        let queued = permit.and_then(|permit| {
+            self.change(group, permit, completion.clone(), |log, sequence| {
                 log.append(&entries, sequence)?;
                 add(&self.shared.appended, entries.len());
                 Ok(Some(Change::Append(entries)))
@@ -133,8 +138,8 @@ impl LogStore {
     /// Saves the committed position, and returns when the change is queued. It does not wait for a sync, so an older
     /// value may come back after a power loss.
     pub async fn save_committed(&self, group: u32, committed: Bytes) -> Result<()> {
-        let room = self.reserve_capacity(committed.len()).await?;
-        self.change(group, room, Completion::ignored(), |log, _| {
+        let permit = self.reserve_capacity(committed.len()).await?;
+        self.change(group, permit, Completion::ignored(), |log, _| {
             log.committed = Some(committed.clone());
             Ok(Some(Change::Committed(committed)))
         })
@@ -217,13 +222,13 @@ impl LogStore {
         bytes: usize,
         change: impl FnOnce(&mut GroupLog) -> Result<Option<Change>>,
     ) -> Result<()> {
-        let room = self.reserve_capacity(bytes).await?;
+        let permit = self.reserve_capacity(bytes).await?;
         let (sender, receiver) = oneshot::channel();
         let completion = Completion::new(move |result| {
             // The caller may have gone away. The change takes effect anyway.
             let _ = sender.send(result);
         });
-        self.change(group, room, completion, |log, _| change(log))?;
+        self.change(group, permit, completion, |log, _| change(log))?;
         receiver.await.unwrap_or_else(|_| Err(queue::writer_stopped()))
     }
 
@@ -232,7 +237,7 @@ impl LogStore {
     fn change(
         &self,
         group: u32,
-        room: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
         completion: Completion,
         change: impl FnOnce(&mut GroupLog, u64) -> Result<Option<Change>>,
     ) -> Result<()> {
@@ -241,15 +246,15 @@ impl LogStore {
         let mut log = log.lock();
         let sequence = log.next_sequence();
         let change = change(&mut log, sequence)?;
-        let request = Request { group, sequence, change, completion, _room: room };
+        let request = Request { group, sequence, change, completion, _permit: permit };
         self.queue.send(Message::Request(request))
     }
 
     /// Waits until the queue has capacity for `bytes`. A request that is larger than the whole queue waits until the
     /// queue is empty.
     async fn reserve_capacity(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
-        let units = u32::try_from(bytes.div_ceil(QUEUE_UNIT_BYTES)).unwrap_or(u32::MAX).clamp(1, self.room_max);
-        self.room.clone().acquire_many_owned(units).await.map_err(|_| queue::writer_stopped())
+        let units = u32::try_from(bytes.div_ceil(QUEUE_UNIT_BYTES)).unwrap_or(u32::MAX).clamp(1, self.capacity_max);
+        self.capacity.clone().acquire_many_owned(units).await.map_err(|_| queue::writer_stopped())
     }
 }
 
@@ -318,12 +323,12 @@ pub struct LogStoreOptions {
     /// Maximum size of a round, so that its sync, and everybody who waits for it, does not take too long.
     pub round_bytes_max: usize,
     /// The log is on a hard disk, where a round may wait for more entries. `StorageEngine::open` sets this.
-    pub rotates: bool,
+    pub is_rotational: bool,
 }
 
 impl Default for LogStoreOptions {
     fn default() -> Self {
-        Self { tail_bytes_max: 32 << 20, queue_bytes_max: 32 << 20, round_bytes_max: 8 << 20, rotates: false }
+        Self { tail_bytes_max: 32 << 20, queue_bytes_max: 32 << 20, round_bytes_max: 8 << 20, is_rotational: false }
     }
 }
 

@@ -112,9 +112,9 @@ pub struct Md5Stream {
 }
 
 struct Body {
-    work: Mutex<BodyHashState>,
+    state: Mutex<BodyHashState>,
     /// Permits for batches that wait or are being hashed. Closed if a thread panicked.
-    room: Semaphore,
+    permits: Semaphore,
 }
 
 #[derive(Default)]
@@ -145,7 +145,7 @@ impl Default for Md5Stream {
 
 impl Md5Stream {
     fn with_hashers(hashers: Arc<Hashers>) -> Self {
-        let body = Arc::new(Body { work: Mutex::default(), room: Semaphore::new(BATCHES_MAX as usize) });
+        let body = Arc::new(Body { state: Mutex::default(), permits: Semaphore::new(BATCHES_MAX as usize) });
         Self { hashers, body, batch: Vec::new(), batch_bytes: 0, bytes: 0 }
     }
 
@@ -168,20 +168,20 @@ impl Md5Stream {
             self.submit_batch().await?;
         }
         self.end();
-        let _all_hashed = self.body.room.acquire_many(BATCHES_MAX).await.map_err(|_closed| failed())?;
-        let mut md5 = self.body.work.lock().md5;
+        let _all_hashed = self.body.permits.acquire_many(BATCHES_MAX).await.map_err(|_closed| failed())?;
+        let mut md5 = self.body.state.lock().md5;
         self.batch.iter().for_each(|piece| md5.update(piece));
         Ok(md5.finish())
     }
 
     async fn submit_batch(&mut self) -> Result<()> {
         // The thread returns the permit when it has hashed the batch.
-        self.body.room.acquire().await.map_err(|_closed| failed())?.forget();
+        self.body.permits.acquire().await.map_err(|_closed| failed())?.forget();
         self.batch_bytes = 0;
         let (is_first, is_due) = {
-            let mut work = self.body.work.lock();
-            work.batches.push_back(std::mem::take(&mut self.batch));
-            (work.batches.len() == 1, work.is_due())
+            let mut state = self.body.state.lock();
+            state.batches.push_back(std::mem::take(&mut self.batch));
+            (state.batches.len() == 1, state.is_due())
         };
         if is_first {
             self.hashers.add(self.body.clone())?;
@@ -193,10 +193,10 @@ impl Md5Stream {
     }
 
     fn end(&self) {
-        let mut work = self.body.work.lock();
-        work.has_ended = true;
-        let is_due = work.is_due();
-        drop(work);
+        let mut state = self.body.state.lock();
+        state.has_ended = true;
+        let is_due = state.is_due();
+        drop(state);
         if is_due {
             self.hashers.wake();
         }
@@ -218,7 +218,7 @@ fn failed() -> Error {
 #[derive(Default)]
 struct Hashers {
     queue: Mutex<Queue>,
-    filled: Condvar,
+    has_work: Condvar,
 }
 
 #[derive(Default)]
@@ -231,7 +231,7 @@ struct Queue {
 
 impl Queue {
     fn is_due(&self) -> bool {
-        self.ready.len() >= LANES || self.ready.iter().any(|body| body.work.lock().is_due())
+        self.ready.len() >= LANES || self.ready.iter().any(|body| body.state.lock().is_due())
     }
 }
 
@@ -254,7 +254,7 @@ impl Hashers {
         }
         queue.ready.push_back(body);
         if queue.ready.len() >= LANES {
-            self.filled.notify_one();
+            self.has_work.notify_one();
         }
         Ok(())
     }
@@ -263,7 +263,7 @@ impl Hashers {
     /// sleep.
     fn wake(&self) {
         let _queue = self.queue.lock();
-        self.filled.notify_one();
+        self.has_work.notify_one();
     }
 
     fn run(&self) {
@@ -272,7 +272,7 @@ impl Hashers {
             bodies = self.exchange(bodies);
             let mut jobs: Vec<Job> = bodies.iter().map(|body| body.begin_batch()).collect();
             if catch_unwind(AssertUnwindSafe(|| hash(&mut jobs))).is_err() {
-                bodies.drain(..).for_each(|body| body.room.close());
+                bodies.drain(..).for_each(|body| body.permits.close());
             }
             let mut jobs = jobs.into_iter();
             bodies.retain(|body| jobs.next().is_some_and(|job| body.end_batch(job)));
@@ -286,12 +286,12 @@ impl Hashers {
         queue.ready.extend(unfinished);
         while !queue.is_due() {
             queue.idle += 1;
-            self.filled.wait(&mut queue);
+            self.has_work.wait(&mut queue);
             queue.idle -= 1;
         }
         let share = queue.ready.len().div_ceil(1 + queue.idle).min(LANES);
         if share < queue.ready.len() {
-            self.filled.notify_one();
+            self.has_work.notify_one();
         }
         queue.ready.drain(..share).collect()
     }
@@ -299,18 +299,18 @@ impl Hashers {
 
 impl Body {
     fn begin_batch(&self) -> Job {
-        let mut work = self.work.lock();
-        Job::new(work.md5, work.batches.front_mut().map(std::mem::take).unwrap_or_default())
+        let mut state = self.state.lock();
+        Job::new(state.md5, state.batches.front_mut().map(std::mem::take).unwrap_or_default())
     }
 
     /// Stores the result of a hashed batch. Returns whether another batch is queued.
     fn end_batch(&self, job: Job) -> bool {
-        let mut work = self.work.lock();
-        work.md5 = job.md5;
-        work.batches.pop_front();
-        let has_more = !work.batches.is_empty();
-        drop(work);
-        self.room.add_permits(1);
+        let mut state = self.state.lock();
+        state.md5 = job.md5;
+        state.batches.pop_front();
+        let has_more = !state.batches.is_empty();
+        drop(state);
+        self.permits.add_permits(1);
         has_more
     }
 }
@@ -321,31 +321,31 @@ struct Job {
     pieces: Vec<Bytes>,
     /// The first piece that is not completely hashed, and how much of it is.
     piece: usize,
-    done: usize,
+    offset: usize,
 }
 
 impl Job {
     fn new(md5: Md5State, pieces: Vec<Bytes>) -> Self {
-        Self { md5, pieces, piece: 0, done: 0 }
+        Self { md5, pieces, piece: 0, offset: 0 }
     }
 
     /// Consumes bytes that do not fill a whole block, and returns the number of contiguous whole blocks that follow.
     fn advance_to_whole_blocks(&mut self) -> usize {
         while let Some(piece) = self.pieces.get(self.piece) {
-            let rest = self.md5.complete_partial(&piece[self.done..]);
+            let rest = self.md5.complete_partial(&piece[self.offset..]);
             if rest.len() >= BLOCK_BYTES {
-                self.done = piece.len() - rest.len();
+                self.offset = piece.len() - rest.len();
                 return rest.len() / BLOCK_BYTES;
             }
             self.md5.append_partial(rest);
-            (self.piece, self.done) = (self.piece + 1, 0);
+            (self.piece, self.offset) = (self.piece + 1, 0);
         }
         0
     }
 
     fn peek_blocks(&self, blocks: usize) -> &[[u8; BLOCK_BYTES]] {
         match self.pieces.get(self.piece) {
-            Some(piece) => &piece[self.done..].as_chunks().0[..blocks],
+            Some(piece) => &piece[self.offset..].as_chunks().0[..blocks],
             None => &[],
         }
     }
@@ -353,7 +353,7 @@ impl Job {
     fn record_hashed(&mut self, blocks: usize, state: [u32; 4]) {
         self.md5.state = state;
         self.md5.bytes += (blocks * BLOCK_BYTES) as u64;
-        self.done += blocks * BLOCK_BYTES;
+        self.offset += blocks * BLOCK_BYTES;
     }
 }
 
@@ -488,7 +488,7 @@ mod tests {
         md5.update(bytes(BATCH_BYTES, 1)).await.expect("hashes");
         let body = md5.body.clone();
         drop(md5);
-        let all_hashed = tokio::time::timeout(Duration::from_secs(60), body.room.acquire_many(BATCHES_MAX));
+        let all_hashed = tokio::time::timeout(Duration::from_secs(60), body.permits.acquire_many(BATCHES_MAX));
         assert!(all_hashed.await.is_ok());
     }
 }

@@ -267,10 +267,10 @@ impl Rocks {
         &self,
         work: impl FnOnce(&Self) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let turn = self.inner.poison.acquire_thread(DiskWorkKind::Database).await;
+        let permit = self.inner.poison.acquire_thread(DiskWorkKind::Database).await;
         let rocks = self.clone();
         let task = spawn_blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             work(&rocks)
         });
         match task.await {

@@ -124,11 +124,11 @@ impl Fault {
             Self::CutOneWay(from, to) => fleet.cut(from, to),
             Self::Slow(node, delay_ms) => {
                 let link = BadLink { delay: Duration::from_millis(delay_ms), ..BadLink::GOOD };
-                return fleet.network.as_ref().is_some_and(|network| network.worsen(node, link));
+                return fleet.network.as_ref().is_some_and(|network| network.degrade_link(node, link));
             }
             Self::Lossy(node, lost_per_mille) => {
                 let link = BadLink { lost_per_mille, ..BadLink::GOOD };
-                return fleet.network.as_ref().is_some_and(|network| network.worsen(node, link));
+                return fleet.network.as_ref().is_some_and(|network| network.degrade_link(node, link));
             }
             Self::NearlyFull(node) => return fleet.member(node).fill_disk(false),
             Self::Full(node) => return fleet.member(node).fill_disk(true),

@@ -28,10 +28,10 @@ pub use replica::Replica;
 const HARMS: [Kind; 8] =
     [Kind::Kill, Kind::CutOff, Kind::Pause, Kind::Slow, Kind::KillAll, Kind::CutOneWay, Kind::Stop, Kind::Lossy];
 /// Number of faults in `make test`.
-const HARMS_SHORT: usize = 3;
+const FAULTS_IN_SHORT_RUN: usize = 3;
 /// The duration of a fault. A node that cannot reach its peers retries for some time before it answers 503, and must
 /// not answer 404 instead.
-const HARM_MS: std::ops::Range<u64> = 4000..6000;
+const FAULT_MS: std::ops::Range<u64> = 4000..6000;
 const WORKERS: u32 = 12;
 const READS_AT_ONCE: usize = 8;
 /// The minimum number of steps. With fewer, a run proves little.
@@ -56,7 +56,7 @@ async fn a_drive_under_faults_keeps_what_it_acknowledged() {
         })
         .collect();
 
-    for (round, kind) in HARMS.into_iter().cycle().take(rounds(HARMS_SHORT)).enumerate() {
+    for (round, kind) in HARMS.into_iter().cycle().take(rounds(FAULTS_IN_SHORT_RUN)).enumerate() {
         let fault = Fault::any(kind, &mut random, &fleet);
         tokio::time::sleep(Duration::from_millis(random.random_range(300..1000))).await;
         let before = steps.load(Ordering::Relaxed);
@@ -64,7 +64,7 @@ async fn a_drive_under_faults_keeps_what_it_acknowledged() {
             onggi_not_tested::not_tested!("{fault:?}");
             continue;
         }
-        tokio::time::sleep(Duration::from_millis(random.random_range(HARM_MS))).await;
+        tokio::time::sleep(Duration::from_millis(random.random_range(FAULT_MS))).await;
         block_in_place(|| fleet.heal());
         println!("round {round}: {fault:?}, {} steps meanwhile", steps.load(Ordering::Relaxed) - before);
         assert!(workers.iter().all(|worker| !worker.is_finished()), "a program failed: see above");
@@ -76,7 +76,7 @@ async fn a_drive_under_faults_keeps_what_it_acknowledged() {
         ledgers.push(worker.await.unwrap());
     }
     tokio::time::sleep(LAST_CHANGES).await;
-    judge(&client, &begin, follower.await.unwrap(), &ledgers).await;
+    check_final_state(&client, &begin, follower.await.unwrap(), &ledgers).await;
     println!("{} steps, 0 violations", steps.load(Ordering::Relaxed));
     assert!(steps.load(Ordering::Relaxed) > STEPS_MIN, "too few steps to prove anything");
     block_in_place(|| fleet.members.iter_mut().for_each(Member::stop));
@@ -85,7 +85,7 @@ async fn a_drive_under_faults_keeps_what_it_acknowledged() {
 
 /// Checks the drive after all changes have ended: every node lists the same tree, replaying all changes gives that
 /// tree, and it contains what was acknowledged.
-async fn judge(client: &Client, begin: &str, mut followed: Followed, ledgers: &[Ledger]) {
+async fn check_final_state(client: &Client, begin: &str, mut followed: Followed, ledgers: &[Ledger]) {
     let mut listed = Vec::new();
     for endpoint in client.endpoints() {
         listed.push(client.at(endpoint).list("").await);

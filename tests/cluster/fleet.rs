@@ -29,16 +29,16 @@ pub struct Fleet {
 
 impl Fleet {
     /// Starts a cluster of one node.
-    pub fn founded(options: FleetOptions) -> Self {
-        Self::founded_in(Network::new().map(Arc::new), options)
+    pub fn bootstrap(options: FleetOptions) -> Self {
+        Self::bootstrap_in(Network::new().map(Arc::new), options)
     }
 
     /// Starts another cluster of one node, which `other` can reach.
-    pub fn beside(other: &Self, options: FleetOptions) -> Self {
-        Self::founded_in(other.network.clone(), options)
+    pub fn bootstrap_beside(other: &Self, options: FleetOptions) -> Self {
+        Self::bootstrap_in(other.network.clone(), options)
     }
 
-    fn founded_in(network: Option<Arc<Network>>, options: FleetOptions) -> Self {
+    fn bootstrap_in(network: Option<Arc<Network>>, options: FleetOptions) -> Self {
         let joined = network.as_ref().map_or(0, |network| network.last_node());
         let mut fleet = Self { members: Vec::new(), network, joined, options, directory: TempDir::new().unwrap() };
         let mut first = fleet.new_member();
@@ -48,7 +48,7 @@ impl Fleet {
     }
 
     pub fn three_nodes(options: FleetOptions) -> Self {
-        Self::founded(options).grown_to_three()
+        Self::bootstrap(options).grown_to_three()
     }
 
     /// Grows a cluster of one node to three nodes. Returns when every group has its replicas.
@@ -60,7 +60,7 @@ impl Fleet {
 
     /// Adds a node.
     pub fn join(&mut self) {
-        let created = self.ask(&["token", "create"]);
+        let created = self.admin(&["token", "create"]);
         let mut member = self.new_member();
         member.start(Some((created["join"].as_str().unwrap(), created["token"].as_str().unwrap())));
         self.members.push(member);
@@ -81,7 +81,7 @@ impl Fleet {
     }
 
     /// Runs an admin command through the first member that answers.
-    pub fn ask(&self, arguments: &[&str]) -> Value {
+    pub fn admin(&self, arguments: &[&str]) -> Value {
         let begun = Instant::now();
         loop {
             let mut errors = Vec::new();
@@ -123,7 +123,7 @@ impl Fleet {
 
     /// Drains a node, which may be dead, and waits until it is empty.
     pub fn drain(&mut self, number: usize) {
-        self.ask(&["node", "drain", &number.to_string()]);
+        self.admin(&["node", "drain", &number.to_string()]);
         self.wait(&format!("node {number} is empty"), |status| {
             let node = status["nodes"].as_array().unwrap().iter().find(|node| node["id"] == number).unwrap();
             node["groups"] == 0 && node["groups_to_come"] == 0 && status["moves"]["groups_left"] == 0
@@ -150,7 +150,7 @@ impl Fleet {
     /// Returns the index of the member that leads the group with most users, or `None` if it has no leader. Only
     /// correct while no member has been removed.
     pub fn leader(&self) -> Option<usize> {
-        let list = self.ask(&["group", "list"]);
+        let list = self.admin(&["group", "list"]);
         let largest = list["groups"].as_array().unwrap().iter().max_by_key(|group| group["users"].as_u64());
         Some(largest?["leader"].as_u64()? as usize - 1)
     }
@@ -173,7 +173,7 @@ impl Fleet {
 
     /// Removes an empty node from the cluster and kills it.
     pub fn remove(&mut self, number: usize) {
-        self.ask(&["node", "remove", &number.to_string()]);
+        self.admin(&["node", "remove", &number.to_string()]);
         self.member(number).kill();
         self.members.retain(|member| member.number != number);
     }
@@ -186,7 +186,7 @@ impl Fleet {
     fn wait_for(&self, what: &str, arguments: &[&str], is_so: impl Fn(&Value) -> bool) {
         let begun = Instant::now();
         loop {
-            let status = self.ask(arguments);
+            let status = self.admin(arguments);
             if is_so(&status) {
                 return;
             }
@@ -215,7 +215,7 @@ impl Fleet {
         if let Some(network) = &self.network {
             network.heal();
         }
-        self.members.iter_mut().for_each(Member::make_whole);
+        self.members.iter_mut().for_each(Member::heal);
         // Start all at once, because a node is ready only when a majority is up.
         scope(|scope| {
             for member in self.members.iter_mut().filter(|member| !member.is_running()) {

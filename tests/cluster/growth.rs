@@ -11,12 +11,12 @@ use crate::proof::{Proof, rounds};
 /// 17 groups with three replicas on five nodes are about ten replicas per node.
 const GROUPS_MIN: u64 = 6;
 /// The faults that are injected into the nodes between which groups move.
-const HARMS: [Kind; 7] =
+const FAULTS: [Kind; 7] =
     [Kind::Kill, Kind::CutOff, Kind::KillAll, Kind::Pause, Kind::CutOneWay, Kind::Stop, Kind::Slow];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn one_node_becomes_five_and_three_again_under_load() {
-    let mut proof = Proof::begin(|| Fleet::founded(FleetOptions::PLAIN)).await;
+    let mut proof = Proof::begin(|| Fleet::bootstrap(FleetOptions::PLAIN)).await;
     proof.pause(1000..2000).await;
     for _ in 0..rounds(1) {
         while proof.fleet.members.len() < 5 {
@@ -41,14 +41,14 @@ async fn one_node_becomes_five_and_three_again_under_load() {
             let leaving = proof.fleet.numbers()[1];
             proof.under_load(&format!("node {leaving} is drained"), |fleet| fleet.drain(leaving));
             // Clients use the node until it is empty.
-            proof.load.close_door(leaving);
+            proof.load.remove_endpoint(leaving);
             proof.under_load(&format!("node {leaving} is removed"), |fleet| fleet.remove(leaving));
         }
         let last = proof.fleet.numbers()[0].to_string();
         let refused = proof.fleet.members[1].admin(&["node", "drain", &last]).unwrap_err();
         assert!(refused.contains('3'), "{refused}");
     }
-    proof.judge().await;
+    proof.verify().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -60,20 +60,20 @@ async fn groups_that_move_while_nodes_fail() {
     };
     let mut proof = Proof::begin(found).await;
     let mut drained: Option<String> = None;
-    for (round, kind) in HARMS.into_iter().cycle().take(rounds(4)).enumerate() {
+    for (round, kind) in FAULTS.into_iter().cycle().take(rounds(4)).enumerate() {
         proof.next_round().await;
         // Start a drain, or cancel the last one, which may still be running.
         match drained.take() {
-            Some(node) => drop(proof.fleet.ask(&["node", "drain", "--cancel", &node])),
+            Some(node) => drop(proof.fleet.admin(&["node", "drain", "--cancel", &node])),
             None => {
                 let node = proof.random.random_range(1..=4).to_string();
-                proof.fleet.ask(&["node", "drain", &node]);
+                proof.fleet.admin(&["node", "drain", &node]);
                 drained = Some(node);
             }
         }
         proof.pause(0..1500).await;
         let fault = Fault::any(kind, &mut proof.random, &proof.fleet);
-        if proof.harm(fault) {
+        if proof.inject(fault) {
             proof.pause(500..4000).await;
         }
         proof.heal(&format!("round {round}: {fault:?} while {drained:?} is drained"));
@@ -82,8 +82,8 @@ async fn groups_that_move_while_nodes_fail() {
         }
     }
     if let Some(node) = drained {
-        proof.fleet.ask(&["node", "drain", "--cancel", &node]);
+        proof.fleet.admin(&["node", "drain", "--cancel", &node]);
     }
     proof.under_load("settled", |fleet| fleet.wait_until_settled());
-    proof.judge().await;
+    proof.verify().await;
 }

@@ -22,7 +22,7 @@ pub use endpoint::{Endpoint, any_endpoint};
 pub use test_bucket::TestBucket;
 
 /// The buckets, each of which belongs to a different user. Half of them are versioned.
-const GROUNDS: [(&str, Keeps); 4] = [
+const TEST_BUCKETS: [(&str, Keeps); 4] = [
     ("plain-one", Keeps::Latest),
     ("versions-one", Keeps::Versions),
     ("plain-two", Keeps::Latest),
@@ -68,7 +68,7 @@ struct Worker {
 impl Load {
     pub async fn start(fleet: &Fleet, clients: u32, seed: u64) -> Self {
         let mut buckets = Vec::new();
-        for (bucket, keeps) in GROUNDS {
+        for (bucket, keeps) in TEST_BUCKETS {
             buckets.push(TestBucket::prepare(fleet, bucket, keeps).await);
         }
         let mut load = Self {
@@ -100,7 +100,7 @@ impl Load {
     }
 
     /// Makes clients stop using a member. Call it before the member is removed.
-    pub fn close_door(&self, number: usize) {
+    pub fn remove_endpoint(&self, number: usize) {
         self.endpoints.write().unwrap().retain(|endpoint| endpoint.number != number);
     }
 
@@ -198,7 +198,7 @@ impl Worker {
             }
             let client = self.client(&endpoint);
             if !self.step(&client, round).await {
-                endpoint.gave_no_answer();
+                endpoint.mark_unresponsive();
             }
         }
     }
@@ -244,7 +244,7 @@ impl Worker {
         (count > 0).then(|| self.versions[self.random.random_range(0..count)].clone())
     }
 
-    fn learn(&mut self, key: &str, value: Value, version: Option<&str>) {
+    fn remember_version(&mut self, key: &str, value: Value, version: Option<&str>) {
         let Some(id) = version else { return };
         if self.bucket.keeps != Keeps::Versions {
             return;

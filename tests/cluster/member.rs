@@ -125,7 +125,7 @@ impl Member {
         if let Some(node) = self.running.take() {
             let process = node.id();
             node.kill();
-            Clock::forget(process);
+            Clock::remove_shared_memory(process);
         }
     }
 
@@ -146,7 +146,7 @@ impl Member {
         // Pause the process first. A sync that is running when ext4 is shut down returns success although its data is
         // lost, which a failing disk does not do.
         self.pause();
-        self.wait_until_still();
+        self.wait_until_paused();
         self.disks[self.disks.len() - 1].lose_power();
         self.resume();
         self.has_failed_disk = true;
@@ -168,7 +168,7 @@ impl Member {
         if let Some(node) = self.running.take() {
             let process = node.id();
             assert!(node.terminate().success(), "node {} did not stop cleanly", self.number);
-            Clock::forget(process);
+            Clock::remove_shared_memory(process);
         }
     }
 
@@ -180,7 +180,7 @@ impl Member {
     }
 
     /// Waits until all threads of a paused process have stopped. A thread in a sync stops only after the sync.
-    fn wait_until_still(&self) {
+    fn wait_until_paused(&self) {
         let begun = Instant::now();
         let threads = format!("/proc/{}/task", self.running.as_ref().unwrap().id());
         let is_still = |thread: std::io::Result<DirEntry>| {
@@ -219,7 +219,7 @@ impl Member {
         self.clock.as_ref().map(|clock| clock.set(seconds)).is_some()
     }
 
-    pub fn make_whole(&mut self) {
+    pub fn heal(&mut self) {
         self.resume();
         self.set_clock(0);
         // The file exists only if the disk was filled.
@@ -289,7 +289,7 @@ impl Member {
             command.args(["--join", member]).env("ONGGI_JOIN_TOKEN", token);
         }
         if let Some(clock) = &self.clock {
-            clock.rule(&mut command);
+            clock.apply_to(&mut command);
         }
         command.stderr(self.open_log());
         command
@@ -302,7 +302,7 @@ impl Member {
             // `ip netns exec` is not used because it copies all mounts, so that a disk could not be unmounted while
             // another member runs.
             let mut inside = Command::new("nsenter");
-            inside.arg(format!("--net=/run/netns/{}", network.space(self.number))).arg(command.get_program());
+            inside.arg(format!("--net=/run/netns/{}", network.namespace(self.number))).arg(command.get_program());
             for (name, _) in command.get_envs().filter(|(_, value)| value.is_none()) {
                 inside.env_remove(name);
             }

@@ -64,13 +64,13 @@ impl Network {
     }
 
     /// The name of the node's namespace.
-    pub fn space(&self, node: usize) -> String {
+    pub fn namespace(&self, node: usize) -> String {
         format!("{}-{node}", self.name)
     }
 
     /// Drops packets from `from` to `to`, but not those in the other direction.
     pub fn cut(&self, from: usize, to: usize) {
-        let space = self.space(from);
+        let space = self.namespace(from);
         let address = self.address(to);
         let cut =
             ip(&["-n", &space, "neigh", "replace", &address, "lladdr", NOBODY, "dev", DEVICE, "nud", "permanent"]);
@@ -79,21 +79,21 @@ impl Network {
     }
 
     /// Delays or drops packets from the node to other nodes. Returns `false` if this machine cannot do this.
-    pub fn worsen(&self, node: usize, link: BadLink) -> bool {
-        let relay = Relay::new(&self.space(node), &format!("{}.0/25", self.subnet), &self.address(node), link);
+    pub fn degrade_link(&self, node: usize, link: BadLink) -> bool {
+        let relay = Relay::new(&self.namespace(node), &format!("{}.0/25", self.subnet), &self.address(node), link);
         relay.map(|relay| self.relays.lock().unwrap().insert(node, relay)).is_some()
     }
 
     pub fn heal(&self) {
         self.relays.lock().unwrap().clear();
         for (from, to) in std::mem::take(&mut *self.cuts.lock().unwrap()) {
-            let healed = ip(&["-n", &self.space(from), "neigh", "del", &self.address(to), "dev", DEVICE]);
+            let healed = ip(&["-n", &self.namespace(from), "neigh", "del", &self.address(to), "dev", DEVICE]);
             assert!(healed, "cannot restore {from} → {to}");
         }
     }
 
     fn try_add(&self, node: usize) -> bool {
-        let space = self.space(node);
+        let space = self.namespace(node);
         let outside = format!("{}{node}", self.name);
         let address = format!("{}/24", self.address(node));
         self.nodes.lock().unwrap().insert(node);
@@ -110,7 +110,7 @@ impl Drop for Network {
     fn drop(&mut self) {
         self.relays.lock().unwrap_or_else(std::sync::PoisonError::into_inner).clear();
         for node in self.nodes.lock().unwrap_or_else(std::sync::PoisonError::into_inner).iter() {
-            ip(&["netns", "del", &self.space(*node)]);
+            ip(&["netns", "del", &self.namespace(*node)]);
         }
         ip(&["link", "del", &self.name]);
     }

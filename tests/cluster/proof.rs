@@ -39,7 +39,7 @@ impl Proof {
         for (round, kind) in kinds.iter().copied().cycle().take(rounds(kinds.len())).enumerate() {
             let fault = Fault::any(kind, &mut self.random, &self.fleet);
             self.next_round().await;
-            if !self.harm(fault) {
+            if !self.inject(fault) {
                 onggi_not_tested::not_tested!("{fault:?}");
                 continue;
             }
@@ -57,7 +57,7 @@ impl Proof {
     }
 
     /// Injects a fault. Returns `false` if this machine cannot simulate it.
-    pub fn harm(&mut self, fault: Fault) -> bool {
+    pub fn inject(&mut self, fault: Fault) -> bool {
         block_in_place(|| fault.inject(&mut self.fleet))
     }
 
@@ -84,7 +84,7 @@ impl Proof {
     }
 
     /// Heals the fleet, reads everything again through every node, and checks the history.
-    pub async fn judge(mut self) {
+    pub async fn verify(mut self) {
         block_in_place(|| self.fleet.heal());
         self.load.next_round();
         tokio::time::sleep(LAST_LOAD).await;

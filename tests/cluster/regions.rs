@@ -28,7 +28,7 @@ use crate::load::TestBucket;
 use crate::member::{FleetOptions, Member};
 use crate::network::BadLink;
 use crate::proof::{rounds, seeded};
-use crate::s3_client::{patient, pattern};
+use crate::s3_client::{pattern, with_retries};
 
 /// The replicated bucket, which exists in every region.
 const BUCKET: &str = "followed";
@@ -55,7 +55,7 @@ impl Region {
     }
 
     /// Replicates everything that is written here to these regions.
-    async fn follow(&self, regions: &[&str]) {
+    async fn replicate_to(&self, regions: &[&str]) {
         let rule = |(priority, region): (i32, &&str)| {
             let markers = DeleteMarkerReplication::builder().status(DeleteMarkerReplicationStatus::Enabled).build();
             let destination = Destination::builder().bucket(format!("arn:aws:s3:{region}::{BUCKET}")).build().unwrap();
@@ -70,7 +70,7 @@ impl Region {
         };
         let rules = (1..).zip(regions).map(rule).collect();
         let rules = ReplicationConfiguration::builder().role("arn:aws:iam::0:role/r").set_rules(Some(rules));
-        let put = patient(&self.client(0)).put_bucket_replication().bucket(BUCKET);
+        let put = with_retries(&self.client(0)).put_bucket_replication().bucket(BUCKET);
         put.replication_configuration(rules.build().unwrap()).send().await.unwrap();
     }
 
@@ -95,7 +95,7 @@ impl Region {
     /// Returns one line for each version and delete marker, sorted by key and id.
     async fn versions(&self) -> Vec<String> {
         let mut all = Vec::new();
-        let client = patient(&self.client(0));
+        let client = with_retries(&self.client(0));
         let mut pages = client.list_object_versions().bucket(BUCKET).max_keys(1_000);
         loop {
             let page = pages.clone().send().await.unwrap();
@@ -130,15 +130,16 @@ impl Region {
         let key = words.next().unwrap();
         let id = words.next().unwrap();
         let etag = words.next().unwrap();
-        let read = patient(&self.client(0)).get_object().bucket(BUCKET).key(key).version_id(id).send().await.unwrap();
+        let read =
+            with_retries(&self.client(0)).get_object().bucket(BUCKET).key(key).version_id(id).send().await.unwrap();
         let bytes = read.body.collect().await.unwrap().into_bytes();
         assert_eq!(format!("\"{}\"", hex::encode(Md5::digest(&bytes))), etag, "{version}");
     }
 
-    fn wait_until_in_step(&self) {
+    fn wait_until_replicated(&self) {
         let begun = Instant::now();
         loop {
-            let status = self.fleet.ask(&["region", "status"]);
+            let status = self.fleet.admin(&["region", "status"]);
             let behind = |outbox: &Value| outbox["versions_behind"] != 0 || !outbox["resync"].is_null();
             if !status["outboxes"].as_array().unwrap().iter().any(behind) {
                 return;
@@ -149,24 +150,24 @@ impl Region {
     }
 
     /// Delays or drops packets from this region to others. Returns `false` if this machine cannot do this.
-    fn worsen(&self, link: BadLink) -> bool {
+    fn degrade_links(&self, link: BadLink) -> bool {
         let network = self.fleet.network.as_ref();
-        network.is_some_and(|network| self.fleet.numbers().into_iter().all(|node| network.worsen(node, link)))
+        network.is_some_and(|network| self.fleet.numbers().into_iter().all(|node| network.degrade_link(node, link)))
     }
 }
 
 /// Injects a fault into one region. In every second round, it also cuts two regions off from each other. Then it heals
 /// all regions and returns a description of the faults.
-fn trouble(fleets: &mut [&mut Fleet], round: usize, random: &mut StdRng) -> String {
+fn run_fault_round(fleets: &mut [&mut Fleet], round: usize, random: &mut StdRng) -> String {
     let one = random.random_range(0..fleets.len());
     let other = (one + random.random_range(1..fleets.len())) % fleets.len();
     // Each kind of fault happens once with a cut and once without.
-    let is_cut = (round + round / HARMS).is_multiple_of(2);
+    let is_cut = (round + round / FAULT_KINDS).is_multiple_of(2);
     if is_cut {
         fleets[one].cut_off(fleets[other]);
     }
     let harmed = random.random_range(0..fleets.len());
-    let harm = harm(fleets[harmed], round, random);
+    let harm = inject_fault(fleets[harmed], round, random);
     std::thread::sleep(Duration::from_secs(random.random_range(1..6)));
     fleets.iter_mut().for_each(|fleet| fleet.heal());
     let cut = format!(", {} and {} cut off from each other", NAMES[one], NAMES[other]);
@@ -174,13 +175,13 @@ fn trouble(fleets: &mut [&mut Fleet], round: usize, random: &mut StdRng) -> Stri
 }
 
 /// The number of kinds of faults, which are injected in rotation.
-const HARMS: usize = 4;
+const FAULT_KINDS: usize = 4;
 
-fn harm(fleet: &mut Fleet, round: usize, random: &mut StdRng) -> String {
+fn inject_fault(fleet: &mut Fleet, round: usize, random: &mut StdRng) -> String {
     let members = fleet.members.len();
     // Choose the leader, because it sends the changes to the other regions.
     let member = fleet.leader().unwrap_or(0);
-    match round % HARMS {
+    match round % FAULT_KINDS {
         0 => {
             fleet.members[member].kill();
             format!("kill -9 of one of {members}")
@@ -213,9 +214,9 @@ async fn write_once(client: &Client, random: &mut StdRng) -> Option<String> {
 }
 
 fn peer(here: &Fleet, name: &str, there: &Fleet, own_name: &str) {
-    let token = there.ask(&["region", "token", "create"]);
+    let token = there.admin(&["region", "token", "create"]);
     let url = there.members[0].web_url();
-    here.ask(&["region", "add", name, &url, "--token", token["token"].as_str().unwrap(), "--as", own_name]);
+    here.admin(&["region", "add", name, &url, "--token", token["token"].as_str().unwrap(), "--as", own_name]);
 }
 
 async fn assert_same(here: &Region, there: &Region) {
@@ -237,7 +238,7 @@ async fn assert_same(here: &Region, there: &Region) {
 const NAMES: [&str; 3] = ["home", "away", "third"];
 
 /// Connects the clusters as regions, and replicates the bucket between all of them.
-async fn regions_of(fleets: Vec<Fleet>) -> Vec<Region> {
+async fn connect_regions(fleets: Vec<Fleet>) -> Vec<Region> {
     block_in_place(|| {
         for (here, there) in (0..fleets.len()).flat_map(|there| (0..there).map(move |here| (here, there))) {
             peer(&fleets[here], NAMES[there], &fleets[there], NAMES[here]);
@@ -249,14 +250,14 @@ async fn regions_of(fleets: Vec<Fleet>) -> Vec<Region> {
     }
     for (own, region) in regions.iter().enumerate() {
         let others = NAMES.iter().take(regions.len()).enumerate().filter(|(other, _)| *other != own);
-        region.follow(&others.map(|(_, name)| *name).collect::<Vec<_>>()).await;
+        region.replicate_to(&others.map(|(_, name)| *name).collect::<Vec<_>>()).await;
     }
     regions
 }
 
 /// Writes to all regions under faults, and checks that they have the same versions afterwards. `meanwhile` runs in each
 /// round before the fault.
-async fn prove(regions: &mut [Region], random: &mut StdRng, meanwhile: impl Fn(&[Region], usize)) {
+async fn verify_under_faults(regions: &mut [Region], random: &mut StdRng, meanwhile: impl Fn(&[Region], usize)) {
     let stop = Arc::new(AtomicBool::new(false));
     let mut writers = JoinSet::new();
     for region in regions.iter() {
@@ -266,7 +267,7 @@ async fn prove(regions: &mut [Region], random: &mut StdRng, meanwhile: impl Fn(&
         let harm = block_in_place(|| {
             meanwhile(regions, round);
             let mut fleets: Vec<&mut Fleet> = regions.iter_mut().map(|region| &mut region.fleet).collect();
-            trouble(&mut fleets, round, random)
+            run_fault_round(&mut fleets, round, random)
         });
         println!("{harm}: {:?} acknowledged", regions.iter().map(count).collect::<Vec<_>>());
         tokio::time::sleep(Duration::from_secs(2)).await;
@@ -274,7 +275,7 @@ async fn prove(regions: &mut [Region], random: &mut StdRng, meanwhile: impl Fn(&
     stop.store(true, Ordering::Relaxed);
     while writers.join_next().await.transpose().unwrap().is_some() {}
 
-    block_in_place(|| regions.iter().for_each(Region::wait_until_in_step));
+    block_in_place(|| regions.iter().for_each(Region::wait_until_replicated));
     for other in &regions[1..] {
         assert_same(&regions[0], other).await;
     }
@@ -302,19 +303,19 @@ fn end(mut regions: Vec<Region>) {
 async fn two_regions_end_with_the_same_versions() {
     let mut random = seeded();
     let home = block_in_place(|| Fleet::three_nodes(FleetOptions::EQUIPPED));
-    let away = block_in_place(|| Fleet::beside(&home, FleetOptions::EQUIPPED));
-    let mut regions = regions_of(vec![home, away]).await;
-    prove(&mut regions, &mut random, |_, _| {}).await;
+    let away = block_in_place(|| Fleet::bootstrap_beside(&home, FleetOptions::EQUIPPED));
+    let mut regions = connect_regions(vec![home, away]).await;
+    verify_under_faults(&mut regions, &mut random, |_, _| {}).await;
 
     // The smaller region is lost with all its data, and a new region replaces it.
     drop(regions.pop());
     let home = &regions[0];
-    let away = Region::new(block_in_place(|| Fleet::beside(&home.fleet, FleetOptions::PLAIN))).await;
+    let away = Region::new(block_in_place(|| Fleet::bootstrap_beside(&home.fleet, FleetOptions::PLAIN))).await;
     block_in_place(|| {
-        home.fleet.ask(&["region", "remove", "away"]);
+        home.fleet.admin(&["region", "remove", "away"]);
         peer(&home.fleet, "away", &away.fleet, "home");
-        home.fleet.ask(&["region", "resync", BUCKET]);
-        home.wait_until_in_step();
+        home.fleet.admin(&["region", "resync", BUCKET]);
+        home.wait_until_replicated();
     });
     assert_same(home, &away).await;
     regions.push(away);
@@ -327,11 +328,12 @@ async fn two_regions_end_with_the_same_versions() {
 async fn three_regions_end_with_the_same_versions() {
     let mut random = seeded();
     let home = block_in_place(|| Fleet::three_nodes(FleetOptions { groups: 1, ..FleetOptions::EQUIPPED }));
-    block_in_place(|| (0..8).for_each(|user| _ = home.ask(&["user", "create", &format!("user-{user}")])));
-    let fleets =
-        block_in_place(|| [Fleet::beside(&home, FleetOptions::EQUIPPED), Fleet::beside(&home, FleetOptions::EQUIPPED)]);
-    let mut regions = regions_of([home].into_iter().chain(fleets).collect()).await;
-    prove(&mut regions, &mut random, |regions, round| {
+    block_in_place(|| (0..8).for_each(|user| _ = home.admin(&["user", "create", &format!("user-{user}")])));
+    let fleets = block_in_place(|| {
+        [Fleet::bootstrap_beside(&home, FleetOptions::EQUIPPED), Fleet::bootstrap_beside(&home, FleetOptions::EQUIPPED)]
+    });
+    let mut regions = connect_regions([home].into_iter().chain(fleets).collect()).await;
+    verify_under_faults(&mut regions, &mut random, |regions, round| {
         let home = &regions[0].fleet;
         let largest = home.groups().into_iter().max_by_key(|(_, users)| *users);
         let (group, _) = largest.expect("there are groups");

@@ -12,7 +12,7 @@ use crate::checker::Keeps;
 use crate::fleet::{Fleet, WAIT_MAX};
 use crate::load::TestBucket;
 use crate::member::{FleetOptions, Member};
-use crate::s3_client::{patient, pattern};
+use crate::s3_client::{pattern, with_retries};
 
 const OBJECTS: usize = 40;
 /// Size of each object, which is stored in one chunk.
@@ -28,12 +28,12 @@ async fn what_is_named_stays_on_every_node() {
     let bucket = TestBucket::prepare(&fleet, "kept", Keeps::Latest).await;
     let objects: Vec<String> = (0..OBJECTS).map(|object| object.to_string()).chain([DELETED.to_owned()]).collect();
     for (number, object) in objects.iter().enumerate() {
-        let client = patient(&bucket.client(&fleet.members[number % 3].s3));
+        let client = with_retries(&bucket.client(&fleet.members[number % 3].s3));
         let body = ByteStream::from(pattern(OBJECT_BYTES, number as u64));
         client.put_object().bucket(&bucket.name).key(object).body(body).send().await.unwrap();
     }
     let stored = Instant::now();
-    let client = patient(&bucket.client(&fleet.members[0].s3));
+    let client = with_retries(&bucket.client(&fleet.members[0].s3));
     client.delete_object().bucket(&bucket.name).key(DELETED).send().await.unwrap();
     let before: Vec<Value> = block_in_place(|| {
         wait_for_all(&fleet, "nothing is left to be repaired", nothing_to_repair);
@@ -50,7 +50,7 @@ async fn what_is_named_stays_on_every_node() {
     });
 
     for member in &fleet.members {
-        let client = patient(&bucket.client(&member.s3));
+        let client = with_retries(&bucket.client(&member.s3));
         for (number, object) in objects.iter().take(OBJECTS).enumerate() {
             let read = client.get_object().bucket(&bucket.name).key(object).send().await.unwrap();
             let bytes = read.body.collect().await.unwrap().into_bytes();

@@ -9,7 +9,7 @@ use crate::proof::{Proof, rounds};
 async fn three_nodes_under_faults_are_linearizable() {
     let mut proof = Proof::begin(|| Fleet::three_nodes(FleetOptions::EQUIPPED)).await;
     proof.each_fault(&KINDS).await;
-    proof.judge().await;
+    proof.verify().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -29,7 +29,7 @@ async fn nodes_that_restart_one_after_the_other_and_a_disk_that_is_replaced() {
             let refusal = fleet.member(lost).start_refused();
             assert!(refusal.contains("this disk is empty"), "{refusal}");
         });
-        proof.load.close_door(lost);
+        proof.load.remove_endpoint(lost);
         proof.under_load("another node takes its place", |fleet| {
             fleet.join();
             fleet.drain(lost);
@@ -37,5 +37,5 @@ async fn nodes_that_restart_one_after_the_other_and_a_disk_that_is_replaced() {
         });
         proof.load.use_endpoints_of(&proof.fleet);
     }
-    proof.judge().await;
+    proof.verify().await;
 }

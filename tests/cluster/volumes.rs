@@ -117,7 +117,7 @@ async fn a_machine_that_is_added_takes_its_share_of_what_is_stored() {
 
 /// Starts a process, and returns when its disks share all groups and volumes.
 fn one_machine() -> Fleet {
-    let fleet = Fleet::founded(OPTIONS);
+    let fleet = Fleet::bootstrap(OPTIONS);
     // Volumes are created on a new disk before groups move there.
     fleet.wait("every disk has groups", |status| {
         let nodes = status["nodes"].as_array().unwrap();

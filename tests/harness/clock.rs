@@ -34,13 +34,13 @@ impl Clock {
     }
 
     /// Deletes the shared memory that the library leaves behind when a process is killed or executes another program.
-    pub fn forget(process: u32) {
+    pub fn remove_shared_memory(process: u32) {
         for name in ["faketime_shm", "sem.faketime_sem"] {
             let _ = std::fs::remove_file(format!("/dev/shm/{name}_{process}"));
         }
     }
 
-    pub fn rule(&self, command: &mut Command) {
+    pub fn apply_to(&self, command: &mut Command) {
         command.env("LD_PRELOAD", &self.library).env("FAKETIME_TIMESTAMP_FILE", &self.offset);
         command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").env("FAKETIME_CACHE_DURATION", "1");
         // Timestamps of files are not changed.

@@ -133,12 +133,12 @@ impl Node {
         self.memory_mib("VmRSS:")
     }
 
-    /// The peak of the resident memory since `forget_peak`.
+    /// The peak of the resident memory since `reset_peak`.
     pub fn peak_mib(&self) -> usize {
         self.memory_mib("VmHWM:")
     }
 
-    pub fn forget_peak(&self) {
+    pub fn reset_peak(&self) {
         std::fs::write(format!("/proc/{}/clear_refs", self.id()), "5").unwrap();
     }
 

@@ -18,7 +18,7 @@ pub fn client_with(endpoint: &str, access_key: &str, secret: &str) -> Client {
 }
 
 /// Returns a client that retries like an application, because a group may have no leader for a moment.
-pub fn patient(client: &Client) -> Client {
+pub fn with_retries(client: &Client) -> Client {
     let retries = RetryConfig::standard().with_max_attempts(20);
     Client::from_conf(client.config().to_builder().retry_config(retries).build())
 }

@@ -46,7 +46,7 @@ async fn open_bucket() -> (SharedClient, String, SharedClient) {
     (client, bucket, other_client().await)
 }
 
-fn shown(grants: &[Grant]) -> Vec<(String, String)> {
+fn grantees_and_permissions(grants: &[Grant]) -> Vec<(String, String)> {
     let show = |grant: &Grant| {
         let grantee = grant.grantee().unwrap();
         let whom = grantee.uri().or(grantee.id()).unwrap().trim_start_matches('0');
@@ -168,7 +168,7 @@ async fn grants_name_users_and_groups() {
     let seen = client.get_object_acl().bucket(&bucket).key("k").send().await.unwrap();
     let id = id.trim_start_matches('0').to_owned();
     let expected = [(id.clone(), "READ".to_owned()), (ALL_USERS.to_owned(), "READ_ACP".to_owned())];
-    assert_eq!(shown(seen.grants()), expected, "the owner is not added");
+    assert_eq!(grantees_and_permissions(seen.grants()), expected, "the owner is not added");
     assert_eq!(code(&client.get_object().bucket(&bucket).key("k").send().await), "ok", "and has access anyway");
 
     // Read the list, change it and write it back, as tools do.
@@ -190,7 +190,7 @@ async fn another_account_with_full_control_of_a_bucket_has_what_lists_give() {
     assert_eq!(code(&other.list_objects_v2().bucket(&bucket).send().await), "ok");
     assert_eq!(code(&other.head_bucket().bucket(&bucket).send().await), "ok");
     let acl: GetBucketAclOutput = other.get_bucket_acl().bucket(&bucket).send().await.unwrap();
-    assert_eq!(shown(acl.grants()).len(), 1);
+    assert_eq!(grantees_and_permissions(acl.grants()).len(), 1);
     assert_eq!(code(&other.get_object().bucket(&bucket).key("k").send().await), "AccessDenied");
     assert_eq!(code(&other.get_object().bucket(&bucket).key("none").send().await), "NoSuchKey");
     assert_eq!(code(&other.delete_object().bucket(&bucket).key("k").send().await), "AccessDenied");

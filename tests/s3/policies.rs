@@ -56,7 +56,7 @@ async fn put(client: &Client, bucket: &str, key: &str) {
 }
 
 /// Returns a bucket of the root user with objects in `open/` and `closed/`.
-async fn jars() -> (SharedClient, String, Arc<Server>) {
+async fn bucket_with_objects() -> (SharedClient, String, Arc<Server>) {
     let (client, bucket) = test_bucket().await;
     put(&client, &bucket, "open/a").await;
     put(&client, &bucket, "closed/a").await;
@@ -65,7 +65,7 @@ async fn jars() -> (SharedClient, String, Arc<Server>) {
 
 #[tokio::test]
 async fn what_is_published_is_read_without_credentials() {
-    let (client, bucket, server) = jars().await;
+    let (client, bucket, server) = bucket_with_objects().await;
     let read = async |key: &str| get(&server, &format!("/{bucket}/{key}"), &[]).await;
     assert_eq!(read("open/a").await.code, "AccessDenied");
     let statements = json!([allow("*", json!("s3:GetObject"), keys(&bucket, "open/*"))]);
@@ -94,7 +94,7 @@ async fn what_is_published_is_read_without_credentials() {
 
 #[tokio::test]
 async fn a_public_access_block_shuts_out_everybody_and_nobody_who_is_named() {
-    let (client, bucket, server) = jars().await;
+    let (client, bucket, server) = bucket_with_objects().await;
     let standing = || client.get_public_access_block().bucket(&bucket).send();
     assert_eq!(code(&standing().await), "NoSuchPublicAccessBlockConfiguration");
     set_policy(&client, &bucket, json!([allow("*", json!("s3:GetObject"), keys(&bucket, "open/*"))])).await;
@@ -141,7 +141,7 @@ async fn ownership_controls_come_and_go() {
 
 #[tokio::test]
 async fn a_bucket_is_open_to_a_network() {
-    let (client, bucket, server) = jars().await;
+    let (client, bucket, server) = bucket_with_objects().await;
     let path = format!("/{bucket}/open/a");
     for (network, expected) in [("127.0.0.0/8", 200), ("192.0.2.0/24", 403)] {
         let mut read = allow("*", json!("s3:GetObject"), keys(&bucket, "*"));
@@ -159,7 +159,7 @@ async fn a_bucket_is_open_to_a_network() {
 
 #[tokio::test]
 async fn headers_are_neither_conditions_nor_proofs() {
-    let (client, bucket, server) = jars().await;
+    let (client, bucket, server) = bucket_with_objects().await;
     let mut read = allow("*", json!("s3:GetObject"), keys(&bucket, "*"));
     read["Condition"] = json!({"Bool": {"aws:SecureTransport": "true"}});
     set_policy(&client, &bucket, json!([read])).await;
@@ -186,7 +186,7 @@ async fn headers_are_neither_conditions_nor_proofs() {
 
 #[tokio::test]
 async fn another_user_writes_where_they_may() {
-    let (client, bucket, _server) = jars().await;
+    let (client, bucket, _server) = bucket_with_objects().await;
     let outsider = other_client().await;
     let account = other_account().await;
     let actions = json!(["s3:PutObject", "s3:DeleteObject"]);
@@ -229,7 +229,7 @@ async fn another_user_writes_where_they_may() {
 
 #[tokio::test]
 async fn other_accounts_are_not_told_what_is_the_owners() {
-    let (client, bucket, server) = jars().await;
+    let (client, bucket, server) = bucket_with_objects().await;
     let outsider = other_client().await;
     let account = other_account().await;
     let lock = || {
@@ -265,7 +265,7 @@ async fn other_accounts_are_not_told_what_is_the_owners() {
 /// Otherwise a user who may write one key could read every other key by copying it there.
 #[tokio::test]
 async fn a_copy_reads_in_the_name_of_who_asks() {
-    let (client, bucket, _server) = jars().await;
+    let (client, bucket, _server) = bucket_with_objects().await;
     let outsider = other_client().await;
     let account = other_account().await;
     let own = unique("own");
@@ -294,7 +294,7 @@ async fn a_copy_reads_in_the_name_of_who_asks() {
 
 #[tokio::test]
 async fn old_versions_need_a_permission_of_their_own() {
-    let (client, bucket, server) = jars().await;
+    let (client, bucket, server) = bucket_with_objects().await;
     let enabled = VersioningConfiguration::builder().status(BucketVersioningStatus::Enabled).build();
     client.put_bucket_versioning().bucket(&bucket).versioning_configuration(enabled).send().await.unwrap();
     put(&client, &bucket, "open/a").await;
@@ -340,7 +340,7 @@ async fn the_quota_of_the_owner_counts_and_a_disabled_owner_admits_nobody() {
 
 #[tokio::test]
 async fn who_began_an_upload_may_look_at_it_and_abort_it() {
-    let (client, bucket, _server) = jars().await;
+    let (client, bucket, _server) = bucket_with_objects().await;
     let outsider = other_client().await;
     let write = allow(&other_account().await, json!("s3:PutObject"), keys(&bucket, "*"));
     set_policy(&client, &bucket, json!([write])).await;
@@ -377,7 +377,7 @@ async fn who_began_an_upload_may_look_at_it_and_abort_it() {
 /// Terraform and CDK modules deny plain HTTP to everybody, and this test's server uses plain HTTP.
 #[tokio::test]
 async fn what_is_denied_to_everybody_is_denied_to_the_owner() {
-    let (client, bucket, _server) = jars().await;
+    let (client, bucket, _server) = bucket_with_objects().await;
     let everywhere = json!([format!("arn:aws:s3:::{bucket}"), format!("arn:aws:s3:::{bucket}/*")]);
     let deny = |condition: Value| json!([{"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": everywhere, "Condition": condition}]);
     let encrypted = json!({"Bool": {"aws:SecureTransport": "true"}});
@@ -400,7 +400,7 @@ async fn what_is_denied_to_everybody_is_denied_to_the_owner() {
 /// conditions.
 #[tokio::test]
 async fn an_owner_with_a_denied_prefix_is_still_the_owner() {
-    let (client, bucket, _server) = jars().await;
+    let (client, bucket, _server) = bucket_with_objects().await;
     client.put_object().bucket(&bucket).key("open/t").tagging("a=1").send().await.unwrap();
     let deny = json!({"Effect": "Deny", "Principal": "*", "Action": ["s3:DeleteObject", "s3:PutObjectTagging"],
         "Resource": format!("arn:aws:s3:::{bucket}/closed/*")});
@@ -419,7 +419,7 @@ async fn an_owner_with_a_denied_prefix_is_still_the_owner() {
 
 #[tokio::test]
 async fn homes_and_uploads_by_condition() {
-    let (client, bucket, _server) = jars().await;
+    let (client, bucket, _server) = bucket_with_objects().await;
     let outsider = other_client().await;
     let mut home = allow(&other_account().await, json!("s3:PutObject"), keys(&bucket, "home/${aws:username}/*"));
     home["Condition"] = json!({"StringEquals": {"s3:x-amz-acl": "bucket-owner-full-control"}});
@@ -435,7 +435,7 @@ async fn homes_and_uploads_by_condition() {
 
 #[tokio::test]
 async fn policies_that_are_not_taken() {
-    let (client, bucket, _server) = jars().await;
+    let (client, bucket, _server) = bucket_with_objects().await;
     let set = async |bucket: &str, policy: String| {
         let outcome = client.put_bucket_policy().bucket(bucket).policy(policy).send().await;
         (status(&outcome), code(&outcome))

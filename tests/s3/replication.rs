@@ -46,7 +46,7 @@ fn configuration(rule: ReplicationRule) -> ReplicationConfiguration {
 async fn put(client: &Client, bucket: &str, rule: ReplicationRule) -> String {
     let put =
         client.put_bucket_replication().bucket(bucket).replication_configuration(configuration(rule)).send().await;
-    said(&put)
+    result_text(&put)
 }
 
 /// Sets a rule for all objects.
@@ -54,7 +54,7 @@ pub async fn replicate(client: &Client, from: &str, to_bucket: &str) {
     assert_eq!(put(client, from, rule(to(to_bucket))).await, "ok");
 }
 
-fn said<T, E: ProvideErrorMetadata, R>(outcome: &Result<T, SdkError<E, R>>) -> String {
+fn result_text<T, E: ProvideErrorMetadata, R>(outcome: &Result<T, SdkError<E, R>>) -> String {
     match outcome {
         Ok(_) => "ok".to_owned(),
         Err(error) => format!("{}: {}", error.code().unwrap_or("none"), error.message().unwrap_or("")),

@@ -121,7 +121,7 @@ async fn a_header_without_effect_changes_the_status_of_no_read() {
             continue;
         }
         let plain = connection.send(&world.signer.sign(&request, Proof::Header).0).await;
-        for name in headers_with(row.operation, |treatment| matches!(treatment, Treatment::Harmless(_))) {
+        for name in headers_with(row.operation, |treatment| matches!(treatment, Treatment::Ignored(_))) {
             let mut request = request.clone();
             request.set_header(&name, "other");
             let answer = connection.send(&world.signer.sign(&request, Proof::Header).0).await;
@@ -144,7 +144,7 @@ async fn headers_without_effect_make_no_write_fail() {
     let mut sent = 0;
     let mut failed = Vec::new();
     for row in Operation::TABLE.iter().filter(|row| row.support == Support::Enforced) {
-        let names = headers_with(row.operation, |treatment| matches!(treatment, Treatment::Harmless(_)));
+        let names = headers_with(row.operation, |treatment| matches!(treatment, Treatment::Ignored(_)));
         let mut send = async |world: &World| {
             let mut request = world.fixture.request(row, &world.host)?;
             if request.method == "GET" || request.method == "HEAD" {

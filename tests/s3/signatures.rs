@@ -61,7 +61,7 @@ async fn no_changed_request_is_accepted() {
     let world = World::new().await;
     let before = world.state();
     let sent = futures::stream::iter(world.signed_rows())
-        .map(|(row, proof)| world.send_changed(row, proof))
+        .map(|(row, proof)| world.send_modified(row, proof))
         .buffer_unordered(AT_ONCE)
         .fold((0, Vec::new()), async |(sent, mut accepted), (more, mut bad)| {
             accepted.append(&mut bad);
@@ -225,7 +225,7 @@ pub struct World {
 impl World {
     pub async fn new() -> Self {
         let server = start().await;
-        let shut_out = shut_out(&server).await;
+        let shut_out = revoked_keys(&server).await;
         let client = client_with(&server.endpoint(), &server.access_key, &server.secret);
         let fixture = Fixture::prepare(&client).await;
         let signer = Signer::new(&server.access_key, &server.secret);
@@ -248,8 +248,8 @@ impl World {
     }
 
     /// Sends all modified requests of a row. Returns their number, and the requests that were not refused.
-    async fn send_changed(&self, row: &Row, proof: Proof) -> (usize, Vec<String>) {
-        let all = self.changed(row, proof);
+    async fn send_modified(&self, row: &Row, proof: Proof) -> (usize, Vec<String>) {
+        let all = self.modified_requests(row, proof);
         let mut connection = Connection::new(self.server.address);
         let mut accepted = Vec::new();
         for (name, wire) in &all {
@@ -262,7 +262,7 @@ impl World {
     }
 
     /// Returns one copy of the signed request for each change that invalidates its signature.
-    fn changed(&self, row: &Row, proof: Proof) -> Vec<(String, Wire)> {
+    fn modified_requests(&self, row: &Row, proof: Proof) -> Vec<(String, Wire)> {
         let request = self.fixture.request(row, &self.host).unwrap();
         let (signed, framed) = self.signer.sign(&request, proof);
         let mut all = changes(&signed, framed.as_ref(), proof, &self.server.other.access_key);
@@ -352,7 +352,7 @@ fn is_refusal(wire: &Wire, answer: &Answer) -> bool {
 }
 
 /// Returns keys with correct secrets, where either the key or its user was disabled or deleted.
-async fn shut_out(server: &Server) -> Vec<(&'static str, KeyPair)> {
+async fn revoked_keys(server: &Server) -> Vec<(&'static str, KeyPair)> {
     let identity = &server.services.identity;
     let user = async |name: &str| {
         let user = NewUser { name: name.to_owned(), admin: true, quota_bytes: None };

@@ -101,7 +101,7 @@ impl Deref for SharedClient {
 /// Starts a node that no other test uses. It ends with the runtime that starts it.
 pub async fn start() -> Server {
     let directory = tempfile::tempdir().unwrap();
-    let encryption = Some(EncryptionOptions { key: DataKey::derive(&MASTER_KEY.0), is_for_all: false });
+    let encryption = Some(EncryptionOptions { key: DataKey::derive(&MASTER_KEY.0), encrypts_all: false });
     let spread_buckets = match std::env::var("ONGGI_CLUSTER_SPREAD_BUCKETS").as_deref() {
         Ok("always") => SpreadBuckets::Always,
         _ => SpreadBuckets::Auto,

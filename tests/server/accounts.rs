@@ -16,9 +16,9 @@ use tempfile::TempDir;
 use crate::http::{send, signed};
 use crate::node::{Node, error_of};
 use crate::place::three_nodes;
-use crate::secrets::{holds, list};
+use crate::secrets::{find_secret, list};
 use crate::until::until;
-use web::{PASSWORD, Page, Proof, call, create_user, form, get, is_in, refresh, sign_in};
+use web::{PASSWORD, Page, Proof, call, create_user, form, get, is_authenticated, refresh, sign_in};
 
 #[tokio::test]
 async fn a_sign_in_lives_from_refresh_to_refresh() {
@@ -41,15 +41,15 @@ async fn a_sign_in_lives_from_refresh_to_refresh() {
     let newer_access = second.text_of("access_token");
     let newer = second.text_of("refresh_token");
     assert_ne!((&newer_access, &newer), (&access, &token));
-    assert!(is_in(&node, Proof::Bearer(&access)).await, "an access token is valid for four hours");
-    assert!(is_in(&node, Proof::Bearer(&newer_access)).await);
+    assert!(is_authenticated(&node, Proof::Bearer(&access)).await, "an access token is valid for four hours");
+    assert!(is_authenticated(&node, Proof::Bearer(&newer_access)).await);
     // In case the response was lost, the old token stays valid for a moment. Using it again invalidates the token that
     // had replaced it.
     let again = refresh(&node, &token).await;
     assert_eq!(again.status, StatusCode::OK, "{}", again.text());
     let reused = refresh(&node, &newer).await;
     assert_eq!((reused.status, reused.text_of("error")), (StatusCode::BAD_REQUEST, "invalid_grant".into()));
-    assert!(!is_in(&node, Proof::Bearer(&newer_access)).await, "reuse ends the whole session");
+    assert!(!is_authenticated(&node, Proof::Bearer(&newer_access)).await, "reuse ends the whole session");
     assert_eq!(refresh(&node, &again.text_of("refresh_token")).await.status, StatusCode::BAD_REQUEST);
 
     let third = sign_in(&node, "ana", PASSWORD).await;
@@ -58,7 +58,7 @@ async fn a_sign_in_lives_from_refresh_to_refresh() {
         let revoked = form(&node, "/oauth2/revoke", &[("token", &third.text_of("refresh_token"))]).await;
         assert_eq!(revoked.status, StatusCode::OK, "revoking twice is no error");
     }
-    assert!(!is_in(&node, Proof::Bearer(&access)).await);
+    assert!(!is_authenticated(&node, Proof::Bearer(&access)).await);
 }
 
 #[tokio::test]
@@ -115,10 +115,13 @@ async fn an_app_password_works_until_it_is_revoked() {
     let made = call(&node, owner, Method::POST, "/account/app_passwords", Some(json!({"name": "backup"}))).await;
     let id = made.text_of("id");
     let password = made.text_of("password");
-    assert!(is_in(&node, Proof::Basic("ana", &password)).await);
-    assert!(!is_in(&node, Proof::Basic("bob", &password)).await, "under another name");
-    assert!(!is_in(&node, Proof::Basic("ana", PASSWORD)).await, "the account's password is only for signing in");
-    assert!(!is_in(&node, Proof::Bearer(&password)).await, "an app password is not a token");
+    assert!(is_authenticated(&node, Proof::Basic("ana", &password)).await);
+    assert!(!is_authenticated(&node, Proof::Basic("bob", &password)).await, "under another name");
+    assert!(
+        !is_authenticated(&node, Proof::Basic("ana", PASSWORD)).await,
+        "the account's password is only for signing in"
+    );
+    assert!(!is_authenticated(&node, Proof::Bearer(&password)).await, "an app password is not a token");
 
     let listed = get(&node, owner, "/account/app_passwords").await;
     assert!(!listed.text().contains(&password), "it is shown only once");
@@ -129,9 +132,9 @@ async fn an_app_password_works_until_it_is_revoked() {
     let by_bob = sign_in(&node, "bob", PASSWORD).await.text_of("access_token");
     let path = format!("/account/app_passwords/{id}");
     assert_eq!(call(&node, Proof::Bearer(&by_bob), Method::DELETE, &path, None).await.status, StatusCode::NOT_FOUND);
-    assert!(is_in(&node, as_app).await);
+    assert!(is_authenticated(&node, as_app).await);
     assert_eq!(call(&node, owner, Method::DELETE, &path, None).await.status, StatusCode::NO_CONTENT);
-    assert!(!is_in(&node, as_app).await);
+    assert!(!is_authenticated(&node, as_app).await);
     assert_eq!(call(&node, owner, Method::DELETE, &path, None).await.status, StatusCode::NOT_FOUND);
 }
 
@@ -223,11 +226,11 @@ async fn a_new_password_ends_what_was_got_with_the_old_one() {
         "{}",
         short.text()
     );
-    assert!(is_in(&node, elsewhere).await);
+    assert!(is_authenticated(&node, elsewhere).await);
     assert_eq!(change(PASSWORD, "another password").await.status, StatusCode::NO_CONTENT);
-    assert!(is_in(&node, asking).await, "the session that changed the password continues");
-    assert!(!is_in(&node, elsewhere).await);
-    assert!(is_in(&node, Proof::Basic("ana", &app_password)).await);
+    assert!(is_authenticated(&node, asking).await, "the session that changed the password continues");
+    assert!(!is_authenticated(&node, elsewhere).await);
+    assert!(is_authenticated(&node, Proof::Basic("ana", &app_password)).await);
     assert_eq!(sign_in(&node, "ana", PASSWORD).await.status, StatusCode::BAD_REQUEST);
 
     node.admin_with_input(&["user", "set-password", "ana", "--password-stdin"], "by the operator\n");
@@ -253,7 +256,7 @@ async fn whoever_is_disabled_is_soon_out_everywhere() {
     let password = made.text_of("password");
     let proofs = [proof, Proof::Basic("ana", &password)];
     for node in [&first, &second, &third] {
-        assert!(is_in(node, proofs[0]).await && is_in(node, proofs[1]).await);
+        assert!(is_authenticated(node, proofs[0]).await && is_authenticated(node, proofs[1]).await);
     }
     third.admin_ok(&["user", "disable", "ana"]);
     futures::join!(
@@ -264,7 +267,7 @@ async fn whoever_is_disabled_is_soon_out_everywhere() {
     assert_eq!(refresh(&first, &token).await.status, StatusCode::BAD_REQUEST);
     assert_eq!(sign_in(&first, "ana", PASSWORD).await.status, StatusCode::BAD_REQUEST);
     first.admin_ok(&["user", "enable", "ana"]);
-    assert!(is_in(&second, proof).await, "a session is valid again when its user is enabled");
+    assert!(is_authenticated(&second, proof).await, "a session is valid again when its user is enabled");
     first.admin_ok(&["user", "delete", "ana"]);
     futures::join!(assert_gone_soon(&first, &proofs), assert_gone_soon(&second, &proofs));
 }
@@ -285,7 +288,7 @@ async fn whoever_is_wrong_too_often_has_to_wait() {
     assert_eq!(refused.status, StatusCode::TOO_MANY_REQUESTS, "{}", refused.text());
     let wait: u64 = refused.header("retry-after").parse().unwrap();
     assert!((1..=30).contains(&wait), "{wait}");
-    assert!(is_in(&node, Proof::Bearer(&before)).await, "existing sessions continue");
+    assert!(is_authenticated(&node, Proof::Bearer(&before)).await, "existing sessions continue");
     assert_eq!(sign_in(&node, "bob", PASSWORD).await.status, StatusCode::OK, "other users can sign in");
     // Send many requests at once, because one wrong token per second is allowed.
     until("an address that guesses tokens is slowed down", async || {
@@ -294,7 +297,7 @@ async fn whoever_is_wrong_too_often_has_to_wait() {
         answers.iter().any(|answer| answer.status == StatusCode::TOO_MANY_REQUESTS)
     })
     .await;
-    assert!(is_in(&node, Proof::Bearer(&before)).await, "a valid token is still accepted");
+    assert!(is_authenticated(&node, Proof::Bearer(&before)).await, "a valid token is still accepted");
 }
 
 #[tokio::test]
@@ -316,7 +319,7 @@ async fn nothing_that_opens_a_door_is_on_the_drive_or_in_the_log() {
     let credentials = Some(json!({"user": "ana", "password": PASSWORD}));
     let page = call(&node, Proof::None, Method::POST, "/console/session", credentials).await;
     let code = authorize::code(&node, "ana", &[]).await;
-    assert!(is_in(&node, Proof::Basic("ana", &made.text_of("password"))).await);
+    assert!(is_authenticated(&node, Proof::Basic("ana", &made.text_of("password"))).await);
     sign_in(&node, "ana", "a wrong canary password").await;
     assert!(node.terminate().success());
 
@@ -338,14 +341,14 @@ async fn nothing_that_opens_a_door_is_on_the_drive_or_in_the_log() {
     list(&data_dir, &mut files);
     assert!(files.len() > 5, "{files:?}");
     for path in files {
-        let found = holds(&fs::read(&path).unwrap(), &secrets);
+        let found = find_secret(&fs::read(&path).unwrap(), &secrets);
         assert_eq!(found, None, "secret {found:?} in {}", path.display());
     }
 }
 
 async fn assert_gone_soon(node: &Node, proofs: &[Proof<'_>]) {
     for proof in proofs {
-        until(&format!("{proof:?} is refused"), async || !is_in(node, *proof).await).await;
+        until(&format!("{proof:?} is refused"), async || !is_authenticated(node, *proof).await).await;
     }
 }
 

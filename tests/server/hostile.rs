@@ -18,7 +18,7 @@ use crate::until::until;
 
 /// The most memory that one attack may cost.
 const GROWTH_MIB_MAX: usize = 64;
-const PATIENCE: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The bytes of a request, and the bytes that are sent repeatedly after it.
 struct Attack {
@@ -34,8 +34,8 @@ async fn hostile_requests_cost_little_and_change_nothing() {
     assert_eq!(s3(&node, Method::PUT, "/bucket", b"").await.status(), StatusCode::OK);
     for attack in unsigned(&node).into_iter().chain(signed_documents(&node)) {
         let before = node.resident_mib();
-        node.forget_peak();
-        let status = answer(&node, &attack);
+        node.reset_peak();
+        let status = response_status(&node, &attack);
         let growth = node.peak_mib().saturating_sub(before);
         assert!(growth < GROWTH_MIB_MAX, "{}: {growth} MiB", attack.name);
         let refused = status.as_deref().is_none_or(|status| status.starts_with('4') || status == "501");
@@ -128,9 +128,9 @@ fn signed_documents(node: &Node) -> Vec<Attack> {
 }
 
 /// Sends an attack and returns the status, or `None` if the connection was closed without one.
-fn answer(node: &Node, attack: &Attack) -> Option<String> {
+fn response_status(node: &Node, attack: &Attack) -> Option<String> {
     let mut stream = TcpStream::connect(node.s3.trim_start_matches("http://")).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).unwrap();
     let mut writer = stream.try_clone().unwrap();
     let start = attack.start.clone();
     let repeated = attack.repeated.clone();
@@ -168,7 +168,7 @@ const SHORT_TIMES: &[&str] =
 
 /// Retries a request, because such short timeouts disconnect every client that pauses for a moment, including this
 /// test.
-async fn answered(node: &Node, method: Method, path: &str) -> Response<Bytes> {
+async fn request_with_retries(node: &Node, method: Method, path: &str) -> Response<Bytes> {
     for _ in 0..100 {
         let request = signed(method.clone(), &format!("{}{path}", node.s3), b"", ACCESS_KEY, SECRET_KEY);
         if let Ok(answer) = send(&[], request).await {
@@ -181,7 +181,7 @@ async fn answered(node: &Node, method: Method, path: &str) -> Response<Bytes> {
 #[tokio::test]
 async fn slow_clients_are_closed() {
     let node = Node::start(SHORT_TIMES);
-    assert_eq!(answered(&node, Method::PUT, "/bucket").await.status(), StatusCode::OK);
+    assert_eq!(request_with_retries(&node, Method::PUT, "/bucket").await.status(), StatusCode::OK);
     let host = node.s3.trim_start_matches("http://").to_owned();
     let request = signed(Method::PUT, &format!("{}/bucket/slow", node.s3), b"hello", ACCESS_KEY, SECRET_KEY);
     let mut put = "PUT /bucket/slow HTTP/1.1\r\ncontent-length: 5\r\n".to_owned();
@@ -201,7 +201,7 @@ async fn slow_clients_are_closed() {
         let began = Instant::now();
         let mut buffer = [0; 4096];
         loop {
-            assert!(began.elapsed() < PATIENCE, "{name}: still open");
+            assert!(began.elapsed() < RESPONSE_TIMEOUT, "{name}: still open");
             if drips && stream.write_all(b"a").is_err() {
                 break;
             }
@@ -212,7 +212,7 @@ async fn slow_clients_are_closed() {
             }
         }
     }
-    let listed = answered(&node, Method::GET, "/bucket").await;
+    let listed = request_with_retries(&node, Method::GET, "/bucket").await;
     assert_eq!(listed.status(), StatusCode::OK);
     assert!(!String::from_utf8_lossy(listed.body()).contains("<Contents>"), "half a body stores nothing");
 }

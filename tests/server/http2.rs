@@ -29,7 +29,7 @@ use crate::until::until;
 const GROWTH_MIB_MAX: usize = 64;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Flags of a node that does not close idle connections.
-const PATIENT: [&str; 3] = ["--tls", "--set", "gateway.idle_timeout=1h"];
+const LONG_IDLE_TIMEOUT_FLAGS: [&str; 3] = ["--tls", "--set", "gateway.idle_timeout=1h"];
 /// A write that takes longer than this counts as blocked, which means that the server is not reading.
 const BLOCKED_AFTER: Duration = Duration::from_secs(2);
 
@@ -97,8 +97,8 @@ async fn connect(node: &Node, url: &str) -> TlsStream<TcpStream> {
     stream
 }
 
-/// Returns whether the node closes the connection. With `PATIENT`, it does not close connections for being idle.
-async fn ends(stream: &mut TlsStream<TcpStream>) -> bool {
+/// Returns whether the node closes the connection. With `LONG_IDLE_TIMEOUT_FLAGS`, it does not close connections for being idle.
+async fn is_closed_by_node(stream: &mut TlsStream<TcpStream>) -> bool {
     let to_the_end = async {
         let mut buffer = [0; 4096];
         while let Ok(1..) = stream.read(&mut buffer).await {}
@@ -128,7 +128,7 @@ async fn streams_that_wait_for_scarce_memory_hold_up_no_other() {
 
 #[tokio::test]
 async fn floods_of_frames_are_cut_off() {
-    let node = Node::start(&PATIENT);
+    let node = Node::start(&LONG_IDLE_TIMEOUT_FLAGS);
     assert_eq!(s3(&node, Method::PUT, "/bucket", b"").await.status(), StatusCode::OK);
     let get = fields("GET", "/bucket", &[]);
     let reset = |at: u32| {
@@ -153,7 +153,7 @@ async fn floods_of_frames_are_cut_off() {
     ];
     for (name, must_end, make) in floods {
         let before = node.resident_mib();
-        node.forget_peak();
+        node.reset_peak();
         let mut stream = connect(&node, &node.s3).await;
         let write_max = if must_end { PATIENCE } else { BLOCKED_AFTER };
         for round in 0..200_u32 {
@@ -163,7 +163,7 @@ async fn floods_of_frames_are_cut_off() {
             }
         }
         // All frames may have been sent before the node closed the connection.
-        assert!(!must_end || ends(&mut stream).await, "{name}: the connection was not closed");
+        assert!(!must_end || is_closed_by_node(&mut stream).await, "{name}: the connection was not closed");
         drop(stream);
         let growth = node.peak_mib().saturating_sub(before);
         assert!(growth < GROWTH_MIB_MAX, "{name}: {growth} MiB");
@@ -254,7 +254,7 @@ async fn in_flight(node: &Node) -> u32 {
 
 #[tokio::test]
 async fn downloads_that_nobody_reads_cost_little() {
-    let node = Node::start(&PATIENT);
+    let node = Node::start(&LONG_IDLE_TIMEOUT_FLAGS);
     let ana = Client::for_user(&node, "ana").await;
     ana.put("/large", "", &vec![7; 8 << 20]).await.ok();
     ana.get("/large").await;

@@ -70,7 +70,7 @@ fn tokens_are_shown_once_listed_and_revoked() {
         (&["token", "create", "--expires", "0s"], "at least a second"),
         (&["token", "create", "--zone", "a b"], "a zone has"),
     ];
-    refused(&node, &cases);
+    assert_refused(&node, &cases);
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn what_would_lose_data_is_refused() {
         (&["node", "set-weight", "1", "10001"], "a weight is"),
         (&["node", "set-zone", "1", "a b"], "a zone has"),
     ];
-    refused(&node, &cases);
+    assert_refused(&node, &cases);
 }
 
 /// Files may be missing because one was lost, or after an update from a release that knew only one node.
@@ -218,14 +218,14 @@ fn a_second_node_joins_with_a_token_of_its_own() {
     let second = Node::run(command, &data_dir);
     assert_eq!(second.admin_json(&["status"])["node"], 2);
 
-    refused(&second, &[(&["node", "remove", "2"], "does not remove itself")]);
+    assert_refused(&second, &[(&["node", "remove", "2"], "does not remove itself")]);
     first.admin_ok(&["node", "remove", "2"]);
     let nodes = first.admin_json(&["node", "list"]);
     assert_eq!((&nodes["nodes"][1]["state"], &nodes["nodes"][1]["up"]), (&"removed".into(), &false.into()));
-    refused(&first, &[(&["node", "drain", "2", "--cancel"], "was removed")]);
+    assert_refused(&first, &[(&["node", "drain", "2", "--cancel"], "was removed")]);
 }
 
-fn refused(node: &Node, cases: &[(&[&str], &str)]) {
+fn assert_refused(node: &Node, cases: &[(&[&str], &str)]) {
     for (command, expected) in cases {
         let output = node.admin(command);
         assert!(!output.status.success(), "{command:?}");

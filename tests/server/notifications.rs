@@ -60,7 +60,7 @@ impl Target {
     }
 
     /// Names and sequencers of the accepted events of a key, in order and without repetitions.
-    fn taken(&self, key: &str) -> Vec<(String, String)> {
+    fn accepted_events(&self, key: &str) -> Vec<(String, String)> {
         let requests = self.requests.borrow();
         let taken =
             requests.iter().filter(|request| request.behavior == Behavior::Takes && request.message["Key"] == key);
@@ -139,10 +139,10 @@ async fn a_target_gets_every_event_whatever_happens_to_both() {
     let node = Node::start_in(directory.path(), &LOCAL);
     put(&node.s3_client(), "last").await;
     until("all events have arrived", async || {
-        target.taken("jars/k").len() == 3 && target.taken("jars/last").len() == 1
+        target.accepted_events("jars/k").len() == 3 && target.accepted_events("jars/last").len() == 1
     })
     .await;
-    let events = target.taken("jars/k");
+    let events = target.accepted_events("jars/k");
     let names: Vec<&str> = events.iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(names, ["ObjectCreated:Put", "ObjectRemoved:Delete", "ObjectCreated:Put"]);
     assert!(events.is_sorted_by(|(_, earlier), (_, later)| earlier < later), "{events:?}");

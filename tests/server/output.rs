@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, error_of, onggi, server};
 
 /// A pipe whose reader is closed, as after `| head`.
-fn unread() -> PipeWriter {
+fn closed_pipe() -> PipeWriter {
     std::io::pipe().unwrap().1
 }
 
@@ -20,7 +20,7 @@ fn commands_end_quietly_when_nobody_reads() {
     reference.arg("config-reference");
     let watch = admin(&["cluster", "status", "--watch"]);
     for mut command in [reference, watch, admin(&["user", "list"]), admin(&["status", "--json"])] {
-        let output = command.stdout(unread()).output().unwrap();
+        let output = command.stdout(closed_pipe()).output().unwrap();
         assert_eq!((output.status.code(), error_of(&output).as_str()), (Some(0), ""), "{command:?}");
         // Other write errors are reported.
         let output = command.stdout(File::options().write(true).open("/dev/full").unwrap()).output().unwrap();
@@ -28,7 +28,7 @@ fn commands_end_quietly_when_nobody_reads() {
         assert!(error_of(&output).contains("No space left on device"), "{}", error_of(&output));
     }
     // A command that fails still exits with an error.
-    let status = admin(&["user", "disable", "root"]).stderr(unread()).status().unwrap();
+    let status = admin(&["user", "disable", "root"]).stderr(closed_pipe()).status().unwrap();
     assert_eq!(status.code(), Some(1));
 }
 
@@ -37,7 +37,7 @@ fn a_node_whose_log_nobody_reads_serves_on() {
     let directory = tempfile::tempdir().unwrap();
     let data_dir = directory.path().join("data");
     let mut command = server(&data_dir);
-    command.args(["--log", "debug"]).stderr(unread());
+    command.args(["--log", "debug"]).stderr(closed_pipe());
     command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);
     let node = Node::run(command, &data_dir);
     assert!(node.admin_ok(&["user", "create", "ana"]).contains("ana"));

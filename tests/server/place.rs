@@ -89,7 +89,7 @@ impl Place {
         command.args(["--log", "warn", "--set", "observability.access_log=false"]).args(&self.flags);
         command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);
         if let Some(clock) = &self.clock {
-            clock.rule(&mut command);
+            clock.apply_to(&mut command);
         }
         command
     }

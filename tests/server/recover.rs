@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::accounts::web::sign_in;
 use crate::node::{Node, SECRET_KEY, error_of, onggi};
 use crate::place::{Place, three_nodes, wait_for_copies};
-use crate::s3_client::{patient, pattern};
+use crate::s3_client::{pattern, with_retries};
 use crate::until::until;
 
 /// Object sizes: empty, inline, one chunk, and several chunks.
@@ -20,7 +20,7 @@ fn recover(arguments: &[&str], paths: &[&Path]) -> Output {
 }
 
 /// Writes the standard output into a file, and returns the error output.
-fn recovered(arguments: &[&str], paths: &[&Path], into: &Path) -> String {
+fn recover_into_file(arguments: &[&str], paths: &[&Path], into: &Path) -> String {
     let output = recover(arguments, paths);
     assert!(output.status.success(), "{}", error_of(&output));
     std::fs::write(into, &output.stdout).unwrap();
@@ -28,7 +28,7 @@ fn recovered(arguments: &[&str], paths: &[&Path], into: &Path) -> String {
 }
 
 fn report_of(data_dir: &Path, into: &Path) {
-    recovered(&["report", "--data-dir", data_dir.to_str().unwrap()], &[], into);
+    recover_into_file(&["report", "--data-dir", data_dir.to_str().unwrap()], &[], into);
 }
 
 fn refusal(arguments: &[&str], paths: &[&Path]) -> String {
@@ -38,12 +38,12 @@ fn refusal(arguments: &[&str], paths: &[&Path]) -> String {
 }
 
 async fn put(node: &Node, key: &str, body: &[u8]) {
-    let client = patient(&node.s3_client());
+    let client = with_retries(&node.s3_client());
     client.put_object().bucket("kept").key(key).body(body.to_vec().into()).send().await.unwrap();
 }
 
 async fn get(node: &Node, key: &str) -> Vec<u8> {
-    let client = patient(&node.s3_client());
+    let client = with_retries(&node.s3_client());
     let got = client.get_object().bucket("kept").key(key).send().await.unwrap();
     got.body.collect().await.unwrap().to_vec()
 }
@@ -117,15 +117,15 @@ async fn the_node_that_is_left_serves_alone_and_gets_company_again() {
     report_of(&file("third"), &report);
     let unheard = refusal(&["plan", "--lost", "2"], &[&report]);
     assert!(unheard.contains("disk 1 votes in group 0, but has no report and is not named in --lost"), "{unheard}");
-    let said = recovered(&["plan", "--lost", "1,2"], &[&report], &plan);
+    let said = recover_into_file(&["plan", "--lost", "1,2"], &[&report], &plan);
     assert!(said.contains("CONTINUES ON") && said.contains("0 groups have a majority"), "{said}");
     let third_dir = file("third");
     let apply = ["apply", "--data-dir", third_dir.to_str().unwrap()];
     assert!(refusal(&apply, &[&plan]).contains("--accept-loss"));
     let apply = [&apply[..], &["--accept-loss"]].concat();
-    let said = recovered(&apply, &[&plan], &file("applied"));
+    let said = recover_into_file(&apply, &[&plan], &file("applied"));
     assert!(said.contains("disk 3 now continues group 0 alone"), "{said}");
-    let again = recovered(&apply, &[&plan], &file("applied"));
+    let again = recover_into_file(&apply, &[&plan], &file("applied"));
     assert!(again.contains("disk 3 continues group 0 already") && !again.contains("now continues"), "{again}");
 
     let third = places[2].start();

@@ -51,7 +51,7 @@ async fn more_requests_than_are_worked_on() {
 }
 
 /// Reads a whole response, and returns its head in lower case.
-fn answer(stream: &mut TcpStream) -> String {
+fn read_response_head(stream: &mut TcpStream) -> String {
     let mut head = Vec::new();
     let mut byte = [0];
     while !head.ends_with(b"\r\n\r\n") {
@@ -80,7 +80,7 @@ fn a_small_body_does_not_cost_the_connection() {
         // The request is refused before its body arrives, because the bucket does not exist.
         std::thread::sleep(Duration::from_millis(20));
         let _ = stream.write_all(b"hello");
-        let refused = answer(stream);
+        let refused = read_response_head(stream);
         assert!(refused.starts_with("http/1.1 404"), "{refused}");
         !refused.contains("connection: close")
     };
@@ -97,7 +97,7 @@ fn a_small_body_does_not_cost_the_connection() {
     ] {
         let mut stream = connect();
         stream.write_all(format!("{head}\r\n").as_bytes()).unwrap();
-        let refused = answer(&mut stream);
+        let refused = read_response_head(&mut stream);
         assert!(refused.starts_with("http/1.1 404") && refused.contains("connection: close"), "{why}: {refused}");
     }
 }

@@ -39,7 +39,7 @@ fn regions(node: &Node) -> Vec<Value> {
     node.admin_json(&["region", "list"])["regions"].as_array().unwrap().clone()
 }
 
-fn refused(node: &Node, command: &[&str], expected: &str) {
+fn assert_refused(node: &Node, command: &[&str], expected: &str) {
     let output = node.admin(command);
     assert!(!output.status.success(), "{command:?}");
     assert!(error_of(&output).contains(expected), "{command:?}: {}", error_of(&output));
@@ -59,26 +59,26 @@ async fn two_clusters_become_regions_of_each_other_until_one_forgets_the_other()
         let known = regions(node);
         assert_eq!(known.len(), 1);
         assert_eq!((&known[0]["name"], &known[0]["urls"][0]), (&name.into(), &other.web.clone().into()));
-        is_reached(node).await;
+        wait_until_reached(node).await;
     }
 
     assert_eq!(paris.admin_json(&["region", "pause", "de"])["regions"][0]["problem"], "the region `de` is paused");
     paris.admin_ok(&["region", "resume", "de"]);
-    is_reached(&paris).await;
+    wait_until_reached(&paris).await;
     assert_eq!(paris.admin_json(&["region", "limit", "de", "10MiB"])["regions"][0]["bytes_per_second"], 10 << 20);
     assert!(paris.admin_ok(&["region", "list"]).contains("10MiB"));
     assert_eq!(paris.admin_json(&["region", "limit", "de", "none"])["regions"][0]["bytes_per_second"], Value::Null);
-    refused(&paris, &["region", "limit", "de", "1KiB"], "at least 64KiB");
-    refused(&paris, &["region", "remove", "fr"], "no such region");
+    assert_refused(&paris, &["region", "limit", "de", "1KiB"], "at least 64KiB");
+    assert_refused(&paris, &["region", "remove", "fr"], "no such region");
 
     // The removal also applies to open connections.
     assert!(berlin.admin_ok(&["region", "remove", "paris"]).contains("was removed"));
     until("a removed region is refused", async || regions(&paris)[0]["reached"] == false).await;
-    refused(&paris, &add, "was already used");
+    assert_refused(&paris, &add, "was already used");
 }
 
 /// Waits until the only other region is reached.
-async fn is_reached(node: &Node) {
+async fn wait_until_reached(node: &Node) {
     until("the other region is reached", async || {
         let region = &regions(node)[0];
         region["reached"] == true && region["problem"] == Value::Null
@@ -93,7 +93,7 @@ fn a_token_is_for_one_region_for_a_while() {
     let third = cluster("third");
     let used = token(&home);
     let add = |node: &Node, token: &str, more: &[&str], expected: &str| {
-        refused(node, &[&["region", "add", "h", &home.web, "--token", token], more].concat(), expected);
+        assert_refused(node, &[&["region", "add", "h", &home.web, "--token", token], more].concat(), expected);
     };
     other.admin_ok(&["region", "add", "h", &home.web, "--token", &used]);
     add(&third, &used, &[], "was already used");
@@ -115,13 +115,13 @@ fn a_server_does_not_call_itself_unless_it_is_told_to() {
     let open = cluster("open");
     let strict = Node::start(&["--cluster-name", "strict"]);
     let key = "`regions.allowed_networks`";
-    refused(&strict, &["region", "add", "o", &open.web, "--token", &token(&open)], key);
+    assert_refused(&strict, &["region", "add", "o", &open.web, "--token", &token(&open)], key);
     // `strict` would have to call the address that `open` names.
     let token = token(&strict);
     let add = ["region", "add", "s", &strict.web, "--token", &token];
-    refused(&open, &add, key);
-    refused(&open, &[&add[..], &["--reachable-at", "https://169.254.169.254:80"]].concat(), key);
-    refused(&open, &[&add[..], &["--reachable-at", "http://a:80"]].concat(), "use https://HOST:PORT");
+    assert_refused(&open, &add, key);
+    assert_refused(&open, &[&add[..], &["--reachable-at", "https://169.254.169.254:80"]].concat(), key);
+    assert_refused(&open, &[&add[..], &["--reachable-at", "http://a:80"]].concat(), "use https://HOST:PORT");
     open.admin_ok(&[&add[..], &["--reachable-at", "https://10.255.255.1:9001"]].concat());
 }
 
@@ -141,25 +141,25 @@ async fn strangers_get_nothing_and_browsers_the_page() {
         .unwrap()
         .with_root_certificates(roots)
         .with_no_client_auth();
-    let error = ask(&home, &name, Arc::new(config), "").await.unwrap_err();
+    let error = send_raw(&home, &name, Arc::new(config), "").await.unwrap_err();
     assert!(error.contains("CertificateRequired"), "{error}");
     let foreign = Authority::create(cluster, now_ms()).unwrap().issue_region(now_ms()).unwrap();
     let foreign = RegionTls::new(cluster, foreign).client(&authority).unwrap();
-    let error = ask(&home, &name, foreign, "").await.unwrap_err();
+    let error = send_raw(&home, &name, foreign, "").await.unwrap_err();
     assert!(error.contains("received fatal alert"), "{error}");
     // With a token, a client may introduce a region and nothing else.
     let invited = RegionTls::new(cluster, token.credentials).client(&authority).unwrap();
-    let answer = ask(&home, &name, invited, CHECK).await.unwrap();
+    let answer = send_raw(&home, &name, invited, CHECK).await.unwrap();
     assert!(answer.starts_with("onggi region 1\nHTTP/1.1 409"), "{answer}");
 
     // Without the server name of a region, a client gets the web page and not the API for regions.
     let page = || Arc::new(tls_config(&[&home.authority()]));
     for name in ["localhost", "127.0.0.1"] {
-        let answer = ask(&home, &ServerName::try_from(name).unwrap(), page(), CHECK).await.unwrap();
+        let answer = send_raw(&home, &ServerName::try_from(name).unwrap(), page(), CHECK).await.unwrap();
         assert!(answer.starts_with("HTTP/1.1 404") || answer.starts_with("HTTP/1.1 405"), "{name}: {answer}");
     }
     let elsewhere = RegionTls::server_name([0; 16]).unwrap();
-    let error = ask(&home, &elsewhere, page(), CHECK).await.unwrap_err();
+    let error = send_raw(&home, &elsewhere, page(), CHECK).await.unwrap_err();
     assert!(error.contains("not valid for name") && error.contains("localhost"), "the page's certificate: {error}");
     assert_eq!(get(&home, &format!("{}/healthz", home.web)).await.unwrap().status(), 200);
 }
@@ -172,7 +172,7 @@ const CHECK: &str =
     "POST /region/v1/check HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 4\r\n\r\n\0\0\0\0";
 
 /// Sends `request` and returns everything that is received.
-async fn ask(
+async fn send_raw(
     node: &Node,
     name: &ServerName<'static>,
     config: Arc<ClientConfig>,

@@ -36,10 +36,10 @@ async fn secrets_are_nowhere_but_where_they_are_kept() {
     assert!(files.len() > 5, "{files:?}");
     files.push(log);
     for path in files {
-        let found = holds(&fs::read(&path).unwrap(), &secrets);
+        let found = find_secret(&fs::read(&path).unwrap(), &secrets);
         assert_eq!(found, None, "secret {found:?} in {}", path.display());
     }
-    assert_eq!(holds(answers.as_bytes(), &secrets), None, "a secret in a response");
+    assert_eq!(find_secret(answers.as_bytes(), &secrets), None, "a secret in a response");
 }
 
 /// The first start writes its secrets into two files that only their owner may read.
@@ -63,7 +63,8 @@ async fn secrets_of_the_first_start_are_in_two_files() {
     let secrets = [secret.as_bytes(), master_key.as_bytes(), &hex::decode(&master_key).unwrap()];
     let mut files = vec![log];
     list(&data_dir, &mut files);
-    let mut holders: Vec<_> = files.iter().filter(|path| holds(&fs::read(path).unwrap(), &secrets).is_some()).collect();
+    let mut holders: Vec<_> =
+        files.iter().filter(|path| find_secret(&fs::read(path).unwrap(), &secrets).is_some()).collect();
     holders.sort();
     assert_eq!(holders, [&data_dir.join("master-key"), &data_dir.join("root-credentials")]);
     for path in holders {
@@ -167,7 +168,7 @@ pub fn list(directory: &Path, into: &mut Vec<PathBuf>) {
 }
 
 /// Returns the index of the secret that these bytes contain, whether raw, in hex or in base64.
-pub fn holds(bytes: &[u8], secrets: &[&[u8]]) -> Option<usize> {
+pub fn find_secret(bytes: &[u8], secrets: &[&[u8]]) -> Option<usize> {
     secrets.iter().position(|secret| {
         let forms = [secret.to_vec(), hex::encode(secret).into_bytes(), STANDARD.encode(secret).into_bytes()];
         forms.iter().any(|form| bytes.windows(form.len()).any(|window| window == form))

@@ -37,17 +37,17 @@ fn check(unit: &str) {
     let binary = onggi().get_program().to_str().unwrap().to_owned();
     assert!(unit.contains(DOCUMENTED_BINARY));
     let unit = unit.replace(DOCUMENTED_BINARY, &binary);
-    let Some(found) = complaints(&unit) else {
+    let Some(found) = analyzer_warnings(&unit) else {
         onggi_not_tested::not_tested!("the systemd unit (systemd-analyze is in Debian's package systemd)");
         return;
     };
     assert!(found.is_empty(), "{found:#?}");
     let misspelt = unit.replace("RestartSec=", "RestartSeconds=");
-    assert_eq!(complaints(&misspelt).unwrap().len(), 1);
+    assert_eq!(analyzer_warnings(&misspelt).unwrap().len(), 1);
 }
 
 /// Returns the warnings of systemd-analyze about a unit, or `None` if it is not installed.
-fn complaints(unit: &str) -> Option<Vec<String>> {
+fn analyzer_warnings(unit: &str) -> Option<Vec<String>> {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("onggi.service");
     std::fs::write(&path, unit).unwrap();

@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, error_of, server};
-use crate::s3_client::{client_with, patient, pattern};
+use crate::s3_client::{client_with, pattern, with_retries};
 use crate::until::until;
 
 const BUCKETS: [&str; 4] = ["aaa", "bbb", "ccc", "ddd"];
@@ -108,7 +108,7 @@ async fn a_user_in_two_groups_lists_copies_keeps_the_quota_is_restored_and_delet
     let key = node.admin_json(&["key", "create", "ann"]);
     let access_key = key["access_key"].as_str().unwrap();
     let secret_key = key["secret_key"].as_str().unwrap();
-    let ann = patient(&client_with(&node.s3, access_key, secret_key));
+    let ann = with_retries(&client_with(&node.s3, access_key, secret_key));
     for bucket in BUCKETS {
         ann.create_bucket().bucket(bucket).send().await.unwrap();
     }
@@ -150,7 +150,7 @@ async fn a_user_in_two_groups_lists_copies_keeps_the_quota_is_restored_and_delet
     node.admin_ok(&["backup", "create", backups.to_str().unwrap()]);
     let new = start(&directory.path().join("new"), "never");
     new.admin_ok(&["backup", "restore", backups.to_str().unwrap()]);
-    let restored = patient(&client_with(&new.s3, access_key, secret_key));
+    let restored = with_retries(&client_with(&new.s3, access_key, secret_key));
     assert_eq!(listed(&restored, "").await, BUCKETS);
     for (bucket, key, bytes) in [("aaa", "again", 100), ("bbb", "plain", 100), ("ccc", "copy", 400 * KIB)] {
         assert!(has(&restored, bucket, key, bytes).await, "{bucket}/{key}");

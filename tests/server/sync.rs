@@ -118,7 +118,7 @@ async fn what_cannot_be_seen_is_not_deleted() {
     }
     // The folder in the drive is gone: the sync stops, and the user must decide.
     let trashed = ana.call("/files/delete", json!({ "path": "/Docs" })).await.ok();
-    let again = Machine::with_memory_of(&one);
+    let again = Machine::with_state_of(&one);
     let output = again.run_sync();
     assert!(!output.status.success());
     assert_eq!(one.read("F/b.txt"), b"b");

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::node::Node;
 use crate::place::{Place, wait_for_copies};
-use crate::s3_client::{patient, pattern};
+use crate::s3_client::{pattern, with_retries};
 use crate::until::until;
 
 const BUCKET: &str = "shared";
@@ -165,7 +165,7 @@ async fn put(client: &Client, key: &str, body: &[u8]) -> Result<(), Option<u16>>
 
 /// Checks that every acknowledged object is listed and has the right bytes.
 async fn verify(client: &Client, stored: &Stored) {
-    let client = patient(client);
+    let client = with_retries(client);
     let mut listed = Vec::new();
     let mut pages = client.list_objects_v2().bucket(BUCKET).into_paginator().send();
     while let Some(page) = pages.next().await {

@@ -46,7 +46,7 @@ async fn unsigned(node: &Node, method: Method, path: &str) -> StatusCode {
 /// Runs `onggi admin` on the node's machine, with its clock. Returns `None` until the node has a certificate for that time.
 fn admin(node: &Node, clock: &Clock, arguments: &[&str]) -> Option<Value> {
     let mut command = node.admin_command(ACCESS_KEY, SECRET_KEY, &[arguments, &["--json"]].concat());
-    clock.rule(&mut command);
+    clock.apply_to(&mut command);
     serde_json::from_slice(&command.output().unwrap().stdout).ok()
 }
 
@@ -55,7 +55,7 @@ fn has_alarm(status: &Value, name: &str) -> bool {
 }
 
 fn kill(node: Node) {
-    Clock::forget(node.id());
+    Clock::remove_shared_memory(node.id());
     node.kill();
 }
 

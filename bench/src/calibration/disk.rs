@@ -91,11 +91,11 @@ fn syncs(folder: &Path, waiters: usize, files: usize, period: Duration) -> anyho
 
 fn wait_for_syncs(file: &File, waiter: u64, start: Instant, period: Duration, done: &AtomicU64) -> std::io::Result<()> {
     let block = [waiter as u8; BLOCK_BYTES];
-    for turn in 0_u64.. {
+    for round in 0_u64.. {
         if start.elapsed() >= period {
             break;
         }
-        let number = waiter * BLOCKS_PER_WAITER + turn % BLOCKS_PER_WAITER;
+        let number = waiter * BLOCKS_PER_WAITER + round % BLOCKS_PER_WAITER;
         file.write_all_at(&block, number * BLOCK_BYTES as u64)?;
         file.sync_data()?;
         done.fetch_add(1, Ordering::Relaxed);

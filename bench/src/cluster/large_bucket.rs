@@ -28,7 +28,7 @@ use objects::{BUCKET, OBJECT_BYTES, OBJECTS_MAX, SOURCE};
 const PURGED_ENTRIES: u64 = 3000;
 const PURGED_AFTER: Duration = Duration::from_secs(15);
 /// A new node has its format level and its volumes after this time.
-const FOUNDED_AFTER: Duration = Duration::from_secs(3);
+const INITIALIZED_AFTER: Duration = Duration::from_secs(3);
 const SAMPLES: usize = 1000;
 const PAGES: usize = 50;
 const PUT_CLIENTS: usize = 32;
@@ -73,14 +73,14 @@ enum Phase {
 pub async fn run(options: &LargeBucketOptions) -> anyhow::Result<Figures> {
     let wants = |phase: Phase| options.phase.is_empty() || options.phase.contains(&phase);
     let mut figures = Figures::from_rows(Vec::new())?;
-    let mut nodes = Nodes::kept(&options.binary, &options.dir, &options.set)?;
-    let note = options.dir.join("objects");
+    let mut nodes = Nodes::open_existing(&options.binary, &options.dir, &options.set)?;
+    let count_file = options.dir.join("objects");
     if wants(Phase::Fill) {
         ensure!(nodes.count() == 0, "{} is in use: delete it, or leave out the fill", options.dir.display());
         fill(&mut nodes, options.objects, &mut figures).await?;
-        std::fs::write(&note, options.objects.to_string())?;
+        std::fs::write(&count_file, options.objects.to_string())?;
     }
-    let count: u64 = std::fs::read_to_string(&note).context("the directory was not filled")?.parse()?;
+    let count: u64 = std::fs::read_to_string(&count_file).context("the directory was not filled")?.parse()?;
     if ![Phase::Measure, Phase::Move, Phase::Check].into_iter().any(wants) {
         return Ok(figures);
     }
@@ -90,7 +90,7 @@ pub async fn run(options: &LargeBucketOptions) -> anyhow::Result<Figures> {
     let started = Instant::now();
     nodes.start()?;
     let ready = Instant::now();
-    figures.tell("start with a cold page cache", (ready - started).as_secs_f64(), "s");
+    figures.add_and_print("start with a cold page cache", (ready - started).as_secs_f64(), "s");
     if wants(Phase::Measure) {
         measure(&nodes, count, &mut figures).await?;
     }
@@ -107,39 +107,39 @@ pub async fn run(options: &LargeBucketOptions) -> anyhow::Result<Figures> {
 
 async fn fill(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> anyhow::Result<()> {
     nodes.start()?;
-    sleep(FOUNDED_AFTER).await;
+    sleep(INITIALIZED_AFTER).await;
     let mut bucket = Bucket::on_last(nodes).await?;
-    bucket.ask(Method::PUT, "", "", Bytes::new()).await?;
+    bucket.send(Method::PUT, "", "", Bytes::new()).await?;
     let paths = Arc::new(|number: u64| format!("/{BUCKET}/first/{number:016x}"));
     let load = Load { clients: PUT_CLIENTS, pause: Duration::ZERO, reads: false, paths };
     let first = Writers::start(&nodes.root_endpoints()?, &load);
-    first.reach(PURGED_ENTRIES).await;
+    first.wait_for_objects(PURGED_ENTRIES).await;
     first.stop().await?;
-    bucket.ask(Method::PUT, SOURCE, "", writers::body(0, OBJECT_BYTES)).await?;
+    bucket.send(Method::PUT, SOURCE, "", writers::body(0, OBJECT_BYTES)).await?;
     drop(bucket);
     nodes.stop()?;
-    let begun = Instant::now();
+    let step_started = Instant::now();
     let before = nodes.disk_bytes(0);
     store::fill(nodes.data_dir(0), count).await?;
-    figures.tell(format!("fill of {count} objects"), begun.elapsed().as_secs_f64(), "s");
+    figures.add_and_print(format!("fill of {count} objects"), step_started.elapsed().as_secs_f64(), "s");
     let bytes = nodes.disk_bytes(0).saturating_sub(before) as f64;
-    figures.tell("  on disk", bytes / MIB, "MiB");
-    figures.tell("  for each object", bytes / count as f64, "bytes");
+    figures.add_and_print("  on disk", bytes / MIB, "MiB");
+    figures.add_and_print("  for each object", bytes / count as f64, "bytes");
     Ok(())
 }
 
 async fn measure(nodes: &Nodes, count: u64, figures: &mut Figures) -> anyhow::Result<()> {
     let last = nodes.count() - 1;
-    figures.tell("  memory", nodes.peak_memory_bytes(last)? as f64 / MIB, "MiB");
+    figures.add_and_print("  memory", nodes.peak_memory_bytes(last)? as f64 / MIB, "MiB");
     let mut bucket = Bucket::on_last(nodes).await?;
     let lists = [
         ("the first page", "list-type=2&prefix=tenants%2F", objects::key(0)),
         ("the tenants, with a delimiter", "delimiter=%2F&list-type=2&prefix=tenants%2F", "tenants/00000/".to_owned()),
     ];
-    for (what, query, expected) in lists {
+    for (label, query, expected) in lists {
         for when in ["cold", "again"] {
-            let took = bucket.list(query, &expected).await?;
-            figures.tell(format!("LIST of {what}, {when}"), took.as_secs_f64() * 1000.0, "ms");
+            let elapsed = bucket.list(query, &expected).await?;
+            figures.add_and_print(format!("LIST of {label}, {when}"), elapsed.as_secs_f64() * 1000.0, "ms");
         }
     }
     let mut pages = Vec::new();
@@ -148,20 +148,20 @@ async fn measure(nodes: &Nodes, count: u64, figures: &mut Figures) -> anyhow::Re
         let query = format!("list-type=2&start-after={}", objects::key(after).replace('/', "%2F"));
         pages.push(bucket.list(&query, &objects::key(after + 1)).await?);
     }
-    tell_times(figures, "LIST of a page in the middle, cold", pages);
+    report_latencies(figures, "LIST of a page in the middle, cold", pages);
     let before = nodes.counters(last)?;
     let heads = bucket.sample(Method::HEAD, count).await?;
-    tell_times(figures, "HEAD of a random key, cold", heads);
+    report_latencies(figures, "HEAD of a random key, cold", heads);
     let read_bytes = nodes.counters(last)?.since(before).read_bytes as f64;
-    figures.tell("  read from the disk for each", read_bytes / SAMPLES as f64 / 1024.0, "KiB");
+    figures.add_and_print("  read from the disk for each", read_bytes / SAMPLES as f64 / 1024.0, "KiB");
 
     let writers = Writers::start(&nodes.root_endpoints()?[last..], &puts(count, PUT_CLIENTS, Duration::ZERO));
     sleep(PUT_TIME).await;
     let written = writers.stop().await?;
-    let what = format!("PUT of 4 KiB between random keys, {PUT_CLIENTS} clients");
-    figures.tell(what, written.requests_per_second(), "/s");
-    figures.tell("  p99", written.wait_ms(0.99), "ms");
-    figures.tell("peak memory", nodes.peak_memory_bytes(last)? as f64 / MIB, "MiB");
+    let label = format!("PUT of 4 KiB between random keys, {PUT_CLIENTS} clients");
+    figures.add_and_print(label, written.requests_per_second(), "/s");
+    figures.add_and_print("  p99", written.wait_ms(0.99), "ms");
+    figures.add_and_print("peak memory", nodes.peak_memory_bytes(last)? as f64 / MIB, "MiB");
     Ok(())
 }
 
@@ -172,7 +172,7 @@ async fn move_group(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> any
     }
     let endpoints = nodes.root_endpoints()?;
     let writers = Writers::start(&endpoints, &puts(count, MOVE_CLIENTS, MOVE_PAUSE));
-    let begun = Instant::now();
+    let step_started = Instant::now();
     let mut peak_bytes = [0_u64; 2];
     nodes.admin(&["node", "drain", "1"]).await?;
     for seconds in 0_u64.. {
@@ -182,46 +182,50 @@ async fn move_group(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> any
         if nodes.admin(&["cluster", "status"]).await.is_ok_and(|status| is_on_second_node(&status)) {
             break;
         }
-        ensure!(begun.elapsed() < MOVE_TIME_MAX, "the group has not moved after {MOVE_TIME_MAX:?}");
+        ensure!(step_started.elapsed() < MOVE_TIME_MAX, "the group has not moved after {MOVE_TIME_MAX:?}");
         if seconds.is_multiple_of(15) {
-            eprintln!("after {} s, the new node has {} MiB", begun.elapsed().as_secs(), bytes[1] >> 20);
+            eprintln!("after {} s, the new node has {} MiB", step_started.elapsed().as_secs(), bytes[1] >> 20);
         }
         sleep(Duration::from_secs(1)).await;
     }
-    figures.tell("move to another node", begun.elapsed().as_secs_f64(), "s");
-    for (node, which) in ["old", "new"].into_iter().enumerate() {
-        figures.tell(format!("  peak disk space of the {which} node"), peak_bytes[node] as f64 / MIB, "MiB");
-        figures.tell(format!("  peak memory of the {which} node"), nodes.peak_memory_bytes(node)? as f64 / MIB, "MiB");
+    figures.add_and_print("move to another node", step_started.elapsed().as_secs_f64(), "s");
+    for (node, role) in ["old", "new"].into_iter().enumerate() {
+        figures.add_and_print(format!("  peak disk space of the {role} node"), peak_bytes[node] as f64 / MIB, "MiB");
+        figures.add_and_print(
+            format!("  peak memory of the {role} node"),
+            nodes.peak_memory_bytes(node)? as f64 / MIB,
+            "MiB",
+        );
     }
     // The old node deletes its replica meanwhile.
     sleep(Duration::from_secs(5)).await;
     let written = writers.stop().await?;
-    figures.tell("  longest wait of a PUT", written.wait_ms(1.0), "ms");
-    figures.tell("  p99", written.wait_ms(0.99), "ms");
-    figures.tell("  retries", written.retries() as f64, "");
+    figures.add_and_print("  longest wait of a PUT", written.wait_ms(1.0), "ms");
+    figures.add_and_print("  p99", written.wait_ms(0.99), "ms");
+    figures.add_and_print("  retries", written.retries() as f64, "");
     written.check(&endpoints[1..]).await?;
-    figures.tell("  PUTs, all of which were read back", written.objects() as f64, "");
+    figures.add_and_print("  PUTs, all of which were read back", written.objects() as f64, "");
     Ok(())
 }
 
 fn is_on_second_node(status: &Value) -> bool {
-    let is_there = |group: &Value| group["id"] == 0 || group["voters"] == json!([2]);
-    status["groups"].as_array().is_some_and(|groups| !groups.is_empty() && groups.iter().all(is_there))
+    let has_moved = |group: &Value| group["id"] == 0 || group["voters"] == json!([2]);
+    status["groups"].as_array().is_some_and(|groups| !groups.is_empty() && groups.iter().all(has_moved))
 }
 
 async fn check(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> anyhow::Result<()> {
     let mut bucket = Bucket::on_last(nodes).await?;
     let gets = bucket.sample(Method::GET, count).await?;
-    tell_times(figures, "GET of a random key, with its ETag and bytes checked", gets);
+    report_latencies(figures, "GET of a random key, with its ETag and bytes checked", gets);
     drop(bucket);
     nodes.stop()?;
     for node in 0..nodes.count() {
-        figures.tell(format!("node {} has on disk", node + 1), nodes.disk_bytes(node) as f64 / MIB, "MiB");
+        figures.add_and_print(format!("node {} has on disk", node + 1), nodes.disk_bytes(node) as f64 / MIB, "MiB");
     }
     let store::Counted { filled, all, counter } = store::count(nodes.data_dir(nodes.count() - 1)).await?;
     ensure!(filled == count, "the last node has {filled} of the {count} objects of the fill");
     ensure!(all == counter, "the bucket has {all} objects, but its counter says {counter}");
-    figures.tell("objects on the last node, as many as the counter says", all as f64, "");
+    figures.add_and_print("objects on the last node, as many as the counter says", all as f64, "");
     Ok(())
 }
 
@@ -231,10 +235,10 @@ fn puts(count: u64, clients: usize, pause: Duration) -> Load {
     Load { clients, pause, reads: false, paths }
 }
 
-fn tell_times(figures: &mut Figures, what: &str, mut times: Vec<Duration>) {
+fn report_latencies(figures: &mut Figures, label: &str, mut times: Vec<Duration>) {
     times.sort_unstable();
-    figures.tell(format!("{what}: p50"), quantile_ms(&times, 0.5), "ms");
-    figures.tell("  p99", quantile_ms(&times, 0.99), "ms");
+    figures.add_and_print(format!("{label}: p50"), quantile_ms(&times, 0.5), "ms");
+    figures.add_and_print("  p99", quantile_ms(&times, 0.99), "ms");
 }
 
 fn drop_from_page_cache(directory: &Path) -> anyhow::Result<()> {
@@ -255,18 +259,24 @@ impl Bucket {
         Ok(Self(Client::connect(&endpoint, false).await?))
     }
 
-    async fn ask(&mut self, method: Method, key: &str, query: &str, body: Bytes) -> anyhow::Result<(HeaderMap, Bytes)> {
+    async fn send(
+        &mut self,
+        method: Method,
+        key: &str,
+        query: &str,
+        body: Bytes,
+    ) -> anyhow::Result<(HeaderMap, Bytes)> {
         let path = if key.is_empty() { format!("/{BUCKET}") } else { format!("/{BUCKET}/{key}") };
         self.0.document(Request { method, path: &path, query, body }).await
     }
 
     /// Returns how long it takes to list a page. Fails unless the page has the key or prefix `expected`.
     async fn list(&mut self, query: &str, expected: &str) -> anyhow::Result<Duration> {
-        let begun = Instant::now();
-        let (_, page) = self.ask(Method::GET, "", query, Bytes::new()).await?;
-        let took = begun.elapsed();
+        let step_started = Instant::now();
+        let (_, page) = self.send(Method::GET, "", query, Bytes::new()).await?;
+        let elapsed = step_started.elapsed();
         ensure!(String::from_utf8_lossy(&page).contains(&format!(">{expected}<")), "the page {query} lacks {expected}");
-        Ok(took)
+        Ok(elapsed)
     }
 
     /// Reads and checks the first object, the last one and random ones, and returns how long each took.
@@ -277,9 +287,9 @@ impl Bucket {
         let mut times = Vec::new();
         for number in numbers {
             let key = objects::key(number);
-            let begun = Instant::now();
-            let (headers, body) = self.ask(method.clone(), &key, "", Bytes::new()).await?;
-            times.push(begun.elapsed());
+            let step_started = Instant::now();
+            let (headers, body) = self.send(method.clone(), &key, "", Bytes::new()).await?;
+            times.push(step_started.elapsed());
             objects::check_headers(number, &headers)?;
             ensure!(body == expected, "{key} has other bytes than were stored");
         }

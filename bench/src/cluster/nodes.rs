@@ -30,7 +30,7 @@ const READY_LINES_MAX: usize = 50;
 /// Long enough to move 257 groups, or a gigabyte.
 const SETTLE_MAX: Duration = Duration::from_secs(240);
 /// Longer than two intervals of 5 s in which nodes distribute leaders evenly.
-const HAND_OVERS_APART_MAX: Duration = Duration::from_secs(12);
+const LEADER_TRANSFER_GAP_MAX: Duration = Duration::from_secs(12);
 const POLL: Duration = Duration::from_millis(200);
 const REPAIRED: &str = "onggi_repaired_chunk_bytes_total";
 
@@ -68,7 +68,7 @@ impl Nodes {
         settings: &[String],
     ) -> anyhow::Result<Self> {
         let temporary = TempDir::new_in(folder)?;
-        let mut nodes = Self::kept(binary, temporary.path(), settings)?;
+        let mut nodes = Self::open_existing(binary, temporary.path(), settings)?;
         (nodes.copies, nodes._temporary) = (copies, Some(temporary));
         nodes.start()?;
         nodes.join(count - 1).await?;
@@ -76,7 +76,7 @@ impl Nodes {
     }
 
     /// Returns the nodes that an earlier run has left in `directory`, if any. None of them is running.
-    pub fn kept(binary: &Path, directory: &Path, settings: &[String]) -> anyhow::Result<Self> {
+    pub fn open_existing(binary: &Path, directory: &Path, settings: &[String]) -> anyhow::Result<Self> {
         std::fs::create_dir_all(directory)?;
         let binary = binary.canonicalize()?;
         let directory = directory.canonicalize()?;
@@ -127,14 +127,20 @@ impl Nodes {
     }
 
     fn add(&mut self, token: Option<&str>) -> anyhow::Result<()> {
-        let free = || Ok::<_, std::io::Error>(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string());
-        let mut node = Node { process: None, data_dir: self.next_data_dir(), s3: free()?, web: free()?, peer: free()? };
+        let free_address = || Ok::<_, std::io::Error>(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string());
+        let mut node = Node {
+            process: None,
+            data_dir: self.next_data_dir(),
+            s3: free_address()?,
+            web: free_address()?,
+            peer: free_address()?,
+        };
         let founder = self.nodes.first().map(|first| first.peer.clone());
         node.process = Some(self.run(&node, founder.zip(token.map(str::to_owned)))?);
-        let note = node.data_dir.with_extension("addresses");
+        let addresses_file = node.data_dir.with_extension("addresses");
         let addresses = json!([node.s3, node.web, node.peer]);
         self.nodes.push(node);
-        Ok(std::fs::write(note, addresses.to_string())?)
+        Ok(std::fs::write(addresses_file, addresses.to_string())?)
     }
 
     fn next_data_dir(&self) -> PathBuf {
@@ -235,7 +241,7 @@ impl Nodes {
     }
 
     /// Returns the node that leads most groups, and how many these are.
-    pub async fn most_leading(&self) -> anyhow::Result<(usize, usize)> {
+    pub async fn node_with_most_leaders(&self) -> anyhow::Result<(usize, usize)> {
         let list = self.admin(&["group", "list"]).await?;
         let groups = list["groups"].as_array().context("the answer has no groups")?;
         let leads = |node: usize| groups.iter().filter(|group| group["leader"] == node + 1).count();
@@ -247,19 +253,19 @@ impl Nodes {
         Ok((node, led))
     }
 
-    /// Waits until no group has changed its leader for `HAND_OVERS_APART_MAX`.
+    /// Waits until no group has changed its leader for `LEADER_TRANSFER_GAP_MAX`.
     pub async fn settle_leaders(&self) -> anyhow::Result<()> {
-        let begun = Instant::now();
-        let mut known = Vec::new();
-        let mut since = Instant::now();
-        while since.elapsed() < HAND_OVERS_APART_MAX {
-            ensure!(begun.elapsed() < SETTLE_MAX, "leaders still change after {SETTLE_MAX:?}");
+        let started = Instant::now();
+        let mut last_leaders = Vec::new();
+        let mut stable_since = Instant::now();
+        while stable_since.elapsed() < LEADER_TRANSFER_GAP_MAX {
+            ensure!(started.elapsed() < SETTLE_MAX, "leaders still change after {SETTLE_MAX:?}");
             sleep(Duration::from_secs(1)).await;
             let list = self.admin(&["group", "list"]).await?;
             let groups = list["groups"].as_array().context("the answer has no groups")?;
             let leaders: Vec<Value> = groups.iter().map(|group| group["leader"].clone()).collect();
-            if leaders != known {
-                (known, since) = (leaders, Instant::now());
+            if leaders != last_leaders {
+                (last_leaders, stable_since) = (leaders, Instant::now());
             }
         }
         Ok(())
@@ -280,11 +286,11 @@ impl Nodes {
     /// Waits until every owner group has all its replicas and both conditions hold.
     async fn settle_where(
         &self,
-        is_still: impl Fn(&Value) -> bool,
+        is_stable: impl Fn(&Value) -> bool,
         is_placed: impl Fn(&[Value]) -> bool,
     ) -> anyhow::Result<()> {
-        let begun = Instant::now();
-        while begun.elapsed() < SETTLE_MAX {
+        let started = Instant::now();
+        while started.elapsed() < SETTLE_MAX {
             let status = self.admin(&["cluster", "status"]).await?;
             let mut owners = status["groups"]
                 .as_array()
@@ -294,7 +300,7 @@ impl Nodes {
             let has_place = |group: &Value| {
                 group["voters"].as_array().is_some_and(|voters| voters.len() == self.copies && is_placed(voters))
             };
-            if is_still(&status) && owners.all(has_place) {
+            if is_stable(&status) && owners.all(has_place) {
                 return Ok(());
             }
             sleep(POLL).await;

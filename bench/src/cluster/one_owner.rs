@@ -79,8 +79,8 @@ pub async fn run(options: &OneOwnerOptions) -> anyhow::Result<Figures> {
     nodes.settle_leaders().await?;
     nodes.settle().await?;
     let during = writers.stop().await?;
-    figures.tell(format!("{splits} splits and their moves: longest wait"), during.wait_ms(1.0), "ms");
-    figures.tell("  retries", during.retries() as f64, "");
+    figures.add_and_print(format!("{splits} splits and their moves: longest wait"), during.wait_ms(1.0), "ms");
+    figures.add_and_print("  retries", during.retries() as f64, "");
     let after = measure(&nodes, &load, period, "after", &mut figures).await?;
 
     let mut objects = 0;
@@ -88,7 +88,7 @@ pub async fn run(options: &OneOwnerOptions) -> anyhow::Result<Figures> {
         written.check(&endpoints).await?;
         objects += written.objects();
     }
-    figures.tell("acknowledged objects, all of which were read back", objects as f64, "");
+    figures.add_and_print("acknowledged objects, all of which were read back", objects as f64, "");
     Ok(figures)
 }
 
@@ -96,7 +96,7 @@ async fn measure(
     nodes: &Nodes,
     load: &Load,
     period: Duration,
-    when: &str,
+    phase: &str,
     figures: &mut Figures,
 ) -> anyhow::Result<Written> {
     // Meanwhile, nodes also free the space of groups that have left.
@@ -108,14 +108,14 @@ async fn measure(
     let written = writers.stop().await?;
     let used: Vec<f64> = cpu_seconds(nodes)?.into_iter().zip(before).map(|(now, before)| now - before).collect();
     let groups = groups_with_objects(nodes).await?;
-    figures.tell(format!("{when}: PUTs and GETs of 4 KiB"), written.requests_per_second(), "/s");
-    figures.tell("  groups with objects", groups.len() as f64, "");
-    tell_each(figures, "processor time", &used, "s");
+    figures.add_and_print(format!("{phase}: PUTs and GETs of 4 KiB"), written.requests_per_second(), "/s");
+    figures.add_and_print("  groups with objects", groups.len() as f64, "");
+    report_per_node(figures, "processor time", &used, "s");
     let on_disk: Vec<f64> = (0..nodes.count()).map(|node| nodes.disk_bytes(node) as f64 / MIB).collect();
-    tell_each(figures, "on disk", &on_disk, "MiB");
+    report_per_node(figures, "on disk", &on_disk, "MiB");
     // Logs and garbage are a large part of a short run's files.
     let live: Vec<f64> = (0..nodes.count()).map(|node| object_bytes(&groups, node) / MIB).collect();
-    tell_each(figures, "objects in its groups", &live, "MiB");
+    report_per_node(figures, "objects in its groups", &live, "MiB");
     Ok(written)
 }
 
@@ -133,12 +133,12 @@ fn object_bytes(groups: &[Value], node: usize) -> f64 {
     bytes
 }
 
-fn tell_each(figures: &mut Figures, what: &str, values: &[f64], unit: &'static str) {
+fn report_per_node(figures: &mut Figures, label: &str, values: &[f64], unit: &'static str) {
     for (node, value) in values.iter().enumerate() {
-        figures.tell(format!("  node {}: {what}", node + 1), *value, unit);
+        figures.add_and_print(format!("  node {}: {label}", node + 1), *value, unit);
     }
     let mean = values.iter().sum::<f64>() / values.len() as f64;
-    figures.tell(format!("  {what}: most ÷ mean"), values.iter().copied().fold(0.0, f64::max) / mean, "×");
+    figures.add_and_print(format!("  {label}: most ÷ mean"), values.iter().copied().fold(0.0, f64::max) / mean, "×");
 }
 
 /// Returns the groups that have objects, those with most first.

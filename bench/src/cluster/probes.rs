@@ -20,7 +20,7 @@ use crate::s3::{Client, Request};
 
 const PAUSE: Duration = Duration::from_millis(10);
 /// If a node does not answer within this time, the next one is tried.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const BODY_BYTES: usize = 1000;
 /// Keys of each user, which are overwritten in turn.
 const KEYS: usize = 100;
@@ -60,7 +60,7 @@ impl Users {
 
     /// Stores objects in the bucket of each user.
     pub async fn fill(&self, nodes: &Nodes, name: &str, objects: u64, bytes: u64) -> anyhow::Result<()> {
-        let body = Bytes::from((0..bytes).map(|at| (at % 251) as u8).collect::<Vec<_>>());
+        let body = Bytes::from((0..bytes).map(|index| (index % 251) as u8).collect::<Vec<_>>());
         for (bucket, endpoint) in self.spread_over(nodes)? {
             let mut client = Client::connect(&endpoint, false).await?;
             for object in 0..objects {
@@ -94,21 +94,21 @@ struct Written {
 /// An acknowledged write, including its retries.
 #[derive(Clone, Copy)]
 struct Write {
-    begun: Instant,
+    started: Instant,
     ended: Instant,
-    tries: u32,
+    attempts: u32,
 }
 
 impl Probes {
     /// Starts one client for each user, which writes through these nodes.
-    pub fn start(nodes: &Nodes, users: &Users, doors: impl IntoIterator<Item = usize>) -> anyhow::Result<Self> {
-        let doors: Vec<usize> = doors.into_iter().collect();
+    pub fn start(nodes: &Nodes, users: &Users, entry_nodes: impl IntoIterator<Item = usize>) -> anyhow::Result<Self> {
+        let entry_nodes: Vec<usize> = entry_nodes.into_iter().collect();
         let stop = Arc::new(AtomicBool::new(false));
         let mut probes = Vec::new();
         for (number, (access_key, secret_key)) in users.keys.iter().enumerate() {
             let all = nodes.endpoints(access_key, secret_key)?;
-            let endpoints = doors.iter().map(|node| all[*node].clone()).collect();
-            let probe = Probe { bucket: bucket(number), endpoints, door: number, client: None };
+            let endpoints = entry_nodes.iter().map(|node| all[*node].clone()).collect();
+            let probe = Probe { bucket: bucket(number), endpoints, endpoint_index: number, client: None };
             probes.push(tokio::spawn(probe.run(Arc::clone(&stop))));
         }
         Ok(Self { stop, probes })
@@ -116,18 +116,18 @@ impl Probes {
 
     pub async fn stop(self) -> anyhow::Result<ProbeResults> {
         self.stop.store(true, Ordering::Relaxed);
-        let mut seen = Vec::new();
+        let mut results = Vec::new();
         for probe in self.probes {
-            seen.push(probe.await??);
+            results.push(probe.await??);
         }
-        Ok(ProbeResults { owners: seen })
+        Ok(ProbeResults { owners: results })
     }
 }
 
 struct Probe {
     bucket: String,
     endpoints: Vec<Endpoint>,
-    door: usize,
+    endpoint_index: usize,
     client: Option<Client>,
 }
 
@@ -136,17 +136,17 @@ impl Probe {
         let mut writes = Vec::new();
         while !stop.load(Ordering::Relaxed) {
             let number = writes.len();
-            let begun = Instant::now();
-            let mut tries = 1;
+            let started = Instant::now();
+            let mut attempts = 1;
             while self.write(number).await.is_none() {
                 if stop.load(Ordering::Relaxed) {
                     // This write was not acknowledged.
                     return self.check(writes).await;
                 }
-                tries += 1;
+                attempts += 1;
                 sleep(PAUSE).await;
             }
-            writes.push(Write { begun, ended: Instant::now(), tries });
+            writes.push(Write { started, ended: Instant::now(), attempts });
             sleep(PAUSE).await;
         }
         self.check(writes).await
@@ -155,13 +155,13 @@ impl Probe {
     async fn write(&mut self, number: usize) -> Option<()> {
         let mut body = format!("{number:020}").into_bytes();
         body.resize(BODY_BYTES, b'.');
-        self.ask(Method::PUT, number % KEYS, body.into()).await.map(|_| ())
+        self.send(Method::PUT, number % KEYS, body.into()).await.map(|_| ())
     }
 
     async fn check(mut self, writes: Vec<Write>) -> anyhow::Result<Written> {
         let mut missing = 0;
         for number in writes.len().saturating_sub(KEYS)..writes.len() {
-            let read = self.ask(Method::GET, number % KEYS, Bytes::new()).await;
+            let read = self.send(Method::GET, number % KEYS, Bytes::new()).await;
             let read = read.with_context(|| format!("{} could not be read", self.bucket))?;
             let found: Option<usize> = std::str::from_utf8(&read).ok().and_then(|text| text.get(..20)?.parse().ok());
             missing += usize::from(found.is_none_or(|found| found < number));
@@ -170,23 +170,23 @@ impl Probe {
     }
 
     /// Returns `None` if the request failed. The next request then goes to the next node.
-    async fn ask(&mut self, method: Method, key: usize, body: Bytes) -> Option<Bytes> {
+    async fn send(&mut self, method: Method, key: usize, body: Bytes) -> Option<Bytes> {
         let path = format!("/{}/{key}", self.bucket);
-        let asked = timeout(ANSWER_MAX, async {
+        let request = timeout(RESPONSE_TIMEOUT, async {
             let mut client = match self.client.take() {
                 Some(client) => client,
-                None => Client::connect(&self.endpoints[self.door % self.endpoints.len()], false).await?,
+                None => Client::connect(&self.endpoints[self.endpoint_index % self.endpoints.len()], false).await?,
             };
             let (_, document) = client.document(Request { method, path: &path, query: "", body }).await?;
             anyhow::Ok((client, document))
         });
-        match asked.await {
+        match request.await {
             Ok(Ok((client, document))) => {
                 self.client = Some(client);
                 Some(document)
             }
             _ => {
-                self.door += 1;
+                self.endpoint_index += 1;
                 None
             }
         }
@@ -199,22 +199,26 @@ pub struct ProbeResults {
 
 impl ProbeResults {
     /// Latency of the writes that began in this period.
-    pub fn latency_ms(&self, quantile: f64, when: impl RangeBounds<Instant>) -> f64 {
-        let writes = self.owners.iter().flat_map(|owner| &owner.writes).filter(|write| when.contains(&write.begun));
-        let mut times: Vec<Duration> = writes.map(|write| write.ended - write.begun).collect();
+    pub fn latency_ms(&self, quantile: f64, period: impl RangeBounds<Instant>) -> f64 {
+        let writes = self.owners.iter().flat_map(|owner| &owner.writes).filter(|write| period.contains(&write.started));
+        let mut times: Vec<Duration> = writes.map(|write| write.ended - write.started).collect();
         times.sort_unstable();
         times.get((times.len() as f64 * quantile) as usize).map_or(0.0, |time| time.as_secs_f64() * 1000.0)
     }
 
-    pub fn since(&self, begun: Instant, what: &str) -> Vec<Figure> {
-        let writes = self.owners.iter().flat_map(|owner| &owner.writes).filter(|write| write.ended >= begun);
-        let (count, again) =
-            writes.fold((0, 0), |(count, again), write| (count + 1, again + u32::from(write.tries > 1)));
+    pub fn since(&self, started: Instant, label: &str) -> Vec<Figure> {
+        let writes = self.owners.iter().flat_map(|owner| &owner.writes).filter(|write| write.ended >= started);
+        let (count, retried) =
+            writes.fold((0, 0), |(count, retried), write| (count + 1, retried + u32::from(write.attempts > 1)));
         let missing: usize = self.owners.iter().map(|owner| owner.missing).sum();
         vec![
-            Figure::new(format!("{what}: longest gap between two writes of a user"), self.longest_gap_ms(begun), "ms"),
+            Figure::new(
+                format!("{label}: longest gap between two writes of a user"),
+                self.longest_gap_ms(started),
+                "ms",
+            ),
             Figure::new("  writes in this time", f64::from(count), ""),
-            Figure::new("  retried writes", f64::from(again), ""),
+            Figure::new("  retried writes", f64::from(retried), ""),
             Figure::new("  keys that lost an acknowledged write", missing as f64, ""),
         ]
     }

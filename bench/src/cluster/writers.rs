@@ -38,8 +38,8 @@ pub struct Load {
 pub struct Writers {
     shared: Arc<Shared>,
     paths: Paths,
-    begun: Instant,
-    clients: Vec<JoinHandle<anyhow::Result<Seen>>>,
+    started: Instant,
+    clients: Vec<JoinHandle<anyhow::Result<WriterStats>>>,
 }
 
 #[derive(Default)]
@@ -50,7 +50,7 @@ struct Shared {
 
 /// What the clients have recorded.
 #[derive(Default)]
-struct Seen {
+struct WriterStats {
     /// The numbers of the objects that were acknowledged.
     numbers: Vec<u64>,
     /// The latency of each request, including its retries.
@@ -59,9 +59,9 @@ struct Seen {
 }
 
 pub struct Written {
-    seen: Seen,
+    stats: WriterStats,
     paths: Paths,
-    took: Duration,
+    elapsed: Duration,
 }
 
 impl Writers {
@@ -70,13 +70,13 @@ impl Writers {
         let shared = Arc::new(Shared::default());
         let mut clients = Vec::new();
         for endpoint in endpoints.iter().cycle().take(load.clients) {
-            clients.push(tokio::spawn(write(Connection::to(endpoint), load.clone(), shared.clone())));
+            clients.push(tokio::spawn(write(Connection::new(endpoint), load.clone(), shared.clone())));
         }
-        Self { shared, paths: load.paths.clone(), begun: Instant::now(), clients }
+        Self { shared, paths: load.paths.clone(), started: Instant::now(), clients }
     }
 
     /// Waits until so many objects were acknowledged, or a client has failed.
-    pub async fn reach(&self, objects: u64) {
+    pub async fn wait_for_objects(&self, objects: u64) {
         while self.shared.acknowledged.load(Ordering::Relaxed) < objects
             && !self.clients.iter().any(JoinHandle::is_finished)
         {
@@ -86,48 +86,48 @@ impl Writers {
 
     pub async fn stop(self) -> anyhow::Result<Written> {
         self.shared.stop.store(true, Ordering::Relaxed);
-        let mut all = Seen::default();
+        let mut all = WriterStats::default();
         for client in self.clients {
-            let seen = client.await??;
-            all.numbers.extend(seen.numbers);
-            all.waits.extend(seen.waits);
-            all.retries += seen.retries;
+            let stats = client.await??;
+            all.numbers.extend(stats.numbers);
+            all.waits.extend(stats.waits);
+            all.retries += stats.retries;
         }
         all.waits.sort_unstable();
-        Ok(Written { seen: all, paths: self.paths, took: self.begun.elapsed() })
+        Ok(Written { stats: all, paths: self.paths, elapsed: self.started.elapsed() })
     }
 }
 
 impl Written {
     pub fn objects(&self) -> usize {
-        self.seen.numbers.len()
+        self.stats.numbers.len()
     }
 
     pub fn requests_per_second(&self) -> f64 {
-        self.seen.waits.len() as f64 / self.took.as_secs_f64()
+        self.stats.waits.len() as f64 / self.elapsed.as_secs_f64()
     }
 
     pub fn retries(&self) -> u64 {
-        self.seen.retries
+        self.stats.retries
     }
 
     pub fn wait_ms(&self, quantile: f64) -> f64 {
-        quantile_ms(&self.seen.waits, quantile)
+        quantile_ms(&self.stats.waits, quantile)
     }
 
     /// Fails unless every object that was acknowledged can be read with its bytes.
     pub async fn check(&self, endpoints: &[Endpoint]) -> anyhow::Result<()> {
-        let shares = self.seen.numbers.chunks(self.objects().div_ceil(READERS).max(1));
+        let shares = self.stats.numbers.chunks(self.objects().div_ceil(READERS).max(1));
         let readers = shares.zip(endpoints.iter().cycle()).map(|(share, endpoint)| self.read_all(share, endpoint));
         join_all(readers).await.into_iter().collect()
     }
 
     async fn read_all(&self, numbers: &[u64], endpoint: &Endpoint) -> anyhow::Result<()> {
-        let mut connection = Connection::to(endpoint);
-        let mut seen = Seen::default();
+        let mut connection = Connection::new(endpoint);
+        let mut stats = WriterStats::default();
         for number in numbers {
             let path = (self.paths)(*number);
-            connection.read(&path, *number, &mut seen).await.context("an acknowledged object is lost")?;
+            connection.read(&path, *number, &mut stats).await.context("an acknowledged object is lost")?;
         }
         Ok(())
     }
@@ -139,24 +139,24 @@ pub fn quantile_ms(times: &[Duration], quantile: f64) -> f64 {
     time.map_or(0.0, |time| time.as_secs_f64() * 1000.0)
 }
 
-async fn write(mut connection: Connection, load: Load, shared: Arc<Shared>) -> anyhow::Result<Seen> {
-    let mut seen = Seen::default();
+async fn write(mut connection: Connection, load: Load, shared: Arc<Shared>) -> anyhow::Result<WriterStats> {
+    let mut stats = WriterStats::default();
     while !shared.stop.load(Ordering::Relaxed) {
         let number: u64 = rand::random();
         let path = (load.paths)(number);
-        connection.ask(Method::PUT, &path, body(number, BODY_BYTES), &mut seen).await?;
-        seen.numbers.push(number);
+        connection.send_with_retries(Method::PUT, &path, body(number, BODY_BYTES), &mut stats).await?;
+        stats.numbers.push(number);
         shared.acknowledged.fetch_add(1, Ordering::Relaxed);
         if load.reads {
-            let earlier = seen.numbers[rand::random_range(0..seen.numbers.len())];
+            let earlier = stats.numbers[rand::random_range(0..stats.numbers.len())];
             let path = (load.paths)(earlier);
-            connection.read(&path, earlier, &mut seen).await?;
+            connection.read(&path, earlier, &mut stats).await?;
         }
         if !load.pause.is_zero() {
             sleep(load.pause).await;
         }
     }
-    Ok(seen)
+    Ok(stats)
 }
 
 /// Returns random bytes that are the same for the same number.
@@ -172,37 +172,43 @@ struct Connection {
 }
 
 impl Connection {
-    fn to(endpoint: &Endpoint) -> Self {
+    fn new(endpoint: &Endpoint) -> Self {
         Self { endpoint: endpoint.clone(), client: None }
     }
 
-    async fn read(&mut self, path: &str, number: u64, seen: &mut Seen) -> anyhow::Result<()> {
-        let read = self.ask(Method::GET, path, Bytes::new(), seen).await?;
+    async fn read(&mut self, path: &str, number: u64, stats: &mut WriterStats) -> anyhow::Result<()> {
+        let read = self.send_with_retries(Method::GET, path, Bytes::new(), stats).await?;
         ensure!(read == body(number, BODY_BYTES), "GET {path} returned other bytes than were stored");
         Ok(())
     }
 
     /// Repeats a request until it succeeds or `WAIT_MAX` has passed. `NoSuchKey` is never retried.
-    async fn ask(&mut self, method: Method, path: &str, body: Bytes, seen: &mut Seen) -> anyhow::Result<Bytes> {
-        let begun = Instant::now();
+    async fn send_with_retries(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+        stats: &mut WriterStats,
+    ) -> anyhow::Result<Bytes> {
+        let started = Instant::now();
         loop {
             let request = Request { method: method.clone(), path, query: "", body: body.clone() };
-            match timeout(WAIT_MAX, self.ask_once(request)).await.context("a request got no answer")? {
+            match timeout(WAIT_MAX, self.send_once(request)).await.context("a request got no answer")? {
                 Ok(document) => {
-                    seen.waits.push(begun.elapsed());
+                    stats.waits.push(started.elapsed());
                     return Ok(document);
                 }
-                Err(error) if begun.elapsed() >= WAIT_MAX || error.to_string().contains("NoSuchKey") => {
+                Err(error) if started.elapsed() >= WAIT_MAX || error.to_string().contains("NoSuchKey") => {
                     return Err(error);
                 }
-                Err(_) => seen.retries += 1,
+                Err(_) => stats.retries += 1,
             }
             sleep(RETRY_PAUSE).await;
         }
     }
 
     /// A connection is kept only after a success.
-    async fn ask_once(&mut self, request: Request<'_>) -> anyhow::Result<Bytes> {
+    async fn send_once(&mut self, request: Request<'_>) -> anyhow::Result<Bytes> {
         let mut client = match self.client.take() {
             Some(client) => client,
             None => Client::connect(&self.endpoint, false).await?,

@@ -84,11 +84,11 @@ fn is_full(status: StatusCode, text: &str) -> bool {
 pub async fn longest_gap(endpoint: &Endpoint, bucket: &str, period: Duration) -> anyhow::Result<Duration> {
     let mut client = Client::connect(endpoint, false).await?;
     let body = Bytes::from(vec![b'.'; SMALL_BYTES]);
-    let begun = Instant::now();
-    let mut last = begun;
+    let started = Instant::now();
+    let mut last = started;
     let mut longest = Duration::ZERO;
     let mut number = 0;
-    while begun.elapsed() < period {
+    while started.elapsed() < period {
         number += 1;
         let path = format!("/{bucket}/gap/{number}");
         match put(&mut client, &path, body.clone()).await {

@@ -18,7 +18,7 @@ pub struct Rebuilt {
     pub lost_bytes: u64,
     pub written_bytes: u64,
     /// The times from the loss of the disk to the start and the end of the rebuild.
-    pub begun: Duration,
+    pub started: Duration,
     pub ended: Duration,
 }
 
@@ -35,17 +35,17 @@ async fn rebuild_onggi(server: &Server, monitor: &Monitor) -> anyhow::Result<Reb
     let mut before = stored_bytes_at_rest(monitor).await?;
     let lost_bytes = before.pop().context("the server has no disk")?;
     let written = async || {
-        let now: u64 = monitor.stored_bytes().await?.iter().take(before.len()).sum();
-        anyhow::Ok(now.saturating_sub(before.iter().sum()))
+        let total: u64 = monitor.stored_bytes().await?.iter().take(before.len()).sum();
+        anyhow::Ok(total.saturating_sub(before.iter().sum()))
     };
     server.lose_disk()?;
     let lost = Instant::now();
-    let begun = time_until(lost, async || written().await.is_ok_and(|bytes| bytes > 0)).await?;
+    let started = time_until(lost, async || written().await.is_ok_and(|bytes| bytes > 0)).await?;
     loop {
         let ended = time_until(lost, async || monitor.is_rebuilt().await).await?;
         sleep(STEADY).await;
         if monitor.is_rebuilt().await {
-            return Ok(Rebuilt { lost_bytes, written_bytes: written().await?, begun, ended });
+            return Ok(Rebuilt { lost_bytes, written_bytes: written().await?, started, ended });
         }
     }
 }
@@ -56,9 +56,9 @@ pub async fn wait_for_end(monitor: &Monitor) -> anyhow::Result<()> {
 
 /// Disks that were slow during an upload fetch their shards afterwards, which must not count as part of a rebuild.
 pub async fn stored_bytes_at_rest(monitor: &Monitor) -> anyhow::Result<Vec<u64>> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut stored = monitor.stored_bytes().await?;
-    while begun.elapsed() < REBUILD_MAX {
+    while started.elapsed() < REBUILD_MAX {
         sleep(STEADY).await;
         let earlier = std::mem::replace(&mut stored, monitor.stored_bytes().await?);
         if stored == earlier {
@@ -75,10 +75,10 @@ async fn rebuild_minio(server: &Server) -> anyhow::Result<Rebuilt> {
     ensure!(lost_bytes > 0, "{} is empty", bucket.display());
     server.replace_disk()?;
     let lost = Instant::now();
-    let begun = time_until(lost, async || bytes_in(&bucket) > 0).await?;
+    let started = time_until(lost, async || bytes_in(&bucket) > 0).await?;
     // Its files of metadata may differ by some bytes, far less than an object.
     let ended = time_until(lost, async || bytes_in(&bucket) + (1 << 20) > lost_bytes).await?;
-    Ok(Rebuilt { lost_bytes, written_bytes: bytes_in(&bucket), begun, ended })
+    Ok(Rebuilt { lost_bytes, written_bytes: bytes_in(&bucket), started, ended })
 }
 
 /// Returns the size of a file or directory tree. Files that disappear during the walk are left out.
@@ -89,8 +89,8 @@ fn bytes_in(path: &Path) -> u64 {
     }
 }
 
-async fn time_until(lost: Instant, holds: impl AsyncFn() -> bool) -> anyhow::Result<Duration> {
-    while !holds().await {
+async fn time_until(lost: Instant, condition: impl AsyncFn() -> bool) -> anyhow::Result<Duration> {
+    while !condition().await {
         ensure!(lost.elapsed() < REBUILD_MAX, "copies are still missing {REBUILD_MAX:?} after the loss of a disk");
         sleep(POLL).await;
     }

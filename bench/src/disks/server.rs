@@ -27,7 +27,7 @@ const POLL: Duration = Duration::from_secs(1);
 /// Releases without volumes report no copies. Others do so at the latest after this number of polls.
 const POLLS_WITHOUT_REPORT: u32 = 15;
 /// Longer than two intervals of 5 s in which nodes hand over groups.
-const HAND_OVERS_APART_MAX: Duration = Duration::from_secs(12);
+const LEADER_TRANSFER_GAP_MAX: Duration = Duration::from_secs(12);
 const LOG_LINES: usize = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,8 +145,8 @@ impl Server {
         let s3 = free_address()?;
         let web = free_address()?;
         let data_dirs: Vec<PathBuf> = setup.dirs.iter().map(|dir| dir.join(setup.product.name())).collect();
-        for left in data_dirs.iter().flat_map(|data_dir| [data_dir.clone(), lost(data_dir)]) {
-            ensure!(left.symlink_metadata().is_err(), "{} is left from the server before", left.display());
+        for leftover in data_dirs.iter().flat_map(|data_dir| [data_dir.clone(), lost_dir(data_dir)]) {
+            ensure!(leftover.symlink_metadata().is_err(), "{} is left from the server before", leftover.display());
         }
         let home = TempDir::new()?;
         let log = File::create(home.path().join("log"))?;
@@ -173,18 +173,18 @@ impl Server {
     /// Waits until nothing is left to move, and groups and leaders stay where they are. All disks must work.
     pub async fn settle(&self) -> anyhow::Result<()> {
         let Some(monitor) = &self.monitor else { return Ok(()) };
-        let begun = Instant::now();
-        let mut known = Value::Null;
-        let mut since = Instant::now();
-        while since.elapsed() < HAND_OVERS_APART_MAX {
-            ensure!(begun.elapsed() < START_MAX, "groups or leaders still move after {START_MAX:?}: {known}");
+        let started = Instant::now();
+        let mut last_places = Value::Null;
+        let mut stable_since = Instant::now();
+        while stable_since.elapsed() < LEADER_TRANSFER_GAP_MAX {
+            ensure!(started.elapsed() < START_MAX, "groups or leaders still move after {START_MAX:?}: {last_places}");
             sleep(POLL).await;
             let cluster = monitor.admin(&["cluster", "status"]).await?;
             let is_moving =
                 ["groups_left", "volumes_left"].iter().any(|left| cluster["moves"][*left].as_u64() > Some(0));
             let places = places_of_groups(&monitor.status().await?);
-            if is_moving || places != known {
-                (known, since) = (places, Instant::now());
+            if is_moving || places != last_places {
+                (last_places, stable_since) = (places, Instant::now());
             }
         }
         Ok(())
@@ -199,15 +199,15 @@ impl Server {
             monitor.data_dirs.clone_from(&self.data_dirs);
         }
         self.stop_and_spawn().await?;
-        self.wait_for_answer().await
+        self.wait_until_responding().await
     }
 
     async fn stop_and_spawn(&mut self) -> anyhow::Result<()> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let name = self.product.name();
         kill_process(Pid::from_child(&self.process), Signal::TERM)?;
         while self.process.try_wait()?.is_none() {
-            ensure!(begun.elapsed() < START_MAX, "{name} has not stopped after {START_MAX:?}:\n{}", self.end_of_log());
+            ensure!(started.elapsed() < START_MAX, "{name} has not stopped after {START_MAX:?}:\n{}", self.log_tail());
             sleep(POLL).await;
         }
         self.process = self.command.spawn().with_context(|| format!("start {name} again"))?;
@@ -215,7 +215,7 @@ impl Server {
     }
 
     async fn wait_until_ready(&mut self) -> anyhow::Result<()> {
-        self.wait_for_answer().await?;
+        self.wait_until_responding().await?;
         if let Some(monitor) = &self.monitor
             && !monitor.wait_for_copies().await?
         {
@@ -224,21 +224,21 @@ impl Server {
         Ok(())
     }
 
-    async fn wait_for_answer(&mut self) -> anyhow::Result<()> {
-        let begun = Instant::now();
+    async fn wait_until_responding(&mut self) -> anyhow::Result<()> {
+        let started = Instant::now();
         let name = self.product.name();
-        while !self.answers().await {
+        while !self.is_responding().await {
             if let Some(status) = self.process.try_wait()? {
-                bail!("{name} did not start ({status}):\n{}", self.end_of_log());
+                bail!("{name} did not start ({status}):\n{}", self.log_tail());
             }
-            ensure!(begun.elapsed() < START_MAX, "{name} is not ready after {START_MAX:?}:\n{}", self.end_of_log());
+            ensure!(started.elapsed() < START_MAX, "{name} is not ready after {START_MAX:?}:\n{}", self.log_tail());
             sleep(POLL).await;
         }
         Ok(())
     }
 
     /// Whether the server lists the buckets.
-    async fn answers(&self) -> bool {
+    async fn is_responding(&self) -> bool {
         let list = Request { method: Method::GET, path: "/", query: "", body: Bytes::new() };
         match Client::connect(&self.endpoint, false).await {
             Ok(mut client) => client.document(list).await.is_ok(),
@@ -246,7 +246,7 @@ impl Server {
         }
     }
 
-    fn end_of_log(&self) -> String {
+    fn log_tail(&self) -> String {
         let log = std::fs::read(self.home.path().join("log")).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);
         let lines: Vec<&str> = log.lines().collect();
@@ -260,23 +260,23 @@ impl Server {
     /// Puts an empty directory in place of the one on the last disk.
     pub fn replace_disk(&self) -> anyhow::Result<()> {
         let data_dir = self.last_data_dir()?;
-        std::fs::rename(data_dir, lost(data_dir))?;
+        std::fs::rename(data_dir, lost_dir(data_dir))?;
         // The disk may not have space for both.
-        std::fs::remove_dir_all(lost(data_dir))?;
+        std::fs::remove_dir_all(lost_dir(data_dir))?;
         Ok(std::fs::create_dir_all(data_dir)?)
     }
 
     /// Takes the directory on the last disk away from the running server.
     pub fn lose_disk(&self) -> anyhow::Result<()> {
         let data_dir = self.last_data_dir()?;
-        std::fs::rename(data_dir, lost(data_dir))?;
+        std::fs::rename(data_dir, lost_dir(data_dir))?;
         // The link leads nowhere. Without it, MinIO would create the directory again and use the disk as a new one.
         symlink("nowhere", data_dir)?;
         Ok(())
     }
 }
 
-fn lost(data_dir: &Path) -> PathBuf {
+fn lost_dir(data_dir: &Path) -> PathBuf {
     data_dir.with_extension("lost")
 }
 
@@ -284,7 +284,7 @@ impl Drop for Server {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
-        for path in self.data_dirs.iter().flat_map(|data_dir| [data_dir.clone(), lost(data_dir)]) {
+        for path in self.data_dirs.iter().flat_map(|data_dir| [data_dir.clone(), lost_dir(data_dir)]) {
             // Most disks have no lost directory. If another one remains, the next start refuses the disk.
             let _ = std::fs::remove_dir_all(path);
         }
@@ -303,10 +303,10 @@ impl Monitor {
     /// Waits until all disks are in use, SSDs have the groups, and all data has its copies. Returns `false` if the server
     /// does not report copies.
     async fn wait_for_copies(&self) -> anyhow::Result<bool> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut unreported = 0;
         let mut last = String::new();
-        while begun.elapsed() < START_MAX {
+        while started.elapsed() < START_MAX {
             match self.status().await {
                 Ok(status) => {
                     match (self.uses_all_disks(&status) && are_groups_on_ssds(&status), has_all_copies(&status)) {
@@ -343,9 +343,9 @@ impl Monitor {
     }
 
     pub async fn wait_for_move(&self) -> anyhow::Result<()> {
-        let begun = Instant::now();
+        let started = Instant::now();
         while !self.is_moving().await.unwrap_or(false) {
-            ensure!(begun.elapsed() < START_MAX, "no rebuild has begun after {START_MAX:?}");
+            ensure!(started.elapsed() < START_MAX, "no rebuild has begun after {START_MAX:?}");
             sleep(POLL).await;
         }
         Ok(())
@@ -354,12 +354,12 @@ impl Monitor {
     /// Returns the bytes that were written to the extents of each disk, in the order of the directories.
     pub async fn stored_bytes(&self) -> anyhow::Result<Vec<u64>> {
         let status = self.status().await?;
-        let of_disk = |data_dir: &PathBuf| {
+        let disk_bytes = |data_dir: &PathBuf| {
             let disk =
                 status["drives"].as_array()?.iter().find(|disk| disk["data_dir"].as_str() == data_dir.to_str())?;
             Some(disk["chunks"]["live_bytes"].as_u64()? + disk["chunks"]["dead_bytes"].as_u64()?)
         };
-        self.data_dirs.iter().map(of_disk).collect::<Option<_>>().context("the status lacks a disk")
+        self.data_dirs.iter().map(disk_bytes).collect::<Option<_>>().context("the status lacks a disk")
     }
 
     fn uses_all_disks(&self, status: &Value) -> bool {
@@ -371,18 +371,18 @@ impl Monitor {
         self.admin(&["status"]).await
     }
 
-    async fn admin(&self, words: &[&str]) -> anyhow::Result<Value> {
+    async fn admin(&self, arguments: &[&str]) -> anyhow::Result<Value> {
         let mut command = Command::new(&self.binary);
         // The first disk is never the lost one.
         let data_dir = self.data_dirs.first().context("the server has no disk")?;
         command.args(["admin", "--endpoint", &format!("https://{}", self.web), "--data-dir"]).arg(data_dir);
-        command.args(words).arg("--json").stdin(Stdio::null());
+        command.args(arguments).arg("--json").stdin(Stdio::null());
         command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);
         let output = spawn_blocking(move || command.output()).await??;
         ensure!(
             output.status.success(),
             "onggi admin {}: {}",
-            words.join(" "),
+            arguments.join(" "),
             String::from_utf8_lossy(&output.stderr)
         );
         Ok(serde_json::from_slice(&output.stdout)?)
@@ -395,18 +395,19 @@ fn working_disks(status: &Value) -> Vec<&Value> {
 
 /// Returns the node that takes the requests, and how many groups each disk has and leads.
 fn places_of_groups(status: &Value) -> Value {
-    let of_disk = |disk: &Value| json!([disk["groups"], disk["groups_led"]]);
-    let disks: Vec<Value> = working_disks(status).into_iter().map(of_disk).collect();
+    let group_counts = |disk: &Value| json!([disk["groups"], disk["groups_led"]]);
+    let disks: Vec<Value> = working_disks(status).into_iter().map(group_counts).collect();
     json!({"node": status["node"], "disks": disks})
 }
 
 /// Whether SSDs lead all groups, and have up to three replicas of each. `true` unless there are disks of both kinds.
 fn are_groups_on_ssds(status: &Value) -> bool {
     let disks = working_disks(status);
-    let of_kind = |kind: &str| -> Vec<&Value> { disks.iter().copied().filter(|disk| disk["kind"] == kind).collect() };
+    let disks_of_kind =
+        |kind: &str| -> Vec<&Value> { disks.iter().copied().filter(|disk| disk["kind"] == kind).collect() };
     let sum = |disks: &[&Value], field: &str| -> u64 { disks.iter().filter_map(|disk| disk[field].as_u64()).sum() };
-    let hard = of_kind("hdd");
-    let ssds = of_kind("ssd");
+    let hard = disks_of_kind("hdd");
+    let ssds = disks_of_kind("ssd");
     let led = sum(&ssds, "groups_led");
     let have_all = led > 0 && sum(&hard, "groups_led") == 0 && sum(&ssds, "groups") >= led * ssds.len().min(3) as u64;
     hard.is_empty() || ssds.is_empty() || have_all

@@ -16,7 +16,7 @@ pub struct Client {
     token: String,
 }
 
-pub struct Answer {
+pub struct DriveResponse {
     pub status: StatusCode,
     pub headers: HeaderMap,
     pub body: Bytes,
@@ -33,12 +33,12 @@ impl Client {
 
     /// Returns an access token of the user (RFC 6749 §4.3).
     pub async fn sign_in(endpoint: &Endpoint, user: &str, password: &str) -> anyhow::Result<String> {
-        let mut nobody = Self::connect(endpoint, "").await?;
+        let mut anonymous = Self::connect(endpoint, "").await?;
         let encoded = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
         let form =
             format!("grant_type=password&device=bench&username={}&password={}", encoded(user), encoded(password));
         let headers = [("content-type", "application/x-www-form-urlencoded")];
-        let answer = nobody.ok("POST", "/oauth2/token", &headers, form.into()).await?;
+        let answer = anonymous.send_checked("POST", "/oauth2/token", &headers, form.into()).await?;
         let answer: Value = serde_json::from_slice(&answer)?;
         Ok(answer["access_token"].as_str().context("the answer has no token")?.to_owned())
     }
@@ -50,7 +50,7 @@ impl Client {
         target: &str,
         headers: &[(&str, &str)],
         body: Bytes,
-    ) -> anyhow::Result<Answer> {
+    ) -> anyhow::Result<DriveResponse> {
         let mut request = http::Request::builder().method(method).uri(target).header("host", &self.authority);
         if !self.token.is_empty() {
             request = request.header("authorization", format!("Bearer {}", self.token));
@@ -61,11 +61,11 @@ impl Client {
         self.connection.ready().await?;
         let response = self.connection.send_request(request.body(Full::new(body))?).await?;
         let (head, body) = response.into_parts();
-        Ok(Answer { status: head.status, headers: head.headers, body: body.collect().await?.to_bytes() })
+        Ok(DriveResponse { status: head.status, headers: head.headers, body: body.collect().await?.to_bytes() })
     }
 
     /// Sends a request that must succeed.
-    pub async fn ok(
+    pub async fn send_checked(
         &mut self,
         method: &str,
         target: &str,
@@ -81,7 +81,7 @@ impl Client {
 
     pub async fn call(&mut self, route: &str, document: &Value) -> anyhow::Result<Value> {
         let body = Bytes::from(serde_json::to_vec(document)?);
-        let answer = self.ok("POST", route, &[("content-type", "application/json")], body).await?;
+        let answer = self.send_checked("POST", route, &[("content-type", "application/json")], body).await?;
         Ok(serde_json::from_slice(&answer)?)
     }
 
@@ -89,7 +89,7 @@ impl Client {
     pub async fn stage(&mut self, path: &str, body: Bytes) -> anyhow::Result<Value> {
         let bytes = body.len();
         let headers = [("content-type", "application/octet-stream"), ("dropbox-api-arg", r#"{"close":true}"#)];
-        let answer = self.ok("POST", "/2/files/upload_session/start", &headers, body).await?;
+        let answer = self.send_checked("POST", "/2/files/upload_session/start", &headers, body).await?;
         let session: Value = serde_json::from_slice(&answer)?;
         Ok(json!({ "cursor": { "session_id": session["session_id"], "offset": bytes }, "commit": { "path": path } }))
     }
@@ -97,21 +97,21 @@ impl Client {
     /// Creates the files of all entries with one request.
     pub async fn finish_batch(&mut self, entries: &[Value]) -> anyhow::Result<()> {
         let answer = self.call("/2/files/upload_session/finish_batch_v2", &json!({ "entries": entries })).await?;
-        let made = answer["entries"].as_array().context("the answer has no entries")?;
-        let good = made.iter().filter(|entry| entry[".tag"] == "success").count();
-        ensure!(good == entries.len(), "{good} of {} files were created: {answer}", entries.len());
+        let results = answer["entries"].as_array().context("the answer has no entries")?;
+        let succeeded = results.iter().filter(|entry| entry[".tag"] == "success").count();
+        ensure!(succeeded == entries.len(), "{succeeded} of {} files were created: {answer}", entries.len());
         Ok(())
     }
 
     /// Starts an upload session for a file of `bytes` and returns its target.
-    pub async fn begin(&mut self, metadata: &Value, bytes: u64) -> anyhow::Result<String> {
+    pub async fn start_upload_session(&mut self, metadata: &Value, bytes: u64) -> anyhow::Result<String> {
         let length = bytes.to_string();
         let headers = [("content-type", "application/json"), ("x-upload-content-length", length.as_str())];
         let body = Bytes::from(serde_json::to_vec(&json!(metadata))?);
         let answer = self.send("POST", "/files/upload?uploadType=resumable", &headers, body).await?;
         ensure!(answer.status.is_success(), "the upload session was refused: {}", answer.status);
         let location = answer.headers.get("location").context("the answer has no Location header")?.to_str()?;
-        let path = location.split_once("://").and_then(|(_, rest)| rest.find('/').map(|at| &rest[at..]));
+        let path = location.split_once("://").and_then(|(_, rest)| rest.find('/').map(|index| &rest[index..]));
         Ok(path.unwrap_or(location).to_owned())
     }
 }

@@ -39,17 +39,17 @@ pub async fn run(options: &SearchOptions) -> anyhow::Result<Figures> {
     let run = time::OffsetDateTime::now_utc().unix_timestamp();
     let folder = format!("/search-{run}");
     let mut uploads = Vec::new();
-    let begun = Instant::now();
+    let started = Instant::now();
     for connection in 0..CONNECTIONS {
         uploads.push(upload(Client::connect(&endpoint, &token).await?, options, &folder, connection));
     }
     let text_bytes: usize = try_join_all(uploads).await?.into_iter().sum();
-    figures.tell("text", text_bytes as f64 / 1e6, "MB");
-    figures.tell("upload", begun.elapsed().as_secs_f64(), "s");
+    figures.add_and_print("text", text_bytes as f64 / 1e6, "MB");
+    figures.add_and_print("upload", started.elapsed().as_secs_f64(), "s");
     let mut client = Client::connect(&endpoint, &token).await?;
     let fresh = format!("fresh{run}");
     search_until(&mut client, &fresh, Duration::from_secs(1), |page| page["indexing"] == false).await?;
-    figures.tell("from the first upload until all is indexed", begun.elapsed().as_secs_f64(), "s");
+    figures.add_and_print("from the first upload until all is indexed", started.elapsed().as_secs_f64(), "s");
 
     let kinds: [(&str, Query); 5] = [
         ("rare word", |number| word(50_000 + number, false)),
@@ -63,23 +63,23 @@ pub async fn run(options: &SearchOptions) -> anyhow::Result<Figures> {
         let mut lines = 0;
         for number in 0..SEARCHES {
             let query = query(number);
-            let begun = Instant::now();
+            let started = Instant::now();
             let page = search(&mut client, &query).await?;
-            times_ms.push(begun.elapsed().as_secs_f64() * 1000.0);
+            times_ms.push(started.elapsed().as_secs_f64() * 1000.0);
             let hits = page["hits"].as_array().context("the answer has no hits")?;
             lines += hits.iter().filter(|hit| hit["context"].is_string()).count();
         }
         times_ms.sort_by(f64::total_cmp);
-        figures.tell(format!("{name}: p50"), times_ms[SEARCHES / 2], "ms");
-        figures.tell(format!("{name}: p99"), times_ms[SEARCHES * 99 / 100], "ms");
-        figures.tell(format!("{name}: hits with a line"), lines as f64 / SEARCHES as f64, "per search");
+        figures.add_and_print(format!("{name}: p50"), times_ms[SEARCHES / 2], "ms");
+        figures.add_and_print(format!("{name}: p99"), times_ms[SEARCHES * 99 / 100], "ms");
+        figures.add_and_print(format!("{name}: hits with a line"), lines as f64 / SEARCHES as f64, "per search");
     }
 
-    let begun = Instant::now();
+    let started = Instant::now();
     let entry = client.stage(&format!("{folder}/fresh.txt"), fresh.clone().into()).await?;
     client.finish_batch(&[entry]).await?;
     search_until(&mut client, &fresh, Duration::from_millis(50), |page| page["hits"][0].is_object()).await?;
-    figures.tell("from one more upload until it is found", begun.elapsed().as_secs_f64(), "s");
+    figures.add_and_print("from one more upload until it is found", started.elapsed().as_secs_f64(), "s");
     Ok(figures)
 }
 
@@ -111,9 +111,9 @@ async fn search_until(
     pause: Duration,
     is_done: fn(&Value) -> bool,
 ) -> anyhow::Result<()> {
-    let begun = Instant::now();
+    let started = Instant::now();
     while !is_done(&search(client, query).await?) {
-        ensure!(begun.elapsed() < WAIT_MAX, "the server has not indexed the files in {WAIT_MAX:?}");
+        ensure!(started.elapsed() < WAIT_MAX, "the server has not indexed the files in {WAIT_MAX:?}");
         tokio::time::sleep(pause).await;
     }
     Ok(())

@@ -45,14 +45,14 @@ pub fn run(home: &Path, is_fast: bool) -> anyhow::Result<()> {
     let file = serve_file(home, is_fast, Arc::clone(&state), &mut undo)?;
     let device = attach(&file, is_fast, &mut undo)?;
     mount(&device, mount_point(home), &mut undo)?;
-    let obeyed = obey(&state);
+    let result = run_commands(&state);
     lock(&state).hangs = false;
-    obeyed
+    result
 }
 
-fn obey(state: &Mutex<State>) -> anyhow::Result<()> {
-    for order in io::stdin().lines() {
-        match order?.as_str() {
+fn run_commands(state: &Mutex<State>) -> anyhow::Result<()> {
+    for command in io::stdin().lines() {
+        match command?.as_str() {
             COUNT => {}
             HANG => lock(state).hangs = true,
             WAKE => lock(state).hangs = false,
@@ -85,13 +85,13 @@ fn serve_file(home: &Path, is_fast: bool, state: Arc<Mutex<State>>, undo: &mut U
     output(Command::new("mount").args(arguments).arg(&path).stdin(kernel.try_clone()?))?;
     let mounted = path.clone();
     undo.push(move || output(Command::new("umount").arg("--lazy").arg(mounted)).map(drop));
-    let begun = Instant::now();
+    let started = Instant::now();
     let admit = move |access: Access, answered: Instant| {
         while lock(&state).hangs {
             sleep(POLL);
         }
         let now = Instant::now();
-        if is_fast { now } else { now + lock(&state).disk.serve(access, now - answered, now - begun) }
+        if is_fast { now } else { now + lock(&state).disk.serve(access, now - answered, now - started) }
     };
     thread::Builder::new().name("fuse".into()).spawn(move || {
         if let Err(error) = fuse::serve(&kernel, &image, admit) {

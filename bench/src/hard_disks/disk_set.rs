@@ -39,16 +39,16 @@ impl DiskSet {
     /// The sums over all hard disks.
     pub fn counts(&mut self) -> anyhow::Result<Counts> {
         self.0.iter_mut().try_fold(Counts::default(), |sum, disk| {
-            let counts = disk.order(COUNT)?;
+            let counts = disk.send_command(COUNT)?;
             Ok(Counts { seeks: sum.seeks + counts.seeks, flushes: sum.flushes + counts.flushes })
         })
     }
 
     /// Lets a disk answer nothing until the result is dropped. The first disk has the number 1.
     pub fn hang(&mut self, number: u8) -> anyhow::Result<Hang<'_>> {
-        let disk = usize::from(number).checked_sub(1).and_then(|at| self.0.get_mut(at));
+        let disk = usize::from(number).checked_sub(1).and_then(|index| self.0.get_mut(index));
         let disk = disk.with_context(|| format!("there is no disk {number}"))?;
-        disk.order(HANG)?;
+        disk.send_command(HANG)?;
         Ok(Hang(disk))
     }
 
@@ -92,7 +92,7 @@ pub struct Hang<'a>(&'a mut Disk);
 impl Drop for Hang<'_> {
     fn drop(&mut self) {
         // If the disk's process is gone, nothing hangs.
-        let _ = self.0.order(WAKE);
+        let _ = self.0.send_command(WAKE);
     }
 }
 
@@ -114,7 +114,7 @@ impl Disk {
         Ok(Self { process, mount_point: device::mount_point(&home.keep()) })
     }
 
-    fn order(&mut self, order: &str) -> anyhow::Result<Counts> {
+    fn send_command(&mut self, order: &str) -> anyhow::Result<Counts> {
         let mut exchange = || {
             writeln!(self.process.stdin.as_mut()?, "{order}").ok()?;
             let mut answer = String::new();

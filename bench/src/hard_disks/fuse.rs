@@ -50,7 +50,7 @@ pub fn serve(mut kernel: &File, image: &File, mut admit: impl FnMut(Access, Inst
             Err(error) => return Err(error),
         };
         let mut due: Option<Instant> = None;
-        if !answer(&request[..length], image, &mut |access| due = Some(admit(access, answered)), &mut reply)? {
+        if !build_reply(&request[..length], image, &mut |access| due = Some(admit(access, answered)), &mut reply)? {
             continue;
         }
         if let Some(due) = due {
@@ -69,7 +69,7 @@ fn is_interruption(error: &io::Error) -> bool {
 }
 
 /// Puts the reply to a request in `reply`. Returns `false` if the request gets none.
-fn answer(request: &[u8], image: &File, admit: &mut dyn FnMut(Access), reply: &mut Vec<u8>) -> io::Result<bool> {
+fn build_reply(request: &[u8], image: &File, admit: &mut dyn FnMut(Access), reply: &mut Vec<u8>) -> io::Result<bool> {
     let opcode = u32::from_ne_bytes(field(request, 4)?);
     let id = field::<8>(request, 8)?;
     if matches!(opcode, FORGET | BATCH_FORGET | INTERRUPT) {
@@ -138,13 +138,13 @@ fn range(request: &[u8]) -> io::Result<(u64, u32)> {
     Ok((offset, u32::from_ne_bytes(field(request, REQUEST_HEADER_BYTES + 16)?)))
 }
 
-fn field<const BYTES: usize>(request: &[u8], at: usize) -> io::Result<[u8; BYTES]> {
-    request.get(at..).and_then(<[u8]>::first_chunk).copied().ok_or_else(|| ErrorKind::InvalidData.into())
+fn field<const BYTES: usize>(request: &[u8], offset: usize) -> io::Result<[u8; BYTES]> {
+    request.get(offset..).and_then(<[u8]>::first_chunk).copied().ok_or_else(|| ErrorKind::InvalidData.into())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ENOSYS, FORGET, FSYNC, READ, WRITE, WRITE_DATA_AT, answer};
+    use super::{ENOSYS, FORGET, FSYNC, READ, WRITE, WRITE_DATA_AT, build_reply};
 
     #[test]
     fn requests_reach_the_model_and_the_image() {
@@ -158,7 +158,7 @@ mod tests {
             request[48..56].copy_from_slice(&offset.to_ne_bytes());
             request[56..60].copy_from_slice(&bytes.to_ne_bytes());
             request.extend(data);
-            let is_answered = answer(&request, &image, &mut |access| accesses.push(access), &mut reply).unwrap();
+            let is_answered = build_reply(&request, &image, &mut |access| accesses.push(access), &mut reply).unwrap();
             is_answered.then(|| (-i32::from_ne_bytes(reply[4..8].try_into().unwrap()), reply[16..].to_vec()))
         };
         assert_eq!(send(WRITE, 10, 3, b"abc"), Some((0, [3_u32, 0].map(u32::to_ne_bytes).concat())));

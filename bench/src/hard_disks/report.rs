@@ -40,12 +40,12 @@ impl Figures {
     /// `before` and `after` are the disks' counts around the run.
     pub fn new(run: &Report, before: Counts, after: Counts) -> Self {
         let requests: u64 = run.kinds.iter().map(|kind| kind.operations).sum();
-        let each = |count: u64| (requests > 0).then(|| count as f64 / requests as f64);
+        let per_request = |count: u64| (requests > 0).then(|| count as f64 / requests as f64);
         Self {
             per_second: run.operations_per_second(),
             mib_per_second: run.kinds.first().map_or(0.0, |kind| kind.mib_per_second),
-            seeks_per_request: each(after.seeks - before.seeks),
-            flushes_per_request: each(after.flushes - before.flushes),
+            seeks_per_request: per_request(after.seeks - before.seeks),
+            flushes_per_request: per_request(after.flushes - before.flushes),
             failed_requests: run.failures,
             longest_wait_seconds: run.longest_wait_seconds,
         }
@@ -86,11 +86,11 @@ impl Results {
     }
 
     fn row(&mut self, load: &str) -> &mut Row {
-        let at = self.rows.iter().position(|row| row.load == load).unwrap_or(self.rows.len());
-        if at == self.rows.len() {
+        let index = self.rows.iter().position(|row| row.load == load).unwrap_or(self.rows.len());
+        if index == self.rows.len() {
             self.rows.push(Row { load: load.into(), onggi: None, minio: None, ssds_alone: None });
         }
-        &mut self.rows[at]
+        &mut self.rows[index]
     }
 
     pub fn fail(&mut self, product: Product, error: &anyhow::Error) {

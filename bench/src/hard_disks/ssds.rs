@@ -60,11 +60,11 @@ impl Machine<'_> {
     /// Each run has a row. The last one begins when the groups have settled on so many disks.
     async fn puts_until_settled(&mut self, event: &str, disks: usize) -> anyhow::Result<Vec<(StoredObjects, Report)>> {
         let monitor = self.server.monitor.clone().context("the server does not report its disks")?;
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut runs = Vec::new();
         while !monitor.is_settled_on(disks).await {
-            ensure!(begun.elapsed() < MOVE_MAX, "{event}: the groups have not moved after {MOVE_MAX:?}");
-            runs.push(self.puts(ONE_CLIENT, &format!("{event}, from {} s: PUT", begun.elapsed().as_secs())).await?);
+            ensure!(started.elapsed() < MOVE_MAX, "{event}: the groups have not moved after {MOVE_MAX:?}");
+            runs.push(self.puts(ONE_CLIENT, &format!("{event}, from {} s: PUT", started.elapsed().as_secs())).await?);
         }
         runs.push(self.puts(ONE_CLIENT, &format!("{event}, groups have moved: PUT")).await?);
         Ok(runs)

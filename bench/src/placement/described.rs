@@ -5,14 +5,14 @@ use onggi_cluster::id::{GroupId, HostId, NodeId};
 use onggi_cluster::placement::planner::{GroupView, NodeState, NodeView, Plan};
 
 #[derive(Clone)]
-pub struct Described {
+pub struct SimulatedPlacement {
     pub nodes: Vec<NodeView>,
     pub groups: Vec<GroupView>,
     zones: u64,
     even_weights: bool,
 }
 
-impl Described {
+impl SimulatedPlacement {
     /// All groups start on the first node.
     pub fn new(nodes: u64, zones: u64, groups: u32, even_weights: bool) -> Self {
         let first = vec![NodeId(1)];
@@ -48,7 +48,7 @@ impl Described {
         }
     }
 
-    pub fn carry_out(&mut self, plan: &Plan) {
+    pub fn apply_plan(&mut self, plan: &Plan) {
         for group in &mut self.groups {
             if let Some(target) = plan.targets.get(&group.group) {
                 (group.voters, group.target) = (target.clone(), target.clone());
@@ -57,31 +57,31 @@ impl Described {
         }
     }
 
-    pub fn off_by_max(&self, replication: usize) -> f64 {
-        let distance = |(node, part): (&NodeView, f64)| (self.held_by(node.node) as f64 - part).abs();
-        self.parts(replication).map(distance).fold(0.0, f64::max)
+    pub fn max_deviation(&self, replication: usize) -> f64 {
+        let distance = |(node, share): (&NodeView, f64)| (self.held_by(node.node) as f64 - share).abs();
+        self.shares(replication).map(distance).fold(0.0, f64::max)
     }
 
     /// Returns a lower bound of the replicas that a balanced plan copies. Nodes below their share need the missing
     /// ones; nodes above it keep at most their share, and the rest must be copied elsewhere. Exact if no zone and no
     /// node is at its limit.
     pub fn fewest_copies(&self, replication: usize) -> u64 {
-        let mut lacking = 0;
+        let mut missing = 0;
         let mut kept = 0;
-        for (node, part) in self.parts(replication) {
+        for (node, share) in self.shares(replication) {
             let held = self.held_by(node.node) as u64;
-            lacking += (part.floor() as u64).saturating_sub(held);
-            kept += held.min(part.ceil() as u64);
+            missing += (share.floor() as u64).saturating_sub(held);
+            kept += held.min(share.ceil() as u64);
         }
-        lacking.max((self.groups.len() * replication) as u64 - kept)
+        missing.max((self.groups.len() * replication) as u64 - kept)
     }
 
     /// Returns each node that accepts replicas with its share of all replicas by weight.
-    fn parts(&self, replication: usize) -> impl Iterator<Item = (&NodeView, f64)> {
-        let takes = |node: &&NodeView| node.up && node.state == NodeState::Active;
-        let weight: f64 = self.nodes.iter().filter(takes).map(|node| f64::from(node.weight)).sum();
+    fn shares(&self, replication: usize) -> impl Iterator<Item = (&NodeView, f64)> {
+        let accepts_replicas = |node: &&NodeView| node.up && node.state == NodeState::Active;
+        let weight: f64 = self.nodes.iter().filter(accepts_replicas).map(|node| f64::from(node.weight)).sum();
         let replicas = (self.groups.len() * replication) as f64;
-        self.nodes.iter().filter(takes).map(move |node| (node, replicas * f64::from(node.weight) / weight))
+        self.nodes.iter().filter(accepts_replicas).map(move |node| (node, replicas * f64::from(node.weight) / weight))
     }
 
     fn held_by(&self, node: NodeId) -> usize {

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::described::Described;
+use super::described::SimulatedPlacement;
 use crate::table::Table;
 
 const HOURS_A_YEAR: f64 = 365.25 * 24.0;
@@ -56,9 +56,10 @@ struct LossRow {
     without_quorum_within_a_year: f64,
 }
 
-pub fn report(options: &LossOptions, clusters: &[Described]) -> LossReport {
+pub fn report(options: &LossOptions, clusters: &[SimulatedPlacement]) -> LossReport {
     let nearest = clusters.iter().min_by_key(|cluster| cluster.nodes.len().abs_diff(100));
-    let rows = |cluster: &Described, hours: f64| [1, 3, 5].map(|replicas| row(options, cluster, replicas, hours));
+    let rows =
+        |cluster: &SimulatedPlacement, hours: f64| [1, 3, 5].map(|replicas| row(options, cluster, replicas, hours));
     let by_repair_time = nearest
         .into_iter()
         .flat_map(|cluster| options.repair_hours.iter().flat_map(move |hours| rows(cluster, *hours)))
@@ -69,18 +70,18 @@ pub fn report(options: &LossOptions, clusters: &[Described]) -> LossReport {
 }
 
 /// Hours of a repair in which all other nodes copy at once, each at its limit.
-fn shared_repair_hours(options: &LossOptions, cluster: &Described) -> f64 {
+fn shared_repair_hours(options: &LossOptions, cluster: &SimulatedPlacement) -> f64 {
     let others = cluster.nodes.len() as f64 - 1.0;
     let seconds = options.node_tb * 1e12 / (options.repair_mib_per_second * f64::from(1 << 20) * others);
     options.detection_minutes / 60.0 + seconds / 3600.0
 }
 
-fn row(options: &LossOptions, cluster: &Described, replicas: usize, repair_hours: f64) -> LossRow {
-    let fail = -(1.0 - options.annual_failure_rate).ln() / HOURS_A_YEAR;
-    let repair = 1.0 / repair_hours;
-    let sets = sets_of(cluster, replicas);
+fn row(options: &LossOptions, cluster: &SimulatedPlacement, replicas: usize, repair_hours: f64) -> LossRow {
+    let failure_rate = -(1.0 - options.annual_failure_rate).ln() / HOURS_A_YEAR;
+    let repair_rate = 1.0 / repair_hours;
+    let sets = node_set_count(cluster, replicas);
     let within_a_year = |failed: usize| {
-        let expected = HOURS_A_YEAR / hours_until(replicas, failed, fail, repair) * sets;
+        let expected = HOURS_A_YEAR / hours_until(replicas, failed, failure_rate, repair_rate) * sets;
         -(-expected).exp_m1()
     };
     LossRow {
@@ -95,7 +96,7 @@ fn row(options: &LossOptions, cluster: &Described, replicas: usize, repair_hours
 
 /// Number of different sets of nodes that hold a group: that of the plan or, for another number of replicas, the
 /// maximum.
-fn sets_of(cluster: &Described, replicas: usize) -> f64 {
+fn node_set_count(cluster: &SimulatedPlacement, replicas: usize) -> f64 {
     let planned: BTreeSet<_> = cluster.groups.iter().map(|group| &group.voters).collect();
     if planned.first().is_some_and(|set| set.len() == replicas) {
         return planned.len() as f64;
@@ -107,13 +108,13 @@ fn sets_of(cluster: &Described, replicas: usize) -> f64 {
 
 /// Expected hours until `failed` of `replicas` replicas are failed at once, starting with none: the mean time to
 /// absorption of a birth-death chain.
-fn hours_until(replicas: usize, failed: usize, fail: f64, repair: f64) -> f64 {
-    let up = |state: usize| (replicas - state) as f64 * fail;
+fn hours_until(replicas: usize, failed: usize, failure_rate: f64, repair_rate: f64) -> f64 {
+    let up = |state: usize| (replicas - state) as f64 * failure_rate;
     let mut total = 0.0;
     // Expected time from each state to the next one, including returns to earlier states.
     let mut step = 0.0;
     for state in 0..failed {
-        step = (1.0 + state as f64 * repair * step) / up(state);
+        step = (1.0 + state as f64 * repair_rate * step) / up(state);
         total += step;
     }
     total
@@ -145,15 +146,15 @@ mod tests {
     use super::*;
 
     /// Simulates the same chain with random steps.
-    fn walked(replicas: usize, failed: usize, fail: f64, repair: f64) -> f64 {
+    fn walked(replicas: usize, failed: usize, failure_rate: f64, repair_rate: f64) -> f64 {
         const WALKS: u32 = 20_000;
         let mut random = StdRng::seed_from_u64(7);
         let mut hours = 0.0;
         for _ in 0..WALKS {
             let mut state = 0;
             while state < failed {
-                let up = (replicas - state) as f64 * fail;
-                let down = state as f64 * repair;
+                let up = (replicas - state) as f64 * failure_rate;
+                let down = state as f64 * repair_rate;
                 hours += -(1.0 - random.random::<f64>()).ln() / (up + down);
                 if random.random::<f64>() < up / (up + down) { state += 1 } else { state -= 1 }
             }
@@ -163,10 +164,11 @@ mod tests {
 
     #[test]
     fn the_formula_is_what_walks_take() {
-        for (replicas, failed, fail, repair) in [(1, 1, 0.1, 1.0), (3, 2, 0.1, 1.0), (3, 3, 0.2, 1.0), (5, 3, 0.2, 1.0)]
+        for (replicas, failed, failure_rate, repair_rate) in
+            [(1, 1, 0.1, 1.0), (3, 2, 0.1, 1.0), (3, 3, 0.2, 1.0), (5, 3, 0.2, 1.0)]
         {
-            let formula = hours_until(replicas, failed, fail, repair);
-            let walked = walked(replicas, failed, fail, repair);
+            let formula = hours_until(replicas, failed, failure_rate, repair_rate);
+            let walked = walked(replicas, failed, failure_rate, repair_rate);
             assert!((walked / formula - 1.0).abs() < 0.03, "{replicas} {failed}: {walked} against {formula}");
         }
     }

@@ -35,7 +35,7 @@ impl Client {
     pub async fn connect(endpoint: &Endpoint, sign_payload: bool) -> anyhow::Result<Self> {
         let signer = Signer::new(&endpoint.access_key, &endpoint.secret_key);
         let mut client = Self { endpoint: endpoint.clone(), signer, sign_payload, connection: None };
-        client.renew().await?;
+        client.reconnect().await?;
         Ok(client)
     }
 
@@ -70,7 +70,7 @@ impl Client {
             .header("authorization", signature.authorization)
             .body(Full::new(request.body))?;
         if self.connection.as_ref().is_none_or(|connection| connection.is_closed()) {
-            self.renew().await?;
+            self.reconnect().await?;
         }
         let connection = self.connection.as_mut().context("no connection")?;
         connection.ready().await?;
@@ -79,7 +79,7 @@ impl Client {
 
     /// Sends a request that must succeed and returns its short response.
     pub async fn document(&mut self, request: Request<'_>) -> anyhow::Result<(http::HeaderMap, Bytes)> {
-        let what = format!("{} {}", request.method, request.path);
+        let label = format!("{} {}", request.method, request.path);
         let response = self.send(request).await?;
         let (head, mut body) = response.into_parts();
         let mut document = Vec::new();
@@ -87,11 +87,11 @@ impl Client {
             let Ok(data) = frame?.into_data() else { continue };
             ensure!(
                 document.len() + data.len() <= DOCUMENT_BYTES_MAX,
-                "{what}: the response is longer than {DOCUMENT_BYTES_MAX} bytes"
+                "{label}: the response is longer than {DOCUMENT_BYTES_MAX} bytes"
             );
             document.extend_from_slice(&data);
         }
-        ensure!(head.status.is_success(), "{what} answered {}: {}", head.status, String::from_utf8_lossy(&document));
+        ensure!(head.status.is_success(), "{label} answered {}: {}", head.status, String::from_utf8_lossy(&document));
         Ok((head.headers, document.into()))
     }
 
@@ -100,7 +100,7 @@ impl Client {
         self.connection = None;
     }
 
-    async fn renew(&mut self) -> anyhow::Result<()> {
+    async fn reconnect(&mut self) -> anyhow::Result<()> {
         let (sender, connection) = hyper::client::conn::http1::handshake(self.endpoint.connect().await?).await?;
         // Ends when the sender is dropped or the server closes the connection. The next request then reports the
         // failure.

@@ -50,7 +50,7 @@ impl Pace {
 
     /// Waits until the next operation is due and returns that time, or `None` if the run is over. In an open loop, the
     /// latency includes the time that an operation waited for slower ones.
-    async fn turn(&self, start: Instant) -> Option<Instant> {
+    async fn wait_until_due(&self, start: Instant) -> Option<Instant> {
         let number = self.started.fetch_add(1, Ordering::Relaxed);
         let due = match self.interval {
             Some(seconds) => start + Duration::from_secs_f64(number as f64 * seconds),
@@ -164,8 +164,8 @@ async fn work(
 ) -> anyhow::Result<LoadResults> {
     let mut recorded = LoadResults::new();
     let mut random = SmallRng::seed_from_u64(number);
-    while let Some(due) = pace.turn(start).await {
-        let outcome = workload.once(&mut client, &mut random).await;
+    while let Some(due) = pace.wait_until_due(start).await {
+        let outcome = workload.run_one(&mut client, &mut random).await;
         recorded.longest_wait = recorded.longest_wait.max(due.elapsed());
         match outcome {
             Ok(Some(done)) => recorded.record(done.kind, due.elapsed(), done.bytes)?,

@@ -59,8 +59,8 @@ impl Signer {
     }
 
     fn day_key(&mut self, day: &str) -> anyhow::Result<[u8; 32]> {
-        if let Some((known, key)) = &self.key
-            && known == day
+        if let Some((cached_day, key)) = &self.key
+            && cached_day == day
         {
             return Ok(*key);
         }

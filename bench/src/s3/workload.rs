@@ -118,12 +118,12 @@ impl Workload {
     }
 
     fn take_once(&self) -> Option<u64> {
-        let turn = self.next_once.fetch_add(1, Ordering::Relaxed);
-        (turn < self.objects).then(|| self.order.get(turn as usize).copied().unwrap_or(turn))
+        let position = self.next_once.fetch_add(1, Ordering::Relaxed);
+        (position < self.objects).then(|| self.order.get(position as usize).copied().unwrap_or(position))
     }
 
     /// Runs one operation. Returns `None` when no object is left to delete, or to read once.
-    pub async fn once(&self, client: &mut Client, random: &mut SmallRng) -> anyhow::Result<Option<Done>> {
+    pub async fn run_one(&self, client: &mut Client, random: &mut SmallRng) -> anyhow::Result<Option<Done>> {
         let kind = match self.kind {
             Kind::Mixed => match random.random_range(0..100) {
                 0..55 => Kind::Get,
@@ -134,7 +134,7 @@ impl Workload {
             },
             kind => kind,
         };
-        let known = |random: &mut SmallRng| random.random_range(0..self.objects.max(1));
+        let random_prepared = |random: &mut SmallRng| random.random_range(0..self.objects.max(1));
         let bytes = match kind {
             Kind::Put => {
                 self.put(client, self.next_put.fetch_add(1, Ordering::Relaxed)).await?;
@@ -145,13 +145,13 @@ impl Workload {
                 Some(number) => self.get(client, number).await?,
                 None => return Ok(None),
             },
-            Kind::Get => self.get(client, known(random)).await?,
+            Kind::Get => self.get(client, random_prepared(random)).await?,
             Kind::Head => {
-                self.head(client, known(random)).await?;
+                self.head(client, random_prepared(random)).await?;
                 0
             }
             Kind::List => {
-                self.list(client, known(random)).await?;
+                self.list(client, random_prepared(random)).await?;
                 0
             }
             Kind::Delete if self.kind == Kind::Mixed => {
@@ -196,9 +196,9 @@ impl Workload {
         let mut received = 0;
         while let Some(frame) = body.frame().await {
             let Ok(data) = frame?.into_data() else { continue };
-            let wrong =
+            let is_wrong =
                 self.verify && status.is_success() && expected.get(received..received + data.len()) != Some(&data[..]);
-            if wrong {
+            if is_wrong {
                 client.abandon();
                 bail!("GET {path} returned wrong data within the {} bytes from offset {received}", data.len());
             }

@@ -63,7 +63,7 @@ pub enum Write {
         blob: BlobId,
     },
     /// Creates a group. Its metadata records are among the other writes, but only `raft` knows how its log begins.
-    FoundGroup {
+    CreateGroup {
         group: GroupId,
     },
 }

@@ -139,10 +139,10 @@ pub fn restored_blob(view: &dyn MetadataView, blob: BlobId) -> Result<Option<Blo
     let range = KeyRange { from: key(blob.moved_to(VolumeId(1))), to };
     let mut found = None;
     view.scan(range.bounds(), &mut |key, _| {
-        if let Ok(Key::Owner(_, OwnerTableKey::Reference(Referent::Blob(named)))) = key::parse(key)
-            && named.without_volume() == blob.without_volume()
+        if let Ok(Key::Owner(_, OwnerTableKey::Reference(Referent::Blob(candidate)))) = key::parse(key)
+            && candidate.without_volume() == blob.without_volume()
         {
-            found = Some(named);
+            found = Some(candidate);
             return ControlFlow::Break(());
         }
         ControlFlow::Continue(())
@@ -170,15 +170,15 @@ pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow
                 row.value = format::Record::to_bytes_at(&tree, level.max(Level(3)));
             }
         }
-        let Some(mut naming) = ReferencingRecord::read(&row.key, &row.value)? else { continue };
-        if let ReferencingRecord::Version(version) = &naming {
+        let Some(mut referencing) = ReferencingRecord::read(&row.key, &row.value)? else { continue };
+        if let ReferencingRecord::Version(version) = &referencing {
             clock = clock.max(version.version.clock());
         }
-        if let Some((Content::Blob { blob, .. }, _)) = naming.content()
+        if let Some((Content::Blob { blob, .. }, _)) = referencing.content()
             && let Some(restored) = remapped_blob_id(view, *blob)?
         {
             *blob = restored;
-            row.value = naming.to_bytes_at(level);
+            row.value = referencing.to_bytes_at(level);
         }
     }
     Ok(clock)
@@ -232,12 +232,12 @@ pub fn derived_rows(view: &dyn MetadataView, user: UserId, owner: OwnerKey, leve
 }
 
 fn has_any(view: &dyn MetadataView, range: &KeyRange) -> Result<bool> {
-    let mut has = false;
+    let mut found = false;
     view.scan(range.bounds(), &mut |_, _| {
-        has = true;
+        found = true;
         ControlFlow::Break(())
     })?;
-    Ok(has)
+    Ok(found)
 }
 
 // ---- decisions ----
@@ -251,8 +251,8 @@ pub(crate) fn change_cluster(draft: &mut Draft<'_>, change: &RestoreCluster) -> 
     let (RestoreCluster::BeginRestore { backup_ms }
     | RestoreCluster::RestoreAccounts { backup_ms, .. }
     | RestoreCluster::FinishRestore { backup_ms }) = *change;
-    let standing = restore(draft.view())?;
-    match (change, standing.map(|standing| standing.backup_ms == backup_ms)) {
+    let existing = restore(draft.view())?;
+    match (change, existing.map(|existing| existing.backup_ms == backup_ms)) {
         (_, Some(false)) => return Err(Refusal::Restoring.into()),
         (RestoreCluster::BeginRestore { .. }, Some(true)) => {}
         (RestoreCluster::BeginRestore { .. }, None) => {
@@ -298,7 +298,7 @@ fn put_system_row(draft: &mut Draft<'_>, row: &StoredRow) -> Decision<()> {
         // If this cluster has changed its own master key, overwriting the record would lose its earlier keys.
         SystemKey::MasterKeys => {
             let restored = read::<MasterKeysRecord>(row)?;
-            if draft.get::<MasterKeysRecord>(&row.key)?.is_some_and(|standing| standing != restored) {
+            if draft.get::<MasterKeysRecord>(&row.key)?.is_some_and(|existing| existing != restored) {
                 return Err(Refusal::InvalidRestore.into());
             }
         }
@@ -319,9 +319,9 @@ fn put_system_row(draft: &mut Draft<'_>, row: &StoredRow) -> Decision<()> {
         SystemKey::BucketName { .. } => {
             let restored = read::<BucketNameRecord>(row)?;
             match draft.get::<BucketNameRecord>(&row.key)? {
-                Some(standing) if standing.owner != restored.owner => return Err(Refusal::BucketNameTaken.into()),
+                Some(existing) if existing.owner != restored.owner => return Err(Refusal::BucketNameTaken.into()),
                 // The bucket was deleted, and created again in another group, while the backup was made.
-                Some(standing) if standing.spread != restored.spread && standing.reserved_ms > restored.reserved_ms => {
+                Some(existing) if existing.spread != restored.spread && existing.reserved_ms > restored.reserved_ms => {
                     return Ok(());
                 }
                 _ => {}
@@ -329,8 +329,8 @@ fn put_system_row(draft: &mut Draft<'_>, row: &StoredRow) -> Decision<()> {
         }
         // Root may have had more buckets in this cluster.
         SystemKey::SpreadKeys(_) => {
-            let standing: SpreadKeysRecord = draft.get(&row.key)?.unwrap_or_default();
-            if standing.count > read::<SpreadKeysRecord>(row)?.count {
+            let existing: SpreadKeysRecord = draft.get(&row.key)?.unwrap_or_default();
+            if existing.count > read::<SpreadKeysRecord>(row)?.count {
                 return Ok(());
             }
         }
@@ -352,8 +352,11 @@ pub(crate) fn change_owner(draft: &mut Draft<'_>, owner: OwnerKey, change: &Rest
             _ => return Err(Refusal::InvalidRestore.into()),
         },
         RestoreOwner::RestoreRows { rows, payloads, clock } => {
-            let of_rows = rows.iter().map(|row| OwnerSpace::owner_of(&row.key));
-            if of_rows.chain(payloads.iter().map(|inline| Some(inline.blob.owner()))).any(|of| of != Some(owner)) {
+            let row_owners = rows.iter().map(|row| OwnerSpace::owner_of(&row.key));
+            if row_owners
+                .chain(payloads.iter().map(|inline| Some(inline.blob.owner())))
+                .any(|row_owner| row_owner != Some(owner))
+            {
                 return Err(Refusal::InvalidRestore.into());
             }
             rows.iter().for_each(|row| draft.put_stored(row.key.to_vec(), row.value.clone()));

@@ -232,7 +232,7 @@ impl Bed {
         let names: Vec<String> = kinds.into_iter().map(|(_, _, name)| name).collect();
         self.disk.read.set(0);
         let outcome = self.apply(change);
-        self.note(format!("{} at {place}", names.join(" ")), growth_max);
+        self.record_cost(format!("{} at {place}", names.join(" ")), growth_max);
         outcome
     }
 
@@ -242,12 +242,12 @@ impl Bed {
         self.disk.read.set(0);
         self.keeps_tombstones = true;
         commands(self);
-        self.note(what.to_owned(), LINEAR);
+        self.record_cost(what.to_owned(), LINEAR);
         self.keeps_tombstones = false;
         self.disk.rows.retain(|_, value| value.is_some());
     }
 
-    fn note(&mut self, what: String, growth_max: usize) {
+    fn record_cost(&mut self, what: String, growth_max: usize) {
         self.costs.push(Cost { what, growth_max, rows: self.disk.read.get() });
     }
 

@@ -19,8 +19,8 @@ impl LatestTime {
     }
 
     /// Returns when a grant that begins now expires.
-    pub fn after(self, life: Duration) -> u64 {
-        self.unix_ms.saturating_add(millis(life))
+    pub fn after(self, lifetime: Duration) -> u64 {
+        self.unix_ms.saturating_add(millis(lifetime))
     }
 
     /// Returns whether an expiry that was chosen as an absolute date has been reached.
@@ -28,10 +28,10 @@ impl LatestTime {
         expires_ms <= self.unix_ms
     }
 
-    /// Returns whether a grant that was issued for `life` is still valid. A grant with far more than `life` left is
+    /// Returns whether a grant that was issued for `lifetime` is still valid. A grant with far more than `lifetime` left is
     /// invalid, because a wrong clock has dated it and its age is unknown.
-    pub fn is_within(self, expires_ms: u64, life: Duration) -> bool {
-        let left_max_ms = millis(life).saturating_mul(2).saturating_add(CLOCKS_DIFFER_MS);
+    pub fn is_within(self, expires_ms: u64, lifetime: Duration) -> bool {
+        let left_max_ms = millis(lifetime).saturating_mul(2).saturating_add(CLOCKS_DIFFER_MS);
         (1..=left_max_ms).contains(&expires_ms.saturating_sub(self.unix_ms))
     }
 

@@ -133,8 +133,8 @@ impl Key {
 
 /// Returns every table.
 pub fn tables() -> impl Iterator<Item = &'static Table> {
-    let of_buckets = [BucketKey::TABLES, ReplicationKey::TABLES, TreeKey::TABLES];
-    [GroupKey::TABLES, OwnerTableKey::TABLES, SystemKey::TABLES].into_iter().chain(of_buckets).flatten()
+    let bucket_tables = [BucketKey::TABLES, ReplicationKey::TABLES, TreeKey::TABLES];
+    [GroupKey::TABLES, OwnerTableKey::TABLES, SystemKey::TABLES].into_iter().chain(bucket_tables).flatten()
 }
 
 pub fn parse(key: &[u8]) -> Result<Key> {

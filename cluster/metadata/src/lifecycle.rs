@@ -70,12 +70,18 @@ impl LifecycleRecord {
     }
 
     /// Returns whether the version has expired and may be deleted.
-    pub(crate) fn may_delete(&self, key: &str, version: &VersionRecord, place: VersionPosition, now_ms: u64) -> bool {
+    pub(crate) fn may_delete(
+        &self,
+        key: &str,
+        version: &VersionRecord,
+        position: VersionPosition,
+        now_ms: u64,
+    ) -> bool {
         let object = match &version.kind {
             VersionKind::Object(object) => Some(ObjectTraits { bytes: object.bytes, tags: &object.tags }),
             VersionKind::DeleteMarker => None,
         };
-        let expiry = match (place, object) {
+        let expiry = match (position, object) {
             (VersionPosition::Latest { .. }, Some(object)) => self.object_expiry(key, object, version.modified_ms),
             (VersionPosition::Latest { is_alone: true }, None) => {
                 self.earliest_expiry(key, None, |rule| rule.marker_expires_ms(version.modified_ms, self.day_ms()))
@@ -86,8 +92,8 @@ impl LifecycleRecord {
             }
         };
         // The latest object is only hidden by a delete marker, so its lock does not matter.
-        let is_locked =
-            matches!(place, VersionPosition::Noncurrent { .. }) && check_removal(&version.lock, false, now_ms).is_err();
+        let is_locked = matches!(position, VersionPosition::Noncurrent { .. })
+            && check_removal(&version.lock, false, now_ms).is_err();
         expiry.is_some_and(|expiry| expiry.at_ms <= now_ms)
             && !is_locked
             && !awaits_replication(version.replication.state)
@@ -109,20 +115,20 @@ impl LifecycleRecord {
         self.prefixes(|rule| rule.upload_days.is_some())
     }
 
-    /// Returns the earliest expiry by a matching rule, where `end` is the time that a rule gives.
+    /// Returns the earliest expiry by a matching rule, where `expires_ms` is the time that a rule gives.
     fn earliest_expiry(
         &self,
         key: &str,
         object: Option<ObjectTraits<'_>>,
-        end: impl Fn(&LifecycleRule) -> Option<u64>,
+        expires_ms: impl Fn(&LifecycleRule) -> Option<u64>,
     ) -> Option<Expiry<'_>> {
         let matching = self.rules.iter().filter(|rule| rule.enabled && rule.filter.matches(key, object));
-        let expiries = matching.filter_map(|rule| Some(Expiry { at_ms: end(rule)?, rule: &rule.id }));
+        let expiries = matching.filter_map(|rule| Some(Expiry { at_ms: expires_ms(rule)?, rule: &rule.id }));
         expiries.min_by_key(|expiry| expiry.at_ms)
     }
 
-    fn prefixes(&self, concerns: impl Fn(&LifecycleRule) -> bool) -> Vec<String> {
-        let rules = self.rules.iter().filter(|rule| rule.enabled && concerns(rule));
+    fn prefixes(&self, is_relevant: impl Fn(&LifecycleRule) -> bool) -> Vec<String> {
+        let rules = self.rules.iter().filter(|rule| rule.enabled && is_relevant(rule));
         let mut prefixes: Vec<String> = rules.map(|rule| rule.filter.prefix.clone().unwrap_or_default()).collect();
         prefixes.sort_unstable();
         // In this order, a prefix is directly before those that begin with it.

@@ -94,14 +94,14 @@ pub const FOREIGN_PROBLEM_BYTES: usize = 4096;
 
 struct Row {
     /// Subject of the message "… is too long".
-    what: &'static str,
+    subject: &'static str,
     bytes: usize,
     /// `Struct.field`, `Variant.field` or `Enum.Variant` of commands. A list counts as a whole.
     fields: &'static [&'static str],
 }
 
-const fn row(what: &'static str, bytes: usize, fields: &'static [&'static str]) -> Row {
-    Row { what, bytes, fields }
+const fn row(subject: &'static str, bytes: usize, fields: &'static [&'static str]) -> Row {
+    Row { subject, bytes, fields }
 }
 
 /// Returns the most bytes that `count` characters take in UTF-8.
@@ -384,11 +384,11 @@ static ROWS: LazyLock<HashMap<&'static str, &'static Row>> =
     LazyLock::new(|| TABLE.iter().flat_map(|row| row.fields.iter().map(move |field| (*field, row))).collect());
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{what} is too long: it has {bytes} bytes, and the limit is {bytes_max}")]
+#[error("{subject} is too long: it has {bytes} bytes, and the limit is {bytes_max}")]
 pub struct TooLong {
     /// Name of the field, as in the table.
     pub field: &'static str,
-    what: &'static str,
+    subject: &'static str,
     bytes: usize,
     bytes_max: usize,
 }
@@ -396,8 +396,8 @@ pub struct TooLong {
 /// Checks the length of one text. `field` is its name in the table.
 pub fn check_text(field: &'static str, bytes: usize) -> Result<(), TooLong> {
     // A field without a row still gets a limit. A test ensures that there is no such field.
-    let (what, bytes_max) = ROWS.get(field).map_or((field, UNLISTED_BYTES), |row| (row.what, row.bytes));
-    if bytes <= bytes_max { Ok(()) } else { Err(TooLong { field, what, bytes, bytes_max }) }
+    let (subject, bytes_max) = ROWS.get(field).map_or((field, UNLISTED_BYTES), |row| (row.subject, row.bytes));
+    if bytes <= bytes_max { Ok(()) } else { Err(TooLong { field, subject, bytes, bytes_max }) }
 }
 
 /// Checks all texts of a change, and returns the first one that is too long.

@@ -37,7 +37,7 @@ pub struct MasterKeysRecord {
     pub step: u64,
     /// The earlier keys, oldest first, sealed under the newest.
     pub earlier: Bytes,
-    /// The fingerprint (`check`) of each earlier key.
+    /// The fingerprint (`fingerprint`) of each earlier key.
     pub checks: Bytes,
     /// While a change is under way: the newest key, sealed under the one before it.
     pub handover: Option<Bytes>,
@@ -46,12 +46,12 @@ pub struct MasterKeysRecord {
 impl MasterKeysRecord {
     /// Returns whether `key` is an earlier master key that has been replaced.
     pub fn has_replaced(&self, key: &KeyBytes) -> bool {
-        self.checks.as_chunks().0.contains(&check(key))
+        self.checks.as_chunks().0.contains(&fingerprint(key))
     }
 }
 
 /// Returns a fingerprint that shows whether two keys are the same, and reveals nothing else about them.
-pub fn check(key: &KeyBytes) -> KeyBytes {
+pub fn fingerprint(key: &KeyBytes) -> KeyBytes {
     mac(key, "onggi backup check v1")
 }
 
@@ -83,7 +83,7 @@ struct KnownKeys {
     is_changing: bool,
     step: u64,
     /// Whether the key failed to decrypt the cluster's secrets. It may still turn out to be a newer master key.
-    is_doubted: bool,
+    is_suspect: bool,
 }
 
 impl MasterKeys {
@@ -131,11 +131,11 @@ impl MasterKeys {
     /// Marks the key as possibly not the cluster's. Learning a record that the key decrypts clears the mark.
     pub fn mark_suspect(&self) {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        known.is_doubted = known.step == 0;
+        known.is_suspect = known.step == 0;
     }
 
     pub fn is_suspect(&self) -> bool {
-        self.read(|known| known.is_doubted)
+        self.read(|known| known.is_suspect)
     }
 
     /// Takes over the keys of the record, unless it is older than what is known. Returns whether a known key opens it.
@@ -144,13 +144,13 @@ impl MasterKeys {
         if record.step <= known.step {
             return true;
         }
-        let handed =
+        let handed_over_key =
             record.handover.as_ref().and_then(|sealed| SecretBox::new(&known.newest).open(NEWEST, sealed).ok());
-        let newest = handed.and_then(|key| key.try_into().ok()).unwrap_or(known.newest);
+        let newest = handed_over_key.and_then(|key| key.try_into().ok()).unwrap_or(known.newest);
         let Ok(earlier) = SecretBox::new(&newest).open(EARLIER, &record.earlier) else { return false };
         let earlier = earlier.as_chunks().0.to_vec();
         let is_changing = record.handover.is_some();
-        *known = KnownKeys { newest, earlier, is_changing, step: record.step, is_doubted: false };
+        *known = KnownKeys { newest, earlier, is_changing, step: record.step, is_suspect: false };
         true
     }
 
@@ -161,7 +161,7 @@ impl MasterKeys {
         Ok(MasterKeysRecord {
             step: step + 1,
             earlier: SecretBox::new(&new.0).seal(EARLIER, earlier.as_flattened())?,
-            checks: earlier.iter().flat_map(check).collect(),
+            checks: earlier.iter().flat_map(fingerprint).collect(),
             handover: Some(SecretBox::new(&newest).seal(NEWEST, &new.0)?),
         })
     }
@@ -169,7 +169,7 @@ impl MasterKeys {
 
 impl From<&KeyBytes> for MasterKeys {
     fn from(key: &KeyBytes) -> Self {
-        let known = KnownKeys { newest: *key, earlier: Vec::new(), is_changing: false, step: 0, is_doubted: false };
+        let known = KnownKeys { newest: *key, earlier: Vec::new(), is_changing: false, step: 0, is_suspect: false };
         Self { known: Arc::new(RwLock::new(known)), purpose: None, has_earlier: true }
     }
 }
@@ -200,14 +200,14 @@ impl fmt::Debug for MasterKeys {
     }
 }
 
-pub fn on_record(view: &dyn MetadataView) -> Result<Option<MasterKeysRecord>> {
+pub fn stored_record(view: &dyn MetadataView) -> Result<Option<MasterKeysRecord>> {
     record(view, &SystemSpace.master_keys())
 }
 
 /// Stores the record. Refused unless its `step` is one more than that of the stored record.
 pub(crate) fn set(draft: &mut Draft<'_>, record: &MasterKeysRecord) -> Decision<Outcome> {
     backup::check_not_restoring(draft)?;
-    if record.step != on_record(draft.view())?.map_or(0, |standing| standing.step) + 1 {
+    if record.step != stored_record(draft.view())?.map_or(0, |stored| stored.step) + 1 {
         return Err(Refusal::StaleGroup.into());
     }
     draft.put(SystemSpace.master_keys(), record);

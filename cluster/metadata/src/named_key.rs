@@ -94,9 +94,9 @@ pub fn arn_of(name: &str) -> String {
 }
 
 pub(crate) fn change(draft: &mut Draft<'_>, name: &str, change: &KeyChange) -> Decision<Outcome> {
-    let place = SystemSpace.named_key(name);
+    let record_key = SystemSpace.named_key(name);
     let now_ms = draft.time_ms;
-    let mut key = match (change, draft.get::<NamedKeyRecord>(&place)?) {
+    let mut key = match (change, draft.get::<NamedKeyRecord>(&record_key)?) {
         (KeyChange::CreateKey { .. }, Some(_)) => return Err(Refusal::NamedKeyExists.into()),
         (KeyChange::CreateKey { user, outside, wrapped }, None) => NamedKeyRecord {
             name: name.to_owned(),
@@ -127,14 +127,14 @@ pub(crate) fn change(draft: &mut Draft<'_>, name: &str, change: &KeyChange) -> D
             return Err(Refusal::StaleNamedKey.into());
         }
         (KeyChange::DeleteKey | KeyChange::DeleteKeyAt { .. }, Some(_)) => {
-            draft.delete(place);
+            draft.delete(record_key);
             return Ok(Outcome::Done);
         }
     };
     if draft.level >= Level(4) {
         key.revision = draft.next_clock();
     }
-    draft.put(place, &key);
+    draft.put(record_key, &key);
     Ok(Outcome::Done)
 }
 

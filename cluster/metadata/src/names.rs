@@ -40,8 +40,8 @@ pub fn check_user_name(name: &str) -> Result<(), InvalidName> {
 /// Checks a team name. Groups of directories often have spaces, or are paths.
 pub fn check_team_name(name: &str) -> Result<(), InvalidName> {
     let well_formed = |c: char| c.is_alphanumeric() || " -_.@+/&():".contains(c);
-    let is_word = name.trim() == name && name.chars().any(char::is_alphanumeric);
-    if is_word && name.chars().count() <= TEAM_NAME_CHARACTERS && name.chars().all(well_formed) {
+    let is_trimmed_text = name.trim() == name && name.chars().any(char::is_alphanumeric);
+    if is_trimmed_text && name.chars().count() <= TEAM_NAME_CHARACTERS && name.chars().all(well_formed) {
         return Ok(());
     }
     Err(InvalidName::Team(name.chars().take(TEAM_NAME_CHARACTERS + 1).collect()))
@@ -50,14 +50,14 @@ pub fn check_team_name(name: &str) -> Result<(), InvalidName> {
 /// Returns what is wrong with a bucket name.
 pub fn check_bucket_name(name: &str) -> Result<(), &'static str> {
     let bytes = name.as_bytes();
-    let is_word = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    let is_letter_or_digit = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     if !BUCKET_NAME_BYTES.contains(&bytes.len()) {
         return Err("it must have 3 to 63 characters");
     }
-    if !bytes.iter().all(|&byte| is_word(byte) || byte == b'-' || byte == b'.') {
+    if !bytes.iter().all(|&byte| is_letter_or_digit(byte) || byte == b'-' || byte == b'.') {
         return Err("only lower-case letters, digits, hyphens and dots are allowed");
     }
-    if !is_word(bytes[0]) || !is_word(bytes[bytes.len() - 1]) {
+    if !is_letter_or_digit(bytes[0]) || !is_letter_or_digit(bytes[bytes.len() - 1]) {
         return Err("it must begin and end with a letter or digit");
     }
     if name.contains("..") {

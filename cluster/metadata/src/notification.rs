@@ -90,12 +90,12 @@ impl NotificationRule {
     pub fn overlaps(&self, other: &Self) -> bool {
         let a = self.prefix();
         let b = other.prefix();
-        let prefixes_meet = a.starts_with(b) || b.starts_with(a);
+        let prefixes_overlap = a.starts_with(b) || b.starts_with(a);
         let a = self.suffix();
         let b = other.suffix();
-        let suffixes_meet = a.ends_with(b) || b.ends_with(a);
-        prefixes_meet
-            && suffixes_meet
+        let suffixes_overlap = a.ends_with(b) || b.ends_with(a);
+        prefixes_overlap
+            && suffixes_overlap
             && event_names().any(|event| self.includes_event(event) && other.includes_event(event))
     }
 
@@ -111,12 +111,11 @@ impl NotificationRule {
 /// Returns whether `name` is a valid target name. It may have only letters, digits, `-` and `_`, because it is part of
 /// ARNs.
 pub fn is_target_name(name: &str) -> bool {
-    let is_of_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-    (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_of_name)
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)
 }
 
 // Records of notifications: targets, rules, and events that were not delivered yet (docs/s3/notifications.md).
-
 
 /// A target that an operator added.
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]

@@ -11,7 +11,6 @@ use crate::tree::command::RewindCursor;
 
 pub use crate::refusal::Refusal;
 
-
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[expect(clippy::large_enum_variant, reason = "it lives for one answer")]
 #[record("outcome")]

@@ -35,7 +35,7 @@ pub struct RateLimitRecord {
 
 /// Replaces the limit of the subject, or deletes it if the record has no rate.
 pub(crate) fn set(draft: &mut Draft<'_>, limit: &RateLimitRecord) -> Decision<Outcome> {
-    let (place, exists, missing) = match &limit.subject {
+    let (limit_key, exists, missing) = match &limit.subject {
         RateSubject::User(user) => {
             (SystemSpace.user_rate(*user), draft.exists(&SystemSpace.user(*user))?, Refusal::NoSuchUser)
         }
@@ -47,8 +47,8 @@ pub(crate) fn set(draft: &mut Draft<'_>, limit: &RateLimitRecord) -> Decision<Ou
         }
     };
     match limit.requests_per_second.or(limit.bytes_per_second) {
-        None => draft.delete(place),
-        Some(_) if exists => draft.put(place, limit),
+        None => draft.delete(limit_key),
+        Some(_) if exists => draft.put(limit_key, limit),
         Some(_) => return Err(missing.into()),
     }
     Ok(Outcome::Done)

@@ -14,7 +14,6 @@ use crate::id::{BucketId, ClusterId, TokenId, UserId};
 use crate::lifecycle::LifecycleRecord;
 use crate::object::Pairs;
 
-
 /// Another region that an operator added.
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("region record")]
@@ -66,7 +65,6 @@ pub struct RegionUpdate {
     pub paused: Option<bool>,
     pub bytes_per_second: Option<Option<u64>>,
 }
-
 
 /// SHA-256 of what the home region sends about a user or a bucket. An equal digest means that nothing changed.
 pub type MirrorDigest = [u8; 32];

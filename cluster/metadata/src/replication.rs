@@ -52,12 +52,12 @@ impl Record for ReplicationRecord {
         let rules = Field::read(decoder)?;
         let numbered: Vec<(DestinationId, Destination)> = Field::read(decoder)?;
         let last_destination = Field::read(decoder)?;
-        let of_rules: Vec<String> = Field::read(decoder)?;
-        if of_rules.len() != numbered.len() {
+        let rule_ids: Vec<String> = Field::read(decoder)?;
+        if rule_ids.len() != numbered.len() {
             return Err(Error::corrupt("a destination is of no rule"));
         }
         let named = |((id, destination), rule)| RuleDestination { id, rule, destination };
-        let destinations = numbered.into_iter().zip(of_rules).map(named).collect();
+        let destinations = numbered.into_iter().zip(rule_ids).map(named).collect();
         Ok(Self { role, rules, destinations, last_destination })
     }
 }

@@ -185,7 +185,7 @@ impl Scenario {
                 let (bucket, key) = self.place(line.word(1));
                 OwnerChange::AbortUpload { bucket, key, upload: upload(line.word(2)) }
             }
-            _ => return self.ask(&line),
+            _ => return self.run_query(&line),
         };
         let outcome = self.group.commit(change);
         if let (Outcome::BucketCreated { bucket }, "create") = (&outcome, line.word(0)) {
@@ -195,7 +195,7 @@ impl Scenario {
         self.show(&outcome)
     }
 
-    fn ask(&mut self, line: &Line<'_>) -> String {
+    fn run_query(&mut self, line: &Line<'_>) -> String {
         let view = &self.group.records;
         let bucket = || self.bucket(line.word(1));
         let prefix = line.named("prefix").unwrap_or_default();
@@ -378,7 +378,7 @@ impl Scenario {
         place.map_or("v?".to_owned(), |place| format!("v{}", place + 1))
     }
 
-    fn learn(&mut self, version: VersionId) {
+    fn register_version(&mut self, version: VersionId) {
         if !self.versions.contains(&version) {
             self.versions.push(version);
         }
@@ -387,7 +387,7 @@ impl Scenario {
     fn show(&mut self, outcome: &Outcome) -> String {
         match outcome {
             Outcome::ObjectWritten(ObjectWritten { version, is_null, versioned, etag, bytes, checksum, .. }) => {
-                self.learn(*version);
+                self.register_version(*version);
                 let wire = match (versioned, is_null) {
                     (false, _) => "",
                     (true, true) => " null",
@@ -411,7 +411,7 @@ impl Scenario {
         match deleted {
             Ok(ObjectDeleted { version: None, .. }) => "done".to_owned(),
             Ok(ObjectDeleted { version: Some(version), is_null, delete_marker }) => {
-                self.learn(*version);
+                self.register_version(*version);
                 let null = if *is_null { " null" } else { "" };
                 let marker = if *delete_marker { " delete marker" } else { "" };
                 format!("{}{null}{marker}", self.name(*version))

@@ -50,17 +50,17 @@ impl SecretBox {
 
     /// Fails with `Corrupt` if the bytes were changed, belong to another name, or were sealed with another master key.
     pub fn open(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>> {
-        let not_ours = || Error::new(ErrorKind::Corrupt, "open a sealed secret: is the master key correct?");
-        let (version, rest) = sealed.split_first().ok_or_else(not_ours)?;
-        let (nonce, ciphertext) = rest.split_first_chunk::<NONCE_BYTES>().ok_or_else(not_ours)?;
+        let cannot_open = || Error::new(ErrorKind::Corrupt, "open a sealed secret: is the master key correct?");
+        let (version, rest) = sealed.split_first().ok_or_else(cannot_open)?;
+        let (nonce, ciphertext) = rest.split_first_chunk::<NONCE_BYTES>().ok_or_else(cannot_open)?;
         if *version != VERSION {
-            return Err(not_ours());
+            return Err(cannot_open());
         }
         let open = |key: KeyBytes| {
             let payload = Payload { msg: ciphertext, aad: name.as_bytes() };
             XChaCha20Poly1305::new(&key.into()).decrypt(&XNonce::from(*nonce), payload).ok()
         };
-        self.keys.all().into_iter().find_map(open).ok_or_else(not_ours)
+        self.keys.all().into_iter().find_map(open).ok_or_else(cannot_open)
     }
 }
 

@@ -100,8 +100,8 @@ pub fn buckets(view: &dyn MetadataView, user: UserId, prefix: &str, after: Optio
     }
     for name in account::query::bucket_names_of(view, user, usize::MAX)? {
         if name.starts_with(prefix) && after.is_none_or(|after| name.as_str() > after) {
-            let named = bucket::query::bucket_name(view, &name)?.filter(|named| !named.pending);
-            buckets.extend(named.and_then(|named| named.spread));
+            let name_record = bucket::query::bucket_name(view, &name)?.filter(|name_record| !name_record.pending);
+            buckets.extend(name_record.and_then(|name_record| name_record.spread));
         }
     }
     Ok(buckets)
@@ -132,8 +132,8 @@ pub(crate) fn user_keys_in_group(draft: &Draft<'_>, space: BucketSpace) -> Range
 
 /// Assigns the user's next key, and returns the id of its bucket. Returns `None` if the user has no further key.
 pub(crate) fn assign(draft: &mut Draft<'_>, user: UserId) -> Result<Option<BucketId>> {
-    let place = SystemSpace.spread_keys(user);
-    let count = draft.get::<SpreadKeysRecord>(&place)?.unwrap_or_default().count + 1;
+    let keys_key = SystemSpace.spread_keys(user);
+    let count = draft.get::<SpreadKeysRecord>(&keys_key)?.unwrap_or_default().count + 1;
     let Some(key) = user.owner_key().0.checked_add(count).map(OwnerKey) else { return Ok(None) };
     // A group that was never split does not know its range, so it could not tell which of the user's keys it has.
     let map: Option<PartitionMap> = draft.get(&SystemSpace.partition_map())?;
@@ -141,7 +141,7 @@ pub(crate) fn assign(draft: &mut Draft<'_>, user: UserId) -> Result<Option<Bucke
     if count > KEYS_MAX || is_user_key(key) || begins_partition {
         return Ok(None);
     }
-    draft.put(place, &SpreadKeysRecord { count });
+    draft.put(keys_key, &SpreadKeysRecord { count });
     Ok(Some(BucketId::spread(count)))
 }
 

@@ -104,7 +104,7 @@ impl TestGroup {
                     }
                     Write::ReferenceBlob { blob, .. } => self.referenced.push(blob),
                     Write::FreeBlob { blob } => self.freed.push(blob),
-                    Write::FoundGroup { group } => self.founded.push(group),
+                    Write::CreateGroup { group } => self.founded.push(group),
                 }
             }
             outcomes.push(applied.outcome);

@@ -177,13 +177,14 @@ fn store(draft: &mut Draft<'_>, transfer: &TransferRecord) {
 
 fn evict_ended_transfer(draft: &mut Draft<'_>, new: &TransferRecord) -> Decision<()> {
     let all = transfers(draft.view())?;
-    let is_rival = |old: &TransferRecord| old.from == new.from && old.folder == new.folder && !old.state.has_ended();
-    if all.iter().any(|old| old.id == new.id || is_rival(old)) {
+    let is_conflicting =
+        |old: &TransferRecord| old.from == new.from && old.folder == new.folder && !old.state.has_ended();
+    if all.iter().any(|old| old.id == new.id || is_conflicting(old)) {
         return Err(Refusal::TransferExists.into());
     }
-    let is_own_limit = all.iter().filter(|old| old.from == new.from).count() >= PER_DRIVE_MAX;
-    if is_own_limit || all.len() >= TRANSFERS_MAX {
-        let oldest = all.iter().find(|old| old.state.has_ended() && (!is_own_limit || old.from == new.from));
+    let is_at_drive_limit = all.iter().filter(|old| old.from == new.from).count() >= PER_DRIVE_MAX;
+    if is_at_drive_limit || all.len() >= TRANSFERS_MAX {
+        let oldest = all.iter().find(|old| old.state.has_ended() && (!is_at_drive_limit || old.from == new.from));
         let oldest = oldest.ok_or(Refusal::TooManyTransfers)?;
         draft.delete(SystemSpace.transfer(oldest.id));
     }

@@ -18,7 +18,6 @@ use crate::object::{Checksum, Content, ETag, ObjectHeaders, Pairs};
 use crate::tree::command::AutoRename;
 use crate::tree::transfer::{Departure, TransferRun};
 
-
 #[derive(Clone, Debug, PartialEq, Record)]
 #[record("tree record")]
 pub struct TreeRecord {

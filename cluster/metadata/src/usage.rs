@@ -109,7 +109,7 @@ pub(crate) fn before_change(draft: &mut Draft<'_>, owner: OwnerKey, record: &mut
 /// Returns the last `days` days, or fewer if nothing is known of the first ones.
 pub fn history(view: &dyn MetadataView, owner: OwnerKey, now_ms: u64, days: u64) -> Result<History> {
     let today = now_ms / DAY_MS;
-    let now = bytes_now(view, owner)?;
+    let current_buckets = bytes_now(view, owner)?;
     let changed_day = record::<OwnerRecord>(view, &OwnerSpace(owner).owner())?.and_then(|owner| owner.changed_day);
     let mut past: Vec<UsageRecord> = membership::query::records(view, &OwnerSpace(owner).usages())?;
     past.retain(|usage| usage.last_day < today);
@@ -120,14 +120,14 @@ pub fn history(view: &dyn MetadataView, owner: OwnerKey, now_ms: u64, days: u64)
     let known_from = known_from.fold(today, u64::min);
     let first_day = known_from.max((today + 1).saturating_sub(days.clamp(1, DAYS)));
     let mut history = History { first_day, bytes: Vec::new(), buckets: Vec::new() };
-    history.buckets.extend(now.iter().map(|(name, ..)| (name.clone(), Vec::new())));
-    let current: Vec<_> = now.iter().map(|(_, bucket, bytes)| (*bucket, *bytes)).collect();
+    history.buckets.extend(current_buckets.iter().map(|(name, ..)| (name.clone(), Vec::new())));
+    let current: Vec<_> = current_buckets.iter().map(|(_, bucket, bytes)| (*bucket, *bytes)).collect();
     for day in first_day..=today {
-        let then = past.iter().find(|usage| usage.last_day >= day).map_or(&current, |usage| &usage.buckets);
-        let then: BTreeMap<BucketId, u64> = then.iter().copied().collect();
-        history.bytes.push(then.values().chain(deleted.get(&day)).sum());
+        let bytes_on_day = past.iter().find(|usage| usage.last_day >= day).map_or(&current, |usage| &usage.buckets);
+        let bytes_on_day: BTreeMap<BucketId, u64> = bytes_on_day.iter().copied().collect();
+        history.bytes.push(bytes_on_day.values().chain(deleted.get(&day)).sum());
         for ((_, bytes), (bucket, _)) in history.buckets.iter_mut().zip(&current) {
-            bytes.push(then.get(bucket).copied().unwrap_or(0));
+            bytes.push(bytes_on_day.get(bucket).copied().unwrap_or(0));
         }
     }
     Ok(history)

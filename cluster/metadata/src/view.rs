@@ -108,34 +108,34 @@ pub(crate) struct Cursor<'a> {
     view: &'a dyn MetadataView,
     /// The range that is not read yet.
     rest: KeyRange,
-    read: VecDeque<(Vec<u8>, Bytes)>,
-    records_next: usize,
+    buffered: VecDeque<(Vec<u8>, Bytes)>,
+    next_batch_size: usize,
 }
 
 impl<'a> Cursor<'a> {
     pub(crate) fn new(view: &'a dyn MetadataView, range: KeyRange) -> Self {
-        Self { view, rest: range, read: VecDeque::new(), records_next: RECORDS_FIRST }
+        Self { view, rest: range, buffered: VecDeque::new(), next_batch_size: RECORDS_FIRST }
     }
 
     pub(crate) fn peek(&mut self) -> Result<Option<(&[u8], &Bytes)>> {
-        if self.read.is_empty() {
+        if self.buffered.is_empty() {
             self.read_more()?;
         }
-        Ok(self.read.front().map(|(key, value)| (key.as_slice(), value)))
+        Ok(self.buffered.front().map(|(key, value)| (key.as_slice(), value)))
     }
 
     pub(crate) fn advance(&mut self) {
-        self.read.pop_front();
+        self.buffered.pop_front();
     }
 
     /// Goes forward to the first record at or after `target`; stays if it is there already.
     pub(crate) fn skip_to(&mut self, target: Vec<u8>) {
-        while self.read.front().is_some_and(|(key, _)| *key < target) {
-            self.read.pop_front();
+        while self.buffered.front().is_some_and(|(key, _)| *key < target) {
+            self.buffered.pop_front();
         }
-        if self.read.is_empty() {
+        if self.buffered.is_empty() {
             self.rest = KeyRange { from: target.max(std::mem::take(&mut self.rest.from)), to: self.rest.to.clone() };
-            self.records_next = RECORDS_FIRST;
+            self.next_batch_size = RECORDS_FIRST;
         }
     }
 
@@ -154,17 +154,17 @@ impl<'a> Cursor<'a> {
         if self.rest.from >= self.rest.to {
             return Ok(());
         }
-        let read = &mut self.read;
-        let wanted = self.records_next;
+        let buffered = &mut self.buffered;
+        let wanted = self.next_batch_size;
         self.view.scan(self.rest.bounds(), &mut |key, value| {
-            read.push_back((key.to_vec(), Bytes::copy_from_slice(value)));
-            if read.len() == wanted { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            buffered.push_back((key.to_vec(), Bytes::copy_from_slice(value)));
+            if buffered.len() == wanted { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
-        self.rest.from = match self.read.back() {
-            Some((last, _)) if self.read.len() == wanted => [last.as_slice(), &[0]].concat(),
+        self.rest.from = match self.buffered.back() {
+            Some((last, _)) if self.buffered.len() == wanted => [last.as_slice(), &[0]].concat(),
             _ => self.rest.to.clone(),
         };
-        self.records_next = (self.records_next * 4).min(RECORDS_MAX);
+        self.next_batch_size = (self.next_batch_size * 4).min(RECORDS_MAX);
         Ok(())
     }
 }

@@ -104,8 +104,8 @@ pub fn parity_shards(data_shards: u16, holders: &[NodeId]) -> usize {
 /// Returns the nodes that are in `target` and not in `holders` yet, each with its position. With shards, each position
 /// counts by itself, because a node may have one shard and be getting another.
 pub fn newcomers(holders: &[NodeId], target: &[NodeId], has_shards: bool) -> impl Iterator<Item = (usize, NodeId)> {
-    let is_new = move |(place, node): &(usize, NodeId)| {
-        if has_shards { holders.get(*place) != Some(node) } else { !holders.contains(node) }
+    let is_new = move |(position, node): &(usize, NodeId)| {
+        if has_shards { holders.get(*position) != Some(node) } else { !holders.contains(node) }
     };
     target.iter().copied().enumerate().filter(is_new)
 }
@@ -186,16 +186,16 @@ pub(crate) fn set_target(
     target: &[NodeId],
     expected_step: u64,
 ) -> Decision<Outcome> {
-    let standing = volume_at_step(draft, volume, expected_step)?;
-    let has_shards = standing.data_shards > 0;
-    check_placement(draft, target, standing.parity_shards().max(1))?;
-    if has_shards && target.len() != standing.holders.len() {
+    let current = volume_at_step(draft, volume, expected_step)?;
+    let has_shards = current.data_shards > 0;
+    check_placement(draft, target, current.parity_shards().max(1))?;
+    if has_shards && target.len() != current.holders.len() {
         return Err(Refusal::InvalidVolume.into());
     }
     // The placement stays until all new holders have the bytes. If there are no new ones, the others can go at once.
-    let is_there = newcomers(&standing.holders, target, has_shards).next().is_none();
-    let holders = if is_there { target.to_vec() } else { standing.holders.clone() };
-    put(draft, VolumeRecord { holders, target: target.to_vec(), ..standing });
+    let has_no_newcomers = newcomers(&current.holders, target, has_shards).next().is_none();
+    let holders = if has_no_newcomers { target.to_vec() } else { current.holders.clone() };
+    put(draft, VolumeRecord { holders, target: target.to_vec(), ..current });
     Ok(Outcome::Done)
 }
 
@@ -207,21 +207,21 @@ pub(crate) fn join_placement(
     node: NodeId,
     expected_step: u64,
 ) -> Decision<Outcome> {
-    let mut standing = volume_at_step(draft, volume, expected_step)?;
-    if !standing.newcomers().any(|newcomer| newcomer == node) {
+    let mut current = volume_at_step(draft, volume, expected_step)?;
+    if !current.newcomers().any(|newcomer| newcomer == node) {
         return Err(Refusal::StaleVolume.into());
     }
-    if standing.data_shards == 0 {
-        standing.holders.push(node);
+    if current.data_shards == 0 {
+        current.holders.push(node);
     } else {
         // The node takes the positions of the nodes that leave.
-        let places = standing.holders.iter_mut().zip(&standing.target);
-        places.filter(|(_, newcomer)| **newcomer == node).for_each(|(holder, _)| *holder = node);
+        let positions = current.holders.iter_mut().zip(&current.target);
+        positions.filter(|(_, newcomer)| **newcomer == node).for_each(|(holder, _)| *holder = node);
     }
-    if standing.newcomers().next().is_none() {
-        standing.holders.clone_from(&standing.target);
+    if current.newcomers().next().is_none() {
+        current.holders.clone_from(&current.target);
     }
-    put(draft, standing);
+    put(draft, current);
     Ok(Outcome::Done)
 }
 
@@ -254,9 +254,9 @@ pub fn domains_missing<'a>(
 }
 
 fn volume_at_step(draft: &Draft<'_>, volume: VolumeId, expected_step: u64) -> Decision<VolumeRecord> {
-    let standing: Option<VolumeRecord> = draft.get(&SystemSpace.volume(volume))?;
-    let standing = standing.filter(|standing| standing.step == expected_step);
-    Ok(standing.ok_or(Refusal::StaleVolume)?)
+    let current: Option<VolumeRecord> = draft.get(&SystemSpace.volume(volume))?;
+    let current = current.filter(|current| current.step == expected_step);
+    Ok(current.ok_or(Refusal::StaleVolume)?)
 }
 
 /// Returns the highest volume number. Volumes are never deleted, so the next number was never used.
@@ -264,11 +264,11 @@ fn last_volume(draft: &Draft<'_>) -> Decision<VolumeId> {
     Ok(volumes(draft.view())?.last().map_or(VolumeId(0), |volume| volume.volume))
 }
 
-/// Refuses a placement that is empty, has a node that is not a member, or has a node more than `most` times.
-fn check_placement(draft: &Draft<'_>, holders: &[NodeId], most: usize) -> Decision<()> {
+/// Refuses a placement that is empty, has a node that is not a member, or has a node more than `shards_per_node_max` times.
+fn check_placement(draft: &Draft<'_>, holders: &[NodeId], shards_per_node_max: usize) -> Decision<()> {
     let mut held: BTreeMap<&NodeId, usize> = BTreeMap::new();
     holders.iter().for_each(|node| *held.entry(node).or_default() += 1);
-    if holders.is_empty() || held.values().any(|held| *held > most) {
+    if holders.is_empty() || held.values().any(|held| *held > shards_per_node_max) {
         return Err(Refusal::InvalidVolume.into());
     }
     for node in held.into_keys() {

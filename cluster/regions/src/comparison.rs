@@ -63,7 +63,7 @@ pub type NamedVersion = (String, VersionId);
 /// Versions of the bucket, each with whether the rules want it at the destination.
 struct LocalVersions {
     versions: Vec<(KnownVersion, bool)>,
-    more: bool,
+    has_more: bool,
 }
 
 impl RegionComparison {
@@ -74,12 +74,12 @@ impl RegionComparison {
     pub async fn page(&self, compared: &Compared, after: Option<NamedVersion>) -> Result<ComparisonPage> {
         let owner = compared.owner;
         let bucket = compared.bucket;
-        let number = compared.destination.0;
+        let destination_id = compared.destination.0;
         let from = after.clone();
-        let read = move |view: &dyn MetadataView| local_versions(view, owner, bucket, number, from.clone());
+        let read = move |view: &dyn MetadataView| local_versions(view, owner, bucket, destination_id, from.clone());
         match self.metadata.read(Route::Owner(owner), read).await? {
-            Some((here, aliases)) => {
-                let page = compare(here, self.remote_versions(compared, after).await?);
+            Some((local, aliases)) => {
+                let page = compare(local, self.remote_versions(compared, after).await?);
                 Ok(ComparisonPage { aliases, ..page })
             }
             None => Ok(ComparisonPage::default()),
@@ -108,23 +108,23 @@ fn local_versions(
     view: &dyn MetadataView,
     owner: OwnerKey,
     bucket: BucketId,
-    number: DestinationId,
+    destination_id: DestinationId,
     after: Option<NamedVersion>,
 ) -> Result<Option<(LocalVersions, Aliases)>> {
     let Some(rules) = replication::query::replication(view, owner, bucket)? else {
         return Ok(None);
     };
     let page = list(view, owner, bucket, after)?;
-    let with_wish = |listed: ListedVersion| {
+    let with_is_wanted = |listed: ListedVersion| {
         let is_sent = listed.record.options.customer_key.is_none();
-        let is_wanted = is_sent && rules.sends_to(number, &listed.key, &listed.record.kind);
+        let is_wanted = is_sent && rules.sends_to(destination_id, &listed.key, &listed.record.kind);
         (to_known_version(listed), is_wanted)
     };
     let alias =
         |listed: &ListedVersion| Some(((listed.key.clone(), listed.record.version), listed.record.options.alias()?));
     let aliases: Aliases = page.versions.iter().filter_map(alias).collect();
-    let versions = page.versions.into_iter().map(with_wish).collect();
-    Ok(Some((LocalVersions { more: page.next.is_some(), versions }, aliases)))
+    let versions = page.versions.into_iter().map(with_is_wanted).collect();
+    Ok(Some((LocalVersions { has_more: page.next.is_some(), versions }, aliases)))
 }
 
 /// Returns a page of the versions in a destination bucket, for the comparison with the source.
@@ -161,18 +161,18 @@ fn to_known_version(listed: ListedVersion) -> KnownVersion {
     KnownVersion { key: listed.key, version, tags_clock, content }
 }
 
-fn compare(here: LocalVersions, there: ComparedVersions) -> ComparisonPage {
-    let end_here = if here.more { here.versions.last().map(|(last, _)| listing_order(last)) } else { None };
-    let end_there = if there.more { there.versions.last().map(listing_order) } else { None };
-    let end = end_here.into_iter().chain(end_there).min();
+fn compare(local: LocalVersions, remote: ComparedVersions) -> ComparisonPage {
+    let local_end = if local.has_more { local.versions.last().map(|(last, _)| listing_order(last)) } else { None };
+    let remote_end = if remote.more { remote.versions.last().map(listing_order) } else { None };
+    let end = local_end.into_iter().chain(remote_end).min();
     let is_on_page = |version: &KnownVersion| end.as_ref().is_none_or(|end| listing_order(version) <= *end);
 
-    let there = there.versions.into_iter().filter(is_on_page);
-    let mut there: BTreeMap<_, _> = there.map(|copy| (listing_order(&copy), copy)).collect();
+    let remote = remote.versions.into_iter().filter(is_on_page);
+    let mut remote: BTreeMap<_, _> = remote.map(|copy| (listing_order(&copy), copy)).collect();
     let mut page = ComparisonPage::default();
-    for (version, is_wanted) in here.versions.into_iter().filter(|(version, _)| is_on_page(version)) {
+    for (version, is_wanted) in local.versions.into_iter().filter(|(version, _)| is_on_page(version)) {
         page.seen += 1;
-        match there.remove(&listing_order(&version)) {
+        match remote.remove(&listing_order(&version)) {
             None if is_wanted => page.missing.push((version.key, version.version)),
             Some(copy) if copy.content != version.content || (is_wanted && copy.tags_clock < version.tags_clock) => {
                 page.different.push((version.key, version.version));
@@ -180,7 +180,7 @@ fn compare(here: LocalVersions, there: ComparedVersions) -> ComparisonPage {
             None | Some(_) => {}
         }
     }
-    page.extra = there.into_values().map(|copy| (copy.key, copy.version)).collect();
+    page.extra = remote.into_values().map(|copy| (copy.key, copy.version)).collect();
     page.next = end.map(|(key, Reverse(version))| (key, version));
     page
 }
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn what_is_missing_only_there_or_different_is_told_apart() {
         let wanted = |version| (version, true);
-        let here = vec![
+        let local = vec![
             wanted(known("a", 9)),
             wanted(known("a", 8)),
             (known("b", 1), false),
@@ -216,15 +216,17 @@ mod tests {
             wanted(known("d", 1)),
             wanted(known("e", 1)),
         ];
-        let there = vec![
+        let remote = vec![
             known("a", 9),
             known("a", 7),
             KnownVersion { tags_clock: 4, ..known("c", 1) },
             KnownVersion { tags_clock: 6, ..known("d", 1) },
             KnownVersion { content: None, ..known("e", 1) },
         ];
-        let page =
-            compare(LocalVersions { versions: here, more: false }, ComparedVersions { versions: there, more: false });
+        let page = compare(
+            LocalVersions { versions: local, has_more: false },
+            ComparedVersions { versions: remote, more: false },
+        );
         assert_eq!((page.seen, page.next), (6, None));
         assert_eq!(names(&page.missing), ["a8"]);
         assert_eq!(names(&page.extra), ["a7"]);
@@ -234,12 +236,12 @@ mod tests {
     /// This holds whichever side has more versions between two keys.
     #[test]
     fn a_page_ends_where_one_side_has_said_all() {
-        let here = || LocalVersions { versions: vec![(known("a", 3), true), (known("c", 1), true)], more: true };
-        let there = |more| ComparedVersions { versions: vec![known("a", 3), known("a", 2), known("a", 1)], more };
-        let page = compare(here(), there(true));
+        let local = || LocalVersions { versions: vec![(known("a", 3), true), (known("c", 1), true)], has_more: true };
+        let remote = |more| ComparedVersions { versions: vec![known("a", 3), known("a", 2), known("a", 1)], more };
+        let page = compare(local(), remote(true));
         assert_eq!((page.seen, names(&page.extra), page.missing.len()), (1, vec!["a2".to_owned(), "a1".to_owned()], 0));
         assert_eq!(page.next, Some(("a".to_owned(), VersionId::new(1, 0))));
-        let page = compare(here(), there(false));
+        let page = compare(local(), remote(false));
         assert_eq!((page.seen, names(&page.missing)), (2, vec!["c1".to_owned()]));
         assert_eq!(page.next, Some(("c".to_owned(), VersionId::new(1, 0))));
     }

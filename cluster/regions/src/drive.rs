@@ -32,7 +32,7 @@ use crate::message::{DriveChange, DriveChanged, DriveQuery, DriveSnapshot, Drive
 
 pub use remote::DriveReceiver;
 pub use status::{DriveInRegion, drive_in_regions, mirrored_regions_and_users};
-pub use sync_job::{DriveSyncJob, sequences_there};
+pub use sync_job::{DriveSyncJob, remote_sequences};
 
 pub trait DriveAccess: Send + Sync {
     fn query(&self, query: DriveQuery) -> BoxFuture<'_, Result<DriveSnapshot>>;
@@ -50,7 +50,7 @@ pub trait DriveAccess: Send + Sync {
 
     /// Appends `bytes` bytes to those already received. Fails with `Unavailable` if the state of the upload differs, in
     /// which case the caller opens it again.
-    fn put_piece(&self, at: DriveUpload, bytes: u64, pieces: ContentStream) -> BoxFuture<'_, Result<DriveUpload>>;
+    fn put_piece(&self, upload: DriveUpload, bytes: u64, pieces: ContentStream) -> BoxFuture<'_, Result<DriveUpload>>;
 
     /// Reads one revision of a file. Fails with `NotFound` if the revision was removed, and with `Corrupt` if its bytes
     /// are lost.

@@ -71,11 +71,11 @@ impl RegionComparison {
         let list = self.metadata.read(Route::System, |view| BucketList::read(view, |_| true)).await?;
         let mut checks = Vec::new();
         for &(user, bucket) in &list.buckets {
-            let Some(owner) = list.owners.get(&user).filter(|owner| !owner.settings_to.is_empty()) else { continue };
+            let Some(owner) = list.owners.get(&user).filter(|owner| !owner.mirror_regions.is_empty()) else { continue };
             let read = move |view: &dyn MetadataView| policy_and_destinations(view, user, bucket);
             let (policy, destinations) = self.metadata.read(Route::Owner(user.key_of(bucket)), read).await?;
             for destination in destinations {
-                if !policy.is_empty() && owner.settings_to.contains_key(&destination.region) {
+                if !policy.is_empty() && owner.mirror_regions.contains_key(&destination.region) {
                     let target = Target { owner: owner.name.clone(), bucket: destination.bucket.clone() };
                     checks.push(((user, bucket), destination, CheckPolicy { target, policy: policy.clone() }));
                 }

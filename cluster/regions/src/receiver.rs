@@ -61,14 +61,14 @@ pub(crate) struct VersionReceiver {
     pub metadata: MetadataClient,
     pub data: DataClient,
     pub keys: KeyRing,
-    pub protection: ReplicaEncryption,
+    pub encryption: ReplicaEncryption,
 }
 
 /// How the bytes of new versions are encrypted.
 #[derive(Clone, PartialEq)]
 pub(crate) enum ReplicaEncryption {
     /// Under the named key of the destination, or else under the cluster's key.
-    OfBucket,
+    BucketDefault,
     Plain,
     Cluster,
     Named(KeyChoice),
@@ -111,7 +111,7 @@ impl RegionReceiver {
         let mirror = MirrorReceiver::new(metadata.clone(), secrets, translate_policy);
         let drives = DriveReceiver::new(metadata.clone(), data.clone(), names);
         let marks = MarkReceiver { metadata: metadata.clone() };
-        let versions = VersionReceiver { metadata, data, keys, protection: ReplicaEncryption::OfBucket };
+        let versions = VersionReceiver { metadata, data, keys, encryption: ReplicaEncryption::BucketDefault };
         Self { versions, marks, mirror, drives }
     }
 
@@ -193,7 +193,7 @@ impl VersionReceiver {
     async fn resolve_target(&self, target: &Target) -> Result<ReplicaTargetBucket> {
         let name = target.owner.clone();
         let user = self.metadata.read(Route::System, move |view| account::query::user_by_name(view, &name)).await?;
-        let missing = |what: String| Error::new(ErrorKind::NotFound, what);
+        let missing = |problem: String| Error::new(ErrorKind::NotFound, problem);
         let user = user.filter(|user| user.enabled);
         let user = user.ok_or_else(|| missing(format!("there is no user {} here, or it is disabled", target.owner)))?;
         let bucket = self.metadata.find_bucket(user.id, &target.bucket).await?;
@@ -202,8 +202,8 @@ impl VersionReceiver {
         if bucket.versioning != Versioning::Enabled {
             return Err(Error::new(ErrorKind::Conflict, format!("bucket {} has no versioning here", target.bucket)));
         }
-        let key = match &self.protection {
-            ReplicaEncryption::OfBucket => bucket.encryption.named_key().map(KeyChoice::new),
+        let key = match &self.encryption {
+            ReplicaEncryption::BucketDefault => bucket.encryption.named_key().map(KeyChoice::new),
             ReplicaEncryption::Named(choice) => Some(choice.clone()),
             ReplicaEncryption::Plain | ReplicaEncryption::Cluster => None,
         };
@@ -211,8 +211,8 @@ impl VersionReceiver {
     }
 
     async fn put_versions(&self, put: PutVersions) -> Result<VersionsPut> {
-        let place = &self.resolve_target(&put.target).await?;
-        let written = stream::iter(put.versions).map(|version| self.put_version(place, version));
+        let target_bucket = &self.resolve_target(&put.target).await?;
+        let written = stream::iter(put.versions).map(|version| self.put_version(target_bucket, version));
         Ok(VersionsPut { failures: written.buffered(WRITTEN_AT_ONCE_MAX).try_collect().await? })
     }
 
@@ -225,29 +225,29 @@ impl VersionReceiver {
     async fn find(&self, find: FindVersions) -> Result<VersionsFound> {
         let ReplicaTargetBucket { owner, bucket, .. } = self.resolve_target(&find.target).await?;
         let read = move |view: &dyn MetadataView| {
-            let stands = |((key, version), tags_clock): &(NamedVersion, u64)| {
+            let exists = |((key, version), tags_clock): &(NamedVersion, u64)| {
                 let found = object::query::version(view, owner, bucket, key, VersionSelector::Id(*version))?;
                 Ok(found.is_some_and(|(version, _)| version.replication.tags_clock >= *tags_clock))
             };
-            find.versions.iter().map(stands).collect()
+            find.versions.iter().map(exists).collect()
         };
         Ok(VersionsFound { stand: self.metadata.read(Route::Owner(owner), read).await? })
     }
 
     /// Stores one version. Returns the reason if this version is refused while others may still be accepted.
-    async fn put_version(&self, place: &ReplicaTargetBucket, version: SentVersion) -> Result<Option<String>> {
+    async fn put_version(&self, target_bucket: &ReplicaTargetBucket, version: SentVersion) -> Result<Option<String>> {
         let (replica, payload) = match version {
             SentVersion::Whole { replica, payload } => (replica, payload),
             SentVersion::Tags { key, version, tags } => {
-                let set = SetReplicaTags { bucket: place.bucket, key, version, tags };
-                return self.commit_change(place, OwnerChange::SetReplicaTags(set)).await.map(|_| None);
+                let set = SetReplicaTags { bucket: target_bucket.bucket, key, version, tags };
+                return self.commit_change(target_bucket, OwnerChange::SetReplicaTags(set)).await.map(|_| None);
             }
             SentVersion::Alias { key, version, alias } => {
-                let set = OwnerChange::SetReplicaAlias { bucket: place.bucket, key, version, alias };
+                let set = OwnerChange::SetReplicaAlias { bucket: target_bucket.bucket, key, version, alias };
                 if !self.metadata.has_reached_level(set.needed_level()).await {
                     return Ok(Some("an imported version's id requires the new release on all machines".to_owned()));
                 }
-                return self.commit_change(place, set).await.map(|_| None);
+                return self.commit_change(target_bucket, set).await.map(|_| None);
             }
         };
         let content = match &replica.object {
@@ -255,18 +255,18 @@ impl VersionReceiver {
             Some(object) if Md5::digest(&payload).as_slice() != object.etag.md5 => {
                 return Ok(Some("the content does not match the ETag".to_owned()));
             }
-            Some(_) => self.store(place, payload).await?,
+            Some(_) => self.store(target_bucket, payload).await?,
         };
         let sealed_key = match &content {
             ReplicaContent::Sealed { sealed_key, .. } => Some(sealed_key.clone()),
             _ => None,
         };
-        self.keys.commit_under(sealed_key.as_ref(), Box::pin(self.commit(place, replica, content))).await
+        self.keys.commit_under(sealed_key.as_ref(), Box::pin(self.commit(target_bucket, replica, content))).await
     }
 
-    async fn store(&self, place: &ReplicaTargetBucket, payload: Bytes) -> Result<ReplicaContent> {
-        let (key, sealed_key) = self.new_key(place).await?.unzip();
-        let mut writer = self.writer(place, key)?;
+    async fn store(&self, target_bucket: &ReplicaTargetBucket, payload: Bytes) -> Result<ReplicaContent> {
+        let (key, sealed_key) = self.new_key(target_bucket).await?.unzip();
+        let mut writer = self.writer(target_bucket, key)?;
         writer.push(payload).await?;
         let content = writer.finish().await?;
         Ok(match sealed_key {
@@ -276,46 +276,52 @@ impl VersionReceiver {
     }
 
     /// Returns the key for a new version, if the bucket wants it under a named key.
-    async fn new_key(&self, place: &ReplicaTargetBucket) -> Result<Option<(DataKey, SealedKey)>> {
-        let Some(choice) = place.key.clone() else { return Ok(None) };
-        self.keys.generate(place.user, choice).await.map(Some).map_err(|fault| fault.into_error(ErrorKind::Conflict))
+    async fn new_key(&self, target_bucket: &ReplicaTargetBucket) -> Result<Option<(DataKey, SealedKey)>> {
+        let Some(choice) = target_bucket.key.clone() else { return Ok(None) };
+        self.keys
+            .generate(target_bucket.user, choice)
+            .await
+            .map(Some)
+            .map_err(|fault| fault.into_error(ErrorKind::Conflict))
     }
 
-    fn writer(&self, place: &ReplicaTargetBucket, key: Option<DataKey>) -> Result<BlobWriter> {
+    fn writer(&self, target_bucket: &ReplicaTargetBucket, key: Option<DataKey>) -> Result<BlobWriter> {
         match key {
-            Some(key) => Ok(self.data.blob_writer_with(place.owner, key)),
-            None if self.protection == ReplicaEncryption::Plain => Ok(self.data.blob_writer(place.owner, false)),
-            None => self.data.replica_writer(place.owner),
+            Some(key) => Ok(self.data.blob_writer_with(target_bucket.owner, key)),
+            None if self.encryption == ReplicaEncryption::Plain => {
+                Ok(self.data.blob_writer(target_bucket.owner, false))
+            }
+            None => self.data.replica_writer(target_bucket.owner),
         }
     }
 
     async fn offer_version(&self, offer: OfferVersion) -> Result<VersionOffered> {
-        let place = &self.resolve_target(&offer.target).await?;
+        let target_bucket = &self.resolve_target(&offer.target).await?;
         // This command has no content: if the version exists, its tags may be updated, and if it does not, nothing
         // happens.
         let put = PutReplica {
-            bucket: place.bucket,
+            bucket: target_bucket.bucket,
             replica: offer.replica.clone(),
             content: ReplicaContent::None,
-            quota_bytes: place.quota_bytes,
+            quota_bytes: target_bucket.quota_bytes,
         };
-        match self.commit_change(place, OwnerChange::PutReplica(put)).await? {
+        match self.commit_change(target_bucket, OwnerChange::PutReplica(put)).await? {
             Outcome::ReplicaStands => Ok(VersionOffered::Stands),
-            Outcome::ReplicaWanted => self.pieces(place, offer.replica).await,
+            Outcome::ReplicaWanted => self.pieces(target_bucket, offer.replica).await,
             outcome => Err(unexpected(&outcome)),
         }
     }
 
     /// Returns the pieces of a version that have arrived. They are parts of an upload with the version's ID.
-    async fn pieces(&self, place: &ReplicaTargetBucket, replica: Replica) -> Result<VersionOffered> {
-        let owner = place.owner;
-        let bucket = place.bucket;
+    async fn pieces(&self, target_bucket: &ReplicaTargetBucket, replica: Replica) -> Result<VersionOffered> {
+        let owner = target_bucket.owner;
+        let bucket = target_bucket.bucket;
         let upload = upload_id_for(replica.version);
         let key = replica.key;
         let headers = ObjectHeaders::default();
         let tags = UploadRecord::arrival_tags();
         let lock = ObjectLock::NONE;
-        let sealed_key = self.new_key(place).await?.map(|(_, sealed_key)| sealed_key);
+        let sealed_key = self.new_key(target_bucket).await?.map(|(_, sealed_key)| sealed_key);
         let options = VersionOptions { sealed_key, ..VersionOptions::default() };
         let create = OwnerChange::CreateUpload {
             options,
@@ -329,7 +335,7 @@ impl VersionReceiver {
             checksum: None,
             lock,
         };
-        self.commit_change(place, create).await?;
+        self.commit_change(target_bucket, create).await?;
         let read = move |view: &dyn MetadataView| upload::query::parts(view, owner, bucket, upload, 0, PIECES_MAX);
         let parts = self.metadata.read(Route::Owner(owner), read).await?;
         let pieces = parts.iter().map(|part| (part.number, (part.bytes, part.md5))).collect();
@@ -337,14 +343,14 @@ impl VersionReceiver {
     }
 
     async fn put_piece(&self, put: PutPiece, mut body: ContentStream) -> Result<PieceStored> {
-        let place = &self.resolve_target(&put.target).await?;
+        let target_bucket = &self.resolve_target(&put.target).await?;
         let upload = upload_id_for(put.version);
-        let sealed_key = self.sealed_key_of(place, put.key.clone(), upload).await?;
+        let sealed_key = self.sealed_key_of(target_bucket, put.key.clone(), upload).await?;
         let key = match &sealed_key {
             Some(sealed) => Some(self.keys.open(sealed).await.map_err(|fault| fault.into_error(ErrorKind::Conflict))?),
             None => None,
         };
-        let mut writer = self.writer(place, key)?;
+        let mut writer = self.writer(target_bucket, key)?;
         let mut hash = Md5::new();
         while let Some(bytes) = body.try_next().await? {
             hash.update(&bytes);
@@ -356,30 +362,31 @@ impl VersionReceiver {
             return Err(Error::new(ErrorKind::Unavailable, "a piece does not match the source"));
         }
         let part = NewPart { number: put.number, content: writer.finish().await?, md5, checksum: put.checksum };
-        let quota_bytes = place.quota_bytes;
-        let change = OwnerChange::PutPart { sealed_key, bucket: place.bucket, key: put.key, upload, part, quota_bytes };
-        self.commit_change(place, change).await?;
+        let quota_bytes = target_bucket.quota_bytes;
+        let change =
+            OwnerChange::PutPart { sealed_key, bucket: target_bucket.bucket, key: put.key, upload, part, quota_bytes };
+        self.commit_change(target_bucket, change).await?;
         Ok(PieceStored { md5 })
     }
 
     async fn sealed_key_of(
         &self,
-        place: &ReplicaTargetBucket,
+        target_bucket: &ReplicaTargetBucket,
         key: String,
         upload: UploadId,
     ) -> Result<Option<SealedKey>> {
-        let ReplicaTargetBucket { owner, bucket, .. } = *place;
+        let ReplicaTargetBucket { owner, bucket, .. } = *target_bucket;
         let read = move |view: &dyn MetadataView| upload::query::upload(view, owner, bucket, &key, upload);
         let record = self.metadata.read(Route::Owner(owner), read).await?;
         Ok(record.and_then(|record| record.options.sealed_key))
     }
 
     async fn finish_version(&self, finish: FinishVersion) -> Result<()> {
-        let place = &self.resolve_target(&finish.target).await?;
+        let target_bucket = &self.resolve_target(&finish.target).await?;
         let upload = upload_id_for(finish.replica.version);
         let content = ReplicaContent::Upload { upload, parts: finish.pieces };
-        let sealed_key = self.sealed_key_of(place, finish.replica.key.clone(), upload).await?;
-        let commit = Box::pin(self.commit(place, finish.replica, content));
+        let sealed_key = self.sealed_key_of(target_bucket, finish.replica.key.clone(), upload).await?;
+        let commit = Box::pin(self.commit(target_bucket, finish.replica, content));
         match self.keys.commit_under(sealed_key.as_ref(), commit).await? {
             None => Ok(()),
             Some(reason) => Err(Error::new(ErrorKind::Unavailable, reason)),
@@ -388,20 +395,20 @@ impl VersionReceiver {
 
     async fn commit(
         &self,
-        place: &ReplicaTargetBucket,
+        target_bucket: &ReplicaTargetBucket,
         replica: Replica,
         content: ReplicaContent,
     ) -> Result<Option<String>> {
-        let put = PutReplica { bucket: place.bucket, replica, content, quota_bytes: place.quota_bytes };
-        match self.commit_change(place, OwnerChange::PutReplica(put)).await? {
+        let put = PutReplica { bucket: target_bucket.bucket, replica, content, quota_bytes: target_bucket.quota_bytes };
+        match self.commit_change(target_bucket, OwnerChange::PutReplica(put)).await? {
             Outcome::ReplicaStands => Ok(None),
             Outcome::ReplicaWanted => Ok(Some("the version was sent without its content".to_owned())),
             outcome => Err(unexpected(&outcome)),
         }
     }
 
-    async fn commit_change(&self, place: &ReplicaTargetBucket, change: OwnerChange) -> Result<Outcome> {
-        let change = Change::Owner { owner: place.owner, change };
+    async fn commit_change(&self, target_bucket: &ReplicaTargetBucket, change: OwnerChange) -> Result<Outcome> {
+        let change = Change::Owner { owner: target_bucket.owner, change };
         match self.metadata.commit(change).await? {
             Outcome::Refused(refusal) => Err(refused(&refusal)),
             outcome => Ok(outcome),

@@ -328,7 +328,7 @@ impl RegionLink for Wire {
         };
         let is_spoiled = call.method == RegionMethod::PutVersions
             && self.spoiled.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
-        let head = if is_spoiled { spoil(&call.head) } else { call.head };
+        let head = if is_spoiled { corrupt_head(&call.head) } else { call.head };
         let pieces = self.pieces.clone();
         Box::pin(async move {
             if call.method == RegionMethod::PutPiece {
@@ -340,7 +340,7 @@ impl RegionLink for Wire {
     }
 }
 
-fn spoil(head: &Bytes) -> Bytes {
+fn corrupt_head(head: &Bytes) -> Bytes {
     let mut put = PutVersions::from_bytes(head).expect("as it was sent");
     for version in &mut put.versions {
         if let SentVersion::Whole { payload, .. } = version {
@@ -350,7 +350,7 @@ fn spoil(head: &Bytes) -> Bytes {
     put.to_bytes()
 }
 
-fn there() -> Destination {
+fn remote_destination() -> Destination {
     Destination { region: "there".to_owned(), bucket: "b".to_owned() }
 }
 
@@ -358,7 +358,7 @@ fn there() -> Destination {
 async fn versions_of_all_sizes_arrive_over_a_faulty_wire() {
     let here = Region::new().await;
     let there_region = Region::new().await;
-    here.replicate(there(), Wire::to(&there_region, true)).await;
+    here.replicate(remote_destination(), Wire::to(&there_region, true)).await;
     for bytes in [0, 1, 32 << 10, (32 << 10) + 1, 1 << 20, (1 << 20) + 1, (16 << 20) + 5] {
         here.put(&format!("size/{bytes}"), bytes).await;
     }
@@ -387,7 +387,7 @@ async fn what_was_missed_follows_and_pieces_are_sent_once() {
     let there_region = Region::new().await;
     let wire = Wire::to(&there_region, false);
     wire.is_cut.store(true, Ordering::Relaxed);
-    here.replicate(there(), wire.clone()).await;
+    here.replicate(remote_destination(), wire.clone()).await;
     let bytes = 160 << 20;
     here.put("large", bytes).await;
     let deadline = Instant::now() + PATIENCE;
@@ -436,7 +436,7 @@ async fn a_copy_within_the_cluster_names_the_same_bytes() {
 async fn a_destination_that_takes_nothing_says_why() {
     let here = Region::new().await;
     let there_region = Region::new().await;
-    let missing = Destination { bucket: "d".to_owned(), ..there() };
+    let missing = Destination { bucket: "d".to_owned(), ..remote_destination() };
     here.replicate(missing, Wire::to(&there_region, false)).await;
     here.put("key", 100).await;
     let refusal = || async {

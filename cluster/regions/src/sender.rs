@@ -62,7 +62,7 @@ pub struct RegionSender {
     marks: MarkQueues,
     permits: RegionPermits,
     tasks: SenderTasks,
-    looks: Arc<Semaphore>,
+    check_permits: Arc<Semaphore>,
     bucket_list: Arc<Mutex<Arc<BucketList>>>,
 }
 
@@ -84,7 +84,7 @@ impl RegionSender {
             marks: MarkQueues::default(),
             permits: RegionPermits::default(),
             tasks: SenderTasks::default(),
-            looks: Arc::new(Semaphore::new(CHECKS_AT_ONCE_MAX)),
+            check_permits: Arc::new(Semaphore::new(CHECKS_AT_ONCE_MAX)),
             bucket_list: Arc::default(),
         }
     }

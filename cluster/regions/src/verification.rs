@@ -17,7 +17,7 @@ use onggi_metadata::{account, bucket};
 use tokio::time::timeout;
 
 use crate::comparison::RegionComparison;
-use crate::drive::{DriveInRegion, sequences_there};
+use crate::drive::{DriveInRegion, remote_sequences};
 use crate::marks::{PAIRS_MAX, is_unsupported, read_marks};
 use crate::message::Target;
 use crate::message::marks::{BucketPair, ReverseMarks, TargetMarks};
@@ -63,8 +63,8 @@ impl RegionComparison {
             }
         }
         let mut verdicts = Verdicts::new();
-        for of_region in join_all(by_region.iter().map(|(region, all)| self.verify_region(region, all))).await {
-            verdicts.extend(of_region?);
+        for region_verdicts in join_all(by_region.iter().map(|(region, all)| self.verify_region(region, all))).await {
+            verdicts.extend(region_verdicts?);
         }
         Ok(verdicts)
     }
@@ -73,10 +73,10 @@ impl RegionComparison {
         let key = |candidate: &Candidate| (candidate.pair.numbers, candidate.destination.clone());
         let mut verdicts = Verdicts::new();
         for candidates in all.chunks(PAIRS_MAX) {
-            match self.ask(region, candidates).await {
+            match self.read_target_marks(region, candidates).await {
                 Ok(targets) => {
                     for (candidate, target) in candidates.iter().zip(targets) {
-                        verdicts.insert(key(candidate), self.judge(candidate, target).await?);
+                        verdicts.insert(key(candidate), self.verdict_for(candidate, target).await?);
                     }
                 }
                 Err(error) => {
@@ -91,7 +91,7 @@ impl RegionComparison {
         Ok(verdicts)
     }
 
-    async fn ask(&self, region: &str, candidates: &[Candidate]) -> Result<Vec<Option<TargetMarks>>> {
+    async fn read_target_marks(&self, region: &str, candidates: &[Candidate]) -> Result<Vec<Option<TargetMarks>>> {
         if self.metadata.level() < OwnerChange::MARKS_LEVEL {
             return Err(Error::new(ErrorKind::Unavailable, "not all machines of this cluster are upgraded"));
         }
@@ -100,7 +100,7 @@ impl RegionComparison {
         answer.map_err(|_| Error::new(ErrorKind::Unavailable, "the region does not respond"))?
     }
 
-    async fn judge(&self, candidate: &Candidate, target: Option<TargetMarks>) -> Result<Verdict> {
+    async fn verdict_for(&self, candidate: &Candidate, target: Option<TargetMarks>) -> Result<Verdict> {
         let Candidate { pair, destination, marks } = candidate;
         let sent = marks.sent_to(destination);
         let Some(TargetMarks { received, reverse }) = target else {
@@ -141,15 +141,15 @@ impl RegionComparison {
         }
         for (region, drives) in by_region {
             let users: Vec<UserId> = drives.iter().map(|drive| drive.user).collect();
-            let answer = timeout(CALL_TIME_MAX, sequences_there(&*self.link, &region, &users)).await;
+            let answer = timeout(CALL_TIME_MAX, remote_sequences(&*self.link, &region, &users)).await;
             for drive in drives {
                 let Ok(Ok(sequences)) = &answer else {
-                    drive.is_in_step = false;
+                    drive.is_in_sync = false;
                     continue;
                 };
                 let sequence = sequences.get(&drive.user).copied();
-                drive.is_in_step &= sequence.unwrap_or(0) >= drive.sequence_there;
-                drive.is_missing_there = sequence.is_none();
+                drive.is_in_sync &= sequence.unwrap_or(0) >= drive.remote_sequence;
+                drive.is_missing_remotely = sequence.is_none();
             }
         }
     }

@@ -70,8 +70,8 @@ impl MetadataClient {
     /// Like `create_bucket`, with settings.
     pub async fn create_bucket_with(&self, owner: UserId, name: String, new: NewBucket) -> Result<Outcome> {
         let client = self.clone();
-        let spreads = self.spreads_buckets().await;
-        in_own_task(async move { client.create_bucket_steps(owner, name, new, spreads).await }).await
+        let is_spread = self.spreads_buckets().await;
+        in_own_task(async move { client.create_bucket_steps(owner, name, new, is_spread).await }).await
     }
 
     async fn spreads_buckets(&self) -> bool {
@@ -98,11 +98,12 @@ impl MetadataClient {
         owner: UserId,
         name: String,
         new: NewBucket,
-        spreads: bool,
+        is_spread: bool,
     ) -> Result<Outcome> {
         let location = new.location.clone();
         let object_lock = new.object_lock;
-        let reserve = SystemChange::ReserveBucketName { name: name.clone(), owner, location, object_lock, spreads };
+        let reserve =
+            SystemChange::ReserveBucketName { name: name.clone(), owner, location, object_lock, spreads: is_spread };
         match self.commit(Change::System(reserve)).await? {
             Outcome::BucketReserved { .. } => {}
             refused => return Ok(refused),
@@ -120,7 +121,7 @@ impl MetadataClient {
         name: &str,
         record: &BucketNameRecord,
         new: &NewBucket,
-        again: bool,
+        is_retry: bool,
     ) -> Result<Outcome> {
         let owner = record.key();
         let reservation = record.reservation;
@@ -134,8 +135,10 @@ impl MetadataClient {
                 object_lock: record.object_lock,
             }
         };
-        let command =
-            Command { retry: again, ..Command::new(reservation, record.reserved_ms, Change::Owner { owner, change }) };
+        let command = Command {
+            retry: is_retry,
+            ..Command::new(reservation, record.reserved_ms, Change::Owner { owner, change })
+        };
         let created = self.commit_command(command).await?;
         let created = match created {
             Outcome::BucketCreated { .. } => created,
@@ -264,7 +267,7 @@ pub(crate) async fn run_janitor(client: MetadataClient, stop: CancellationToken)
     // This node's own creations ended when it stopped, so the first pass includes young ones.
     let mut pending_age_min_ms = 0;
     loop {
-        if let Err(error) = client.finish_leftovers(pending_age_min_ms, &stop).await {
+        if let Err(error) = client.finish_all_interrupted(pending_age_min_ms, &stop).await {
             tracing::warn!(%error, "could not finish all interrupted creations and deletions of buckets");
         }
         pending_age_min_ms = PENDING_AGE_MIN_MS;
@@ -278,7 +281,7 @@ pub(crate) async fn run_janitor(client: MetadataClient, stop: CancellationToken)
 
 impl MetadataClient {
     /// Makes one pass over all bucket names, and finishes interrupted creations and deletions.
-    pub(crate) async fn finish_leftovers(&self, pending_age_min_ms: u64, stop: &CancellationToken) -> Result<()> {
+    pub(crate) async fn finish_all_interrupted(&self, pending_age_min_ms: u64, stop: &CancellationToken) -> Result<()> {
         let mut after: Option<String> = None;
         while !stop.is_cancelled() {
             let from = after.take();
@@ -286,7 +289,7 @@ impl MetadataClient {
                 .read(Route::System, move |view| bucket::query::bucket_names(view, from.as_deref(), PAGE_NAMES))
                 .await?;
             for (name, record) in &page {
-                self.finish_leftover(name, record, pending_age_min_ms).await?;
+                self.finish_interrupted(name, record, pending_age_min_ms).await?;
             }
             match page.into_iter().last() {
                 Some((last, _)) => after = Some(last),
@@ -296,7 +299,7 @@ impl MetadataClient {
         Ok(())
     }
 
-    async fn finish_leftover(&self, name: &str, record: &BucketNameRecord, pending_age_min_ms: u64) -> Result<()> {
+    async fn finish_interrupted(&self, name: &str, record: &BucketNameRecord, pending_age_min_ms: u64) -> Result<()> {
         if record.pending {
             let age_ms = self.now_ms().saturating_sub(record.reserved_ms);
             if age_ms >= pending_age_min_ms {
@@ -323,8 +326,8 @@ impl MetadataClient {
 pub(crate) async fn in_own_task<T: Send + 'static>(
     steps: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T> {
-    let done = spawn(steps).await;
-    done.map_err(|panic| Error::caused_by(ErrorKind::OutcomeUnknown, "create or delete buckets", panic))?
+    let result = spawn(steps).await;
+    result.map_err(|panic| Error::caused_by(ErrorKind::OutcomeUnknown, "create or delete buckets", panic))?
 }
 
 // Aborts abandoned uploads from other regions, whose version was deleted at its source or is no longer replicated here
@@ -338,7 +341,7 @@ pub(crate) const REPLICA_UPLOAD_RETENTION: Duration = Duration::from_secs(7 * 86
 const PAGE: usize = 500;
 
 /// Maximum number of parts of an upload.
-const PIECES_MAX: usize = 10_000;
+const PARTS_MAX: usize = 10_000;
 
 impl MetadataClient {
     /// Aborts uploads from other regions whose last part came more than `retention` ago. Until then, their parts count
@@ -347,17 +350,17 @@ impl MetadataClient {
         &self,
         owner: OwnerKey,
         bucket: BucketId,
-        keep: Duration,
+        retention: Duration,
     ) -> Result<()> {
-        let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
-        let before_ms = self.now_ms().saturating_sub(keep_ms);
+        let retention_ms = u64::try_from(retention.as_millis()).unwrap_or(u64::MAX);
+        let before_ms = self.now_ms().saturating_sub(retention_ms);
         let mut after = None;
         loop {
             let list = ListUploads { after, limit: PAGE, ..ListUploads::default() };
             let read = move |view: &dyn MetadataView| upload::query::list_uploads(view, owner, bucket, &list);
             let page = self.read(Route::Owner(owner), read).await?;
             for upload in page.uploads.into_iter().filter(UploadRecord::is_arrival) {
-                if self.last_piece_ms(owner, bucket, &upload).await? <= before_ms {
+                if self.last_part_ms(owner, bucket, &upload).await? <= before_ms {
                     // Refused if the upload has just been completed. A sender that still needs it starts again.
                     let abort = OwnerChange::AbortUpload { bucket, key: upload.key, upload: upload.upload };
                     self.commit(Change::Owner { owner, change: abort }).await?;
@@ -370,11 +373,11 @@ impl MetadataClient {
         }
     }
 
-    async fn last_piece_ms(&self, owner: OwnerKey, bucket: BucketId, upload: &UploadRecord) -> Result<u64> {
+    async fn last_part_ms(&self, owner: OwnerKey, bucket: BucketId, upload: &UploadRecord) -> Result<u64> {
         let id = upload.upload;
-        let read = move |view: &dyn MetadataView| upload::query::parts(view, owner, bucket, id, 0, PIECES_MAX);
-        let pieces = self.read(Route::Owner(owner), read).await?;
-        Ok(pieces.iter().map(|piece| piece.modified_ms).fold(upload.initiated_ms, u64::max))
+        let read = move |view: &dyn MetadataView| upload::query::parts(view, owner, bucket, id, 0, PARTS_MAX);
+        let parts = self.read(Route::Owner(owner), read).await?;
+        Ok(parts.iter().map(|piece| piece.modified_ms).fold(upload.initiated_ms, u64::max))
     }
 }
 

@@ -30,16 +30,17 @@ pub fn roles(
     nodes: &BTreeMap<NodeId, NodeRecord>,
     kinds: &BTreeMap<NodeId, DiskKindRecord>,
 ) -> BTreeMap<NodeId, DiskRole> {
-    let holds = |node: NodeId| nodes.get(&node).is_some_and(|node| node.state == NodeState::Active && node.weight > 0);
-    let holding = || kinds.values().filter(|record| holds(record.node));
-    let has_hard_disks = holding().any(|record| record.kind == DiskKind::Hdd);
+    let is_active =
+        |node: NodeId| nodes.get(&node).is_some_and(|node| node.state == NodeState::Active && node.weight > 0);
+    let active_disks = || kinds.values().filter(|record| is_active(record.node));
+    let has_hard_disks = active_disks().any(|record| record.kind == DiskKind::Hdd);
     let role = |record: &DiskKindRecord| {
         let is_metadata_only = record.kind == DiskKind::Metadata;
         let tier = if record.free_bytes_needed.is_some() { Tier::Full } else { Tier::Fast };
         let is_faster = is_metadata_only || record.kind == DiskKind::Ssd && has_hard_disks;
         is_faster.then_some((record.node, DiskRole { tier, is_metadata_only }))
     };
-    holding().filter_map(role).collect()
+    active_disks().filter_map(role).collect()
 }
 
 #[cfg(test)]

@@ -31,25 +31,25 @@ pub struct HeldView {
     source: Source,
     version: Option<Version>,
     /// The version that earlier reads have seen: 0 without a version function, and `None` before the first read.
-    seen: Option<u64>,
+    seen_version: Option<u64>,
 }
 
 struct Source {
     view: Arc<Mutex<Box<dyn MetadataView + Send>>>,
-    is_here: bool,
+    is_local: bool,
 }
 
 impl Source {
     fn new(view: CurrentView) -> Self {
-        let is_here = view.is_local();
-        Self { view: Arc::new(Mutex::new(view.into_boxed())), is_here }
+        let is_local = view.is_local();
+        Self { view: Arc::new(Mutex::new(view.into_boxed())), is_local }
     }
 }
 
 impl HeldView {
     pub(crate) async fn open(reader: Reader, route: Route) -> Result<Self> {
         let source = Source::new(reader.view(route).await?);
-        Ok(Self { reader, route, source, version: None, seen: None })
+        Ok(Self { reader, route, source, version: None, seen_version: None })
     }
 
     /// Allows the view to fail over between two reads. The result of `version` must change whenever anything that they
@@ -67,16 +67,16 @@ impl HeldView {
         T: Send + 'static,
         Q: FnOnce(&dyn MetadataView) -> Result<T> + Clone + Send + 'static,
     {
-        let mut moves_left = if self.seen.is_none() || self.version.is_some() { FAILOVERS_MAX } else { 0 };
+        let mut failovers_left = if self.seen_version.is_none() || self.version.is_some() { FAILOVERS_MAX } else { 0 };
         loop {
             let attempt = query.clone();
             let outcome = self.read_once(attempt).await;
             match outcome {
                 Ok((version, answer)) => {
-                    self.seen = Some(version);
+                    self.seen_version = Some(version);
                     return Ok(answer);
                 }
-                Err(error) if error.kind() == ErrorKind::Unavailable && moves_left > 0 => moves_left -= 1,
+                Err(error) if error.kind() == ErrorKind::Unavailable && failovers_left > 0 => failovers_left -= 1,
                 Err(error) => return Err(error),
             }
             let current = self.reader.view(self.route).await?;
@@ -91,7 +91,7 @@ impl HeldView {
     {
         let view = self.source.view.clone();
         let version = self.version.clone();
-        let seen = self.seen;
+        let seen_version = self.seen_version;
         let work = move || -> Result<(u64, T)> {
             let locked = view.lock();
             let view: &dyn MetadataView = &**locked;
@@ -99,7 +99,7 @@ impl HeldView {
                 Some(version) => version(view)?,
                 None => 0,
             };
-            if seen.is_some_and(|seen| seen != current) {
+            if seen_version.is_some_and(|seen_version| seen_version != current) {
                 let context = "a disk stopped answering, and the records have changed on the others";
                 return Err(Error::new(ErrorKind::Unavailable, context));
             }
@@ -108,8 +108,8 @@ impl HeldView {
         };
         tokio::select! {
             biased;
-            outcome = self.reader.on_thread(self.source.is_here, work) => outcome,
-            _ = join(sleep(SLOW_DISK_TIMEOUT), self.reader.until_replica_steps_aside(self.route)), if self.source.is_here => {
+            outcome = self.reader.on_thread(self.source.is_local, work) => outcome,
+            _ = join(sleep(SLOW_DISK_TIMEOUT), self.reader.wait_until_replica_is_avoided(self.route)), if self.source.is_local => {
                 Err(Error::new(ErrorKind::Unavailable, "read metadata: the disk is slow or hangs"))
             }
         }

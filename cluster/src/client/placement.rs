@@ -79,8 +79,8 @@ impl Placement {
     fn add_unrecorded_groups(&mut self, node: NodeId) {
         let groups = self.map.partitions().iter().map(|partition| partition.group).chain([GroupId::SYSTEM]);
         for group in groups {
-            let alone = || GroupRecord::settled(group, vec![node]);
-            self.groups.entry(group).or_insert_with(alone);
+            let single_replica = || GroupRecord::settled(group, vec![node]);
+            self.groups.entry(group).or_insert_with(single_replica);
         }
     }
 
@@ -112,15 +112,15 @@ impl Placement {
 
     /// Returns the groups that are placed, and the new one of a split in progress.
     pub fn known_groups(&self) -> impl Iterator<Item = GroupId> {
-        let coming = self.split_under_way().map(|split| split.child);
-        self.groups.keys().copied().chain(coming.filter(|child| !self.groups.contains_key(child)))
+        let new_group = self.split_under_way().map(|split| split.child);
+        self.groups.keys().copied().chain(new_group.filter(|child| !self.groups.contains_key(child)))
     }
 
     /// Returns the groups that hold part of the keys of a user whose other keys are in another group.
     pub fn spread_groups(&self) -> BTreeSet<GroupId> {
-        let within =
+        let splits_within_user =
             self.splits.values().filter(|split| !split.is_under_way() && spread::is_within_user(split.boundary));
-        within
+        splits_within_user
             .flat_map(|split| [OwnerKey(split.boundary.0 - 1), split.boundary])
             .map(|key| self.group_of(key))
             .collect()
@@ -132,13 +132,13 @@ impl Placement {
 
     /// Returns the key ranges of a group, which are needed to open it.
     pub fn keys_of(&self, group: GroupId) -> GroupKeys {
-        let born = self.splits.get(&group).map(SplitRecord::child_range);
+        let range_at_split = self.splits.get(&group).map(SplitRecord::child_range);
         // Children are numbered in the order of their splits.
         let first_split = self.splits.values().find(|split| split.parent == group).map(|split| split.range);
-        let mapped = self.map.range_of(group).or(born);
+        let mapped = self.map.range_of(group).or(range_at_split);
         let floors = self.splits.values().filter(|split| split.parent == group).filter_map(|split| split.floor);
         let floor = floors.max().unwrap_or(0);
-        GroupKeys::new(group, OwnersRange { founded: born.or(first_split).or(mapped), mapped, floor })
+        GroupKeys::new(group, OwnersRange { initial: range_at_split.or(first_split).or(mapped), mapped, floor })
     }
 
     /// Returns whether any group is being moved.
@@ -228,7 +228,7 @@ mod tests {
         let splits =
             [split(child, parent, all, 100, Some(7)), split(grandchild, parent, range(0, 99), 50, Some(9)), later];
         placement.splits = splits.into_iter().collect();
-        let keys = |founded, mapped, floor| OwnersRange { founded: Some(founded), mapped: Some(mapped), floor };
+        let keys = |founded, mapped, floor| OwnersRange { initial: Some(founded), mapped: Some(mapped), floor };
         for (group, expected) in [
             (parent, keys(all, range(0, 49), 9)),
             (child, keys(range(100, u64::MAX), range(100, u64::MAX), 0)),

@@ -23,13 +23,13 @@ use crate::raft::Group;
 /// Checks proposals before they enter the log. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct ProposalAdmission {
-    disk: Arc<Health>,
+    health: Arc<Health>,
     clock: ClusterClock,
 }
 
 impl ProposalAdmission {
-    pub fn new(disk: Arc<Health>, clock: ClusterClock) -> Self {
-        Self { disk, clock }
+    pub fn new(health: Arc<Health>, clock: ClusterClock) -> Self {
+        Self { health, clock }
     }
 
     /// Checks the time of a command from another node, which may run an earlier release, or may not have compared its
@@ -49,13 +49,13 @@ impl ProposalAdmission {
             // Measure the free space now, because whatever filled the disk may still be writing. The periodic
             // measurement would be too late, and a write-ahead log that began at the last flush has no space of its own
             // yet.
-            if self.disk.admit(WritePurpose::Storing).is_err() {
-                self.disk.refresh()?;
+            if self.health.admit(WritePurpose::StoreData).is_err() {
+                self.health.refresh()?;
             }
-            let write = write_purpose(change);
-            self.disk.admit(write)?;
+            let purpose = write_purpose(change);
+            self.health.admit(purpose)?;
             // Disks without a journal refuse the entry themselves.
-            if write != WritePurpose::Changing && self.disk.has_journal() && group.majority_lacks_reserve() {
+            if purpose != WritePurpose::ChangeMetadata && self.health.has_journal() && group.majority_lacks_reserve() {
                 return Err(Error::new(ErrorKind::Full, "the disks of too many voters are full"));
             }
             if let Change::Owner { owner, .. } = change {
@@ -80,48 +80,50 @@ fn is_timely(command: &Command, now: TimeRange) -> bool {
 fn write_purpose(change: &Change) -> WritePurpose {
     match change {
         Change::Owner { change, .. } => owner_change_purpose(change),
-        Change::System(_) | Change::Group { .. } => WritePurpose::Changing,
+        Change::System(_) | Change::Group { .. } => WritePurpose::ChangeMetadata,
     }
 }
 
 fn owner_change_purpose(change: &OwnerChange) -> WritePurpose {
     match change {
         OwnerChange::PutObject { put, .. } => content_purpose(&put.content),
-        OwnerChange::Restore(RestoreOwner::RestoreRows { .. }) => WritePurpose::Storing,
-        OwnerChange::CopyObject { .. } => WritePurpose::Naming,
+        OwnerChange::Restore(RestoreOwner::RestoreRows { .. }) => WritePurpose::StoreData,
+        OwnerChange::CopyObject { .. } => WritePurpose::AddReference,
         OwnerChange::PutPart { part, .. } => content_purpose(&part.content),
         OwnerChange::PutReplica(put) => match &put.content {
             ReplicaContent::New(content) | ReplicaContent::Sealed { content, .. } => content_purpose(content),
-            ReplicaContent::SameAs { .. } => WritePurpose::Naming,
-            ReplicaContent::None | ReplicaContent::Upload { .. } => WritePurpose::Changing,
+            ReplicaContent::SameAs { .. } => WritePurpose::AddReference,
+            ReplicaContent::None | ReplicaContent::Upload { .. } => WritePurpose::ChangeMetadata,
         },
         OwnerChange::Tree { change, .. } => tree_change_purpose(change),
-        _ => WritePurpose::Changing,
+        _ => WritePurpose::ChangeMetadata,
     }
 }
 
 fn tree_change_purpose(change: &TreeChange) -> WritePurpose {
     match change {
         TreeChange::PutFile(put) => content_purpose(&put.content),
-        TreeChange::Copy { .. } | TreeChange::BeginCopy { .. } | TreeChange::FillCopy { .. } => WritePurpose::Naming,
+        TreeChange::Copy { .. } | TreeChange::BeginCopy { .. } | TreeChange::FillCopy { .. } => {
+            WritePurpose::AddReference
+        }
         TreeChange::Transfer { step: TransferStep::AddRevision { content, .. }, .. } => content_purpose(content),
-        TreeChange::Save(save) if !save.is_move => WritePurpose::Naming,
+        TreeChange::Save(save) if !save.is_move => WritePurpose::AddReference,
         // An append without bytes closes a session that has all of them.
-        TreeChange::AppendSession(append) if append.part.content.bytes == 0 => WritePurpose::Changing,
+        TreeChange::AppendSession(append) if append.part.content.bytes == 0 => WritePurpose::ChangeMetadata,
         TreeChange::AppendSession(append) => content_purpose(&append.part.content),
         TreeChange::Comment {
             change: CommentChange::PostComment { .. } | CommentChange::EditComment { .. }, ..
-        } => WritePurpose::Storing,
-        _ => WritePurpose::Changing,
+        } => WritePurpose::StoreData,
+        _ => WritePurpose::ChangeMetadata,
     }
 }
 
 fn content_purpose(content: &NewContent) -> WritePurpose {
     match &content.content {
-        Content::Empty => WritePurpose::Naming,
-        Content::Blob { blob, .. } if blob.volume().is_some() => WritePurpose::Naming,
+        Content::Empty => WritePurpose::AddReference,
+        Content::Blob { blob, .. } if blob.volume().is_some() => WritePurpose::AddReference,
         // The bytes are in the command, or on the disks of the group.
-        Content::Inline { .. } | Content::Blob { .. } | Content::Parts { .. } => WritePurpose::Storing,
+        Content::Inline { .. } | Content::Blob { .. } | Content::Parts { .. } => WritePurpose::StoreData,
     }
 }
 
@@ -183,15 +185,22 @@ mod tests {
     fn what_a_tree_gets_is_stored_and_what_it_loses_is_not() {
         let copy = EntryId(2);
         let entries: Vec<CopiedEntry> = Vec::new();
-        assert_eq!(in_tree(TreeChange::FillCopy { copy, entries }), [WritePurpose::Naming; 2]);
+        assert_eq!(in_tree(TreeChange::FillCopy { copy, entries }), [WritePurpose::AddReference; 2]);
         assert_eq!(
             in_tree(append(NewContent::inline(BlobId::new(OwnerKey(1), 1, 1), Bytes::from_static(b"a")))),
-            [WritePurpose::Storing; 2]
+            [WritePurpose::StoreData; 2]
         );
-        assert_eq!(in_tree(append(NewContent::empty())), [WritePurpose::Changing; 2], "a session is closed");
+        assert_eq!(in_tree(append(NewContent::empty())), [WritePurpose::ChangeMetadata; 2], "a session is closed");
         let blob = BlobId::in_volume(OwnerKey(1), 1, VolumeId(1), 1);
-        assert_eq!(in_tree(append(NewContent::in_volume(blob, 1, 1))), [WritePurpose::Naming; 2], "it is elsewhere");
-        assert_eq!(in_tree(TreeChange::DropCopy { copy, limit: 1 }), [WritePurpose::Changing; 2]);
-        assert_eq!(in_tree(TreeChange::Trash { at: At::Entry(copy), expected_rev: None }), [WritePurpose::Changing; 2]);
+        assert_eq!(
+            in_tree(append(NewContent::in_volume(blob, 1, 1))),
+            [WritePurpose::AddReference; 2],
+            "it is elsewhere"
+        );
+        assert_eq!(in_tree(TreeChange::DropCopy { copy, limit: 1 }), [WritePurpose::ChangeMetadata; 2]);
+        assert_eq!(
+            in_tree(TreeChange::Trash { at: At::Entry(copy), expected_rev: None }),
+            [WritePurpose::ChangeMetadata; 2]
+        );
     }
 }

@@ -68,7 +68,7 @@ impl Proposer {
     pub async fn propose(&self, mut command: Command) -> Result<Outcome> {
         let mut encoded = command.encode_at(self.level());
         let mut attempts = Attempts::new();
-        let mut may_have_happened = false;
+        let mut may_be_applied = false;
         loop {
             // Looked up for each attempt: the owner may have moved to another group. The request id stays the same.
             let group = self.routing.group_of(&command.change);
@@ -79,14 +79,14 @@ impl Proposer {
             };
             match error.kind() {
                 ErrorKind::NotLeader | ErrorKind::Unavailable => {}
-                ErrorKind::OutcomeUnknown => may_have_happened = true,
-                _ => return Err(with_unknown_outcome(error, may_have_happened)),
+                ErrorKind::OutcomeUnknown => may_be_applied = true,
+                _ => return Err(with_unknown_outcome(error, may_be_applied)),
             }
-            self.routing.check_running().map_err(|stopping| with_unknown_outcome(stopping, may_have_happened))?;
+            self.routing.check_running().map_err(|stopping| with_unknown_outcome(stopping, may_be_applied))?;
             if !attempts.next(self.routing.reaches_majority(group)).await {
-                return Err(with_unknown_outcome(error, may_have_happened));
+                return Err(with_unknown_outcome(error, may_be_applied));
             }
-            if may_have_happened && !command.retry {
+            if may_be_applied && !command.retry {
                 command.retry = true;
                 encoded = command.encode_at(self.level());
             }
@@ -105,12 +105,12 @@ impl Proposer {
     }
 
     async fn propose_locally(&self, group: GroupId, change: &Change, command: Bytes) -> Result<Outcome> {
-        let here = self.routing.local_group(group)?;
-        self.admission.admit(&here, change)?;
+        let replica = self.routing.local_group(group)?;
+        self.admission.admit(&replica, change)?;
         if self.routing.is_sole_voter(group) {
-            return here.propose(command).await;
+            return replica.propose(command).await;
         }
-        match tokio::time::timeout(ATTEMPT_TIME_MAX, here.propose(command)).await {
+        match tokio::time::timeout(ATTEMPT_TIME_MAX, replica.propose(command)).await {
             Ok(proposed) => proposed,
             Err(_elapsed) => Err(Error::new(
                 ErrorKind::OutcomeUnknown,
@@ -155,8 +155,8 @@ fn owner_elsewhere_error(group: GroupId) -> Error {
 
 /// Turns an error into `OutcomeUnknown` if an earlier attempt may have been applied. A later attempt that changed
 /// nothing says nothing about that.
-fn with_unknown_outcome(error: Error, may_have_happened: bool) -> Error {
-    if may_have_happened && error.kind() != ErrorKind::OutcomeUnknown {
+fn with_unknown_outcome(error: Error, may_be_applied: bool) -> Error {
+    if may_be_applied && error.kind() != ErrorKind::OutcomeUnknown {
         return Error::caused_by(ErrorKind::OutcomeUnknown, "commit: an earlier attempt may have been applied", error);
     }
     error
@@ -179,7 +179,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(160);
 
 pub(crate) struct Attempts {
-    begun: Instant,
+    started_at: Instant,
     pause: Duration,
     minority_since: Option<Instant>,
     number: u32,
@@ -187,7 +187,7 @@ pub(crate) struct Attempts {
 
 impl Attempts {
     pub fn new() -> Self {
-        Self { begun: Instant::now(), pause: PAUSE_MIN, minority_since: None, number: 0 }
+        Self { started_at: Instant::now(), pause: PAUSE_MIN, minority_since: None, number: 0 }
     }
 
     /// The number of the current attempt, from 0 on.
@@ -203,7 +203,7 @@ impl Attempts {
         } else if now - *self.minority_since.get_or_insert(now) >= MINORITY_TIME_MAX {
             return false;
         }
-        if now - self.begun >= TIME_MAX {
+        if now - self.started_at >= TIME_MAX {
             return false;
         }
         tokio::time::sleep(self.pause).await;

@@ -33,11 +33,11 @@ type UsageByGroup = Vec<(RangeRecord, Option<u64>)>;
 pub(super) struct UsageCache(Mutex<BTreeMap<OwnerKey, Arc<UsageReading>>>);
 
 struct UsageReading {
-    begun: Instant,
+    started_at: Instant,
     /// The usage from earlier readings, which is the fallback for a group that does not answer.
-    known: UsageByGroup,
+    previous: UsageByGroup,
     /// The current usage. The first write that needs it reads it, while the others wait.
-    shares: OnceCell<UsageByGroup>,
+    current: OnceCell<UsageByGroup>,
 }
 
 impl UsageCache {
@@ -46,15 +46,15 @@ impl UsageCache {
         let last = readings.get(&user_key).cloned();
         // Groups never merge, so the same number of parts means the same parts.
         if let Some(last) = &last
-            && last.begun.elapsed() < AGE_MAX
-            && last.known.len() == parts.len()
+            && last.started_at.elapsed() < AGE_MAX
+            && last.previous.len() == parts.len()
         {
             return last.clone();
         }
-        let before = last.as_ref().map(|last| last.shares.get().unwrap_or(&last.known));
-        let known = |part: RangeRecord| before?.iter().find(|(keys, _)| *keys == part)?.1;
-        let known = parts.iter().map(|part| (*part, known(*part))).collect();
-        let reading = Arc::new(UsageReading { begun: Instant::now(), known, shares: OnceCell::new() });
+        let before = last.as_ref().map(|last| last.current.get().unwrap_or(&last.previous));
+        let previous = |part: RangeRecord| before?.iter().find(|(keys, _)| *keys == part)?.1;
+        let previous = parts.iter().map(|part| (*part, previous(*part))).collect();
+        let reading = Arc::new(UsageReading { started_at: Instant::now(), previous, current: OnceCell::new() });
         readings.insert(user_key, reading.clone());
         reading
     }
@@ -84,21 +84,21 @@ impl MetadataClient {
             if parts.len() == 1 {
                 return 0;
             }
-            let reading = self.inner.readings.current(user_key, &parts);
-            let shares = reading.shares.get_or_init(|| self.read_shares(user_key, &reading.known)).await;
-            sum_other_groups(shares, owner, quota_bytes)
+            let reading = self.inner.usage_cache.current(user_key, &parts);
+            let usage = reading.current.get_or_init(|| self.read_usage(user_key, &reading.previous)).await;
+            sum_other_groups(usage, owner, quota_bytes)
         })
     }
 
-    async fn read_shares(&self, user_key: OwnerKey, known: &[(RangeRecord, Option<u64>)]) -> UsageByGroup {
+    async fn read_usage(&self, user_key: OwnerKey, known: &[(RangeRecord, Option<u64>)]) -> UsageByGroup {
         let mut reads = Vec::new();
         for (part, known) in known {
-            reads.push(self.read_share(user_key, *part, *known));
+            reads.push(self.read_group_usage(user_key, *part, *known));
         }
         join_all(reads).await
     }
 
-    async fn read_share(
+    async fn read_group_usage(
         &self,
         user_key: OwnerKey,
         part: RangeRecord,
@@ -117,9 +117,9 @@ impl MetadataClient {
 
 /// Sums the user's bytes in the groups that do not hold `owner`. A group that was never read counts as an equal share
 /// of the quota: 0 would lift the quota, and the whole quota would stop every write.
-fn sum_other_groups(shares: &[(RangeRecord, Option<u64>)], owner: OwnerKey, quota_bytes: u64) -> u64 {
-    let others = shares.iter().filter(|(part, _)| !part.contains(owner));
-    others.map(|(_, bytes)| bytes.unwrap_or(quota_bytes / shares.len() as u64)).fold(0, u64::saturating_add)
+fn sum_other_groups(usage: &[(RangeRecord, Option<u64>)], owner: OwnerKey, quota_bytes: u64) -> u64 {
+    let others = usage.iter().filter(|(part, _)| !part.contains(owner));
+    others.map(|(_, bytes)| bytes.unwrap_or(quota_bytes / usage.len() as u64)).fold(0, u64::saturating_add)
 }
 
 #[cfg(test)]
@@ -133,14 +133,14 @@ mod tests {
         let user_key = OwnerKey(0);
         let parts = [part(0, 1), part(2, 9)];
         let first = readings.current(user_key, &parts);
-        assert_eq!(sum_other_groups(&first.known, user_key, 90), 45);
-        first.shares.set(vec![(parts[0], Some(5)), (parts[1], Some(70))]).unwrap();
+        assert_eq!(sum_other_groups(&first.previous, user_key, 90), 45);
+        first.current.set(vec![(parts[0], Some(5)), (parts[1], Some(70))]).unwrap();
         assert!(Arc::ptr_eq(&first, &readings.current(user_key, &parts)));
 
         tokio::time::sleep(AGE_MAX).await;
         let second = readings.current(user_key, &parts);
-        assert_eq!((second.shares.get(), sum_other_groups(&second.known, user_key, 90)), (None, 70));
+        assert_eq!((second.current.get(), sum_other_groups(&second.previous, user_key, 90)), (None, 70));
         let after_split = readings.current(user_key, &[part(0, 1), part(2, 4), part(5, 9)]);
-        assert_eq!(sum_other_groups(&after_split.known, OwnerKey(3), 90), 5 + 30);
+        assert_eq!(sum_other_groups(&after_split.previous, OwnerKey(3), 90), 5 + 30);
     }
 }

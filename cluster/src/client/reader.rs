@@ -50,7 +50,7 @@ pub(crate) fn unboxed<T: 'static>(answer: Result<Answer>) -> Result<T> {
 /// A state that contains every change acknowledged before it was asked for.
 pub(crate) enum CurrentView {
     /// On this node's own replica.
-    Here(StoreView),
+    Local(StoreView),
     Remote(RemoteView),
 }
 
@@ -59,24 +59,24 @@ impl CurrentView {
     pub async fn run_query(self, reader: &Reader, query: Query) -> Result<Answer> {
         let view = match self {
             Self::Remote(view) => Self::Remote(view),
-            Self::Here(view) => match InMemoryView::new(view).try_query(&*query) {
+            Self::Local(view) => match InMemoryView::new(view).try_query(&*query) {
                 Ok(answer) => return answer,
-                Err(view) => Self::Here(view),
+                Err(view) => Self::Local(view),
             },
         };
-        let is_here = view.is_local();
+        let is_local = view.is_local();
         let view = view.into_boxed();
-        reader.on_thread(is_here, move || query(&*view)).await
+        reader.on_thread(is_local, move || query(&*view)).await
     }
 
     pub fn is_local(&self) -> bool {
-        matches!(self, Self::Here(_))
+        matches!(self, Self::Local(_))
     }
 
     /// Boxes the view. Its reads block, on the disk or on another node.
     pub fn into_boxed(self) -> Box<dyn MetadataView + Send> {
         match self {
-            Self::Here(view) => Box::new(view),
+            Self::Local(view) => Box::new(view),
             Self::Remote(view) => Box::new(view),
         }
     }
@@ -105,16 +105,16 @@ impl Reader {
             let mut restarts = 0;
             loop {
                 let view = self.view(route).await?;
-                let is_here = view.is_local();
+                let is_local = view.is_local();
                 let may_restart = restarts < RESTARTS_MAX;
                 restarts += 1;
                 let answer = tokio::select! {
                     biased;
                     answer = view.run_query(self, query.clone()) => answer,
-                    () = self.until_replica_steps_aside(route), if is_here && may_restart => continue,
+                    () = self.wait_until_replica_is_avoided(route), if is_local && may_restart => continue,
                 };
                 match answer {
-                    Err(error) if error.kind() == ErrorKind::Unavailable && !is_here && may_restart => {}
+                    Err(error) if error.kind() == ErrorKind::Unavailable && !is_local && may_restart => {}
                     answer => return answer,
                 }
             }
@@ -141,12 +141,12 @@ impl Reader {
     /// Runs a query that may wait for this node's disk, if `is_local`, or else for another node.
     pub async fn on_thread<T: Send + 'static>(
         &self,
-        is_here: bool,
+        is_local: bool,
         query: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let turn = if is_here { Some(self.routing.groups.system().acquire_query_thread().await) } else { None };
+        let permit = if is_local { Some(self.routing.groups.system().acquire_query_thread().await) } else { None };
         blocking::run_on_view("read metadata", move || {
-            let _turn = turn;
+            let _permit = permit;
             query()
         })
         .await
@@ -154,7 +154,7 @@ impl Reader {
 
     /// Waits until reads should avoid this node's replica, because its disk is slow or has failed. Race it against a
     /// read of that replica.
-    pub async fn until_replica_steps_aside(&self, route: Route) {
+    pub async fn wait_until_replica_is_avoided(&self, route: Route) {
         let group = match route {
             Route::System => GroupId::SYSTEM,
             Route::Owner(owner) => self.routing.placement.group_of(owner),
@@ -181,7 +181,7 @@ impl Reader {
 
     /// Returns this node's own state of the system group, which may be behind.
     pub fn own_copy(&self) -> Result<CurrentView> {
-        Ok(CurrentView::Here(self.routing.groups.system().local_view()?))
+        Ok(CurrentView::Local(self.routing.groups.system().local_view()?))
     }
 
     pub async fn view_of_group(&self, group: GroupId) -> Result<CurrentView> {
@@ -197,19 +197,19 @@ impl Reader {
         }
     }
 
-    async fn view_for(&self, wanted: impl Fn() -> (GroupId, Option<OwnerKey>) + Send) -> Result<CurrentView> {
+    async fn view_for(&self, target: impl Fn() -> (GroupId, Option<OwnerKey>) + Send) -> Result<CurrentView> {
         let mut attempts = Attempts::new();
         loop {
-            let (group, owner) = wanted();
+            let (group, owner) = target();
             let error = match self.attempt(group, owner, attempts.number()).await {
                 Ok(view) => return Ok(view),
                 Err(error) => error,
             };
-            let again = matches!(
+            let is_retryable = matches!(
                 error.kind(),
                 ErrorKind::NotLeader | ErrorKind::Unavailable | ErrorKind::OutcomeUnknown | ErrorKind::Overloaded
             );
-            if !again {
+            if !is_retryable {
                 return Err(error);
             }
             self.routing.check_running()?;
@@ -219,17 +219,17 @@ impl Reader {
         }
     }
 
-    async fn attempt(&self, group: GroupId, owner: Option<OwnerKey>, number: u32) -> Result<CurrentView> {
+    async fn attempt(&self, group: GroupId, owner: Option<OwnerKey>, attempt: u32) -> Result<CurrentView> {
         match self.routing.current_group(group) {
-            Some(here) => Ok(CurrentView::Here(self.local_view(&here, owner, number).await?)),
-            None => Ok(CurrentView::Remote(Box::pin(RemoteView::open(&self.routing, group, owner, number)).await?)),
+            Some(replica) => Ok(CurrentView::Local(self.local_view(&replica, owner, attempt).await?)),
+            None => Ok(CurrentView::Remote(Box::pin(RemoteView::open(&self.routing, group, owner, attempt)).await?)),
         }
     }
 
     /// Returns a current view of this node's own replica. Fails with `Unavailable` if the group does not hold `owner`
     /// in that state.
-    pub async fn local_view(&self, group: &Group, owner: Option<OwnerKey>, number: u32) -> Result<StoreView> {
-        let view = self.linearizable_local_view(group, number).await?;
+    pub async fn local_view(&self, group: &Group, owner: Option<OwnerKey>, attempt: u32) -> Result<StoreView> {
+        let view = self.linearizable_local_view(group, attempt).await?;
         match owner {
             Some(owner) if !view.covers(owner) => {
                 let context = format!("group {} does not decide for this owner", group.id().0);
@@ -239,7 +239,7 @@ impl Reader {
         }
     }
 
-    async fn linearizable_local_view(&self, group: &Group, number: u32) -> Result<StoreView> {
+    async fn linearizable_local_view(&self, group: &Group, attempt: u32) -> Result<StoreView> {
         match tokio::time::timeout(ATTEMPT_TIME_MAX, group.linearizable_view()).await {
             Ok(Ok(view)) => return Ok(view),
             Ok(Err(error)) if error.kind() == ErrorKind::NotLeader => {}
@@ -247,7 +247,7 @@ impl Reader {
             Err(_elapsed) => return Err(Error::new(ErrorKind::Unavailable, "no majority confirmed this leader")),
         }
         let id = group.id();
-        let leader = self.routing.leader(id, number).filter(|leader| *leader != self.routing.node);
+        let leader = self.routing.leader(id, attempt).filter(|leader| *leader != self.routing.node);
         let Some(leader) = leader else {
             return Err(Error::new(ErrorKind::NotLeader, format!("group {} has no leader yet", id.0)));
         };

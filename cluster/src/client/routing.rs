@@ -23,7 +23,7 @@ pub(crate) struct Routing {
     pub peers: Peers,
     pub level: FormatLevel,
     /// Leaders of groups that are not on this node, as other nodes last reported them. One entry per group.
-    heard: Arc<Mutex<HashMap<GroupId, NodeId>>>,
+    leader_hints: Arc<Mutex<HashMap<GroupId, NodeId>>>,
 }
 
 impl Routing {
@@ -34,7 +34,7 @@ impl Routing {
         peers: Peers,
         level: FormatLevel,
     ) -> Self {
-        Self { node, groups, placement, peers, level, heard: Arc::default() }
+        Self { node, groups, placement, peers, level, leader_hints: Arc::default() }
     }
 
     /// The group that decides a change, as far as this node knows.
@@ -49,38 +49,38 @@ impl Routing {
     /// Returns this node's replica of the group. Fails if there is none, or if its disk has failed and the other
     /// replicas continue without it.
     pub fn local_group(&self, group: GroupId) -> Result<Arc<Group>> {
-        let open = self.groups.get(group)?;
+        let replica = self.groups.get(group)?;
         let failed =
             || Error::new(ErrorKind::Unavailable, format!("the disk of group {} on this node failed", group.0));
-        if open.is_participating() { Ok(open) } else { Err(failed()) }
+        if replica.is_participating() { Ok(replica) } else { Err(failed()) }
     }
 
     /// Returns this node's replica of the group, if it is neither stalled nor catching up.
     pub fn current_group(&self, group: GroupId) -> Option<Arc<Group>> {
-        self.local_group(group).ok().filter(|here| !here.is_stalled() && !here.is_catching_up())
+        self.local_group(group).ok().filter(|replica| !replica.is_stalled() && !replica.is_catching_up())
     }
 
     /// Returns the leader of the group if it is known, and otherwise one of its voters, a different one for each
     /// attempt.
     pub fn leader(&self, group: GroupId, attempt: u32) -> Option<NodeId> {
-        let here = self.current_group(group);
-        let known = match &here {
-            Some(here) => here.leader_hint(),
+        let replica = self.current_group(group);
+        let known = match &replica {
+            Some(replica) => replica.leader_hint(),
             None => {
                 // A stalled replica may have missed an election.
                 let last_followed = || if attempt == 0 { self.local_group(group).ok()?.leader_hint() } else { None };
-                let heard = self.heard.lock().get(&group).copied();
-                heard.or_else(last_followed).filter(|leader| *leader != self.node)
+                let hint = self.leader_hints.lock().get(&group).copied();
+                hint.or_else(last_followed).filter(|leader| *leader != self.node)
             }
         };
-        let takes_part = |voter: NodeId| voter != self.node || here.is_some();
+        let is_candidate = |voter: NodeId| voter != self.node || replica.is_some();
         known.or_else(|| {
             let placement = self.placement.current();
             let voters = placement.voters(group);
             // Those that seem to be up and fast come first.
             let is_fast = |voter: NodeId| self.is_up(voter) && !self.peers.is_slow(voter);
             let (up, down): (Vec<NodeId>, Vec<NodeId>) =
-                voters.iter().filter(|voter| takes_part(**voter)).partition(|voter| is_fast(**voter));
+                voters.iter().filter(|voter| is_candidate(**voter)).partition(|voter| is_fast(**voter));
             let order = [up, down].concat();
             (!order.is_empty()).then(|| order[attempt as usize % order.len()])
         })
@@ -88,10 +88,10 @@ impl Routing {
 
     /// Remembers the leader that an answer named. `None` means that the leader is not where it was expected.
     pub fn set_leader_hint(&self, group: GroupId, leader: Option<NodeId>) {
-        let mut heard = self.heard.lock();
+        let mut hints = self.leader_hints.lock();
         match leader {
-            Some(leader) => heard.insert(group, leader),
-            None => heard.remove(&group),
+            Some(leader) => hints.insert(group, leader),
+            None => hints.remove(&group),
         };
     }
 

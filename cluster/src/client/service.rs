@@ -70,14 +70,14 @@ impl MetadataService {
         let mut decoder = Decoder::new(&payload);
         let ProposeRequest { group } = Record::decode(&mut decoder)?;
         let command = payload.slice(payload.len() - decoder.remaining()..);
-        let here = self.group(group)?;
+        let replica = self.group(group)?;
         let decoded = Command::decode(&command)?;
-        self.admission.admit_time(&here, &decoded)?;
-        self.admission.admit(&here, &decoded.change)?;
-        let answer = match here.propose(command).await {
+        self.admission.admit_time(&replica, &decoded)?;
+        self.admission.admit(&replica, &decoded.change)?;
+        let answer = match replica.propose(command).await {
             Ok(outcome) => ProposeAnswer::Decided { outcome },
             Err(error) if error.kind() == ErrorKind::NotLeader => {
-                ProposeAnswer::NotLeader { leader: here.leader_hint().filter(|leader| *leader != self.routing.node) }
+                ProposeAnswer::NotLeader { leader: replica.leader_hint().filter(|leader| *leader != self.routing.node) }
             }
             Err(error) => return Err(error),
         };
@@ -92,15 +92,15 @@ impl MetadataService {
 
     async fn open_view(self: Arc<Self>, payload: Bytes) -> Result<Payload> {
         let OpenViewRequest { group, owner } = Record::from_bytes(&payload)?;
-        let here = self.group(group)?;
+        let replica = self.group(group)?;
         // The caller asks another replica, instead of waiting for this one.
-        if here.is_catching_up() {
+        if replica.is_catching_up() {
             return Err(Error::new(ErrorKind::Unavailable, format!("group {} is far behind on this node", group.0)));
         }
-        let view = self.reader.local_view(&here, owner, 0).await?;
+        let view = self.reader.local_view(&replica, owner, 0).await?;
         // Count the load here, since this node is usually the leader. A node that has a replica reads from its own.
         if let Some(owner) = owner {
-            here.count_work(owner);
+            replica.count_work(owner);
         }
         Ok(vec![OpenViewAnswer { view: self.views.open(view)? }.to_bytes()])
     }
@@ -121,10 +121,10 @@ impl MetadataService {
 
     async fn read<T: Send + 'static>(&self, work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
         let system = self.routing.groups.system();
-        let turn = system.acquire_query_thread().await;
+        let permit = system.acquire_query_thread().await;
         let _reading = system.track_read();
         blocking::run("read metadata", move || {
-            let _turn = turn;
+            let _permit = permit;
             work()
         })
         .await
@@ -137,8 +137,8 @@ impl MetadataService {
     }
 
     fn group(&self, group: GroupId) -> Result<Arc<Group>> {
-        let here = self.routing.local_group(group).ok().filter(|here| !here.should_be_avoided());
-        here.ok_or_else(|| Error::new(ErrorKind::NotFound, format!("group {} is not on this node", group.0)))
+        let replica = self.routing.local_group(group).ok().filter(|replica| !replica.should_be_avoided());
+        replica.ok_or_else(|| Error::new(ErrorKind::NotFound, format!("group {} is not on this node", group.0)))
     }
 }
 
@@ -158,25 +158,25 @@ pub(crate) struct OpenViews {
 #[derive(Default)]
 struct ViewTable {
     views: HashMap<u64, OpenView>,
-    last: u64,
+    last_id: u64,
 }
 
 struct OpenView {
     view: Arc<StoreView>,
-    used: Instant,
+    last_used_at: Instant,
 }
 
 impl OpenViews {
     pub fn open(&self, view: StoreView) -> Result<u64> {
         let mut inner = self.inner.lock();
         let now = Instant::now();
-        inner.views.retain(|_, open| now - open.used < IDLE_MAX);
+        inner.views.retain(|_, open| now - open.last_used_at < IDLE_MAX);
         if inner.views.len() >= VIEWS_MAX {
             return Err(Error::new(ErrorKind::Overloaded, "too many views are open on this node"));
         }
-        inner.last += 1;
-        let id = inner.last;
-        inner.views.insert(id, OpenView { view: Arc::new(view), used: now });
+        inner.last_id += 1;
+        let id = inner.last_id;
+        inner.views.insert(id, OpenView { view: Arc::new(view), last_used_at: now });
         Ok(id)
     }
 
@@ -185,7 +185,7 @@ impl OpenViews {
         let Some(open) = inner.views.get_mut(&id) else {
             return Err(Error::new(ErrorKind::Unavailable, "the view was closed; it had not been read for a while"));
         };
-        open.used = Instant::now();
+        open.last_used_at = Instant::now();
         Ok(open.view.clone())
     }
 

@@ -23,9 +23,9 @@ pub struct ListBuckets {
 impl MetadataClient {
     /// Returns the user's bucket of this name, and its key.
     pub async fn find_bucket(&self, user: UserId, name: &str) -> Result<Option<(OwnerKey, BucketRecord)>> {
-        let named = name.to_owned();
+        let lookup_name = name.to_owned();
         let name = name.to_owned();
-        let owner = self.read(Route::System, move |view| bucket::query::key_of_name(view, user, &named)).await?;
+        let owner = self.read(Route::System, move |view| bucket::query::key_of_name(view, user, &lookup_name)).await?;
         let found = self.read(Route::Owner(owner), move |view| bucket::query::bucket(view, owner, &name)).await?;
         Ok(found.map(|bucket| (owner, bucket)))
     }
@@ -39,32 +39,33 @@ impl MetadataClient {
         let owner = user.owner_key();
         let query = Arc::new(query);
         let ListBuckets { prefix, after, limit } = list.clone();
-        let of_bucket = query.clone();
+        let bucket_query = query.clone();
         let under_user = move |view: &dyn MetadataView| {
             let mut found = Vec::new();
             for bucket in bucket::query::buckets(view, owner, &prefix, after.as_deref(), limit)? {
-                let more = of_bucket(view, owner, &bucket)?;
-                found.push((bucket, more));
+                let result = bucket_query(view, owner, &bucket)?;
+                found.push((bucket, result));
             }
             Ok(found)
         };
         let mut found = self.read(Route::Owner(owner), under_user).await?;
-        let named = move |view: &dyn MetadataView| spread::buckets(view, user, &list.prefix, list.after.as_deref());
-        let named = self.read(Route::System, named).await?;
+        let spread_ids =
+            move |view: &dyn MetadataView| spread::buckets(view, user, &list.prefix, list.after.as_deref());
+        let spread_ids = self.read(Route::System, spread_ids).await?;
         let enough = found.len().saturating_add(limit);
         // A name may outlast its bucket, so one page of names may be too few.
-        for page in named.chunks(limit.max(1)) {
+        for page in spread_ids.chunks(limit.max(1)) {
             let mut page: Vec<BucketId> = page.to_vec();
             page.sort_unstable();
             let keys = RangeRecord { first: user.key_of(page[0]), last: user.key_of(page[page.len() - 1]) };
-            let of_bucket = query.clone();
+            let bucket_query = query.clone();
             let in_group = move |view: &dyn MetadataView, part: RangeRecord| {
                 let mut found = Vec::new();
                 for id in page.iter().filter(|id| part.contains(user.key_of(**id))) {
                     let owner = user.key_of(*id);
                     let Some(bucket) = bucket::query::bucket_by_id(view, owner, *id)? else { continue };
-                    let more = of_bucket(view, owner, &bucket)?;
-                    found.push((bucket, more));
+                    let result = bucket_query(view, owner, &bucket)?;
+                    found.push((bucket, result));
                 }
                 Ok(found)
             };
@@ -73,7 +74,7 @@ impl MetadataClient {
                 break;
             }
         }
-        found.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
+        found.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
         found.truncate(limit);
         Ok(found)
     }
@@ -122,8 +123,8 @@ impl MetadataClient {
             let part = self.first_part(keys);
             let query = query.clone();
             let error = match self.read(Route::Owner(part.first), move |view| query(view, part)).await {
-                Ok(more) => {
-                    found.extend(more);
+                Ok(results) => {
+                    found.extend(results);
                     let Some(rest) = keys.after(part.last) else { return Ok(found) };
                     keys = rest;
                     continue;

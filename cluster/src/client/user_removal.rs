@@ -121,17 +121,17 @@ impl MetadataClient {
     async fn first_refusal(&self, user: UserId, with_files: bool) -> Result<Option<UserRemovalOutcome>> {
         let now_ms = self.now_ms();
         let level = self.level();
-        let keeps = move |view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord| {
+        let deletion_refusal = move |view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord| {
             let is_empty_drive = bucket.name.ends_with(DRIVE_SUFFIX)
                 && bucket::query::counters(view, owner, bucket.id)? == Counters::default();
             if with_files || is_empty_drive {
-                bucket::query::keeps_bucket(view, owner, bucket, now_ms, level)
+                bucket::query::drop_refusal(view, owner, bucket, now_ms, level)
             } else {
                 Ok(Some(Refusal::UserOwnsBuckets))
             }
         };
         let all = ListBuckets { prefix: String::new(), after: None, limit: usize::MAX };
-        let buckets = self.read_buckets(user, all, keeps).await?;
+        let buckets = self.read_buckets(user, all, deletion_refusal).await?;
         Ok(buckets.into_iter().find_map(|(bucket, refusal)| match refusal? {
             Refusal::UserOwnsBuckets => Some(refused(Refusal::UserOwnsBuckets)),
             refusal => Some(UserRemovalOutcome::Refused { bucket: Some(bucket.name), refusal }),

@@ -39,9 +39,10 @@ impl CheckpointFile {
 
     pub async fn store(&self, checkpoint: Checkpoint) -> Result<()> {
         let this = self.clone();
-        let what = "save the last known time";
-        let write = move || this.write(checkpoint).map_err(|cause| Error::caused_by(ErrorKind::Internal, what, cause));
-        blocking::run(what, write).await
+        let context = "save the last known time";
+        let write =
+            move || this.write(checkpoint).map_err(|cause| Error::caused_by(ErrorKind::Internal, context, cause));
+        blocking::run(context, write).await
     }
 
     fn write(&self, checkpoint: Checkpoint) -> io::Result<()> {

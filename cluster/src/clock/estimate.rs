@@ -109,10 +109,10 @@ pub(super) struct Estimate {
     resumed_ms: Option<i64>,
     /// The time that was accepted as downtime. It may have been a wrong clock, so the clock may go back by this much
     /// without a wait.
-    off_ms: i64,
+    downtime_ms: i64,
     /// Running time of the last update.
     updated_ms: i64,
-    far_off: BTreeSet<HostId>,
+    far_off_hosts: BTreeSet<HostId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -122,7 +122,7 @@ enum Source {
     },
     /// The base comes from the other machines. The true time is up to `doubt_ms` after it.
     Machines {
-        heard_ms: i64,
+        last_contact_ms: i64,
         doubt_ms: i64,
     },
 }
@@ -136,9 +136,9 @@ impl Estimate {
             source,
             agreed: None,
             resumed_ms: None,
-            off_ms: 0,
+            downtime_ms: 0,
             updated_ms: 0,
-            far_off: BTreeSet::new(),
+            far_off_hosts: BTreeSet::new(),
         }
     }
 
@@ -194,7 +194,7 @@ impl Estimate {
 
     /// Whether the clock of another machine was far off at its last answer.
     pub fn is_far_off(&self, host: HostId) -> bool {
-        self.far_off.contains(&host)
+        self.far_off_hosts.contains(&host)
     }
 
     pub fn confirm(&mut self, now: ClockSample) {
@@ -205,15 +205,16 @@ impl Estimate {
     /// Updates the estimate with the readings of the other machines. `machines` is the number of all machines,
     /// including this one.
     pub fn update(&mut self, now: ClockSample, machines: usize, others: &[PeerClockReading]) {
-        let passed_ms = (now.running_ms - self.updated_ms).max(0);
+        let elapsed_ms = (now.running_ms - self.updated_ms).max(0);
         self.updated_ms = now.running_ms;
         if !others.is_empty() && self.follow_machines(now, machines, others) {
             return;
         }
         match self.source {
-            Source::Machines { heard_ms, .. } if machines > 1 && now.running_ms - heard_ms < ALONE_AFTER_MS => {}
+            Source::Machines { last_contact_ms, .. }
+                if machines > 1 && now.running_ms - last_contact_ms < ALONE_AFTER_MS => {}
             Source::Machines { .. } => self.follow_own(now, machines, None, 0),
-            Source::Own { jump } => self.follow_own(now, machines, jump, passed_ms),
+            Source::Own { jump } => self.follow_own(now, machines, jump, elapsed_ms),
         }
     }
 
@@ -252,24 +253,24 @@ impl Estimate {
             self.base = self.agreed.filter(|own| (earliest..=latest).contains(own)).unwrap_or(earliest);
             self.agreed = Some(self.base);
         }
-        (self.source, self.resumed_ms) = (Source::Machines { heard_ms: now.running_ms, doubt_ms }, None);
+        (self.source, self.resumed_ms) = (Source::Machines { last_contact_ms: now.running_ms, doubt_ms }, None);
         let is_far_off = |other: &&PeerClockReading| {
             (doubt_ms == 0 || !is_plausible(&other.wall)) && other.wall.abs_diff(earliest) > FAR_OFF_MS
         };
-        self.far_off = others.iter().filter(is_far_off).map(|other| other.host).collect();
+        self.far_off_hosts = others.iter().filter(is_far_off).map(|other| other.host).collect();
         true
     }
 
-    fn follow_own(&mut self, now: ClockSample, machines: usize, jump: Option<Jump>, passed_ms: i64) {
+    fn follow_own(&mut self, now: ClockSample, machines: usize, jump: Option<Jump>, elapsed_ms: i64) {
         let ahead_ms = now.base() - self.base;
         let jump = jump.filter(|jump| jump.is_still_present(ahead_ms));
-        let was_off =
+        let is_downtime =
             machines == 1 && self.resumed_ms.is_some() && jump.is_none() && (0..=RESTART_MS).contains(&ahead_ms);
-        let is_taken_back = (-self.off_ms..0).contains(&ahead_ms);
-        if was_off || is_taken_back {
-            self.off_ms += ahead_ms;
+        let is_reverted = (-self.downtime_ms..0).contains(&ahead_ms);
+        if is_downtime || is_reverted {
+            self.downtime_ms += ahead_ms;
         }
-        if ahead_ms.abs() <= NOISE_MS || was_off || is_taken_back {
+        if ahead_ms.abs() <= NOISE_MS || is_downtime || is_reverted {
             (self.base, self.resumed_ms, self.source) = (now.base(), None, Source::Own { jump: None });
             if machines == 1 {
                 self.agreed = Some(self.base);
@@ -277,7 +278,7 @@ impl Estimate {
             return;
         }
         let jump = jump.map_or(Jump { by_ms: ahead_ms, waited_ms: 0 }, |jump| Jump {
-            waited_ms: jump.waited_ms + passed_ms,
+            waited_ms: jump.waited_ms + elapsed_ms,
             ..jump
         });
         // A store that first started with a reset clock has no better time than the new one.

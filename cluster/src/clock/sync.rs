@@ -69,7 +69,7 @@ impl ClockSync {
     }
 
     pub fn handlers(&self, handlers: Handlers) -> Handlers {
-        let answering = |encode: fn(TimeAnswer) -> Bytes| {
+        let make_handler = |encode: fn(TimeAnswer) -> Bytes| {
             let clock = self.clock.clone();
             move |_from: Caller, _request: Bytes| -> BoxFuture<'static, Result<Payload>> {
                 let answer = clock.with(|shared, now| TimeAnswer {
@@ -80,8 +80,8 @@ impl ClockSync {
             }
         };
         // Connections answer pings themselves. This handler is for the other transports.
-        let ping = answering(|answer| Bytes::copy_from_slice(&answer.wall_ms.to_be_bytes()));
-        handlers.with(Method::PING, ping).with(Method::CLOCK, answering(|answer| answer.to_bytes()))
+        let ping = make_handler(|answer| Bytes::copy_from_slice(&answer.wall_ms.to_be_bytes()));
+        handlers.with(Method::PING, ping).with(Method::CLOCK, make_handler(|answer| answer.to_bytes()))
     }
 
     /// Polls the other hosts and saves checkpoints until stopped. A hung disk delays neither the polling nor the stop.
@@ -100,9 +100,9 @@ impl ClockSync {
     async fn poll_hosts_loop(&self) {
         loop {
             sleep(INTERVAL).await;
-            let asked_at = self.clock.with(|shared, _| shared.asked_at);
-            let now = self.clock.machine.now();
-            if asked_at.is_none_or(|asked_at| now.saturating_duration_since(asked_at) >= INTERVAL) {
+            let polled_at = self.clock.with(|shared, _| shared.polled_at);
+            let now = self.clock.system_clock.now();
+            if polled_at.is_none_or(|polled_at| now.saturating_duration_since(polled_at) >= INTERVAL) {
                 self.update().await;
             }
         }
@@ -110,21 +110,21 @@ impl ClockSync {
 
     /// Asks each other host that is up for its time, and updates the estimate.
     pub async fn update(&self) {
-        let asked_at = Some(self.clock.machine.now());
-        self.clock.with(|shared, _| shared.asked_at = asked_at);
+        let polled_at = Some(self.clock.system_clock.now());
+        self.clock.with(|shared, _| shared.polled_at = polled_at);
         let others = self.other_hosts();
-        let asked = others.iter().filter_map(|(host, node)| Some(self.read_host_clock(*host, (*node)?)));
-        let readings: Vec<PeerClockReading> = join_all(asked).await.into_iter().flatten().collect();
+        let calls = others.iter().filter_map(|(host, node)| Some(self.read_host_clock(*host, (*node)?)));
+        let readings: Vec<PeerClockReading> = join_all(calls).await.into_iter().flatten().collect();
         self.clock.with(|shared, now| shared.estimate.update(now, others.len() + 1, &readings));
     }
 
     /// Returns each other host, with a node of it that is up.
     fn other_hosts(&self) -> BTreeMap<HostId, Option<NodeId>> {
         let placement = self.placement.current();
-        let here = placement.nodes.get(&self.node).map(|record| record.host);
+        let local_host = placement.nodes.get(&self.node).map(|record| record.host);
         let mut hosts = BTreeMap::new();
         for record in placement.nodes.values() {
-            if record.state != NodeState::Removed && Some(record.host) != here {
+            if record.state != NodeState::Removed && Some(record.host) != local_host {
                 let node: &mut Option<NodeId> = hosts.entry(record.host).or_default();
                 *node = node.or(self.peers.is_up(record.node).then_some(record.node));
             }
@@ -135,17 +135,17 @@ impl ClockSync {
     async fn read_host_clock(&self, host: HostId, node: NodeId) -> Option<PeerClockReading> {
         let running_ms = || self.clock.with(|_, now| now.running_ms);
         let method = if self.level.current() >= Level(3) { Method::CLOCK } else { Method::PING };
-        let asked_ms = running_ms();
+        let sent_ms = running_ms();
         let answer = self.peers.call(node, method, Vec::new(), CALL_LIMIT).await.ok()?;
-        let took_ms = running_ms() - asked_ms;
+        let round_trip_ms = running_ms() - sent_ms;
         let answer = if method == Method::CLOCK {
             TimeAnswer::from_bytes(&answer).ok()?
         } else {
             TimeAnswer { wall_ms: u64::from_be_bytes(answer[..].try_into().ok()?), agreed_ms: None }
         };
-        let base = |ms: u64| signed(ms) - (asked_ms + took_ms / 2);
+        let base = |ms: u64| signed(ms) - (sent_ms + round_trip_ms / 2);
         // Discard a late answer, which a process that was paused can still receive after the timeout.
-        (took_ms <= millis(CALL_LIMIT)).then(|| PeerClockReading {
+        (round_trip_ms <= millis(CALL_LIMIT)).then(|| PeerClockReading {
             host,
             wall: base(answer.wall_ms),
             agreed: answer.agreed_ms.map(base),

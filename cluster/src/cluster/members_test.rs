@@ -62,16 +62,16 @@ struct Nodes {
 
 impl Nodes {
     /// Founds a cluster with one node.
-    async fn found() -> Self {
+    async fn bootstrap() -> Self {
         Self::found_at(Level::NEWEST).await
     }
 
     /// Founds a cluster with a release that writes up to `level`.
     async fn found_at(level: Level) -> Self {
-        Self::found_with(level, ClusterOptions::default().gone_after).await
+        Self::bootstrap_with(level, ClusterOptions::default().gone_after).await
     }
 
-    async fn found_with(newest_level: Level, gone_after: Duration) -> Self {
+    async fn bootstrap_with(newest_level: Level, gone_after: Duration) -> Self {
         let authority = Authority::create(CLUSTER, 1_790_000_000_000).unwrap().seal(&SecretBox::new(&KEY.0)).unwrap();
         let network = Network::new(NetworkOptions::default());
         let directories = BTreeMap::new();
@@ -122,7 +122,7 @@ impl Nodes {
             spread_buckets: crate::SpreadBuckets::Never,
             gone_after: self.gone_after,
             raft: self.raft.clone(),
-            encryption: Some(EncryptionOptions { key: DataKey::derive(&KEY.0), is_for_all: false }),
+            encryption: Some(EncryptionOptions { key: DataKey::derive(&KEY.0), encrypts_all: false }),
             ..ClusterOptions::default()
         };
         let network = self.network.clone();
@@ -262,7 +262,7 @@ async fn make_bucket(cluster: &Cluster) -> BucketId {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_node_with_data_becomes_three_and_any_of_them_serves() {
-    let mut nodes = Nodes::found().await;
+    let mut nodes = Nodes::bootstrap().await;
     let bucket = make_bucket(nodes.on(FIRST)).await;
     let small = Bytes::from_static(b"small");
     let large = Bytes::from(vec![7; 9_000_000]);
@@ -306,7 +306,7 @@ async fn one_node_with_data_becomes_three_and_any_of_them_serves() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_cut_off_knows_it_whoever_led() {
-    let mut nodes = Nodes::found().await;
+    let mut nodes = Nodes::bootstrap().await;
     let all = [1, 2, 3].map(NodeId);
     for node in [NodeId(2), NodeId(3)] {
         nodes.admit(node).await;
@@ -335,7 +335,7 @@ async fn a_node_that_is_cut_off_knows_it_whoever_led() {
 /// The node that counts what is left to copy may be another one than the node that runs the rebalancer.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_hears_from_the_rebalancer_who_is_gone() {
-    let mut nodes = Nodes::found_with(Level::NEWEST, Duration::from_secs(1)).await;
+    let mut nodes = Nodes::bootstrap_with(Level::NEWEST, Duration::from_secs(1)).await;
     for node in [NodeId(2), NodeId(3)] {
         nodes.admit(node).await;
         nodes.run(node).await;
@@ -356,7 +356,7 @@ async fn every_node_hears_from_the_rebalancer_who_is_gone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_the_group_serves_it_from_afar() {
-    let mut nodes = Nodes::found().await;
+    let mut nodes = Nodes::bootstrap().await;
     let bucket = make_bucket(nodes.on(FIRST)).await;
     nodes.admit(NodeId(2)).await;
     nodes.run(NodeId(2)).await;
@@ -382,7 +382,7 @@ async fn a_node_without_the_group_serves_it_from_afar() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_hands_over_a_group_whose_followers_lack_the_last_entry() {
-    let mut nodes = Nodes::found().await;
+    let mut nodes = Nodes::bootstrap().await;
     let bucket = make_bucket(nodes.on(FIRST)).await;
     let all = [1, 2, 3].map(NodeId);
     for node in [NodeId(2), NodeId(3)] {
@@ -422,7 +422,7 @@ async fn a_node_hands_over_a_group_whose_followers_lack_the_last_entry() {
 /// Whichever node takes the request, only the leader's disk matters.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_refuses_where_it_leads_and_nowhere_else() {
-    let mut nodes = Nodes::found().await;
+    let mut nodes = Nodes::bootstrap().await;
     let bucket = make_bucket(nodes.on(FIRST)).await;
     let all = [1, 2, 3].map(NodeId);
     for node in [NodeId(2), NodeId(3)] {

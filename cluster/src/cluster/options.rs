@@ -110,7 +110,7 @@ impl Default for ClusterOptions {
 }
 
 pub(super) fn check(options: &ClusterOptions) -> Result<()> {
-    let wrong = if options.groups == 0 || options.groups > GROUPS_MAX {
+    let problem = if options.groups == 0 || options.groups > GROUPS_MAX {
         "groups must be between 1 and 4096"
     } else if options.chunk_bytes < CHUNK_BYTES_MIN {
         "chunks must have at least 64 KiB"
@@ -119,7 +119,7 @@ pub(super) fn check(options: &ClusterOptions) -> Result<()> {
     } else {
         return Ok(());
     };
-    Err(Error::new(ErrorKind::Internal, wrong))
+    Err(Error::new(ErrorKind::Internal, problem))
 }
 
 /// The most groups. Each costs a task and a tick on every node that has it.

@@ -115,14 +115,14 @@ impl OpenMember {
     pub async fn finish_start(self) -> Result<Cluster> {
         let Self { cluster, starting } = self;
         let level = starting.level.clone();
-        let residents = tokio::select! {
+        let local_groups = tokio::select! {
             biased;
             lost = wait_for_lost_log(&cluster) => Err(Error::new(ErrorKind::Conflict, lost)),
             placed = unless_level_too_new(&level, starting.wait_until_ready()) => placed,
         }?;
         // Nothing is served or deleted before the other hosts were asked for the time.
         starting.clock.update().await;
-        starting.run(&cluster, residents);
+        starting.run(&cluster, local_groups);
         Ok(cluster)
     }
 }
@@ -132,8 +132,8 @@ impl OpenMember {
 async fn wait_for_lost_log(cluster: &Cluster) -> String {
     loop {
         tokio::time::sleep(LOSS_POLL).await;
-        if let Some(lost) = cluster.lost_log_reason() {
-            return lost;
+        if let Some(reason) = cluster.lost_log_reason() {
+            return reason;
         }
     }
 }
@@ -159,23 +159,23 @@ impl StartingCluster {
     /// Waits until this node knows the placement and has opened its groups. Returns the task that manages this node's
     /// groups from then on.
     pub async fn wait_until_ready(&self) -> Result<LocalGroups> {
-        let residents = LocalGroups::new(self.parts.clone());
-        if self.founds {
+        let local_groups = LocalGroups::new(self.parts.clone());
+        if self.is_bootstrapping {
             self.bootstrap().await?;
-            return Ok(residents);
+            return Ok(local_groups);
         }
-        residents.reconcile().await?;
+        local_groups.reconcile().await?;
         if self.membership.is_some() {
             self.publisher.publish(self.announce_and_get_placement().await?);
             // The majority may have been lost again.
-            while let Err(error) = residents.reconcile().await {
+            while let Err(error) = local_groups.reconcile().await {
                 if error.kind() != ErrorKind::Unavailable {
                     return Err(error);
                 }
                 tokio::time::sleep(PLACEMENT_POLL).await;
             }
         }
-        Ok(residents)
+        Ok(local_groups)
     }
 
     async fn bootstrap(&self) -> Result<()> {
@@ -223,11 +223,11 @@ impl StartingCluster {
 fn join_placement_callback(parts: &NodeComponents) -> JoinPlacement {
     let node = parts.node;
     let metadata = parts.metadata.clone();
-    Arc::new(move |number, seen| {
+    Arc::new(move |number, expected| {
         let metadata = metadata.clone();
         Box::pin(async move {
             let record = metadata.read(Route::System, move |view| volume::volume(view, number)).await?;
-            let Some(record) = record.filter(|record| ReplicaSet::from(record) == *seen) else {
+            let Some(record) = record.filter(|record| ReplicaSet::from(record) == *expected) else {
                 let context = format!("the nodes of volume {} have changed", number.0);
                 return Err(Error::new(ErrorKind::Conflict, context));
             };
@@ -258,9 +258,9 @@ pub(crate) async fn follow_replicas(
 }
 
 pub(crate) fn replica_map(placement: &Placement) -> ReplicaMap {
-    let of_owners = placement.groups.values().filter(|record| record.group != GroupId::SYSTEM);
+    let owner_groups = placement.groups.values().filter(|record| record.group != GroupId::SYSTEM);
     let nodes: Vec<NodeId> = placement.nodes.keys().copied().collect();
-    let groups: Vec<ReplicaSet> = of_owners.map(ReplicaSet::from).collect();
+    let groups: Vec<ReplicaSet> = owner_groups.map(ReplicaSet::from).collect();
     let takes_new_blobs = takes_new_blobs(placement);
     ReplicaMap::new(placement.map.clone(), groups, nodes)
         .with_failures_to_tolerate(placement.failures_to_tolerate)
@@ -283,14 +283,14 @@ pub(crate) struct StartingCluster {
     pub data: DataNode,
     pub replicas: watch::Sender<Arc<ReplicaMap>>,
     pub load_reporter: LoadReporter,
-    pub gone: GoneNodes,
+    pub gone_nodes: GoneNodes,
     pub latency: LatencyMonitor,
     pub hosts: Hosts,
     pub clock: ClockSync,
     pub membership: Option<Membership>,
     pub announcement: Option<Announcement>,
     /// Set if this node creates what does not exist yet. Otherwise it waits for it.
-    pub founds: bool,
+    pub is_bootstrapping: bool,
     routing: Routing,
     admission: ProposalAdmission,
 }
@@ -312,7 +312,7 @@ impl StartingCluster {
         let repair_rate = Arc::new(RepairRate::new(&options.repair, hosts.clone()));
         // A founder whose database was replaced has an empty one, too.
         let is_replaced = engine.log_store().state(GroupId::SYSTEM.0)?.promised.is_some();
-        let may_found = !is_replaced && membership.as_ref().is_none_or(|membership| membership.founder);
+        let may_bootstrap = !is_replaced && membership.as_ref().is_none_or(|membership| membership.founder);
         let group_options = GroupSetOptions {
             node: options.node,
             cluster_name: options.name.clone(),
@@ -322,17 +322,18 @@ impl StartingCluster {
             metadata_store: engine.metadata_store().clone(),
             snapshot_files: SnapshotFiles::from_engine(&engine),
             blob_changes: queues.changes(),
-            disk: engine.disk().health().clone(),
+            health: engine.disk().health().clone(),
             level: level.clone(),
             repair_rate: repair_rate.clone(),
         };
-        let groups = GroupSet::open(group_options, if may_found { Opening::Found } else { Opening::Join }).await?;
+        let groups =
+            GroupSet::open(group_options, if may_bootstrap { Opening::Bootstrap } else { Opening::Join }).await?;
         let known = read_placement(groups.system()).await?;
         // Founding is only allowed while this node is the only voter, because then the records here are complete. In a
         // cluster of several nodes, the records on this disk may be out of date. A group that is missing here may have
         // moved away, and would exist twice if it were created again.
-        let decides_alone = groups.system().voters().into_iter().eq([options.node]);
-        let founds = may_found && decides_alone && !known.as_ref().is_some_and(Placement::is_recorded);
+        let is_sole_voter = groups.system().voters().into_iter().eq([options.node]);
+        let is_bootstrapping = may_bootstrap && is_sole_voter && !known.as_ref().is_some_and(Placement::is_recorded);
         let (publisher, placement) = PlacementPublisher::new(known.unwrap_or_else(Placement::unknown));
 
         let clock = ClusterClock::new(environment.clock.clone(), options.host.time.clone());
@@ -357,7 +358,7 @@ impl StartingCluster {
         let data = DataNode::new(DataNodeOptions {
             node: options.node,
             device: options.device,
-            disk: engine.disk().health().clone(),
+            health: engine.disk().health().clone(),
             chunks: engine.chunk_store().clone(),
             metadata: engine.metadata_store().clone(),
             // Use the cluster clock, because blob ids contain their creation time, on which the sweep relies.
@@ -385,7 +386,7 @@ impl StartingCluster {
             Membership::new(cluster, master_key, parts.metadata.clone(), environment)
         });
         let load_reporter = LoadReporter::new(parts.clone());
-        let gone = GoneNodes::default();
+        let gone_nodes = GoneNodes::default();
         Ok(Self {
             options,
             engine: Arc::new(engine),
@@ -396,13 +397,13 @@ impl StartingCluster {
             data,
             replicas,
             load_reporter,
-            gone,
+            gone_nodes,
             latency,
             hosts,
             clock: clock_sync,
             membership,
             announcement,
-            founds,
+            is_bootstrapping,
             routing,
             admission,
         })
@@ -414,7 +415,7 @@ impl StartingCluster {
         let handlers = Handlers::new().with(Method::HOST_STATE, self.options.host.handler());
         let positions = positions_handler(self.engine.clone(), placement.clone());
         let handlers = handlers.with(Method::REPLICA_POSITIONS, positions);
-        let handlers = self.gone.handlers(self.data.handlers(self.latency.handlers(handlers)));
+        let handlers = self.gone_nodes.handlers(self.data.handlers(self.latency.handlers(handlers)));
         let handlers = self.clock.handlers(handlers);
         let handlers = serve_groups(groups, LoadReporter::handlers(groups, placement, handlers));
         let handlers = with_metadata_handlers(handlers, self.routing.clone(), self.admission.clone());

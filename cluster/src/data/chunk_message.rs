@@ -59,13 +59,13 @@ pub fn append_request(chunk: ChunkId, checksum: u32, payload: &[Bytes]) -> Paylo
     request
 }
 
-pub fn decode_append_request(message: Payload, way: CallPath) -> Result<(ChunkId, Vec<Bytes>)> {
+pub fn decode_append_request(message: Payload, path: CallPath) -> Result<(ChunkId, Vec<Bytes>)> {
     let head = message.first().cloned().unwrap_or_default();
     let mut decoder = versioned(&head)?;
     let chunk = ChunkId::from_bytes(decoder.array()?);
     let checksum = decoder.u32()?;
     let payload = pieces_after(&head, &decoder, message);
-    verify(way, checksum, || chunk_checksum(chunk, &payload), || format!("append of {chunk:?}"))?;
+    verify(path, checksum, || chunk_checksum(chunk, &payload), || format!("append of {chunk:?}"))?;
     Ok((chunk, payload))
 }
 
@@ -99,8 +99,8 @@ pub fn decode_read_request(message: &Bytes) -> Result<ChunkPiece> {
     Ok(ChunkPiece { chunk, start, end: (end != TO_THE_END).then_some(end) })
 }
 
-pub fn read_answer(piece: &ChunkPiece, bytes: Bytes, way: CallPath) -> Payload {
-    let checksum = match way {
+pub fn read_answer(piece: &ChunkPiece, bytes: Bytes, path: CallPath) -> Payload {
+    let checksum = match path {
         CallPath::Network => piece.checksum(std::slice::from_ref(&bytes)),
         CallPath::Process => 0,
     };
@@ -108,13 +108,13 @@ pub fn read_answer(piece: &ChunkPiece, bytes: Bytes, way: CallPath) -> Payload {
 }
 
 /// Returns the bytes of the piece after checking their length and checksum.
-pub fn decode_read_answer(piece: &ChunkPiece, message: Payload, way: CallPath) -> Result<Bytes> {
+pub fn decode_read_answer(piece: &ChunkPiece, message: Payload, path: CallPath) -> Result<Bytes> {
     let head = message.first().cloned().unwrap_or_default();
     let mut decoder = versioned(&head)?;
     let checksum = decoder.u32()?;
     let bytes = concatenate(pieces_after(&head, &decoder, message));
     let computed = || piece.checksum(std::slice::from_ref(&bytes));
-    verify(way, checksum, computed, || format!("read of {:?}", piece.chunk))?;
+    verify(path, checksum, computed, || format!("read of {:?}", piece.chunk))?;
     match piece.end {
         Some(end) if bytes.len() as u64 != u64::from(end.saturating_sub(piece.start)) => {
             let context = format!("read of {:?}: got {} bytes for {}..{end}", piece.chunk, bytes.len(), piece.start);
@@ -225,11 +225,11 @@ fn rest(message: &Bytes, decoder: &Decoder<'_>) -> Bytes {
     rest
 }
 
-fn verify(way: CallPath, sent: u32, computed: impl FnOnce() -> u32, what: impl FnOnce() -> String) -> Result<()> {
-    if way == CallPath::Process || sent == computed() {
+fn verify(path: CallPath, sent: u32, computed: impl FnOnce() -> u32, describe: impl FnOnce() -> String) -> Result<()> {
+    if path == CallPath::Process || sent == computed() {
         return Ok(());
     }
-    Err(Error::new(ErrorKind::Corrupt, format!("{}: the data was damaged in transit", what())))
+    Err(Error::new(ErrorKind::Corrupt, format!("{}: the data was damaged in transit", describe())))
 }
 
 #[cfg(test)]

@@ -105,7 +105,7 @@ impl Counters {
         self.unrepairable.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub fn count_given_up(&self) {
+    pub fn count_abandoned_repair(&self) {
         self.given_up.fetch_add(1, Ordering::Relaxed);
     }
 

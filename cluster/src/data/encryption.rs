@@ -32,7 +32,7 @@ use crate::metadata::segments::{SEGMENT_BYTES, TAG_BYTES, sealed_bytes};
 const LEVEL: Level = Level(2);
 
 /// How many segments are encrypted into one pooled buffer.
-const SEALED_TOGETHER: usize = 16;
+const SEGMENTS_PER_BUFFER: usize = 16;
 
 /// Returns the nonce of a segment. It includes the number and whether it is the last, so segments cannot be reordered,
 /// and a body cannot be truncated unnoticed.
@@ -47,7 +47,7 @@ fn nonce(segment: u64, is_last: bool) -> Nonce {
 pub struct EncryptionOptions {
     pub key: DataKey,
     /// Encrypts every new body, not only those whose writer asks for it.
-    pub is_for_all: bool,
+    pub encrypts_all: bool,
 }
 
 /// The key from which the keys of blobs are derived. It is never printed.
@@ -63,7 +63,7 @@ impl DataKey {
         self.0.all().len() > 1
     }
 
-    pub(super) fn is_doubted(&self) -> bool {
+    pub(super) fn is_suspect(&self) -> bool {
         self.0.is_suspect()
     }
 
@@ -115,8 +115,8 @@ pub struct Encryption {
 
 impl Encryption {
     /// Returns whether a new body is encrypted.
-    pub fn applies(&self, is_asked: bool) -> bool {
-        (is_asked || self.options.is_for_all) && self.level.current() >= LEVEL
+    pub fn applies(&self, is_requested: bool) -> bool {
+        (is_requested || self.options.encrypts_all) && self.level.current() >= LEVEL
     }
 }
 
@@ -124,26 +124,26 @@ impl Encryption {
 pub struct BodyEncryptor {
     key: DataKey,
     blob_key: Option<LessSafeKey>,
-    waiting: VecDeque<Bytes>,
-    waiting_bytes: usize,
+    buffered: VecDeque<Bytes>,
+    buffered_bytes: usize,
     segment: u64,
 }
 
 impl BodyEncryptor {
     pub fn new(key: DataKey) -> Self {
-        Self { key, blob_key: None, waiting: VecDeque::new(), waiting_bytes: 0, segment: 0 }
+        Self { key, blob_key: None, buffered: VecDeque::new(), buffered_bytes: 0, segment: 0 }
     }
 
     pub fn add(&mut self, plain: Bytes) {
-        self.waiting_bytes += plain.len();
-        self.waiting.push_back(plain);
+        self.buffered_bytes += plain.len();
+        self.buffered.push_back(plain);
     }
 
     /// Encrypts and returns the next segments, once it is known whether the last one is among them. `blob` must be the
     /// same in all calls.
     pub fn next(&mut self, blob: BlobId, has_ended: bool) -> Result<Option<Bytes>> {
-        let bytes = self.waiting_bytes.min(SEALED_TOGETHER * SEGMENT_BYTES as usize);
-        if bytes == 0 || bytes == self.waiting_bytes && !has_ended {
+        let bytes = self.buffered_bytes.min(SEGMENTS_PER_BUFFER * SEGMENT_BYTES as usize);
+        if bytes == 0 || bytes == self.buffered_bytes && !has_ended {
             return Ok(None);
         }
         let mut sealed = Buffer::new(sealed_bytes(bytes as u64) as usize);
@@ -152,17 +152,18 @@ impl BodyEncryptor {
             let (text, tag) = segment.split_at_mut(segment.len() - TAG_BYTES as usize);
             let mut filled = 0;
             while filled < text.len()
-                && let Some(piece) = self.waiting.front_mut()
+                && let Some(piece) = self.buffered.front_mut()
             {
                 let part = piece.split_to(piece.len().min(text.len() - filled));
                 text[filled..][..part.len()].copy_from_slice(&part);
                 filled += part.len();
-                self.waiting.pop_front_if(|piece| piece.is_empty());
+                self.buffered.pop_front_if(|piece| piece.is_empty());
             }
-            self.waiting_bytes -= text.len();
-            let made = key.seal_in_place_separate_tag(nonce(self.segment, self.waiting_bytes == 0), Aad::empty(), text);
+            self.buffered_bytes -= text.len();
+            let result =
+                key.seal_in_place_separate_tag(nonce(self.segment, self.buffered_bytes == 0), Aad::empty(), text);
             tag.copy_from_slice(
-                made.map_err(|_| Error::new(ErrorKind::Internal, "cannot encrypt a segment"))?.as_ref(),
+                result.map_err(|_| Error::new(ErrorKind::Internal, "cannot encrypt a segment"))?.as_ref(),
             );
             self.segment += 1;
         }
@@ -176,7 +177,7 @@ pub struct BodyDecryptor {
     blob: BlobId,
     /// Earlier master keys, which are tried from the end if decryption fails. Nothing records under which master key a
     /// body was written.
-    earlier: Vec<[u8; 32]>,
+    earlier_keys: Vec<[u8; 32]>,
     /// Plain size of the whole body.
     bytes: u64,
     range: Range<u64>,
@@ -188,10 +189,10 @@ pub struct BodyDecryptor {
 impl BodyDecryptor {
     /// Prepares to decrypt `range`, which must be within `bytes` and not empty.
     pub fn new(key: &DataKey, blob: BlobId, bytes: u64, range: Range<u64>) -> Self {
-        let mut earlier = key.0.all();
-        earlier.reverse();
-        let key = derive_blob_key(&earlier.pop().unwrap_or_default(), blob);
-        Self { key, blob, earlier, bytes, segment: range.start / SEGMENT_BYTES, range, partial: Vec::new() }
+        let mut earlier_keys = key.0.all();
+        earlier_keys.reverse();
+        let key = derive_blob_key(&earlier_keys.pop().unwrap_or_default(), blob);
+        Self { key, blob, earlier_keys, bytes, segment: range.start / SEGMENT_BYTES, range, partial: Vec::new() }
     }
 
     /// Returns the range of stored bytes that `decrypt_stream` must get, in order.
@@ -204,9 +205,9 @@ impl BodyDecryptor {
     /// permit of its stored piece, whose buffer is reused for the next piece while it is still in the processor's
     /// cache. Decrypting on another thread would lose that, and gain nothing.
     pub(super) fn decrypt_stream(self, stored: PieceStream) -> ContentStream {
-        let plain = stream::try_unfold((self, stored), async |(mut opener, mut stored)| {
+        let plain = stream::try_unfold((self, stored), async |(mut decryptor, mut stored)| {
             let Some(Piece { bytes, permit }) = stored.try_next().await? else { return Ok(None) };
-            Ok(Some((Piece { bytes: opener.decrypt_piece(&bytes)?, permit }.into_bytes(), (opener, stored))))
+            Ok(Some((Piece { bytes: decryptor.decrypt_piece(&bytes)?, permit }.into_bytes(), (decryptor, stored))))
         });
         Box::pin(plain.try_filter(|piece| ready(!piece.is_empty())))
     }
@@ -215,7 +216,7 @@ impl BodyDecryptor {
     fn decrypt_piece(&mut self, mut piece: &[u8]) -> Result<Bytes> {
         let first = self.segment * SEGMENT_BYTES;
         let mut plain = Buffer::new(self.partial.len() + piece.len());
-        let mut opened = 0;
+        let mut decrypted_bytes = 0;
         while !piece.is_empty() {
             let left = self.bytes.saturating_sub(self.segment * SEGMENT_BYTES);
             let bytes = left.min(SEGMENT_BYTES) as usize;
@@ -228,19 +229,21 @@ impl BodyDecryptor {
             }
             if sealed.len() == sealed_bytes {
                 let (text, tag) = sealed.split_at(bytes);
-                let plain = &mut plain[opened..][..bytes];
+                let plain = &mut plain[decrypted_bytes..][..bytes];
                 let nonce = || nonce(self.segment, left <= SEGMENT_BYTES);
                 while self.key.open_separate_gather(nonce(), Aad::empty(), text, tag, plain).is_err() {
-                    self.key =
-                        derive_blob_key(&self.earlier.pop().ok_or_else(|| decryption_error(self.segment))?, self.blob);
+                    self.key = derive_blob_key(
+                        &self.earlier_keys.pop().ok_or_else(|| decryption_error(self.segment))?,
+                        self.blob,
+                    );
                 }
-                self.earlier.clear();
+                self.earlier_keys.clear();
                 // Free the buffer, because a slow reader would keep this memory while it waits.
                 self.partial = Vec::new();
-                (opened, self.segment) = (opened + bytes, self.segment + 1);
+                (decrypted_bytes, self.segment) = (decrypted_bytes + bytes, self.segment + 1);
             }
         }
-        let at = |offset: u64| offset.saturating_sub(first).min(opened as u64) as usize;
+        let at = |offset: u64| offset.saturating_sub(first).min(decrypted_bytes as u64) as usize;
         Ok(Bytes::from_owner(plain).slice(at(self.range.start)..at(self.range.end)))
     }
 }
@@ -289,10 +292,10 @@ mod tests {
         sealed
     }
 
-    fn open(mut opener: BodyDecryptor, sealed: &[u8], piece_bytes: usize) -> Result<Vec<u8>> {
-        let stored = opener.stored_range();
+    fn open(mut decryptor: BodyDecryptor, sealed: &[u8], piece_bytes: usize) -> Result<Vec<u8>> {
+        let stored = decryptor.stored_range();
         let pieces = sealed[stored.start as usize..stored.end as usize].chunks(piece_bytes);
-        Ok(pieces.map(|piece| opener.decrypt_piece(piece)).collect::<Result<Vec<_>>>()?.concat())
+        Ok(pieces.map(|piece| decryptor.decrypt_piece(piece)).collect::<Result<Vec<_>>>()?.concat())
     }
 
     /// Generates an offset, either near the end of a segment or anywhere.
@@ -321,10 +324,13 @@ mod tests {
 
     #[test]
     fn bodies_that_end_near_the_end_of_a_buffer_are_decrypted() {
-        for bytes in [0, 1, 2, SEGMENT + 1].map(|more| 2 * SEALED_TOGETHER * SEGMENT - 1 + more) {
+        for bytes in [0, 1, 2, SEGMENT + 1].map(|more| 2 * SEGMENTS_PER_BUFFER * SEGMENT - 1 + more) {
             let plain = body(bytes);
-            let opener = BodyDecryptor::new(&key(), blob(5), bytes as u64, 0..bytes as u64);
-            assert!(open(opener, &seal(key(), blob(5), &plain, SEGMENT), 1 << 20).expect("opens") == plain, "{bytes}");
+            let decryptor = BodyDecryptor::new(&key(), blob(5), bytes as u64, 0..bytes as u64);
+            assert!(
+                open(decryptor, &seal(key(), blob(5), &plain, SEGMENT), 1 << 20).expect("opens") == plain,
+                "{bytes}"
+            );
         }
     }
 

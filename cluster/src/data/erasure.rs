@@ -12,19 +12,19 @@ const POLYNOMIAL: u8 = 0x1D;
 const REGISTERS_BYTES: usize = 64;
 
 /// Returns the size of each shard of a chunk.
-pub fn shard_bytes(chunk_bytes: u32, data: u8) -> u32 {
-    chunk_bytes.div_ceil(u32::from(data.max(1)))
+pub fn shard_bytes(chunk_bytes: u32, data_shards: u8) -> u32 {
+    chunk_bytes.div_ceil(u32::from(data_shards.max(1)))
 }
 
 /// Divides a chunk into `data_shards` shards, and adds the parity. The last data shards end with zeros if necessary.
 /// Data is not copied.
-pub fn encode(payload: &[Bytes], data: u8, parity: usize) -> Vec<Vec<Bytes>> {
+pub fn encode(payload: &[Bytes], data_shards: u8, parity: usize) -> Vec<Vec<Bytes>> {
     let bytes: usize = payload.iter().map(Bytes::len).sum();
-    let size = shard_bytes(bytes as u32, data) as usize;
-    let mut shards = Vec::with_capacity(usize::from(data) + parity);
+    let size = shard_bytes(bytes as u32, data_shards) as usize;
+    let mut shards = Vec::with_capacity(usize::from(data_shards) + parity);
     let mut pieces = payload.iter().cloned();
     let mut rest = pieces.next().unwrap_or_default();
-    for _ in 0..data {
+    for _ in 0..data_shards {
         let mut shard = Vec::new();
         let mut missing = size;
         while missing > 0 {
@@ -124,10 +124,10 @@ fn sums_at<const BYTES: usize, const HAS_WEIGHTED: bool>(
 
 /// Reconstructs a range of the shard `wanted` from the same range of other shards, each given with its number. Returns
 /// `None` if there are too few.
-pub fn restore(shards: &[(u8, Bytes)], data: u8, wanted: u8) -> Option<Bytes> {
-    let shards = shards.get(..usize::from(data))?;
+pub fn restore(shards: &[(u8, Bytes)], data_shards: u8, wanted: u8) -> Option<Bytes> {
+    let shards = shards.get(..usize::from(data_shards))?;
     let numbers: Vec<u8> = shards.iter().map(|(number, _)| *number).collect();
-    let factors = factors(&numbers, data, wanted)?;
+    let factors = factors(&numbers, data_shards, wanted)?;
     let mut restored = Buffer::new(shards.first()?.1.len());
     if shards.iter().any(|(_, shard)| shard.len() != restored.len()) {
         return None;
@@ -160,11 +160,11 @@ fn horner<const BYTES: usize>(terms: &[Vec<&[u8]>], at: usize) -> [u8; BYTES] {
 }
 
 /// Returns the factor for each of these shards with which their sum is the shard `wanted`.
-fn factors(shards: &[u8], data: u8, wanted: u8) -> Option<Vec<u8>> {
+fn factors(shards: &[u8], data_shards: u8, wanted: u8) -> Option<Vec<u8>> {
     // Solve Σ xᵢ · row(shards[i]) = row(wanted), a system with one column for each shard and a last one for the result.
-    let size = usize::from(data);
-    let mut system: Vec<Vec<u8>> = (0..data)
-        .map(|column| shards.iter().chain([&wanted]).map(|shard| weight(*shard, column, data)).collect())
+    let size = usize::from(data_shards);
+    let mut system: Vec<Vec<u8>> = (0..data_shards)
+        .map(|column| shards.iter().chain([&wanted]).map(|shard| weight(*shard, column, data_shards)).collect())
         .collect();
     for at in 0..size {
         let pivot = (at..size).find(|row| system[*row][at] != 0)?;
@@ -174,17 +174,20 @@ fn factors(shards: &[u8], data: u8, wanted: u8) -> Option<Vec<u8>> {
         let pivot = system[at].clone();
         for row in (0..size).filter(|row| *row != at) {
             let factor = system[row][at];
-            system[row].iter_mut().zip(&pivot).for_each(|(value, of_pivot)| *value ^= multiply(*of_pivot, factor));
+            system[row]
+                .iter_mut()
+                .zip(&pivot)
+                .for_each(|(value, pivot_value)| *value ^= multiply(*pivot_value, factor));
         }
     }
     system.iter().map(|row| row.last().copied()).collect()
 }
 
 /// Returns the factor of a data shard in a shard.
-fn weight(shard: u8, column: u8, data: u8) -> u8 {
+fn weight(shard: u8, column: u8, data_shards: u8) -> u8 {
     match shard {
-        _ if shard < data => u8::from(shard == column),
-        _ if shard == data => 1,
+        _ if shard < data_shards => u8::from(shard == column),
+        _ if shard == data_shards => 1,
         _ => (0..column).fold(1, |power, _| multiply(power, 2)),
     }
 }
@@ -201,12 +204,12 @@ fn double(values: &mut [u8]) {
     }
 }
 
-fn multiply(mut one: u8, mut other: u8) -> u8 {
+fn multiply(mut a: u8, mut b: u8) -> u8 {
     let mut product = 0;
-    while other != 0 {
-        product ^= one * (other & 1);
-        one = (one << 1) ^ (POLYNOMIAL * (one >> 7));
-        other >>= 1;
+    while b != 0 {
+        product ^= a * (b & 1);
+        a = (a << 1) ^ (POLYNOMIAL * (a >> 7));
+        b >>= 1;
     }
     product
 }

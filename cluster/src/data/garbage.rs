@@ -79,12 +79,12 @@ pub struct SweepStatus {
 #[derive(Clone)]
 pub struct Sweeper {
     parts: Arc<SweeperParts>,
-    departed: Departed<GroupId>,
+    departed_groups: Departed<GroupId>,
     /// The volumes that have left this node, tracked by shard, because a node may keep one shard of a volume when
     /// another has left.
     departed_volumes: Departed<(VolumeId, Option<u8>)>,
     /// For each node that fails to report which blobs it reads, the time since when it has failed.
-    silent: Arc<Mutex<BTreeMap<NodeId, std::time::Instant>>>,
+    unresponsive_since: Arc<Mutex<BTreeMap<NodeId, std::time::Instant>>>,
     counts: Arc<Counts>,
 }
 
@@ -100,7 +100,7 @@ pub struct SweeperParts {
     pub metadata: MetadataStore,
     pub readers: Readers,
     pub spaces: DiskSpaces,
-    pub open: OpenBlobs,
+    pub open_blobs: OpenBlobs,
     pub received: ReceivedBlobs,
     pub freed: FreedQueue,
     pub options: SweepOptions,
@@ -119,21 +119,21 @@ struct Schedule {
     options: SweepOptions,
     due: Instant,
     /// When all groups and volumes that have left this node will have been gone for a grace period.
-    all_long_gone: Instant,
+    departures_expire_at: Instant,
 }
 
 impl Schedule {
     fn new(options: SweepOptions, now: Instant) -> Self {
         // The first pass does not wait a whole interval, because a node that is stopped every night would never make
         // one.
-        Self { options, due: now + options.grace + TICK, all_long_gone: now }
+        Self { options, due: now + options.grace + TICK, departures_expire_at: now }
     }
 
     /// Schedules a pass for when a group or volume that has just left will have been gone for a grace period. Its space
     /// is needed, especially on a disk that was getting full.
     fn on_departure(&mut self, now: Instant) {
-        self.all_long_gone = now + self.options.grace;
-        self.due = self.due.min(self.all_long_gone + TICK);
+        self.departures_expire_at = now + self.options.grace;
+        self.due = self.due.min(self.departures_expire_at + TICK);
     }
 
     /// Schedules a pass after one grace period. Blobs that were never referenced are old enough by then, and should not
@@ -142,20 +142,26 @@ impl Schedule {
         self.due = self.due.min(now + self.options.grace + TICK);
     }
 
-    fn on_pass_finished(&mut self, begun: Instant, now: Instant) {
+    fn on_pass_finished(&mut self, started_at: Instant, now: Instant) {
         self.due = now + self.options.interval;
-        if begun < self.all_long_gone {
+        if started_at < self.departures_expire_at {
             // The pass began too early to free the group or volume that left last.
-            self.due = self.due.min(self.all_long_gone + TICK);
+            self.due = self.due.min(self.departures_expire_at + TICK);
         }
     }
 }
 
 impl Sweeper {
     pub fn new(parts: SweeperParts) -> Self {
-        let departed = Departed::new(parts.clock.clone(), parts.options.grace);
+        let departed_groups = Departed::new(parts.clock.clone(), parts.options.grace);
         let departed_volumes = Departed::new(parts.clock.clone(), parts.options.grace);
-        Self { parts: Arc::new(parts), departed, departed_volumes, silent: Arc::default(), counts: Arc::default() }
+        Self {
+            parts: Arc::new(parts),
+            departed_groups,
+            departed_volumes,
+            unresponsive_since: Arc::default(),
+            counts: Arc::default(),
+        }
     }
 
     /// Runs until `stop`.
@@ -177,17 +183,17 @@ impl Sweeper {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(TICK) => {}
             }
-            self.parts.open.forget_expired();
+            self.parts.open_blobs.forget_expired();
             // Each received body keeps the extents of its chunks open.
-            self.parts.received.close_silent();
+            self.parts.received.close_idle();
             if self.detect_departures() {
                 schedule.on_departure(Instant::now());
             }
             if self.parts.spaces.get(self.parts.node).is_some_and(|space| !space.takes_objects) {
                 schedule.on_disk_full(Instant::now());
             }
-            let begun = Instant::now();
-            if begun < schedule.due {
+            let started_at = Instant::now();
+            if started_at < schedule.due {
                 continue;
             }
             // A pass that was ended by an error continues where it was.
@@ -195,7 +201,7 @@ impl Sweeper {
                 Ok(()) => {}
                 Err(error) => tracing::warn!(%error, "the sweep stopped early and continues after the next interval"),
             }
-            schedule.on_pass_finished(begun, Instant::now());
+            schedule.on_pass_finished(started_at, Instant::now());
         }
     }
 
@@ -216,11 +222,11 @@ impl Sweeper {
             let Some(last) = page.last().map(|(blob, _)| *blob) else { break };
             // Protection is checked before references, so a blob that is committed in between is still protected.
             let candidates: Vec<BlobId> =
-                page.into_iter().map(|(blob, _)| blob).filter(|blob| !self.parts.open.protects(*blob)).collect();
+                page.into_iter().map(|(blob, _)| blob).filter(|blob| !self.parts.open_blobs.protects(*blob)).collect();
             let map = self.parts.replicas.borrow().clone();
-            let (in_volumes, with_groups): (Vec<BlobId>, Vec<BlobId>) =
+            let (in_volumes, in_groups): (Vec<BlobId>, Vec<BlobId>) =
                 candidates.into_iter().partition(|blob| map.volume_of(*blob).is_some());
-            for (group, candidates) in self.parts.references.by_group(with_groups) {
+            for (group, candidates) in self.parts.references.by_group(in_groups) {
                 self.free_orphans(group, candidates).await?;
             }
             self.free_in_volumes(in_volumes).await?;
@@ -232,7 +238,7 @@ impl Sweeper {
             }
         }
         *cursor = None;
-        self.parts.received.close_silent();
+        self.parts.received.close_idle();
         self.counts.passes.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
@@ -242,19 +248,19 @@ impl Sweeper {
         let map = self.parts.replicas.borrow().clone();
         let node = self.parts.node;
         let volumes = self.detect_departed_volumes(&self.departed_volumes);
-        self.departed.update(map.groups(), &map.groups_on(node).into_iter().collect()) || volumes
+        self.departed_groups.update(map.groups(), &map.groups_on(node).into_iter().collect()) || volumes
     }
 
     fn detect_departed_volumes(&self, departed: &Departed<(VolumeId, Option<u8>)>) -> bool {
         let map = self.parts.replicas.borrow().clone();
         let node = self.parts.node;
         let mut all = Vec::new();
-        let mut here = BTreeSet::new();
+        let mut local = BTreeSet::new();
         for (volume, set) in map.volumes() {
             all.extend(set.all_shard_numbers().map(|shard| (volume, shard)));
-            here.extend(set.all_members().filter(|member| member.node == node).map(|member| (volume, member.shard)));
+            local.extend(set.all_members().filter(|member| member.node == node).map(|member| (volume, member.shard)));
         }
-        departed.update(all.into_iter(), &here)
+        departed.update(all.into_iter(), &local)
     }
 
     /// Returns those of these blobs that this node should not hold, according to the current state of the system group.
@@ -290,7 +296,7 @@ impl Sweeper {
             match self.parts.references.unreferenced(group, candidates).await {
                 Ok(mut orphans) => {
                     // A restore that is repeated may be writing the same ID again by now.
-                    orphans.retain(|blob| !self.parts.open.protects(*blob));
+                    orphans.retain(|blob| !self.parts.open_blobs.protects(*blob));
                     self.free_all(self.without_blobs_in_use(orphans).await).await?;
                 }
                 Err(error) => self.count_undecided(group, count, &error),
@@ -306,7 +312,7 @@ impl Sweeper {
 
     async fn free_orphans(&self, group: GroupId, candidates: Vec<BlobId>) -> Result<()> {
         let orphans = match self.parts.states.current(group).await {
-            Ok(GroupState::Here(view)) => {
+            Ok(GroupState::Local(view)) => {
                 let count = candidates.len() as u64;
                 match without_reference(view, group, candidates).await {
                     Ok(orphans) => self.without_blobs_in_use(orphans).await,
@@ -317,7 +323,7 @@ impl Sweeper {
                     Err(error) => return Err(error),
                 }
             }
-            Ok(GroupState::Elsewhere) if self.departed.is_long_gone(group) => candidates,
+            Ok(GroupState::Elsewhere) if self.departed_groups.is_long_gone(group) => candidates,
             // Other replicas may still fetch their last missing chunks from here.
             Ok(GroupState::Elsewhere) => return Ok(()),
             Err(error) => {

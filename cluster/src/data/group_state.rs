@@ -17,7 +17,7 @@ use crate::store_view::StoreView;
 
 pub enum GroupState {
     /// A view of the group on this node. It includes every change that any node had acknowledged before the request.
-    Here(Box<dyn MetadataView + Send>),
+    Local(Box<dyn MetadataView + Send>),
     /// According to the current state of the system group, this node is not a replica of the group and is not becoming
     /// one.
     Elsewhere,
@@ -67,12 +67,12 @@ impl<Id: Copy + Ord> Departed<Id> {
 
     /// Updates the list of what is on this node. Returns `true` if something has left since the last call, or was never
     /// here.
-    pub fn update(&self, all: impl Iterator<Item = Id>, here: &BTreeSet<Id>) -> bool {
+    pub fn update(&self, all: impl Iterator<Item = Id>, local: &BTreeSet<Id>) -> bool {
         let now = self.clock.now();
         let mut since = self.since.lock();
-        since.retain(|id, _| !here.contains(id));
+        since.retain(|id, _| !local.contains(id));
         let known = since.len();
-        all.filter(|id| !here.contains(id)).for_each(|id| {
+        all.filter(|id| !local.contains(id)).for_each(|id| {
             since.entry(id).or_insert(now);
         });
         since.len() > known

@@ -46,7 +46,7 @@ use crate::peer::{Handlers, Method, Peers};
 pub struct DataNodeOptions {
     pub node: NodeId,
     pub device: Option<Device>,
-    pub disk: Arc<Health>,
+    pub health: Arc<Health>,
     pub chunks: ChunkStore,
     pub metadata: MetadataStore,
     pub environment: Environment,
@@ -89,11 +89,11 @@ pub struct DataNode {
 impl DataNode {
     pub fn new(options: DataNodeOptions) -> Self {
         let DataNodeOptions { node, chunks, metadata, environment, peers, replicas, states, queues, .. } = options;
-        let DataNodeOptions { device, disk, data, sweep, repair_interval, repair_rate, join_placement, .. } = options;
+        let DataNodeOptions { device, health, data, sweep, repair_interval, repair_rate, join_placement, .. } = options;
         let clock = environment.clock.clone();
         let counters = Arc::new(Counters::default());
-        let open = OpenBlobs::new(clock.clone(), sweep.grace);
-        let received = ReceivedBlobs::new(clock.clone(), sweep.grace, open.clone());
+        let open_blobs = OpenBlobs::new(clock.clone(), sweep.grace);
+        let received = ReceivedBlobs::new(clock.clone(), sweep.grace, open_blobs.clone());
         let backfills = Backfills::new(peers.clone());
         let remote = RemoteChunks::new(peers.clone());
         let references = BlobReferences::new(node, peers.clone(), replicas.clone(), states.clone());
@@ -103,7 +103,7 @@ impl DataNode {
         let conditions = Conditions::new(ConditionsParts {
             node,
             device,
-            disk: disk.clone(),
+            health: health.clone(),
             chunks: chunks.clone(),
             metadata: metadata.clone(),
             repairs: queues.repairs.clone(),
@@ -111,8 +111,8 @@ impl DataNode {
             peers: peers.clone(),
             replicas: replicas.clone(),
         });
-        let spaces = DiskSpaces::new(node, disk, chunks.clone(), peers.clone(), replicas.clone());
-        let intakes = DiskWriteRates::new(node, peers.clone());
+        let spaces = DiskSpaces::new(node, health, chunks.clone(), peers.clone(), replicas.clone());
+        let write_rates = DiskWriteRates::new(node, peers.clone());
         let holdings = Holdings { node, peers: peers.clone(), chunks: chunks.clone(), replicas: replicas.clone() };
         let readers = Readers::new(node, clock.clone(), peers.clone());
 
@@ -134,7 +134,7 @@ impl DataNode {
             replicas: replicas.clone(),
             level: options.level,
             spaces: spaces.clone(),
-            intakes: intakes.clone(),
+            write_rates: write_rates.clone(),
             conditions: conditions.clone(),
             random: environment.random.clone(),
             repairs: queues.repairs.clone(),
@@ -143,7 +143,7 @@ impl DataNode {
         });
         let client = DataClient::new(
             environment,
-            open.clone(),
+            open_blobs.clone(),
             destination,
             reads.clone(),
             readers.clone(),
@@ -157,7 +157,7 @@ impl DataNode {
             metadata.clone(),
             received.clone(),
             repairs,
-            intakes,
+            write_rates,
             replicas.clone(),
             counters.clone(),
         );
@@ -166,7 +166,7 @@ impl DataNode {
             metadata: metadata.clone(),
             references: references.clone(),
             received: received.clone(),
-            fetch: ChunkFetcher::new(node, chunks.clone(), remote.clone(), replicas.clone(), repair_rate),
+            fetcher: ChunkFetcher::new(node, chunks.clone(), remote.clone(), replicas.clone(), repair_rate),
             queue: queues.repairs.clone(),
             counters: counters.clone(),
         });
@@ -185,7 +185,7 @@ impl DataNode {
             peers: peers.clone(),
             chunks: chunks.clone(),
             replicas: replicas.clone(),
-            open: open.clone(),
+            open_blobs: open_blobs.clone(),
             repairs: queues.repairs.clone(),
         };
         let recoder = Recoder {
@@ -223,7 +223,7 @@ impl DataNode {
             metadata,
             readers,
             spaces: spaces.clone(),
-            open,
+            open_blobs,
             received: received.clone(),
             freed: queues.freed.clone(),
             options: sweep,

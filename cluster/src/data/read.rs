@@ -222,11 +222,11 @@ impl BlobRead {
             0 | 1 => self.budget.try_pieces(1),
             _ => self.budget.try_more_pieces(1),
         };
-        let starts = permit.is_some() || self.started.is_empty();
-        if starts {
+        let can_start = permit.is_some() || self.started.is_empty();
+        if can_start {
             self.start_piece(permit);
         }
-        starts
+        can_start
     }
 
     /// Returns the chunk that `next` is in, and its size.
@@ -237,49 +237,50 @@ impl BlobRead {
     }
 
     fn start_piece(&mut self, permit: Option<OwnedSemaphorePermit>) {
-        let (chunk, whole) = self.next_chunk();
+        let (chunk, chunk_size) = self.next_chunk();
         let offset = self.next % self.chunk_bytes;
-        let shard_bytes = self.set.as_ref().map_or(whole, |set| set.part_bytes(whole));
+        let shard_bytes = self.set.as_ref().map_or(chunk_size, |set| set.part_bytes(chunk_size));
         let piece_bytes = if permit.is_some() { large_piece_bytes(shard_bytes) } else { SMALL_PIECE_BYTES };
         // Pieces end at multiples of their size in a shard, so that only the first one may begin inside a block, and none
         // is joined from two shards.
         let in_shard = offset as u32 % shard_bytes;
         let to_boundary = u64::from((piece_bytes - in_shard % piece_bytes).min(shard_bytes - in_shard));
-        let bytes = to_boundary.min(u64::from(whole) - offset).min(self.end - self.next);
+        let bytes = to_boundary.min(u64::from(chunk_size) - offset).min(self.end - self.next);
         self.next += bytes;
         let range = offset as u32..(offset + bytes) as u32;
         let replicas = self.replicas.clone();
         let (sender, read) = oneshot::channel();
-        self.is_cached = poll_or_spawn(async move { drop(sender.send(replicas.chunk(chunk, whole, range).await)) });
+        self.is_cached =
+            poll_or_spawn(async move { drop(sender.send(replicas.chunk(chunk, chunk_size, range).await)) });
         self.started.push_back(PendingPiece { bytes, read, permit });
     }
 
     /// Returns where to read if a whole chunk comes next, and parity may take the place of a data shard. A *row*, the same
     /// range of each shard, is then read once, and not again to restore that shard.
     fn row_sources(&self) -> Option<RowSources> {
-        let (chunk, whole) = self.next_chunk();
-        let is_whole = self.next.is_multiple_of(self.chunk_bytes) && self.end - self.next >= whole.into();
+        let (chunk, chunk_size) = self.next_chunk();
+        let is_whole = self.next.is_multiple_of(self.chunk_bytes) && self.end - self.next >= chunk_size.into();
         (self.data_shards() > 1 && is_whole).then(|| self.replicas.row_sources(chunk)).flatten()
     }
 
     /// Starts reading the next chunk by rows. Returns `false` if there is no memory for them.
     fn start_rows(&mut self, sources: &RowSources) -> bool {
-        let (chunk, whole) = self.next_chunk();
-        let shard_bytes = sources.set.part_bytes(whole);
+        let (chunk, chunk_size) = self.next_chunk();
+        let shard_bytes = sources.set.part_bytes(chunk_size);
         let data_shards = sources.set.data_shards;
         let piece_bytes = large_piece_bytes(shard_bytes);
-        let starts = (0..shard_bytes).step_by(piece_bytes as usize);
-        let needed = starts.len() * usize::from(data_shards);
+        let can_start = (0..shard_bytes).step_by(piece_bytes as usize);
+        let needed = can_start.len() * usize::from(data_shards);
         let is_urgent = sources.lacks_data && self.started.is_empty();
         let permits = if is_urgent { self.budget.try_pieces(needed) } else { self.budget.try_more_pieces(needed) };
         let Some(mut permits) = permits else { return false };
         let mut pieces = Vec::new();
-        for start in starts {
+        for start in can_start {
             let range = start..shard_bytes.min(start + piece_bytes);
             let mut senders = Vec::new();
             for offset in (0..u32::from(data_shards)).map(|shard| shard * shard_bytes + start) {
                 // The last shards end with zeros.
-                let bytes = (range.end - start).min(whole.saturating_sub(offset));
+                let bytes = (range.end - start).min(chunk_size.saturating_sub(offset));
                 let (sender, read) = oneshot::channel();
                 senders.push((sender, bytes as usize));
                 pieces.push((offset, PendingPiece { bytes: bytes.into(), read, permit: permits.split(1) }));
@@ -291,7 +292,7 @@ impl BlobRead {
         }
         pieces.sort_by_key(|(offset, _)| *offset);
         self.started.extend(pieces.into_iter().map(|(_, piece)| piece).filter(|piece| piece.bytes > 0));
-        self.next += u64::from(whole);
+        self.next += u64::from(chunk_size);
         true
     }
 }

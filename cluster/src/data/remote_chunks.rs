@@ -33,12 +33,12 @@ const PERMIT_BYTES: usize = 64 * 1024;
 #[derive(Clone)]
 pub struct RemoteChunks {
     peers: Peers,
-    room: Arc<Mutex<BTreeMap<NodeId, Arc<Semaphore>>>>,
+    append_permits: Arc<Mutex<BTreeMap<NodeId, Arc<Semaphore>>>>,
 }
 
 impl RemoteChunks {
     pub fn new(peers: Peers) -> Self {
-        Self { peers, room: Arc::default() }
+        Self { peers, append_permits: Arc::default() }
     }
 
     pub fn is_up(&self, node: NodeId) -> bool {
@@ -78,9 +78,9 @@ impl RemoteChunks {
     ) -> Result<()> {
         let bytes: usize = payload.iter().map(Bytes::len).sum();
         let permits = bytes.div_ceil(PERMIT_BYTES).min(APPENDING_BYTES_MAX / PERMIT_BYTES) as u32;
-        let room = self.append_permits_for(node);
+        let semaphore = self.append_permits_for(node);
         let closed = |error| Error::caused_by(ErrorKind::Internal, "append chunk", error);
-        let _permit = room.acquire_many(permits).await.map_err(closed)?;
+        let _permit = semaphore.acquire_many(permits).await.map_err(closed)?;
         let request = message::append_request(chunk, self.checksum_for(node, checksum), payload);
         self.peers.call(node, Method::CHUNK_APPEND, request, APPEND_LIMIT).await.map(drop)
     }
@@ -127,8 +127,8 @@ impl RemoteChunks {
     }
 
     fn append_permits_for(&self, node: NodeId) -> Arc<Semaphore> {
-        let mut room = self.room.lock();
+        let mut semaphores = self.append_permits.lock();
         let fresh = || Arc::new(Semaphore::new(APPENDING_BYTES_MAX / PERMIT_BYTES));
-        room.entry(node).or_insert_with(fresh).clone()
+        semaphores.entry(node).or_insert_with(fresh).clone()
     }
 }

@@ -82,7 +82,7 @@ const DAMAGED_INTERVAL: Duration = Duration::from_secs(30);
 pub struct Repairer {
     parts: Arc<RepairerParts>,
     /// When `fetch_chunks` last stored a chunk.
-    brought: Arc<Mutex<Option<Instant>>>,
+    last_fetched_at: Arc<Mutex<Option<Instant>>>,
 }
 
 pub struct RepairerParts {
@@ -90,7 +90,7 @@ pub struct RepairerParts {
     pub metadata: MetadataStore,
     pub references: BlobReferences,
     pub received: ReceivedBlobs,
-    pub fetch: ChunkFetcher,
+    pub fetcher: ChunkFetcher,
     pub queue: RepairQueue,
     pub counters: Arc<Counters>,
 }
@@ -104,7 +104,7 @@ struct NeededRepair {
 
 impl Repairer {
     pub fn new(parts: RepairerParts) -> Self {
-        Self { parts: Arc::new(parts), brought: Arc::default() }
+        Self { parts: Arc::new(parts), last_fetched_at: Arc::default() }
     }
 
     /// Runs until `stop`; a chunk in progress is finished first.
@@ -132,7 +132,7 @@ impl Repairer {
     pub(super) fn add_damaged(&self) {
         let parts = &self.parts;
         for damaged in parts.chunks.damaged() {
-            if parts.fetch.has_others(damaged.chunk.blob()) {
+            if parts.fetcher.has_other_replicas(damaged.chunk.blob()) {
                 parts.queue.add_damaged(damaged.chunk);
             }
         }
@@ -141,23 +141,23 @@ impl Repairer {
     /// Fetches these chunks of a blob, and makes them durable.
     pub async fn fetch_chunks(&self, blob: BlobId, chunks: &[StoredChunk]) -> Result<()> {
         for (number, bytes) in chunks {
-            let payload = self.parts.fetch.chunk(blob.chunk(*number), Some(*bytes)).await?;
+            let payload = self.parts.fetcher.chunk(blob.chunk(*number), Some(*bytes)).await?;
             let appended = self.parts.chunks.append(blob.chunk(*number), vec![payload]).await?;
             self.parts.chunks.sync(&[appended]).await?;
             self.parts.counters.count_repaired(1, u64::from(*bytes));
-            *self.brought.lock() = Some(Instant::now());
+            *self.last_fetched_at.lock() = Some(Instant::now());
         }
         Ok(())
     }
 
     pub fn has_fetched_within(&self, time: Duration) -> bool {
-        self.brought.lock().is_some_and(|brought| brought.elapsed() < time)
+        self.last_fetched_at.lock().is_some_and(|fetched_at| fetched_at.elapsed() < time)
     }
 
     /// Durably stores a chunk that this node has computed, within the rate limit of repairs.
     pub async fn store_computed(&self, chunk: ChunkId, payload: Vec<Bytes>) -> Result<()> {
         let bytes = payload_bytes(&payload) as u64;
-        self.parts.fetch.rate.throttle(bytes).await;
+        self.parts.fetcher.rate.throttle(bytes).await;
         let appended = self.parts.chunks.append(chunk, payload).await?;
         self.parts.chunks.sync(&[appended]).await?;
         self.parts.counters.count_repaired(1, bytes);
@@ -168,9 +168,9 @@ impl Repairer {
     /// that were missing.
     pub async fn repair_blob(&self, layout: &BlobLayout, stop: &CancellationToken) -> Result<u64> {
         let stored = self.parts.chunks.chunks_of(vec![layout.blob]).await?.into_iter().flatten().collect::<Vec<_>>();
-        let lacking = missing_chunks(layout, &stored);
-        let bytes = lacking.iter().filter_map(|(_, bytes)| *bytes).map(u64::from).sum();
-        self.parts.fetch_missing_chunks(&Repair::Blob(*layout), lacking, stop).await?;
+        let missing = missing_chunks(layout, &stored);
+        let bytes = missing.iter().filter_map(|(_, bytes)| *bytes).map(u64::from).sum();
+        self.parts.fetch_missing_chunks(&Repair::Blob(*layout), missing, stop).await?;
         Ok(bytes)
     }
 
@@ -221,7 +221,7 @@ impl RepairerParts {
             }
         }
         let (in_volumes, mut needed): (Vec<NeededRepair>, Vec<NeededRepair>) =
-            needed.into_iter().partition(|needed| self.fetch.is_in_volume(needed.job.repair.blob()));
+            needed.into_iter().partition(|needed| self.fetcher.is_in_volume(needed.job.repair.blob()));
         let blobs: Vec<BlobId> = needed.iter().map(|needed| needed.job.repair.blob()).collect();
         match referenced(&self.metadata, blobs).await {
             Ok(referenced) => {
@@ -244,11 +244,11 @@ impl RepairerParts {
     /// flight.
     async fn referenced_in_volumes(&self, needed: Vec<NeededRepair>) -> Vec<NeededRepair> {
         let blobs = needed.iter().map(|needed| needed.job.repair.blob());
-        let mut without = BTreeSet::new();
+        let mut unreferenced_blobs = BTreeSet::new();
         let mut unknown = BTreeSet::new();
         for (group, blobs) in self.references.by_group(blobs) {
             match self.references.unreferenced(group, blobs.clone()).await {
-                Ok(unreferenced) => without.extend(unreferenced),
+                Ok(unreferenced) => unreferenced_blobs.extend(unreferenced),
                 Err(error) => {
                     tracing::debug!(group = group.0, %error, "cannot repair blobs before their references are known");
                     unknown.extend(blobs);
@@ -259,7 +259,7 @@ impl RepairerParts {
         for needed in needed {
             match needed.job.repair.blob() {
                 // The job for a body that is never committed ends here, after its last retry.
-                blob if without.contains(&blob) => self.queue.requeue_unreferenced(needed.job),
+                blob if unreferenced_blobs.contains(&blob) => self.queue.requeue_unreferenced(needed.job),
                 blob if unknown.contains(&blob) => _ = self.queue.requeue(needed.job),
                 _ => referenced.push(needed),
             }
@@ -294,7 +294,7 @@ impl RepairerParts {
         stop: &CancellationToken,
     ) -> Result<()> {
         let blob = repair.blob();
-        if !self.fetch.belongs_here(blob)? {
+        if !self.fetcher.is_placed_locally(blob)? {
             return Ok(());
         }
         let mut missing = chunks;
@@ -307,7 +307,7 @@ impl RepairerParts {
             if stop.is_cancelled() {
                 break;
             }
-            let payload = self.fetch.chunk(blob.chunk(number), length).await?;
+            let payload = self.fetcher.chunk(blob.chunk(number), length).await?;
             bytes += payload.len() as u64;
             let appended = self.chunks.append(blob.chunk(number), vec![payload]).await?;
             // Each chunk is synced by itself: writes of clients wait for a sync, and one of a whole blob would take
@@ -344,7 +344,7 @@ impl RepairerParts {
     fn try_again(&self, job: Job) {
         let blob = job.repair.blob();
         if !self.queue.requeue(job) {
-            self.counters.count_given_up();
+            self.counters.count_abandoned_repair();
             tracing::warn!(?blob, "gave up the repair of a blob until the next pass over the records");
         }
     }
@@ -391,12 +391,12 @@ impl ChunkFetcher {
     }
 
     /// Returns whether this node should have the blob at all.
-    pub fn belongs_here(&self, blob: BlobId) -> Result<bool> {
+    pub fn is_placed_locally(&self, blob: BlobId) -> Result<bool> {
         Ok(self.replicas.borrow().set_for_blob(blob)?.serves(self.node, blob))
     }
 
     /// Returns whether another node may have the blob, too.
-    pub fn has_others(&self, blob: BlobId) -> bool {
+    pub fn has_other_replicas(&self, blob: BlobId) -> bool {
         self.replicas.borrow().set_for_blob(blob).is_ok_and(|set| !set.is_sole_member(self.node))
     }
 
@@ -410,7 +410,7 @@ impl ChunkFetcher {
         if chunk.blob().shard_number().is_some() {
             return self.shard(chunk, bytes).await;
         }
-        let mut last = Error::new(ErrorKind::NotFound, "there is no other node");
+        let mut last_error = Error::new(ErrorKind::NotFound, "there is no other node");
         let mut all_answered = true;
         for node in self.sources(chunk)? {
             match self.remote.read(node, &ChunkPiece::whole(chunk)).await {
@@ -420,16 +420,16 @@ impl ChunkFetcher {
                 }
                 Ok(payload) => {
                     let context = format!("node {} has {} bytes, not {bytes:?}", node.0, payload.len());
-                    last = Error::new(ErrorKind::Corrupt, context);
+                    last_error = Error::new(ErrorKind::Corrupt, context);
                 }
                 Err(error) => {
                     all_answered &= matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt);
-                    last = error;
+                    last_error = error;
                 }
             }
         }
         let kind = if all_answered { ErrorKind::Corrupt } else { ErrorKind::Unavailable };
-        Err(Error::caused_by(kind, format!("cannot fetch chunk {chunk:?}"), last))
+        Err(Error::caused_by(kind, format!("cannot fetch chunk {chunk:?}"), last_error))
     }
 
     /// Returns a shard from the node that had it before, or restores it from those of the others.
@@ -446,9 +446,9 @@ impl ChunkFetcher {
             let remote = self.remote.clone();
             Box::pin(async move { remote.read(node, &ChunkPiece::whole(chunk)).await })
         };
-        let before =
+        let previous_holder =
             set.holders.get(usize::from(number)).filter(|node| **node != self.node && self.remote.is_up(**node));
-        let copied = match before {
+        let copied = match previous_holder {
             Some(node) => read(*node, number).await.ok(),
             None => None,
         };

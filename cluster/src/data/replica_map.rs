@@ -86,17 +86,17 @@ impl ReplicaSet {
     /// Returns the members that are being added.
     pub fn newcomers(&self) -> impl Iterator<Item = Member> {
         let new = newcomers(&self.holders, &self.target, self.data_shards > 0);
-        new.map(|(place, node)| self.member(place, node))
+        new.map(|(position, node)| self.member(position, node))
     }
 
     /// Returns the members of the current code.
     pub fn members(&self) -> impl Iterator<Item = Member> {
         let holders = self.holders.iter().copied().enumerate();
-        holders.map(|(place, node)| self.member(place, node)).chain(self.newcomers())
+        holders.map(|(position, node)| self.member(position, node)).chain(self.newcomers())
     }
 
-    fn member(&self, place: usize, node: NodeId) -> Member {
-        Member { node, shard: (self.data_shards > 0).then(|| self.shard_number(place as u8)) }
+    fn member(&self, position: usize, node: NodeId) -> Member {
+        Member { node, shard: (self.data_shards > 0).then(|| self.shard_number(position as u8)) }
     }
 
     /// Returns all members that store something: those of the current code, and of the next one.
@@ -113,14 +113,14 @@ impl ReplicaSet {
     }
 
     /// Returns the number under which the shard at this position of the code is stored.
-    pub fn shard_number(&self, place: u8) -> u8 {
-        self.recoding.first_shard as u8 + place
+    pub fn shard_number(&self, position: u8) -> u8 {
+        self.recoding.first_shard as u8 + position
     }
 
     /// Returns the position of a stored shard in the current code, or `None` if it is not a shard of that code.
     pub fn shard_position(&self, part: BlobId) -> Option<u8> {
-        let place = part.shard_number()?.checked_sub(self.recoding.first_shard as u8)?;
-        (self.data_shards > 0 && usize::from(place) < self.holders.len()).then_some(place)
+        let position = part.shard_number()?.checked_sub(self.recoding.first_shard as u8)?;
+        (self.data_shards > 0 && usize::from(position) < self.holders.len()).then_some(position)
     }
 
     /// Returns whether `part` is a copy or shard of the current code.
@@ -203,9 +203,9 @@ pub struct ReplicaMap {
     groups: BTreeMap<GroupId, Arc<ReplicaSet>>,
     volumes: BTreeMap<VolumeId, Arc<ReplicaSet>>,
     /// The volumes that accept new blobs, keyed by their numbers of data and parity shards. There may be none.
-    new: BTreeMap<(u8, usize), Vec<VolumeId>>,
+    writable_volumes: BTreeMap<(u8, usize), Vec<VolumeId>>,
     /// The volumes with blobs from before volumes existed, sorted by their owners.
-    old: Vec<PreVolumeBlobs>,
+    pre_volume_blobs: Vec<PreVolumeBlobs>,
     /// Every node of the cluster, whether or not it has replicas.
     nodes: Vec<NodeId>,
     /// The disks that the operator has set aside for groups, unless they have filled up.
@@ -232,9 +232,19 @@ impl ReplicaMap {
             ReplicaSetId::Volume(_) => None,
         };
         let groups = groups.into_iter().filter_map(by_group).collect();
-        let (volumes, new, old) = Default::default();
+        let (volumes, writable_volumes, pre_volume_blobs) = Default::default();
         let (metadata_disks, kinds) = Default::default();
-        Self { partitions, groups, volumes, new, old, nodes, metadata_disks, kinds, failures_to_tolerate: 1 }
+        Self {
+            partitions,
+            groups,
+            volumes,
+            writable_volumes,
+            pre_volume_blobs,
+            nodes,
+            metadata_disks,
+            kinds,
+            failures_to_tolerate: 1,
+        }
     }
 
     pub fn with_disk_kinds(self, kinds: impl Iterator<Item = (NodeId, DiskKind)>) -> Self {
@@ -247,10 +257,10 @@ impl ReplicaMap {
 
     /// Returns how many hard disks a read of a whole blob needs. Hard disks are recorded only once there is an SSD, so
     /// until then disks without a record are assumed to be of this node's kind.
-    pub fn seeks_to_read(&self, set: &ReplicaSet, rotates_here: bool) -> usize {
-        let others_rotate = rotates_here && !self.kinds.values().any(|kind| *kind == DiskKind::Ssd);
-        let rotates = |node: NodeId| self.kinds.get(&node).map_or(others_rotate, |kind| *kind == DiskKind::Hdd);
-        set.holders.iter().take(usize::from(set.data_shards.max(1))).filter(|node| rotates(**node)).count()
+    pub fn seeks_to_read(&self, set: &ReplicaSet, is_local_rotational: bool) -> usize {
+        let others_rotate = is_local_rotational && !self.kinds.values().any(|kind| *kind == DiskKind::Ssd);
+        let is_rotational = |node: NodeId| self.kinds.get(&node).map_or(others_rotate, |kind| *kind == DiskKind::Hdd);
+        set.holders.iter().take(usize::from(set.data_shards.max(1))).filter(|node| is_rotational(**node)).count()
     }
 
     pub fn with_metadata_disks(self, metadata_disks: Vec<NodeId>) -> Self {
@@ -276,37 +286,42 @@ impl ReplicaMap {
             let shards = (set.data_shards, set.parity_shards());
             self.volumes.insert(record.volume, set);
             match record.holds {
-                Holds::New => self.new.entry(shards).or_default().push(record.volume),
+                Holds::New => self.writable_volumes.entry(shards).or_default().push(record.volume),
                 // The parts of the same owners were created together, in this order.
                 Holds::Old { owners, part: 0, .. } => {
-                    self.old.push(PreVolumeBlobs { owners, volumes: vec![record.volume] })
+                    self.pre_volume_blobs.push(PreVolumeBlobs { owners, volumes: vec![record.volume] })
                 }
                 Holds::Old { .. } => {
-                    if let Some(first) = self.old.last_mut() {
+                    if let Some(first) = self.pre_volume_blobs.last_mut() {
                         first.volumes.push(record.volume);
                     }
                 }
             }
         }
-        self.old.sort_unstable_by_key(|old| old.owners.first);
+        self.pre_volume_blobs.sort_unstable_by_key(|old| old.owners.first);
         self
     }
 
     /// Removes all volumes. Unlike in a new cluster, uploads do not wait for volumes with copies afterwards.
     #[cfg(test)]
     pub fn without_volumes(self) -> Self {
-        Self { volumes: BTreeMap::new(), new: BTreeMap::from([((0, 0), Vec::new())]), old: Vec::new(), ..self }
+        Self {
+            volumes: BTreeMap::new(),
+            writable_volumes: BTreeMap::from([((0, 0), Vec::new())]),
+            pre_volume_blobs: Vec::new(),
+            ..self
+        }
     }
 
     /// Returns `false` until the cluster has created its first volumes with copies. Those with shards may come earlier,
     /// but do not take blobs of every size.
     pub fn has_first_volumes(&self) -> bool {
-        self.new.contains_key(&(0, 0))
+        self.writable_volumes.contains_key(&(0, 0))
     }
 
     /// Restricts new blobs to the volumes for which `accepts_new_blobs` is true.
-    pub fn with_new_blobs_in(mut self, takes: impl Fn(VolumeId) -> bool) -> Self {
-        self.new.values_mut().for_each(|volumes| volumes.retain(|volume| takes(*volume)));
+    pub fn with_new_blobs_in(mut self, accepts_new_blobs: impl Fn(VolumeId) -> bool) -> Self {
+        self.writable_volumes.values_mut().for_each(|volumes| volumes.retain(|volume| accepts_new_blobs(*volume)));
         self
     }
 
@@ -317,20 +332,20 @@ impl ReplicaMap {
     /// Returns the volume of a blob, or `None` if its bytes are with the group of its owner.
     pub fn volume_of(&self, blob: BlobId) -> Option<VolumeId> {
         blob.volume().or_else(|| {
-            let old = self.old_bytes_of(blob.owner())?;
+            let old = self.pre_volume_blobs_of(blob.owner())?;
             old.volumes.get(usize::from(old_part(blob.spread_hash(), old.volumes.len() as u16))).copied()
         })
     }
 
-    fn old_bytes_of(&self, owner: OwnerKey) -> Option<&PreVolumeBlobs> {
-        let after = self.old.partition_point(|old| old.owners.first <= owner);
-        self.old.get(after.checked_sub(1)?).filter(|old| old.owners.contains(owner))
+    fn pre_volume_blobs_of(&self, owner: OwnerKey) -> Option<&PreVolumeBlobs> {
+        let after = self.pre_volume_blobs.partition_point(|old| old.owners.first <= owner);
+        self.pre_volume_blobs.get(after.checked_sub(1)?).filter(|old| old.owners.contains(owner))
     }
 
     /// Returns whether all bytes of the group's owners are in volumes, except small ones in its records.
     pub fn is_in_volumes(&self, group: GroupId) -> bool {
         let range = self.partitions.range_of(group);
-        range.is_some_and(|range| self.old_bytes_of(range.first).is_some())
+        range.is_some_and(|range| self.pre_volume_blobs_of(range.first).is_some())
     }
 
     /// Returns the nodes that have the chunks of a blob.
@@ -382,7 +397,7 @@ impl ReplicaMap {
 
     /// Returns the volumes that take new blobs, by their numbers of data and parity shards. Both are 0 for copies.
     pub fn new_volumes(&self) -> &BTreeMap<(u8, usize), Vec<VolumeId>> {
-        &self.new
+        &self.writable_volumes
     }
 
     pub fn nodes(&self) -> &[NodeId] {
@@ -422,7 +437,7 @@ mod tests {
         let seeks = |kinds: &[(u64, DiskKind)]| {
             let kinds = kinds.iter().map(|(node, kind)| (NodeId(*node), *kind));
             let map = ReplicaMap::new(PartitionMap::even(1), [], Vec::new()).with_disk_kinds(kinds);
-            [false, true].map(|rotates_here| map.seeks_to_read(&set, rotates_here))
+            [false, true].map(|is_local_rotational| map.seeks_to_read(&set, is_local_rotational))
         };
         assert_eq!([seeks(&[]), seeks(&[(4, Metadata)]), seeks(&[(4, Ssd)])], [[0, 2], [0, 2], [0, 0]]);
         assert_eq!(seeks(&[(1, Hdd), (2, Ssd), (3, Hdd)]), [1, 1], "parity is not read");

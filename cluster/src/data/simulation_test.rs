@@ -191,7 +191,7 @@ impl World {
             holders += u32::from(is_whole(self.nodes.node(node), &layout_of(&content)).await);
         }
         assert!(holders >= 2, "acknowledged with {holders} durable copies");
-        self.pending.push((content, body, self.nodes.passed()));
+        self.pending.push((content, body, self.nodes.elapsed()));
     }
 
     fn commit_pending(&mut self) {
@@ -229,7 +229,7 @@ impl World {
         let mut request = [0; 16];
         request[8..].copy_from_slice(&self.commands.to_be_bytes());
         let change = Change::Owner { owner: OWNER, change };
-        let time_ms = 1_000_000 + self.nodes.passed().as_millis() as u64;
+        let time_ms = 1_000_000 + self.nodes.elapsed().as_millis() as u64;
         self.nodes.log.append(&Command::new(RequestId(request), time_ms, change));
     }
 
@@ -249,7 +249,7 @@ impl World {
                 self.nodes.network.isolate(NodeId(node), others);
                 self.nodes.node(node).replica.cut_off.store(true, Ordering::Relaxed);
             }
-            Trouble::Lies => self.nodes.network.serve(NodeId(node), lying(self.nodes.node(node))),
+            Trouble::Lies => self.nodes.network.serve(NodeId(node), corrupting_handlers(self.nodes.node(node))),
         }
         self.trouble = Some((node, trouble));
         if trouble == Trouble::Lies {
@@ -368,7 +368,7 @@ impl World {
     /// pending blobs are dropped.
     fn pass_time(&mut self, time: Duration) {
         self.nodes.pass_time(time);
-        let now = self.nodes.passed();
+        let now = self.nodes.elapsed();
         self.pending.retain(|(_, _, at)| now - *at < GRACE / 2);
     }
 
@@ -457,7 +457,7 @@ async fn sweep(node: &TestNode) {
 }
 
 /// Serves like the node, but changes one byte of every chunk that it returns.
-fn lying(node: &TestNode) -> Handlers {
+fn corrupting_handlers(node: &TestNode) -> Handlers {
     let honest = node.data.handlers(Handlers::new());
     let pass = |method: Method, changed: bool| {
         let honest = honest.clone();

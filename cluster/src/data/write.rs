@@ -61,7 +61,7 @@ pub struct BlobWriter {
     blob: OpenBlob,
     options: DataOptions,
     /// Encrypts the body. With `None`, it is stored unencrypted.
-    sealer: Option<BodyEncryptor>,
+    encryptor: Option<BodyEncryptor>,
     /// The chunk that is being filled.
     pending: Vec<Bytes>,
     pending_bytes: usize,
@@ -69,19 +69,19 @@ pub struct BlobWriter {
     bytes: u64,
     next_chunk: u32,
     /// Where the chunks are written. `None` while the body may still be stored inline.
-    way: Option<WriteTarget>,
+    target: Option<WriteTarget>,
     /// What is left to copy after a move to another volume.
     backlog: Option<Box<Backlog>>,
     /// The plain size, if the stored bytes of a backup are written.
     restored_bytes: Option<u64>,
     /// The queue that frees the blob if the writer is dropped with chunks that no commit can reference. A restore has
     /// none, because its next attempt writes the same ID.
-    abandoned: Option<FreedQueue>,
+    free_on_drop: Option<FreedQueue>,
 }
 
 impl Drop for BlobWriter {
     fn drop(&mut self) {
-        if let Some(queue) = self.abandoned.take()
+        if let Some(queue) = self.free_on_drop.take()
             && self.next_chunk > 0
         {
             queue.abandon(self.blob.id());
@@ -105,15 +105,15 @@ impl BlobWriter {
             destination,
             blob,
             options,
-            sealer: key.map(BodyEncryptor::new),
+            encryptor: key.map(BodyEncryptor::new),
             pending: Vec::new(),
             pending_bytes: 0,
             bytes: 0,
             next_chunk: 0,
-            way: None,
+            target: None,
             backlog: None,
             restored_bytes: None,
-            abandoned: None,
+            free_on_drop: None,
         }
     }
 
@@ -123,7 +123,7 @@ impl BlobWriter {
     }
 
     pub(super) fn freed_if_dropped(mut self, queue: FreedQueue) -> Self {
-        self.abandoned = Some(queue);
+        self.free_on_drop = Some(queue);
         self
     }
 
@@ -141,7 +141,7 @@ impl BlobWriter {
         }
         let chunk_bytes = self.options.chunk_bytes as usize;
         self.bytes += bytes.len() as u64;
-        if !self.may_stay_inline() && self.way.is_none() {
+        if !self.may_stay_inline() && self.target.is_none() {
             if !self.destination.has_first_volumes() {
                 // The future is boxed, because it is rare, and would enlarge that of every upload.
                 Box::pin(self.destination.wait_for_first_volumes()).await?;
@@ -154,8 +154,8 @@ impl BlobWriter {
                 self.begin(0)?;
             }
         }
-        let Some(sealer) = &mut self.sealer else { return self.store(bytes).await };
-        sealer.add(bytes);
+        let Some(encryptor) = &mut self.encryptor else { return self.store(bytes).await };
+        encryptor.add(bytes);
         // The key depends on the ID of the blob, and that on the size of the first chunk.
         if self.bytes >= chunk_bytes as u64 {
             self.begin(chunk_bytes)?;
@@ -172,8 +172,8 @@ impl BlobWriter {
     }
 
     fn next_segment(&mut self, has_ended: bool) -> Result<Option<Bytes>> {
-        let Some(sealer) = &mut self.sealer else { return Ok(None) };
-        sealer.next(if self.way.is_some() { self.blob.id().without_volume() } else { self.blob.id() }, has_ended)
+        let Some(encryptor) = &mut self.encryptor else { return Ok(None) };
+        encryptor.next(if self.target.is_some() { self.blob.id().without_volume() } else { self.blob.id() }, has_ended)
     }
 
     async fn store(&mut self, mut rest: Bytes) -> Result<()> {
@@ -216,23 +216,23 @@ impl BlobWriter {
             if self.backlog.is_some() {
                 self.copy_backlog(Duration::MAX).await?;
             }
-            let Some(WriteTarget::Replicated(way)) = &mut self.way else { break };
-            let waited = way.sync(BlobLayout::for_body(self.blob.id(), self.bytes, chunk_bytes)).await?;
-            let ReplicaWaitOutcome::Move(other) = waited else { break };
+            let Some(WriteTarget::Replicated(target)) = &mut self.target else { break };
+            let outcome = target.sync(BlobLayout::for_body(self.blob.id(), self.bytes, chunk_bytes)).await?;
+            let ReplicaWaitOutcome::Move(other) = outcome else { break };
             self.relocate(other).await?;
         }
         let blob = self.blob.id();
         let layout = BlobLayout::for_body(blob, self.bytes, chunk_bytes);
-        match self.way.take() {
-            Some(WriteTarget::Local(way)) => way.finish().await?,
-            Some(WriteTarget::Replicated(way)) => way.finish(layout),
+        match self.target.take() {
+            Some(WriteTarget::Local(target)) => target.finish().await?,
+            Some(WriteTarget::Replicated(target)) => target.finish(layout),
             None => return Err(Error::new(ErrorKind::Internal, "the body has no destination")),
         }
         // Other replicas have checked this themselves, after their sync.
         if let Ok(set) = self.destination.replicas.borrow().set_for_blob(blob) {
             set.check_unsealed()?;
         }
-        self.abandoned = None;
+        self.free_on_drop = None;
         Ok(NewContent::in_volume(blob, self.bytes, chunk_bytes))
     }
 
@@ -250,10 +250,10 @@ impl BlobWriter {
 
     /// Chooses the replicas and starts writing to them, unless that has happened already. The ID of the blob then
     /// contains its volume.
-    fn begin(&mut self, first: usize) -> Result<&mut WriteTarget> {
-        if self.way.is_none() {
-            let shards_max = self.options.data_shards_max(first);
-            let set = if self.options.is_seek_bound(first) {
+    fn begin(&mut self, first_chunk_bytes: usize) -> Result<&mut WriteTarget> {
+        if self.target.is_none() {
+            let shards_max = self.options.data_shards_max(first_chunk_bytes);
+            let set = if self.options.is_seek_bound(first_chunk_bytes) {
                 self.destination.place_for_one_seek(shards_max)?
             } else {
                 self.destination.place(shards_max)?
@@ -264,14 +264,14 @@ impl BlobWriter {
             };
             self.open_target(blob, set)?;
         }
-        self.way.as_mut().ok_or_else(|| Error::new(ErrorKind::Internal, "the body has no destination"))
+        self.target.as_mut().ok_or_else(|| Error::new(ErrorKind::Internal, "the body has no destination"))
     }
 
     fn open_target(&mut self, blob: BlobId, set: Arc<ReplicaSet>) -> Result<()> {
         if blob != self.blob.id() {
             self.blob.replace(blob);
         }
-        self.way = Some(match self.destination.local_store_if_sole_member(&set) {
+        self.target = Some(match self.destination.local_store_if_sole_member(&set) {
             Some(chunks) => WriteTarget::Local(LocalBlob::new(chunks)),
             None => WriteTarget::Replicated(Box::new(ReplicatedBlob::begin(self.destination.clone(), set, true)?)),
         });
@@ -294,16 +294,16 @@ impl BlobWriter {
         self.next_chunk += 1;
         let payload = std::mem::take(&mut self.pending);
         self.begin(bytes)?;
-        while let Some(WriteTarget::Replicated(way)) = &mut self.way {
-            let waited = way.wait_for_capacity().await?;
-            let ReplicaWaitOutcome::Move(other) = waited else { break };
+        while let Some(WriteTarget::Replicated(target)) = &mut self.target {
+            let outcome = target.wait_for_capacity().await?;
+            let ReplicaWaitOutcome::Move(other) = outcome else { break };
             self.relocate(other).await?;
         }
         let chunk = self.blob.id().chunk(number);
         match self.begin(bytes)? {
-            WriteTarget::Local(way) => way.append(chunk, payload).await,
-            WriteTarget::Replicated(way) => {
-                way.append(chunk, payload);
+            WriteTarget::Local(target) => target.append(chunk, payload).await,
+            WriteTarget::Replicated(target) => {
+                target.append(chunk, payload);
                 Ok(())
             }
         }
@@ -329,7 +329,7 @@ pub struct DestinationParts {
     pub replicas: ReplicaMapWatch,
     pub level: FormatLevel,
     pub spaces: DiskSpaces,
-    pub intakes: DiskWriteRates,
+    pub write_rates: DiskWriteRates,
     pub conditions: Conditions,
     pub random: Arc<dyn Random>,
     pub repairs: RepairQueue,
@@ -347,11 +347,11 @@ pub struct Destination {
     spaces: DiskSpaces,
     random: Arc<dyn Random>,
     /// A counter that makes the IDs of the blobs in a volume unique.
-    blobs: AtomicU64,
+    blob_counter: AtomicU64,
     repairs: RepairQueue,
     pub counters: Arc<Counters>,
-    pub background: Arc<Semaphore>,
-    intakes: DiskWriteRates,
+    pub background_permits: Arc<Semaphore>,
+    write_rates: DiskWriteRates,
     conditions: Conditions,
 }
 
@@ -365,15 +365,15 @@ impl Destination {
             replicas,
             level,
             spaces: disk_spaces,
-            intakes,
+            write_rates,
             conditions,
             random,
             repairs,
             counters,
             background_bodies_max,
         } = parts;
-        let background = Arc::new(Semaphore::new(background_bodies_max));
-        let blobs = AtomicU64::new(random.next_u64());
+        let background_permits = Arc::new(Semaphore::new(background_bodies_max));
+        let blob_counter = AtomicU64::new(random.next_u64());
         Self {
             node,
             chunks,
@@ -383,11 +383,11 @@ impl Destination {
             level,
             spaces: disk_spaces,
             random,
-            blobs,
+            blob_counter,
             repairs,
             counters,
-            background,
-            intakes,
+            background_permits,
+            write_rates,
             conditions,
         }
     }
@@ -443,27 +443,28 @@ impl Destination {
     /// If `set` has an unresponsive disk, returns another volume with the same code that has none. A hung disk counts
     /// as up for half a minute, in which a client would use up its attempts there.
     fn avoid_unresponsive_disks(&self, map: &ReplicaMap, set: &ReplicaSet) -> Option<Arc<ReplicaSet>> {
-        let is_silent = |node: &NodeId| self.intakes.is_silent(*node);
-        set.holders.iter().find(|node| is_silent(node))?;
-        let look = |node| if is_silent(&node) { (false, None) } else { self.disk_status_unless_slow(node) };
-        let other = volume_choice::choose(map, set.data_shards.into(), &look, || self.random.next_u64()).ok()?;
+        let is_unresponsive = |node: &NodeId| self.write_rates.is_unresponsive(*node);
+        set.holders.iter().find(|node| is_unresponsive(node))?;
+        let disk_status =
+            |node| if is_unresponsive(&node) { (false, None) } else { self.disk_status_unless_slow(node) };
+        let other = volume_choice::choose(map, set.data_shards.into(), &disk_status, || self.random.next_u64()).ok()?;
         let code = |set: &ReplicaSet| (set.data_shards, set.holders.len());
-        (code(&other) == code(set) && !other.holders.iter().any(is_silent)).then_some(other)
+        (code(&other) == code(set) && !other.holders.iter().any(is_unresponsive)).then_some(other)
     }
 
     /// Chooses a volume for a small blob. Returns `None` if it should be stored inline in the command.
     fn place_small(&self, owner: OwnerKey) -> Option<Arc<ReplicaSet>> {
         let map = self.replicas.borrow().clone();
         let group = map.set_for_owner(owner).ok()?;
-        let look = |node| self.disk_status_unless_slow(node);
+        let disk_status = |node| self.disk_status_unless_slow(node);
         let random = || self.random.next_u64();
-        let has_enough = |node: &NodeId| {
-            self.conditions.has_large_database(*node) && !volume_choice::keeps_small_bodies(&map, *node, &look)
+        let is_database_full = |node: &NodeId| {
+            self.conditions.has_large_database(*node) && !volume_choice::keeps_small_bodies(&map, *node, &disk_status)
         };
-        if group.holders.iter().any(has_enough) {
-            volume_choice::choose(&map, 0, &look, random).ok()
+        if group.holders.iter().any(is_database_full) {
+            volume_choice::choose(&map, 0, &disk_status, random).ok()
         } else {
-            volume_choice::choose_for_small(&map, &group, &look, random)
+            volume_choice::choose_for_small(&map, &group, &disk_status, random)
         }
     }
 
@@ -479,7 +480,7 @@ impl Destination {
     /// Returns the ID that a new blob has in this volume.
     fn blob_in(&self, volume: VolumeId, blob: BlobId) -> BlobId {
         // No other node writes blobs with these 16 bits, and this one uses a number again after 2^24 blobs.
-        let unique = self.node.0 << 24 | self.blobs.fetch_add(1, Ordering::Relaxed) & 0xFF_FFFF;
+        let unique = self.node.0 << 24 | self.blob_counter.fetch_add(1, Ordering::Relaxed) & 0xFF_FFFF;
         let placed = BlobId::in_volume(blob.owner(), blob.created_ms(), volume, unique);
         if blob.is_encrypted() { placed.encrypted() } else { placed }
     }
@@ -564,8 +565,8 @@ impl LocalBlob {
     /// Waits until at most `in_flight_max` appends are left.
     async fn wait_for_appends(&mut self, in_flight_max: usize) -> Result<()> {
         while self.appends.len() > in_flight_max {
-            let Some(done) = self.appends.join_next().await else { break };
-            let appended = done.map_err(|panic| Error::caused_by(ErrorKind::Internal, "append chunk", panic))??;
+            let Some(result) = self.appends.join_next().await else { break };
+            let appended = result.map_err(|panic| Error::caused_by(ErrorKind::Internal, "append chunk", panic))??;
             self.appended.push(appended);
         }
         Ok(())

@@ -25,33 +25,33 @@ const COMMITS_MAX: usize = 8192;
 const COMMITS_MIN: usize = 20;
 
 /// The baseline p99 is the median of this many periods, so an election or a flush in one of them does not change it.
-const USUAL_PERIODS_MIN: usize = 3;
-const USUAL_PERIODS_MAX: usize = 15;
+const BASELINE_PERIODS_MIN: usize = 3;
+const BASELINE_PERIODS_MAX: usize = 15;
 
 #[derive(Debug)]
 pub struct RepairShare {
     percent: u32,
     period: Option<Period>,
     /// The baseline: the p99 of the latest periods in which no repair ran, or only at the smallest share.
-    usual: VecDeque<Duration>,
+    baseline: VecDeque<Duration>,
 }
 
 #[derive(Debug)]
 struct Period {
-    begun: Instant,
+    started_at: Instant,
     commits: Vec<Duration>,
     has_repair: bool,
 }
 
 impl Default for RepairShare {
     fn default() -> Self {
-        Self { percent: 100, period: None, usual: VecDeque::new() }
+        Self { percent: 100, period: None, baseline: VecDeque::new() }
     }
 }
 
 impl RepairShare {
-    pub fn note_commit(&mut self, took: Duration, now: Instant) {
-        self.period(now).commits.push(took);
+    pub fn note_commit(&mut self, elapsed: Duration, now: Instant) {
+        self.period(now).commits.push(elapsed);
     }
 
     /// Notes that a disk of any host is being repaired.
@@ -69,7 +69,7 @@ impl RepairShare {
         if let Some(ended) = self.period.take_if(|period| period.is_over(now)) {
             self.evaluate_period(ended);
         }
-        self.period.get_or_insert_with(|| Period { begun: now, commits: Vec::new(), has_repair: false })
+        self.period.get_or_insert_with(|| Period { started_at: now, commits: Vec::new(), has_repair: false })
     }
 
     fn evaluate_period(&mut self, Period { mut commits, has_repair, .. }: Period) {
@@ -79,25 +79,26 @@ impl RepairShare {
         }
         let p99 = percentile(&mut commits, 99);
         // Until the baseline is known, repairs slow down, so that it can be measured.
-        let is_delayed = has_repair && self.baseline_p99().is_none_or(|usual| p99 > usual * DELAYED_PERCENT / 100);
+        let is_delayed =
+            has_repair && self.baseline_p99().is_none_or(|baseline| p99 > baseline * DELAYED_PERCENT / 100);
         if !has_repair || self.percent == PERCENT_MIN {
-            if self.usual.len() == USUAL_PERIODS_MAX {
-                self.usual.pop_front();
+            if self.baseline.len() == BASELINE_PERIODS_MAX {
+                self.baseline.pop_front();
             }
-            self.usual.push_back(p99);
+            self.baseline.push_back(p99);
         }
         let percent = if is_delayed { self.percent / 2 } else { self.percent + PERCENT_STEP };
         self.percent = percent.clamp(PERCENT_MIN, 100);
     }
 
     fn baseline_p99(&self) -> Option<Duration> {
-        (self.usual.len() >= USUAL_PERIODS_MIN).then(|| percentile(&mut Vec::from(self.usual.clone()), 50))
+        (self.baseline.len() >= BASELINE_PERIODS_MIN).then(|| percentile(&mut Vec::from(self.baseline.clone()), 50))
     }
 }
 
 impl Period {
     fn is_over(&self, now: Instant) -> bool {
-        let lasted = now - self.begun;
+        let lasted = now - self.started_at;
         let commits = self.commits.len();
         (lasted >= PERIOD_MIN && commits >= COMMITS_FOR_P99) || lasted >= PERIOD_MAX || commits >= COMMITS_MAX
     }
@@ -136,7 +137,7 @@ mod tests {
             let second = |_| {
                 let slow = p99(self.share.percent(self.now)) * MS;
                 let commits = [MS; 197].into_iter().chain([slow, 900 * MS, 900 * MS]);
-                commits.for_each(|took| self.share.note_commit(took, self.now));
+                commits.for_each(|elapsed| self.share.note_commit(elapsed, self.now));
                 if has_repair {
                     self.share.note_repair(self.now);
                 }

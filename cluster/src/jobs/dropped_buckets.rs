@@ -28,12 +28,12 @@ const ROWS: u32 = 1_000;
 /// Runs the job. It can be cancelled at any point, because every step is one command.
 pub(crate) async fn run(client: MetadataClient) {
     let mut marks = Vec::new();
-    let mut seen = None;
+    let mut seen_index = None;
     loop {
         tokio::select! {
             biased;
-            applied = client.wait_for_system_index_after(seen) => match client.read(Route::System, bucket::query::dropped_buckets).await {
-                Ok(found) => (marks, seen) = (found, Some(applied)),
+            applied = client.wait_for_system_index_after(seen_index) => match client.read(Route::System, bucket::query::dropped_buckets).await {
+                Ok(found) => (marks, seen_index) = (found, Some(applied)),
                 Err(error) => tracing::debug!(%error, "could not read which buckets were dropped"),
             },
             () = tokio::time::sleep(INTERVAL), if !marks.is_empty() => {}
@@ -60,8 +60,8 @@ impl MetadataClient {
     /// it is dropped.
     pub(crate) async fn clear_dropped(&self, user: UserId, bucket: BucketId) -> Result<()> {
         let owner = user.key_of(bucket);
-        let stands = move |view: &dyn MetadataView| bucket::query::bucket_by_id(view, owner, bucket);
-        if self.read(Route::Owner(owner), stands).await?.is_some() {
+        let find_bucket = move |view: &dyn MetadataView| bucket::query::bucket_by_id(view, owner, bucket);
+        if self.read(Route::Owner(owner), find_bucket).await?.is_some() {
             return Ok(());
         }
         let mut from = Bytes::new();

@@ -85,15 +85,15 @@ impl LifecycleJob {
     /// Runs the job. It can be cancelled at any point, because every step is one command.
     pub(crate) async fn run(self) {
         let mut marked = Marked::default();
-        let mut seen = None;
+        let mut seen_index = None;
         loop {
             let next_day_ms = marked.done.values().map(|(_, day)| day.end.saturating_sub(self.client.now_ms())).min();
             let interval = next_day_ms.map_or(INTERVAL, Duration::from_millis).min(INTERVAL);
             tokio::select! {
                 biased;
-                applied = self.client.wait_for_system_index_after(seen) => {
+                applied = self.client.wait_for_system_index_after(seen_index) => {
                     match self.client.read(Route::System, lifecycle::query::lifecycle_marks).await {
-                        Ok(buckets) => (marked.buckets, seen) = (buckets.into_iter().collect(), Some(applied)),
+                        Ok(buckets) => (marked.buckets, seen_index) = (buckets.into_iter().collect(), Some(applied)),
                         Err(error) => tracing::debug!(%error, "could not read which buckets have lifecycle rules"),
                     }
                 }
@@ -108,18 +108,18 @@ impl LifecycleJob {
     async fn process_marked_buckets(&self, marked: &mut Marked) {
         let now_ms = self.client.now_ms();
         // Another node may leave a bucket half done, so forget those that this node does not lead.
-        let is_ours = |bucket: &Bucket| self.client.leads(bucket.0.key_of(bucket.1));
+        let is_led_locally = |bucket: &Bucket| self.client.leads(bucket.0.key_of(bucket.1));
         marked.done.retain(|bucket, (mark, day)| {
-            marked.buckets.get(bucket) == Some(mark) && day.contains(&now_ms) && is_ours(bucket)
+            marked.buckets.get(bucket) == Some(mark) && day.contains(&now_ms) && is_led_locally(bucket)
         });
         for (bucket, mark) in &marked.buckets {
-            if marked.done.contains_key(bucket) || !is_ours(bucket) {
+            if marked.done.contains_key(bucket) || !is_led_locally(bucket) {
                 continue;
             }
             match self.apply_rules(*bucket).await {
                 Ok(day_ms) => {
-                    let begun_ms = now_ms / day_ms * day_ms;
-                    marked.done.insert(*bucket, (*mark, begun_ms..begun_ms + day_ms));
+                    let day_start_ms = now_ms / day_ms * day_ms;
+                    marked.done.insert(*bucket, (*mark, day_start_ms..day_start_ms + day_ms));
                 }
                 Err(error) => {
                     tracing::warn!(
@@ -137,11 +137,11 @@ impl LifecycleJob {
     async fn apply_rules(&self, (user, bucket): Bucket) -> Result<u64> {
         let owner = user.key_of(bucket);
         let read = move |view: &dyn MetadataView| {
-            let stands = bucket::query::bucket_by_id(view, owner, bucket)?.is_some();
-            Ok((stands, lifecycle::query::lifecycle(view, owner, bucket)?.unwrap_or_default()))
+            let bucket_exists = bucket::query::bucket_by_id(view, owner, bucket)?.is_some();
+            Ok((bucket_exists, lifecycle::query::lifecycle(view, owner, bucket)?.unwrap_or_default()))
         };
-        let (stands, rules): (bool, LifecycleRecord) = self.client.read(Route::Owner(owner), read).await?;
-        if !stands {
+        let (bucket_exists, rules): (bool, LifecycleRecord) = self.client.read(Route::Owner(owner), read).await?;
+        if !bucket_exists {
             let unmark = Change::System(SystemChange::UnmarkLifecycle { user, bucket });
             return self.client.commit(unmark).await.map(|_| rules.day_ms());
         }
@@ -152,10 +152,10 @@ impl LifecycleJob {
         for prefix in rules.upload_prefixes() {
             self.abort_uploads(owner, bucket, prefix).await?;
         }
-        let now = self.status();
-        if now != before {
-            let expired_versions = now.expired_versions - before.expired_versions;
-            let aborted_uploads = now.aborted_uploads - before.aborted_uploads;
+        let after = self.status();
+        if after != before {
+            let expired_versions = after.expired_versions - before.expired_versions;
+            let aborted_uploads = after.aborted_uploads - before.aborted_uploads;
             tracing::info!(
                 user = user.0,
                 bucket = bucket.0,

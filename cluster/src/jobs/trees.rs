@@ -99,8 +99,9 @@ impl MetadataClient {
             let page =
                 self.read(Route::System, move |view| bucket::query::bucket_names(view, from.as_deref(), PAGE)).await?;
             for (name, record) in &page {
-                let is_ours = name.ends_with(DRIVE_SUFFIX) && !record.pending && self.leads(record.owner.owner_key());
-                if is_ours && !stop.is_cancelled() {
+                let is_led_locally =
+                    name.ends_with(DRIVE_SUFFIX) && !record.pending && self.leads(record.owner.owner_key());
+                if is_led_locally && !stop.is_cancelled() {
                     self.apply_retention_to_tree(name, record.owner, retention).await?;
                 }
             }
@@ -144,8 +145,8 @@ impl Tree<'_> {
         }
     }
 
-    async fn end_uploads(&self, keep: Duration) -> Result<()> {
-        let before_ms = self.cutoff_ms(keep);
+    async fn end_uploads(&self, retention: Duration) -> Result<()> {
+        let before_ms = self.cutoff_ms(retention);
         let mut list = ListUploads { limit: PAGE, ..ListUploads::default() };
         loop {
             let page = list.clone();
@@ -160,8 +161,8 @@ impl Tree<'_> {
         }
     }
 
-    async fn drop_copies(&self, keep: Duration) -> Result<()> {
-        let before_ms = self.cutoff_ms(keep);
+    async fn drop_copies(&self, retention: Duration) -> Result<()> {
+        let before_ms = self.cutoff_ms(retention);
         let mut after: Option<EntryId> = None;
         loop {
             let copies = self.read(move |view, tree| tree::query::copies(view, tree, after, PAGE)).await?;
@@ -176,8 +177,8 @@ impl Tree<'_> {
         }
     }
 
-    async fn empty_trash(&self, keep: Duration) -> Result<()> {
-        let before_ms = self.cutoff_ms(keep);
+    async fn empty_trash(&self, retention: Duration) -> Result<()> {
+        let before_ms = self.cutoff_ms(retention);
         let mut before_seq = None;
         loop {
             let items = self.read(move |view, tree| tree::query::trash(view, tree, before_seq, PAGE)).await?;
@@ -193,8 +194,8 @@ impl Tree<'_> {
         }
     }
 
-    async fn thin_revisions(&self, keep: Option<Duration>) -> Result<()> {
-        let before_ms = keep.map_or(0, |keep| self.cutoff_ms(keep));
+    async fn thin_revisions(&self, retention: Option<Duration>) -> Result<()> {
+        let before_ms = retention.map_or(0, |retention| self.cutoff_ms(retention));
         let mut thinning = Thinning::new(self.now_ms);
         let mut after: Option<(EntryId, u64)> = None;
         // The file and time of the previous revision in the list. If it belongs to the same file, it is the one that
@@ -208,16 +209,16 @@ impl Tree<'_> {
             after = Some((*entry, revision.rev));
             for (entry, revision) in revisions {
                 let replaced = newer.replace((entry, revision.modified_ms)).filter(|(file, _)| *file == entry);
-                let is_spare = !thinning.keeps(entry, &revision);
-                let may_be_past = revision.modified_ms <= before_ms && !thinning::is_marked(&revision);
-                if !is_spare && !may_be_past {
+                let is_thinned_out = !thinning.keeps(entry, &revision);
+                let may_be_expired = revision.modified_ms <= before_ms && !thinning::is_marked(&revision);
+                if !is_thinned_out && !may_be_expired {
                     continue;
                 }
                 // A file in the trash is deleted or restored as a whole.
                 let Some(head_ms) = self.head_modified_ms(entry).await? else {
                     continue;
                 };
-                if is_spare || replaced.map_or(head_ms, |(_, came_ms)| came_ms) <= before_ms {
+                if is_thinned_out || replaced.map_or(head_ms, |(_, replaced_ms)| replaced_ms) <= before_ms {
                     self.change(TreeChange::RemoveRevision { entry, rev: revision.rev }).await?;
                 }
             }
@@ -230,14 +231,14 @@ impl Tree<'_> {
         Ok(found.and_then(|found| found.record.file().map(|file| file.head.modified_ms)))
     }
 
-    async fn trim_feed(&self, keep: Duration) -> Result<()> {
-        let trim = TreeChange::TrimFeed { before_ms: self.cutoff_ms(keep), limit: ROWS };
+    async fn trim_feed(&self, retention: Duration) -> Result<()> {
+        let trim = TreeChange::TrimFeed { before_ms: self.cutoff_ms(retention), limit: ROWS };
         // Usually nothing is due, which this read shows without a command. From format level 3 on, the command also
         // notes how far the feed has no vacated places, so that no later read passes those rows again.
         let rows_max = if self.client.level() >= Level(3) { ROWS as usize } else { usize::MAX };
         let oldest = self.read(move |view, tree| tree::query::vacated_places(view, tree, 1, rows_max)).await?;
-        let is_due =
-            oldest.is_cut || oldest.places.first().is_some_and(|(_, _, first)| first.time_ms < self.cutoff_ms(keep));
+        let is_due = oldest.is_truncated
+            || oldest.places.first().is_some_and(|(_, _, first)| first.time_ms < self.cutoff_ms(retention));
         while is_due && self.change(trim.clone()).await? == (Outcome::Purged { more: true }) {}
         Ok(())
     }

@@ -69,8 +69,8 @@ impl KeyRing {
             return Ok(KeyDeletion::Refused(refusal));
         }
         for _ in 0..ATTEMPTS_MAX {
-            let sought = name.to_owned();
-            let key = match self.metadata.read(Route::System, move |view| deletable(view, &sought)).await? {
+            let owned_name = name.to_owned();
+            let key = match self.metadata.read(Route::System, move |view| deletable(view, &owned_name)).await? {
                 Ok(key) => key,
                 Err(refusal) => return Ok(KeyDeletion::Refused(refusal)),
             };
@@ -138,9 +138,9 @@ impl KeyRing {
     /// Returns the named key and the cluster's format level. The level is read from the same state as the key, because
     /// the level that this node has heard of may be older.
     async fn key_and_level(&self, name: &str) -> Result<(NamedKeyRecord, Level), KeyFault> {
-        let sought = name.to_owned();
+        let owned_name = name.to_owned();
         let read = move |view: &dyn MetadataView| {
-            Ok((named_key::named_key(view, &sought)?, membership::query::levels(view)?.cluster))
+            Ok((named_key::named_key(view, &owned_name)?, membership::query::levels(view)?.cluster))
         };
         let (key, level) = self.metadata.read(Route::System, read).await?;
         let key = key.ok_or_else(|| KeyFault::Missing(name.to_owned()))?;
@@ -174,9 +174,11 @@ impl KeyRing {
     /// Returns the first locked version under `key` in one bucket. Its pages may come from different states, but the
     /// listing still has every version that exists throughout.
     async fn find_locked_in(&self, key: &NamedKeyRecord, owner: OwnerKey, name: &str) -> Result<Option<LockedVersion>> {
-        let sought = name.to_owned();
-        let found =
-            self.metadata.read(Route::Owner(owner), move |view| bucket::query::bucket(view, owner, &sought)).await?;
+        let owned_name = name.to_owned();
+        let found = self
+            .metadata
+            .read(Route::Owner(owner), move |view| bucket::query::bucket(view, owner, &owned_name))
+            .await?;
         let Some(bucket) = found.filter(|bucket| bucket.object_lock.is_some()).map(|bucket| bucket.id) else {
             return Ok(None);
         };

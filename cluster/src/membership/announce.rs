@@ -101,7 +101,7 @@ impl Membership {
     /// belongs to another disk.
     pub async fn report(&self, node: NodeId, disk: DiskId, addresses: NodeAddresses, release: &str) -> Result<()> {
         let record = self.inner.metadata.read(Route::System, move |view| membership::query::node(view, node)).await?;
-        let refused = |why: &str| Err(Error::new(ErrorKind::Conflict, format!("disk {} {why}", node.0)));
+        let refused = |reason: &str| Err(Error::new(ErrorKind::Conflict, format!("disk {} {reason}", node.0)));
         let record = match record {
             None => return refused("is not on record in the cluster"),
             Some(record) if record.state == NodeState::Removed => return refused("was removed from the cluster"),

@@ -50,10 +50,10 @@ impl Membership {
     }
 
     async fn set_authority(&self, authority: &AuthorityRecord) -> Result<()> {
-        let standing = self.inner.metadata.read(Route::System, membership::query::authority).await?;
-        match standing {
+        let recorded = self.inner.metadata.read(Route::System, membership::query::authority).await?;
+        match recorded {
             None => self.commit(SystemChange::SetAuthority { authority: authority.clone() }).await.map(drop),
-            Some(standing) if standing.certificate == authority.certificate => Ok(()),
+            Some(recorded) if recorded.certificate == authority.certificate => Ok(()),
             Some(_) => Err(Error::new(
                 ErrorKind::Conflict,
                 "the certificate authority in the data directory is not the one on record in the cluster",
@@ -68,8 +68,8 @@ impl Membership {
             Ok((map, known))
         });
         let (map, known) = read.await?;
-        let of_owners = map.iter().flat_map(|map| map.partitions().iter().map(|partition| partition.group));
-        let mut groups: Vec<GroupId> = std::iter::once(GroupId::SYSTEM).chain(of_owners).collect();
+        let owner_groups = map.iter().flat_map(|map| map.partitions().iter().map(|partition| partition.group));
+        let mut groups: Vec<GroupId> = std::iter::once(GroupId::SYSTEM).chain(owner_groups).collect();
         groups.sort();
         groups.dedup();
         groups.retain(|group| !known.contains(group));
@@ -108,7 +108,7 @@ impl MembershipRecords {
         format_level::check(Level::NEWEST, membership::query::levels(&view)?.cluster)?;
         Ok(Self {
             authority: membership::query::authority(&view)?,
-            master_keys: master_keys::on_record(&view)?,
+            master_keys: master_keys::stored_record(&view)?,
             node: membership::query::node_of_disk(&view, disk)?,
             nodes: membership::query::nodes(&view)?,
         })

@@ -47,12 +47,12 @@ impl Handler for JoinService {
             let Caller::Join(token) = from else {
                 return Err(Error::new(ErrorKind::Conflict, "this disk is already a member"));
             };
-            let answered = membership.admit(token, JoinRequest::from_bytes(&payload)?).await;
-            match &answered {
+            let result = membership.admit(token, JoinRequest::from_bytes(&payload)?).await;
+            match &result {
                 Ok(response) => tracing::info!(node = response.node.0, %token, "a disk joined"),
                 Err(error) => tracing::warn!(%error, %token, "a disk was not admitted"),
             }
-            answered.map(|response| vec![response.to_bytes()])
+            result.map(|response| vec![response.to_bytes()])
         })
     }
 }
@@ -81,12 +81,13 @@ impl Membership {
 
     /// Admits one more disk of this process, next to `sibling`, which is a member. The same disk always gives the same
     /// node.
-    pub async fn admit_disk(&self, beside: NodeId, request: JoinRequest) -> Result<JoinResponse> {
+    pub async fn admit_disk(&self, sibling: NodeId, request: JoinRequest) -> Result<JoinResponse> {
         check(&request.node).map_err(|problem| Error::new(ErrorKind::Conflict, problem))?;
         let authority = self.authority().await?;
         // It is the same process, so it can write what this node can.
         let JoinRequest { public_key, node, newest: _ } = request;
-        self.admit_and_issue_certificate(SystemChange::AdmitDisk { beside, node }, &public_key, &authority).await
+        self.admit_and_issue_certificate(SystemChange::AdmitDisk { beside: sibling, node }, &public_key, &authority)
+            .await
     }
 
     async fn admit_and_issue_certificate(

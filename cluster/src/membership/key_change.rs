@@ -27,14 +27,14 @@ impl Membership {
         let keys = &self.inner.master_keys;
         // Check that this node has the cluster's current key, because the other nodes learn the new key through it.
         self.authority().await?;
-        let why = match (is_changing, keys.newest() == *new) {
+        let reason = match (is_changing, keys.newest() == *new) {
             (true, true) => return Ok(()),
             (true, false) => "a change to another key is under way: finish that first",
             _ if keys.all().contains(&new.0) => "the cluster has this key, or had it before",
             _ if earlier >= EARLIER_KEYS_MAX => "the master key cannot be changed more than 100 times",
             _ => return self.set_master_keys(keys.changed_to(new)?).await,
         };
-        Err(Error::new(ErrorKind::Conflict, why))
+        Err(Error::new(ErrorKind::Conflict, reason))
     }
 
     /// Completes a change of the master key. Does nothing if none is in progress.
@@ -54,7 +54,7 @@ impl Membership {
     }
 
     async fn master_keys_on_record(&self) -> Result<Option<MasterKeysRecord>> {
-        let record = self.inner.metadata.read(Route::System, master_keys::on_record).await?;
+        let record = self.inner.metadata.read(Route::System, master_keys::stored_record).await?;
         if record.as_ref().is_none_or(|record| self.inner.master_keys.learn(record)) {
             Ok(record)
         } else {

@@ -47,7 +47,7 @@ impl KindReport {
         let health = self.engine.disk().health();
         let disk = health.status();
         let refused_bytes = health.take_refused_snapshot_bytes();
-        if !is_member || disk.failed.is_some() || self.parts.metadata.level() < SystemChange::DISK_KIND_LEVEL {
+        if !is_member || disk.failure.is_some() || self.parts.metadata.level() < SystemChange::DISK_KIND_LEVEL {
             return Ok(());
         }
         if !should_record_kind(self.kind, node, &placement.disk_kinds) {
@@ -57,16 +57,21 @@ impl KindReport {
         let recorded = placement.disk_kinds.get(&node).copied().unwrap_or(unknown);
         let free_bytes_needed = if placement.roles.contains_key(&node) {
             let database_bytes = || self.engine.metadata_store().database_bytes();
-            let free_bytes = if disk.takes_objects { disk.available_bytes } else { 0 };
+            let free_bytes = if disk.accepts_objects { disk.available_bytes } else { 0 };
             free_bytes_needed(recorded.free_bytes_needed, free_bytes, disk.total_bytes, refused_bytes, database_bytes)
         } else {
             None
         };
-        let due = DiskKindRecord { node, kind: self.kind, free_bytes_needed };
-        if due != recorded {
-            tracing::info!(node = node.0, kind = due.kind.name(), ?free_bytes_needed, "recording the kind of a disk");
+        let current = DiskKindRecord { node, kind: self.kind, free_bytes_needed };
+        if current != recorded {
+            tracing::info!(
+                node = node.0,
+                kind = current.kind.name(),
+                ?free_bytes_needed,
+                "recording the kind of a disk"
+            );
             // A refusal means that the node has left the cluster, which the next check shows.
-            self.parts.metadata.commit(Change::System(SystemChange::ReportDiskKind(due))).await?;
+            self.parts.metadata.commit(Change::System(SystemChange::ReportDiskKind(current))).await?;
         }
         Ok(())
     }

@@ -51,11 +51,11 @@ impl LevelReport {
     }
 
     async fn report_loop(&self) {
-        let mut read_at = None;
+        let mut read_index = None;
         loop {
-            let applied = self.system.wait_applied_beyond(read_at).await;
+            let applied = self.system.wait_applied_beyond(read_index).await;
             match self.update_record().await {
-                Ok(()) => read_at = Some(applied),
+                Ok(()) => read_index = Some(applied),
                 Err(error) => tracing::warn!(%error, "cannot record which formats this node can write; trying again"),
             }
             tokio::time::sleep(PAUSE).await;
@@ -65,11 +65,11 @@ impl LevelReport {
     async fn update_record(&self) -> Result<()> {
         let node = self.node;
         let view = self.system.local_view()?;
-        let on_record = blocking::run("read levels", move || read_levels(&view, node)).await?;
+        let recorded_levels = blocking::run("read levels", move || read_levels(&view, node)).await?;
         let newest = self.level.newest();
         // A level that is too new ends `run`.
-        let is_known = self.level.observe(on_record.cluster).is_ok();
-        if is_known && on_record.node.is_some_and(|recorded| recorded != newest) {
+        let is_known = self.level.observe(recorded_levels.cluster).is_ok();
+        if is_known && recorded_levels.node.is_some_and(|recorded| recorded != newest) {
             // A refusal means that the node has left the cluster, which the next check shows.
             self.metadata.commit(Change::System(SystemChange::ReportLevel { node, newest })).await?;
         }

@@ -92,7 +92,7 @@ impl TokenText {
 
     pub fn read<R: Record>(&self, text: &str) -> Result<R> {
         let Self { name, prefix } = self;
-        let invalid = |why: &str| Error::new(ErrorKind::Conflict, format!("the {name} is not valid: {why}"));
+        let invalid = |reason: &str| Error::new(ErrorKind::Conflict, format!("the {name} is not valid: {reason}"));
         let encoded = text.trim().strip_prefix(prefix);
         let encoded = encoded.ok_or_else(|| invalid(&format!("it does not begin with `{prefix}`")))?;
         if encoded.len() > TEXT_BYTES_MAX {
@@ -208,7 +208,7 @@ mod tests {
     fn the_error_says_what_is_wrong_and_does_not_repeat_the_token() {
         let text = token().to_text();
         let secret = text[PREFIX.len()..].to_owned();
-        for (bad, why) in [
+        for (bad, reason) in [
             (String::new(), "does not begin"),
             ("onggi-join".to_owned(), "does not begin"),
             (secret.clone(), "does not begin"),
@@ -220,7 +220,7 @@ mod tests {
             (format!("{PREFIX}{}", "A".repeat(TEXT_BYTES_MAX + 1)), "too long"),
         ] {
             let error = JoinToken::parse(&bad).unwrap_err().to_string();
-            assert!(error.contains(why), "{error}");
+            assert!(error.contains(reason), "{error}");
             assert!(!error.contains(&secret[..16]), "{error}");
         }
     }

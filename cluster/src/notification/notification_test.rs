@@ -62,7 +62,7 @@ impl Receivers {
 
 /// Starts a cluster with a bucket that notifies the targets `left` and `right`, each of the keys that begin with its
 /// name.
-async fn told_cluster(engine: &TestEngine) -> (Cluster, BucketId) {
+async fn cluster_with_notifications(engine: &TestEngine) -> (Cluster, BucketId) {
     let cluster = start(engine).await;
     initialize(&cluster).await;
     let created = cluster.metadata().create_bucket(UserId::ROOT, "b".to_owned(), String::new()).await;
@@ -115,7 +115,7 @@ fn send(cluster: &Cluster, receivers: &Arc<Receivers>) -> (NotificationSender, C
 #[tokio::test(flavor = "multi_thread")]
 async fn neither_an_event_nor_a_target_holds_up_others() {
     let engine = TestEngine::new();
-    let (cluster, bucket) = told_cluster(&engine).await;
+    let (cluster, bucket) = cluster_with_notifications(&engine).await;
     let receivers = Arc::new(Receivers::default());
     receivers.mute_targets.lock().insert("left".to_owned());
     receivers.refused_keys.lock().insert("right/bad".to_owned());
@@ -139,9 +139,10 @@ async fn neither_an_event_nor_a_target_holds_up_others() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_target_is_left_alone_as_it_asks() {
     let engine = TestEngine::new();
-    let (cluster, bucket) = told_cluster(&engine).await;
+    let (cluster, bucket) = cluster_with_notifications(&engine).await;
     let receivers = Arc::new(Receivers::default());
-    let rest = DeliveryError::Unavailable { why: "it is busy".to_owned(), rest: Some(Duration::from_secs(3600)) };
+    let rest =
+        DeliveryError::Unavailable { reason: "it is busy".to_owned(), retry_after: Some(Duration::from_secs(3600)) };
     for answer in [rest, DeliveryError::Gone("it is gone".to_owned())] {
         receivers.answers.lock().insert("left".to_owned(), (answer.clone(), 0));
         let (_, stop) = send(&cluster, &receivers);
@@ -205,7 +206,7 @@ fn events_of(user: UserId) -> Vec<Event> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kill_loses_no_event_and_a_removed_target_keeps_none() {
     let engine = TestEngine::new();
-    let (cluster, bucket) = told_cluster(&engine).await;
+    let (cluster, bucket) = cluster_with_notifications(&engine).await;
     put(&cluster, bucket, &["left/1", "left/2", "right/1"]).await;
     let killed = engine.killed();
     cluster.stop().await;

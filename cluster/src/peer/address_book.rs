@@ -30,7 +30,7 @@ pub struct AddressBook {
 
 struct Sources {
     /// The recorded entries, without announcements.
-    on_record: BTreeMap<NodeId, PeerEntry>,
+    recorded: BTreeMap<NodeId, PeerEntry>,
     announced: BTreeMap<NodeId, Announced>,
     removed: BTreeSet<NodeId>,
 }
@@ -38,32 +38,32 @@ struct Sources {
 struct Announced {
     address: String,
     /// The address that was on record at the time of the announcement.
-    instead_of: String,
+    recorded_address: String,
 }
 
 impl AddressBook {
     pub fn new(entries: BTreeMap<NodeId, PeerEntry>) -> Self {
         let announced = BTreeMap::new();
         let removed = BTreeSet::new();
-        let sources = Sources { on_record: entries.clone(), announced, removed };
+        let sources = Sources { recorded: entries.clone(), announced, removed };
         Self { entries: Arc::new(watch::Sender::new(entries)), sources: Arc::new(Mutex::new(sources)) }
     }
 
     /// Replaces the recorded entries. Notifies the waiting tasks only if something has changed.
     pub fn replace(&self, entries: BTreeMap<NodeId, PeerEntry>) {
         let mut sources = self.sources.lock();
-        sources
-            .announced
-            .retain(|node, announced| entries.get(node).is_some_and(|entry| entry.address == announced.instead_of));
-        sources.on_record = entries;
+        sources.announced.retain(|node, announced| {
+            entries.get(node).is_some_and(|entry| entry.address == announced.recorded_address)
+        });
+        sources.recorded = entries;
         self.publish(&sources);
     }
 
     /// Sets the address that the node itself has announced. Unknown nodes are ignored.
     pub fn announce(&self, node: NodeId, address: &str) {
         let mut sources = self.sources.lock();
-        let Some(entry) = sources.on_record.get(&node) else { return };
-        let announced = Announced { address: address.to_owned(), instead_of: entry.address.clone() };
+        let Some(entry) = sources.recorded.get(&node) else { return };
+        let announced = Announced { address: address.to_owned(), recorded_address: entry.address.clone() };
         sources.announced.insert(node, announced);
         self.publish(&sources);
     }
@@ -90,15 +90,15 @@ impl AddressBook {
     }
 
     fn publish(&self, sources: &Sources) {
-        let mut entries = sources.on_record.clone();
+        let mut entries = sources.recorded.clone();
         for (node, announced) in &sources.announced {
             if let Some(entry) = entries.get_mut(node) {
                 entry.address.clone_from(&announced.address);
             }
         }
-        self.entries.send_if_modified(|now| {
-            let changed = *now != entries;
-            *now = entries;
+        self.entries.send_if_modified(|current| {
+            let changed = *current != entries;
+            *current = entries;
             changed
         });
     }

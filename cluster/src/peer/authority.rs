@@ -182,8 +182,8 @@ fn to_date_time(unix_ms: u64) -> Result<OffsetDateTime> {
         .map_err(|cause| Error::caused_by(ErrorKind::Internal, "a certificate's time is out of range", cause))
 }
 
-fn failed(what: &str, cause: rcgen::Error) -> Error {
-    Error::caused_by(ErrorKind::Internal, what, cause)
+fn failed(context: &str, cause: rcgen::Error) -> Error {
+    Error::caused_by(ErrorKind::Internal, context, cause)
 }
 
 // The certificate and the key that a node presents to other nodes, and the authority that it trusts.

@@ -32,9 +32,9 @@ pub struct Dial<'a> {
     pub config: Arc<ClientConfig>,
     pub server_name: ServerName<'static>,
     pub hello: Hello,
-    pub connect: Duration,
-    pub handshake: Duration,
-    pub stall: Duration,
+    pub connect_timeout: Duration,
+    pub handshake_timeout: Duration,
+    pub stall_timeout: Duration,
 }
 
 pub struct Dialed {
@@ -71,8 +71,8 @@ impl DialFault {
 }
 
 impl From<String> for DialError {
-    fn from(why: String) -> Self {
-        Self { fault: DialFault::Other, why }
+    fn from(reason: String) -> Self {
+        Self { fault: DialFault::Other, why: reason }
     }
 }
 
@@ -87,7 +87,7 @@ impl Dial<'_> {
     /// Connects and does the handshake. The error is `Unavailable`, or `REMOVED`. In both cases no call was sent.
     pub async fn dial(self) -> Result<Dialed> {
         let address = self.address.to_owned();
-        let limit = self.handshake;
+        let limit = self.handshake_timeout;
         let connected = tokio::time::timeout(limit, self.handshake()).await;
         let connected = connected.unwrap_or_else(|_| Err(format!("no connection within {limit:?}").into()));
         connected.map_err(|error| {
@@ -97,8 +97,8 @@ impl Dial<'_> {
     }
 
     async fn handshake(self) -> std::result::Result<Dialed, DialError> {
-        let tcp = tokio::time::timeout(self.connect, TcpStream::connect(self.address)).await;
-        let tcp = tcp.map_err(|_| format!("no answer within {:?}", self.connect))??;
+        let tcp = tokio::time::timeout(self.connect_timeout, TcpStream::connect(self.address)).await;
+        let tcp = tcp.map_err(|_| format!("no answer within {:?}", self.connect_timeout))??;
         tcp.set_nodelay(true)?;
         let tls = TlsConnector::from(self.config).connect(self.server_name, tcp).await;
         let tls = tls.map_err(|error| match error.kind() {
@@ -109,8 +109,8 @@ impl Dial<'_> {
             _ => DialError::from(error),
         })?;
         let (read, write) = tokio::io::split(tls);
-        let mut reader = FrameReader::new(read, self.stall);
-        let mut writer = FrameWriter::new(write, self.stall);
+        let mut reader = FrameReader::new(read, self.stall_timeout);
+        let mut writer = FrameWriter::new(write, self.stall_timeout);
         writer.send(&Outgoing::hello(&self.hello.to_bytes())).await?;
         // With TLS 1.3 a client finishes before the server has checked its certificate, so a refusal arrives here.
         let hello = match reader.next(HELLO_BYTES_MAX).await? {
@@ -166,7 +166,7 @@ pub struct Hello {
     pub class: Class,
     pub release: String,
     /// A random number for each start of the node; 0 for an invited node.
-    pub start: u64,
+    pub incarnation: u64,
 }
 
 impl Record for Hello {
@@ -180,7 +180,7 @@ impl Record for Hello {
             Class::Control => CLASS_CONTROL,
             Class::Bulk => CLASS_BULK,
         });
-        encoder.str(&self.release).u64(self.start);
+        encoder.str(&self.release).u64(self.incarnation);
     }
 
     fn decode_fields(_version: u8, decoder: &mut Decoder<'_>) -> error::Result<Self> {
@@ -196,7 +196,7 @@ impl Record for Hello {
                 other => return Err(error::Error::corrupt(format!("class {other} is not known"))),
             },
             release: decoder.str()?.to_owned(),
-            start: decoder.u64()?,
+            incarnation: decoder.u64()?,
         })
     }
 }
@@ -205,7 +205,7 @@ impl Hello {
     pub fn new(cluster: ClusterId, node: NodeId, disk: DiskId, class: Class, release: &str) -> Self {
         let protocol_min = PROTOCOL_MIN;
         let protocol_max = PROTOCOL_MAX;
-        Self { protocol_min, protocol_max, cluster, node, disk, class, release: release.to_owned(), start: 0 }
+        Self { protocol_min, protocol_max, cluster, node, disk, class, release: release.to_owned(), incarnation: 0 }
     }
 
     /// Checks the protocol and the cluster of the sender. Returns the problem as an error.
@@ -249,9 +249,9 @@ impl InvitedCall<'_> {
             // This name is not checked, because an invited node accepts any member.
             server_name: tls::server_name(tls::ANY_NODE, self.cluster)?,
             hello: Hello::new(self.cluster, tls::ANY_NODE, self.disk, Class::Control, self.release),
-            connect: limits.connect,
-            handshake: limits.handshake,
-            stall: limits.stall,
+            connect_timeout: limits.connect_timeout,
+            handshake_timeout: limits.handshake_timeout,
+            stall_timeout: limits.stall_timeout,
         };
         let dialed = dial.dial().await.map_err(|error| match DialFault::find(&error) {
             Some(DialFault::Expired) => Error::new(
@@ -261,8 +261,8 @@ impl InvitedCall<'_> {
             ),
             _ => error,
         })?;
-        let answered = tokio::time::timeout(limit, send_join_request(dialed, payload)).await;
-        answered.unwrap_or_else(|_| Err(outcome_unknown(&format!("no answer within {limit:?}"))))
+        let result = tokio::time::timeout(limit, send_join_request(dialed, payload)).await;
+        result.unwrap_or_else(|_| Err(outcome_unknown(&format!("no answer within {limit:?}"))))
     }
 }
 
@@ -278,8 +278,8 @@ async fn send_join_request(dialed: Dialed, payload: Payload) -> Result<Bytes> {
     }
 }
 
-fn outcome_unknown(why: &str) -> Error {
-    Error::new(ErrorKind::OutcomeUnknown, format!("join: {why}"))
+fn outcome_unknown(reason: &str) -> Error {
+    Error::new(ErrorKind::OutcomeUnknown, format!("join: {reason}"))
 }
 
 #[cfg(test)]
@@ -294,7 +294,7 @@ mod tests {
 
     #[test]
     fn bytes_stay_as_they_are() {
-        let hello = Hello { start: 258, ..Hello::new([0xAA; 16], NodeId(7), [0xBB; 16], Class::Bulk, "0.1") };
+        let hello = Hello { incarnation: 258, ..Hello::new([0xAA; 16], NodeId(7), [0xBB; 16], Class::Bulk, "0.1") };
         let start = [0, 0, 0, 0, 0, 0, 1, 2];
         let expected = [&[2, 0, 1, 0, 1][..], &[0xAA; 16], &[7], &[0xBB; 16], &[1, 3], b"0.1", &start].concat();
         assert_eq!(hello.to_bytes(), expected);

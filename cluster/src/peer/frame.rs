@@ -81,7 +81,7 @@ impl Frame {
 
 /// A frame to be written: its header, and its payload in pieces.
 pub struct Outgoing {
-    pub front: Bytes,
+    pub header: Bytes,
     pub payload: Payload,
 }
 
@@ -112,15 +112,15 @@ impl Outgoing {
     }
 
     pub fn bytes(&self) -> usize {
-        self.front.len() + payload_bytes(&self.payload)
+        self.header.len() + payload_bytes(&self.payload)
     }
 
-    fn new(kind: u8, call: u64, more: &[u8], payload: Payload) -> Self {
-        let length = 1 + 8 + more.len() + payload_bytes(&payload);
-        let mut front = Encoder::with_capacity(LENGTH_BYTES + 1 + 8 + more.len());
+    fn new(kind: u8, call: u64, fields: &[u8], payload: Payload) -> Self {
+        let length = 1 + 8 + fields.len() + payload_bytes(&payload);
+        let mut header = Encoder::with_capacity(LENGTH_BYTES + 1 + 8 + fields.len());
         // A length that does not fit into a u32 is refused before it is written (`is_too_large`).
-        front.u32(u32::try_from(length).unwrap_or(u32::MAX)).u8(kind).u64(call).raw(more);
-        Self { front: front.finish(), payload }
+        header.u32(u32::try_from(length).unwrap_or(u32::MAX)).u8(kind).u64(call).raw(fields);
+        Self { header: header.finish(), payload }
     }
 }
 
@@ -129,14 +129,14 @@ pub struct FrameReader<R> {
     io: R,
     buffer: BytesMut,
     /// Maximum time for the rest of a frame once it has begun. Between frames the reader waits without a limit.
-    stall: Duration,
+    stall_timeout: Duration,
     /// When the frame in the buffer began.
-    begun: Option<Instant>,
+    frame_started_at: Option<Instant>,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    pub fn new(io: R, stall: Duration) -> Self {
-        Self { io, buffer: BytesMut::new(), stall, begun: None }
+    pub fn new(io: R, stall_timeout: Duration) -> Self {
+        Self { io, buffer: BytesMut::new(), stall_timeout, frame_started_at: None }
     }
 
     /// Reads the next frame, or returns `None` at a clean end. Cancel-safe, because data that was read stays in the
@@ -151,7 +151,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                         return Err(invalid(format!("a frame has {length} bytes instead of at most {bytes_max}")));
                     }
                     if self.buffer.len() >= LENGTH_BYTES + length {
-                        self.begun = None;
+                        self.frame_started_at = None;
                         self.buffer.advance(LENGTH_BYTES);
                         let frame = self.buffer.split_to(length).freeze();
                         return Frame::decode(&frame).map(Some).map_err(|error| invalid(error.to_string()));
@@ -163,7 +163,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             let in_frame = !self.buffer.is_empty();
             let read = self.io.read_buf(&mut self.buffer);
             let bytes = if in_frame {
-                timeout_at(*self.begun.get_or_insert_with(Instant::now) + self.stall, read).await??
+                timeout_at(*self.frame_started_at.get_or_insert_with(Instant::now) + self.stall_timeout, read).await??
             } else {
                 read.await?
             };
@@ -174,8 +174,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-fn invalid(why: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, why)
+fn invalid(reason: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 /// Returns the wire number of an error kind. The meaning of a number never changes.
@@ -224,12 +224,12 @@ pub trait Queued {
 pub struct FrameWriter<W> {
     io: BufWriter<W>,
     /// Maximum time for writing a frame. After it, the connection is broken.
-    stall: Duration,
+    stall_timeout: Duration,
 }
 
 impl<W: AsyncWrite + Unpin> FrameWriter<W> {
-    pub fn new(io: W, stall: Duration) -> Self {
-        Self { io: BufWriter::with_capacity(BUFFER_BYTES, io), stall }
+    pub fn new(io: W, stall_timeout: Duration) -> Self {
+        Self { io: BufWriter::with_capacity(BUFFER_BYTES, io), stall_timeout }
     }
 
     /// Writes one frame, and everything that is behind it in the queue.
@@ -237,25 +237,25 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         let mut next = Some(first);
         while let Some(queued) = next {
             if let Some(frame) = queued.to_write() {
-                timeout(self.stall, self.write(&frame)).await??;
+                timeout(self.stall_timeout, self.write(&frame)).await??;
             }
             next = queue.try_recv().ok();
         }
-        timeout(self.stall, self.io.flush()).await?
+        timeout(self.stall_timeout, self.io.flush()).await?
     }
 
     pub async fn send(&mut self, frame: &Outgoing) -> io::Result<()> {
-        timeout(self.stall, self.write(frame)).await??;
-        timeout(self.stall, self.io.flush()).await?
+        timeout(self.stall_timeout, self.write(frame)).await??;
+        timeout(self.stall_timeout, self.io.flush()).await?
     }
 
     /// Signals the end of the connection.
     pub async fn close(&mut self) -> io::Result<()> {
-        timeout(self.stall, self.io.shutdown()).await?
+        timeout(self.stall_timeout, self.io.shutdown()).await?
     }
 
     async fn write(&mut self, frame: &Outgoing) -> io::Result<()> {
-        self.io.write_all(&frame.front).await?;
+        self.io.write_all(&frame.header).await?;
         for piece in &frame.payload {
             self.io.write_all(piece).await?;
         }
@@ -275,7 +275,7 @@ mod tests {
     use crate::peer::frame::{FRAME_BYTES_MAX, Frame, FrameReader, Outgoing, error_kind, error_number};
 
     fn bytes(frame: &Outgoing) -> Vec<u8> {
-        [&frame.front[..], &frame.payload.concat()].concat()
+        [&frame.header[..], &frame.payload.concat()].concat()
     }
 
     async fn read(input: &[u8]) -> io::Result<Vec<Frame>> {

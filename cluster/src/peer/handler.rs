@@ -93,8 +93,8 @@ impl Handlers {
 
     /// Adds a handler. Panics if the method already has one, because two parts of the program would claim it.
     pub fn with(mut self, method: Method, handler: impl Handler) -> Self {
-        let taken = self.by_method.insert(method, Arc::new(handler));
-        assert!(taken.is_none(), "{method:?} has two handlers");
+        let previous = self.by_method.insert(method, Arc::new(handler));
+        assert!(previous.is_none(), "{method:?} has two handlers");
         self
     }
 

@@ -16,14 +16,14 @@ use crate::peer::Payload;
 /// Why a peer does not answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerError {
-    pub why: String,
+    pub reason: String,
     /// The peer refuses this node, because another process runs with its identity.
     pub is_already_running: bool,
 }
 
 impl PeerError {
-    pub fn new(why: impl Into<String>) -> Self {
-        Self { why: why.into(), is_already_running: false }
+    pub fn new(reason: impl Into<String>) -> Self {
+        Self { reason: reason.into(), is_already_running: false }
     }
 }
 
@@ -31,17 +31,17 @@ pub struct PeerHealth {
     node: NodeId,
     start: Instant,
     /// When the peer was last heard, in microseconds after `start`; 0 for never.
-    heard_us: AtomicU64,
+    last_received_us: AtomicU64,
     /// When the first request was sent that the peer has not answered; 0 if there is none.
-    asked_us: AtomicU64,
+    unanswered_since_us: AtomicU64,
     measured_us: AtomicU64,
     /// The smoothed round-trip time; 0 before the first measurement.
     round_trip_us: AtomicU64,
     /// How far the peer's clock is ahead; `i64::MIN` if unknown.
     clock_ahead_ms: AtomicI64,
-    down: AtomicBool,
+    is_down: AtomicBool,
     /// The last reason why it does not answer.
-    trouble: Mutex<PeerError>,
+    last_error: Mutex<PeerError>,
 }
 
 impl PeerHealth {
@@ -50,55 +50,56 @@ impl PeerHealth {
         Self {
             node,
             start: Instant::now(),
-            heard_us: zero(),
-            asked_us: zero(),
+            last_received_us: zero(),
+            unanswered_since_us: zero(),
             measured_us: zero(),
             round_trip_us: zero(),
             clock_ahead_ms: AtomicI64::new(i64::MIN),
-            down: AtomicBool::new(false),
-            trouble: Mutex::default(),
+            is_down: AtomicBool::new(false),
+            last_error: Mutex::default(),
         }
     }
 
     pub fn is_up(&self) -> bool {
-        !self.down.load(Ordering::Relaxed)
+        !self.is_down.load(Ordering::Relaxed)
     }
 
-    pub fn record_heard(&self) {
-        self.heard_us.store(self.now_us(), Ordering::Relaxed);
-        self.asked_us.store(0, Ordering::Relaxed);
-        if self.down.swap(false, Ordering::Relaxed) {
+    pub fn record_received(&self) {
+        self.last_received_us.store(self.now_us(), Ordering::Relaxed);
+        self.unanswered_since_us.store(0, Ordering::Relaxed);
+        if self.is_down.swap(false, Ordering::Relaxed) {
             tracing::info!(node = self.node.0, "a disk is back");
         }
     }
 
     pub fn last_error(&self) -> Option<PeerError> {
-        (!self.is_up()).then(|| self.trouble.lock().clone())
+        (!self.is_up()).then(|| self.last_error.lock().clone())
     }
 
-    pub fn mark_down(&self, trouble: PeerError) {
-        self.trouble.lock().clone_from(&trouble);
-        if !self.down.swap(true, Ordering::Relaxed) {
-            tracing::warn!(node = self.node.0, why = trouble.why, "a disk is down");
+    pub fn mark_down(&self, error: PeerError) {
+        self.last_error.lock().clone_from(&error);
+        if !self.is_down.swap(true, Ordering::Relaxed) {
+            tracing::warn!(node = self.node.0, why = error.reason, "a disk is down");
         }
     }
 
     /// Records that a request was sent which the peer should answer immediately.
     pub fn record_request(&self) {
         // Only the first request counts.
-        let _ = self.asked_us.compare_exchange(0, self.now_us().max(1), Ordering::Relaxed, Ordering::Relaxed);
+        let _ =
+            self.unanswered_since_us.compare_exchange(0, self.now_us().max(1), Ordering::Relaxed, Ordering::Relaxed);
     }
 
     /// Returns the time since the peer was last heard, or since this node began to watch it.
-    pub fn since_heard(&self) -> Duration {
-        self.since(&self.heard_us)
+    pub fn since_received(&self) -> Duration {
+        self.since(&self.last_received_us)
     }
 
     /// Returns for how long the oldest unanswered request has been waiting.
     pub fn silence(&self) -> Duration {
-        match self.asked_us.load(Ordering::Relaxed) {
+        match self.unanswered_since_us.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
-            asked => Duration::from_micros(self.now_us().saturating_sub(asked)),
+            sent_us => Duration::from_micros(self.now_us().saturating_sub(sent_us)),
         }
     }
 
@@ -153,14 +154,14 @@ pub fn decode_ping_answer(answer: &[u8]) -> Option<u64> {
 }
 
 /// Returns how far the other clock is ahead. It was read about half a round trip ago.
-pub fn ahead_ms(theirs_ms: u64, round_trip: Duration) -> i64 {
-    clock_offset_ms(SystemClock.unix_ms(), theirs_ms, round_trip)
+pub fn ahead_ms(remote_ms: u64, round_trip: Duration) -> i64 {
+    clock_offset_ms(SystemClock.unix_ms(), remote_ms, round_trip)
 }
 
-fn clock_offset_ms(ours_ms: u64, theirs_ms: u64, round_trip: Duration) -> i64 {
+fn clock_offset_ms(local_ms: u64, remote_ms: u64, round_trip: Duration) -> i64 {
     let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
     let since_ms = u64::try_from(round_trip.as_millis() / 2).unwrap_or(u64::MAX);
-    signed(theirs_ms).saturating_add(signed(since_ms)).saturating_sub(signed(ours_ms))
+    signed(remote_ms).saturating_add(signed(since_ms)).saturating_sub(signed(local_ms))
 }
 
 #[cfg(test)]
@@ -175,16 +176,16 @@ mod tests {
         let health = PeerHealth::new(NodeId(2));
         let step = Duration::from_secs(3);
         tokio::time::advance(step).await;
-        assert_eq!((health.since_heard(), health.silence()), (step, Duration::ZERO));
+        assert_eq!((health.since_received(), health.silence()), (step, Duration::ZERO));
         health.record_request();
         tokio::time::advance(step).await;
         health.record_request();
         assert_eq!(health.silence(), step);
         health.mark_down(PeerError::new("silent"));
         assert_eq!((health.is_up(), health.last_error()), (false, Some(PeerError::new("silent"))));
-        health.record_heard();
+        health.record_received();
         assert_eq!((health.is_up(), health.last_error()), (true, None));
-        assert_eq!((health.since_heard(), health.silence()), (Duration::ZERO, Duration::ZERO));
+        assert_eq!((health.since_received(), health.silence()), (Duration::ZERO, Duration::ZERO));
     }
 
     #[test]

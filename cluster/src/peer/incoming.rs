@@ -34,7 +34,7 @@ pub(super) struct Incoming {
     caller: Caller,
     class: Class,
     disk: DiskId,
-    counted: Option<NodeConnection>,
+    registration: Option<NodeConnection>,
 }
 
 impl Queued for Outgoing {
@@ -45,31 +45,31 @@ impl Queued for Outgoing {
 
 impl Incoming {
     /// Completes the handshake and authenticates the other node. The caller of this function has to apply a timeout.
-    pub async fn accept(asked: StartHandshake<TcpStream>, server: &Arc<Server>) -> io::Result<Self> {
+    pub async fn accept(handshake: StartHandshake<TcpStream>, server: &Arc<Server>) -> io::Result<Self> {
         let mesh = &server.mesh.inner;
-        let tls = asked.into_stream(mesh.server_config()).await?;
+        let tls = handshake.into_stream(mesh.server_config()).await?;
         let bearer = tls::bearer(tls.get_ref().1.peer_certificates(), mesh.cluster);
         let Some(caller) = bearer else {
             return Err(io::Error::other("its certificate names no node of this cluster"));
         };
         let (read, write) = tokio::io::split(tls);
-        let mut reader = FrameReader::new(read, mesh.limits.stall);
-        let mut writer = FrameWriter::new(write, mesh.limits.stall);
+        let mut reader = FrameReader::new(read, mesh.limits.stall_timeout);
+        let mut writer = FrameWriter::new(write, mesh.limits.stall_timeout);
         let admitted = match reader.next(HELLO_BYTES_MAX).await? {
             Some(Frame::Hello(record)) => admit(server, caller, &record),
             _ => Err(Refused::temporary("its first frame is not a hello")),
         };
         match admitted {
-            Ok((hello, counted)) => {
+            Ok((hello, registration)) => {
                 writer.send(&Outgoing::hello(&mesh.hello(hello.class).to_bytes())).await?;
                 let class = hello.class;
                 let disk = hello.disk;
-                Ok(Self { reader, writer, caller, class, disk, counted })
+                Ok(Self { reader, writer, caller, class, disk, registration })
             }
-            Err(Refused { kind, why }) => {
-                writer.send(&Outgoing::failure(0, kind, &why)).await?;
+            Err(Refused { kind, reason }) => {
+                writer.send(&Outgoing::failure(0, kind, &reason)).await?;
                 writer.close().await?;
-                Err(io::Error::other(format!("{caller:?}: {why}")))
+                Err(io::Error::other(format!("{caller:?}: {reason}")))
             }
         }
     }
@@ -77,7 +77,7 @@ impl Incoming {
     /// Serves the connection until the other side ends it, sends an unexpected frame, is silent for long, or is not a
     /// member.
     pub async fn serve(self, server: &Arc<Server>) {
-        let Self { mut reader, mut writer, caller, class, disk, counted } = self;
+        let Self { mut reader, mut writer, caller, class, disk, registration } = self;
         let requests_max = if class == Class::Control { CONTROL_REQUESTS_MAX } else { BULK_REQUESTS_MAX };
         let bytes_max =
             if class == Class::Control { REQUEST_BYTES_MAX } else { server.mesh.inner.limits.bulk_bytes_max };
@@ -85,7 +85,7 @@ impl Incoming {
         // The queue has capacity for the answers to all requests in progress, so that no handler waits for the
         // connection.
         let (answers, mut queue) = mpsc::channel(requests_max);
-        let work = RequestDispatcher {
+        let dispatcher = RequestDispatcher {
             server: server.clone(),
             caller,
             class,
@@ -95,17 +95,17 @@ impl Incoming {
             units_max,
         };
         let stop = server.stop.clone();
-        let farewell = server.mesh.inner.limits.farewell;
+        let drain_timeout = server.mesh.inner.limits.drain_timeout;
         let read = async {
             // Both are dropped when reading ends. The node may then connect from a new process.
-            let work = work;
-            let counted = counted;
+            let dispatcher = dispatcher;
+            let registration = registration;
             tokio::select! {
                 biased;
                 () = stop.cancelled() => Ok(()),
-                () = superseded(counted.as_ref()) => Ok(()),
+                () = superseded(registration.as_ref()) => Ok(()),
                 () = wait_until_removed(server, caller, disk) => Ok(()),
-                ended = work.read(&mut reader, counted.as_ref()) => ended,
+                ended = dispatcher.read(&mut reader, registration.as_ref()) => ended,
             }
         };
         let ended = {
@@ -114,7 +114,7 @@ impl Incoming {
             tokio::select! {
                 biased;
                 ended = read => match ended {
-                    Ok(()) => tokio::time::timeout(farewell, write).await.unwrap_or_else(|late| Err(late.into())),
+                    Ok(()) => tokio::time::timeout(drain_timeout, write).await.unwrap_or_else(|late| Err(late.into())),
                     Err(error) => Err(error),
                 },
                 ended = &mut write => ended,
@@ -145,12 +145,12 @@ async fn send_goodbye(writer: &mut AnswerWriter) -> io::Result<()> {
 /// Why a connection is refused.
 struct Refused {
     kind: ErrorKind,
-    why: String,
+    reason: String,
 }
 
 impl Refused {
-    fn temporary(why: impl Into<String>) -> Self {
-        Self { kind: ErrorKind::Conflict, why: why.into() }
+    fn temporary(reason: impl Into<String>) -> Self {
+        Self { kind: ErrorKind::Conflict, reason: reason.into() }
     }
 }
 
@@ -166,11 +166,11 @@ fn admit(
         return Ok((hello, None));
     };
     if hello.node != node {
-        let why = format!("its hello says node {}, its certificate says node {}", hello.node.0, node.0);
-        return Err(Refused::temporary(why));
+        let reason = format!("its hello says node {}, its certificate says node {}", hello.node.0, node.0);
+        return Err(Refused::temporary(reason));
     }
     if mesh.book.is_removed(node) {
-        return Err(Refused { kind: REMOVED, why: format!("disk {} was removed from the cluster", node.0) });
+        return Err(Refused { kind: REMOVED, reason: format!("disk {} was removed from the cluster", node.0) });
     }
     let Some(entry) = mesh.book.get(node) else {
         return Err(Refused::temporary(format!("node {} is not a member, as far as this node knows", node.0)));
@@ -181,17 +181,17 @@ fn admit(
             node.0
         )));
     }
-    let Some(counted) = server.register_connection(node, hello.start) else {
-        let why = format!("node {} is already running: is this a copy of its data directory?", node.0);
-        return Err(Refused { kind: ALREADY_RUNNING, why });
+    let Some(registration) = server.register_connection(node, hello.incarnation) else {
+        let reason = format!("node {} is already running: is this a copy of its data directory?", node.0);
+        return Err(Refused { kind: ALREADY_RUNNING, reason });
     };
     mesh.allow_connecting(node);
-    Ok((hello, Some(counted)))
+    Ok((hello, Some(registration)))
 }
 
-async fn superseded(counted: Option<&NodeConnection>) {
-    match counted {
-        Some(counted) => counted.superseded().await,
+async fn superseded(registration: Option<&NodeConnection>) {
+    match registration {
+        Some(registration) => registration.superseded().await,
         None => std::future::pending().await,
     }
 }
@@ -219,13 +219,13 @@ struct RequestDispatcher {
 }
 
 impl RequestDispatcher {
-    async fn read(&self, reader: &mut RequestReader, counted: Option<&NodeConnection>) -> io::Result<()> {
+    async fn read(&self, reader: &mut RequestReader, registration: Option<&NodeConnection>) -> io::Result<()> {
         // A caller that only waits for answers sends nothing either, but such calls do not take this long.
-        let idle = self.server.mesh.inner.limits.idle * 2;
+        let idle = self.server.mesh.inner.limits.idle_timeout * 2;
         loop {
             let frame = tokio::time::timeout(idle, reader.next(FRAME_BYTES_MAX)).await??;
-            if let Some(counted) = counted {
-                counted.record_heard();
+            if let Some(registration) = registration {
+                registration.record_received();
             }
             match frame {
                 Some(Frame::Request { call, method: Method::PING, .. }) => {
@@ -243,8 +243,8 @@ impl RequestDispatcher {
     /// Starts handling a request. Waits while too many requests are in progress, and reads nothing else meanwhile.
     async fn begin(&self, call: u64, method: Method, payload: Bytes) {
         let units = payload.len().div_ceil(UNIT_BYTES).min(self.units_max);
-        let room = acquire(&self.bytes, u32::try_from(units).unwrap_or(u32::MAX)).await;
-        let turn = acquire(&self.requests, 1).await;
+        let bytes_permit = acquire(&self.bytes, u32::try_from(units).unwrap_or(u32::MAX)).await;
+        let request_permit = acquire(&self.requests, 1).await;
         if method.class() != self.class {
             let error = Error::new(ErrorKind::Conflict, format!("{method:?} is not allowed on this connection"));
             return self.answer(call, Err(error)).await;
@@ -254,10 +254,10 @@ impl RequestDispatcher {
         let answers = self.answers.clone();
         let work = async move {
             let answer = handled.await;
-            drop(room);
+            drop(bytes_permit);
             // The connection may be closed.
             let _ = answers.send(to_frame(call, method, answer)).await;
-            drop(turn);
+            drop(request_permit);
         };
         spawn(work);
     }

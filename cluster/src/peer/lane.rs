@@ -37,7 +37,7 @@ pub trait Connect: Send + Sync + 'static {
 pub struct Lane {
     queue: mpsc::Sender<QueuedCall>,
     shared: Arc<Shared>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 }
 
 struct Shared {
@@ -45,8 +45,8 @@ struct Shared {
     /// Set after a failed attempt to connect: until when calls are refused, and why.
     refusal: Mutex<Option<(Instant, Arc<str>)>>,
     /// Notified when the connection should be given up.
-    suspect: Notify,
-    heard: Mutex<Instant>,
+    disconnect: Notify,
+    last_received_at: Mutex<Instant>,
     health: Arc<PeerHealth>,
     class: Class,
 }
@@ -61,7 +61,7 @@ struct QueuedCall {
     call: u64,
     frame: Outgoing,
     pending: Arc<PendingCalls>,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Queued for QueuedCall {
@@ -75,13 +75,13 @@ impl Lane {
         let (queue, calls) = mpsc::channel(CALLS_QUEUED_MAX);
         let pending = Arc::default();
         let refusal = Mutex::new(None);
-        let suspect = Notify::new();
-        let heard = Mutex::new(Instant::now());
-        let shared = Arc::new(Shared { pending, refusal, suspect, heard, health, class });
+        let disconnect = Notify::new();
+        let last_received_at = Mutex::new(Instant::now());
+        let shared = Arc::new(Shared { pending, refusal, disconnect, last_received_at, health, class });
         let backoff = limits.backoff_min;
         let task = LaneTask { connect, calls, shared: shared.clone(), limits, backoff, log: LogThrottle::default() };
         spawn(task.run_supervised());
-        Self { queue, shared, room: Arc::new(Semaphore::new(BYTES_QUEUED_MAX / QUEUE_UNIT_BYTES)) }
+        Self { queue, shared, capacity: Arc::new(Semaphore::new(BYTES_QUEUED_MAX / QUEUE_UNIT_BYTES)) }
     }
 
     /// Starts a call. It is in the queue when this returns.
@@ -90,7 +90,7 @@ impl Lane {
         let bytes = super::payload_bytes(&payload);
         let overloaded = || Error::new(ErrorKind::Overloaded, "the queue of the connection is full");
         let units = u32::try_from(bytes.div_ceil(QUEUE_UNIT_BYTES)).unwrap_or(u32::MAX);
-        let room = self.room.clone().try_acquire_many_owned(units).map_err(|_| overloaded())?;
+        let permit = self.capacity.clone().try_acquire_many_owned(units).map_err(|_| overloaded())?;
         let waiting = self.shared.pending.add(bytes).ok_or_else(overloaded)?;
         let frame = Outgoing::request(waiting.call, method, payload);
         if frame.is_too_large() {
@@ -99,7 +99,7 @@ impl Lane {
                 format!("a call has {bytes} bytes instead of at most {FRAME_BYTES_MAX}"),
             ));
         }
-        let queued = QueuedCall { call: waiting.call, frame, pending: self.shared.pending.clone(), _room: room };
+        let queued = QueuedCall { call: waiting.call, frame, pending: self.shared.pending.clone(), _permit: permit };
         self.queue.try_send(queued).map_err(|_| overloaded())?;
         Ok(LaneCall { waiting, shared: self.shared.clone() })
     }
@@ -116,7 +116,7 @@ impl Lane {
     /// Closes the connection, if there is one, because nothing comes from the other side. Calls that were sent on it
     /// fail.
     pub fn drop_connection(&self) {
-        self.shared.suspect.notify_waiters();
+        self.shared.disconnect.notify_waiters();
     }
 }
 
@@ -126,7 +126,7 @@ impl LaneCall {
         let unanswered = answer.as_ref().is_err_and(|error| error.kind() == ErrorKind::OutcomeUnknown);
         // Nothing was received while this call waited, so the connection is dead, and others should not wait for it.
         if unanswered && self.shared.silence() >= limit {
-            self.shared.suspect.notify_waiters();
+            self.shared.disconnect.notify_waiters();
         }
         answer
     }
@@ -136,22 +136,22 @@ impl Shared {
     fn check_refusal(&self) -> Result<()> {
         let refusal = self.refusal.lock();
         match &*refusal {
-            Some((until, why)) if Instant::now() < *until => Err(Error::new(ErrorKind::Unavailable, &**why)),
+            Some((until, reason)) if Instant::now() < *until => Err(Error::new(ErrorKind::Unavailable, &**reason)),
             _ => Ok(()),
         }
     }
 
-    fn record_heard(&self) {
-        *self.heard.lock() = Instant::now();
-        self.health.record_heard();
+    fn record_received(&self) {
+        *self.last_received_at.lock() = Instant::now();
+        self.health.record_received();
     }
 
     fn silence(&self) -> Duration {
-        self.heard.lock().elapsed()
+        self.last_received_at.lock().elapsed()
     }
 
-    fn refuse_until(&self, until: Instant, why: &str) {
-        *self.refusal.lock() = Some((until, why.into()));
+    fn refuse_until(&self, until: Instant, reason: &str) {
+        *self.refusal.lock() = Some((until, reason.into()));
     }
 }
 
@@ -176,9 +176,9 @@ impl<C: Connect> LaneTask<C> {
             match self.connect.connect().await {
                 Ok(dialed) => {
                     self.backoff = self.limits.backoff_min;
-                    self.shared.record_heard();
-                    let why = self.serve(dialed, first).await;
-                    self.shared.pending.connection_broke(&why);
+                    self.shared.record_received();
+                    let reason = self.serve(dialed, first).await;
+                    self.shared.pending.connection_broke(&reason);
                 }
                 Err(error) => self.refuse_all(first, &error),
             }
@@ -189,12 +189,12 @@ impl<C: Connect> LaneTask<C> {
     async fn serve(&mut self, dialed: Dialed, first: QueuedCall) -> String {
         let Dialed { mut reader, mut writer, hello: _ } = dialed;
         let shared = self.shared.clone();
-        let given_up = shared.suspect.notified();
+        let disconnected = shared.disconnect.notified();
         let ended = tokio::select! {
             biased;
-            ended = write_calls(&mut writer, first, &mut self.calls, &shared, self.limits.idle) => ended,
+            ended = write_calls(&mut writer, first, &mut self.calls, &shared, self.limits.idle_timeout) => ended,
             ended = read_answers(&mut reader, &shared) => ended,
-            () = given_up => return "nothing came from the other side".to_owned(),
+            () = disconnected => return "nothing came from the other side".to_owned(),
         };
         match ended {
             Ok(()) => {
@@ -207,18 +207,18 @@ impl<C: Connect> LaneTask<C> {
     }
 
     fn refuse_all(&mut self, first: QueuedCall, error: &Error) {
-        let why = error.to_string();
+        let reason = error.to_string();
         if self.shared.class == Class::Control {
             let is_already_running = DialFault::find(error) == Some(DialFault::AlreadyRunning);
-            self.shared.health.mark_down(PeerError { why: why.clone(), is_already_running });
+            self.shared.health.mark_down(PeerError { reason: reason.clone(), is_already_running });
         }
         self.log.log(|skipped| tracing::warn!(%error, skipped, "a disk cannot be reached"));
         let jitter = rand::random_range(0.0..0.5);
-        self.shared.refuse_until(Instant::now() + self.backoff.mul_f64(1.0 + jitter), &why);
+        self.shared.refuse_until(Instant::now() + self.backoff.mul_f64(1.0 + jitter), &reason);
         self.backoff = (self.backoff * 2).min(self.limits.backoff_max);
         let mut next = Some(first);
         while let Some(queued) = next {
-            self.shared.pending.refuse(queued.call, &why);
+            self.shared.pending.refuse(queued.call, &reason);
             next = self.calls.try_recv().ok();
         }
     }
@@ -250,7 +250,7 @@ async fn write_calls(
 async fn read_answers(reader: &mut DialedReader, shared: &Shared) -> std::io::Result<()> {
     loop {
         let frame = reader.next(FRAME_BYTES_MAX).await?;
-        shared.record_heard();
+        shared.record_received();
         match frame {
             Some(Frame::Response { call, payload }) => shared.pending.answer(call, Ok(payload)),
             Some(Frame::Failure { call: 0, text, .. }) => return Err(std::io::Error::other(text)),
@@ -276,7 +276,7 @@ pub struct PendingCalls {
 
 struct Call {
     answer: oneshot::Sender<Result<Bytes>>,
-    sent: bool,
+    is_sent: bool,
 }
 
 /// The load of a small call, for comparing connections.
@@ -295,7 +295,7 @@ impl PendingCalls {
         if calls.len() >= CALLS_IN_FLIGHT_MAX {
             return None;
         }
-        calls.insert(call, Call { answer, sent: false });
+        calls.insert(call, Call { answer, is_sent: false });
         let load = CALL_LOAD + bytes;
         self.load.fetch_add(load, Ordering::Relaxed);
         Some(PendingCall { pending: self.clone(), call, answered, load })
@@ -303,7 +303,7 @@ impl PendingCalls {
 
     /// Called just before the call is written. Returns `false` if nobody waits for it, so that it need not be written.
     pub fn begin_sending(&self, call: u64) -> bool {
-        self.calls.lock().get_mut(&call).map(|call| call.sent = true).is_some()
+        self.calls.lock().get_mut(&call).map(|call| call.is_sent = true).is_some()
     }
 
     pub fn answer(&self, call: u64, answer: Result<Bytes>) {
@@ -314,16 +314,16 @@ impl PendingCalls {
         }
     }
 
-    pub fn refuse(&self, call: u64, why: &str) {
-        self.answer(call, Err(Error::new(ErrorKind::Unavailable, why)));
+    pub fn refuse(&self, call: u64, reason: &str) {
+        self.answer(call, Err(Error::new(ErrorKind::Unavailable, reason)));
     }
 
     /// Fails the calls that were sent on a broken connection, because they may have been executed. The others wait for
     /// the next connection.
-    pub fn connection_broke(&self, why: &str) {
-        let sent: Vec<Call> = self.calls.lock().extract_if(|_, call| call.sent).map(|(_, call)| call).collect();
+    pub fn connection_broke(&self, reason: &str) {
+        let sent: Vec<Call> = self.calls.lock().extract_if(|_, call| call.is_sent).map(|(_, call)| call).collect();
         for call in sent {
-            let _ = call.answer.send(Err(Error::new(ErrorKind::OutcomeUnknown, why)));
+            let _ = call.answer.send(Err(Error::new(ErrorKind::OutcomeUnknown, reason)));
         }
     }
 
@@ -347,7 +347,7 @@ impl PendingCall {
             // The call was dropped with its lane.
             Ok(Err(_)) => Err(Error::new(ErrorKind::OutcomeUnknown, "the connection was given up")),
             Err(_) => Err(match self.pending.calls.lock().remove(&self.call) {
-                Some(Call { sent: false, .. }) => Error::new(ErrorKind::Unavailable, "it could not be sent in time"),
+                Some(Call { is_sent: false, .. }) => Error::new(ErrorKind::Unavailable, "it could not be sent in time"),
                 _ => Error::new(ErrorKind::OutcomeUnknown, format!("no answer within {limit:?}")),
             }),
         }

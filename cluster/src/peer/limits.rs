@@ -7,14 +7,14 @@ use parking_lot::Mutex;
 #[derive(Clone, Debug)]
 pub struct PeerLimits {
     /// The timeout for a TCP connection. It is short, so that a node is found soon after its network is back.
-    pub connect: Duration,
+    pub connect_timeout: Duration,
     /// Time from the first byte of a connection to the hello of the other side.
-    pub handshake: Duration,
+    pub handshake_timeout: Duration,
     /// A connection without calls is closed after this time.
-    pub idle: Duration,
+    pub idle_timeout: Duration,
     /// Maximum time for writing a frame, and for receiving the rest of a frame that has begun. The largest frame needs
     /// at least 0.5 MiB/s.
-    pub stall: Duration,
+    pub stall_timeout: Duration,
     /// Pause between attempts to reach a node. It doubles from the minimum to the maximum, and up to half of it is
     /// added at random.
     pub backoff_min: Duration,
@@ -26,7 +26,7 @@ pub struct PeerLimits {
     /// Interval for measuring the round trip, even while other calls are made.
     pub measure_interval: Duration,
     /// Maximum time for which a stopping node finishes its requests, so that their callers get answers.
-    pub farewell: Duration,
+    pub drain_timeout: Duration,
     /// Like `REQUEST_BYTES_MAX`, for a connection for large payloads. A larger request is processed alone.
     pub bulk_bytes_max: usize,
 }
@@ -34,16 +34,16 @@ pub struct PeerLimits {
 impl Default for PeerLimits {
     fn default() -> Self {
         Self {
-            connect: Duration::from_secs(1),
-            handshake: Duration::from_secs(5),
-            idle: Duration::from_secs(5 * 60),
-            stall: Duration::from_secs(30),
+            connect_timeout: Duration::from_secs(1),
+            handshake_timeout: Duration::from_secs(5),
+            idle_timeout: Duration::from_secs(5 * 60),
+            stall_timeout: Duration::from_secs(30),
             backoff_min: Duration::from_millis(50),
             backoff_max: Duration::from_secs(2),
             ping_interval: Duration::from_millis(250),
             down_after: Duration::from_secs(1),
             measure_interval: Duration::from_secs(5),
-            farewell: Duration::from_secs(1),
+            drain_timeout: Duration::from_secs(1),
             bulk_bytes_max: REQUEST_BYTES_MAX,
         }
     }

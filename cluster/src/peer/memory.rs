@@ -51,10 +51,10 @@ pub struct Network {
 
 struct NetworkState {
     options: NetworkOptions,
-    dice: StdRng,
+    rng: StdRng,
     up: BTreeMap<NodeId, UpNode>,
     /// How often each node went down. A transport that was created before the last time reaches nobody.
-    deaths: BTreeMap<NodeId, u64>,
+    stop_counts: BTreeMap<NodeId, u64>,
     cut: BTreeSet<(NodeId, NodeId)>,
     links: BTreeMap<(NodeId, NodeId, Class), Link>,
     calls: Calls,
@@ -69,7 +69,7 @@ pub type Calls = BTreeMap<(NodeId, NodeId, u16), (u64, u64)>;
 struct UpNode {
     handlers: Handlers,
     /// Cancelled when the node goes down.
-    life: CancellationToken,
+    stopped: CancellationToken,
 }
 
 /// Whether and when a message arrives.
@@ -80,35 +80,35 @@ enum Delivery {
 
 impl Network {
     pub fn new(options: NetworkOptions) -> Self {
-        let dice = StdRng::seed_from_u64(options.seed);
+        let rng = StdRng::seed_from_u64(options.seed);
         let up = BTreeMap::new();
-        let deaths = BTreeMap::new();
+        let stop_counts = BTreeMap::new();
         let cut = BTreeSet::new();
         let links = BTreeMap::new();
         let calls = Calls::new();
         let slow = BTreeSet::new();
-        let state = NetworkState { options, dice, up, deaths, cut, links, calls, slow, shares_memory: false };
+        let state = NetworkState { options, rng, up, stop_counts, cut, links, calls, slow, shares_memory: false };
         Self { inner: Arc::new(Mutex::new(state)) }
     }
 
     /// Returns the transport with which `node` calls others. It is valid from when the node serves until it goes down.
     pub fn peers(&self, node: NodeId) -> Peers {
-        let deaths = self.inner.lock().stop_count(node);
-        Arc::new(MemoryPeers { node, deaths, network: self.clone() })
+        let stop_count = self.inner.lock().stop_count(node);
+        Arc::new(MemoryPeers { node, stop_count, network: self.clone() })
     }
 
     /// Starts the node.
     pub fn serve(&self, node: NodeId, handlers: Handlers) {
         let mut inner = self.inner.lock();
         inner.end(node);
-        inner.up.insert(node, UpNode { handlers, life: CancellationToken::new() });
+        inner.up.insert(node, UpNode { handlers, stopped: CancellationToken::new() });
     }
 
     /// Stops the node. Its work is interrupted, and new calls from and to it are refused.
     pub fn stop(&self, node: NodeId) {
         let mut inner = self.inner.lock();
         inner.end(node);
-        *inner.deaths.entry(node).or_default() += 1;
+        *inner.stop_counts.entry(node).or_default() += 1;
     }
 
     /// Loses messages from `from` to `to`, including answers. Messages in the other direction still arrive.
@@ -162,12 +162,12 @@ impl Network {
 
 impl NetworkState {
     fn stop_count(&self, node: NodeId) -> u64 {
-        self.deaths.get(&node).copied().unwrap_or_default()
+        self.stop_counts.get(&node).copied().unwrap_or_default()
     }
 
     fn end(&mut self, node: NodeId) {
         if let Some(node) = self.up.remove(&node) {
-            node.life.cancel();
+            node.stopped.cancel();
         }
         self.links.retain(|(from, to, _), _| *from != node && *to != node);
     }
@@ -180,22 +180,22 @@ impl NetworkState {
 
     fn is_doubled(&mut self) -> bool {
         let doubled = self.options.doubled_per_mille;
-        doubled > 0 && self.dice.random_range(0..1000) < doubled
+        doubled > 0 && self.rng.random_range(0..1000) < doubled
     }
 
     fn delivery(&mut self, from: NodeId, to: NodeId) -> Delivery {
-        let lost = self.dice.random_range(0..1000) < self.options.lost_per_mille;
+        let lost = self.rng.random_range(0..1000) < self.options.lost_per_mille;
         if lost || self.cut.contains(&(from, to)) {
             return Delivery::Lost;
         }
-        Delivery::After(self.dice.random_range(self.options.delay.clone()))
+        Delivery::After(self.rng.random_range(self.options.delay.clone()))
     }
 }
 
 struct MemoryPeers {
     node: NodeId,
     /// How often the node had gone down when this was created.
-    deaths: u64,
+    stop_count: u64,
     network: Network,
 }
 
@@ -206,7 +206,7 @@ impl MemoryPeers {
         let context = || format!("{method:?} to node {}", to.0);
         let mut inner = self.network.inner.lock();
         let down = |node: NodeId| Error::new(ErrorKind::Unavailable, format!("{}: node {} is down", context(), node.0));
-        if inner.stop_count(from) != self.deaths {
+        if inner.stop_count(from) != self.stop_count {
             return Err(down(from));
         }
         let caller = inner.up.get(&from).ok_or_else(|| down(from))?.clone();
@@ -216,33 +216,33 @@ impl MemoryPeers {
         let delivery = inner.delivery(from, to);
         let is_doubled = inner.is_doubled();
         let (answer, answered) = tokio::sync::oneshot::channel();
-        let lives = (caller.life, callee.life.clone());
+        let stop_tokens = (caller.stopped, callee.stopped.clone());
         if let Delivery::After(delay) = delivery {
             let network = self.network.clone();
             let link =
                 inner.links.entry((from, to, method.class())).or_insert_with(|| Link::start(network, from, to, callee));
-            let arrives = Instant::now() + delay;
-            let twin = is_doubled.then(|| {
-                let (answer, _nobody) = tokio::sync::oneshot::channel();
-                CallInTransit { arrives, method, payload: payload.clone(), answer }
+            let arrives_at = Instant::now() + delay;
+            let duplicate = is_doubled.then(|| {
+                let (answer, _receiver) = tokio::sync::oneshot::channel();
+                CallInTransit { arrives_at, method, payload: payload.clone(), answer }
             });
-            for call in std::iter::once(CallInTransit { arrives, method, payload, answer }).chain(twin) {
+            for call in std::iter::once(CallInTransit { arrives_at, method, payload, answer }).chain(duplicate) {
                 link.send(call).map_err(|full| Error::caused_by(ErrorKind::Overloaded, context(), full))?;
             }
         }
-        Ok(Sent { answered, lives })
+        Ok(Sent { answered, stop_tokens })
     }
 }
 
 struct Sent {
     answered: tokio::sync::oneshot::Receiver<Result<Bytes>>,
     /// Cancelled when the caller or the called node goes down.
-    lives: (CancellationToken, CancellationToken),
+    stop_tokens: (CancellationToken, CancellationToken),
 }
 
 impl Sent {
     async fn wait(self, limit: Duration, context: String) -> Result<Bytes> {
-        let unknown = |why: &str| Err(Error::new(ErrorKind::OutcomeUnknown, format!("{context}: {why}")));
+        let unknown = |reason: &str| Err(Error::new(ErrorKind::OutcomeUnknown, format!("{context}: {reason}")));
         let answered = async {
             match self.answered.await {
                 Ok(answer) => answer,
@@ -256,8 +256,8 @@ impl Sent {
         tokio::select! {
             biased;
             answer = answered => answer,
-            () = self.lives.0.cancelled() => unknown("this node went down"),
-            () = self.lives.1.cancelled() => unknown("the connection broke"),
+            () = self.stop_tokens.0.cancelled() => unknown("this node went down"),
+            () = self.stop_tokens.1.cancelled() => unknown("the connection broke"),
             () = tokio::time::sleep(limit) => unknown("no answer in time"),
         }
     }
@@ -273,8 +273,8 @@ impl Transport for MemoryPeers {
 
     fn shared_by(&self, node: NodeId) -> Option<Shared> {
         let inner = self.network.inner.lock();
-        let may_look = inner.shares_memory && inner.stop_count(self.node) == self.deaths;
-        if !may_look {
+        let may_read = inner.shares_memory && inner.stop_count(self.node) == self.stop_count;
+        if !may_read {
             return None;
         }
         inner.up.get(&node)?.handlers.shared.clone()
@@ -302,7 +302,7 @@ impl Transport for MemoryPeers {
 const CALLS_QUEUED_MAX: usize = 1024;
 
 struct CallInTransit {
-    pub arrives: Instant,
+    pub arrives_at: Instant,
     pub method: Method,
     pub payload: Bytes,
     pub answer: oneshot::Sender<Result<Bytes>>,
@@ -315,9 +315,9 @@ struct Link {
 impl Link {
     pub fn start(network: Network, from: NodeId, to: NodeId, callee: UpNode) -> Self {
         let (queue, calls) = mpsc::channel(CALLS_QUEUED_MAX);
-        let life = callee.life.clone();
+        let stopped = callee.stopped.clone();
         let deliver = deliver(network, from, to, callee, calls);
-        tokio::spawn(async move { life.run_until_cancelled_owned(deliver).await });
+        tokio::spawn(async move { stopped.run_until_cancelled_owned(deliver).await });
         Self { queue }
     }
 
@@ -334,7 +334,7 @@ impl Link {
 async fn deliver(network: Network, from: NodeId, to: NodeId, callee: UpNode, mut calls: mpsc::Receiver<CallInTransit>) {
     while let Some(call) = calls.recv().await {
         // A call with a shorter delay than the previous one waits behind it.
-        tokio::time::sleep_until(call.arrives).await;
+        tokio::time::sleep_until(call.arrives_at).await;
         let handled = callee.handlers.handle(Caller::Node(from), call.method, call.payload);
         let network = network.clone();
         let served = async move {
@@ -346,8 +346,8 @@ async fn deliver(network: Network, from: NodeId, to: NodeId, callee: UpNode, mut
                 let _ = call.answer.send(answer);
             }
         };
-        let life = callee.life.clone();
-        tokio::spawn(async move { life.run_until_cancelled_owned(served).await });
+        let stopped = callee.stopped.clone();
+        tokio::spawn(async move { stopped.run_until_cancelled_owned(served).await });
     }
 }
 

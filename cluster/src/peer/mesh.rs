@@ -51,13 +51,13 @@ pub(super) struct MeshState {
     disk: DiskId,
     release: String,
     /// A random number for this start of the node.
-    start: u64,
+    incarnation: u64,
     identity: RwLock<TlsIdentity>,
     pub book: AddressBook,
     pub limits: PeerLimits,
     peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
     /// Set when a member says that this node was removed. The text contains the member and the reason.
-    dismissal: watch::Sender<Option<String>>,
+    removal: watch::Sender<Option<String>>,
 }
 
 struct Peer {
@@ -65,29 +65,29 @@ struct Peer {
     control: Lane,
     bulk: [OnceLock<Lane>; BULK_CONNECTIONS],
     /// When the peer was last called, except for pings. A peer that is not needed gets no pings.
-    called: RwLock<Instant>,
+    last_called_at: RwLock<Instant>,
 }
 
 impl Mesh {
     pub fn new(options: MeshOptions) -> Result<Self> {
         let MeshOptions { node, cluster, disk, release, credentials, book, limits } = options;
         let identity = RwLock::new(TlsIdentity::for_member(&credentials)?);
-        let start = rand::random();
+        let incarnation = rand::random();
         let peers = RwLock::default();
-        let dismissal = watch::Sender::new(None);
-        let inner = MeshState { node, cluster, disk, release, start, identity, book, limits, peers, dismissal };
+        let removal = watch::Sender::new(None);
+        let inner = MeshState { node, cluster, disk, release, incarnation, identity, book, limits, peers, removal };
         Ok(Self { inner: Arc::new(inner) })
     }
 
     /// Waits until another member has said that this node was removed from the cluster.
     pub async fn wait_until_removed(&self) -> String {
-        let mut dismissal = self.inner.dismissal.subscribe();
+        let mut removal = self.inner.removal.subscribe();
         loop {
-            let told = dismissal.borrow_and_update().clone();
-            if let Some(why) = told {
-                return why;
+            let message = removal.borrow_and_update().clone();
+            if let Some(reason) = message {
+                return reason;
             }
-            if dismissal.changed().await.is_err() {
+            if removal.changed().await.is_err() {
                 // The sender lives as long as the mesh.
                 std::future::pending::<()>().await;
             }
@@ -120,16 +120,17 @@ impl Mesh {
 
 impl Transport for Mesh {
     fn call(&self, to: NodeId, method: Method, payload: Payload, limit: Duration) -> BoxFuture<'static, Result<Bytes>> {
-        let called = self.inner.peer(to).and_then(|peer| {
-            *peer.called.write() = Instant::now();
+        let started = self.inner.peer(to).and_then(|peer| {
+            *peer.last_called_at.write() = Instant::now();
             self.inner.lane(&peer, to, method.class()).call(method, payload)
         });
-        let answer = match called {
+        let answer = match started {
             Ok(call) => call.answer(limit).boxed(),
             Err(error) => ready(Err(error)).boxed(),
         };
-        let named = move |error: Error| Error::new(error.kind(), format!("{method:?} to node {}: {error}", to.0));
-        async move { answer.await.map_err(named) }.boxed()
+        let with_context =
+            move |error: Error| Error::new(error.kind(), format!("{method:?} to node {}: {error}", to.0));
+        async move { answer.await.map_err(with_context) }.boxed()
     }
 
     fn is_up(&self, node: NodeId) -> bool {
@@ -155,7 +156,7 @@ impl MeshState {
     }
 
     pub fn hello(&self, class: Class) -> Hello {
-        Hello { start: self.start, ..Hello::new(self.cluster, self.node, self.disk, class, &self.release) }
+        Hello { incarnation: self.incarnation, ..Hello::new(self.cluster, self.node, self.disk, class, &self.release) }
     }
 
     /// Allows new attempts to connect, because the node has opened a connection to this one.
@@ -180,8 +181,8 @@ impl MeshState {
         let peer = peers.entry(node).or_insert_with(|| {
             let health = Arc::new(PeerHealth::new(node));
             let control = self.open_lane(node, Class::Control, &health);
-            let called = RwLock::new(Instant::now());
-            Arc::new(Peer { health, control, bulk: Default::default(), called })
+            let last_called_at = RwLock::new(Instant::now());
+            Arc::new(Peer { health, control, bulk: Default::default(), last_called_at })
         });
         Ok(peer.clone())
     }
@@ -216,9 +217,9 @@ impl MeshState {
     fn check_peers(self: &Arc<Self>) {
         let peers = self.peers.read();
         for peer in peers.values() {
-            let called = peer.called.read().elapsed() < self.limits.idle;
+            let is_in_use = peer.last_called_at.read().elapsed() < self.limits.idle_timeout;
             // Callers avoid a node that is down, so it has to be pinged until it is found again.
-            if called || !peer.health.is_up() {
+            if is_in_use || !peer.health.is_up() {
                 peer.ping_if_due(&self.limits);
             }
         }
@@ -232,7 +233,7 @@ impl Peer {
 
     fn ping_if_due(self: &Arc<Self>, limits: &PeerLimits) {
         self.mark_down_if_silent(limits.down_after);
-        let was_heard = self.health.since_heard() < limits.ping_interval;
+        let was_heard = self.health.since_received() < limits.ping_interval;
         if was_heard && self.health.since_measured() < limits.measure_interval {
             return;
         }
@@ -272,26 +273,26 @@ struct ConnectTo {
 impl Connect for ConnectTo {
     fn connect(&self) -> BoxFuture<'_, Result<Dialed>> {
         async move {
-            let gone = |what: &str| Error::new(ErrorKind::Unavailable, what);
-            let mesh = self.mesh.upgrade().ok_or_else(|| gone("this node is stopping"))?;
-            let entry = mesh.book.get(self.node).ok_or_else(|| gone("the node is not in the address book"))?;
+            let unavailable = |reason: &str| Error::new(ErrorKind::Unavailable, reason);
+            let mesh = self.mesh.upgrade().ok_or_else(|| unavailable("this node is stopping"))?;
+            let entry = mesh.book.get(self.node).ok_or_else(|| unavailable("the node is not in the address book"))?;
             let config = mesh.identity.read().client.clone();
             let dial = Dial {
                 address: &entry.address,
                 config,
                 server_name: tls::server_name(self.node, mesh.cluster)?,
                 hello: mesh.hello(self.class),
-                connect: mesh.limits.connect,
-                handshake: mesh.limits.handshake,
-                stall: mesh.limits.stall,
+                connect_timeout: mesh.limits.connect_timeout,
+                handshake_timeout: mesh.limits.handshake_timeout,
+                stall_timeout: mesh.limits.stall_timeout,
             };
             let dialed = dial.dial().await.inspect_err(|error| {
                 if error.kind() == REMOVED {
-                    mesh.dismissal.send_replace(Some(error.to_string()));
+                    mesh.removal.send_replace(Some(error.to_string()));
                 }
             })?;
             if dialed.hello.node != self.node || dialed.hello.disk != entry.disk {
-                return Err(gone("it answers with another disk than the one on record: was it set up again?"));
+                return Err(unavailable("it answers with another disk than the one on record: was it set up again?"));
             }
             Ok(dialed)
         }

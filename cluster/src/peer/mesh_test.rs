@@ -56,16 +56,16 @@ fn credentials(authority: &Authority, node: NodeId) -> PeerCredentials {
 
 /// Returns limits with frequent checks, under which a peer that is only slow never times out. Tests of timeouts set
 /// their own limits.
-fn patient() -> PeerLimits {
+fn lenient_limits() -> PeerLimits {
     PeerLimits {
-        connect: LIMIT,
-        handshake: LIMIT,
-        stall: LIMIT,
+        connect_timeout: LIMIT,
+        handshake_timeout: LIMIT,
+        stall_timeout: LIMIT,
         backoff_min: Duration::from_millis(10),
         backoff_max: Duration::from_millis(100),
         ping_interval: Duration::from_millis(50),
         down_after: LIMIT,
-        farewell: LIMIT,
+        drain_timeout: LIMIT,
         ..PeerLimits::default()
     }
 }
@@ -102,7 +102,7 @@ struct Cluster {
 impl Cluster {
     /// Starts two nodes: Berta is the server, and Anna is the caller.
     async fn start(handlers: Handlers) -> Self {
-        Self::start_with(handlers, patient()).await
+        Self::start_with(handlers, lenient_limits()).await
     }
 
     async fn start_with(handlers: Handlers, berta_limits: PeerLimits) -> Self {
@@ -138,11 +138,21 @@ impl Cluster {
     async fn dial(&self, as_node: PeerCredentials, hello: Hello) -> Result<Dialed> {
         let config = TlsIdentity::for_member(&as_node)?.client;
         let server_name = tls::server_name(BERTA, CLUSTER)?;
-        let limits = patient();
-        let connect = limits.connect;
-        let handshake = limits.handshake;
-        let stall = limits.stall;
-        Dial { address: &self.berta_address, config, server_name, hello, connect, handshake, stall }.dial().await
+        let limits = lenient_limits();
+        let connect_timeout = limits.connect_timeout;
+        let handshake_timeout = limits.handshake_timeout;
+        let stall_timeout = limits.stall_timeout;
+        Dial {
+            address: &self.berta_address,
+            config,
+            server_name,
+            hello,
+            connect_timeout,
+            handshake_timeout,
+            stall_timeout,
+        }
+        .dial()
+        .await
     }
 
     async fn dial_as_anna(&self, class: Class) -> Dialed {
@@ -151,7 +161,7 @@ impl Cluster {
 }
 
 fn mesh(authority: &Authority, node: NodeId, book: AddressBook) -> Mesh {
-    mesh_with(authority, node, book, patient())
+    mesh_with(authority, node, book, lenient_limits())
 }
 
 fn mesh_with(authority: &Authority, node: NodeId, book: AddressBook, limits: PeerLimits) -> Mesh {
@@ -235,7 +245,7 @@ async fn what_does_not_belong_ends_its_connection_and_no_other() {
     ];
     for garbage in frames {
         let Dialed { mut reader, mut writer, .. } = cluster.dial_as_anna(Class::Control).await;
-        let frame = Outgoing { front: Bytes::copy_from_slice(garbage), payload: Vec::new() };
+        let frame = Outgoing { header: Bytes::copy_from_slice(garbage), payload: Vec::new() };
         writer.send(&frame).await.expect("writes");
         let end = tokio::time::timeout(LIMIT, reader.next(FRAME_BYTES_MAX)).await.expect("is closed");
         assert!(matches!(end, Ok(None) | Err(_)), "{end:?}");
@@ -250,7 +260,7 @@ async fn what_does_not_belong_ends_its_connection_and_no_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_that_say_nothing_are_closed() {
-    let limits = PeerLimits { handshake: Duration::from_secs(1), ..patient() };
+    let limits = PeerLimits { handshake_timeout: Duration::from_secs(1), ..lenient_limits() };
     let cluster = Cluster::start_with(handlers(), limits).await;
     // Open as many connections as may be in their handshake at once, and send nothing on them.
     let mut silent = Vec::new();
@@ -270,9 +280,9 @@ async fn connections_that_say_nothing_are_closed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_that_stops_in_a_frame_is_closed() {
-    let cluster = Cluster::start_with(handlers(), PeerLimits { stall: STALL, ..patient() }).await;
+    let cluster = Cluster::start_with(handlers(), PeerLimits { stall_timeout: STALL, ..lenient_limits() }).await;
     let Dialed { mut reader, mut writer, .. } = cluster.dial_as_anna(Class::Bulk).await;
-    let half = Outgoing { front: Bytes::from_static(b"\0\0\x10\0\x01\0\0\0"), payload: Vec::new() };
+    let half = Outgoing { header: Bytes::from_static(b"\0\0\x10\0\x01\0\0\0"), payload: Vec::new() };
     writer.send(&half).await.expect("writes");
     let end = tokio::time::timeout(LIMIT, reader.next(FRAME_BYTES_MAX)).await.expect("is closed");
     assert!(matches!(end, Ok(None) | Err(_)), "{end:?}");
@@ -295,7 +305,7 @@ async fn a_caller_that_reads_no_answers_is_not_worked_for_without_bound() {
             Ok(vec![Bytes::from(vec![0; 4 * 1024 * 1024])])
         }
     });
-    let limits = PeerLimits { stall: STALL, ..patient() };
+    let limits = PeerLimits { stall_timeout: STALL, ..lenient_limits() };
     let cluster = Cluster::start_with(handlers().with(Method::CHUNK_READ, large), limits).await;
     let Dialed { reader, mut writer, .. } = cluster.dial_as_anna(Class::Bulk).await;
     let mut sent = 0_u64;
@@ -355,7 +365,7 @@ async fn a_node_that_stops_is_down_and_up_again_when_it_serves_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_down_for_long_is_found_though_nobody_calls_it() {
     let mut cluster = Cluster::start(handlers()).await;
-    let limits = PeerLimits { idle: Duration::from_millis(200), ..patient() };
+    let limits = PeerLimits { idle_timeout: Duration::from_millis(200), ..lenient_limits() };
     let anna = mesh_with(&cluster.authority, ANNA, cluster.book.clone(), limits);
     tokio::spawn(anna.clone().run(CancellationToken::new()));
     let call = async || anna.call(BERTA, Method::PROPOSE, Vec::new(), LIMIT).await;
@@ -458,7 +468,7 @@ async fn a_peer_that_falls_silent_is_noticed_and_found_again() {
     let cluster = Cluster::start(handlers()).await;
     let (address, open) = proxy(cluster.berta_address.clone()).await;
     let book = AddressBook::new(BTreeMap::from([(BERTA, PeerEntry { address, disk: disk(BERTA) })]));
-    let limits = PeerLimits { down_after: STALL, ..patient() };
+    let limits = PeerLimits { down_after: STALL, ..lenient_limits() };
     let anna = mesh_with(&cluster.authority, ANNA, book, limits);
     tokio::spawn(anna.clone().run(CancellationToken::new()));
     let call = |limit| anna.call(BERTA, Method::PROPOSE, Vec::new(), limit);

@@ -15,18 +15,18 @@ use crate::id::NodeId;
 use crate::peer::server::LocalNodes;
 use crate::peer::{CallPath, Caller, Mesh, Method, Payload, PeerError, Shared, Transport, concatenate};
 
-pub struct Neighbours {
+pub struct InProcessTransport {
     mesh: Mesh,
-    here: LocalNodes,
+    local_nodes: LocalNodes,
 }
 
-impl Neighbours {
-    pub fn new(mesh: Mesh, here: LocalNodes) -> Self {
-        Self { mesh, here }
+impl InProcessTransport {
+    pub fn new(mesh: Mesh, local_nodes: LocalNodes) -> Self {
+        Self { mesh, local_nodes }
     }
 }
 
-impl Transport for Neighbours {
+impl Transport for InProcessTransport {
     fn call(&self, to: NodeId, method: Method, payload: Payload, limit: Duration) -> BoxFuture<'static, Result<Bytes>> {
         let answer = self.call_for_pieces(to, method, payload, limit);
         async move { Ok(concatenate(answer.await?)) }.boxed()
@@ -39,14 +39,14 @@ impl Transport for Neighbours {
         payload: Payload,
         limit: Duration,
     ) -> BoxFuture<'static, Result<Payload>> {
-        let named = move |kind, what: &str| Error::new(kind, format!("{method:?} to node {}: {what}", to.0));
-        let server = match self.here.get(to) {
+        let call_error = move |kind, reason: &str| Error::new(kind, format!("{method:?} to node {}: {reason}", to.0));
+        let server = match self.local_nodes.get(to) {
             None => return self.mesh.call_for_pieces(to, method, payload, limit),
-            Some(None) => return ready(Err(named(ErrorKind::Unavailable, "its disk is not in use"))).boxed(),
+            Some(None) => return ready(Err(call_error(ErrorKind::Unavailable, "its disk is not in use"))).boxed(),
             Some(Some(server)) => server,
         };
-        let Ok(turn) = server.local_calls.clone().try_acquire_owned() else {
-            return ready(Err(named(ErrorKind::Overloaded, "too many calls are unanswered"))).boxed();
+        let Ok(permit) = server.local_calls.clone().try_acquire_owned() else {
+            return ready(Err(call_error(ErrorKind::Overloaded, "too many calls are unanswered"))).boxed();
         };
         // The call is handed over before this returns, so that calls stay in order. It runs in a task, because handlers
         // must not be dropped.
@@ -56,43 +56,43 @@ impl Transport for Neighbours {
         if matches!(method, Method::CHUNK_READ | Method::INLINE_READ | Method::CHUNK_PREFETCH)
             && let Some(answer) = handled.as_mut().now_or_never()
         {
-            return ready(answer.map_err(|error| named(error.kind(), &error.to_string()))).boxed();
+            return ready(answer.map_err(|error| call_error(error.kind(), &error.to_string()))).boxed();
         }
         let answer = spawn(async move {
             let answer = handled.await;
-            drop(turn);
+            drop(permit);
             answer
         });
         async move {
             match tokio::time::timeout(limit, answer).await {
                 Ok(Ok(Ok(payload))) => Ok(payload),
-                Ok(Ok(Err(error))) => Err(named(error.kind(), &error.to_string())),
-                Ok(Err(panic)) => Err(named(ErrorKind::OutcomeUnknown, &panic.to_string())),
-                Err(_) => Err(named(ErrorKind::OutcomeUnknown, &format!("no answer within {limit:?}"))),
+                Ok(Ok(Err(error))) => Err(call_error(error.kind(), &error.to_string())),
+                Ok(Err(panic)) => Err(call_error(ErrorKind::OutcomeUnknown, &panic.to_string())),
+                Err(_) => Err(call_error(ErrorKind::OutcomeUnknown, &format!("no answer within {limit:?}"))),
             }
         }
         .boxed()
     }
 
     fn call_path_to(&self, node: NodeId) -> CallPath {
-        if self.here.get(node).is_some() { CallPath::Process } else { CallPath::Network }
+        if self.local_nodes.get(node).is_some() { CallPath::Process } else { CallPath::Network }
     }
 
     fn shared_by(&self, node: NodeId) -> Option<Shared> {
-        self.here.get(node)??.handlers.shared.clone()
+        self.local_nodes.get(node)??.handlers.shared.clone()
     }
 
     fn is_up(&self, node: NodeId) -> bool {
-        let itself = node == self.mesh.inner.node;
-        itself || self.here.get(node).map_or_else(|| self.mesh.is_up(node), |server| server.is_some())
+        let is_self = node == self.mesh.inner.node;
+        is_self || self.local_nodes.get(node).map_or_else(|| self.mesh.is_up(node), |server| server.is_some())
     }
 
     fn clock_ahead_ms(&self, node: NodeId) -> Option<i64> {
-        self.here.get(node).map_or_else(|| self.mesh.clock_ahead_ms(node), |_| Some(0))
+        self.local_nodes.get(node).map_or_else(|| self.mesh.clock_ahead_ms(node), |_| Some(0))
     }
 
     fn last_error(&self, node: NodeId) -> Option<PeerError> {
-        match self.here.get(node) {
+        match self.local_nodes.get(node) {
             Some(None) => Some(PeerError::new("its disk is not in use")),
             Some(Some(_)) => None,
             None => self.mesh.last_error(node),
@@ -100,7 +100,7 @@ impl Transport for Neighbours {
     }
 
     fn round_trip(&self, node: NodeId) -> Option<Duration> {
-        self.here.get(node).map_or_else(|| self.mesh.round_trip(node), |_| Some(Duration::ZERO))
+        self.local_nodes.get(node).map_or_else(|| self.mesh.round_trip(node), |_| Some(Duration::ZERO))
     }
 }
 

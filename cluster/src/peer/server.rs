@@ -36,15 +36,15 @@ pub(super) struct Server {
     /// Permits for calls from nodes of this process. They are counted at the callee, so that a hung disk uses up only
     /// its own.
     pub local_calls: Arc<Semaphore>,
-    open: AtomicUsize,
+    open_connections: AtomicUsize,
     by_node: Mutex<BTreeMap<NodeId, VecDeque<Arc<Connection>>>>,
 }
 
 /// An open connection of a node.
 struct Connection {
     /// The random number in the node's hello, which identifies its process.
-    start: u64,
-    heard: Mutex<Instant>,
+    incarnation: u64,
+    last_received_at: Mutex<Instant>,
     superseded: CancellationToken,
 }
 
@@ -53,7 +53,7 @@ impl Mesh {
     pub async fn serve(self, listener: TcpListener, handlers: Handlers, stop: CancellationToken) {
         let nodes = LocalNodes::default();
         nodes.open(&self, handlers, stop.clone());
-        let handshake = self.inner.limits.handshake;
+        let handshake = self.inner.limits.handshake_timeout;
         nodes.listen(listener, handshake, stop).await;
     }
 }
@@ -61,21 +61,28 @@ impl Mesh {
 impl Server {
     pub fn new(mesh: Mesh, handlers: Handlers, stop: CancellationToken) -> Arc<Self> {
         let local_calls = Arc::new(Semaphore::new(CALLS_IN_FLIGHT_MAX));
-        Arc::new(Self { mesh, handlers, stop, local_calls, open: AtomicUsize::new(0), by_node: Mutex::default() })
+        Arc::new(Self {
+            mesh,
+            handlers,
+            stop,
+            local_calls,
+            open_connections: AtomicUsize::new(0),
+            by_node: Mutex::default(),
+        })
     }
 
     /// Authenticates the caller, and returns a future that serves the connection. The caller of this function has to
     /// limit the time.
     pub async fn admit(
         self: Arc<Self>,
-        asked: StartHandshake<TcpStream>,
+        handshake: StartHandshake<TcpStream>,
     ) -> io::Result<impl Future<Output = ()> + use<>> {
         let connections_max = CONNECTIONS_MIN.max(self.mesh.inner.book.nodes().len() * CONNECTIONS_PER_NODE);
-        if self.open.load(Ordering::Relaxed) >= connections_max {
+        if self.open_connections.load(Ordering::Relaxed) >= connections_max {
             return Err(io::Error::other("too many connections are open"));
         }
         let open = OpenConnectionGuard::new(&self);
-        let incoming = Incoming::accept(asked, &self).await?;
+        let incoming = Incoming::accept(handshake, &self).await?;
         Ok(async move {
             incoming.serve(&self).await;
             drop(open);
@@ -86,14 +93,14 @@ impl Server {
     /// is closed: the node dropped it after a network failure that only this side has not noticed. Returns `None` if
     /// another process with this node's identity is still active. A node that was merely restarted has closed its old
     /// connections, or has been silent on them since.
-    pub fn register_connection(self: &Arc<Self>, node: NodeId, start: u64) -> Option<NodeConnection> {
-        let heard = Mutex::new(Instant::now());
+    pub fn register_connection(self: &Arc<Self>, node: NodeId, incarnation: u64) -> Option<NodeConnection> {
+        let last_received_at = Mutex::new(Instant::now());
         let superseded = CancellationToken::new();
-        let connection = Arc::new(Connection { start, heard, superseded });
+        let connection = Arc::new(Connection { incarnation, last_received_at, superseded });
         let mut by_node = self.by_node.lock();
         let connections = by_node.entry(node).or_default();
         let silent_after = self.mesh.inner.limits.down_after;
-        if connections.iter().any(|other| other.start != start && other.silence() < silent_after) {
+        if connections.iter().any(|other| other.incarnation != incarnation && other.silence() < silent_after) {
             return None;
         }
         connections.push_back(connection.clone());
@@ -110,20 +117,20 @@ struct OpenConnectionGuard(Arc<Server>);
 
 impl OpenConnectionGuard {
     fn new(server: &Arc<Server>) -> Self {
-        server.open.fetch_add(1, Ordering::Relaxed);
+        server.open_connections.fetch_add(1, Ordering::Relaxed);
         Self(server.clone())
     }
 }
 
 impl Drop for OpenConnectionGuard {
     fn drop(&mut self) {
-        self.0.open.fetch_sub(1, Ordering::Relaxed);
+        self.0.open_connections.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl Connection {
     fn silence(&self) -> Duration {
-        self.heard.lock().elapsed()
+        self.last_received_at.lock().elapsed()
     }
 }
 
@@ -135,8 +142,8 @@ pub(super) struct NodeConnection {
 
 impl NodeConnection {
     /// Records that something was received on the connection.
-    pub fn record_heard(&self) {
-        *self.connection.heard.lock() = Instant::now();
+    pub fn record_received(&self) {
+        *self.connection.last_received_at.lock() = Instant::now();
     }
 
     /// Waits until the node has opened too many newer connections.
@@ -192,7 +199,7 @@ impl LocalNodes {
     /// Accepts connections until `stop`. `handshake` is how long each caller may take to authenticate.
     pub async fn listen(self, listener: TcpListener, handshake: Duration, stop: CancellationToken) {
         let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
-        let refused = Arc::new(LogThrottle::default());
+        let refusal_log = Arc::new(LogThrottle::default());
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -202,23 +209,23 @@ impl LocalNodes {
             let tcp = match accepted {
                 Ok((tcp, _)) => tcp,
                 Err(error) => {
-                    refused.log(|skipped| tracing::warn!(%error, skipped, "cannot accept connections of peers"));
+                    refusal_log.log(|skipped| tracing::warn!(%error, skipped, "cannot accept connections of peers"));
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
                 }
             };
-            let Ok(turn) = handshakes.clone().try_acquire_owned() else {
-                log_refusal(&refused, "too many connections are being opened");
+            let Ok(permit) = handshakes.clone().try_acquire_owned() else {
+                log_refusal(&refusal_log, "too many connections are being opened");
                 continue;
             };
             let nodes = self.clone();
-            let refused = refused.clone();
+            let refusal_log = refusal_log.clone();
             spawn(async move {
-                let taken = tokio::time::timeout(handshake, nodes.accept(tcp)).await;
-                drop(turn);
-                match taken.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+                let result = tokio::time::timeout(handshake, nodes.accept(tcp)).await;
+                drop(permit);
+                match result.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                     Ok(serving) => serving.await,
-                    Err(error) => log_refusal(&refused, &error.to_string()),
+                    Err(error) => log_refusal(&refusal_log, &error.to_string()),
                 }
             });
         }
@@ -227,14 +234,15 @@ impl LocalNodes {
     /// Accepts a connection, and returns a future that serves it.
     async fn accept(&self, tcp: TcpStream) -> io::Result<impl Future<Output = ()> + use<>> {
         tcp.set_nodelay(true)?;
-        let asked = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
-        let server =
-            self.requested_server(&asked).ok_or_else(|| io::Error::other("the requested node is not on this host"))?;
-        server.admit(asked).await
+        let handshake = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
+        let server = self
+            .requested_server(&handshake)
+            .ok_or_else(|| io::Error::other("the requested node is not on this host"))?;
+        server.admit(handshake).await
     }
 
-    fn requested_server(&self, asked: &StartHandshake<TcpStream>) -> Option<Arc<Server>> {
-        let name = asked.client_hello().server_name().and_then(PeerName::parse);
+    fn requested_server(&self, handshake: &StartHandshake<TcpStream>) -> Option<Arc<Server>> {
+        let name = handshake.client_hello().server_name().and_then(PeerName::parse);
         match name.map(|name| name.bearer) {
             Some(Caller::Node(node)) if node != tls::ANY_NODE => self.get(node)?,
             // The caller is an invited node, or has a release that did not name the called node.
@@ -248,6 +256,6 @@ impl LocalNodes {
     }
 }
 
-fn log_refusal(refused: &LogThrottle, why: &str) {
-    refused.log(|skipped| tracing::warn!(why, skipped, "a connection of a peer was refused"));
+fn log_refusal(refusal_log: &LogThrottle, reason: &str) {
+    refusal_log.log(|skipped| tracing::warn!(why = reason, skipped, "a connection of a peer was refused"));
 }

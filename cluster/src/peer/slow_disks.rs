@@ -19,17 +19,17 @@ use crate::peer::{CallPath, Method, Payload, PeerError, Peers, Shared, Transport
 /// Wraps a transport, and adds the slow disks that this node knows of.
 pub struct SlowDisks {
     peers: Peers,
-    until: RwLock<BTreeMap<NodeId, Instant>>,
+    slow_until: RwLock<BTreeMap<NodeId, Instant>>,
 }
 
 impl SlowDisks {
     pub fn new(peers: Peers) -> Arc<Self> {
-        Arc::new(Self { peers, until: RwLock::default() })
+        Arc::new(Self { peers, slow_until: RwLock::default() })
     }
 
     /// Notes that the disk of `node` counts as slow for `time` from now.
     pub fn mark_slow(&self, node: NodeId, time: Duration) {
-        self.until.write().insert(node, Instant::now() + time);
+        self.slow_until.write().insert(node, Instant::now() + time);
     }
 }
 
@@ -61,7 +61,7 @@ impl Transport for SlowDisks {
     }
 
     fn is_slow(&self, node: NodeId) -> bool {
-        self.until.read().get(&node).is_some_and(|until| Instant::now() < *until)
+        self.slow_until.read().get(&node).is_some_and(|until| Instant::now() < *until)
     }
 
     fn last_error(&self, node: NodeId) -> Option<PeerError> {

@@ -59,7 +59,7 @@ pub fn invited_client_config(credentials: &PeerCredentials, cluster: ClusterId) 
     client(credentials, Some(cluster)).map(Arc::new)
 }
 
-fn client(credentials: &PeerCredentials, any_of: Option<ClusterId>) -> Result<ClientConfig> {
+fn client(credentials: &PeerCredentials, any_member_of: Option<ClusterId>) -> Result<ClientConfig> {
     let provider = Arc::new(ring::default_provider());
     let webpki = WebPkiServerVerifier::builder_with_provider(roots(credentials)?, provider.clone())
         .build()
@@ -68,7 +68,7 @@ fn client(credentials: &PeerCredentials, any_of: Option<ClusterId>) -> Result<Cl
         .with_protocol_versions(&[&TLS13])
         .map_err(failed)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(MemberCertVerifier { webpki, any_of }));
+        .with_custom_certificate_verifier(Arc::new(MemberCertVerifier { webpki, any_member_of }));
     with_certificate(client, credentials)
 }
 
@@ -125,7 +125,7 @@ fn verify_ignoring_dates<T>(
 struct MemberCertVerifier {
     webpki: Arc<WebPkiServerVerifier>,
     /// Accept any member of this cluster, not only the one that was called.
-    any_of: Option<ClusterId>,
+    any_member_of: Option<ClusterId>,
 }
 
 impl ServerCertVerifier for MemberCertVerifier {
@@ -137,7 +137,7 @@ impl ServerCertVerifier for MemberCertVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> std::result::Result<ServerCertVerified, rustls::Error> {
-        let name = match self.any_of {
+        let name = match self.any_member_of {
             None => called.to_owned(),
             Some(cluster) => {
                 let Some(Caller::Node(node)) = bearer(Some(std::slice::from_ref(end_entity)), cluster) else {

@@ -15,8 +15,8 @@ use crate::placement::planner::{NodeState, NodeView};
 /// few others would take part in every write.
 pub(super) fn reserved_ssds(nodes: &[NodeView]) -> BTreeSet<NodeId> {
     let mut hosts: BTreeMap<HostId, (Vec<NodeId>, usize)> = BTreeMap::new();
-    let holding = nodes.iter().filter(|node| node.state == NodeState::Active && node.weight > 0);
-    for node in holding.filter(|node| !node.role.is_metadata_only) {
+    let active = nodes.iter().filter(|node| node.state == NodeState::Active && node.weight > 0);
+    for node in active.filter(|node| !node.role.is_metadata_only) {
         let (fast, others) = hosts.entry(node.host).or_default();
         match node.role.tier {
             Tier::Usual => *others += 1,

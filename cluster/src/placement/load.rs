@@ -33,7 +33,7 @@ impl GroupLoad {
 
     pub fn measure(view: &dyn MetadataView, range: RangeRecord) -> Result<Self> {
         let mut load = Self::default();
-        let mut of_keys = Vec::new();
+        let mut entries_by_key = Vec::new();
         let mut last_user = None;
         for owner in spread::keys_in(view, range)? {
             let found: Option<OwnerRecord> = record(view, &OwnerSpace(owner).owner())?;
@@ -50,11 +50,11 @@ impl GroupLoad {
             load.totals.delete_markers += delete_markers;
             load.totals.uploads += uploads;
             load.totals.bytes += bytes;
-            of_keys.push((owner, entries(&totals)));
+            entries_by_key.push((owner, entries(&totals)));
         }
-        let mut halving = SplitPointFinder::new(load.entries());
-        of_keys.into_iter().for_each(|(owner, entries)| halving.add_owner(owner, entries));
-        load.middle = halving.middle();
+        let mut finder = SplitPointFinder::new(load.entries());
+        entries_by_key.into_iter().for_each(|(owner, entries)| finder.add_owner(owner, entries));
+        load.middle = finder.middle();
         Ok(load)
     }
 }

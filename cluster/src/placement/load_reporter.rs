@@ -116,14 +116,14 @@ impl LoadReporter {
     /// Returns the size and leader of a group according to one of its replicas, which may be slightly out of date.
     pub async fn survey(&self, group: GroupId) -> Result<Survey> {
         match self.parts.groups.find(group) {
-            Some(here) => local_survey(&here, &self.parts.placement.current()).await,
+            Some(replica) => local_survey(&replica, &self.parts.placement.current()).await,
             None => self.ask(group, Method::GROUP_SURVEY).await,
         }
     }
 
     /// Returns the work of the group's leader in the last minute.
     pub async fn work(&self, group: GroupId) -> Result<GroupOperations> {
-        match self.parts.groups.find(group).and_then(|here| here.work()) {
+        match self.parts.groups.find(group).and_then(|replica| replica.work()) {
             Some(work) => Ok(work),
             None => self.ask(group, Method::GROUP_WORK).await,
         }
@@ -165,7 +165,7 @@ impl LoadReporter {
     }
 
     async fn boundary(&self, group: GroupId, point: SplitPoint) -> Result<OwnerKey> {
-        let (middle, without) = match point {
+        let (middle, reason) = match point {
             SplitPoint::Owner(owner) => return Ok(owner),
             SplitPoint::Entries => (
                 self.survey(group).await?.load.middle,
@@ -176,21 +176,21 @@ impl LoadReporter {
                 "all of its work in the last minute was for one user and must stay together, or it had none",
             ),
         };
-        let one_sided = || Error::new(ErrorKind::Conflict, format!("group {}: {without}", group.0));
-        middle.map(|middle| middle.boundary).ok_or_else(one_sided)
+        let cannot_split = || Error::new(ErrorKind::Conflict, format!("group {}: {reason}", group.0));
+        middle.map(|middle| middle.boundary).ok_or_else(cannot_split)
     }
 }
 
 /// Returns the group that a request names.
 fn requested_group(groups: &GroupSet, request: &[u8]) -> Result<Arc<Group>> {
     let SurveyRequest { group } = Record::from_bytes(request)?;
-    let absent = || Error::new(ErrorKind::NotFound, format!("group {} is not on this node", group.0));
-    groups.find(group).ok_or_else(absent)
+    let not_found = || Error::new(ErrorKind::NotFound, format!("group {} is not on this node", group.0));
+    groups.find(group).ok_or_else(not_found)
 }
 
 fn local_work(group: &Group) -> Result<GroupOperations> {
-    let elsewhere = || Error::new(ErrorKind::NotLeader, format!("group {} is led by another node", group.id().0));
-    group.work().ok_or_else(elsewhere)
+    let not_leader = || Error::new(ErrorKind::NotLeader, format!("group {} is led by another node", group.id().0));
+    group.work().ok_or_else(not_leader)
 }
 
 async fn local_survey(group: &Group, placement: &Placement) -> Result<Survey> {
@@ -204,10 +204,10 @@ async fn local_survey(group: &Group, placement: &Placement) -> Result<Survey> {
 
 /// Returns the range on which the state here and the map agree. Either may lack a split that the other one has.
 /// Otherwise owners would be counted in two groups, and a split could begin at an owner that has left the group.
-fn surveyed_range(here: Option<RangeRecord>, mapped: Option<RangeRecord>) -> Option<RangeRecord> {
-    match (here, mapped) {
-        (Some(here), Some(mapped)) => here.intersection(&mapped),
-        (here, mapped) => here.or(mapped),
+fn surveyed_range(local: Option<RangeRecord>, mapped: Option<RangeRecord>) -> Option<RangeRecord> {
+    match (local, mapped) {
+        (Some(local), Some(mapped)) => local.intersection(&mapped),
+        (local, mapped) => local.or(mapped),
     }
 }
 
@@ -243,7 +243,7 @@ mod tests {
     #[test]
     fn a_group_is_surveyed_where_its_state_and_the_map_agree() {
         let range = |first, last| Some(RangeRecord { first: OwnerKey(first), last: OwnerKey(last) });
-        for (here, mapped, surveyed) in [
+        for (replica, mapped, surveyed) in [
             (None, None, None),
             // The group was never split, or is not in the map yet.
             (None, range(0, 9), range(0, 9)),
@@ -254,7 +254,7 @@ mod tests {
             (range(0, 4), range(0, 9), range(0, 4)),
             (range(0, 4), range(5, 9), None),
         ] {
-            assert_eq!(surveyed_range(here, mapped), surveyed, "{here:?} {mapped:?}");
+            assert_eq!(surveyed_range(replica, mapped), surveyed, "{replica:?} {mapped:?}");
         }
     }
 

@@ -67,18 +67,18 @@ impl PlacementUpdater {
     }
 
     async fn follow(&self) {
-        let mut read_at = None;
+        let mut read_index = None;
         loop {
             if self.system.is_stalled() {
                 self.follow_others().await;
             }
-            let Ok(applied) = timeout(STALLED_INTERVAL, self.system.wait_applied_beyond(read_at)).await else {
+            let Ok(applied) = timeout(STALLED_INTERVAL, self.system.wait_applied_beyond(read_index)).await else {
                 continue;
             };
             match read_placement(&self.system).await {
                 Ok(placement) => {
                     self.publish(placement);
-                    read_at = Some(applied);
+                    read_index = Some(applied);
                 }
                 Err(error) => tracing::warn!(%error, "cannot read where the groups are; trying again"),
             }

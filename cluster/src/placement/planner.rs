@@ -85,7 +85,7 @@ pub fn plan(nodes: &[NodeView], groups: &[GroupView], replication: usize) -> Pla
     ordered.sort_unstable_by_key(|group| group.group);
 
     let mut targets = BTreeMap::new();
-    let mut free = Vec::new();
+    let mut to_balance = Vec::new();
     let mut on_all = Vec::new();
     for group in ordered {
         if topology.is_empty() || !has_live_majority(group, &known) {
@@ -98,7 +98,7 @@ pub fn plan(nodes: &[NodeView], groups: &[GroupView], replication: usize) -> Pla
         } else if size_to_keep(group, replication) > host_count {
             on_all.push(group);
         } else {
-            free.push(group);
+            to_balance.push(group);
         }
     }
     // With two hosts for three replicas, a group has one replica (see `round_down_to_odd`) and stays on its host. If groups were
@@ -106,9 +106,9 @@ pub fn plan(nodes: &[NodeView], groups: &[GroupView], replication: usize) -> Pla
     // again. So the second host waits for the third.
     let waits_for_hosts = size == 1 && replication >= 3;
     if waits_for_hosts {
-        targets.extend(place(&topology, &known, &free))
+        targets.extend(place(&topology, &known, &to_balance))
     } else {
-        targets.extend(balanced(&topology, &free, size))
+        targets.extend(balanced(&topology, &to_balance, size))
     }
     targets.extend(on_every_host(&topology, &known, &on_all, replication));
     let leaders = leaders::choose(groups, &targets, &topology);
@@ -120,8 +120,9 @@ pub fn plan(nodes: &[NodeView], groups: &[GroupView], replication: usize) -> Pla
 /// with the same information about nodes and voters gets the same result.
 pub fn leaders(nodes: &[NodeView], groups: &[GroupView]) -> BTreeMap<GroupId, NodeId> {
     let voters = groups.iter().map(|group| (group.group, group.voters.clone())).collect();
-    let unled: Vec<GroupView> = groups.iter().map(|group| GroupView { leader: None, ..group.clone() }).collect();
-    leaders::choose(&unled, &voters, &Topology::new(nodes))
+    let without_leaders: Vec<GroupView> =
+        groups.iter().map(|group| GroupView { leader: None, ..group.clone() }).collect();
+    leaders::choose(&without_leaders, &voters, &Topology::new(nodes))
 }
 
 /// Like `leaders`, for each of the `classes` of all groups.
@@ -141,7 +142,7 @@ pub fn classes(placement: &Placement, groups: Vec<GroupView>) -> Vec<Vec<GroupVi
 fn balanced(topology: &Topology, groups: &[&GroupView], size: usize) -> Vec<(GroupId, Vec<NodeId>)> {
     let mut layout = Layout::from_current(topology, groups, size);
     layout.fill();
-    balance::level(&mut layout);
+    balance::rebalance(&mut layout);
     balance::reclaim(&mut layout);
     layout.targets().collect()
 }
@@ -159,8 +160,8 @@ fn round_down_to_odd(count: usize) -> usize {
 }
 
 fn is_on_two_healthy_disks(group: &GroupView, known: &BTreeMap<NodeId, &NodeView>) -> bool {
-    let is_sound = |node: &NodeId| known.get(node).is_some_and(|view| view.takes_replicas());
-    group.target.len() == 2 && group.target.iter().all(is_sound)
+    let is_healthy = |node: &NodeId| known.get(node).is_some_and(|view| view.takes_replicas());
+    group.target.len() == 2 && group.target.iter().all(is_healthy)
 }
 
 fn has_live_majority(group: &GroupView, known: &BTreeMap<NodeId, &NodeView>) -> bool {
@@ -251,10 +252,10 @@ pub fn place(
     let hosts = topology.hosts();
     let home = |group: &GroupView| {
         let mut held_on = group.target.iter().filter_map(|node| known.get(node).map(|view| view.host));
-        held_on.find_map(|host| hosts.iter().position(|here| here.host == host))
+        held_on.find_map(|host| hosts.iter().position(|candidate| candidate.host == host))
     };
     let mut on_host: Vec<Vec<&GroupView>> = vec![Vec::new(); hosts.len()];
-    let (settled, homeless): (Vec<&GroupView>, Vec<&GroupView>) =
+    let (settled, unplaced): (Vec<&GroupView>, Vec<&GroupView>) =
         groups.iter().partition(|group| home(group).is_some());
     for group in settled {
         if let Some(host) = home(group) {
@@ -265,7 +266,7 @@ pub fn place(
     // less often than data on two.
     let fullest = (0..hosts.len()).max_by_key(|host| (on_host[*host].len(), std::cmp::Reverse(*host)));
     if let Some(fullest) = fullest {
-        on_host[fullest].extend(homeless);
+        on_host[fullest].extend(unplaced);
         on_host[fullest].sort_unstable_by_key(|group| group.group);
     }
     let place = |(host, groups): (usize, &Vec<&GroupView>)| balanced(&topology.on_host(host), groups, 1);

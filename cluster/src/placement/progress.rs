@@ -22,7 +22,7 @@ pub struct GroupProgress {
     pub group: GroupId,
     pub copies: Vec<CopyProgress>,
     /// Nodes that will lose the group.
-    pub leaves: Vec<NodeId>,
+    pub leaving: Vec<NodeId>,
 }
 
 /// A copy that is being made, or will be.
@@ -54,9 +54,8 @@ impl Progress {
     ) -> Self {
         let mut groups = Vec::new();
         for record in placement.groups.values() {
-            let is_on_its_way = !record.is_settled();
-            let target =
-                if is_on_its_way { &record.target } else { planned.get(&record.group).unwrap_or(&record.target) };
+            let is_moving = !record.is_settled();
+            let target = if is_moving { &record.target } else { planned.get(&record.group).unwrap_or(&record.target) };
             if *target == record.voters {
                 continue;
             }
@@ -67,7 +66,7 @@ impl Progress {
                 _ => record.voters.iter().filter_map(fill).map(|fill| fill.referenced_bytes).max(),
             };
             let copy = |node: &NodeId| match fill(node) {
-                Some(fill) if is_on_its_way => CopyProgress {
+                Some(fill) if is_moving => CopyProgress {
                     node: *node,
                     bytes: Some(fill.referenced_bytes),
                     bytes_left: Some(fill.missing_bytes),
@@ -75,8 +74,8 @@ impl Progress {
                 _ => CopyProgress { node: *node, bytes, bytes_left: bytes },
             };
             let copies = target.iter().filter(|node| !record.voters.contains(node)).map(copy).collect();
-            let leaves = record.voters.iter().filter(|node| !target.contains(node)).copied().collect();
-            groups.push(GroupProgress { group: record.group, copies, leaves });
+            let leaving = record.voters.iter().filter(|node| !target.contains(node)).copied().collect();
+            groups.push(GroupProgress { group: record.group, copies, leaving });
         }
         let bytes_per_second = reports.values().map(|report| report.bytes_per_second).sum();
         let seconds_left = seconds_left(&groups, reports);
@@ -93,7 +92,7 @@ fn seconds_left(groups: &[GroupProgress], reports: &BTreeMap<NodeId, FillReport>
         left.into_iter().map(|(node, bytes)| match reports.get(&node).map(|report| report.bytes_per_second) {
             _ if bytes == 0 => Some(0),
             None | Some(0) => None,
-            Some(pace) => Some(bytes.div_ceil(pace)),
+            Some(rate) => Some(bytes.div_ceil(rate)),
         });
     seconds.collect::<Option<Vec<u64>>>().map(|seconds| seconds.into_iter().max().unwrap_or(0))
 }
@@ -159,7 +158,7 @@ mod tests {
             vec![CopyProgress { node: NodeId(4), bytes: Some(bytes), bytes_left: Some(bytes_left) }]
         };
         let group =
-            |group, copies, leaves: &[u64]| GroupProgress { group: GroupId(group), copies, leaves: nodes(leaves) };
+            |group, copies, leaving: &[u64]| GroupProgress { group: GroupId(group), copies, leaving: nodes(leaving) };
         assert_eq!(
             progress.groups,
             [group(0, copy(0, 0), &[]), group(1, copy(100, 30), &[3]), group(2, copy(60, 60), &[1]),]

@@ -43,9 +43,9 @@ pub struct Safety {
     /// How many more disks or hosts must be up, so that shards can leave those that are lost or being emptied.
     pub domains_missing: u64,
     /// The number of volumes with too few disks up to read their data.
-    pub volumes_away: u64,
+    pub volumes_unavailable: u64,
     /// The bytes that users can still store in large bodies.
-    pub room_bytes: u64,
+    pub available_bytes: u64,
     /// How large bodies are stored at the moment.
     pub layout: Layout,
     /// The data shards of the operator's code, if bodies are not stored with that code at the moment.
@@ -85,21 +85,22 @@ impl Safety {
         space: impl Fn(NodeId) -> Option<DiskSpace>,
     ) -> Self {
         let conditions = placement.nodes.keys().filter_map(|node| Some((*node, condition(*node)?)));
-        let working =
+        let healthy =
             HealthyNodes { placement, nodes: conditions.filter(|(_, condition)| !condition.has_failed).collect() };
-        let is_up = |node: NodeId| working.nodes.contains_key(&node);
+        let is_up = |node: NodeId| healthy.nodes.contains_key(&node);
         let up = |nodes: &[NodeId]| nodes.iter().copied().filter(|node| is_up(*node)).collect::<Vec<NodeId>>();
         let spaces =
-            working.nodes.keys().filter_map(|node| Some((*node, working.share_of_free_space(*node, space(*node)?))));
+            healthy.nodes.keys().filter_map(|node| Some((*node, healthy.share_of_free_space(*node, space(*node)?))));
         let spaces: BTreeMap<NodeId, DiskSpace> = spaces.collect();
         let members = || placement.nodes.values().filter(|record| record.state != NodeState::Removed);
         let to_fetch = bytes_to_fetch(placement, &spaces);
-        let (layout, room_bytes) = capacity_for_users(placement, options.code, is_up, &spaces);
-        let is_away = |volume: &&VolumeRecord| up(&volume.holders).len() < usize::from(volume.data_shards).max(1);
-        let volumes_away = placement.volumes.values().filter(is_away).count() as u64;
+        let (layout, available_bytes) = capacity_for_users(placement, options.code, is_up, &spaces);
+        let is_unavailable =
+            |volume: &&VolumeRecord| up(&volume.holders).len() < usize::from(volume.data_shards).max(1);
+        let volumes_unavailable = placement.volumes.values().filter(is_unavailable).count() as u64;
         Self {
-            disks_may_fail: working.may_fail(&|node| working.disk_of(*node)),
-            hosts_may_fail: working.may_fail(&|node| Domain::Host(working.host_of(*node))),
+            disks_may_fail: healthy.may_fail(&|node| healthy.disk_of(*node)),
+            hosts_may_fail: healthy.may_fail(&|node| Domain::Host(healthy.host_of(*node))),
             failures_to_tolerate: if members().count() > 1 { placement.failures_to_tolerate as u64 } else { 0 },
             is_tolerance_unmet: options.tolerance == Tolerance::Two && placement.failures_to_tolerate < 2,
             has_idle_host: members().map(|record| record.host).collect::<BTreeSet<_>>().len() == HOSTS_MIN - 1,
@@ -112,8 +113,8 @@ impl Safety {
                 .max()
                 .map_or(0, |bytes| bytes.div_ceil(options.repair_bytes_per_second.max(1))),
             domains_missing: domains_missing(placement.nodes.values(), placement.volumes.values(), is_up),
-            volumes_away,
-            room_bytes,
+            volumes_unavailable,
+            available_bytes,
             layout,
             unused_data_shards: match options.code {
                 Code::Shards(data) if layout.data != u64::from(data) => Some(data),
@@ -141,8 +142,8 @@ fn fast_disks_missing(placement: &Placement, is_up: impl Fn(NodeId) -> bool) -> 
     let by_host = members.map(|record| record.host).collect::<BTreeSet<HostId>>().len() >= HOSTS_MIN;
     let fast = placement.fast_nodes().filter(|node| is_up(*node)).filter_map(|node| placement.nodes.get(&node));
     let domains: BTreeSet<u64> = fast.map(|record| if by_host { record.host.0 } else { record.node.0 }).collect();
-    let of_owners = placement.groups.values().filter(|record| record.group != GroupId::SYSTEM);
-    let voters = of_owners.map(|record| record.target.len()).max().unwrap_or(1);
+    let owner_groups = placement.groups.values().filter(|record| record.group != GroupId::SYSTEM);
+    let voters = owner_groups.map(|record| record.target.len()).max().unwrap_or(1);
     majority(voters).saturating_sub(domains.len()) as u64
 }
 
@@ -180,8 +181,8 @@ impl HealthyNodes<'_> {
         DiskSpace { free_bytes: space.free_bytes / sharing as u64, ..space }
     }
 
-    fn filter_nodes(&self, nodes: &[NodeId], holds: impl Fn(&Condition) -> bool) -> Vec<NodeId> {
-        nodes.iter().copied().filter(|node| self.nodes.get(node).is_some_and(&holds)).collect()
+    fn filter_nodes(&self, nodes: &[NodeId], predicate: impl Fn(&Condition) -> bool) -> Vec<NodeId> {
+        nodes.iter().copied().filter(|node| self.nodes.get(node).is_some_and(&predicate)).collect()
     }
 
     /// Returns how many failure domains may fail, which is the minimum over all volumes and groups.
@@ -209,7 +210,7 @@ impl HealthyNodes<'_> {
     /// Returns how many failure domains a group can lose. A group that is moving may have its new voters already, or
     /// need a majority of both sets.
     fn group_tolerance(&self, group: &GroupRecord, domain_of: DomainOf<'_>) -> u64 {
-        let of_voters = |voters: &[NodeId]| {
+        let tolerance_of = |voters: &[NodeId]| {
             // With an even number of voters, which only the disks of one process have, half of them can take over.
             let needed = if voters.len().is_multiple_of(2) { voters.len() / 2 } else { majority(voters.len()) };
             tolerated_failures(
@@ -218,7 +219,7 @@ impl HealthyNodes<'_> {
                 domain_of,
             )
         };
-        of_voters(&group.voters).min(of_voters(&group.target))
+        tolerance_of(&group.voters).min(tolerance_of(&group.target))
     }
 }
 
@@ -233,13 +234,13 @@ fn tolerated_failures<FailureDomain: Ord>(
     let mut by_domain: BTreeMap<FailureDomain, usize> = BTreeMap::new();
     up.iter().for_each(|node| *by_domain.entry(domain_of(node)).or_default() += 1);
     let mut largest_first: Vec<usize> = by_domain.into_values().collect();
-    largest_first.sort_unstable_by(|one, other| other.cmp(one));
+    largest_first.sort_unstable_by(|a, b| b.cmp(a));
     let mut left = up.len();
-    let is_spare = |shards: &usize| {
+    let may_fail = |shards: &usize| {
         left = left.saturating_sub(*shards);
         left >= needed
     };
-    largest_first.into_iter().take_while(is_spare).count() as u64
+    largest_first.into_iter().take_while(may_fail).count() as u64
 }
 
 /// Returns what each disk that is getting replicas has left to fetch. A replica that it has not counted yet, or that it
@@ -291,8 +292,8 @@ fn capacity_for_users(
     let is_ssd = |node: NodeId| placement.roles.get(&node).is_some_and(|role| !role.is_metadata_only);
     let mut free: BTreeMap<u64, u64> = BTreeMap::new();
     for record in members().filter(|record| record.state == NodeState::Active) {
-        let is_spared = is_ssd(record.node) && hosts.contains(&record.host);
-        let is_used = holders.is_empty() || holders.contains(&record.node) || is_spared;
+        let is_reserved_ssd = is_ssd(record.node) && hosts.contains(&record.host);
+        let is_used = holders.is_empty() || holders.contains(&record.node) || is_reserved_ssd;
         let space = spaces.get(&record.node).filter(|space| space.takes_objects && is_used);
         *free.entry(if by_host { record.host.0 } else { record.node.0 }).or_default() +=
             space.map_or(0, |space| space.free_bytes);
@@ -303,7 +304,7 @@ fn capacity_for_users(
 /// Returns how many bytes each of `width` holders can store. Each byte needs space on `width` disks or hosts, so what
 /// one of them has beyond the others cannot all be used.
 fn capacity_of_each_holder(mut free: Vec<u64>, width: u64) -> u64 {
-    free.sort_unstable_by(|one, other| other.cmp(one));
+    free.sort_unstable_by(|a, b| b.cmp(a));
     let without = |largest: u64| free.iter().skip(largest as usize).sum::<u64>() / (width - largest);
     (0..width).map(without).min().unwrap_or(0)
 }

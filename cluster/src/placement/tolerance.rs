@@ -22,7 +22,7 @@ pub const DISKS_FOR_TWO_MIN: usize = 4;
 /// Returns the failures to tolerate. `home` is the host that has the groups while there are fewer than three.
 pub fn tolerated_failures(tolerance: Tolerance, code: Code, nodes: &[NodeView], home: HostId) -> usize {
     let domains = failure_domains(nodes, home);
-    let least = if member_hosts(nodes) >= HOSTS_MIN { HOSTS_FOR_TWO_MIN } else { DISKS_FOR_TWO_MIN };
+    let min_domains = if member_hosts(nodes) >= HOSTS_MIN { HOSTS_FOR_TWO_MIN } else { DISKS_FOR_TWO_MIN };
     let has_enough = domains_without_ssds(nodes, home) >= DOMAINS_FOR_TWO;
     let wants_two = match (tolerance, code) {
         (Tolerance::One, _) => false,
@@ -30,7 +30,7 @@ pub fn tolerated_failures(tolerance: Tolerance, code: Code, nodes: &[NodeView], 
         (Tolerance::Auto, Code::Shards(data)) => has_enough || domains >= usize::from(data) + PARITY_SHARDS_MAX,
         (Tolerance::Auto, Code::Auto | Code::Copies) => has_enough,
     };
-    if wants_two && domains >= least { 2 } else { 1 }
+    if wants_two && domains >= min_domains { 2 } else { 1 }
 }
 
 /// Like `tolerated_failures`, but the role of a disk never lowers the number on record.
@@ -41,9 +41,10 @@ pub fn tolerated_failures_after(
     nodes: &[NodeView],
     home: HostId,
 ) -> usize {
-    let alike: Vec<NodeView> = nodes.iter().map(|node| NodeView { role: Default::default(), ..node.clone() }).collect();
+    let without_roles: Vec<NodeView> =
+        nodes.iter().map(|node| NodeView { role: Default::default(), ..node.clone() }).collect();
     tolerated_failures(tolerance, code, nodes, home)
-        .max(tolerated_failures(tolerance, code, &alike, home).min(recorded))
+        .max(tolerated_failures(tolerance, code, &without_roles, home).min(recorded))
 }
 
 /// Returns the number that the roles of disks must not lower, for `tolerated_failures_after`. A lone SSD is no majority of a group,
@@ -67,12 +68,12 @@ pub fn hard_disks_missing(nodes: &[NodeView], home: HostId) -> usize {
 /// Returns how many hosts, or disks of `home`, are meant to hold data. Those that are down count, because a loss must not
 /// lower what the cluster aims for. Metadata disks do not count, because they take no volumes.
 pub fn failure_domains(nodes: &[NodeView], home: HostId) -> usize {
-    let holding = nodes.iter().filter(|node| node.state == NodeState::Active && node.weight > 0);
-    let holding = holding.filter(|node| !node.role.is_metadata_only);
+    let active = nodes.iter().filter(|node| node.state == NodeState::Active && node.weight > 0);
+    let active = active.filter(|node| !node.role.is_metadata_only);
     if member_hosts(nodes) >= HOSTS_MIN {
-        holding.map(|node| node.host).collect::<BTreeSet<_>>().len()
+        active.map(|node| node.host).collect::<BTreeSet<_>>().len()
     } else {
-        holding.filter(|node| node.host == home).count()
+        active.filter(|node| node.host == home).count()
     }
 }
 

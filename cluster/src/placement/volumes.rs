@@ -91,7 +91,7 @@ struct Disks<'a> {
     /// The number of domains that are meant to hold data, up or not.
     domains: usize,
     /// The SSDs that get volumes only as a last resort.
-    spared: BTreeSet<NodeId>,
+    reserved_ssds: BTreeSet<NodeId>,
     domains_without_ssds: usize,
     /// The most data shards of any existing volume.
     data_shards_max: u16,
@@ -107,7 +107,7 @@ enum Purpose {
     /// An additional copy although none was lost. It is not worth the space that is reserved for new data.
     Extra,
     /// Like `Needed`, but a domain may get two shards.
-    Crowded,
+    SharedDomain,
 }
 
 /// How many other holders of a volume are in a domain, and how many of these on the same disk.
@@ -117,20 +117,20 @@ type DomainOverlap = (usize, usize);
 /// `groups`.
 pub fn home_host<'a>(nodes: &[NodeView], groups: impl Iterator<Item = &'a [NodeId]>) -> Option<HostId> {
     let host_of: BTreeMap<NodeId, HostId> = nodes.iter().map(|view| (view.node, view.host)).collect();
-    let mut held: BTreeMap<HostId, usize> = BTreeMap::new();
+    let mut replicas: BTreeMap<HostId, usize> = BTreeMap::new();
     for host in groups.flatten().filter_map(|node| host_of.get(node)) {
-        *held.entry(*host).or_default() += 1;
+        *replicas.entry(*host).or_default() += 1;
     }
-    held.into_iter().max_by_key(|(host, held)| (*held, std::cmp::Reverse(*host))).map(|(host, _)| host)
+    replicas.into_iter().max_by_key(|(host, replicas)| (*replicas, std::cmp::Reverse(*host))).map(|(host, _)| host)
 }
 
 /// Returns the changes that are due.
-pub fn steps(disks: &[DiskView], aim: VolumeGoal, volumes: &[VolumeRecord]) -> Vec<VolumeStep> {
-    let mut all = Disks::new(disks, aim.home, volumes, |_| true);
+pub fn steps(disks: &[DiskView], goal: VolumeGoal, volumes: &[VolumeRecord]) -> Vec<VolumeStep> {
+    let mut all = Disks::new(disks, goal.home, volumes, |_| true);
     let mut steps = Vec::new();
     let mut new = BTreeMap::<Shards, usize>::new();
     for volume in volumes {
-        let step = all.new_target(volume, aim);
+        let step = all.new_target(volume, goal);
         let target = match &step {
             Some(VolumeStep::SetTarget { target, .. }) => target,
             _ => &volume.target,
@@ -140,10 +140,10 @@ pub fn steps(disks: &[DiskView], aim: VolumeGoal, volumes: &[VolumeRecord]) -> V
         steps.extend(step);
     }
     // New volumes avoid a disk that may be lost, so that new data does not wait for it.
-    let mut present = Disks::new(disks, aim.home, volumes, |disk| !disk.is_away);
+    let mut present = Disks::new(disks, goal.home, volumes, |disk| !disk.is_away);
     let first = volumes.last().map_or(1, |last| last.volume.0 + 1);
-    for shards @ (data_shards, parity) in all.shards(aim).into_iter().chain([COPIES]) {
-        let width = if shards == COPIES { present.copies(aim) } else { usize::from(data_shards) + parity };
+    for shards @ (data_shards, parity) in all.shards(goal).into_iter().chain([COPIES]) {
+        let width = if shards == COPIES { present.copies(goal) } else { usize::from(data_shards) + parity };
         let wanted = (VOLUMES_PER_DISK * present.usable.len()).div_ceil(width);
         // The volumes of each code are spread evenly by themselves. Otherwise new disks would be in all volumes of a
         // new code, and fill up first.
@@ -179,8 +179,9 @@ pub fn takes_new_blobs(placement: &Placement) -> impl Fn(&VolumeRecord) -> bool 
     };
     let copies = full_copies(by_host, placement.failures_to_tolerate);
     move |volume| {
-        let has_two = |node: NodeId| volume.holders.contains(&node);
-        let is_spread = || are_apart(&volume.holders) && are_apart(&volume.target) && !volume.newcomers().any(has_two);
+        let is_holder = |node: NodeId| volume.holders.contains(&node);
+        let is_spread =
+            || are_apart(&volume.holders) && are_apart(&volume.target) && !volume.newcomers().any(is_holder);
         volume.is_open() && (volume.data_shards == 0 || volume.parity_shards() + 1 >= copies && is_spread())
     }
 }
@@ -199,11 +200,16 @@ fn full_copies(by_host: bool, failures: usize) -> usize {
 
 impl<'a> Disks<'a> {
     /// Collects the disks. `is_considered` says whether a disk may get placements.
-    fn new(disks: &'a [DiskView], home: HostId, volumes: &[VolumeRecord], counts: impl Fn(&DiskView) -> bool) -> Self {
+    fn new(
+        disks: &'a [DiskView],
+        home: HostId,
+        volumes: &[VolumeRecord],
+        is_considered: impl Fn(&DiskView) -> bool,
+    ) -> Self {
         let nodes: Vec<NodeView> = disks.iter().map(|disk| disk.node.clone()).collect();
         let by_host = member_hosts(&nodes) >= HOSTS_MIN;
         let is_usable =
-            |disk: &&DiskView| disk.node.takes_replicas() && (by_host || disk.node.host == home) && counts(disk);
+            |disk: &&DiskView| disk.node.takes_replicas() && (by_host || disk.node.host == home) && is_considered(disk);
         let usable: Vec<&DiskView> =
             disks.iter().filter(is_usable).filter(|disk| !disk.node.role.is_metadata_only).collect();
         let volume_counts = count_by_node(volumes.iter());
@@ -216,7 +222,7 @@ impl<'a> Disks<'a> {
             known,
             by_host,
             domains: failure_domains(&nodes, home),
-            spared: fast_disks::reserved_ssds(&nodes),
+            reserved_ssds: fast_disks::reserved_ssds(&nodes),
             domains_without_ssds: domains_without_ssds(&nodes, home),
             data_shards_max: volumes.iter().map(|volume| volume.data_shards).max().unwrap_or(0),
             volume_counts,
@@ -224,13 +230,13 @@ impl<'a> Disks<'a> {
     }
 
     fn is_reserved_ssd(&self, node: NodeId) -> bool {
-        self.spared.contains(&node)
+        self.reserved_ssds.contains(&node)
     }
 
     /// Returns the number of copies for new volumes. On a machine with too few working disks, new data has fewer copies
     /// until there is another disk.
-    fn copies(&self, aim: VolumeGoal) -> usize {
-        let full = full_copies(self.by_host, aim.failures);
+    fn copies(&self, goal: VolumeGoal) -> usize {
+        let full = full_copies(self.by_host, goal.failures);
         if self.by_host { full } else { full.min(self.usable.len()).max(1) }
     }
 
@@ -243,8 +249,8 @@ impl<'a> Disks<'a> {
     }
 
     /// Returns the code for large blobs, if there are enough domains. Domains that are down count too.
-    fn shards(&self, aim: VolumeGoal) -> Option<Shards> {
-        match aim.code {
+    fn shards(&self, goal: VolumeGoal) -> Option<Shards> {
+        match goal.code {
             Code::Copies => None,
             Code::Shards(data) if self.domains >= usize::from(data) + PARITY_SHARDS_MAX => {
                 Some((data.into(), PARITY_SHARDS_MAX))
@@ -252,13 +258,13 @@ impl<'a> Disks<'a> {
             // With too few domains for the operator's code, the automatic choice applies.
             Code::Auto | Code::Shards(_) => {
                 // SSDs count only for a code that is in use, or for the narrowest one that survives two failures.
-                let counted = self.domains_without_ssds.max(if aim.failures > 1 { DISKS_FOR_TWO_MIN } else { 0 });
-                let fits = |(least, (data, _)): &(usize, Shards)| {
-                    self.domains >= *least && (counted >= *least || *data <= self.data_shards_max)
+                let counted = self.domains_without_ssds.max(if goal.failures > 1 { DISKS_FOR_TWO_MIN } else { 0 });
+                let fits = |(min_domains, (data, _)): &(usize, Shards)| {
+                    self.domains >= *min_domains && (counted >= *min_domains || *data <= self.data_shards_max)
                 };
                 let (_, (data, parity)) = SHARDS.into_iter().find(fits)?;
-                let parity = parity.max(aim.failures);
-                (parity + 1 >= full_copies(self.by_host, aim.failures)).then_some((data, parity))
+                let parity = parity.max(goal.failures);
+                (parity + 1 >= full_copies(self.by_host, goal.failures)).then_some((data, parity))
             }
         }
     }
@@ -277,8 +283,8 @@ impl<'a> Disks<'a> {
 
     fn overlap(&self, others: &[NodeId], node: NodeId) -> DomainOverlap {
         let domain = self.domain_of(node);
-        let beside = others.iter().filter(|other| self.domain_of(**other) == domain);
-        (beside.count(), others.iter().filter(|other| **other == node).count())
+        let in_domain = others.iter().filter(|other| self.domain_of(**other) == domain);
+        (in_domain.count(), others.iter().filter(|other| **other == node).count())
     }
 
     /// Returns a step if shards should move: from domains that are lost or being emptied, and from those with several
@@ -289,27 +295,31 @@ impl<'a> Disks<'a> {
             return None;
         }
         let mut target = volume.target.clone();
-        let may_crowd = self.usable_domains < target.len() && volume.parity_shards() == PARITY_SHARDS_MAX;
-        let purpose = if may_crowd { Purpose::Crowded } else { Purpose::Needed };
+        let may_share_domain = self.usable_domains < target.len() && volume.parity_shards() == PARITY_SHARDS_MAX;
+        let purpose = if may_share_domain { Purpose::SharedDomain } else { Purpose::Needed };
         // Prefer to move a shard that is still being copied over one that is complete.
         let mut numbers: Vec<usize> = (0..target.len()).collect();
         numbers.sort_by_key(|number| volume.holders.get(*number) == target.get(*number));
         for number in numbers {
             let node = target.remove(number);
-            let crowd = self.overlap(&target, node);
+            let current_overlap = self.overlap(&target, node);
             let is_usable = self.usable.iter().any(|disk| disk.node.node == node);
             // A disk that became a metadata disk keeps a shard that would be less safe elsewhere.
-            let is_set_aside = |disk: &&DiskView| disk.node.role.is_metadata_only && disk.node.takes_replicas();
-            let works = is_usable || self.known.get(&node).is_some_and(is_set_aside);
+            let is_metadata_disk = |disk: &&DiskView| disk.node.role.is_metadata_only && disk.node.takes_replicas();
+            let can_stay = is_usable || self.known.get(&node).is_some_and(is_metadata_disk);
             let is_better = |other: &NodeId| {
                 // Writers count each node once, so a node with a shard gets another one only if there is no other way.
-                let is_free =
-                    purpose == Purpose::Crowded || !volume.holders.contains(other) || volume.holders[number] == *other;
-                let there = self.overlap(&target, *other);
-                is_free && (!works || there < crowd || !is_usable && there == crowd)
+                let is_free = purpose == Purpose::SharedDomain
+                    || !volume.holders.contains(other)
+                    || volume.holders[number] == *other;
+                let new_overlap = self.overlap(&target, *other);
+                is_free && (!can_stay || new_overlap < current_overlap || !is_usable && new_overlap == current_overlap)
             };
-            let other =
-                if is_usable && crowd == (0, 0) { None } else { self.best_node(volume.volume, &target, purpose) };
+            let other = if is_usable && current_overlap == (0, 0) {
+                None
+            } else {
+                self.best_node(volume.volume, &target, purpose)
+            };
             let other = other.filter(is_better);
             other.iter().for_each(|other| *self.volume_counts.entry(*other).or_default() += 1);
             target.insert(number, other.unwrap_or(node));
@@ -319,7 +329,7 @@ impl<'a> Disks<'a> {
     }
 
     /// Returns a step if the volume should move.
-    fn new_target(&mut self, volume: &VolumeRecord, aim: VolumeGoal) -> Option<VolumeStep> {
+    fn new_target(&mut self, volume: &VolumeRecord, goal: VolumeGoal) -> Option<VolumeStep> {
         if volume.data_shards > 0 {
             return self.new_shard_target(volume);
         }
@@ -333,9 +343,13 @@ impl<'a> Disks<'a> {
         let is_lost = |node: &NodeId| {
             self.known.get(node).is_none_or(|disk| disk.node.state != NodeState::Active && disk.is_away)
         };
-        let left: Vec<NodeId> = volume.holders.iter().copied().filter(|node| !is_lost(node)).collect();
-        if left.len() < volume.holders.len() && !left.is_empty() {
-            return Some(VolumeStep::SetTarget { volume: volume.volume, target: left, expected_step: volume.step });
+        let remaining: Vec<NodeId> = volume.holders.iter().copied().filter(|node| !is_lost(node)).collect();
+        if remaining.len() < volume.holders.len() && !remaining.is_empty() {
+            return Some(VolumeStep::SetTarget {
+                volume: volume.volume,
+                target: remaining,
+                expected_step: volume.step,
+            });
         }
         let mut target: Vec<NodeId> = Vec::new();
         for node in &volume.target {
@@ -344,9 +358,9 @@ impl<'a> Disks<'a> {
                 target.push(*node);
             }
         }
-        let is_whole = target.len() == volume.target.len();
-        let purpose = if is_whole { Purpose::Extra } else { Purpose::Needed };
-        while target.len() < self.copies(aim).max(volume.target.len()) {
+        let is_intact = target.len() == volume.target.len();
+        let purpose = if is_intact { Purpose::Extra } else { Purpose::Needed };
+        while target.len() < self.copies(goal).max(volume.target.len()) {
             let Some(node) = self.best_node(volume.volume, &target, purpose) else { break };
             target.push(node);
         }
@@ -384,12 +398,12 @@ impl<'a> Disks<'a> {
     /// disk, then a disk with few replicas for its weight. Where domains have two shards, an emptier domain comes
     /// first, and then another disk of the same host.
     fn best_node(&self, volume: VolumeId, target: &[NodeId], purpose: Purpose) -> Option<NodeId> {
-        let most = if purpose == Purpose::Crowded { PARITY_SHARDS_MAX } else { 1 };
-        let is_apart = |disk: &&&DiskView| self.overlap(target, disk.node.node).0 < most;
-        let spares =
+        let max_per_domain = if purpose == Purpose::SharedDomain { PARITY_SHARDS_MAX } else { 1 };
+        let is_apart = |disk: &&&DiskView| self.overlap(target, disk.node.node).0 < max_per_domain;
+        let keeps_reserve =
             |space: &DiskSpace| space.free_bytes * RESERVED_SPACE_DIVISOR >= space.free_bytes + space.used_bytes;
         let has_space = |disk: &&&DiskView| {
-            disk.space.is_none_or(|space| space.takes_objects && (purpose != Purpose::Extra || spares(&space)))
+            disk.space.is_none_or(|space| space.takes_objects && (purpose != Purpose::Extra || keeps_reserve(&space)))
         };
         let in_zone = |zone: &str| {
             let others = target.iter().filter_map(|other| self.known.get(other));
@@ -401,13 +415,13 @@ impl<'a> Disks<'a> {
         };
         let rank = |disk: &&&DiskView| {
             let tie = tie_breaker(GroupId(volume.0), disk.node.node);
-            let is_spared = self.is_reserved_ssd(disk.node.node);
-            (self.overlap(target, disk.node.node), in_zone(&disk.node.zone), is_spared, load(disk), tie)
+            let is_reserved = self.is_reserved_ssd(disk.node.node);
+            (self.overlap(target, disk.node.node), in_zone(&disk.node.zone), is_reserved, load(disk), tie)
         };
-        let answers = |disk: &&&DiskView| !disk.is_away;
+        let is_responsive = |disk: &&&DiskView| !disk.is_away;
         self.usable
             .iter()
-            .filter(answers)
+            .filter(is_responsive)
             .filter(is_apart)
             .filter(has_space)
             .min_by_key(rank)

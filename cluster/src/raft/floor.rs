@@ -25,8 +25,8 @@ pub struct Floor {
 }
 
 impl Floor {
-    pub fn new(group: GroupId, index: u64, begins_with_nothing: bool) -> Self {
-        Self { group, index: if begins_with_nothing { index } else { 0 } }
+    pub fn new(group: GroupId, index: u64, is_empty: bool) -> Self {
+        Self { group, index: if is_empty { index } else { 0 } }
     }
 
     pub fn is_set(&self) -> bool {
@@ -36,17 +36,17 @@ impl Floor {
     /// Checks whether entries may be appended. An error ends the append stream of the leader. Its log is purged up to
     /// the floor, or will be, and then it sends a snapshot. Entries after one that is missing here are let through:
     /// openraft does not write them, but reports a conflict, from which the leader learns that a snapshot is needed.
-    pub fn admit_entries(&self, applied: Option<u64>, behind: Option<&LogId>, entries: &[Entry]) -> Result<()> {
+    pub fn admit_entries(&self, applied: Option<u64>, prev_log_id: Option<&LogId>, entries: &[Entry]) -> Result<()> {
         let first = entries.first().map(|entry| entry.log_id.index);
-        let is_gap = applied.is_none() && behind.is_some();
+        let is_gap = applied.is_none() && prev_log_id.is_some();
         let is_allowed = self.is_passed(applied) || is_gap || first.is_none_or(|first| first > self.index);
         if is_allowed { Ok(()) } else { self.refuse() }
     }
 
     /// Checks whether a snapshot at the position `snapshot` may be installed.
     pub fn admit_snapshot(&self, applied: Option<u64>, snapshot: Option<&LogId>) -> Result<()> {
-        let is_behind = snapshot.is_some_and(|snapshot| snapshot.index >= self.index);
-        if self.is_passed(applied) || is_behind { Ok(()) } else { self.refuse() }
+        let is_at_or_after_floor = snapshot.is_some_and(|snapshot| snapshot.index >= self.index);
+        if self.is_passed(applied) || is_at_or_after_floor { Ok(()) } else { self.refuse() }
     }
 
     fn is_passed(&self, applied: Option<u64>) -> bool {
@@ -71,8 +71,8 @@ const FIRST: LogId = LogId { leader_id: LeaderId { term: 0, node_id: 0 }, index:
 
 /// Returns the first position of the new group. As after the install of a snapshot, the group has a state, but its log
 /// is empty. The members are the voters of the group that was split or, during a change of voters, the new ones.
-pub fn first_position(of_parent: &StoredMembership) -> AppliedRecord {
-    let voters: BTreeSet<u64> = of_parent.membership().get_joint_config().last().cloned().unwrap_or_default();
+pub fn first_position(parent_membership: &StoredMembership) -> AppliedRecord {
+    let voters: BTreeSet<u64> = parent_membership.membership().get_joint_config().last().cloned().unwrap_or_default();
     let membership = Membership::new_with_defaults(vec![voters], []);
     AppliedRecord { last_applied: Some(FIRST), membership: StoredMembership::new(Some(FIRST), membership) }
 }
@@ -91,14 +91,14 @@ pub struct Confirmed {
 }
 
 impl Confirmed {
-    pub fn note(&self, term: u64, index: u64) {
+    pub fn record(&self, term: u64, index: u64) {
         let mut last = self.last.lock();
         *last = if last.0 == term { (term, last.1.max(index)) } else { (term, index) };
     }
 
     pub fn has(&self, term: u64, index: u64) -> bool {
-        let (of_term, last) = *self.last.lock();
-        of_term == term && index <= last
+        let (last_term, last) = *self.last.lock();
+        last_term == term && index <= last
     }
 }
 
@@ -124,9 +124,9 @@ impl Confirmations {
 
 /// How often, and for how long, a leader must insist on an entry before it counts as lost. A leader that searches for
 /// the end of a follower's log moves back after each refusal, and finds it within a few attempts.
-const INSISTS_MIN: u32 = 4;
+const REFUSALS_MIN: u32 = 4;
 
-const INSISTS_FOR: Duration = Duration::from_secs(2);
+const REFUSED_FOR_MIN: Duration = Duration::from_secs(2);
 
 /// The appends that this member had to refuse, because it lacks the entry before them.
 #[derive(Default)]
@@ -148,8 +148,8 @@ impl Refusals {
     pub fn record_refusal(&self, term: u64, index: u64) {
         let mut last = self.last.lock();
         *last = Some(match *last {
-            Some(before) if before.term == term && index >= before.index => {
-                Refusal { index, count: before.count + 1, ..before }
+            Some(previous) if previous.term == term && index >= previous.index => {
+                Refusal { index, count: previous.count + 1, ..previous }
             }
             _ => Refusal { term, index, since: Instant::now(), count: 1 },
         });
@@ -182,7 +182,7 @@ impl Refusals {
     /// Returns the entry on which the leader insists, if this member has lost it.
     pub fn lost(&self) -> Option<u64> {
         let last = (*self.last.lock())?;
-        (last.count >= INSISTS_MIN && last.since.elapsed() >= INSISTS_FOR).then_some(last.index)
+        (last.count >= REFUSALS_MIN && last.since.elapsed() >= REFUSED_FOR_MIN).then_some(last.index)
     }
 }
 
@@ -191,7 +191,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use crate::id::{GroupId, NodeId};
-    use crate::raft::floor::{Confirmations, FIRST, Floor, INSISTS_FOR, INSISTS_MIN, Refusals, first_position};
+    use crate::raft::floor::{Confirmations, FIRST, Floor, REFUSALS_MIN, REFUSED_FOR_MIN, Refusals, first_position};
     use crate::raft::options::{Entry, LeaderId, LogId, Membership, Payload, StoredMembership};
 
     fn log_id(index: u64) -> LogId {
@@ -237,10 +237,10 @@ mod tests {
         let confirmations = Confirmations::default();
         let stream = confirmations.for_member(GroupId(1), NodeId(2));
         let heartbeat = confirmations.for_member(GroupId(1), NodeId(2));
-        stream.note(7, 100);
-        stream.note(7, 90);
+        stream.record(7, 100);
+        stream.record(7, 90);
         assert!(heartbeat.has(7, 100) && !heartbeat.has(7, 101) && !heartbeat.has(8, 5));
-        stream.note(8, 40);
+        stream.record(8, 40);
         assert!(!heartbeat.has(8, 41) && !heartbeat.has(7, 40));
         assert!(!confirmations.for_member(GroupId(1), NodeId(3)).has(8, 40));
         drop((stream, heartbeat));
@@ -264,15 +264,15 @@ mod tests {
         let refusals = Refusals::default();
         for index in (0..20).rev() {
             refusals.record_refusal(3, index);
-            tokio::time::advance(INSISTS_FOR).await;
+            tokio::time::advance(REFUSED_FOR_MIN).await;
             assert_eq!(refusals.lost(), None, "it looks for the end of the log");
         }
-        for _ in 0..INSISTS_MIN {
+        for _ in 0..REFUSALS_MIN {
             assert_eq!(refusals.lost(), None);
             refusals.record_refusal(4, 50);
         }
         assert_eq!(refusals.lost(), None, "at once says nothing");
-        tokio::time::advance(INSISTS_FOR).await;
+        tokio::time::advance(REFUSED_FOR_MIN).await;
         assert_eq!(refusals.lost(), Some(50));
         refusals.record_acceptance();
         assert_eq!(refusals.lost(), None);

@@ -107,13 +107,13 @@ impl Record for AppliedRecord {
 pub fn encode_entry(entry: &Entry) -> Bytes {
     let command = command_of(entry);
     let mut encoder = Encoder::with_capacity(ENTRY_HEADER_BYTES_MAX + command.len());
-    encode_entry_front(&mut encoder, entry);
+    encode_entry_header(&mut encoder, entry);
     encoder.raw(command);
     encoder.finish()
 }
 
 /// Encodes everything but the command, which comes last.
-pub fn encode_entry_front(encoder: &mut Encoder, entry: &Entry) {
+pub fn encode_entry_header(encoder: &mut Encoder, entry: &Entry) {
     encoder.u8(ENTRY_VERSION);
     entry.log_id.write_to(encoder);
     match &entry.payload {

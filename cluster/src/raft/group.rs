@@ -68,7 +68,7 @@ pub struct GroupOptions {
     pub metadata_store: MetadataStore,
     pub snapshot_files: SnapshotFiles,
     pub blob_changes: BlobChanges,
-    pub disk: Arc<Health>,
+    pub health: Arc<Health>,
 }
 
 pub struct Group {
@@ -79,20 +79,20 @@ pub struct Group {
     pub(super) network: Arc<Network>,
     pub(super) options: RaftOptions,
     pub(super) gate: Arc<ReadGate>,
-    pub(super) reads: Arc<ReadRounds>,
-    pub(super) patience: ElectionTimer,
-    pub(super) handing_over: LeadershipTransfer,
+    pub(super) read_rounds: Arc<ReadRounds>,
+    pub(super) election_timer: ElectionTimer,
+    pub(super) transfer: LeadershipTransfer,
     /// Index after the last entry that was committed when the last heartbeat was made. The next heartbeat sends it
     /// (`heartbeats`).
-    pub(super) beat_committed: AtomicU64,
+    pub(super) heartbeat_committed: AtomicU64,
     /// The committed position in the last heartbeat that was received from another node.
-    pub(super) heard_committed: AtomicU64,
+    pub(super) leader_committed: AtomicU64,
     pub(super) store: MetadataStore,
     pub(super) log_store: LogStore,
     pub(super) keys: Arc<GroupKeys>,
     /// The health of the disk, which is checked before each write. A write that hits a full disk would fail the disk,
     /// and with it every group on this node.
-    pub(super) disk: Arc<Health>,
+    pub(super) health: Arc<Health>,
     pub(super) work: WorkMeter,
     pub(super) floor: Floor,
     pub(super) promise: VoteRestriction,
@@ -148,13 +148,13 @@ impl Group {
             .await
             .map_err(|fatal| Error::caused_by(ErrorKind::Internal, format!("open group {}", id.0), fatal))?;
         let metrics = raft.metrics();
-        let disk = options.disk;
+        let health = options.health;
         let network = options.network;
-        let reads = Arc::new(ReadRounds::new());
+        let read_rounds = Arc::new(ReadRounds::new());
         let options = options.raft;
-        let patience = ElectionTimer::new(options.election_min, options.election_max);
-        let handing_over = LeadershipTransfer::default();
-        let beat_committed = AtomicU64::new(0);
+        let election_timer = ElectionTimer::new(options.election_min, options.election_max);
+        let transfer = LeadershipTransfer::default();
+        let heartbeat_committed = AtomicU64::new(0);
         let group = Self {
             id,
             node,
@@ -163,15 +163,15 @@ impl Group {
             network,
             options,
             gate,
-            reads,
-            patience,
-            handing_over,
-            beat_committed,
-            heard_committed: AtomicU64::new(0),
+            read_rounds,
+            election_timer,
+            transfer,
+            heartbeat_committed,
+            leader_committed: AtomicU64::new(0),
             store,
             log_store,
             keys,
-            disk,
+            health,
             work: WorkMeter::new(Instant::now()),
             floor,
             promise,
@@ -233,7 +233,7 @@ impl Group {
             failed => self.failed("propose", failed),
         })?;
         self.check_disk()?;
-        self.disk.admit(WritePurpose::Changing)?;
+        self.health.admit(WritePurpose::ChangeMetadata)?;
         if self.is_leader() && !self.majority_is_up() {
             return Err(Error::new(
                 ErrorKind::Unavailable,
@@ -258,7 +258,7 @@ impl Group {
 
     /// Refuses a proposal if the disk takes no more writes.
     pub fn check_disk(&self) -> Result<()> {
-        self.disk.poison().check().map_err(|failed| self.failed("propose", failed))
+        self.health.poison().check().map_err(|failed| self.failed("propose", failed))
     }
 
     /// Returns the index of an entry that this replica has confirmed but lacks, if its leader insists on appending
@@ -337,8 +337,8 @@ impl Group {
     /// Deletes the records of a stopped group. Its log must be deleted first, because a state without its log can be
     /// opened after a crash, but a log without its state cannot.
     pub(super) async fn delete_records(&self) -> Result<()> {
-        // There is no `install_ended`: a reader that still holds this group must not see a state without records.
-        self.gate.install_begins();
+        // There is no `end_install`: a reader that still holds this group must not see a state without records.
+        self.gate.begin_install();
         let store = self.store.clone();
         let keys = self.keys.clone();
         let deleted = spawn_blocking(move || {
@@ -358,15 +358,15 @@ impl Group {
 
     /// Returns the result of `work`, or `OutcomeUnknown` once no majority of voters is up or `commit_limit` has passed.
     /// A leader that is cut off would otherwise wait for ever.
-    pub(super) async fn while_majority_is_up<T>(&self, verb: &str, work: impl Future<Output = T>) -> Result<T> {
+    pub(super) async fn while_majority_is_up<T>(&self, operation: &str, work: impl Future<Output = T>) -> Result<T> {
         let mut work = std::pin::pin!(work);
         let deadline = Instant::now() + self.options.commit_limit;
         loop {
             match tokio::time::timeout(self.options.majority_limit, &mut work).await {
-                Ok(done) => return Ok(done),
+                Ok(result) => return Ok(result),
                 Err(_) if self.majority_is_up() && Instant::now() < deadline => {}
                 Err(_) => {
-                    let context = self.context(&format!("no majority of the voters answered: {verb}"));
+                    let context = self.context(&format!("no majority of the voters answered: {operation}"));
                     return Err(Error::new(ErrorKind::OutcomeUnknown, context));
                 }
             }
@@ -376,23 +376,27 @@ impl Group {
     /// Like `while_majority_is_up`, for appends by a leader. openraft refuses them if the leader has not heard from its
     /// majority for long (`LeaseExpired`). An idle leader therefore first confirms with a majority that it still leads,
     /// once for all waiting callers, and then tries again.
-    pub(super) async fn write<T, F>(&self, verb: &str, append: impl Fn(GroupRaft) -> F) -> Result<WriteResult<T>>
+    pub(super) async fn write<T, F>(&self, operation: &str, append: impl Fn(GroupRaft) -> F) -> Result<WriteResult<T>>
     where
         F: Future<Output = WriteResult<T>>,
     {
-        let written = self.while_majority_is_up(verb, append(self.raft.clone())).await?;
+        let written = self.while_majority_is_up(operation, append(self.raft.clone())).await?;
         match &written {
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))
                 if forward.reason == ForwardReason::LeaseExpired =>
             {
                 self.read_index().await?;
-                self.while_majority_is_up(verb, append(self.raft.clone())).await
+                self.while_majority_is_up(operation, append(self.raft.clone())).await
             }
             _ => Ok(written),
         }
     }
 
-    pub(super) fn write_error(&self, verb: &str, error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> Error {
+    pub(super) fn write_error(
+        &self,
+        operation: &str,
+        error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
+    ) -> Error {
         let kind = match &error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => ErrorKind::NotLeader,
             RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => ErrorKind::OutcomeUnknown,
@@ -400,28 +404,28 @@ impl Group {
             // The group stopped during the call, and the entry may be in the log.
             RaftError::Fatal(_) => ErrorKind::OutcomeUnknown,
         };
-        Error::caused_by(kind, self.context(verb), error)
+        Error::caused_by(kind, self.context(operation), error)
     }
 
-    pub(super) fn internal(&self, verb: &str, source: impl std::error::Error + Send + Sync + 'static) -> Error {
-        Error::caused_by(ErrorKind::Internal, self.context(verb), source)
+    pub(super) fn internal(&self, operation: &str, source: impl std::error::Error + Send + Sync + 'static) -> Error {
+        Error::caused_by(ErrorKind::Internal, self.context(operation), source)
     }
 
     /// Error for a proposal that was not applied because this replica has failed. It is `Internal` only if neither the
     /// other voters nor opening the disk again can help.
-    fn failed(&self, verb: &str, source: impl std::error::Error + Send + Sync + 'static) -> Error {
-        let poison = self.disk.poison();
+    fn failed(&self, operation: &str, source: impl std::error::Error + Send + Sync + 'static) -> Error {
+        let poison = self.health.poison();
         let kind = match poison.fault() {
             _ if self.has_other_voters() => ErrorKind::Unavailable,
             _ if !poison.is_recoverable() => ErrorKind::Internal,
-            Some(DiskFault::NoSpace) if !self.disk.has_journal() => ErrorKind::Full,
+            Some(DiskFault::NoSpace) if !self.health.has_journal() => ErrorKind::Full,
             Some(DiskFault::NoSpace | DiskFault::Shortage) => ErrorKind::Overloaded,
             _ => ErrorKind::Internal,
         };
-        Error::caused_by(kind, self.context(verb), source)
+        Error::caused_by(kind, self.context(operation), source)
     }
 
-    pub(super) fn context(&self, verb: &str) -> String {
-        format!("{verb} in group {}", self.id.0)
+    pub(super) fn context(&self, operation: &str) -> String {
+        format!("{operation} in group {}", self.id.0)
     }
 }

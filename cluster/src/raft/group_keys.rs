@@ -26,7 +26,7 @@ pub struct GroupKeys {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OwnersRange {
     /// The range that the group was founded with. It applies to a state without a `RangeRecord`.
-    pub founded: Option<RangeRecord>,
+    pub initial: Option<RangeRecord>,
     /// The range in the partition map. A group without state cannot get more than this if it begins after `floor`.
     pub mapped: Option<RangeRecord>,
     /// A replica without state accepts neither entries up to this log position nor older snapshots
@@ -62,7 +62,7 @@ impl GroupKeys {
     /// Returns the keys of a group that was never split.
     pub fn for_owner_group(group: GroupId, map: &PartitionMap) -> Self {
         let range = map.range_of(group);
-        Self::new(group, OwnersRange { founded: range, mapped: range, floor: 0 })
+        Self::new(group, OwnersRange { initial: range, mapped: range, floor: 0 })
     }
 
     pub fn new(group: GroupId, owners: OwnersRange) -> Self {
@@ -73,11 +73,11 @@ impl GroupKeys {
         self.group
     }
 
-    pub fn founded(&self) -> Option<RangeRecord> {
-        self.owners.founded
+    pub fn initial_range(&self) -> Option<RangeRecord> {
+        self.owners.initial
     }
 
-    pub fn mapped(&self) -> Option<RangeRecord> {
+    pub fn mapped_range(&self) -> Option<RangeRecord> {
         self.owners.mapped
     }
 
@@ -94,7 +94,7 @@ impl GroupKeys {
     pub fn owner_range(&self, view: &MetadataSnapshot) -> Result<Option<RangeRecord>> {
         match view.get(&GroupSpace(self.group).range())? {
             Some(range) => Ok(Some(RangeRecord::from_bytes(&range)?)),
-            None if view.get(&self.applied())?.is_some() => Ok(self.owners.founded),
+            None if view.get(&self.applied())?.is_some() => Ok(self.owners.initial),
             None => Ok(None),
         }
     }
@@ -106,7 +106,7 @@ impl GroupKeys {
 
     /// Returns the key ranges of a state whose `RangeRecord` is `range`.
     pub fn keys_for_recorded_range(&self, range: Option<RangeRecord>) -> StateKeys {
-        self.keys_for_range(range.or(self.owners.founded))
+        self.keys_for_range(range.or(self.owners.initial))
     }
 
     fn keys_for_range(&self, range: Option<RangeRecord>) -> StateKeys {

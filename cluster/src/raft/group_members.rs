@@ -53,15 +53,15 @@ impl Group {
         let metrics = self.metrics.borrow_watched();
         let last = &metrics.membership_config;
         let joint = last.membership().get_joint_config();
-        let is_half = joint.len() > 1 && last.log_id() == metrics.committed_membership_config.log_id();
-        if is_half { joint.last().map(|voters| voters.iter().copied().map(NodeId).collect()) } else { None }
+        let is_joint_committed = joint.len() > 1 && last.log_id() == metrics.committed_membership_config.log_id();
+        if is_joint_committed { joint.last().map(|voters| voters.iter().copied().map(NodeId).collect()) } else { None }
     }
 
     /// Returns whether the group is running and its disk works. This needs its own check, because after a failure
     /// openraft keeps reporting the last state, and the leader of an idle group does not even notice that its disk has
     /// failed.
     pub(super) fn is_healthy(&self) -> bool {
-        self.metrics.borrow_watched().running_state.is_ok() && self.disk.poison().check().is_ok()
+        self.metrics.borrow_watched().running_state.is_ok() && self.health.poison().check().is_ok()
     }
 
     /// Returns whether this replica still serves the group. It does not after a failure if other voters can continue
@@ -72,7 +72,7 @@ impl Group {
 
     /// Returns whether this replica falls behind the others, because its disk is slow or too full to take entries.
     pub fn is_stalled(&self) -> bool {
-        let is_full = self.disk.admit(WritePurpose::Replicating).is_err() && self.is_healthy();
+        let is_full = self.health.admit(WritePurpose::Replicate).is_err() && self.is_healthy();
         is_full && self.has_other_voters() && !self.is_leader() || self.should_be_avoided()
     }
 
@@ -80,7 +80,7 @@ impl Group {
     /// for the system group, which is small, and which a node needs to find the other replicas.
     pub fn is_catching_up(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
-        let committed = self.heard_committed.load(Ordering::Relaxed);
+        let committed = self.leader_committed.load(Ordering::Relaxed);
         let is_behind = metrics.last_applied.is_none_or(|applied| applied.index + CATCHING_UP_ENTRIES < committed);
         self.id != GroupId::SYSTEM && metrics.state != ServerState::Leader && (is_behind || self.gate.is_installing())
     }
@@ -144,7 +144,7 @@ impl Group {
             return Ok(());
         }
         self.require_leader("hand over leadership")?;
-        self.handing_over.begin_in_term(self.status().term);
+        self.transfer.begin_in_term(self.status().term);
         self.raft
             .trigger()
             .transfer_leader(to.0)
@@ -181,7 +181,7 @@ impl Group {
     pub fn majority_lacks_reserve(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
-        let reserves = self.network.reserves.lock();
+        let reserves = self.network.has_reserve.lock();
         if membership.get_joint_config().iter().flatten().all(|node| reserves.get(&NodeId(*node)) != Some(&false)) {
             return false;
         }
@@ -191,13 +191,13 @@ impl Group {
     /// Checks that the disk takes entries from the leader. A disk that has used up its reserve leaves them to the other
     /// voters if those are known to be a majority. Otherwise no delete and no move could be committed without it.
     pub(super) fn admit_replication(&self) -> Result<()> {
-        let Err(refusal) = self.disk.admit(WritePurpose::Replicating) else { return Ok(()) };
-        let has_reserve = |node: NodeId| node != self.node && self.network.reserves.lock().get(&node) == Some(&true);
+        let Err(refusal) = self.health.admit(WritePurpose::Replicate) else { return Ok(()) };
+        let has_reserve = |node: NodeId| node != self.node && self.network.has_reserve.lock().get(&node) == Some(&true);
         let voters = voter_sets(self.metrics.borrow_watched().membership_config.membership());
         if voters.have_majority(has_reserve) {
             return Err(refusal.into());
         }
-        Ok(self.disk.admit(WritePurpose::Changing)?)
+        Ok(self.health.admit(WritePurpose::ChangeMetadata)?)
     }
 
     /// Fails if the leader with this vote has sent entries that contradict what is committed here.
@@ -231,8 +231,8 @@ impl Group {
         is_voter_in(self.metrics.borrow_watched().membership_config.membership(), self.node)
     }
 
-    fn require_leader(&self, verb: &str) -> Result<()> {
-        if self.is_leader() { Ok(()) } else { Err(Error::new(ErrorKind::NotLeader, self.context(verb))) }
+    fn require_leader(&self, operation: &str) -> Result<()> {
+        if self.is_leader() { Ok(()) } else { Err(Error::new(ErrorKind::NotLeader, self.context(operation))) }
     }
 }
 

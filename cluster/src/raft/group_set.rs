@@ -47,7 +47,7 @@ pub struct GroupSetOptions {
     pub metadata_store: MetadataStore,
     pub snapshot_files: SnapshotFiles,
     pub blob_changes: BlobChanges,
-    pub disk: Arc<Health>,
+    pub health: Arc<Health>,
     pub level: FormatLevel,
     /// Limits the rate of data that comes from other nodes for repair, including snapshots.
     pub repair_rate: Arc<RepairRate>,
@@ -57,7 +57,7 @@ pub struct GroupSetOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opening {
     /// This node becomes the first voter.
-    Found,
+    Bootstrap,
     /// The group stays empty until its leader adds this node.
     Join,
 }
@@ -68,11 +68,11 @@ pub struct GroupSet {
     network: Arc<Network>,
     system: Arc<Group>,
     /// All groups except the system group.
-    owners: RwLock<BTreeMap<GroupId, Arc<Group>>>,
+    owner_groups: RwLock<BTreeMap<GroupId, Arc<Group>>>,
     /// Groups that are being opened or closed, so that no two tasks do this at the same time.
     changing: Mutex<BTreeSet<GroupId>>,
     /// Groups that are opened or retired in the background. Each stays here until that has succeeded.
-    late: Mutex<BTreeMap<GroupId, Task<()>>>,
+    background_changes: Mutex<BTreeMap<GroupId, Task<()>>>,
     jobs: Jobs,
 }
 
@@ -82,10 +82,19 @@ impl GroupSet {
         let config = options.raft.to_config(&options.cluster_name)?;
         let network = Arc::new(Network::new(options.peers.clone(), options.raft.append_limit));
         let system = open(&options, &config, &network, GroupKeys::system(), opening).await?;
-        let owners = RwLock::default();
+        let owner_groups = RwLock::default();
         let changing = Mutex::default();
-        let late = Mutex::default();
-        let set = Arc::new(Self { options, config, network, system, owners, changing, late, jobs: Jobs::default() });
+        let background_changes = Mutex::default();
+        let set = Arc::new(Self {
+            options,
+            config,
+            network,
+            system,
+            owner_groups,
+            changing,
+            background_changes,
+            jobs: Jobs::default(),
+        });
         let timer = HeartbeatTimer {
             groups: Arc::downgrade(&set),
             peers: set.options.peers.clone(),
@@ -102,7 +111,7 @@ impl GroupSet {
     pub async fn bootstrap_all(&self, map: &PartitionMap) -> Result<()> {
         let groups: BTreeSet<GroupId> = map.partitions().iter().map(|partition| partition.group).collect();
         let opened =
-            groups.iter().map(|group| self.open_group(GroupKeys::for_owner_group(*group, map), Opening::Found));
+            groups.iter().map(|group| self.open_group(GroupKeys::for_owner_group(*group, map), Opening::Bootstrap));
         try_join_all(opened).await.map(|_| ())
     }
 
@@ -116,7 +125,7 @@ impl GroupSet {
     pub async fn retire(&self, keys: GroupKeys) -> Result<()> {
         let id = keys.group();
         let _change = self.begin_change(id)?;
-        let open = self.owners_mut(|owners| owners.remove(&id));
+        let open = self.owner_groups_mut(|owner_groups| owner_groups.remove(&id));
         // A group that is not open is opened first, which completes an interrupted install.
         let group = match open {
             Some(group) => group,
@@ -147,13 +156,13 @@ impl GroupSet {
         group: GroupId,
         change: BoxFuture<'static, Result<()>>,
     ) -> Result<()> {
-        let is_running = self.late.lock().get(&group).is_some_and(|task| !task.is_finished());
+        let is_running = self.background_changes.lock().get(&group).is_some_and(|task| !task.is_finished());
         if is_running {
             return Ok(());
         }
         if self.install_bytes(group).await?.is_none_or(|bytes| bytes <= self.options.raft.quick_install_bytes_max) {
             change.await?;
-            self.late.lock().remove(&group);
+            self.background_changes.lock().remove(&group);
             return Ok(());
         }
         let set = self.clone();
@@ -163,24 +172,25 @@ impl GroupSet {
                 set.jobs.stop_token().run_until_cancelled(tokio::time::sleep(BACKGROUND_RETRY_PAUSE)).await;
                 return;
             }
-            set.late.lock().remove(&group);
+            set.background_changes.lock().remove(&group);
         };
         // Locked first, so that the task cannot remove its entry before it is there.
-        let mut late = self.late.lock();
-        late.insert(group, spawn(jobs::count_panic("local groups", task)));
+        let mut background_changes = self.background_changes.lock();
+        background_changes.insert(group, spawn(jobs::count_panic("local groups", task)));
         Ok(())
     }
 
     /// Whether the disk has a replica that `all` lacks, because it is still being opened or retired.
     pub fn has_late_groups(&self) -> bool {
-        !self.late.lock().is_empty()
+        !self.background_changes.lock().is_empty()
     }
 
     async fn install_bytes(&self, group: GroupId) -> Result<Option<u64>> {
         let files = self.options.snapshot_files.clone();
-        let look = blocking::run("look for an install", move || Ok(snapshot_install::unfinished_bytes(&files, group)?));
+        let lookup =
+            blocking::run("look for an install", move || Ok(snapshot_install::unfinished_bytes(&files, group)?));
         // Fail if the disk hangs, because a stop waits for the task that keeps calling this.
-        self.options.disk.poison().unless_it_hangs(async { Ok(look.await) }).await?
+        self.options.health.poison().unless_it_hangs(async { Ok(lookup.await) }).await?
     }
 
     pub(super) fn metadata_store(&self) -> &MetadataStore {
@@ -208,12 +218,12 @@ impl GroupSet {
         if group == GroupId::SYSTEM {
             return Some(self.system.clone());
         }
-        self.owners.read().get(&group).cloned()
+        self.owner_groups.read().get(&group).cloned()
     }
 
     pub fn get(&self, group: GroupId) -> Result<Arc<Group>> {
-        let absent = || Error::new(ErrorKind::Unavailable, format!("group {} is not on this node", group.0));
-        self.find(group).ok_or_else(absent)
+        let not_found = || Error::new(ErrorKind::Unavailable, format!("group {} is not on this node", group.0));
+        self.find(group).ok_or_else(not_found)
     }
 
     /// Returns all open groups, with the system group first.
@@ -221,10 +231,10 @@ impl GroupSet {
         self.select(|_| true)
     }
 
-    pub(super) fn select(&self, choose: impl Fn(&Group) -> bool) -> Vec<Arc<Group>> {
+    pub(super) fn select(&self, predicate: impl Fn(&Group) -> bool) -> Vec<Arc<Group>> {
         let mut chosen = Vec::new();
         self.for_each(|group| {
-            if choose(group) {
+            if predicate(group) {
                 chosen.push(group.clone());
             }
         });
@@ -233,8 +243,8 @@ impl GroupSet {
 
     /// Calls `visit` for each open group. It must be quick, because no group can be opened or closed during the call.
     pub(super) fn for_each(&self, mut visit: impl FnMut(&Arc<Group>)) {
-        let owners = self.owners.read();
-        std::iter::once(&self.system).chain(owners.values()).for_each(&mut visit);
+        let owner_groups = self.owner_groups.read();
+        std::iter::once(&self.system).chain(owner_groups.values()).for_each(&mut visit);
     }
 
     pub fn status(&self) -> Vec<GroupStatus> {
@@ -261,7 +271,7 @@ impl GroupSet {
 
     /// Records, for each node that answers, whether its disk has the free space to accept all entries.
     pub fn note_reserves(&self, reserves: BTreeMap<NodeId, bool>) {
-        *self.network.reserves.lock() = reserves;
+        *self.network.has_reserve.lock() = reserves;
     }
 
     /// Reopens a group from disk. Its data is as complete after a panic of the Raft core as after a crash of the
@@ -283,7 +293,7 @@ impl GroupSet {
             panicked.stop_after_install().await;
             let keys = panicked.keys.as_ref().clone();
             let group = open(&self.options, &self.config, &self.network, keys, Opening::Join).await?;
-            self.owners_mut(|owners| owners.insert(id, group));
+            self.owner_groups_mut(|owner_groups| owner_groups.insert(id, group));
             Ok::<(), Error>(())
         };
         if let Err(error) = reopened.await {
@@ -308,7 +318,7 @@ impl GroupSet {
             return Ok(group);
         }
         let group = open(&self.options, &self.config, &self.network, keys, opening).await?;
-        self.owners_mut(|owners| owners.insert(id, group.clone()));
+        self.owner_groups_mut(|owner_groups| owner_groups.insert(id, group.clone()));
         // A group that opens late may have missed `stop`.
         if self.is_stopping() {
             group.stop().await;
@@ -320,8 +330,8 @@ impl GroupSet {
         group_options(&self.options, &self.config, &self.network, keys)
     }
 
-    fn owners_mut<T>(&self, change: impl FnOnce(&mut BTreeMap<GroupId, Arc<Group>>) -> T) -> T {
-        change(&mut self.owners.write())
+    fn owner_groups_mut<T>(&self, change: impl FnOnce(&mut BTreeMap<GroupId, Arc<Group>>) -> T) -> T {
+        change(&mut self.owner_groups.write())
     }
 
     fn begin_change(&self, group: GroupId) -> Result<Changing<'_>> {
@@ -357,7 +367,7 @@ async fn open(
     let limit = options.raft.start_timeout;
     let deadline = Instant::now() + limit;
     let start = async {
-        if opening == Opening::Found {
+        if opening == Opening::Bootstrap {
             group.bootstrap().await?;
         }
         group.become_ready(deadline).await
@@ -392,6 +402,6 @@ fn group_options(
         metadata_store: options.metadata_store.clone(),
         snapshot_files: options.snapshot_files.clone(),
         blob_changes: options.blob_changes.clone(),
-        disk: options.disk.clone(),
+        health: options.health.clone(),
     }
 }

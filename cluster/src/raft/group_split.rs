@@ -36,9 +36,9 @@ impl Group {
         self.gate.owners()
     }
 
-    pub(super) fn admit_entries(&self, behind: Option<&LogId>, entries: &[Entry]) -> Result<()> {
+    pub(super) fn admit_entries(&self, prev_log_id: Option<&LogId>, entries: &[Entry]) -> Result<()> {
         // Skip the check if possible: this is called for every append, and hardly any group has a floor.
-        if self.floor.is_set() { self.floor.admit_entries(self.applied_index(), behind, entries) } else { Ok(()) }
+        if self.floor.is_set() { self.floor.admit_entries(self.applied_index(), prev_log_id, entries) } else { Ok(()) }
     }
 
     pub(super) fn admit_snapshot(&self, snapshot: Option<&LogId>) -> Result<()> {
@@ -58,22 +58,22 @@ impl Group {
     /// `Unavailable` after `limit`; the caller may try again.
     pub async fn purge_through(&self, floor: u64, limit: Duration) -> Result<()> {
         let deadline = Instant::now() + limit;
-        let is_behind = |index: Option<u64>| index.is_some_and(|index| index >= floor);
-        let mut has_asked = false;
-        while floor > 0 && !is_behind(self.status().purged_index) {
+        let reaches_floor = |index: Option<u64>| index.is_some_and(|index| index >= floor);
+        let mut has_requested = false;
+        while floor > 0 && !reaches_floor(self.status().purged_index) {
             let snapshot = self.metrics.borrow_watched().snapshot.map(|log_id| log_id.index);
-            if is_behind(snapshot) {
+            if reaches_floor(snapshot) {
                 // openraft postpones a purge while its entries are in flight, and ignores the same request again. It
                 // resumes the purge when a call to a member ends, or when it is asked for more. A former leader makes
                 // no calls, so it asks for everything, which openraft limits to the snapshot.
-                let through = if has_asked && !self.replicates() { u64::MAX } else { floor };
-                has_asked = true;
+                let through = if has_requested && !self.replicates() { u64::MAX } else { floor };
+                has_requested = true;
                 let purged = self.raft.trigger().purge_log(through).await;
                 purged.map_err(|fatal| self.internal("purge the log", fatal))?;
             } else {
                 self.store.flush().await?;
-                let taken = self.raft.trigger().snapshot().await;
-                taken.map_err(|fatal| self.internal("purge the log", fatal))?;
+                let triggered = self.raft.trigger().snapshot().await;
+                triggered.map_err(|fatal| self.internal("purge the log", fatal))?;
             }
             if Instant::now() >= deadline {
                 let context = self.context(&format!("the log still has entries up to {floor}: purge"));
@@ -128,20 +128,20 @@ impl GroupSet {
     ) -> Result<bool> {
         let store = self.metadata_store().clone();
         let log_store = self.log_store().clone();
-        let of_open = |others: GroupKeys| match self.find(others.group()) {
+        let with_open_state = |others: GroupKeys| match self.find(others.group()) {
             Some(open) => (open.keys.as_ref().clone(), true),
             None => (others, false),
         };
         let others: Vec<(GroupKeys, bool)> =
-            others.into_iter().filter(|others| others.group() != keys.group()).map(of_open).collect();
+            others.into_iter().filter(|others| others.group() != keys.group()).map(with_open_state).collect();
         let keys = keys.clone();
         let files = self.snapshot_files().clone();
-        let look = move || {
+        let check = move || {
             let disk = Disk { view: store.snapshot(), log_store, files };
             if disk.has_state(&keys)? || disk.can_restore(&keys)? {
                 return Ok(true);
             }
-            let Some(wanted) = keys.mapped() else { return Ok(false) };
+            let Some(wanted) = keys.mapped_range() else { return Ok(false) };
             for (others, is_open) in others {
                 if disk.writable_range(&others, is_open)?.is_some_and(|range| range.overlaps(&wanted)) {
                     return Ok(false);
@@ -149,7 +149,7 @@ impl GroupSet {
             }
             Ok(true)
         };
-        blocking::run("check for overlapping groups", look).await
+        blocking::run("check for overlapping groups", check).await
     }
 }
 
@@ -177,9 +177,9 @@ impl Disk {
             return Ok(keys.owner_range(&self.view)?);
         }
         Ok(if self.can_restore(keys)? {
-            keys.founded()
+            keys.initial_range()
         } else if is_open {
-            keys.mapped()
+            keys.mapped_range()
         } else {
             None
         })

@@ -46,8 +46,8 @@ impl HeartbeatTimer {
         let mut in_flight: BTreeMap<NodeId, JoinHandle<()>> = BTreeMap::new();
         let step = self.heartbeat / STEPS_PER_HEARTBEAT;
         let mut next_heartbeat = Instant::now() + step;
-        let mut next_look = next_heartbeat;
-        while stop.run_until_cancelled(tokio::time::sleep_until(next_look)).await.is_some() {
+        let mut next_check = next_heartbeat;
+        while stop.run_until_cancelled(tokio::time::sleep_until(next_check)).await.is_some() {
             let Some(groups) = self.groups.upgrade() else { return };
             if Instant::now() >= next_heartbeat {
                 next_heartbeat = Instant::now() + self.heartbeat;
@@ -62,10 +62,10 @@ impl HeartbeatTimer {
                     }
                 }
             }
-            groups.select(|group| group.patience.has_expired()).into_iter().for_each(Group::start_election);
-            next_look = next_heartbeat;
-            groups.for_each(|group| next_look = next_look.min(group.patience.deadline()));
-            next_look = next_look.max(Instant::now() + step);
+            groups.select(|group| group.election_timer.has_expired()).into_iter().for_each(Group::start_election);
+            next_check = next_heartbeat;
+            groups.for_each(|group| next_check = next_check.min(group.election_timer.deadline()));
+            next_check = next_check.max(Instant::now() + step);
         }
     }
 
@@ -81,9 +81,9 @@ impl HeartbeatTimer {
         async move {
             // Without an answer the next heartbeat tries again.
             let Ok(answer) = answer.await else { return };
-            let Ok(HeartbeatAnswer { astray }) = HeartbeatAnswer::from_bytes(&answer) else { return };
+            let Ok(HeartbeatAnswer { astray: out_of_sync }) = HeartbeatAnswer::from_bytes(&answer) else { return };
             let Some(groups) = groups.upgrade() else { return };
-            for group in astray.into_iter().filter_map(|group| groups.find(group)) {
+            for group in out_of_sync.into_iter().filter_map(|group| groups.find(group)) {
                 // Fails only when the group stops.
                 let _ = group.raft.trigger().heartbeat().await;
             }
@@ -100,8 +100,10 @@ fn beats(groups: &GroupSet) -> BTreeMap<NodeId, Vec<Beat>> {
 
 /// Returns the answer to a heartbeat: the groups in which this node does not follow `from`, or lacks committed entries.
 pub fn answer_heartbeat(groups: &GroupSet, from: NodeId, message: &Heartbeat) -> HeartbeatAnswer {
-    let astray = |beat: &&Beat| groups.find(beat.group).is_some_and(|group| !group.follows(from, beat));
-    HeartbeatAnswer { astray: message.beats.iter().filter(astray).map(|beat| beat.group).collect::<Vec<GroupId>>() }
+    let out_of_sync = |beat: &&Beat| groups.find(beat.group).is_some_and(|group| !group.follows(from, beat));
+    HeartbeatAnswer {
+        astray: message.beats.iter().filter(out_of_sync).map(|beat| beat.group).collect::<Vec<GroupId>>(),
+    }
 }
 
 impl Group {
@@ -112,15 +114,15 @@ impl Group {
         }
         let metrics = self.metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
-        let hands_over = self.handing_over.is_active_in_term(metrics.current_term);
+        let is_transferring = self.transfer.is_active_in_term(metrics.current_term);
         // A leader that was removed from the voters is about to hand over, too.
-        let stays = !hands_over && is_voter_in(membership, self.node);
-        if metrics.state != ServerState::Leader || !stays {
+        let keeps_leading = !is_transferring && is_voter_in(membership, self.node);
+        if metrics.state != ServerState::Leader || !keeps_leading {
             return;
         }
-        self.patience.on_leading();
+        self.election_timer.on_leading();
         let committed_next = metrics.local_committed.map_or(0, |log_id| log_id.index + 1);
-        let committed_next = self.beat_committed.swap(committed_next, Ordering::Relaxed);
+        let committed_next = self.heartbeat_committed.swap(committed_next, Ordering::Relaxed);
         let beat = Beat { group: self.id, term: metrics.current_term, committed_next };
         for (member, _) in membership.nodes().filter(|(member, _)| **member != self.node.0) {
             beats.entry(NodeId(*member)).or_default().push(beat);
@@ -128,23 +130,23 @@ impl Group {
     }
 
     fn follows(&self, leader: NodeId, beat: &Beat) -> bool {
-        self.heard_committed.store(beat.committed_next, Ordering::Relaxed);
+        self.leader_committed.store(beat.committed_next, Ordering::Relaxed);
         let metrics = self.metrics.borrow_watched();
         if metrics.current_leader != Some(leader.0) || metrics.current_term != beat.term {
             return false;
         }
-        self.patience.on_leader_heard();
+        self.election_timer.on_leader_heard();
         metrics.local_committed.map_or(0, |log_id| log_id.index + 1) >= beat.committed_next
     }
 
     /// Starts an election if the other voters would vote for this node. Does nothing if this node leads.
     fn start_election(self: Arc<Self>) {
-        self.patience.on_election_started();
+        self.election_timer.on_election_started();
         if self.is_leader() || self.defers_election() {
             return;
         }
         let voters = self.voters();
-        if !voters.contains(&self.node) || self.disk.admit(WritePurpose::Voting).is_err() {
+        if !voters.contains(&self.node) || self.health.admit(WritePurpose::Vote).is_err() {
             return self.ping_voters(voters);
         }
         // In a separate task, so that a group with a full queue does not delay the others.
@@ -177,13 +179,13 @@ impl Group {
         // These borrow the metrics themselves, so they must be evaluated first. A second borrow while the first is held
         // would deadlock with a waiting writer.
         let majority_is_up = self.majority_is_up();
-        let takes_part = self.is_participating();
+        let is_participating = self.is_participating();
         let metrics = self.metrics.borrow_watched();
         let has_leader = match metrics.state {
-            ServerState::Leader => majority_is_up && !self.handing_over.is_active_in_term(metrics.current_term),
-            _ => metrics.current_leader.is_some() && self.patience.has_recent_leader(),
+            ServerState::Leader => majority_is_up && !self.transfer.is_active_in_term(metrics.current_term),
+            _ => metrics.current_leader.is_some() && self.election_timer.has_recent_leader(),
         };
-        (has_leader && takes_part).then(|| VoteResponse::new(metrics.vote, None, false))
+        (has_leader && is_participating).then(|| VoteResponse::new(metrics.vote, None, false))
     }
 }
 
@@ -198,32 +200,32 @@ pub struct ElectionTimer {
     heard_us: AtomicU64,
     /// When the current timeout began, in microseconds after `start`: a leader was heard, or this node led or started
     /// an election.
-    waiting_us: AtomicU64,
-    patience_us: AtomicU64,
+    timeout_start_us: AtomicU64,
+    timeout_us: AtomicU64,
 }
 
 impl ElectionTimer {
     /// Begins with a full timeout, because there may be a leader.
     pub fn new(min: Duration, max: Duration) -> Self {
-        let [heard_us, waiting_us, patience_us] = [(); 3].map(|()| AtomicU64::new(0));
-        let patience = Self { min, max, start: Instant::now(), heard_us, waiting_us, patience_us };
-        patience.randomize_timeout(min, max);
-        patience
+        let [heard_us, timeout_start_us, timeout_us] = [(); 3].map(|()| AtomicU64::new(0));
+        let timer = Self { min, max, start: Instant::now(), heard_us, timeout_start_us, timeout_us };
+        timer.randomize_timeout(min, max);
+        timer
     }
 
     /// Called when the leader has sent a message, or this node has voted for a candidate.
     pub fn on_leader_heard(&self) {
         let now = self.now_us();
         self.heard_us.store(now, Ordering::Relaxed);
-        self.waiting_us.store(now, Ordering::Relaxed);
-        if self.patience_us.load(Ordering::Relaxed) < micros(self.min) {
+        self.timeout_start_us.store(now, Ordering::Relaxed);
+        if self.timeout_us.load(Ordering::Relaxed) < micros(self.min) {
             self.randomize_timeout(self.min, self.max);
         }
     }
 
     /// Called while this node leads. Restarts the timeout.
     pub fn on_leading(&self) {
-        self.waiting_us.store(self.now_us(), Ordering::Relaxed);
+        self.timeout_start_us.store(self.now_us(), Ordering::Relaxed);
     }
 
     /// Whether a leader was heard so recently that this node should refuse other candidates. Elections that this node
@@ -242,19 +244,19 @@ impl ElectionTimer {
 
     /// Returns when the timeout ends, unless a leader is heard before.
     pub fn deadline(&self) -> Instant {
-        let end_us = self.waiting_us.load(Ordering::Relaxed) + self.patience_us.load(Ordering::Relaxed);
+        let end_us = self.timeout_start_us.load(Ordering::Relaxed) + self.timeout_us.load(Ordering::Relaxed);
         self.start + Duration::from_micros(end_us)
     }
 
     /// Called when this node starts an election. The next timeout is only half as long, because the other nodes know by
     /// then that there is no leader.
     pub fn on_election_started(&self) {
-        self.waiting_us.store(self.now_us(), Ordering::Relaxed);
+        self.timeout_start_us.store(self.now_us(), Ordering::Relaxed);
         self.randomize_timeout(self.min / 2, self.max / 2);
     }
 
     fn randomize_timeout(&self, from: Duration, to: Duration) {
-        self.patience_us.store(rand::random_range(micros(from)..=micros(to)), Ordering::Relaxed);
+        self.timeout_us.store(rand::random_range(micros(from)..=micros(to)), Ordering::Relaxed);
     }
 
     fn since(&self, moment_us: &AtomicU64) -> u64 {
@@ -302,18 +304,18 @@ mod tests {
         let min = Duration::from_millis(750);
         let max = Duration::from_millis(1500);
         for _ in 0..50 {
-            let patience = ElectionTimer::new(min, max);
+            let timer = ElectionTimer::new(min, max);
             tokio::time::advance(min - Duration::from_millis(1)).await;
-            assert!(patience.has_recent_leader() && !patience.has_expired());
+            assert!(timer.has_recent_leader() && !timer.has_expired());
             tokio::time::advance(max - min + Duration::from_millis(1)).await;
-            assert!(patience.has_expired() && !patience.has_recent_leader());
-            patience.on_election_started();
-            assert!(!patience.has_expired() && !patience.has_recent_leader(), "it waits, but has heard nobody");
+            assert!(timer.has_expired() && !timer.has_recent_leader());
+            timer.on_election_started();
+            assert!(!timer.has_expired() && !timer.has_recent_leader(), "it waits, but has heard nobody");
             tokio::time::advance(max / 2).await;
-            assert!(patience.has_expired());
-            patience.on_leader_heard();
+            assert!(timer.has_expired());
+            timer.on_leader_heard();
             tokio::time::advance(min - Duration::from_millis(1)).await;
-            assert!(!patience.has_expired(), "full again");
+            assert!(!timer.has_expired(), "full again");
         }
     }
 
@@ -321,12 +323,12 @@ mod tests {
     async fn a_leader_waits_for_nobody_and_has_heard_nobody() {
         let min = Duration::from_millis(750);
         let max = Duration::from_millis(1500);
-        let patience = ElectionTimer::new(min, max);
+        let timer = ElectionTimer::new(min, max);
         for _ in 0..10 {
             tokio::time::advance(min / 2).await;
-            assert!(!patience.has_expired() && patience.deadline() > Instant::now());
-            patience.on_leading();
+            assert!(!timer.has_expired() && timer.deadline() > Instant::now());
+            timer.on_leading();
         }
-        assert!(!patience.has_recent_leader());
+        assert!(!timer.has_recent_leader());
     }
 }

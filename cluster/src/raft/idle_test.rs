@@ -77,11 +77,11 @@ async fn start() -> BTreeMap<NodeId, Node> {
             metadata_store: engine.metadata_store().clone(),
             snapshot_files: SnapshotFiles::from_engine(&engine),
             blob_changes: BlobQueues::new(Arc::new(SystemClock), Duration::ZERO).changes(),
-            disk: engine.disk().health().clone(),
+            health: engine.disk().health().clone(),
             level: FormatLevel::default(),
             repair_rate: Arc::new(RepairRate::fixed(64 << 20)),
         };
-        let opening = if node == ANNA { Opening::Found } else { Opening::Join };
+        let opening = if node == ANNA { Opening::Bootstrap } else { Opening::Join };
         let groups = GroupSet::open(options, opening).await.expect("opens");
         tokio::spawn(mesh.clone().serve(listener, serve_groups(&groups, Handlers::new()), stop.clone()));
         tokio::spawn(mesh.run(stop.clone()));

@@ -147,7 +147,7 @@ fn a_group_that_is_retired_during_an_install_leaves_nothing() {
         let (go_on, held_up) = oneshot::channel::<()>();
         let install = replica.raft.external_state_machine_request(move |machine| {
             Box::pin(async move {
-                gate.install_begins();
+                gate.begin_install();
                 held_up.await.expect("goes on");
                 machine.install_snapshot(&meta, SnapshotData::Received(file)).await.expect("installs");
             })
@@ -185,8 +185,8 @@ fn an_interrupted_install_deletes_nothing_of_a_group_that_was_split_off() {
         let groups = nodes.groups(BERTA);
         let [whole, lower, upper] = [(0, 99), (0, 49), (50, 99)]
             .map(|(first, last)| RangeRecord { first: OwnerKey(first), last: OwnerKey(last) });
-        let parent = GroupKeys::new(GROUP, OwnersRange { founded: Some(whole), mapped: Some(lower), floor: 0 });
-        let child = GroupKeys::new(GroupId(2), OwnersRange { founded: Some(upper), mapped: Some(upper), floor: 0 });
+        let parent = GroupKeys::new(GROUP, OwnersRange { initial: Some(whole), mapped: Some(lower), floor: 0 });
+        let child = GroupKeys::new(GroupId(2), OwnersRange { initial: Some(upper), mapped: Some(upper), floor: 0 });
         // Each request fills a block, so the range is in the third one.
         put(source, &parent.applied(), &AppliedRecord::default().to_bytes());
         put(source, &GroupSpace(GROUP).request(0), &[7; 1 << 20]);

@@ -42,10 +42,10 @@ use crate::store_view::StoreView;
 pub struct ReadGate {
     node: NodeId,
     /// Whether the gate is open. It is loaded for every read, and changed only while `state` is locked.
-    sole_voter: AtomicBool,
+    is_sole_voter: AtomicBool,
     /// True while a snapshot replaces the state record by record.
-    installing: AtomicBool,
-    seen: Mutex<ReadGateState>,
+    is_installing: AtomicBool,
+    state: Mutex<ReadGateState>,
     /// The range in the applied state. Updated after the state was written, and before any caller gets an answer.
     owners: Mutex<Option<RangeRecord>>,
 }
@@ -84,19 +84,19 @@ pub struct LogStart {
 
 impl ReadGate {
     pub fn new(node: NodeId) -> Self {
-        let sole_voter = AtomicBool::new(false);
-        let installing = AtomicBool::new(false);
-        Self { node, sole_voter, installing, seen: Mutex::default(), owners: Mutex::default() }
+        let is_sole_voter = AtomicBool::new(false);
+        let is_installing = AtomicBool::new(false);
+        Self { node, is_sole_voter, is_installing, state: Mutex::default(), owners: Mutex::default() }
     }
 
     /// Returns whether the gate is open. If so, no other node can have acknowledged a change that is not applied here.
     pub fn is_sole_voter(&self) -> bool {
-        self.sole_voter.load(Ordering::Acquire)
+        self.is_sole_voter.load(Ordering::Acquire)
     }
 
     /// Returns whether a snapshot is being installed. If not, a view that was taken *before* the call is complete.
     pub fn is_installing(&self) -> bool {
-        self.installing.load(Ordering::Acquire)
+        self.is_installing.load(Ordering::Acquire)
     }
 
     /// Returns the range of owners that the group holds. Call this *after* taking a view, so that the view is not newer
@@ -111,78 +111,79 @@ impl ReadGate {
 
     /// Called when the start has read the log. Only entries after this can open the gate.
     pub fn started(&self, start: LogStart) {
-        let mut seen = self.seen.lock();
-        seen.appended = seen.appended.max(start.membership_index);
-        seen.start = Some(start);
+        let mut state = self.state.lock();
+        state.appended = state.appended.max(start.membership_index);
+        state.start = Some(start);
     }
 
     pub fn membership_appended(&self, index: u64, membership: &Membership) {
-        let mut seen = self.seen.lock();
-        seen.appended = Some(index);
-        seen.leadership = None;
+        let mut state = self.state.lock();
+        state.appended = Some(index);
+        state.leadership = None;
         if !self.is_only_this_node(membership) {
-            self.sole_voter.store(false, Ordering::Release);
+            self.is_sole_voter.store(false, Ordering::Release);
         }
     }
 
     /// Called when the state contains `last` and everything before it, under `membership`.
     pub fn applied(&self, last: Option<&LogId>, membership: &StoredMembership) {
-        let mut seen = self.seen.lock();
+        let mut state = self.state.lock();
         let membership_index = membership.log_id().as_ref().map(|log_id| log_id.index);
-        let is_newest = membership_index.is_some() && seen.appended <= membership_index;
+        let is_newest = membership_index.is_some() && state.appended <= membership_index;
         let led_by_this_node = |last: &LogId| last.leader_id.node_id == self.node.0;
-        let of_this_run = |last: &LogId| seen.start.is_some_and(|start| last.leader_id.term > start.term);
-        let own = last.filter(|last| is_newest && led_by_this_node(last) && of_this_run(last));
-        let open = own.is_some() && self.is_only_this_node(membership.membership());
-        self.sole_voter.store(open, Ordering::Release);
-        seen.leadership =
-            own.map(|own| Arc::new(Leadership { id: own.leader_id, voters: voter_sets(membership.membership()) }));
+        let is_from_this_run = |last: &LogId| state.start.is_some_and(|start| last.leader_id.term > start.term);
+        let own_entry = last.filter(|last| is_newest && led_by_this_node(last) && is_from_this_run(last));
+        let is_open = own_entry.is_some() && self.is_only_this_node(membership.membership());
+        self.is_sole_voter.store(is_open, Ordering::Release);
+        state.leadership = own_entry.map(|own_entry| {
+            Arc::new(Leadership { id: own_entry.leader_id, voters: voter_sets(membership.membership()) })
+        });
     }
 
     /// Records a vote. Must be called before the vote is stored.
     pub fn record_vote(&self, leader: LeaderId) {
-        let mut seen = self.seen.lock();
-        seen.vote = seen.vote.max(Some(leader));
+        let mut state = self.state.lock();
+        state.vote = state.vote.max(Some(leader));
     }
 
     pub fn vote(&self) -> Option<LeaderId> {
-        self.seen.lock().vote
+        self.state.lock().vote
     }
 
     /// Records a commit. Must be called before the entries up to `index` are applied.
     pub fn record_commit(&self, index: u64) {
-        let mut seen = self.seen.lock();
-        seen.committed = seen.committed.max(Some(index));
+        let mut state = self.state.lock();
+        state.committed = state.committed.max(Some(index));
     }
 
     /// Records a commit that is being sent. Must be called before another node is told that the entries up to `index`
     /// are committed.
     pub fn record_sent_commit(&self, index: u64) {
-        let mut seen = self.seen.lock();
-        seen.sent = seen.sent.max(Some(index));
+        let mut state = self.state.lock();
+        state.sent = state.sent.max(Some(index));
     }
 
     fn sent_commit(&self) -> Option<u64> {
-        self.seen.lock().sent
+        self.state.lock().sent
     }
 
     /// Returns the leadership of this node, unless it knows of a later one. No replica has applied more than the returned
     /// index, if there is no later leader.
     pub fn leadership(&self) -> Option<(Arc<Leadership>, u64)> {
-        let seen = self.seen.lock();
-        let leadership = seen.leadership.clone().filter(|leadership| seen.vote == Some(leadership.id))?;
-        Some((leadership, seen.committed.max(seen.sent)?))
+        let state = self.state.lock();
+        let leadership = state.leadership.clone().filter(|leadership| state.vote == Some(leadership.id))?;
+        Some((leadership, state.committed.max(state.sent)?))
     }
 
-    pub fn install_begins(&self) {
-        let mut seen = self.seen.lock();
-        seen.leadership = None;
-        self.sole_voter.store(false, Ordering::Release);
-        self.installing.store(true, Ordering::Release);
+    pub fn begin_install(&self) {
+        let mut state = self.state.lock();
+        state.leadership = None;
+        self.is_sole_voter.store(false, Ordering::Release);
+        self.is_installing.store(true, Ordering::Release);
     }
 
-    pub fn install_ended(&self) {
-        self.installing.store(false, Ordering::Release);
+    pub fn end_install(&self) {
+        self.is_installing.store(false, Ordering::Release);
     }
 
     fn is_only_this_node(&self, membership: &Membership) -> bool {
@@ -203,37 +204,37 @@ pub struct ReadRounds {
     /// The round that has not begun yet. It removes itself when it begins.
     next: Mutex<Option<Round>>,
     /// Allows one round at a time. The next round collects readers meanwhile.
-    turn: Arc<Semaphore>,
+    permit: Arc<Semaphore>,
 }
 
 impl ReadRounds {
     pub fn new() -> Self {
-        Self { next: Mutex::new(None), turn: Arc::new(Semaphore::new(1)) }
+        Self { next: Mutex::new(None), permit: Arc::new(Semaphore::new(1)) }
     }
 
     /// Returns the result of `confirm` from a round that began after this call.
-    pub async fn join<A, F>(self: &Arc<Self>, ask: A) -> Result<u64>
+    pub async fn join<A, F>(self: &Arc<Self>, confirm: A) -> Result<u64>
     where
         A: FnOnce() -> F + Send + 'static,
         F: Future<Output = Result<u64>> + Send + 'static,
     {
         let round = {
             let mut next = self.next.lock();
-            next.get_or_insert_with(|| self.clone().round(ask)).clone()
+            next.get_or_insert_with(|| self.clone().round(confirm)).clone()
         };
         round.await.map_err(|(kind, text)| Error::new(kind, &*text))
     }
 
-    fn round<A, F>(self: Arc<Self>, ask: A) -> Round
+    fn round<A, F>(self: Arc<Self>, confirm: A) -> Round
     where
         A: FnOnce() -> F + Send + 'static,
         F: Future<Output = Result<u64>> + Send + 'static,
     {
         let round = async move {
             // The semaphore is never closed.
-            let _turn = self.turn.clone().acquire_owned().await;
+            let _permit = self.permit.clone().acquire_owned().await;
             *self.next.lock() = None;
-            ask().await.map_err(|error| (error.kind(), error.to_string().into()))
+            confirm().await.map_err(|error| (error.kind(), error.to_string().into()))
         };
         round.boxed().shared()
     }
@@ -285,7 +286,7 @@ impl Group {
         let wait = self.options.majority_limit;
         let context = self.context("read");
         let has_other_voters = self.has_other_voters();
-        let ask = move || async move {
+        let confirm = move || async move {
             let option = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(wait);
             let linearizer = raft.get_read_linearizer(option).await.map_err(|error| {
                 let kind = match &error {
@@ -301,7 +302,7 @@ impl Group {
             })?;
             Ok(linearizer.read_log_id().index())
         };
-        self.reads.join(ask).await
+        self.read_rounds.join(confirm).await
     }
 
     /// Waits until this node has applied the entry at `index`. Fails with `Unavailable` after `limit`.
@@ -457,9 +458,9 @@ mod tests {
     fn an_install_closes_it() {
         let gate = started(0, 0);
         gate.applied(Some(&log_id(1, 1)), &member(0, &[1]));
-        gate.install_begins();
+        gate.begin_install();
         assert!(gate.is_installing() && !gate.is_sole_voter());
-        gate.install_ended();
+        gate.end_install();
         assert!(!gate.is_installing() && !gate.is_sole_voter());
     }
 
@@ -473,12 +474,12 @@ mod tests {
             let asked = asked.clone();
             let go = go.clone();
             async move {
-                let ask = move || async move {
+                let confirm = move || async move {
                     let round = asked.fetch_add(1, Ordering::Relaxed) + 1;
                     go.notified().await;
                     Ok(round)
                 };
-                rounds.join(ask).await.expect("reads")
+                rounds.join(confirm).await.expect("reads")
             }
         };
         let first = tokio::spawn(read());

@@ -242,7 +242,7 @@ struct LogEnds {
 impl LogEnds {
     /// Whether a purge would remove entries that a member needs, and the log is not too long yet. `matched` has the
     /// position of each member that is up.
-    fn is_awaited(&self, options: &RaftOptions, mut matched: impl Iterator<Item = u64>) -> bool {
+    fn is_needed(&self, options: &RaftOptions, mut matched: impl Iterator<Item = u64>) -> bool {
         let purges_to = self.flushed.saturating_sub(options.log_entries_kept);
         let entries_max = options.log_entries_max.saturating_add(self.snapshot_pairs / PAIRS_PER_ENTRY);
         self.last - self.purged < entries_max && matched.any(|matched| matched < purges_to)
@@ -256,13 +256,13 @@ impl Group {
             let metrics = self.metrics.borrow_watched();
             (end(metrics.last_applied), end(metrics.snapshot))
         };
-        let worth_it = snapshot + self.options.purge_entries_min;
+        let purge_threshold = snapshot + self.options.purge_entries_min;
         // The flushed position is never ahead of the applied one, so an idle group costs no disk read.
-        if applied < worth_it {
+        if applied < purge_threshold {
             return Ok(());
         }
         let flushed = end(read_flushed(&self.store, &self.keys).await?.last_applied);
-        if flushed < worth_it || self.is_log_awaited(flushed) {
+        if flushed < purge_threshold || self.is_log_needed(flushed) {
             return Ok(());
         }
         self.raft.trigger().snapshot().await.map_err(|fatal| self.internal("purge the log", fatal))
@@ -270,7 +270,7 @@ impl Group {
 
     /// Returns whether a member still needs entries that a purge would remove. Always false on followers, because only
     /// the leader sends entries.
-    fn is_log_awaited(&self, flushed: u64) -> bool {
+    fn is_log_needed(&self, flushed: u64) -> bool {
         let metrics = self.metrics.borrow_watched();
         let Some(members) = &metrics.replication else { return false };
         // A member that is silent for a second must not lose a transfer of minutes.
@@ -280,7 +280,7 @@ impl Group {
         let last = metrics.last_log_index.map_or(0, |last| last + 1);
         let ends =
             LogEnds { purged: end(metrics.purged), flushed, last, snapshot_pairs: self.network.sent.pairs(self.id) };
-        ends.is_awaited(&self.options, matched) && self.disk.status().free_bytes >= FREE_BYTES_MIN
+        ends.is_needed(&self.options, matched) && self.health.status().free_bytes >= FREE_BYTES_MIN
     }
 }
 
@@ -309,15 +309,11 @@ mod tests {
             (0, 500, 510, &[], false),
         ] {
             let ends = LogEnds { purged, flushed, last, snapshot_pairs: 0 };
-            assert_eq!(ends.is_awaited(&options, members.iter().copied()), expected, "{ends:?} {members:?}");
+            assert_eq!(ends.is_needed(&options, members.iter().copied()), expected, "{ends:?} {members:?}");
         }
         for (last, expected) in [(2399, true), (2400, false)] {
             let ends = LogEnds { purged: 400, flushed: 2390, last, snapshot_pairs: 4000 };
-            assert_eq!(
-                ends.is_awaited(&options, [0].into_iter()),
-                expected,
-                "a larger snapshot takes longer: {ends:?}"
-            );
+            assert_eq!(ends.is_needed(&options, [0].into_iter()), expected, "a larger snapshot takes longer: {ends:?}");
         }
     }
 }

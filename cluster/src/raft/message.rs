@@ -10,7 +10,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use crate::id::GroupId;
 use crate::metadata::field::{Field, Record, unknown_variant};
 use crate::peer::Payload;
-use crate::raft::format::{RaftField, command_of, decode_entry, encode_entry_front};
+use crate::raft::format::{RaftField, command_of, decode_entry, encode_entry_header};
 use crate::raft::options::{LogId, TypeConfig, Vote};
 
 type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
@@ -199,10 +199,10 @@ pub fn encode_append(group: GroupId, request: &AppendRequest) -> Payload {
     request.leader_commit.write_to(&mut encoder);
     encoder.varint(request.entries.len() as u64);
     for entry in &request.entries {
-        let mut front = Encoder::new();
-        encode_entry_front(&mut front, entry);
+        let mut header = Encoder::new();
+        encode_entry_header(&mut header, entry);
         let command = command_of(entry);
-        encoder.varint((front.len() + command.len()) as u64).raw(&front.finish());
+        encoder.varint((header.len() + command.len()) as u64).raw(&header.finish());
         if command.len() < SHARED_BYTES_MIN {
             encoder.raw(command);
         } else {

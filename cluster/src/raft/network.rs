@@ -64,32 +64,32 @@ pub struct Network {
     budgets: AppendBudgets,
     confirmations: Confirmations,
     /// When each node last refused entries because its disk was full.
-    refused: Mutex<HashMap<NodeId, Instant>>,
+    full_at: Mutex<HashMap<NodeId, Instant>>,
     /// Whether each node that answers has the free space to take all entries.
-    pub(super) reserves: Mutex<BTreeMap<NodeId, bool>>,
-    pub(super) sending: Semaphore,
+    pub(super) has_reserve: Mutex<BTreeMap<NodeId, bool>>,
+    pub(super) snapshot_permits: Semaphore,
     pub(super) snapshots_sent: AtomicU64,
     pub(super) sent: SentSnapshots,
 }
 
 impl Network {
     pub fn new(peers: Peers, append_limit: Duration) -> Self {
-        let sending = Semaphore::new(SNAPSHOTS_SENDING_MAX);
+        let snapshot_permits = Semaphore::new(SNAPSHOTS_SENDING_MAX);
         Self {
             peers,
             append_limit,
             budgets: AppendBudgets::default(),
             confirmations: Confirmations::default(),
-            refused: Mutex::default(),
-            reserves: Mutex::default(),
-            sending,
+            full_at: Mutex::default(),
+            has_reserve: Mutex::default(),
+            snapshot_permits,
             snapshots_sent: AtomicU64::new(0),
             sent: SentSnapshots::default(),
         }
     }
 
     pub(super) fn is_full(&self, node: NodeId) -> bool {
-        self.refused.lock().get(&node).is_some_and(|refused| refused.elapsed() < FULL_FOR)
+        self.full_at.lock().get(&node).is_some_and(|full_at| full_at.elapsed() < FULL_FOR)
     }
 }
 
@@ -134,7 +134,7 @@ impl PeerGroup {
         async move {
             answer.await.map_err(|error| {
                 if method == Method::RAFT_APPEND && error.kind() == ErrorKind::Full {
-                    network.refused.lock().insert(peer, Instant::now());
+                    network.full_at.lock().insert(peer, Instant::now());
                 }
                 rpc_error(&error)
             })
@@ -158,7 +158,7 @@ impl PeerGroup {
         let previous = request.prev_log_id;
         let last = last_log_id(&request);
         let answer = self.append(request).boxed();
-        SentAppend { answer, to: self, term, previous, last, _permit: permit }
+        SentAppend { answer, target: self, term, previous, last, _permit: permit }
     }
 
     fn append(
@@ -178,7 +178,7 @@ impl PeerGroup {
 /// An append that waits for its answer.
 struct SentAppend {
     answer: BoxFuture<'static, Result<AppendEntriesResponse<TypeConfig>, RpcError>>,
-    to: PeerGroup,
+    target: PeerGroup,
     term: u64,
     previous: Option<LogId>,
     last: Option<LogId>,
@@ -189,7 +189,7 @@ impl SentAppend {
     async fn result(self) -> AppendResult {
         let confirmed = |last: Option<LogId>| {
             if let Some(last) = last {
-                self.to.confirmed.note(self.term, last.index);
+                self.target.confirmed.record(self.term, last.index);
             }
             Ok(Ok(last))
         };
@@ -197,9 +197,11 @@ impl SentAppend {
             (AppendEntriesResponse::Success, _) => confirmed(self.last),
             (AppendEntriesResponse::PartialSuccess(last), _) => confirmed(last),
             (AppendEntriesResponse::HigherVote(vote), _) => Ok(Err(StreamAppendError::HigherVote(vote))),
-            (AppendEntriesResponse::Conflict, Some(previous)) if self.to.confirmed.has(self.term, previous.index) => {
-                let node = self.to.peer.0;
-                let group = self.to.group.0;
+            (AppendEntriesResponse::Conflict, Some(previous))
+                if self.target.confirmed.has(self.term, previous.index) =>
+            {
+                let node = self.target.peer.0;
+                let group = self.target.group.0;
                 let entry = previous.index;
                 tracing::debug!(node, group, entry, "a node lacks an entry that it has confirmed");
                 Err(Unreachable::from_string("the peer lacks an entry that it has confirmed").into())
@@ -312,8 +314,8 @@ fn until_failure<'s>(
     stream::unfold(Some(answers.boxed()), |answers| async move {
         let mut answers = answers?;
         let answer = answers.next().await?;
-        let goes_on = matches!(answer, Ok(Ok(_)));
-        Some((answer, goes_on.then_some(answers)))
+        let is_success = matches!(answer, Ok(Ok(_)));
+        Some((answer, is_success.then_some(answers)))
     })
 }
 

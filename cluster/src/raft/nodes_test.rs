@@ -225,7 +225,7 @@ fn a_snapshot_is_offered_until_a_follower_that_was_away_is_back() {
         let leader = nodes.system(ANNA).clone();
         create_user(&leader, "early").await.expect("commits");
         leader.purge_through(leader.status().applied_index.expect("has applied"), LIMIT).await.expect("purges");
-        let sending = &leader.network.sending;
+        let sending = &leader.network.snapshot_permits;
         let held_up = sending.acquire_many(sending.available_permits() as u32).await.expect("is open");
         leader.add_learner(BERTA).await.expect("adds");
         let asked = |test: &Nodes| test.network.calls().contains_key(&(ANNA, BERTA, Method::RAFT_SNAPSHOT_BEGIN.0));
@@ -273,7 +273,7 @@ fn one_snapshot_is_enough_however_much_is_written_meanwhile() {
         create_user(leader, "early").await.expect("commits");
         let early = leader.status().applied_index.expect("has applied");
         leader.purge_through(early, LIMIT).await.expect("purges");
-        let sending = &leader.network.sending;
+        let sending = &leader.network.snapshot_permits;
         let held_up = sending.acquire_many(sending.available_permits() as u32).await.expect("is open");
         leader.add_learner(BERTA).await.expect("adds");
         let asked = |test: &Nodes| test.network.calls().contains_key(&(ANNA, BERTA, Method::RAFT_SNAPSHOT_BEGIN.0));

@@ -83,16 +83,16 @@ impl Service {
         }
         // Blank entries are exempt from the space check: a new leader serves no read until its blank entry is
         // committed, and sends it after entries that are here already.
-        let last_here = group.metrics.borrow_watched().last_log_index;
-        let mut new = request.entries.iter().filter(|entry| Some(entry.log_id.index) > last_here);
+        let last_local_index = group.metrics.borrow_watched().last_log_index;
+        let mut new_entries = request.entries.iter().filter(|entry| Some(entry.log_id.index) > last_local_index);
         // If the disk is full, the leader continues with the other members, and sends this again.
-        if new.any(|entry| !matches!(entry.payload, EntryPayload::Blank)) {
+        if new_entries.any(|entry| !matches!(entry.payload, EntryPayload::Blank)) {
             group.admit_replication()?;
         } else if request.entries.is_empty() && group.has_vote(&request.vote) {
             // Reads need this answer, and it stores no vote.
-            group.disk.poison().check()?;
+            group.health.poison().check()?;
         } else {
-            group.disk.admit(WritePurpose::Voting)?;
+            group.health.admit(WritePurpose::Vote)?;
         }
         group.check_history(
             &request.vote,
@@ -103,7 +103,7 @@ impl Service {
             && let Ok(permit) = self.answered_early.clone().try_acquire_owned()
         {
             group.refusals.record_acceptance();
-            group.patience.on_leader_heard();
+            group.election_timer.on_leader_heard();
             // Pass the request to openraft anyway, so that the group learns what is committed.
             spawn(enqueue_now(async move {
                 let answer = group.raft.append_entries(request).await;
@@ -126,7 +126,7 @@ impl Service {
                 _ => {}
             }
             if !matches!(answer, Err(_) | Ok(AppendEntriesResponse::HigherVote(_))) {
-                group.patience.on_leader_heard();
+                group.election_timer.on_leader_heard();
             }
             encode_answer(&group, answer.map(AppendAnswer))
         }))
@@ -140,7 +140,7 @@ impl Service {
     fn vote(&self, from: NodeId, payload: Bytes) -> Result<Answer> {
         let message = VoteMessage::from_bytes(&payload)?;
         let group = self.group_led_by(from, message.group, &message.request.vote)?;
-        group.disk.admit(WritePurpose::Voting)?;
+        group.health.admit(WritePurpose::Vote)?;
         if let Some(refusal) = group.refuse_by_promise(&message.request) {
             return Ok(ready(Ok(vec![VoteAnswer(refusal).to_bytes()])).boxed());
         }
@@ -148,7 +148,7 @@ impl Service {
             let answer = group.raft.vote(message.request).await;
             // Gives the candidate time to become the leader.
             if answer.as_ref().is_ok_and(|answer| answer.vote_granted) {
-                group.patience.on_leader_heard();
+                group.election_timer.on_leader_heard();
             }
             encode_answer(&group, answer.map(VoteAnswer))
         }))
@@ -187,7 +187,7 @@ impl Service {
         if group.gate.is_installing() {
             return Err(Error::new(ErrorKind::Unavailable, "this replica is installing a snapshot"));
         }
-        group.disk.admit(WritePurpose::Storing)?;
+        group.health.admit(WritePurpose::StoreData)?;
         if begin.file_bytes == 0 {
             self.receiver.admit(begin.group)?;
             return Ok(ready(Ok(vec![SnapshotBegun(0).to_bytes()])).boxed());

@@ -31,8 +31,8 @@ impl VoteRestriction {
     pub async fn on_leaving(store: &LogStore, group: GroupId) -> Result<Option<Bytes>> {
         let state = store.state(group.0)?;
         let last = end_of_log(store, group).await?;
-        let Self(before) = Self::from_log_state(&state)?;
-        Ok(before.max(last).map(|log_id| LogIdRecord(log_id).to_bytes()))
+        let Self(earlier) = Self::from_log_state(&state)?;
+        Ok(earlier.max(last).map(|log_id| LogIdRecord(log_id).to_bytes()))
     }
 
     /// Whether this replica must not vote for a candidate whose log ends at `last`.

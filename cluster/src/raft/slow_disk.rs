@@ -31,16 +31,17 @@ impl Group {
     /// Returns a guard that must be held while a read of the records waits for the disk, so that a hung disk is noticed
     /// even without writes.
     pub fn track_read(&self) -> IoGuard<'_> {
-        self.disk.poison().track_read()
+        self.health.poison().track_read()
     }
 
     /// Waits for a permit to run one more query on a blocking thread.
     pub async fn acquire_query_thread(&self) -> DiskThreadPermit {
-        self.disk.poison().acquire_thread(DiskWorkKind::Query).await
+        self.health.poison().acquire_thread(DiskWorkKind::Query).await
     }
 
     pub(super) fn defers_election(&self) -> bool {
-        self.should_be_avoided() && self.patience.since_heard() < self.options.election_max * ELECTIONS_LEFT_TO_OTHERS
+        self.should_be_avoided()
+            && self.election_timer.since_heard() < self.options.election_max * ELECTIONS_LEFT_TO_OTHERS
     }
 
     /// Transfers leadership to a faster voter, if the other voters are a majority. This needs no disk: even if the
@@ -48,17 +49,17 @@ impl Group {
     pub(super) fn transfer_to_faster_voter(self: Arc<Self>) {
         let Some(term) = self.leading_term() else { return };
         let peers = &self.network.peers;
-        let is_able = |node: &NodeId| peers.is_up(*node) && !peers.is_slow(*node) && !self.network.is_full(*node);
-        let others = self.voters().into_iter().filter(|node| *node != self.node).filter(is_able);
+        let is_eligible = |node: &NodeId| peers.is_up(*node) && !peers.is_slow(*node) && !self.network.is_full(*node);
+        let others = self.voters().into_iter().filter(|node| *node != self.node).filter(is_eligible);
         let others = others.filter_map(|node| Some((self.entries_behind(node)?, node)));
-        let able: Vec<(u64, NodeId)> = others.filter(|(behind, _)| *behind <= ENTRIES_BEHIND_MAX).collect();
+        let eligible: Vec<(u64, NodeId)> = others.filter(|(behind, _)| *behind <= ENTRIES_BEHIND_MAX).collect();
         let voters = voter_sets(self.metrics.borrow_watched().membership_config.membership());
-        let can_go_on = voters.have_majority(|node: NodeId| able.iter().any(|(_, other)| *other == node));
-        if !can_go_on {
+        let has_majority = voters.have_majority(|node: NodeId| eligible.iter().any(|(_, other)| *other == node));
+        if !has_majority {
             return;
         }
-        let Some((_, successor)) = able.iter().copied().min() else { return };
-        self.handing_over.begin_in_term(term);
+        let Some((_, successor)) = eligible.iter().copied().min() else { return };
+        self.transfer.begin_in_term(term);
         tracing::info!(group = self.id.0, to = successor.0, "handing over a group, because its disk is slow");
         spawn(async move {
             // Fails only when the group stops.
@@ -74,6 +75,6 @@ impl Group {
     fn leading_term(&self) -> Option<u64> {
         let metrics = self.metrics.borrow_watched();
         let term = metrics.current_term;
-        (metrics.state == ServerState::Leader && !self.handing_over.is_active_in_term(term)).then_some(term)
+        (metrics.state == ServerState::Leader && !self.transfer.is_active_in_term(term)).then_some(term)
     }
 }

@@ -49,12 +49,12 @@ pub struct Snapshots {
     keys: Arc<GroupKeys>,
     files: SnapshotFiles,
     /// The position of the last snapshot that openraft knows of.
-    taken: Option<LogId>,
+    last_snapshot: Option<LogId>,
 }
 
 impl Snapshots {
     pub fn new(store: MetadataStore, keys: Arc<GroupKeys>, files: SnapshotFiles) -> Self {
-        Self { store, keys, files, taken: None }
+        Self { store, keys, files, last_snapshot: None }
     }
 
     /// Returns a marker at the flushed position, or `None` if that has not moved.
@@ -66,23 +66,23 @@ impl Snapshots {
                 return None;
             }
         };
-        if flushed.last_applied.is_none() || flushed.last_applied <= self.taken {
+        if flushed.last_applied.is_none() || flushed.last_applied <= self.last_snapshot {
             return None;
         }
-        self.taken = flushed.last_applied;
+        self.last_snapshot = flushed.last_applied;
         Some(SnapshotBuilder { store: self.store.clone(), source: Source::Flushed(flushed) })
     }
 
     /// Returns a snapshot of the current state. Building it flushes the store first.
     pub fn builder_for_current_state(&mut self, applied: &AppliedRecord) -> SnapshotBuilder {
-        self.taken = applied.last_applied;
+        self.last_snapshot = applied.last_applied;
         SnapshotBuilder { store: self.store.clone(), source: Source::State(self.state(applied)) }
     }
 
     /// Returns the current state for a peer. It is as fresh as possible, and never older than a snapshot up to which
     /// the log was purged.
     pub fn current(&self, applied: &AppliedRecord) -> Option<Snapshot> {
-        self.taken.as_ref()?;
+        self.last_snapshot.as_ref()?;
         // `last_snapshot` does not change: openraft purges nothing up to this snapshot, and must still be able to get a
         // marker at its position. So nothing needs to be flushed here, although openraft asks again and again while the
         // peer is down.
@@ -110,7 +110,7 @@ impl Snapshots {
             ));
         }
         snapshot_install::install(&self.store, &self.keys, &self.files, file).await?;
-        self.taken = applied.last_applied;
+        self.last_snapshot = applied.last_applied;
         Ok(applied)
     }
 

@@ -46,7 +46,7 @@ pub enum BlockKind {
     Records = 2,
     Payloads = 3,
     End = 4,
-    ShortRecords = 5,
+    PrefixCompressedRecords = 5,
 }
 
 /// The directory of the snapshot files.
@@ -56,7 +56,7 @@ pub struct SnapshotFiles {
     pub directory: PathBuf,
     /// The health of the disk, which is checked before each write. A snapshot may be larger than the free space, and a
     /// disk that is written full fails.
-    pub disk: Arc<Health>,
+    pub health: Arc<Health>,
 }
 
 /// A complete snapshot file, whose checksums were all verified.
@@ -72,7 +72,7 @@ impl SnapshotFiles {
         Self {
             fs: engine.environment().fs.clone(),
             directory: engine.snapshots_directory().to_owned(),
-            disk: engine.disk().health().clone(),
+            health: engine.disk().health().clone(),
         }
     }
 
@@ -103,10 +103,10 @@ impl SnapshotFiles {
     /// Removes all files of a group, which were left by interrupted transfers. An interrupted install must be completed
     /// before.
     pub fn remove_all(&self, group: GroupId) -> Result<()> {
-        let own = format!("group-{}.", group.0);
+        let prefix = format!("group-{}.", group.0);
         for path in self.fs.list(&self.directory).context("list snapshots")? {
             let name = path.file_name().and_then(|name| name.to_str());
-            if name.is_some_and(|name| name.starts_with(&own)) {
+            if name.is_some_and(|name| name.starts_with(&prefix)) {
                 self.fs.remove(&path).context("remove snapshot")?;
             }
         }
@@ -128,7 +128,7 @@ impl SnapshotFiles {
             let (kind, payload) = blocks.next_block()?;
             match kind {
                 BlockKind::Header => return Err(Error::corrupt("read snapshot: a second header")),
-                BlockKind::Records | BlockKind::ShortRecords | BlockKind::Payloads => {
+                BlockKind::Records | BlockKind::PrefixCompressedRecords | BlockKind::Payloads => {
                     for_each_pair(kind, &payload, &mut |key, value| {
                         pairs += 1;
                         if key == range_key {
@@ -166,14 +166,14 @@ impl SnapshotFile {
     pub fn for_each_block(
         &self,
         fs: &dyn FileSystem,
-        mut take: impl FnMut(BlockKind, Bytes) -> Result<()>,
+        mut visit: impl FnMut(BlockKind, Bytes) -> Result<()>,
     ) -> Result<()> {
         let mut blocks = Blocks::open(fs, &self.path)?;
         loop {
             match blocks.next_block()? {
                 (BlockKind::Header, _) => {}
                 (BlockKind::End, _) => return Ok(()),
-                (kind, payload) => take(kind, payload)?,
+                (kind, payload) => visit(kind, payload)?,
             }
         }
     }
@@ -184,7 +184,7 @@ pub fn for_each_pair(kind: BlockKind, payload: &[u8], visit: &mut dyn FnMut(&[u8
     let mut decoder = Decoder::new(payload);
     let mut key = Vec::<u8>::new();
     while decoder.remaining() > 0 {
-        let shared = if kind == BlockKind::ShortRecords { decoder.varint()? } else { 0 };
+        let shared = if kind == BlockKind::PrefixCompressedRecords { decoder.varint()? } else { 0 };
         if shared > key.len() as u64 {
             return Err(Error::corrupt("read snapshot: a key shares more bytes than the previous one has"));
         }
@@ -204,7 +204,7 @@ fn write(files: &SnapshotFiles, path: &Path, state: Arc<GroupState>) -> Result<(
     let mut encoder = SnapshotEncoder::new(state)?;
     let mut offset = 0;
     while let Some(piece) = encoder.next_piece()? {
-        files.disk.check_space(piece.len() as u64)?;
+        files.health.check_space(piece.len() as u64)?;
         file.write_at(&[IoSlice::new(&piece)], offset).context("write snapshot")?;
         offset += piece.len() as u64;
     }
@@ -244,9 +244,10 @@ impl SnapshotEncoder {
     pub fn new(state: Arc<GroupState>) -> Result<Self> {
         let decisions = state.view.get(&GroupSpace(state.keys.group()).decisions())?;
         let decisions = decisions.map(|bytes| DecisionsRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
-        let of_records = if decisions.level >= Level(3) { BlockKind::ShortRecords } else { BlockKind::Records };
+        let records_kind =
+            if decisions.level >= Level(3) { BlockKind::PrefixCompressedRecords } else { BlockKind::Records };
         let keys = state.keys.state_keys(&state.view)?;
-        let records = keys.records.into_iter().map(|range| (of_records, range));
+        let records = keys.records.into_iter().map(|range| (records_kind, range));
         let payloads = keys.payloads.into_iter().map(|range| (BlockKind::Payloads, range));
         let ranges = records.chain(payloads).map(|(kind, range)| (kind, KeyRange::new(range.from, range.to))).collect();
         let mut start = MAGIC.to_vec();
@@ -278,8 +279,8 @@ impl SnapshotEncoder {
                 && let Some((key, value)) = scan.next_entry()?
             {
                 let mut shared = 0;
-                if kind == BlockKind::ShortRecords {
-                    shared = last.iter().zip(key).take_while(|(one, other)| one == other).count();
+                if kind == BlockKind::PrefixCompressedRecords {
+                    shared = last.iter().zip(key).take_while(|(a, b)| a == b).count();
                     block.varint(shared as u64);
                 }
                 block.bytes(&key[shared..]).bytes(value);
@@ -355,7 +356,7 @@ impl Blocks {
             2 => BlockKind::Records,
             3 => BlockKind::Payloads,
             4 => BlockKind::End,
-            5 => BlockKind::ShortRecords,
+            5 => BlockKind::PrefixCompressedRecords,
             other => return Err(Error::corrupt(format!("read snapshot: block kind {other} is not known"))),
         };
         Ok((kind, payload.into()))

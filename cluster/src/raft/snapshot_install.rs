@@ -79,8 +79,8 @@ async fn finish(store: &MetadataStore, keys: &Arc<GroupKeys>, files: &SnapshotFi
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> engine::Result<T> + Send + 'static) -> Result<T> {
-    let done = spawn_blocking(work).await;
-    Ok(done.map_err(|panic| Error::caused_by(ErrorKind::Internal, "install snapshot", panic))??)
+    let result = spawn_blocking(work).await;
+    Ok(result.map_err(|panic| Error::caused_by(ErrorKind::Internal, "install snapshot", panic))??)
 }
 
 struct Install {
@@ -92,7 +92,7 @@ struct Install {
 impl Install {
     fn write_intent(&self) -> engine::Result<()> {
         let fs = &*self.files.fs;
-        remove_if_there(fs.remove(&self.intent_path()))?;
+        ignore_not_found(fs.remove(&self.intent_path()))?;
         let intent = fs.open(&self.intent_path(), OpenMode::CreateNew).context("begin install")?;
         intent.write_at(&[IoSlice::new(b"install\n")], 0).context("begin install")?;
         intent.sync_data().context("begin install")?;
@@ -102,9 +102,9 @@ impl Install {
     fn remove_intent_and_file(&self) -> engine::Result<()> {
         let fs = &*self.files.fs;
         // The intent is removed first, because an intent without its file could not be resumed.
-        remove_if_there(fs.remove(&self.intent_path()))?;
+        ignore_not_found(fs.remove(&self.intent_path()))?;
         fs.sync_directory(&self.files.directory).context("end install")?;
-        remove_if_there(fs.remove(&self.files.staging_path(self.keys.group())))
+        ignore_not_found(fs.remove(&self.files.staging_path(self.keys.group())))
     }
 
     /// Replaces the state, with one batch per block. The state is incomplete until the last one, which the intent makes
@@ -147,7 +147,7 @@ impl Install {
     fn failed(&self, error: engine::Error) -> engine::Error {
         match error.kind {
             engine::ErrorKind::Corrupt | engine::ErrorKind::NotFound => {
-                self.files.disk.poison().note_lost_records(error)
+                self.files.health.poison().note_lost_records(error)
             }
             _ => error,
         }
@@ -170,7 +170,7 @@ pub fn has_intent(files: &SnapshotFiles, group: GroupId) -> engine::Result<bool>
     }
 }
 
-fn remove_if_there(removed: io::Result<()>) -> engine::Result<()> {
+fn ignore_not_found(removed: io::Result<()>) -> engine::Result<()> {
     match removed {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(engine::Error::io("end install", error)),
         _ => Ok(()),

@@ -73,8 +73,8 @@ struct Receiving {
     file: Arc<dyn DiskFile>,
     bytes: u64,
     next_offset: u64,
-    begun: Instant,
-    last_block: Instant,
+    started_at: Instant,
+    last_block_at: Instant,
 }
 
 /// A completed transfer. The staging file of the group is left alone until this is dropped.
@@ -89,7 +89,7 @@ pub struct Received {
 struct Opening {
     receiver: Arc<SnapshotReceiver>,
     group: GroupId,
-    is_over: bool,
+    is_finished: bool,
 }
 
 impl Opening {
@@ -100,14 +100,14 @@ impl Opening {
         let transfer = slots.last_transfer;
         slots.by_group.insert(self.group, Slot::Receiving(receiving(transfer)));
         drop(slots);
-        self.is_over = true;
+        self.is_finished = true;
         transfer
     }
 }
 
 impl Drop for Opening {
     fn drop(&mut self) {
-        if !self.is_over {
+        if !self.is_finished {
             self.receiver.slots.lock().by_group.remove(&self.group);
         }
     }
@@ -136,7 +136,7 @@ impl SnapshotReceiver {
                 _ => {}
             }
             // The state needs its size twice: as a file, and as records.
-            files.disk.check_space(bytes.saturating_mul(2))?;
+            files.health.check_space(bytes.saturating_mul(2))?;
             Ok((files.fs.open(&path, OpenMode::CreateNew).map_err(receive_error)?, opening))
         });
         let (file, opening) = created.await?;
@@ -147,8 +147,8 @@ impl SnapshotReceiver {
             file,
             bytes,
             next_offset: 0,
-            begun: Instant::now(),
-            last_block: Instant::now(),
+            started_at: Instant::now(),
+            last_block_at: Instant::now(),
         }))
     }
 
@@ -159,19 +159,19 @@ impl SnapshotReceiver {
             let mut slots = self.slots.lock();
             let receiving = slots.transfer(from, group, transfer)?;
             let end = offset.saturating_add(bytes);
-            let is_in_turn = offset == receiving.next_offset || end == receiving.next_offset;
-            if !is_in_turn || end > receiving.bytes {
+            let is_in_order = offset == receiving.next_offset || end == receiving.next_offset;
+            if !is_in_order || end > receiving.bytes {
                 let context = format!("snapshot of group {}: unexpected block from {offset} to {end}", group.0);
                 return Err(Error::new(ErrorKind::Conflict, context));
             }
             receiving.next_offset = end;
-            receiving.last_block = Instant::now();
-            let part = end as f64 / receiving.bytes as f64;
-            (receiving.file.clone(), may_wait_until(receiving.begun, part, receiving.last_block))
+            receiving.last_block_at = Instant::now();
+            let fraction = end as f64 / receiving.bytes as f64;
+            (receiving.file.clone(), may_wait_until(receiving.started_at, fraction, receiving.last_block_at))
         };
-        let disk = self.files.disk.clone();
+        let health = self.files.health.clone();
         let written = blocking::run("receive snapshot", move || {
-            disk.check_space(block.len() as u64)?;
+            health.check_space(block.len() as u64)?;
             file.write_at(&[IoSlice::new(&block)], offset).map_err(receive_error)
         });
         if let Err(error) = written.await {
@@ -217,7 +217,7 @@ impl SnapshotReceiver {
         };
         let received = Received { receiver: self.clone(), group, vote: receiving.vote };
         let files = self.files.clone();
-        let prove = move || {
+        let check = move || {
             let verified = verify(&files, group, &receiving);
             if verified.is_err() {
                 // Frees its space, as `abandon` does.
@@ -225,7 +225,7 @@ impl SnapshotReceiver {
             }
             verified
         };
-        let file = blocking::run("check snapshot", prove).await?;
+        let file = blocking::run("check snapshot", check).await?;
         if file.group() != group {
             return Err(Error::new(
                 ErrorKind::Corrupt,
@@ -269,7 +269,7 @@ impl SnapshotReceiver {
         slots.admit(group)?;
         slots.by_group.insert(group, Slot::Opening);
         slots.ended.remove(&group);
-        Ok(Opening { receiver: self.clone(), group, is_over: false })
+        Ok(Opening { receiver: self.clone(), group, is_finished: false })
     }
 }
 
@@ -278,19 +278,19 @@ fn verify(files: &SnapshotFiles, group: GroupId, receiving: &Receiving) -> Resul
     receiving.file.sync_data().map_err(|error| Error::caused_by(ErrorKind::Internal, "sync snapshot", error))?;
     let file = files.open(&files.staging_path(group))?;
     // The disk may have filled up during a long transfer, and an install cannot be undone.
-    files.disk.check_space(receiving.bytes)?;
+    files.health.check_space(receiving.bytes)?;
     Ok(file)
 }
 
 /// Returns until when the sender of a block may be kept waiting, if `fraction` of the snapshot has arrived at `now`.
-fn may_wait_until(begun: Instant, part: f64, now: Instant) -> Instant {
-    (begun + PACED_TIME_MAX.mul_f64(part)).min(now + BLOCK_WAIT_MAX)
+fn may_wait_until(started_at: Instant, fraction: f64, now: Instant) -> Instant {
+    (started_at + PACED_TIME_MAX.mul_f64(fraction)).min(now + BLOCK_WAIT_MAX)
 }
 
 impl Slots {
     fn admit(&mut self, group: GroupId) -> Result<()> {
         self.by_group.retain(|_, slot| match slot {
-            Slot::Receiving(receiving) => receiving.last_block.elapsed() < IDLE_MAX,
+            Slot::Receiving(receiving) => receiving.last_block_at.elapsed() < IDLE_MAX,
             Slot::Opening | Slot::Installing => true,
         });
         match self.by_group.get(&group) {
@@ -351,18 +351,18 @@ mod tests {
         let blocks = 5;
         let bytes = block.len() as u64;
         let transfer = receiver.begin(NodeId(2), GroupId(3), VOTE, blocks * bytes).await.expect("begins");
-        let begun = Instant::now();
+        let started_at = Instant::now();
         for number in 0..blocks {
             let received = receiver.block(NodeId(2), GroupId(3), transfer, number * bytes, block.clone());
             received.await.expect("takes it");
         }
         // 500 KiB at 1 MiB/s.
-        assert!(begun.elapsed() > Duration::from_millis(480), "{:?}", begun.elapsed());
+        assert!(started_at.elapsed() > Duration::from_millis(480), "{:?}", started_at.elapsed());
     }
 
     #[test]
     fn the_rate_does_not_hold_up_a_snapshot_for_longer_than_the_log_waits() {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         for (percent, now, latest) in [
             (100, 0, 2),
             (1, 0, 1),
@@ -371,8 +371,8 @@ mod tests {
             (50, 100, 90),
             (100, 179, 180),
         ] {
-            let at = |seconds| begun + Duration::from_secs(seconds);
-            let waits = may_wait_until(begun, f64::from(percent) / 100.0, at(now)).duration_since(begun);
+            let at = |seconds| started_at + Duration::from_secs(seconds);
+            let waits = may_wait_until(started_at, f64::from(percent) / 100.0, at(now)).duration_since(started_at);
             assert_eq!(waits.as_secs(), latest, "{percent} % after {now} s");
         }
     }
@@ -383,15 +383,15 @@ mod tests {
         let engine = TestEngine::new();
         let receiver = receiver(&engine, 64 << 20).await;
         for _ in 0..20 {
-            let mut begun = Box::pin(receiver.begin(NodeId(2), GroupId(3), VOTE, 100));
+            let mut started_at = Box::pin(receiver.begin(NodeId(2), GroupId(3), VOTE, 100));
             // Poll once, so that the file is being created when the call is cancelled.
-            let _ = futures::poll!(&mut begun);
+            let _ = futures::poll!(&mut started_at);
         }
-        let begun = async {
+        let started_at = async {
             while receiver.begin(NodeId(2), GroupId(3), VOTE, 100).await.is_err() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), begun).await.expect("the next one begins");
+        tokio::time::timeout(Duration::from_secs(20), started_at).await.expect("the next one begins");
     }
 }

@@ -47,9 +47,9 @@ const END: Limits = Limits { call: Duration::from_secs(10 * 60), total: Duration
 
 /// For how long, and how often, a call is retried if the follower is busy with other transfers, or briefly away.
 /// Otherwise the state would have to be read from its beginning again.
-const AWAY_TIME_MAX: Duration = Duration::from_secs(10);
+const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
 
-const AWAY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Shortest pause after the state was read in vain, for example because the follower has no space for it.
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(30);
@@ -88,15 +88,15 @@ pub async fn send(target: &PeerGroup, vote: Vote, snapshot: SnapshotData) -> Res
     begin(target, vote, 0).await?;
     let pairs = target.network.sent.begin(target.group);
     // The semaphore is never closed.
-    let permit = target.network.sending.acquire().await;
+    let permit = target.network.snapshot_permits.acquire().await;
     target.network.snapshots_sent.fetch_add(1, Ordering::Relaxed);
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let offered = measure_and_offer(target, vote, state.clone(), &pairs).await;
     let (file_bytes, transfer) = match offered {
         Ok(accepted) => accepted,
         Err(error) => {
             drop((permit, state, pairs));
-            sleep(READ_AGAIN_AFTER.max(begun.elapsed())).await;
+            sleep(READ_AGAIN_AFTER.max(started_at.elapsed())).await;
             return Err(error);
         }
     };
@@ -123,12 +123,12 @@ async fn measure_and_offer(
         pairs.fetch_max(encoder.pairs(), Ordering::Relaxed);
         (encoder, piece) = read_next(encoder).await?;
     }
-    let end = Instant::now() + AWAY_TIME_MAX;
+    let end = Instant::now() + RETRY_TIME_MAX;
     loop {
         match begin(target, vote, file_bytes).await {
             Ok(transfer) => return Ok((file_bytes, transfer)),
             Err(error) if Instant::now() >= end => return Err(error),
-            Err(_) => sleep(AWAY_PAUSE).await,
+            Err(_) => sleep(RETRY_PAUSE).await,
         }
     }
 }
@@ -137,8 +137,8 @@ async fn measure_and_offer(
 /// be accepted.
 async fn begin(target: &PeerGroup, vote: Vote, file_bytes: u64) -> Result<u64> {
     let begin = SnapshotBegin { group: target.group, vote, file_bytes };
-    let begun = target.call(Method::RAFT_SNAPSHOT_BEGIN, vec![begin.to_bytes()], BLOCK.call).await?;
-    let SnapshotBegun(transfer) = decode(&begun)?;
+    let response = target.call(Method::RAFT_SNAPSHOT_BEGIN, vec![begin.to_bytes()], BLOCK.call).await?;
+    let SnapshotBegun(transfer) = decode(&response)?;
     Ok(transfer)
 }
 
@@ -160,17 +160,17 @@ async fn send_blocks(target: &PeerGroup, transfer: u64, state: Arc<GroupState>) 
 /// Repeats a call whose answer was lost, because the transfer of a large group may well outlast a connection.
 async fn call(target: &PeerGroup, method: Method, payload: Payload, limits: Limits) -> Result<Bytes> {
     let deadline = Instant::now() + limits.total;
-    let mut back_by: Option<Instant> = None;
+    let mut retry_until: Option<Instant> = None;
     loop {
         let answer = target.network.peers.call(target.peer, method, payload.clone(), limits.call).await;
         let failure = answer.as_ref().err().map(Error::kind);
         let now = Instant::now();
         match failure {
-            Some(ErrorKind::OutcomeUnknown) if now < deadline => back_by = Some(now + AWAY_TIME_MAX),
-            Some(ErrorKind::Unavailable) if back_by.is_some_and(|back_by| now < back_by) => {}
+            Some(ErrorKind::OutcomeUnknown) if now < deadline => retry_until = Some(now + RETRY_TIME_MAX),
+            Some(ErrorKind::Unavailable) if retry_until.is_some_and(|retry_until| now < retry_until) => {}
             _ => return answer.map_err(|error| SendError::from(rpc_error(&error))),
         }
-        sleep(AWAY_PAUSE).await;
+        sleep(RETRY_PAUSE).await;
     }
 }
 

@@ -96,18 +96,18 @@ impl StateMachine {
             level: self.level.clone(),
         };
         // `apply` reads the store, which may wait for the disk.
-        let decided = spawn_blocking(move || work.run(entries)).await.map_err(io::Error::other)?;
-        let decided = decided.map_err(io::Error::other)?;
-        self.applied = decided.applied;
-        self.gate.set_owners(decided.applier.range());
-        self.applier = Some(decided.applier);
+        let result = spawn_blocking(move || work.run(entries)).await.map_err(io::Error::other)?;
+        let result = result.map_err(io::Error::other)?;
+        self.applied = result.applied;
+        self.gate.set_owners(result.applier.range());
+        self.applier = Some(result.applier);
         self.gate.applied(self.applied.last_applied.as_ref(), &self.applied.membership);
-        self.blob_changes.freed(decided.blobs.freed);
+        self.blob_changes.freed(result.blobs.freed);
         // If this is the only member, it has written all bytes itself, and need not check for missing ones.
         if self.is_shared() {
-            self.blob_changes.referenced(decided.blobs.referenced);
+            self.blob_changes.referenced(result.blobs.referenced);
         }
-        for (responder, outcome) in responders.into_iter().zip(decided.outcomes) {
+        for (responder, outcome) in responders.into_iter().zip(result.outcomes) {
             if let Some(responder) = responder {
                 responder.send(Applied(outcome));
             }
@@ -161,14 +161,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
         // If the install fails, the state is incomplete, and cannot be read until the next start has repeated the
         // install.
-        self.gate.install_begins();
+        self.gate.begin_install();
         let installed = self.snapshots.install(meta, snapshot).await;
         // Handle the error here, because openraft passes on only its text. The engine records errors of the database
         // and the log itself.
         self.applied = installed.inspect_err(|error| self.store.note_fatal(error)).map_err(io::Error::other)?;
         self.gate.set_owners(recorded_range(&self.store, &self.keys).await.map_err(io::Error::other)?);
         self.applier = None;
-        self.gate.install_ended();
+        self.gate.end_install();
         self.blob_changes.records_replaced(self.keys.group());
         Ok(())
     }
@@ -229,11 +229,11 @@ impl ApplyBatch {
         let mut overlay = Overlay::new(&base);
         let mut batch = self.store.batch();
         let outcomes = Vec::with_capacity(entries.len());
-        let mut decided = AppliedBatch { applier, applied: self.applied, outcomes, blobs: ChangedBlobs::default() };
-        let mut voters = voter_sets(decided.applied.membership.membership());
+        let mut result = AppliedBatch { applier, applied: self.applied, outcomes, blobs: ChangedBlobs::default() };
+        let mut voters = voter_sets(result.applied.membership.membership());
         for entry in entries {
             let log_id = entry.log_id;
-            if decided.applied.last_applied.is_some_and(|applied| log_id.index <= applied.index) {
+            if result.applied.last_applied.is_some_and(|applied| log_id.index <= applied.index) {
                 return Err(Error::new(
                     ErrorKind::Internal,
                     format!("apply entry {}: it was already applied", log_id.index),
@@ -242,23 +242,23 @@ impl ApplyBatch {
             let outcome = match entry.payload {
                 Payload::Blank => None,
                 Payload::Membership(membership) => {
-                    decided.applied.membership = StoredMembership::new(Some(log_id), membership);
-                    voters = voter_sets(decided.applied.membership.membership());
+                    result.applied.membership = StoredMembership::new(Some(log_id), membership);
+                    voters = voter_sets(result.applied.membership.membership());
                     None
                 }
                 Payload::Normal(command) => {
                     let level = Command::level(&command.0)?;
                     self.level.observe(level)?;
                     let command = Command::decode(&command.0)?;
-                    let applied = decided.applier.apply(&overlay, &voters, level, &command)?;
+                    let applied = result.applier.apply(&overlay, &voters, level, &command)?;
                     for write in applied.writes {
-                        apply_write(write, &decided.applied, &mut overlay, &mut batch, &mut decided.blobs);
+                        apply_write(write, &result.applied, &mut overlay, &mut batch, &mut result.blobs);
                     }
                     Some(applied.outcome)
                 }
             };
-            decided.outcomes.push(outcome);
-            decided.applied.last_applied = Some(log_id);
+            result.outcomes.push(outcome);
+            result.applied.last_applied = Some(log_id);
         }
         for (key, value) in overlay.into_changes() {
             match value {
@@ -266,9 +266,9 @@ impl ApplyBatch {
                 None => batch.delete(&key),
             }
         }
-        batch.put(&self.keys.applied(), &decided.applied.to_bytes());
+        batch.put(&self.keys.applied(), &result.applied.to_bytes());
         self.store.apply(batch)?;
-        Ok(decided)
+        Ok(result)
     }
 }
 
@@ -299,7 +299,7 @@ fn apply_write(
             batch.note_freed(blob);
             blobs.freed.push(blob);
         }
-        Write::FoundGroup { group } => {
+        Write::CreateGroup { group } => {
             let first = floor::first_position(&applied.membership);
             overlay.put(GroupSpace(group).applied(), first.to_bytes());
         }

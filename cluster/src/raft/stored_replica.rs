@@ -46,7 +46,7 @@ pub struct StoredReplica {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TakeOver {
     Done,
-    DoneBefore,
+    AlreadyDone,
 }
 
 impl StoredReplica {
@@ -79,9 +79,9 @@ impl StoredReplica {
     pub async fn committed(engine: &StorageEngine, group: GroupId) -> Result<Option<LogPosition>> {
         let applied = engine.metadata_store().get(&GroupSpace(group).applied()).await?;
         let applied = applied.map(|bytes| AppliedRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
-        let noted = engine.log_store().state(group.0)?.committed;
-        let noted = noted.map(|bytes| LogIdRecord::from_bytes(&bytes)).transpose()?.map(|record| record.0);
-        Ok(applied.last_applied.max(noted).as_ref().map(position))
+        let saved = engine.log_store().state(group.0)?.committed;
+        let saved = saved.map(|bytes| LogIdRecord::from_bytes(&bytes)).transpose()?.map(|record| record.0);
+        Ok(applied.last_applied.max(saved).as_ref().map(position))
     }
 
     /// Returns the position of the entry at `index`, if the log has it.
@@ -106,10 +106,10 @@ impl StoredReplica {
     ) -> Result<TakeOver> {
         let leader_id = LeaderId { term, node_id: node.0 };
         let log_id = LogId { leader_id, index: end.index + 1 };
-        let here = Self::read(engine, group).await?;
-        let context = |what: &str| format!("take over group {}: {what}", group.0);
-        match here.map(|replica| replica.end) {
-            Some(found) if found == position(&log_id) => return Ok(TakeOver::DoneBefore),
+        let stored = Self::read(engine, group).await?;
+        let context = |problem: &str| format!("take over group {}: {problem}", group.0);
+        match stored.map(|replica| replica.end) {
+            Some(found) if found == position(&log_id) => return Ok(TakeOver::AlreadyDone),
             Some(found) if found == end && found.term < term => {}
             _ => return Err(Error::new(ErrorKind::Conflict, context("its log does not end where the plan says"))),
         }

@@ -46,7 +46,7 @@ fn the_last_replica_goes_on_alone_and_gets_others_again() {
         assert!(anna.end > berta.end, "{anna:?} {berta:?}");
         let term = anna.term.max(berta.term) + 1;
         assert_eq!(take_over(&nodes, ANNA, &anna, term).await.expect("takes over"), TakeOver::Done);
-        assert_eq!(take_over(&nodes, ANNA, &anna, term).await.expect("has taken over"), TakeOver::DoneBefore);
+        assert_eq!(take_over(&nodes, ANNA, &anna, term).await.expect("has taken over"), TakeOver::AlreadyDone);
         assert_eq!(replica(&nodes, ANNA).await.voters, [BTreeSet::from([ANNA])]);
 
         nodes.run(ANNA).await;

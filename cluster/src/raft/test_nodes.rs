@@ -109,17 +109,17 @@ impl Nodes {
         let options = GroupSetOptions {
             node,
             cluster_name: "test".to_owned(),
-            raft: quick(),
+            raft: fast_raft_options(),
             peers: self.network.peers(node),
             log_store: engine.log_store().clone(),
             metadata_store: engine.metadata_store().clone(),
             snapshot_files: SnapshotFiles::from_engine(&engine),
             blob_changes: BlobQueues::new(Arc::new(SystemClock), Duration::ZERO).changes(),
-            disk: engine.disk().health().clone(),
+            health: engine.disk().health().clone(),
             level: FormatLevel::default(),
             repair_rate: Arc::new(RepairRate::fixed(64 << 20)),
         };
-        let opening = if node == ANNA { Opening::Found } else { Opening::Join };
+        let opening = if node == ANNA { Opening::Bootstrap } else { Opening::Join };
         let groups = GroupSet::open(options, opening).await.expect("opens");
         self.network.serve(node, serve_groups(&groups, Handlers::new()));
         self.running.insert(node, Node { engine, groups });
@@ -245,7 +245,7 @@ async fn propose(group: &Group, change: SystemChange) -> Result<Outcome> {
 }
 
 /// Returns Raft options with shorter intervals than those of a real node.
-fn quick() -> RaftOptions {
+fn fast_raft_options() -> RaftOptions {
     RaftOptions {
         heartbeat: Duration::from_millis(40),
         election_min: Duration::from_millis(150),

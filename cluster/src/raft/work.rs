@@ -42,7 +42,7 @@ const SAMPLE_MAX: usize = 256;
 const COUNT_BITS: u32 = 40;
 
 pub struct WorkMeter {
-    begun: Instant,
+    started_at: Instant,
     /// The current minute and the one before it, alternately.
     minutes: [Minute; 2],
 }
@@ -57,7 +57,7 @@ struct Minute {
 impl WorkMeter {
     pub fn new(now: Instant) -> Self {
         let minute = || Minute { count: AtomicU64::new(0), sample: [const { AtomicU64::new(0) }; SAMPLE_MAX] };
-        Self { begun: now, minutes: [minute(), minute()] }
+        Self { started_at: now, minutes: [minute(), minute()] }
     }
 
     pub fn add(&self, owner: OwnerKey, now: Instant) {
@@ -67,27 +67,27 @@ impl WorkMeter {
 
     /// Returns the work for the owners in `range`. Other owners have left the group.
     pub fn last_minute(&self, range: Option<RangeRecord>, now: Instant) -> GroupOperations {
-        let (number, passed_ms) = self.minute(now);
+        let (number, elapsed_ms) = self.minute(now);
         let mut shares = Vec::new();
-        for (number, counted_ms) in [(number, MINUTE_MS), (number - 1, MINUTE_MS - passed_ms)] {
+        for (number, counted_ms) in [(number, MINUTE_MS), (number - 1, MINUTE_MS - elapsed_ms)] {
             self.minutes[number as usize % 2].add_shares(number, counted_ms, &mut shares);
         }
         shares.retain(|(owner, _)| range.is_none_or(|range| range.contains(*owner)));
         shares.sort_unstable();
-        let all = shares.iter().map(|(_, share)| share).sum();
-        let mut halving = SplitPointFinder::new(all);
-        for of_owner in shares.chunk_by(|one, next| one.0 == next.0) {
-            halving.add_owner(of_owner[0].0, of_owner.iter().map(|(_, share)| share).sum());
+        let total = shares.iter().map(|(_, share)| share).sum();
+        let mut finder = SplitPointFinder::new(total);
+        for owner_shares in shares.chunk_by(|previous, next| previous.0 == next.0) {
+            finder.add_owner(owner_shares[0].0, owner_shares.iter().map(|(_, share)| share).sum());
         }
         let operations = |shares: u64| (shares + MINUTE_MS / 2) / MINUTE_MS;
-        let middle = halving.middle().map(|middle| Middle { below: operations(middle.below), ..middle });
-        GroupOperations { operations: operations(all), middle }
+        let middle = finder.middle().map(|middle| Middle { below: operations(middle.below), ..middle });
+        GroupOperations { operations: operations(total), middle }
     }
 
     /// Returns the number of the minute, starting at 1, and how many milliseconds of it have passed.
     fn minute(&self, now: Instant) -> (u64, u64) {
-        let passed_ms = now.duration_since(self.begun).as_millis() as u64;
-        (1 + passed_ms / MINUTE_MS, passed_ms % MINUTE_MS)
+        let elapsed_ms = now.duration_since(self.started_at).as_millis() as u64;
+        (1 + elapsed_ms / MINUTE_MS, elapsed_ms % MINUTE_MS)
     }
 }
 
@@ -99,9 +99,9 @@ impl Minute {
         let (Ok(before) | Err(before)) = self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count);
         let before = before.max(first);
         let earlier = operations_in(before);
-        let place = if earlier < SAMPLE_MAX as u64 { earlier } else { mix64(before) % (earlier + 1) };
-        if let Some(place) = self.sample.get(place as usize) {
-            place.store(owner.0, Ordering::Relaxed);
+        let slot = if earlier < SAMPLE_MAX as u64 { earlier } else { mix64(before) % (earlier + 1) };
+        if let Some(slot) = self.sample.get(slot as usize) {
+            slot.store(owner.0, Ordering::Relaxed);
         }
     }
 
@@ -149,8 +149,8 @@ pub struct Middle {
 
 impl Middle {
     /// Returns the smaller half of `total`.
-    pub fn smaller_half(&self, all: u64) -> u64 {
-        self.below.min(all - self.below)
+    pub fn smaller_half(&self, total: u64) -> u64 {
+        self.below.min(total - self.below)
     }
 }
 
@@ -159,7 +159,7 @@ pub const SMALLER_HALF_DIVISOR: u64 = 4;
 
 /// Finds the best split point. It must get the owners in order.
 pub struct SplitPointFinder {
-    all: u64,
+    total: u64,
     below: u64,
     last: Option<OwnerKey>,
     best: Option<Middle>,
@@ -167,21 +167,22 @@ pub struct SplitPointFinder {
 }
 
 impl SplitPointFinder {
-    pub fn new(all: u64) -> Self {
-        Self { all, below: 0, last: None, best: None, best_between_users: None }
+    pub fn new(total: u64) -> Self {
+        Self { total, below: 0, last: None, best: None, best_between_users: None }
     }
 
     pub fn add_owner(&mut self, owner: OwnerKey, amount: u64) {
-        let all = self.all;
-        let here = Middle { boundary: owner, below: self.below };
+        let total = self.total;
+        let candidate = Middle { boundary: owner, below: self.below };
         // Neither half may be empty.
-        let is_better = |best: Option<Middle>| here.smaller_half(all) > best.map_or(0, |best| best.smaller_half(all));
+        let is_better =
+            |best: Option<Middle>| candidate.smaller_half(total) > best.map_or(0, |best| best.smaller_half(total));
         if is_better(self.best) {
-            self.best = Some(here);
+            self.best = Some(candidate);
         }
         let is_far = self.last.is_some_and(|last| owner.0.abs_diff(last.0) > spread::KEYS_MAX);
         if (is_far || spread::is_user_key(owner)) && is_better(self.best_between_users) {
-            self.best_between_users = Some(here);
+            self.best_between_users = Some(candidate);
         }
         (self.below, self.last) = (self.below + amount, Some(owner));
     }
@@ -190,8 +191,8 @@ impl SplitPointFinder {
     /// no point between two users is good enough, because the user's quota is then no longer exact.
     pub fn middle(self) -> Option<Middle> {
         let best = self.best?;
-        let enough = best.smaller_half(self.all).min(self.all.div_ceil(SMALLER_HALF_DIVISOR));
-        let Some(between) = self.best_between_users.filter(|between| between.smaller_half(self.all) >= enough) else {
+        let enough = best.smaller_half(self.total).min(self.total.div_ceil(SMALLER_HALF_DIVISOR));
+        let Some(between) = self.best_between_users.filter(|between| between.smaller_half(self.total) >= enough) else {
             return Some(best);
         };
         // The user's own key may have nothing yet.
@@ -281,10 +282,10 @@ mod tests {
         // The key of user 1 is below that of user 2.
         let key = |user: u64, bucket: u64| UserId(user).key_of(BucketId::spread(bucket));
         let middle = |of_first: u64| {
-            let mut halving = SplitPointFinder::new(of_first + 120);
-            halving.add_owner(key(1, 1), of_first);
-            (1..=12).for_each(|bucket| halving.add_owner(key(2, bucket), 10));
-            halving.middle().map(|middle| (middle.boundary, middle.below))
+            let mut finder = SplitPointFinder::new(of_first + 120);
+            finder.add_owner(key(1, 1), of_first);
+            (1..=12).for_each(|bucket| finder.add_owner(key(2, bucket), 10));
+            finder.middle().map(|middle| (middle.boundary, middle.below))
         };
         assert_eq!(middle(0), Some((key(2, 7), 60)));
         assert_eq!(middle(20), Some((key(2, 6), 70)));

@@ -12,16 +12,19 @@ use crate::raft::StoredReplica;
 
 /// Returns whether any group has diverged between two disks. Takes the report and the engine of each, whose nodes must
 /// be stopped.
-pub async fn have_diverged(one: (&DiskReport, &StorageEngine), other: (&DiskReport, &StorageEngine)) -> Result<bool> {
+pub async fn have_diverged(
+    first: (&DiskReport, &StorageEngine),
+    second: (&DiskReport, &StorageEngine),
+) -> Result<bool> {
     let has_voter = |replica: &ReplicaReport, node: u64| replica.voters.iter().any(|voters| voters.contains(&node));
-    for ours in &one.0.replicas {
-        let Some(theirs) = other.0.replica(ours.group) else { continue };
+    for first_replica in &first.0.replicas {
+        let Some(second_replica) = second.0.replica(first_replica.group) else { continue };
         // This spares the usual start from reading any log.
-        if has_voter(ours, other.0.node) || has_voter(theirs, one.0.node) {
+        if has_voter(first_replica, second.0.node) || has_voter(second_replica, first.0.node) {
             continue;
         }
-        let group = GroupId(ours.group);
-        if contradicts(one.1, other.1, group).await? || contradicts(other.1, one.1, group).await? {
+        let group = GroupId(first_replica.group);
+        if contradicts(first.1, second.1, group).await? || contradicts(second.1, first.1, group).await? {
             return Ok(true);
         }
     }

@@ -31,7 +31,7 @@ pub enum ReplacementBlocker {
     #[error("no other disk that answers has a complete copy of group {}", .0.0)]
     OnlyCopy(GroupId),
     #[error("disk {}, a voter of group {}, does not answer", .0.0, .1.0)]
-    Silent(NodeId, GroupId),
+    Unreachable(NodeId, GroupId),
     #[error("disk {}, a voter of group {}, has not caught up", .0.0, .1.0)]
     Behind(NodeId, GroupId),
     #[error("the other voters of group {} are damaged, too", .0.0)]
@@ -112,9 +112,9 @@ fn bounds_for_group(
     }
     let mut voters = longest.voters.iter().flatten().filter(|voter| **voter != node);
     if let Some(voter) = voters.clone().find(|voter| !replicas.contains_key(voter)) {
-        let obstacle =
-            if answers.contains_key(voter) { ReplacementBlocker::Behind } else { ReplacementBlocker::Silent };
-        return Err(obstacle(*voter, group));
+        let blocker =
+            if answers.contains_key(voter) { ReplacementBlocker::Behind } else { ReplacementBlocker::Unreachable };
+        return Err(blocker(*voter, group));
     }
     if voters.all(|voter| answers.get(voter).is_none_or(|answer| answer.is_damaged)) {
         return Err(ReplacementBlocker::AllDamaged(group));
@@ -171,12 +171,12 @@ mod tests {
         let all: &[&[u64]] = &[&[1, 2, 3]];
         assert_eq!(check(&[(2, all, 4, 90), (3, all, 6, 80)], &[]), Ok((6, 90)));
         assert_eq!(check(&[(2, all, 4, 90), (3, all, 6, 80)], &[2]), Ok((6, 90)));
-        assert_eq!(check(&[(2, all, 4, 90)], &[]), Err(ReplacementBlocker::Silent(NodeId(3), GROUP)));
+        assert_eq!(check(&[(2, all, 4, 90)], &[]), Err(ReplacementBlocker::Unreachable(NodeId(3), GROUP)));
         assert_eq!(check(&[(2, all, 4, 90), (3, &[], 0, 0)], &[]), Err(ReplacementBlocker::Behind(NodeId(3), GROUP)));
         let changing: &[&[u64]] = &[&[1, 2, 3], &[1, 2, 4]];
         assert_eq!(
             check(&[(2, changing, 4, 91), (3, all, 4, 90)], &[]),
-            Err(ReplacementBlocker::Silent(NodeId(4), GROUP))
+            Err(ReplacementBlocker::Unreachable(NodeId(4), GROUP))
         );
     }
 

@@ -56,7 +56,7 @@ pub enum PlanRefusal {
 }
 
 pub fn plan(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<Plan, PlanRefusal> {
-    let heard = validate_reports(reports, lost)?;
+    let reported = validate_reports(reports, lost)?;
     let placed = placed(reports);
     let groups: BTreeSet<u32> =
         reports.iter().flat_map(|report| &report.replicas).map(|replica| replica.group).collect();
@@ -67,24 +67,24 @@ pub fn plan(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<Plan, PlanRe
         untouched: Vec::new(),
     };
     for group in groups.iter().chain(placed.keys()).copied().collect::<BTreeSet<_>>() {
-        let of_group = reports.iter().filter_map(|report| Some((report.node, report.replica(group)?)));
-        let terms = of_group.clone().map(|(_, replica)| replica.term);
+        let replicas = reports.iter().filter_map(|report| Some((report.node, report.replica(group)?)));
+        let terms = replicas.clone().map(|(_, replica)| replica.term);
         let term = terms.max().unwrap_or(0) + 1;
         let best =
-            of_group.clone().filter(|(node, replica)| is_voter(*node, replica)).max_by_key(|(_, replica)| replica.end);
+            replicas.clone().filter(|(node, replica)| is_voter(*node, replica)).max_by_key(|(_, replica)| replica.end);
         let voters = match best {
             Some((_, replica)) => replica.voters.iter().flatten().copied().collect(),
             None => {
-                let of_learners =
-                    || of_group.flat_map(|(_, replica)| replica.voters.iter().flatten().copied()).collect();
-                placed.get(&group).cloned().unwrap_or_else(of_learners)
+                let learners_voters =
+                    || replicas.flat_map(|(_, replica)| replica.voters.iter().flatten().copied()).collect();
+                placed.get(&group).cloned().unwrap_or_else(learners_voters)
             }
         };
-        if let Some(node) = voters.iter().find(|node| !heard.contains(node) && !lost.contains(node)) {
+        if let Some(node) = voters.iter().find(|node| !reported.contains(node) && !lost.contains(node)) {
             return Err(PlanRefusal::Unheard { node: *node, group });
         }
         match best {
-            Some((_, replica)) if has_majority(replica, &heard) => plan.untouched.push(group),
+            Some((_, replica)) if has_majority(replica, &reported) => plan.untouched.push(group),
             Some((node, replica)) => plan.takeovers.push(Takeover {
                 group,
                 node,
@@ -105,12 +105,13 @@ pub fn plan_without_loss(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result
     let mut plan = plan(reports, lost)?;
     plan.takeovers.retain(|takeover| {
         let replicas = reports.iter().filter_map(|report| Some((report.node, report.replica(takeover.group)?)));
-        let left: BTreeMap<u64, &ReplicaReport> = replicas.filter(|(_, replica)| !replica.is_behind).collect();
-        let is_half_left =
-            |voters: &BTreeSet<u64>| 2 * voters.iter().filter(|voter| left.contains_key(voter)).count() >= voters.len();
+        let remaining: BTreeMap<u64, &ReplicaReport> = replicas.filter(|(_, replica)| !replica.is_behind).collect();
+        let is_half_left = |voters: &BTreeSet<u64>| {
+            2 * voters.iter().filter(|voter| remaining.contains_key(voter)).count() >= voters.len()
+        };
         // While one set of voters replaces another, a commit needs a majority of each.
-        let has_half = left.get(&takeover.node).is_some_and(|best| best.voters.iter().any(is_half_left));
-        has_half && left.values().all(|replica| replica.end <= takeover.end)
+        let has_half = remaining.get(&takeover.node).is_some_and(|best| best.voters.iter().any(is_half_left));
+        has_half && remaining.values().all(|replica| replica.end <= takeover.end)
     });
     Ok(plan)
 }
@@ -133,7 +134,7 @@ pub fn outdated_voters(reports: &[DiskReport]) -> BTreeMap<u64, BTreeMap<u32, u6
 /// Checks that the reports are consistent with each other and with `lost`. Returns the nodes that have a report.
 fn validate_reports(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<BTreeSet<u64>, PlanRefusal> {
     let first = reports.first().ok_or(PlanRefusal::NoReports)?;
-    let mut heard = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     for report in reports {
         if report.cluster != first.cluster {
             return Err(PlanRefusal::TwoClusters(first.cluster.clone(), report.cluster.clone()));
@@ -141,11 +142,11 @@ fn validate_reports(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<BTre
         if lost.contains(&report.node) {
             return Err(PlanRefusal::LostAndReported(report.node));
         }
-        if !heard.insert(report.node) {
+        if !reported.insert(report.node) {
             return Err(PlanRefusal::Twice(report.node));
         }
     }
-    Ok(heard)
+    Ok(reported)
 }
 
 /// Returns the voters of each group, according to the disk with the newest copy of the system group.
@@ -159,9 +160,9 @@ fn is_voter(node: u64, replica: &ReplicaReport) -> bool {
     replica.voters.iter().any(|voters| voters.contains(&node))
 }
 
-fn has_majority(replica: &ReplicaReport, heard: &BTreeSet<u64>) -> bool {
+fn has_majority(replica: &ReplicaReport, reported: &BTreeSet<u64>) -> bool {
     let sets = replica.voters.iter().map(|voters| voters.iter().copied().map(NodeId).collect());
-    VoterSets::new(sets).have_majority(|node| heard.contains(&node.0))
+    VoterSets::new(sets).have_majority(|node| reported.contains(&node.0))
 }
 
 #[cfg(test)]

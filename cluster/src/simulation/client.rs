@@ -87,15 +87,15 @@ pub struct Client {
     pub number: u32,
     world: World,
     records: Arc<Records>,
-    dice: StdRng,
+    rng: StdRng,
     /// The node that the client uses, and the time until which it does so.
     contact: (NodeId, Instant),
 }
 
 /// Says whether a change that failed may have been applied nevertheless.
 enum Failed {
-    No,
-    Perhaps,
+    NotApplied,
+    MaybeApplied,
 }
 
 /// Returns whether the body of a value is stored encrypted. Such a body cannot be found by searching the disks for its
@@ -106,20 +106,20 @@ fn is_encrypted(value: Value) -> bool {
 
 impl Client {
     pub fn new(seed: u64, number: u32, world: World, records: Arc<Records>) -> Self {
-        let dice = StdRng::seed_from_u64(seed ^ ((u64::from(number) + 1) << 32));
-        Self { number, world, records, dice, contact: (NodeId::FOUNDER, Instant::now()) }
+        let rng = StdRng::seed_from_u64(seed ^ ((u64::from(number) + 1) << 32));
+        Self { number, world, records, rng, contact: (NodeId::FOUNDER, Instant::now()) }
     }
 
     /// Sends requests until `stop` is cancelled. A request in progress is completed.
     pub async fn run(mut self, stop: CancellationToken) {
         while !stop.is_cancelled() {
-            tokio::time::sleep(Duration::from_millis(self.dice.random_range(20..400))).await;
+            tokio::time::sleep(Duration::from_millis(self.rng.random_range(20..400))).await;
             let Some((node, up)) = self.pick_node() else { continue };
             let owners = self.world.owners();
-            let owner = owners[self.dice.random_range(0..owners.len())];
-            let key = format!("{}", self.dice.random_range(0..KEYS));
+            let owner = owners[self.rng.random_range(0..owners.len())];
+            let key = format!("{}", self.rng.random_range(0..KEYS));
             let called = self.records.moment();
-            let done = match self.dice.random_range(0..100) {
+            let result = match self.rng.random_range(0..100) {
                 0..40 => self.put(&up, owner, &key).await,
                 40..48 => self.put_in_parts(&up, owner, &key).await,
                 48..60 => self.delete(&up, owner, &key).await,
@@ -129,7 +129,7 @@ impl Client {
                     continue;
                 }
             };
-            if let Some((action, reply)) = done {
+            if let Some((action, reply)) = result {
                 self.world.note(|| {
                     format!("client {} via node {}: {} {action:?} → {reply:?}", self.number, node.0, name(owner, &key))
                 });
@@ -148,8 +148,8 @@ impl Client {
         if up.is_empty() {
             return None;
         }
-        let contact = up[self.dice.random_range(0..up.len())].clone();
-        self.contact = (contact.0, Instant::now() + Duration::from_millis(self.dice.random_range(STAY_MS)));
+        let contact = up[self.rng.random_range(0..up.len())].clone();
+        self.contact = (contact.0, Instant::now() + Duration::from_millis(self.rng.random_range(STAY_MS)));
         Some(contact)
     }
 
@@ -159,12 +159,12 @@ impl Client {
     }
 
     fn any_condition(&mut self) -> (Condition, WriteCondition) {
-        match self.dice.random_range(0..10) {
+        match self.rng.random_range(0..10) {
             0 | 1 => (Condition::Absent, WriteCondition::MustNotExist),
             2 | 3 => {
                 let written = self.records.values.load(Ordering::Relaxed);
                 // Pick one of the last values that any client wrote.
-                let value = written.saturating_sub(self.dice.random_range(0..6)).max(1);
+                let value = written.saturating_sub(self.rng.random_range(0..6)).max(1);
                 let etags = vec![tag(value, false), tag(value, true)];
                 (Condition::Is(value), WriteCondition::MustMatch(etags))
             }
@@ -183,7 +183,7 @@ impl Client {
             condition: write_condition,
             content,
             etag: tag(value, false),
-            random: self.dice.random(),
+            random: self.rng.random(),
             // The quota is never reached, but it makes the groups maintain their totals.
             quota_bytes: owner.bucket.is_spread().then_some(1 << 40),
             ..put_object(owner.bucket, key)
@@ -198,7 +198,7 @@ impl Client {
     async fn put_in_parts(&mut self, up: &Up, owner: Owner, key: &str) -> Option<(Action, Reply)> {
         let value = self.records.new_value(true);
         let (condition, write_condition) = self.any_condition();
-        let upload = UploadId(self.dice.random());
+        let upload = UploadId(self.rng.random());
         let create = OwnerChange::CreateUpload {
             options: VersionOptions::default(),
             is_encrypted: false,
@@ -237,7 +237,7 @@ impl Client {
             checksum: None,
             checksum_type: None,
             expected_bytes: None,
-            random: self.dice.random(),
+            random: self.rng.random(),
         };
         written(Action::Put { value, condition }, commit(up, owner, OwnerChange::CompleteUpload(complete)).await)
     }
@@ -254,7 +254,7 @@ impl Client {
             key: key.to_owned(),
             version: VersionSelector::Latest,
             condition: WriteCondition::None,
-            random: self.dice.random(),
+            random: self.rng.random(),
         };
         let change =
             OwnerChange::DeleteObjects { bucket: owner.bucket, deletes: vec![delete], bypass_governance: false };
@@ -264,8 +264,8 @@ impl Client {
                 Some((action, Reply::Done))
             }
             Ok(other) => panic!("delete: {other:?}"),
-            Err(Failed::Perhaps) => Some((action, Reply::Unknown)),
-            Err(Failed::No) => None,
+            Err(Failed::MaybeApplied) => Some((action, Reply::Unknown)),
+            Err(Failed::NotApplied) => None,
         }
     }
 
@@ -297,8 +297,8 @@ impl Client {
     }
 
     /// Overwrites a key of every owner through this node. Panics if that does not succeed within `timeout`.
-    pub async fn write_for_all(&mut self, up: &Up, patience: Duration) {
-        let end = Instant::now() + patience;
+    pub async fn write_for_all(&mut self, up: &Up, timeout: Duration) {
+        let end = Instant::now() + timeout;
         for owner in self.world.owners() {
             loop {
                 let called = self.records.moment();
@@ -316,8 +316,8 @@ impl Client {
     }
 
     /// Reads every key through this node at the end of a run. Panics if that does not succeed within `timeout`.
-    pub async fn read_all(&mut self, up: &Up, patience: Duration) {
-        let end = Instant::now() + patience;
+    pub async fn read_all(&mut self, up: &Up, timeout: Duration) {
+        let end = Instant::now() + timeout;
         for owner in self.world.owners() {
             for key in 0..KEYS {
                 let key = key.to_string();
@@ -367,7 +367,7 @@ async fn get(cluster: &Cluster, records: &Records, owner: Owner, key: &str) -> R
 async fn while_up<T>(up: &Up, work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::select! {
         biased;
-        () = up.end.cancelled() => Err(Error::new(ErrorKind::Unavailable, "the node went down")),
+        () = up.stopped.cancelled() => Err(Error::new(ErrorKind::Unavailable, "the node went down")),
         done = work => done,
     }
 }
@@ -388,19 +388,19 @@ async fn commit(up: &Up, owner: Owner, change: OwnerChange) -> std::result::Resu
     let committed = metadata.commit(Change::Owner { owner: owner.owner, change });
     tokio::select! {
         biased;
-        () = up.end.cancelled() => Err(Failed::Perhaps),
+        () = up.stopped.cancelled() => Err(Failed::MaybeApplied),
         outcome = committed => match outcome {
             // The voters of the group changed while the bytes were being written, so the bytes have to be sent again.
-            Ok(Outcome::Refused(Refusal::TooFewCopies)) => Err(Failed::No),
+            Ok(Outcome::Refused(Refusal::TooFewCopies)) => Err(Failed::NotApplied),
             Ok(outcome) => Ok(outcome),
             Err(error) => Err(match error.kind() {
-                ErrorKind::OutcomeUnknown => Failed::Perhaps,
+                ErrorKind::OutcomeUnknown => Failed::MaybeApplied,
                 // `Internal` means that the node is being stopped.
                 ErrorKind::Unavailable
                 | ErrorKind::NotLeader
                 | ErrorKind::Overloaded
                 | ErrorKind::Full
-                | ErrorKind::Internal => Failed::No,
+                | ErrorKind::Internal => Failed::NotApplied,
                 kind => panic!("{kind:?}: {error}"),
             }),
         },
@@ -413,8 +413,8 @@ fn written(action: Action, outcome: std::result::Result<Outcome, Failed>) -> Opt
         Ok(Outcome::Refused(Refusal::PreconditionFailed)) => Reply::Refused,
         Ok(Outcome::Refused(Refusal::NoSuchKey)) => Reply::Absent,
         Ok(other) => panic!("{action:?}: {other:?}"),
-        Err(Failed::Perhaps) => Reply::Unknown,
-        Err(Failed::No) => return None,
+        Err(Failed::MaybeApplied) => Reply::Unknown,
+        Err(Failed::NotApplied) => return None,
     };
     Some((action, reply))
 }

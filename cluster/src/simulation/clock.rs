@@ -9,25 +9,25 @@ use onggi_storage_engine::env::Clock;
 pub const BEGIN_MS: u64 = 1_790_000_000_000;
 
 pub struct SimulatedClock {
-    begun: tokio::time::Instant,
-    wrong_by_ms: AtomicI64,
+    started_at: tokio::time::Instant,
+    offset_ms: AtomicI64,
 }
 
 impl SimulatedClock {
-    pub fn new(begun: tokio::time::Instant) -> Self {
-        Self { begun, wrong_by_ms: AtomicI64::new(0) }
+    pub fn new(started_at: tokio::time::Instant) -> Self {
+        Self { started_at, offset_ms: AtomicI64::new(0) }
     }
 
     /// Makes the wall clock jump. Monotonic time is not affected.
-    pub fn jump(&self, wrong_by_ms: i64) {
-        self.wrong_by_ms.store(wrong_by_ms, Ordering::Relaxed);
+    pub fn jump(&self, offset_ms: i64) {
+        self.offset_ms.store(offset_ms, Ordering::Relaxed);
     }
 }
 
 impl Clock for SimulatedClock {
     fn unix_ms(&self) -> u64 {
-        let passed: Duration = self.begun.elapsed();
-        (BEGIN_MS + passed.as_millis() as u64).saturating_add_signed(self.wrong_by_ms.load(Ordering::Relaxed))
+        let elapsed: Duration = self.started_at.elapsed();
+        (BEGIN_MS + elapsed.as_millis() as u64).saturating_add_signed(self.offset_ms.load(Ordering::Relaxed))
     }
 
     fn now(&self) -> Instant {

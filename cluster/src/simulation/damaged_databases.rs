@@ -16,13 +16,13 @@ use crate::peer::Handlers;
 use crate::recovery::lost_logs;
 
 /// The node ID under which the other nodes are queried on behalf of the stopped node, which has no network.
-const ASKER: NodeId = NodeId(1000);
+const PROBE_NODE: NodeId = NodeId(1000);
 const REPLACEMENTS: usize = 3;
 const ATTEMPTS_MAX: usize = 100;
 
-pub async fn during(world: &World, trouble: impl Future<Output = ()>) {
+pub async fn during(world: &World, other_faults: impl Future<Output = ()>) {
     until_any_may_fail(world).await;
-    world.network().serve(ASKER, Handlers::default());
+    world.network().serve(PROBE_NODE, Handlers::default());
     let replacements = async {
         let mut replaced = 0;
         for _ in 0..ATTEMPTS_MAX {
@@ -37,7 +37,7 @@ pub async fn during(world: &World, trouble: impl Future<Output = ()>) {
         }
         panic!("only {replaced} databases could be replaced");
     };
-    futures::join!(replacements, trouble);
+    futures::join!(replacements, other_faults);
 }
 
 /// Replaces the database of `node`. Returns `false` if the node keeps its old database, because another node does not
@@ -45,7 +45,7 @@ pub async fn during(world: &World, trouble: impl Future<Output = ()>) {
 async fn replace(world: &World, node: NodeId) -> bool {
     let others: Vec<NodeId> = world.known().into_iter().filter(|other| *other != node).collect();
     world.keep_down(node, Crash::Kill);
-    let lost = lost_logs(&world.network().peers(ASKER), node, &others).await;
+    let lost = lost_logs(&world.network().peers(PROBE_NODE), node, &others).await;
     world.note(|| format!("the database of node {} is replaced: {:?}", node.0, lost.as_ref().map(Vec::len)));
     if let Ok(lost) = &lost {
         world.nodes().get_mut(&node).expect("is known").replace_database(lost);

@@ -29,10 +29,10 @@ pub enum DiskFaults {
 }
 
 /// Lets disks fail while `other_faults` runs. When this returns, every member is up, or about to be.
-pub async fn during(world: &World, faults: DiskFaults, trouble: impl Future<Output = ()>) {
+pub async fn during(world: &World, faults: DiskFaults, other_faults: impl Future<Output = ()>) {
     until_any_may_fail(world).await;
     let deaths = async {
-        let mut dead = vec![decay_and_die(world).await];
+        let mut dead = vec![corrupt_and_kill_disk(world).await];
         if faults == DiskFaults::Two {
             until(world, "a second disk may fail", || all_nodes_report(world, |safety| safety.disks_may_fail > 0))
                 .await;
@@ -44,7 +44,7 @@ pub async fn during(world: &World, faults: DiskFaults, trouble: impl Future<Outp
         sleep(Duration::from_millis(world.random_in(0..2 * GONE_AFTER.as_millis() as u64))).await;
         dead
     };
-    let (dead, ()) = futures::join!(deaths, trouble);
+    let (dead, ()) = futures::join!(deaths, other_faults);
     world.start_members();
     for node in dead {
         if world.random_in(0..2) == 0 {
@@ -84,7 +84,7 @@ pub async fn until_any_may_fail(world: &World) {
     until(world, "every disk may fail", || all_nodes_report(world, is_safe)).await;
 }
 
-async fn decay_and_die(world: &World) -> NodeId {
+async fn corrupt_and_kill_disk(world: &World) -> NodeId {
     let bad = any_up(world);
     world.set_bad_disk(bad);
     for _ in 0..world.random_in(0..40) {
@@ -117,9 +117,9 @@ fn flip_a_bit(world: &World, node: NodeId) {
 
 /// Adds a disk to the cluster. The disk is not started if the answer to its admission is lost.
 pub async fn add_disk(world: &World) {
-    let (Some((_, through)), new) = (world.up().pop(), world.next_number()) else { return };
+    let (Some((_, cluster)), new) = (world.up().pop(), world.next_number()) else { return };
     world.note(|| format!("node {} joins the cluster", new.0));
-    if world.admit(&through.cluster, new).await {
+    if world.admit(&cluster.cluster, new).await {
         world.start(new);
     }
 }
@@ -132,14 +132,14 @@ pub async fn replace(world: &World, dead: NodeId) {
     for state in [NodeState::Draining, NodeState::Removed] {
         loop {
             world.start_members();
-            let through = world.wait_until_up(any_up(world)).await;
-            let is_there = through.placement().nodes.get(&dead).is_some_and(|record| record.state == state);
-            if is_there
-                || world.update(&through, dead, NodeUpdate { state: Some(state), ..NodeUpdate::default() }).await
+            let cluster = world.wait_until_up(any_up(world)).await;
+            let has_state = cluster.placement().nodes.get(&dead).is_some_and(|record| record.state == state);
+            if has_state
+                || world.update(&cluster, dead, NodeUpdate { state: Some(state), ..NodeUpdate::default() }).await
             {
                 break;
             }
-            assert!(world.elapsed() < end, "node {} does not become {state:?}: {:?}", dead.0, through.safety());
+            assert!(world.elapsed() < end, "node {} does not become {state:?}: {:?}", dead.0, cluster.safety());
             sleep(Duration::from_secs(1)).await;
         }
     }
@@ -169,15 +169,15 @@ pub fn any_up(world: &World) -> NodeId {
     up[world.random_in(0..up.len() as u64) as usize].0
 }
 
-pub fn all_nodes_report(world: &World, holds: impl Fn(Safety) -> bool) -> bool {
-    world.up().iter().all(|(_, up)| holds(up.cluster.safety()))
+pub fn all_nodes_report(world: &World, condition: impl Fn(Safety) -> bool) -> bool {
+    world.up().iter().all(|(_, up)| condition(up.cluster.safety()))
 }
 
-pub async fn until(world: &World, what: &str, holds: impl Fn() -> bool) {
+pub async fn until(world: &World, description: &str, condition: impl Fn() -> bool) {
     let end = world.elapsed() + WAIT_MAX;
     let safety = || world.up().first().map(|(_, up)| up.cluster.safety());
-    while !holds() {
-        assert!(world.elapsed() < end, "not within {WAIT_MAX:?}: {what}: {:?}", safety());
+    while !condition() {
+        assert!(world.elapsed() < end, "not within {WAIT_MAX:?}: {description}: {:?}", safety());
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -57,15 +57,15 @@ pub async fn fill_and_delete(world: &World) {
     world.end(crashed, Crash::ALL[world.random_in(0..Crash::ALL.len() as u64) as usize]);
     world.start(crashed);
     world.wait_until_up(crashed).await;
-    let mut again = 0;
-    while 100 * again < RETURNED_PERCENT * deleted {
+    let mut rewritten_bytes = 0;
+    while 100 * rewritten_bytes < RETURNED_PERCENT * deleted {
         assert!(
             world.elapsed() < end,
-            "{deleted} of {full} bytes were deleted, and only {again} could be written again"
+            "{deleted} of {full} bytes were deleted, and only {rewritten_bytes} could be written again"
         );
-        again += store.fill().await;
+        rewritten_bytes += store.fill().await;
     }
-    world.note(|| format!("{deleted} of {full} bytes were deleted, and {again} written again"));
+    world.note(|| format!("{deleted} of {full} bytes were deleted, and {rewritten_bytes} written again"));
     store.check_bytes().await;
 }
 
@@ -83,12 +83,12 @@ fn body(number: u64, bytes: u64) -> Bytes {
 impl Store<'_> {
     /// Writes objects until the store is full. Returns the number of bytes that were accepted.
     async fn fill(&mut self) -> u64 {
-        let mut taken = 0;
+        let mut accepted_bytes = 0;
         let mut refusals = 0;
         while refusals < REFUSALS {
             let bytes = SIZES[self.world.random_in(0..SIZES.len() as u64) as usize].into();
             match self.put(bytes).await {
-                Ok(()) => (taken, refusals) = (taken + bytes, 0),
+                Ok(()) => (accepted_bytes, refusals) = (accepted_bytes + bytes, 0),
                 Err(error) => {
                     assert_ne!(error.kind(), ErrorKind::Corrupt, "{error}");
                     refusals += 1;
@@ -96,18 +96,18 @@ impl Store<'_> {
                 }
             }
         }
-        taken
+        accepted_bytes
     }
 
     async fn put(&mut self, bytes: u64) -> Result<()> {
         self.next += 1;
-        let through = any(self.world);
+        let cluster = any(self.world);
         let number = self.next;
-        let mut writer = through.data().blob_writer(UserId::ROOT.owner_key(), false);
+        let mut writer = cluster.data().blob_writer(UserId::ROOT.owner_key(), false);
         writer.push(body(number, bytes)).await?;
         let content = writer.finish().await?;
         let put = PutObject { content: content.clone(), ..put_object(self.bucket, &number.to_string()) };
-        let outcome = through.metadata().commit(root_change(OwnerChange::put_object(put))).await?;
+        let outcome = cluster.metadata().commit(root_change(OwnerChange::put_object(put))).await?;
         assert!(matches!(outcome, Outcome::ObjectWritten(_)), "{outcome:?}");
         self.objects.push(Stored { number, bytes, content: content.content });
         Ok(())
@@ -130,9 +130,9 @@ impl Store<'_> {
     }
 
     async fn check_bytes(&self) {
-        let through = any(self.world);
+        let cluster = any(self.world);
         for Stored { number, bytes, content } in &self.objects {
-            let read: Result<Vec<Bytes>> = through.data().read(content, *bytes, 0..*bytes).try_collect().await;
+            let read: Result<Vec<Bytes>> = cluster.data().read(content, *bytes, 0..*bytes).try_collect().await;
             assert!(read.expect("reads").concat() == body(*number, *bytes), "object {number} has other bytes");
         }
     }

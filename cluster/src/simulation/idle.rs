@@ -36,7 +36,7 @@ fn idle_hard_disks_are_left_alone_until_a_stop_saves_the_time() {
             groups: 2,
             is_one_host: true,
             allowed: AllowedFaults::NOTHING,
-            trouble: Duration::from_secs(3),
+            fault_time: Duration::from_secs(3),
             ..Scenario::from_seed(SEED)
         };
         let world = World::bootstrap(SEED, scenario).await;
@@ -56,9 +56,9 @@ async fn wait_until_quiet(world: &World) {
     let steps: Arc<Mutex<BTreeSet<(NodeId, &'static str)>>> = Arc::default();
     for id in HARD_DISKS {
         let nodes = world.nodes();
-        for witness in [&nodes[&id].fs.witness, &nodes[&id].database.witness] {
+        for listener in [&nodes[&id].fs.listener, &nodes[&id].database.listener] {
             let steps = steps.clone();
-            witness.set_callback(move |step| {
+            listener.set_callback(move |step| {
                 steps.lock().insert((id, step));
             });
         }

@@ -29,15 +29,15 @@ const CONVERGED_WITHIN: Duration = Duration::from_secs(240);
 pub async fn watch(world: World) {
     let mut replicas = Replicas::default();
     let mut promotions = Promotions::default();
-    for look in 0_u32.. {
+    for round in 0_u32.. {
         tokio::time::sleep(POLL_INTERVAL).await;
         let groups = world.groups();
         failures::check(&groups);
         replicas.check(&groups);
-        if look.is_multiple_of(WALK_EVERY) {
+        if round.is_multiple_of(WALK_EVERY) {
             promotions.check(&world).await;
         }
-        if look.is_multiple_of(COMPARE_EVERY) {
+        if round.is_multiple_of(COMPARE_EVERY) {
             states::check_equal_at_equal_index(&world);
         }
     }
@@ -48,12 +48,12 @@ pub async fn converge(world: &World) {
     let end = world.elapsed() + CONVERGED_WITHIN;
     loop {
         world.decommission_removed();
-        let missing = match replicas::unsettled(world).or_else(|| states::unequal(world)) {
-            Some(missing) => Some(missing),
+        let problem = match replicas::unsettled(world).or_else(|| states::unequal(world)) {
+            Some(problem) => Some(problem),
             None => referenced_bytes::unsettled(world).await,
         };
-        let Some(missing) = missing else { break };
-        assert!(world.elapsed() < end, "not within {CONVERGED_WITHIN:?}: {missing}");
+        let Some(problem) = problem else { break };
+        assert!(world.elapsed() < end, "not within {CONVERGED_WITHIN:?}: {problem}");
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     let volumes = world.up().first().map_or(0, |(_, up)| up.cluster.placement().volumes.len());

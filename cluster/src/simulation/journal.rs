@@ -10,18 +10,18 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::DefaultGuard;
 use tracing::{Event, Metadata, Subscriber};
 
-struct Journal {
+struct LogPrinter {
     level: LevelFilter,
-    begun: Instant,
+    started_at: Instant,
 }
 
 /// Prints the logs of this thread until the result is dropped.
 pub fn begin() -> Option<DefaultGuard> {
     let level = std::env::var("ONGGI_TEST_EVENTS").ok()?.parse().unwrap_or(LevelFilter::INFO);
-    Some(tracing::subscriber::set_default(Journal { level, begun: Instant::now() }))
+    Some(tracing::subscriber::set_default(LogPrinter { level, started_at: Instant::now() }))
 }
 
-impl Subscriber for Journal {
+impl Subscriber for LogPrinter {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         *metadata.level() <= self.level
     }
@@ -31,7 +31,7 @@ impl Subscriber for Journal {
         event.record(&mut line);
         let level = event.metadata().level();
         let target = event.metadata().target();
-        println!("{:>9.3} {level} {target}{}", self.begun.elapsed().as_secs_f64(), line.0);
+        println!("{:>9.3} {level} {target}{}", self.started_at.elapsed().as_secs_f64(), line.0);
     }
 
     fn new_span(&self, _span: &Attributes<'_>) -> Id {

@@ -36,9 +36,9 @@ pub async fn grow_and_lose(world: &World, scenario: Scenario, mut client: Client
             world.kill_disk(node);
             dead.push(node);
         }
-        let (_, left) = world.up().swap_remove(0);
-        client.read_all(&left, LOSS_NOTICED_WITHIN).await;
-        client.write_for_all(&left, LOSS_NOTICED_WITHIN).await;
+        let (_, survivor) = world.up().swap_remove(0);
+        client.read_all(&survivor, LOSS_NOTICED_WITHIN).await;
+        client.write_for_all(&survivor, LOSS_NOTICED_WITHIN).await;
         for node in dead {
             if round + 1 == ROUNDS { replace(world, node).await } else { world.revive_disk(node) }
         }

@@ -78,15 +78,15 @@ pub enum Process {
 pub struct Up {
     pub cluster: Cluster,
     /// Cancelled when the process ends.
-    pub end: CancellationToken,
+    pub stopped: CancellationToken,
 }
 
 impl Node {
-    pub fn new(begun: Instant) -> Self {
+    pub fn new(started_at: Instant) -> Self {
         let fs = SimulatedDisk::new(DISK_BYTES, Fuse::never());
         let database = MemoryDatabase::default();
         database.set_sync_time(SYNC_TIME);
-        let clock = Arc::new(SimulatedClock::new(begun));
+        let clock = Arc::new(SimulatedClock::new(started_at));
         Self { fs, database, clock, process: Process::None, starts: 0, health: DiskHealth::Good }
     }
 
@@ -104,14 +104,14 @@ impl Node {
     }
 
     /// Interrupts the process wherever it is. The network must have removed the node before.
-    pub fn end(&mut self, crash: Crash, dice: &mut dyn FnMut() -> u64) {
-        self.fs = self.fs.after_crash(crash, dice, Fuse::never());
-        self.database = self.database.after_crash(crash, dice);
+    pub fn end(&mut self, crash: Crash, random: &mut dyn FnMut() -> u64) {
+        self.fs = self.fs.after_crash(crash, random, Fuse::never());
+        self.database = self.database.after_crash(crash, random);
         match std::mem::replace(&mut self.process, Process::None) {
             Process::None => {}
             Process::Starting(start) => start.abort(),
             Process::Up(up) | Process::Stopping(up) => {
-                up.end.cancel();
+                up.stopped.cancel();
                 // The old process runs until it has stopped, without a network, on a copy of the disk that nobody uses.
                 tokio::spawn(async move { up.cluster.stop().await });
             }
@@ -184,7 +184,7 @@ pub async fn open(
             start_timeout: Duration::from_secs(60),
             ..RaftOptions::default()
         },
-        encryption: Some(EncryptionOptions { key: DataKey::derive(&KEY.0), is_for_all: false }),
+        encryption: Some(EncryptionOptions { key: DataKey::derive(&KEY.0), encrypts_all: false }),
         ..ClusterOptions::default()
     };
     let membership = MembershipOptions {

@@ -89,12 +89,12 @@ fn pause(world: &World, ms: std::ops::Range<u64>) -> impl Future<Output = ()> + 
 }
 
 /// Calls `undo` after a random time, to end a fault.
-fn for_a_while(world: &World, ms: std::ops::Range<u64>, take_back: impl FnOnce(&World) + Send + 'static) {
+fn for_a_while(world: &World, ms: std::ops::Range<u64>, undo: impl FnOnce(&World) + Send + 'static) {
     let over = pause(world, ms);
     let world = world.clone();
     tokio::spawn(async move {
         over.await;
-        take_back(&world);
+        undo(&world);
     });
 }
 
@@ -148,10 +148,10 @@ fn isolate(world: &World) {
 fn cut_one_way(world: &World) {
     let node = any(world);
     let others = world.known();
-    let hears = world.random_in(0..2) == 0;
-    world.note(|| format!("node {} {}", node.0, if hears { "cannot send" } else { "cannot receive" }));
+    let can_receive = world.random_in(0..2) == 0;
+    world.note(|| format!("node {} {}", node.0, if can_receive { "cannot send" } else { "cannot receive" }));
     for other in others.into_iter().filter(|other| *other != node) {
-        let (from, to) = if hears { (node, other) } else { (other, node) };
+        let (from, to) = if can_receive { (node, other) } else { (other, node) };
         world.network().cut(from, to);
     }
     for_a_while(world, 200..5000, |world| world.network().heal_all());
@@ -159,9 +159,10 @@ fn cut_one_way(world: &World) {
 
 fn partition_network(world: &World) {
     let sides = world.random_in(0..u64::MAX);
-    let (one, other): (Vec<NodeId>, Vec<NodeId>) = world.known().into_iter().partition(|node| sides >> node.0 & 1 == 0);
-    world.note(|| format!("{one:?} and {other:?} are separated"));
-    one.iter().for_each(|node| world.network().isolate(*node, other.iter().copied()));
+    let (side_a, side_b): (Vec<NodeId>, Vec<NodeId>) =
+        world.known().into_iter().partition(|node| sides >> node.0 & 1 == 0);
+    world.note(|| format!("{side_a:?} and {side_b:?} are separated"));
+    side_a.iter().for_each(|node| world.network().isolate(*node, side_b.iter().copied()));
     for_a_while(world, 200..5000, |world| world.network().heal_all());
 }
 
@@ -221,8 +222,8 @@ fn through_any<F: Future<Output = ()> + Send + 'static>(
     if up.is_empty() {
         return;
     }
-    let (_, through) = up[world.random_in(0..up.len() as u64) as usize].clone();
-    tokio::spawn(work(world.clone(), through.cluster));
+    let (_, cluster) = up[world.random_in(0..up.len() as u64) as usize].clone();
+    tokio::spawn(work(world.clone(), cluster.cluster));
 }
 
 fn join(world: &World) {
@@ -231,8 +232,8 @@ fn join(world: &World) {
         return;
     }
     world.note(|| format!("node {} joins the cluster", next.0));
-    through_any(world, move |world, through| async move {
-        if world.admit(&through, next).await {
+    through_any(world, move |world, cluster| async move {
+        if world.admit(&cluster, next).await {
             world.start(next);
         }
     });
@@ -243,8 +244,8 @@ fn drain(world: &World) {
     let node = any(world);
     let state = if world.random_in(0..3) == 0 { NodeState::Active } else { NodeState::Draining };
     world.note(|| format!("node {} becomes {state:?}", node.0));
-    through_any(world, move |world, through| async move {
-        world.update(&through, node, NodeUpdate { state: Some(state), ..NodeUpdate::default() }).await;
+    through_any(world, move |world, cluster| async move {
+        world.update(&cluster, node, NodeUpdate { state: Some(state), ..NodeUpdate::default() }).await;
     });
 }
 
@@ -257,10 +258,10 @@ fn leave(world: &World) {
     let draining = placement.nodes.values().find(|record| record.state == NodeState::Draining);
     let Some(node) = draining.map(|record| record.node) else { return };
     world.note(|| format!("node {} is being removed", node.0));
-    through_any(world, move |world, through| async move {
+    through_any(world, move |world, cluster| async move {
         for _ in 0..REMOVALS_MAX {
             let removed = NodeUpdate { state: Some(NodeState::Removed), ..NodeUpdate::default() };
-            if world.update(&through, node, removed).await {
+            if world.update(&cluster, node, removed).await {
                 return world.decommission(node);
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -278,37 +279,37 @@ pub async fn shrink(world: World) {
         if up.is_empty() {
             continue;
         }
-        let (_, Up { cluster: through, .. }) = &up[world.random_in(0..up.len() as u64) as usize];
-        let placement = through.placement();
+        let (_, Up { cluster, .. }) = &up[world.random_in(0..up.len() as u64) as usize];
+        let placement = cluster.placement();
         let in_state = |state| placement.nodes.values().filter(move |record| record.state == state);
         let draining = in_state(NodeState::Draining);
         let active = in_state(NodeState::Active).collect::<Vec<_>>();
-        let mut is_left = false;
+        let mut has_work_left = false;
         for node in draining.map(|record| record.node) {
             let removed = NodeUpdate { state: Some(NodeState::Removed), ..NodeUpdate::default() };
-            if world.update(through, node, removed).await {
+            if world.update(cluster, node, removed).await {
                 world.decommission(node)
             } else {
-                is_left = true;
+                has_work_left = true;
             }
         }
         // A node of weight 0 would keep others from leaving.
         for record in active.iter().filter(|record| record.weight == 0) {
-            world.update(through, record.node, NodeUpdate { weight: Some(100), ..NodeUpdate::default() }).await;
-            is_left = true;
+            world.update(cluster, record.node, NodeUpdate { weight: Some(100), ..NodeUpdate::default() }).await;
+            has_work_left = true;
         }
         let Some(node) = active.get(world.random_in(0..active.len().max(1) as u64) as usize).map(|record| record.node)
         else {
             continue;
         };
         let update = NodeUpdate { state: Some(NodeState::Draining), ..NodeUpdate::default() };
-        let drained = through.metadata().commit(Change::System(SystemChange::UpdateNode { node, update })).await;
+        let drained = cluster.metadata().commit(Change::System(SystemChange::UpdateNode { node, update })).await;
         world.note(|| format!("node {} is given back: {drained:?}", node.0));
-        let is_refused = matches!(drained, Ok(Outcome::Refused(Refusal::TooFewNodes { .. }))) && !is_left;
+        let is_refused = matches!(drained, Ok(Outcome::Refused(Refusal::TooFewNodes { .. }))) && !has_work_left;
         // Wait for a second refusal: at the first one, this node may not know all members yet.
         if std::mem::replace(&mut was_refused, is_refused) && is_refused {
-            let least = domains_needed(placement.volumes.values()).max(3);
-            assert_eq!(active.len(), least, "so many are needed, and no more");
+            let min_nodes = domains_needed(placement.volumes.values()).max(3);
+            assert_eq!(active.len(), min_nodes, "so many are needed, and no more");
             return;
         }
     }
@@ -318,8 +319,8 @@ fn move_to_zone(world: &World) {
     let node = any(world);
     let zone = ["", "east", "west", "north"][world.random_in(0..4) as usize];
     world.note(|| format!("node {} is in the zone {zone:?}", node.0));
-    through_any(world, move |world, through| async move {
-        world.update(&through, node, NodeUpdate { zone: Some(zone.to_owned()), ..NodeUpdate::default() }).await;
+    through_any(world, move |world, cluster| async move {
+        world.update(&cluster, node, NodeUpdate { zone: Some(zone.to_owned()), ..NodeUpdate::default() }).await;
     });
 }
 
@@ -328,10 +329,10 @@ fn move_to_zone(world: &World) {
 fn split_group(world: &World) {
     let owners = world.owners();
     let boundary = owners[world.random_in(0..owners.len() as u64) as usize].owner;
-    through_any(world, move |world, through| async move {
-        let map = through.placement().map.clone();
+    through_any(world, move |world, cluster| async move {
+        let map = cluster.placement().map.clone();
         let begin = SystemChange::BeginSplit { parent: map.group_of(boundary), boundary, epoch: map.epoch() };
-        if let Ok(begun) = through.metadata().commit(Change::System(begin)).await {
+        if let Ok(begun) = cluster.metadata().commit(Change::System(begin)).await {
             world.note(|| format!("a split before {boundary:?}: {begun:?}"));
         }
     });
@@ -341,8 +342,8 @@ fn change_weight(world: &World) {
     let node = any(world);
     let weight = [0, 50, 100, 100, 300][world.random_in(0..5) as usize];
     world.note(|| format!("node {} gets weight {weight}", node.0));
-    through_any(world, move |world, through| async move {
-        world.update(&through, node, NodeUpdate { weight: Some(weight), ..NodeUpdate::default() }).await;
+    through_any(world, move |world, cluster| async move {
+        world.update(&cluster, node, NodeUpdate { weight: Some(weight), ..NodeUpdate::default() }).await;
     });
 }
 

@@ -46,18 +46,18 @@ pub struct World {
 }
 
 struct WorldState {
-    begun: Instant,
+    started_at: Instant,
     scenario: Scenario,
     network: Network,
-    dice: Mutex<StdRng>,
+    rng: Mutex<StdRng>,
     nodes: Mutex<BTreeMap<NodeId, Node>>,
     /// Nodes that were removed. Their numbers are never used again.
-    buried: Mutex<BTreeSet<NodeId>>,
+    removed: Mutex<BTreeSet<NodeId>>,
     /// Some owners for each group, each with a bucket.
     owners: Mutex<Vec<Owner>>,
     events: Mutex<Vec<String>>,
     /// Whether events are printed immediately, which helps with a run that does not end.
-    loud: bool,
+    is_verbose: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,15 +77,15 @@ impl World {
         }
         let world = Self {
             inner: Arc::new(WorldState {
-                begun: Instant::now(),
+                started_at: Instant::now(),
                 scenario,
                 network,
-                dice: Mutex::new(StdRng::seed_from_u64(seed)),
+                rng: Mutex::new(StdRng::seed_from_u64(seed)),
                 nodes: Mutex::default(),
-                buried: Mutex::default(),
+                removed: Mutex::default(),
                 owners: Mutex::default(),
                 events: Mutex::default(),
-                loud: std::env::var_os("ONGGI_TEST_EVENTS").is_some(),
+                is_verbose: std::env::var_os("ONGGI_TEST_EVENTS").is_some(),
             }),
         };
         world.start(NodeId::FOUNDER);
@@ -108,10 +108,10 @@ impl World {
 
     async fn make_owners(&self, first: &Cluster) {
         let mut owners: Vec<Owner> = Vec::new();
-        let mut of_group: BTreeMap<GroupId, usize> = BTreeMap::new();
+        let mut owners_per_group: BTreeMap<GroupId, usize> = BTreeMap::new();
         let metadata = first.metadata();
-        let spreads = self.inner.scenario.spreads;
-        assert!(!spreads || metadata.has_reached_level(Level(3)).await, "the founder has not raised the level");
+        let is_spread = self.inner.scenario.has_spread_buckets;
+        assert!(!is_spread || metadata.has_reached_level(Level(3)).await, "the founder has not raised the level");
         for number in 0.. {
             if owners.len() == self.inner.scenario.groups as usize * OWNERS_OF_GROUP {
                 break;
@@ -120,14 +120,14 @@ impl World {
             let created = metadata.commit(Change::System(create)).await.expect("creates a user");
             let Outcome::UserCreated { user } = created else { panic!("{created:?}") };
             let group = first.placement().group_of(user.owner_key());
-            let count = of_group.entry(group).or_default();
+            let count = owners_per_group.entry(group).or_default();
             if *count == OWNERS_OF_GROUP {
                 continue;
             }
-            let buckets = if spreads { OWNERS_OF_GROUP } else { 1 };
+            let buckets = if is_spread { OWNERS_OF_GROUP } else { 1 };
             for _ in 0..buckets {
                 *count += 1;
-                let bucket = make_bucket(first, user, owners.len(), spreads).await;
+                let bucket = make_bucket(first, user, owners.len(), is_spread).await;
                 owners.push(Owner { number: owners.len(), owner: user.key_of(bucket), bucket });
             }
         }
@@ -152,7 +152,7 @@ impl World {
 
     /// Returns the number of the next node that joins.
     pub fn next_number(&self) -> NodeId {
-        let last = self.known().last().copied().max(self.inner.buried.lock().last().copied());
+        let last = self.known().last().copied().max(self.inner.removed.lock().last().copied());
         NodeId(last.map_or(1, |last| last.0 + 1))
     }
 
@@ -162,19 +162,19 @@ impl World {
 
     /// Returns every group of every node that is up, as that node sees it.
     pub fn groups(&self) -> Vec<(NodeId, Up, GroupStatus)> {
-        let of_node = |(id, up): (NodeId, Up)| {
+        let groups_of_node = |(id, up): (NodeId, Up)| {
             let groups = up.cluster.groups().status();
             groups.into_iter().map(move |status| (id, up.clone(), status))
         };
-        self.up().into_iter().flat_map(of_node).collect()
+        self.up().into_iter().flat_map(groups_of_node).collect()
     }
 
     pub fn random_in(&self, range: std::ops::Range<u64>) -> u64 {
-        self.inner.dice.lock().random_range(range)
+        self.inner.rng.lock().random_range(range)
     }
 
     pub fn elapsed(&self) -> Duration {
-        self.inner.begun.elapsed()
+        self.inner.started_at.elapsed()
     }
 
     /// Returns the time that a correct clock shows, in Unix milliseconds.
@@ -184,7 +184,7 @@ impl World {
 
     pub fn note(&self, event: impl FnOnce() -> String) {
         let event = format!("{:>9.3} {}", self.elapsed().as_secs_f64(), event());
-        if self.inner.loud {
+        if self.inner.is_verbose {
             println!("{event}");
         }
         self.inner.events.lock().push(event);
@@ -198,11 +198,11 @@ impl World {
 
     /// Starts a node. Does nothing if it is already running.
     pub fn start(&self, id: NodeId) {
-        if self.inner.buried.lock().contains(&id) {
+        if self.inner.removed.lock().contains(&id) {
             return;
         }
         let mut nodes = self.nodes();
-        let node = nodes.entry(id).or_insert_with(|| Node::new(self.inner.begun));
+        let node = nodes.entry(id).or_insert_with(|| Node::new(self.inner.started_at));
         if !matches!(node.process, Process::None) || node.health == DiskHealth::Dead {
             return;
         }
@@ -216,7 +216,7 @@ impl World {
         let is_old = start == 1
             && id.0 <= OLD_NODES
             && !scenario.shrinks
-            && !scenario.spreads
+            && !scenario.has_spread_buckets
             && scenario.disk_faults.is_none()
             && scenario.accident.is_none();
         let newest_level = if is_old { Level(id.0 as u8) } else { Level::NEWEST };
@@ -238,7 +238,7 @@ impl World {
     fn came_up(&self, id: NodeId, start: u64, cluster: Cluster) {
         self.note(|| format!("node {} is up", id.0));
         if let Some(node) = self.nodes().get_mut(&id).filter(|node| node.starts == start) {
-            node.process = Process::Up(Up { cluster, end: CancellationToken::new() });
+            node.process = Process::Up(Up { cluster, stopped: CancellationToken::new() });
         }
     }
 
@@ -251,9 +251,9 @@ impl World {
 
     pub fn end(&self, id: NodeId, crash: Crash) {
         self.inner.network.stop(id);
-        let mut roll = || self.random_in(0..u64::MAX);
+        let mut random = || self.random_in(0..u64::MAX);
         if let Some(node) = self.nodes().get_mut(&id) {
-            node.end(crash, &mut roll);
+            node.end(crash, &mut random);
         }
     }
 
@@ -268,7 +268,7 @@ impl World {
         };
         up.cluster.stop().await;
         // The node may have been killed in the meantime.
-        if !up.end.is_cancelled() {
+        if !up.stopped.is_cancelled() {
             self.end(id, Crash::Kill);
         }
     }
@@ -285,7 +285,7 @@ impl World {
 
     /// Waits until the node is up, dead or removed. A removal may have been in progress when the faults ended.
     async fn wait_until_up_or_removed(&self, id: NodeId) {
-        let is_removed = || self.inner.buried.lock().contains(&id);
+        let is_removed = || self.inner.removed.lock().contains(&id);
         let is_up = || self.nodes().get(&id).is_some_and(|node| node.up().is_some() || node.health == DiskHealth::Dead);
         while !is_removed() && !is_up() {
             assert!(self.elapsed() < Duration::from_secs(3600), "node {} does not come up", id.0);
@@ -336,35 +336,35 @@ impl World {
     }
 
     /// Admits `node` to the cluster. Returns `false` if it is not known whether the node was admitted.
-    pub async fn admit(&self, through: &Cluster, node: NodeId) -> bool {
+    pub async fn admit(&self, cluster: &Cluster, node: NodeId) -> bool {
         if self.inner.scenario.is_one_host {
-            let placement = through.placement();
+            let placement = cluster.placement();
             let mut members = placement.nodes.values().filter(|record| record.state != NodeState::Removed);
             // The first node may not have read the records yet.
             let beside = members.next().map_or(NodeId::FOUNDER, |record| record.node);
             let admit = SystemChange::AdmitDisk { beside, node: new_node(node) };
-            let admitted = through.metadata().commit(Change::System(admit)).await;
+            let admitted = cluster.metadata().commit(Change::System(admit)).await;
             return admitted.is_ok_and(|outcome| outcome == Outcome::NodeAdmitted { node });
         }
         let token = TokenId([node.0 as u8; 16]);
         let create = SystemChange::CreateJoinToken { token, expires_ms: u64::MAX, zone: None };
         let admit = SystemChange::AdmitNode { token, node: new_node(node) };
-        if through.metadata().commit(Change::System(create)).await.is_err() {
+        if cluster.metadata().commit(Change::System(create)).await.is_err() {
             return false;
         }
-        let admitted = through.metadata().commit(Change::System(admit)).await;
+        let admitted = cluster.metadata().commit(Change::System(admit)).await;
         admitted.is_ok_and(|outcome| outcome == Outcome::NodeAdmitted { node })
     }
 
-    pub async fn update(&self, through: &Cluster, node: NodeId, update: NodeUpdate) -> bool {
+    pub async fn update(&self, cluster: &Cluster, node: NodeId, update: NodeUpdate) -> bool {
         let change = Change::System(SystemChange::UpdateNode { node, update });
-        through.metadata().commit(change).await.is_ok_and(|outcome| outcome == Outcome::Done)
+        cluster.metadata().commit(change).await.is_ok_and(|outcome| outcome == Outcome::Done)
     }
 
     /// Switches the machine of a removed node off for good.
     pub fn decommission(&self, id: NodeId) {
         self.note(|| format!("node {} is removed", id.0));
-        self.inner.buried.lock().insert(id);
+        self.inner.removed.lock().insert(id);
         self.end(id, Crash::Kill);
         self.nodes().remove(&id);
     }
@@ -422,11 +422,11 @@ impl World {
     }
 }
 
-async fn make_bucket(cluster: &Cluster, user: UserId, number: usize, spreads: bool) -> BucketId {
+async fn make_bucket(cluster: &Cluster, user: UserId, number: usize, is_spread: bool) -> BucketId {
     let metadata = cluster.metadata();
     let name = format!("bucket{number}");
-    match metadata.create_bucket_steps(user, name, NewBucket::default(), spreads).await.expect("creates a bucket") {
-        Outcome::BucketCreated { bucket } if bucket.is_spread() == spreads => bucket,
+    match metadata.create_bucket_steps(user, name, NewBucket::default(), is_spread).await.expect("creates a bucket") {
+        Outcome::BucketCreated { bucket } if bucket.is_spread() == is_spread => bucket,
         other => panic!("{other:?}"),
     }
 }

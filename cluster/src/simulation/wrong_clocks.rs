@@ -76,7 +76,7 @@ impl LockedVersions {
             let mut up = self.world.up();
             if !up.is_empty() {
                 let (_, up) = up.swap_remove(self.world.random_in(0..up.len() as u64) as usize);
-                up.end.run_until_cancelled(self.write_and_delete(&up, number.to_string())).await;
+                up.stopped.run_until_cancelled(self.write_and_delete(&up, number.to_string())).await;
             }
         }
     }
@@ -84,10 +84,10 @@ impl LockedVersions {
     async fn write_and_delete(&mut self, up: &Up, key: String) {
         let client = up.cluster.metadata();
         let bucket = self.bucket;
-        let begun_ms = self.world.true_ms();
+        let started_ms = self.world.true_ms();
         let put = client.commit(root_change(OwnerChange::put_object(put_object(bucket, &key)))).await;
         if let Ok(Outcome::ObjectWritten(written)) = put {
-            assert!(written.modified_ms + FAR_OFF_MS >= begun_ms, "{key} is dated early: {written:?}");
+            assert!(written.modified_ms + FAR_OFF_MS >= started_ms, "{key} is dated early: {written:?}");
             let id_ms = written.version.clock() >> 16;
             assert!(id_ms <= self.world.true_ms() + FAR_OFF_MS, "the id of {key} is from the future: {written:?}");
             self.written.push((key, written.version));
@@ -108,9 +108,9 @@ impl LockedVersions {
         let bucket = self.bucket;
         for (key, version) in self.written {
             let client = up.cluster.metadata();
-            let asked = key.clone();
+            let lookup_key = key.clone();
             let latest = client.read(Route::Owner(owner), move |view| {
-                query::version(view, owner, bucket, &asked, VersionSelector::Latest)
+                query::version(view, owner, bucket, &lookup_key, VersionSelector::Latest)
             });
             let latest = latest.await.expect("reads").map(|(record, _)| record.version);
             assert_eq!(latest, Some(version), "{key} expired early");
@@ -123,8 +123,8 @@ impl LockedVersions {
 async fn set_clocks(world: &World, scenario: Scenario) {
     loop {
         sleep(RIGHT_FOR).await;
-        let one = world.random_in(1..scenario.nodes + 1);
-        let wrong = if scenario.is_one_host { 1..=scenario.nodes } else { one..=one };
+        let node_number = world.random_in(1..scenario.nodes + 1);
+        let wrong = if scenario.is_one_host { 1..=scenario.nodes } else { node_number..=node_number };
         let set = |days: i64| {
             world.note(|| format!("the clocks of nodes {wrong:?} are wrong by {days} days"));
             let nodes = world.nodes();

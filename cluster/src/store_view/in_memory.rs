@@ -20,13 +20,13 @@ const VISITS_MAX: u32 = 32;
 pub struct InMemoryView {
     view: StoreView,
     visits_left: Cell<u32>,
-    gave_up: Cell<bool>,
+    has_given_up: Cell<bool>,
 }
 
 impl InMemoryView {
     pub fn new(mut view: StoreView) -> Self {
         view.only_in_memory(true);
-        Self { view, visits_left: Cell::new(VISITS_MAX), gave_up: Cell::new(false) }
+        Self { view, visits_left: Cell::new(VISITS_MAX), has_given_up: Cell::new(false) }
     }
 
     /// Runs `query` and returns its result in `Ok`. If the view had to give up, returns `Err` with a view on which the
@@ -36,7 +36,7 @@ impl InMemoryView {
         query: impl FnOnce(&dyn MetadataView) -> Result<T>,
     ) -> std::result::Result<Result<T>, StoreView> {
         let answer = query(&self);
-        if !self.gave_up.get() {
+        if !self.has_given_up.get() {
             return Ok(answer);
         }
         let mut view = self.view;
@@ -46,21 +46,21 @@ impl InMemoryView {
 
     /// Gives up if `read` failed. That includes real errors: the blocking read runs into them again and reports them.
     fn or_give_up<T>(&self, read: Result<T>) -> Result<T> {
-        self.gave_up.set(self.gave_up.get() || read.is_err());
+        self.has_given_up.set(self.has_given_up.get() || read.is_err());
         read
     }
 
     fn visit_some(&self, visit: Visit<'_>, scan: impl FnOnce(Visit<'_>) -> Result<()>) -> Result<()> {
         let scanned = scan(&mut |key, value| {
             let Some(left) = self.visits_left.get().checked_sub(1) else {
-                self.gave_up.set(true);
+                self.has_given_up.set(true);
                 return ControlFlow::Break(());
             };
             self.visits_left.set(left);
             visit(key, value)
         });
         self.or_give_up(scanned)?;
-        if self.gave_up.get() {
+        if self.has_given_up.get() {
             return Err(Error::new(ErrorKind::Internal, "the scan is too long for an async thread"));
         }
         Ok(())

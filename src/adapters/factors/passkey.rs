@@ -22,7 +22,7 @@ const TIMEOUT_MS: u64 = 5 * 60 * 1000;
 /// The password is the other factor, so nobody is asked for a PIN as well.
 const VERIFICATION: UserVerificationRequirement = UserVerificationRequirement::Discouraged;
 /// The offset of the flags in the authenticator data, after the hash of the host name (WebAuthn §6.1).
-const FLAGS_AT: usize = 32;
+const FLAGS_OFFSET: usize = 32;
 const BACKUP_ELIGIBLE: u8 = 0x08;
 
 #[derive(Clone, Debug)]
@@ -50,8 +50,8 @@ pub struct Site {
 }
 
 impl Assertion {
-    pub fn parse(answer: &str) -> Result<Self> {
-        let credential: AuthenticationCredential = serde_json::from_str(answer)?;
+    pub fn parse(response: &str) -> Result<Self> {
+        let credential: AuthenticationCredential = serde_json::from_str(response)?;
         let challenge = Passki::base64_decode(&client_data(&credential.response.client_data_json)?.challenge)?;
         Ok(Self { id: Passki::base64_decode(&credential.raw_id)?, challenge, credential })
     }
@@ -78,23 +78,23 @@ impl Site {
     }
 
     /// Verifies the answer to `creation_options`.
-    pub fn register(&self, handle: &[u8], challenge: &[u8], answer: &str) -> Result<Passkey> {
-        let credential: RegistrationCredential = serde_json::from_str(answer)?;
+    pub fn register(&self, handle: &[u8], challenge: &[u8], response: &str) -> Result<Passkey> {
+        let credential: RegistrationCredential = serde_json::from_str(response)?;
         client_data(&credential.response.client_data_json)?;
         let (options, state) = self.registration(handle, "", challenge, &[])?;
-        let made = self.relying_party().finish_passkey_registration(&credential, &state)?;
-        if options.pub_key_cred_params.iter().all(|offered| offered.alg != made.algorithm) {
+        let registered = self.relying_party().finish_passkey_registration(&credential, &state)?;
+        if options.pub_key_cred_params.iter().all(|offered| offered.alg != registered.algorithm) {
             return Err("the algorithm was not offered".into());
         }
-        if !(1..=ID_BYTES_MAX).contains(&made.credential_id.len()) {
+        if !(1..=ID_BYTES_MAX).contains(&registered.credential_id.len()) {
             return Err("the id is empty or too long".into());
         }
         Ok(Passkey {
-            id: made.credential_id,
-            public_key: made.public_key,
-            algorithm: u16::try_from(made.algorithm.unsigned_abs())?,
-            counter: made.counter,
-            is_backup_eligible: made.be,
+            id: registered.credential_id,
+            public_key: registered.public_key,
+            algorithm: u16::try_from(registered.algorithm.unsigned_abs())?,
+            counter: registered.counter,
+            is_backup_eligible: registered.be,
         })
     }
 
@@ -112,11 +112,11 @@ impl Site {
             &to_stored_passkey(passkey),
         )?;
         // Some browsers send an empty handle for none.
-        if verified.user_handle.is_some_and(|named| !named.is_empty() && named != handle) {
+        if verified.user_handle.is_some_and(|user_handle| !user_handle.is_empty() && user_handle != handle) {
             return Err("the passkey is that of another user".into());
         }
         let data = Passki::base64_decode(&assertion.credential.response.authenticator_data)?;
-        if data.get(FLAGS_AT).map(|flags| flags & BACKUP_ELIGIBLE != 0) != Some(passkey.is_backup_eligible) {
+        if data.get(FLAGS_OFFSET).map(|flags| flags & BACKUP_ELIGIBLE != 0) != Some(passkey.is_backup_eligible) {
             return Err("the backup eligibility has changed".into());
         }
         Ok(verified.counter)
@@ -134,10 +134,10 @@ impl Site {
         known: &[Passkey],
     ) -> Result<(RegistrationChallenge, RegistrationState)> {
         let known: Vec<StoredPasskey> = known.iter().map(to_stored_passkey).collect();
-        let mut wanted = RegistrationOptions::default();
-        (wanted.timeout, wanted.user_verification) = (TIMEOUT_MS, VERIFICATION);
-        wanted.exclude_credentials = Some(known.as_slice());
-        let (mut options, mut state) = self.relying_party().start_passkey_registration(handle, name, name, wanted)?;
+        let mut settings = RegistrationOptions::default();
+        (settings.timeout, settings.user_verification) = (TIMEOUT_MS, VERIFICATION);
+        settings.exclude_credentials = Some(known.as_slice());
+        let (mut options, mut state) = self.relying_party().start_passkey_registration(handle, name, name, settings)?;
         (options.challenge, state.challenge) = (Passki::base64_encode(challenge), challenge.to_vec());
         Ok((options, state))
     }
@@ -148,9 +148,9 @@ impl Site {
         known: &[Passkey],
     ) -> Result<(AuthenticationChallenge, AuthenticationState)> {
         let known: Vec<StoredPasskey> = known.iter().map(to_stored_passkey).collect();
-        let mut wanted = AuthenticationOptions::default();
-        (wanted.timeout, wanted.user_verification) = (TIMEOUT_MS, VERIFICATION);
-        let (mut options, mut state) = self.relying_party().start_passkey_authentication(&known, wanted)?;
+        let mut settings = AuthenticationOptions::default();
+        (settings.timeout, settings.user_verification) = (TIMEOUT_MS, VERIFICATION);
+        let (mut options, mut state) = self.relying_party().start_passkey_authentication(&known, settings)?;
         (options.challenge, state.challenge) = (Passki::base64_encode(challenge), challenge.to_vec());
         Ok((options, state))
     }
@@ -234,20 +234,20 @@ mod tests {
         let mut object = b"\xA3\x63fmt\x64none\x67attStmt\xA0\x68authData\x59".to_vec();
         object.extend((data.len() as u16).to_be_bytes());
         object.extend(data);
-        let answer = said.answer(json!({"attestationObject": Passki::base64_encode(&object)}));
-        Site::from_origin(ORIGIN).unwrap().register(&HANDLE, &CHALLENGE, &answer)
+        let response = said.answer(json!({"attestationObject": Passki::base64_encode(&object)}));
+        Site::from_origin(ORIGIN).unwrap().register(&HANDLE, &CHALLENGE, &response)
     }
 
     fn verify(change: fn(&mut Said)) -> Result<u32> {
         let said = Said::new("webauthn.get", 6, change);
         let mut signed = said.data(0);
         signed.extend_from_slice(&Sha256::digest(said.client.to_string()));
-        let answer = said.answer(json!({
+        let response = said.answer(json!({
             "authenticatorData": Passki::base64_encode(&said.data(0)),
             "signature": Passki::base64_encode(said.key().sign(&signed).as_ref()),
             "userHandle": Passki::base64_encode(&said.handle),
         }));
-        Site::from_origin(ORIGIN).unwrap().verify(&HANDLE, &register(|_| {}).unwrap(), &Assertion::parse(&answer)?)
+        Site::from_origin(ORIGIN).unwrap().verify(&HANDLE, &register(|_| {}).unwrap(), &Assertion::parse(&response)?)
     }
 
     #[test]

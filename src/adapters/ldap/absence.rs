@@ -29,11 +29,12 @@ impl Connection {
                     return Err(Error::Unusable(format!("no entry in {base} shows its {attribute}").into()));
                 }
             }
-            let wanted = filter::equal(attribute, &value);
-            let mut found = self.search(config.user_bases(), wanted.clone(), person_attributes(config), 1).await?;
+            let search_filter = filter::equal(attribute, &value);
+            let mut found =
+                self.search(config.user_bases(), search_filter.clone(), person_attributes(config), 1).await?;
             if found.is_empty() {
                 let domains: Vec<String> = config.user_bases().iter().map(|base| dn::domain(base).to_owned()).collect();
-                found = match self.search(domains, wanted, person_attributes(config), 1).await {
+                found = match self.search(domains, search_filter, person_attributes(config), 1).await {
                     // The search account may be confined to the bases.
                     Err(Error::Unusable(_)) => Vec::new(),
                     elsewhere => elsewhere?,
@@ -57,8 +58,8 @@ impl Connection {
             let directory = self.directory.clone();
             let config = directory.config();
             let has_id: String = config.id_attributes.iter().map(|attribute| format!("({attribute}=*)")).collect();
-            let wanted = format!("(&(|{has_id}){})", filter::with_wildcards(config.filter_of_users()));
-            let found = self.search(config.user_bases(), wanted, vec![NO_ATTRIBUTES.into()], SAMPLE).await?;
+            let search_filter = format!("(&(|{has_id}){})", filter::with_wildcards(config.effective_user_filter()));
+            let found = self.search(config.user_bases(), search_filter, vec![NO_ATTRIBUTES.into()], SAMPLE).await?;
             Ok(found.iter().any(|entry| !dn::is_same(dn::parent(&entry.dn), dn::parent(&own_dn))))
         })
     }
@@ -68,9 +69,9 @@ impl Connection {
         Box::pin(async move {
             let directory = self.directory.clone();
             let config = directory.config();
-            let Some(template) = config.filter_of_groups() else { return Ok(true) };
-            let wanted = format!("(&({GROUP_NAME}=*)(|{}{}))", with_members(template), empty_group());
-            let found = self.search(config.group_bases(), wanted, vec![GROUP_NAME.into()], 1).await?;
+            let Some(template) = config.effective_group_filter() else { return Ok(true) };
+            let search_filter = format!("(&({GROUP_NAME}=*)(|{}{}))", with_members(template), empty_group());
+            let found = self.search(config.group_bases(), search_filter, vec![GROUP_NAME.into()], 1).await?;
             Ok(found.iter().any(|group| group.texts(GROUP_NAME).next().is_some()))
         })
     }
@@ -82,8 +83,8 @@ impl Connection {
             let config = directory.config();
             let or_empty = if may_be_empty { empty_group() } else { String::new() };
             for name in &config.allowed_groups {
-                let wanted = format!("(&{}(|{HAS_MEMBERS}{or_empty}))", group_name_filter(name));
-                let found = self.search(config.group_bases(), wanted, vec![GROUP_NAME.into()], 1).await?;
+                let search_filter = format!("(&{}(|{HAS_MEMBERS}{or_empty}))", group_name_filter(name));
+                let found = self.search(config.group_bases(), search_filter, vec![GROUP_NAME.into()], 1).await?;
                 if found.iter().all(|group| group.texts(GROUP_NAME).next().is_none()) {
                     return Ok(false);
                 }
@@ -97,7 +98,7 @@ impl Connection {
         Box::pin(async move {
             let config =
                 LdapConfig { group_filter: String::new(), nested_groups: true, ..self.directory.config().clone() };
-            Ok(names(&self.groups_by(person, Groups::new(), &config).await?))
+            Ok(names(&self.resolve_groups(person, Groups::new(), &config).await?))
         })
     }
 
@@ -112,8 +113,8 @@ impl Connection {
         Ok(self.by_name(name).await?.map(|person| person.dn).unwrap_or_default())
     }
 
-    pub(crate) async fn has_match(&mut self, bases: Vec<String>, wanted: String) -> Result<bool> {
-        Ok(!self.search(bases, wanted, vec![NO_ATTRIBUTES.into()], 1).await?.is_empty())
+    pub(crate) async fn has_match(&mut self, bases: Vec<String>, search_filter: String) -> Result<bool> {
+        Ok(!self.search(bases, search_filter, vec![NO_ATTRIBUTES.into()], 1).await?.is_empty())
     }
 }
 

@@ -59,11 +59,11 @@ pub(crate) struct Lookup {
 impl Directory {
     /// Validates the settings. It does not connect yet.
     pub fn new(config: &LdapConfig) -> anyhow::Result<Self> {
-        let of_users = filter::with_wildcards(config.filter_of_users());
-        ensure!(parse_filter(of_users).is_ok(), "`ldap.user_filter` must be a filter like `(uid=%s)`");
-        let of_groups = config.filter_of_groups().map(|template| filter::fill_template(template, "a", "cn=a"));
-        let is_sound = of_groups.is_none_or(|of_groups| parse_filter(of_groups).is_ok());
-        ensure!(is_sound, "`ldap.group_filter` must be a filter like `(member=%d)`");
+        let user_filter = filter::with_wildcards(config.effective_user_filter());
+        ensure!(parse_filter(user_filter).is_ok(), "`ldap.user_filter` must be a filter like `(uid=%s)`");
+        let group_filter = config.effective_group_filter().map(|template| filter::fill_template(template, "a", "cn=a"));
+        let is_valid = group_filter.is_none_or(|group_filter| parse_filter(group_filter).is_ok());
+        ensure!(is_valid, "`ldap.group_filter` must be a filter like `(member=%d)`");
         let tls = Arc::new(client_tls(config.ca.as_deref())?);
         Ok(Self { config: Arc::new(config.clone()), tls, preferred: Arc::default() })
     }
@@ -116,9 +116,9 @@ impl Connection {
             if !is_usable_password(password) || person.dn.is_empty() {
                 return Ok(false);
             }
-            let is_right = self.bind(&person.dn, password).await;
+            let is_correct = self.bind(&person.dn, password).await;
             self.bind_as_search_account().await?;
-            is_right
+            is_correct
         })
     }
 
@@ -139,8 +139,8 @@ impl Connection {
     }
 
     async fn bind(&mut self, dn: &str, password: &str) -> Result<bool> {
-        let answered = guarded_call(self.directory.config.timeout, self.ldap.simple_bind(dn, password)).await;
-        let result = answered.map_err(|error| self.fail_over(error))?;
+        let outcome = guarded_call(self.directory.config.timeout, self.ldap.simple_bind(dn, password)).await;
+        let result = outcome.map_err(|error| self.fail_over(error))?;
         match result.rc {
             SUCCESS => Ok(true),
             INVALID_CREDENTIALS => Ok(false),
@@ -158,28 +158,28 @@ impl Connection {
         bases: Vec<String>,
         filter: String,
         attributes: Vec<String>,
-        enough: usize,
+        limit: usize,
     ) -> Result<Vec<Entry>> {
         let time_max = self.directory.config.timeout;
         let mut entries = Vec::new();
         let mut seen = HashSet::new();
         for base in bases {
-            self.ldap.with_search_options(SearchOptions::new().sizelimit(enough as i32));
+            self.ldap.with_search_options(SearchOptions::new().sizelimit(limit as i32));
             let searching = self.ldap.search(&base, Scope::Subtree, &filter, attributes.clone());
-            let answered = guarded_call(time_max, searching).await;
-            let SearchResult(found, result) = answered.map_err(|error| self.fail_over(error))?;
-            let why = || {
+            let outcome = guarded_call(time_max, searching).await;
+            let SearchResult(found, result) = outcome.map_err(|error| self.fail_over(error))?;
+            let reason = || {
                 let cause = quoted(&result.to_string());
                 let text = format!("the search in {base} failed: {cause}");
                 Reason::LdapSearchFailed { base: base.clone(), cause }.message(text)
             };
             match result.rc {
                 SUCCESS => {}
-                SIZE_LIMIT_EXCEEDED if found.len() >= enough => {}
-                BUSY | UNAVAILABLE => return Err(self.fail_over(Error::Unreachable(why()))),
-                _ => return Err(Error::Unusable(why())),
+                SIZE_LIMIT_EXCEEDED if found.len() >= limit => {}
+                BUSY | UNAVAILABLE => return Err(self.fail_over(Error::Unreachable(reason()))),
+                _ => return Err(Error::Unusable(reason())),
             }
-            for entry in found.into_iter().take(enough) {
+            for entry in found.into_iter().take(limit) {
                 let entry = Entry::parse(entry)
                     .ok_or_else(|| Error::Unusable(Reason::LdapMalformedEntry.message("an entry is malformed")))?;
                 // One base may lie in another.
@@ -196,11 +196,11 @@ impl Connection {
     pub(crate) async fn look_up(&mut self, dn: &str, filter: &str, attribute: &str) -> Result<Lookup> {
         let time_max = self.directory.config.timeout;
         let searching = self.ldap.search(dn, Scope::Base, filter, vec![attribute.to_owned()]);
-        let answered = guarded_call(time_max, searching).await;
-        let SearchResult(found, result) = answered.map_err(|error| self.fail_over(error))?;
+        let outcome = guarded_call(time_max, searching).await;
+        let SearchResult(found, result) = outcome.map_err(|error| self.fail_over(error))?;
         if matches!(result.rc, BUSY | UNAVAILABLE) {
-            let why = format!("the search of {} failed: {}", quoted(dn), quoted(&result.to_string()));
-            return Err(self.fail_over(Error::Unreachable(why.into())));
+            let reason = format!("the search of {} failed: {}", quoted(dn), quoted(&result.to_string()));
+            return Err(self.fail_over(Error::Unreachable(reason.into())));
         }
         Ok(Lookup { entry: found.into_iter().find_map(Entry::parse), code: result.rc, matched_dn: result.matched })
     }

@@ -29,12 +29,12 @@ pub fn is_named_by(dn: &str, attribute: &str, value: &str) -> bool {
 
 /// Returns the `dc` components at the end of a DN (RFC 2247), or the whole DN if it has none.
 pub fn domain(dn: &str) -> &str {
-    let is_of_domain = |part: &str| key(part).starts_with("dc=");
+    let is_domain_component = |part: &str| key(part).starts_with("dc=");
     let mut rest = dn;
     let mut domain = None;
     while !rest.is_empty() {
         let (first, parent) = split_first(rest);
-        domain = if is_of_domain(first) { domain.or(Some(rest)) } else { None };
+        domain = if is_domain_component(first) { domain.or(Some(rest)) } else { None };
         rest = parent;
     }
     domain.unwrap_or(dn)
@@ -43,9 +43,9 @@ pub fn domain(dn: &str) -> &str {
 /// Splits at the first comma that is not escaped.
 fn split_first(dn: &str) -> (&str, &str) {
     let mut is_escaped = false;
-    for (at, character) in dn.char_indices() {
+    for (index, character) in dn.char_indices() {
         if character == ',' && !is_escaped {
-            return (&dn[..at], dn[at + 1..].trim_start());
+            return (&dn[..index], dn[index + 1..].trim_start());
         }
         is_escaped = character == '\\' && !is_escaped;
     }

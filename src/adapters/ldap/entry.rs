@@ -108,18 +108,18 @@ impl Entry {
     }
 
     pub fn into_person(self, config: &LdapConfig) -> Result<Person> {
-        let lacks = |setting: &str| {
+        let missing_attribute = |setting: &str| {
             let dn = quoted(&self.dn);
             let text = format!("`ldap.bind_dn` can read no attribute in {setting} of {dn}");
             Error::Unusable(Reason::LdapAttributeUnreadable { setting: setting.to_owned(), dn }.message(text))
         };
         let ids = self.ids(config);
-        let id = ids.first().cloned().ok_or_else(|| lacks("`ldap.id_attributes`"))?;
+        let id = ids.first().cloned().ok_or_else(|| missing_attribute("`ldap.id_attributes`"))?;
         let names = self.names(config);
-        let name = names.first().cloned().ok_or_else(|| lacks("`ldap.name_attributes`"))?;
+        let name = names.first().cloned().ok_or_else(|| missing_attribute("`ldap.name_attributes`"))?;
         // Without this attribute, a person in Active Directory would never count as disabled.
-        let is_of_domain = ["objectGUID", "objectSid", "sAMAccountName"].iter().all(|name| self.has(name));
-        if is_of_domain && self.numbers("userAccountControl").next().is_none() {
+        let is_active_directory = ["objectGUID", "objectSid", "sAMAccountName"].iter().all(|name| self.has(name));
+        if is_active_directory && self.numbers("userAccountControl").next().is_none() {
             let dn = quoted(&self.dn);
             let text = format!("`ldap.bind_dn` can read no userAccountControl of {dn}");
             return Err(Error::Unusable(Reason::LdapAccountControlUnreadable { dn }.message(text)));

@@ -29,7 +29,7 @@ pub struct Memberships {
     /// All groups, including the hidden ones and the groups that contain those.
     pub groups: Vec<Group>,
     /// The names of the groups in which the directory shows the person, sorted.
-    pub shown: Vec<String>,
+    pub visible: Vec<String>,
     /// The names of the remaining groups, which the directory hides, sorted.
     pub hidden: Vec<String>,
 }
@@ -44,14 +44,14 @@ impl Connection {
         Box::pin(async move {
             let directory = self.directory.clone();
             let config = directory.config();
-            let found = self.groups_by(person, Groups::new(), config).await?;
-            let shown = names(&found);
+            let found = self.resolve_groups(person, Groups::new(), config).await?;
+            let visible = names(&found);
             let mut assumed = found.clone();
             let mut is_any_missing = false;
             for group in earlier {
                 let key = dn::key(&group.dn);
                 let is_hidden = match found.get(&key) {
-                    Some(now) if now.names.is_empty() && !group.names.is_empty() => true,
+                    Some(current) if current.names.is_empty() && !group.names.is_empty() => true,
                     Some(_) => continue,
                     None => self.is_hidden(group, person).await?,
                 };
@@ -61,10 +61,10 @@ impl Connection {
                 }
             }
             // The second search also finds a group that was hidden only during the first one.
-            let groups = if is_any_missing { self.groups_by(person, assumed, config).await? } else { assumed };
+            let groups = if is_any_missing { self.resolve_groups(person, assumed, config).await? } else { assumed };
             let mut hidden = names(&groups);
-            hidden.retain(|name| !shown.contains(name));
-            Ok(Memberships { groups: groups.into_values().collect(), shown, hidden })
+            hidden.retain(|name| !visible.contains(name));
+            Ok(Memberships { groups: groups.into_values().collect(), visible, hidden })
         })
     }
 
@@ -72,7 +72,7 @@ impl Connection {
     async fn is_hidden(&mut self, group: &Group, person: &Person) -> Result<bool> {
         let directory = self.directory.clone();
         let config = directory.config();
-        let Some(template) = config.filter_of_groups() else { return Ok(false) };
+        let Some(template) = config.effective_group_filter() else { return Ok(false) };
         // The settings no longer ask for a group outside the bases.
         let Some(base) = config.group_bases().into_iter().find(|base| dn::is_within(&group.dn, base)) else {
             return Ok(false);
@@ -89,8 +89,8 @@ impl Connection {
         }
         match self.look_up(&group.dn, ANY_ENTRY, CLASS).await?.entry {
             Some(entry) => {
-                let is_empty = without_members(&entry, &has_members);
-                Ok(self.look_up(&group.dn, &is_empty, NO_ATTRIBUTES).await?.entry.is_none())
+                let empty_filter = without_members(&entry, &has_members);
+                Ok(self.look_up(&group.dn, &empty_filter, NO_ATTRIBUTES).await?.entry.is_none())
             }
             None => self.is_concealed(&group.dn, &base).await,
         }

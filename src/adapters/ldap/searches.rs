@@ -36,16 +36,16 @@ impl Connection {
     /// Finds a person by the name as people type it.
     pub fn by_name<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
         Box::pin(async move {
-            let Some(wanted) = person_filter(self.directory.config(), name) else { return Ok(None) };
-            self.only_person(wanted).await
+            let Some(search_filter) = person_filter(self.directory.config(), name) else { return Ok(None) };
+            self.only_person(search_filter).await
         })
     }
 
     /// Finds a person by id, but only as long as the user filter matches them.
     pub fn by_id<'a>(&'a mut self, id: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
         Box::pin(async move {
-            let anybody = filter::with_wildcards(self.directory.config().filter_of_users());
-            self.with_id(id, anybody).await
+            let any_user_filter = filter::with_wildcards(self.directory.config().effective_user_filter());
+            self.with_id(id, any_user_filter).await
         })
     }
 
@@ -54,11 +54,11 @@ impl Connection {
     /// namesake's password would otherwise lock them out.
     pub fn by_name_of_user<'a>(&'a mut self, name: &'a str, id: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
         Box::pin(async move {
-            if let Some(wanted) = person_filter(self.directory.config(), name) {
-                if let Some(person) = self.with_id(id, wanted.clone()).await? {
+            if let Some(search_filter) = person_filter(self.directory.config(), name) {
+                if let Some(person) = self.with_id(id, search_filter.clone()).await? {
                     return Ok(Some(person));
                 }
-                if let Some(namesake) = self.only_person(wanted).await? {
+                if let Some(namesake) = self.only_person(search_filter).await? {
                     return Ok(Some(namesake));
                 }
             }
@@ -76,10 +76,10 @@ impl Connection {
         }))
     }
 
-    async fn only_person(&mut self, wanted: String) -> Result<Option<Person>> {
+    async fn only_person(&mut self, search_filter: String) -> Result<Option<Person>> {
         let directory = self.directory.clone();
         let config = directory.config();
-        let mut found = self.search(config.user_bases(), wanted, person_attributes(config), 2).await?;
+        let mut found = self.search(config.user_bases(), search_filter, person_attributes(config), 2).await?;
         if let [one, other, ..] = found.as_slice() {
             let one = quoted(&one.dn);
             let other = quoted(&other.dn);
@@ -91,31 +91,32 @@ impl Connection {
 
     /// Returns the person's groups, given that they are in the `assumed` ones. Each group is asked about once, so a
     /// cycle ends.
-    pub(crate) fn groups_by<'a>(
+    pub(crate) fn resolve_groups<'a>(
         &'a mut self,
         person: &'a Person,
         assumed: Groups,
         config: &'a LdapConfig,
     ) -> BoxFuture<'a, Result<Groups>> {
         Box::pin(async move {
-            let Some(template) = config.filter_of_groups() else { return Ok(Groups::new()) };
-            let mut waiting: Vec<String> =
+            let Some(template) = config.effective_group_filter() else { return Ok(Groups::new()) };
+            let mut pending_filters: Vec<String> =
                 person.names.iter().map(|name| filter::fill_template(template, name, &person.dn)).collect();
             if let Some(sid) = &person.primary_group {
-                waiting.push(filter::equal("objectSid", sid));
+                pending_filters.push(filter::equal("objectSid", sid));
             }
             // Use the group's DN as its name too. With its real name, a group would get the groups of a person who has
             // the same name.
             let containing = |dn: &str| config.nested_groups.then(|| filter::fill_template(template, dn, dn));
-            waiting.extend(assumed.values().filter_map(|group| containing(&group.dn)));
+            pending_filters.extend(assumed.values().filter_map(|group| containing(&group.dn)));
             let mut groups = assumed;
-            while !waiting.is_empty() {
-                let members = waiting.split_off(waiting.len().saturating_sub(MEMBERS_AT_ONCE));
-                let wanted = format!("(|{})", members.concat());
-                let found = self.search(config.group_bases(), wanted, vec![GROUP_NAME.into()], GROUPS_MAX + 1).await?;
+            while !pending_filters.is_empty() {
+                let members = pending_filters.split_off(pending_filters.len().saturating_sub(MEMBERS_AT_ONCE));
+                let search_filter = format!("(|{})", members.concat());
+                let found =
+                    self.search(config.group_bases(), search_filter, vec![GROUP_NAME.into()], GROUPS_MAX + 1).await?;
                 for entry in found {
                     if let btree_map::Entry::Vacant(vacant) = groups.entry(dn::key(&entry.dn)) {
-                        waiting.extend(containing(&entry.dn));
+                        pending_filters.extend(containing(&entry.dn));
                         let names = entry.texts(GROUP_NAME).map(String::from).collect();
                         vacant.insert(Group { dn: entry.dn, names });
                     }
@@ -135,11 +136,11 @@ impl Connection {
         Box::pin(async move {
             let directory = self.directory.clone();
             let config = directory.config();
-            let Some(template) = config.filter_of_groups() else { return Ok(Vec::new()) };
+            let Some(template) = config.effective_group_filter() else { return Ok(Vec::new()) };
             let members = with_members(template);
             let names: Vec<String> = config.team_groups.iter().map(|name| group_name_filter(name)).collect();
-            let wanted = format!("(&(|{}){members})", names.concat());
-            let found = self.search(config.group_bases(), wanted, vec![GROUP_NAME.into()], LISTED_MAX).await?;
+            let search_filter = format!("(&(|{}){members})", names.concat());
+            let found = self.search(config.group_bases(), search_filter, vec![GROUP_NAME.into()], LISTED_MAX).await?;
             Ok(found.iter().flat_map(|group| group.texts(GROUP_NAME)).map(String::from).collect())
         })
     }
@@ -149,15 +150,15 @@ impl Connection {
         Box::pin(async move {
             let directory = self.directory.clone();
             let config = directory.config();
-            let anybody = filter::with_wildcards(config.filter_of_users());
-            let found = self.search(config.user_bases(), anybody, vec![NO_ATTRIBUTES.into()], 1).await?;
-            let Some(somebody) = found.first() else {
-                let why = "nobody is found: check `ldap.base`, `ldap.user_filter` and what `ldap.bind_dn` may read";
-                return Err(Error::Unusable(Reason::LdapFindsNobody.message(why)));
+            let any_user_filter = filter::with_wildcards(config.effective_user_filter());
+            let found = self.search(config.user_bases(), any_user_filter, vec![NO_ATTRIBUTES.into()], 1).await?;
+            let Some(sample) = found.first() else {
+                let reason = "nobody is found: check `ldap.base`, `ldap.user_filter` and what `ldap.bind_dn` may read";
+                return Err(Error::Unusable(Reason::LdapFindsNobody.message(reason)));
             };
-            if let Some(template) = config.filter_of_groups() {
-                let wanted = filter::fill_template(template, &somebody.dn, &somebody.dn);
-                self.search(config.group_bases(), wanted, vec![NO_ATTRIBUTES.into()], 1).await?;
+            if let Some(template) = config.effective_group_filter() {
+                let search_filter = filter::fill_template(template, &sample.dn, &sample.dn);
+                self.search(config.group_bases(), search_filter, vec![NO_ATTRIBUTES.into()], 1).await?;
             }
             Ok(())
         })
@@ -176,7 +177,7 @@ fn person_filter(config: &LdapConfig, name: &str) -> Option<String> {
     if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
         return None;
     }
-    Some(filter::fill_template(config.filter_of_users(), name, ""))
+    Some(filter::fill_template(config.effective_user_filter(), name, ""))
 }
 
 /// Returns the filter for the groups in which the template finds any member.
@@ -189,7 +190,7 @@ pub fn with_members(template: &str) -> String {
 /// Returns the filter for a group name from the settings. A name that ends in `*` is a prefix.
 pub fn group_name_filter(name: &str) -> String {
     match name.strip_suffix('*') {
-        Some(beginning) => filter::fill_template(&format!("({GROUP_NAME}=%s*)"), beginning, ""),
+        Some(prefix) => filter::fill_template(&format!("({GROUP_NAME}=%s*)"), prefix, ""),
         None => filter::equal(GROUP_NAME, name.as_bytes()),
     }
 }

@@ -55,11 +55,11 @@ fn host_and_port(url: &str, default_port: u16) -> (&str, u16) {
 /// mistaken for protected ones.
 async fn ask_for_tls(server: &mut TcpStream) -> io::Result<()> {
     server.write_all(START_TLS).await?;
-    let (_, answer) = read_message(server).await?;
-    if answer.id != EXTENDED_RESPONSE {
+    let (_, response) = read_message(server).await?;
+    if response.id != EXTENDED_RESPONSE {
         return Err(malformed());
     }
-    let [code, _, text] = result_fields(answer).ok_or_else(malformed)?;
+    let [code, _, text] = result_fields(response).ok_or_else(malformed)?;
     if code != [0] {
         return Err(io::Error::other(format!("the server has refused StartTLS: {}", String::from_utf8_lossy(&text))));
     }
@@ -67,11 +67,11 @@ async fn ask_for_tls(server: &mut TcpStream) -> io::Result<()> {
 }
 
 async fn attach(server: impl AsyncRead + AsyncWrite + Send + 'static) -> ldap3::result::Result<(Ldap, AbortHandle)> {
-    let (ours, theirs) = UnixStream::pair()?;
-    let settings = LdapConnSettings::new().set_std_stream(StdStream::Unix(theirs.into_std()?));
+    let (relay_end, library_end) = UnixStream::pair()?;
+    let settings = LdapConnSettings::new().set_std_stream(StdStream::Unix(library_end.into_std()?));
     let (connection, ldap) = LdapConnAsync::with_settings(settings, "ldapi:///").await?;
     // If the driver or the relay fails, the pending requests fail too.
-    let task = tokio::spawn(async move { futures::join!(connection.drive(), relay(server, ours)) });
+    let task = tokio::spawn(async move { futures::join!(connection.drive(), relay(server, relay_end)) });
     Ok((ldap, task.abort_handle()))
 }
 
@@ -86,15 +86,15 @@ async fn relay(server: impl AsyncRead + AsyncWrite, mut library: UnixStream) -> 
 
 async fn relay_responses(mut server: impl AsyncRead + Unpin, mut library: impl AsyncWrite + Unpin) -> io::Result<()> {
     loop {
-        let (id, answer) = read_message(&mut server).await?;
-        let answer = match answer.id {
-            SEARCH_ENTRY => answer,
+        let (id, response) = read_message(&mut server).await?;
+        let response = match response.id {
+            SEARCH_ENTRY => response,
             SEARCH_REFERENCE => continue,
-            BIND_RESPONSE | SEARCH_DONE => sanitize_result(answer).ok_or_else(malformed)?,
+            BIND_RESPONSE | SEARCH_DONE => sanitize_result(response).ok_or_else(malformed)?,
             // This includes the notice with which a server ends the connection.
             _ => return Err(malformed()),
         };
-        let parts = vec![primitive(Types::Integer, id), answer];
+        let parts = vec![primitive(Types::Integer, id), response];
         let message = StructureTag { class: TagClass::Universal, id: Types::Sequence as u64, payload: PL::C(parts) };
         let mut bytes = BytesMut::new();
         write::encode_into(&mut bytes, message)?;
@@ -161,20 +161,20 @@ mod tests {
     use super::*;
 
     /// Binds to a mock server that sends this response.
-    async fn bind(answer: &'static [u8]) -> Option<(u32, String)> {
+    async fn bind(response: &'static [u8]) -> Option<(u32, String)> {
         let (near, mut far) = tokio::io::duplex(1024);
         let (mut ldap, _) = attach(near).await.unwrap();
         tokio::spawn(async move {
             read_message(&mut far).await.unwrap();
-            far.write_all(answer).await.unwrap();
+            far.write_all(response).await.unwrap();
         });
         ldap.simple_bind("cn=a", "b").await.ok().map(|result| (result.rc, result.text))
     }
 
     #[tokio::test]
     async fn a_result_in_latin_1_keeps_its_code() {
-        let answer = b"\x30\x10\x02\x01\x01\x61\x0b\x0a\x01\x31\x04\x01\xe9\x04\x03f\xfcr";
-        assert_eq!(bind(answer).await, Some((49, "f\u{fffd}r".to_owned())));
+        let response = b"\x30\x10\x02\x01\x01\x61\x0b\x0a\x01\x31\x04\x01\xe9\x04\x03f\xfcr";
+        assert_eq!(bind(response).await, Some((49, "f\u{fffd}r".to_owned())));
     }
 
     #[tokio::test]
@@ -186,8 +186,8 @@ mod tests {
             b"\x30\x84\x7f\xff\xff\xff",
             b"HTTP/1.1 400 Bad Request\r\n\r\n",
         ];
-        for answer in answers {
-            assert_eq!(bind(answer).await, None, "{answer:?}");
+        for response in answers {
+            assert_eq!(bind(response).await, None, "{response:?}");
         }
     }
 

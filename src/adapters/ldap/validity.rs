@@ -94,11 +94,11 @@ fn is_locked_by_admin(entry: &Entry, time: &str) -> bool {
 /// Returns the earliest time at which the account expires. In the numeric attributes, 0 and -1 mean never.
 fn ends_ms(entry: &Entry) -> Option<i64> {
     let positive = |attribute: &'static str| entry.numbers(attribute).filter(|number| *number > 0);
-    let of_domain = positive("accountExpires").map(|ticks| ticks / TICKS_PER_MS - FROM_1601_TO_1970_MS);
-    let of_samba = positive("sambaKickoffTime").map(|seconds| seconds.saturating_mul(1000));
-    let of_unix = positive("shadowExpire").chain(inactive_from_day(entry)).map(|day| day.saturating_mul(DAY_MS));
-    let of_others = EXPIRY_ATTRIBUTES.into_iter().flat_map(|attribute| times(entry, attribute));
-    of_domain.chain(of_samba).chain(of_unix).chain(of_others).min()
+    let active_directory = positive("accountExpires").map(|ticks| ticks / TICKS_PER_MS - FROM_1601_TO_1970_MS);
+    let samba = positive("sambaKickoffTime").map(|seconds| seconds.saturating_mul(1000));
+    let shadow = positive("shadowExpire").chain(inactive_from_day(entry)).map(|day| day.saturating_mul(DAY_MS));
+    let generalized = EXPIRY_ATTRIBUTES.into_iter().flat_map(|attribute| times(entry, attribute));
+    active_directory.chain(samba).chain(shadow).chain(generalized).min()
 }
 
 /// Returns the day on which the grace period after the password's expiry ends. From then on, only an administrator can

@@ -45,14 +45,14 @@ pub struct MailComposer<'a> {
 
 /// Returns the text as one line of `chars_max` characters at most, without the characters that reorder text.
 pub fn sanitize_line(text: &str, chars_max: usize) -> String {
-    let harmless = |character: char| match character {
+    let sanitize = |character: char| match character {
         '\u{2028}' | '\u{2029}' => ' ',
         '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => '\u{fffd}',
         _ if character.is_control() => ' ',
         _ => character,
     };
     let is_cut = text.chars().nth(chars_max).is_some();
-    text.chars().take(chars_max - usize::from(is_cut)).map(harmless).chain(is_cut.then_some('…')).collect()
+    text.chars().take(chars_max - usize::from(is_cut)).map(sanitize).chain(is_cut.then_some('…')).collect()
 }
 
 impl MailComposer<'_> {
@@ -69,13 +69,13 @@ impl MailComposer<'_> {
         if others > 0 {
             subject += &self.localized(format!(" (and {others} more)"), format!(" 외 {others}건"));
         }
-        let is_asked_for = matches!(
+        let is_transactional = matches!(
             notes.first(),
             Some(
                 Note::Invitation { .. } | Note::Password { .. } | Note::Address { .. } | Note::PasswordSet | Note::Test
             )
         );
-        if !is_asked_for {
+        if !is_transactional {
             let english = "Choose which mail you get:";
             let korean = "받을 메일을 선택할 수 있습니다:";
             paragraphs.push(vec![self.localized(english, korean), format!("{origin}/devices")]);
@@ -113,7 +113,7 @@ impl MailComposer<'_> {
     fn paragraph(&self, note: &Note) -> Vec<String> {
         let user = self.user;
         let origin = self.origin;
-        let unasked =
+        let ignore_hint =
             || self.localized("If you did not ask for this, do nothing.", "요청한 적이 없다면 이 메일을 무시하세요.");
         match note {
             Note::Invitation { link } => vec![
@@ -131,7 +131,7 @@ impl MailComposer<'_> {
                     format!("{user} 계정의 비밀번호를 정하는 링크입니다. 한 시간 안에 한 번만 쓸 수 있습니다:"),
                 ),
                 format!("{origin}{link}"),
-                unasked(),
+                ignore_hint(),
             ],
             Note::Address { link } => vec![
                 self.localized("Confirm your address", "메일 주소를 확인하세요"),
@@ -140,7 +140,7 @@ impl MailComposer<'_> {
                     format!("{user} 계정의 메일을 이 주소로 받으려면 하루 안에 링크를 여세요:"),
                 ),
                 format!("{origin}{link}"),
-                unasked(),
+                ignore_hint(),
             ],
             Note::PasswordSet => vec![
                 self.localized("Your password was changed", "비밀번호가 변경되었습니다"),

@@ -83,18 +83,19 @@ impl Refusal<'_> {
     pub fn cause(&self, sender: &str, recipient: &str) -> Cause {
         // An address may contain any word.
         let text = self.text.to_lowercase().replace(&recipient.to_lowercase(), "");
-        let says = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
+        let mentions_any = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
         let status = text.split(|c: char| !c.is_ascii_digit() && c != '.').find(|word| is_status(word)).unwrap_or("");
-        let is_about_us = self.code == 530 || says(&CLIENT_PHRASES) || text.contains(&sender.to_lowercase());
-        if is_about_us || SENDER_STATUSES.contains(&status) {
+        let blames_sender = self.code == 530 || mentions_any(&CLIENT_PHRASES) || text.contains(&sender.to_lowercase());
+        if blames_sender || SENDER_STATUSES.contains(&status) {
             return Cause::Settings;
         }
         if self.code < 500 {
             return Cause::Transient;
         }
         let blames_recipient =
-            RECIPIENT_STATUSES.contains(&status) || (!status.starts_with("5.7.") && says(&RECIPIENT_PHRASES));
-        let blames_content = SIZE_STATUSES.contains(&status) || status.starts_with("5.6.") || says(&CONTENT_PHRASES);
+            RECIPIENT_STATUSES.contains(&status) || (!status.starts_with("5.7.") && mentions_any(&RECIPIENT_PHRASES));
+        let blames_content =
+            SIZE_STATUSES.contains(&status) || status.starts_with("5.6.") || mentions_any(&CONTENT_PHRASES);
         match self.stage {
             Stage::Recipient if blames_recipient => Cause::Permanent,
             Stage::Content if blames_recipient || blames_content => Cause::Permanent,

@@ -60,8 +60,8 @@ pub struct Smtp {
     /// The user, and the file with the password.
     login: Option<(String, PathBuf)>,
     from: Mailbox,
-    hello: ClientId,
-    open_time: Mutex<Duration>,
+    ehlo_name: ClientId,
+    open_timeout: Mutex<Duration>,
 }
 
 impl Smtp {
@@ -75,15 +75,15 @@ impl Smtp {
         let tls = (security != Security::Plain).then(|| tls_parameters(host, config)).transpose()?;
         let login = config.password_file.clone().map(|file| (config.user.clone(), file));
         let starts_plain = security != Security::Tls;
-        let open_time = Mutex::new(OPEN_TIME_FIRST);
+        let open_timeout = Mutex::new(OPEN_TIME_FIRST);
         Ok(Some(Self {
             server: server.0.clone(),
             tls,
             starts_plain,
             login,
             from,
-            hello: ehlo_name(&origin.0),
-            open_time,
+            ehlo_name: ehlo_name(&origin.0),
+            open_timeout,
         }))
     }
 
@@ -93,10 +93,12 @@ impl Smtp {
 
     /// Sends one mail. `id` must be the same for each attempt with the same content, so that mail programs show a
     /// duplicate only once.
-    pub async fn send(&self, to: &MailAddress, letter: MailContent, id: &str) -> Result<(), Failure> {
-        let message = self.message(to, letter, id).map_err(Failure::Refused)?;
-        let mut connection =
-            self.open_with_timeout().await.map_err(|why| Failure::Server(problem::describe(&self.server, &why)))?;
+    pub async fn send(&self, to: &MailAddress, content: MailContent, id: &str) -> Result<(), Failure> {
+        let message = self.message(to, content, id).map_err(Failure::Refused)?;
+        let mut connection = self
+            .open_with_timeout()
+            .await
+            .map_err(|detail| Failure::Server(problem::describe(&self.server, &detail)))?;
         let sent = timeout(TRANSFER_TIME_MAX, transfer(&mut connection, to, &message)).await;
         let _closed = timeout(QUIT_TIME_MAX, connection.abort()).await;
         let (stage, error) = match sent {
@@ -110,32 +112,32 @@ impl Smtp {
         let text = error.to_string();
         let refusal = error.status().map(|code| Refusal { stage, code: u16::from(code), text: &text });
         let cause = refusal.map(|refusal| refusal.cause(self.from.email.as_ref(), &to.text()));
-        let why = problem::describe(&to.text(), &text);
+        let detail = problem::describe(&to.text(), &text);
         Err(match cause {
-            Some(Cause::Permanent) => Failure::Refused(why),
-            Some(Cause::Settings) => Failure::Held(why),
-            Some(Cause::Transient) | None => Failure::Deferred(why),
+            Some(Cause::Permanent) => Failure::Refused(detail),
+            Some(Cause::Settings) => Failure::Held(detail),
+            Some(Cause::Transient) | None => Failure::Deferred(detail),
         })
     }
 
-    fn message(&self, to: &MailAddress, letter: MailContent, id: &str) -> Result<Vec<u8>, String> {
+    fn message(&self, to: &MailAddress, content: MailContent, id: &str) -> Result<Vec<u8>, String> {
         // RFC 3834: no automatic replies.
         let automatic = HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
         let message = Message::builder()
             .from(self.from.clone())
             .to(Mailbox::new(None, to.0.clone()))
-            .subject(letter.subject)
+            .subject(content.subject)
             .message_id(Some(format!("<{id}@{}>", self.from.email.domain())))
             .raw_header(automatic)
             .header(ContentType::TEXT_PLAIN)
-            .body(letter.body);
+            .body(content.body);
         message.map(|message| message.formatted()).map_err(|error| problem::describe(&to.text(), &error.to_string()))
     }
 
     async fn open_with_timeout(&self) -> Result<AsyncSmtpConnection, String> {
-        let time_max = *self.open_time.lock().await;
+        let time_max = *self.open_timeout.lock().await;
         let Ok(opened) = timeout(time_max, self.open()).await else {
-            *self.open_time.lock().await = OPEN_TIME_MAX;
+            *self.open_timeout.lock().await = OPEN_TIME_MAX;
             return Err(problem::no_response(time_max));
         };
         opened
@@ -143,22 +145,22 @@ impl Smtp {
 
     /// Connects, and takes all steps that are the same for every mail, up to `MAIL FROM`.
     async fn open(&self) -> Result<AsyncSmtpConnection, String> {
-        let at_once = if self.starts_plain { None } else { self.tls.clone() };
+        let implicit_tls = if self.starts_plain { None } else { self.tls.clone() };
         let connecting = AsyncSmtpConnection::connect_tokio1(
             self.server.clone(),
             Some(CONNECT_TIME_MAX),
-            &self.hello,
-            at_once,
+            &self.ehlo_name,
+            implicit_tls,
             None,
         );
         let mut connection = connecting.await.map_err(reason)?;
         if let Some(tls) = self.tls.clone()
             && self.starts_plain
         {
-            connection.starttls(tls, &self.hello).await.map_err(reason)?;
+            connection.starttls(tls, &self.ehlo_name).await.map_err(reason)?;
         }
         if let Some((user, file)) = &self.login {
-            let password = read_secret(file).await.map_err(|why| why.text)?;
+            let password = read_secret(file).await.map_err(|detail| detail.text)?;
             let credentials = Credentials::new(user.clone(), password);
             connection.auth(&[Mechanism::Plain, Mechanism::Login], &credentials).await.map_err(reason)?;
         }
@@ -180,7 +182,7 @@ async fn transfer(
 fn tls_parameters(host: &str, config: &MailConfig) -> Result<TlsParameters, String> {
     let mut builder = TlsParameters::builder(host.to_owned());
     if let Some(file) = &config.ca {
-        let unusable = |why: String| format!("`mail.ca`: cannot use {}: {why}", file.display());
+        let unusable = |detail: String| format!("`mail.ca`: cannot use {}: {detail}", file.display());
         let pem = read_pem_file(file).map_err(|error| unusable(error.to_string()))?;
         let authority = Certificate::from_pem(pem.as_bytes()).map_err(|error| unusable(error.to_string()))?;
         builder = builder.add_root_certificate(authority);
@@ -219,15 +221,15 @@ mod tests {
 
     use super::{Mutex, OPEN_TIME_FIRST, Smtp, problem};
 
-    fn client(listener: &TcpListener, open_time: Duration) -> Smtp {
+    fn client(listener: &TcpListener, open_timeout: Duration) -> Smtp {
         Smtp {
             server: listener.local_addr().unwrap().to_string(),
             tls: None,
             starts_plain: true,
             login: None,
             from: "onggi@example.com".parse().unwrap(),
-            hello: ClientId::Domain("example.com".into()),
-            open_time: Mutex::new(open_time),
+            ehlo_name: ClientId::Domain("example.com".into()),
+            open_timeout: Mutex::new(open_timeout),
         }
     }
 
@@ -243,9 +245,9 @@ mod tests {
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
             let smtp = client(&listener, OPEN_TIME_FIRST);
             let greeter = std::thread::spawn(move || listener.accept().unwrap().0.write_all(greeting.as_bytes()));
-            let Err(why) = smtp.open().await else { panic!("{greeting} was taken for a welcome") };
-            let said = Language::Korean.diagnosis(&problem::diagnose(&problem::describe("a:25", &why)));
-            assert!(said.starts_with(&format!("a:25: {korean}")), "{why}");
+            let Err(detail) = smtp.open().await else { panic!("{greeting} was taken for a welcome") };
+            let said = Language::Korean.diagnosis(&problem::diagnose(&problem::describe("a:25", &detail)));
+            assert!(said.starts_with(&format!("a:25: {korean}")), "{detail}");
             greeter.join().unwrap().unwrap();
         }
     }

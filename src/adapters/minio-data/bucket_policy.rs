@@ -33,9 +33,9 @@ fn translate(mut statement: Value, has_deny: bool) -> Value {
         let Some(actions) = elements.get_mut(name) else { continue };
         let mut pairs = COVERED.to_vec();
         pairs.extend(DENIED_TOO.into_iter().filter(|pair| is_withheld && !COVERED.contains(pair)));
-        let more = implied(actions, &pairs);
-        if !more.is_empty() {
-            *actions = list(actions).cloned().chain(more).collect::<Value>();
+        let implied_actions = implied(actions, &pairs);
+        if !implied_actions.is_empty() {
+            *actions = list(actions).cloned().chain(implied_actions).collect::<Value>();
         }
     }
     // MinIO applies a bucket policy only to anonymous requests. An Allow is limited to them too, because otherwise

@@ -72,7 +72,7 @@ impl Key {
             let [version, cipher, low, high, mut nonce @ ..] = header;
             ensure!(version == 0x20 && cipher <= 1 && !has_ended, "its encrypted data has an unknown format");
             let sealed = exactly(&mut stream, usize::from(u16::from_le_bytes([low, high])) + 1 + TAG_BYTES)?;
-            nonce[8..].iter_mut().zip(count.to_le_bytes()).for_each(|(byte, of_count)| *byte ^= of_count);
+            nonce[8..].iter_mut().zip(count.to_le_bytes()).for_each(|(byte, count_byte)| *byte ^= count_byte);
             (count, has_ended) = (count.wrapping_add(1), nonce[0] & LAST != 0);
             self.open(if cipher == 0 { Cipher::Aes } else { Cipher::ChaCha }, &nonce, &header[..4], sealed).map(Some)
         })
@@ -88,9 +88,9 @@ impl Key {
         ensure!(!sealed.is_empty(), "its encrypted data ends too early");
         let last = (sealed.len() - 1) / (SIO_PAYLOAD_BYTES + TAG_BYTES);
         let mut opened = Vec::new();
-        for (at, fragment) in sealed.chunks(SIO_PAYLOAD_BYTES + TAG_BYTES).enumerate() {
-            let associated = self.sio_associated(cipher, nonce, at == last)?;
-            opened.extend(self.open(cipher, &sio_nonce(nonce, at + 1)?, &associated, fragment.to_vec())?);
+        for (index, fragment) in sealed.chunks(SIO_PAYLOAD_BYTES + TAG_BYTES).enumerate() {
+            let associated = self.sio_associated(cipher, nonce, index == last)?;
+            opened.extend(self.open(cipher, &sio_nonce(nonce, index + 1)?, &associated, fragment.to_vec())?);
         }
         Ok(opened)
     }
@@ -98,10 +98,10 @@ impl Key {
     pub fn seal_sio(self, cipher: Cipher, nonce: &[u8], text: &[u8]) -> Result<Vec<u8>> {
         let last = text.len().saturating_sub(1) / SIO_PAYLOAD_BYTES;
         let mut sealed = Vec::new();
-        for at in 0..=last {
-            let fragment = text[at * SIO_PAYLOAD_BYTES..text.len().min((at + 1) * SIO_PAYLOAD_BYTES)].to_vec();
-            let associated = self.sio_associated(cipher, nonce, at == last)?;
-            sealed.extend(self.seal(cipher, &sio_nonce(nonce, at + 1)?, &associated, fragment)?);
+        for index in 0..=last {
+            let fragment = text[index * SIO_PAYLOAD_BYTES..text.len().min((index + 1) * SIO_PAYLOAD_BYTES)].to_vec();
+            let associated = self.sio_associated(cipher, nonce, index == last)?;
+            sealed.extend(self.seal(cipher, &sio_nonce(nonce, index + 1)?, &associated, fragment)?);
         }
         Ok(sealed)
     }
@@ -122,8 +122,8 @@ impl Key {
 }
 
 /// Returns the nonce of a fragment. Fragments with a payload are numbered from 1.
-fn sio_nonce(of_stream: &[u8], count: usize) -> Result<Vec<u8>> {
-    Ok([of_stream, u32::try_from(count)?.to_le_bytes().as_slice()].concat())
+fn sio_nonce(stream_nonce: &[u8], count: usize) -> Result<Vec<u8>> {
+    Ok([stream_nonce, u32::try_from(count)?.to_le_bytes().as_slice()].concat())
 }
 
 /// Returns the size of the plaintext in a DARE stream of this size.

@@ -39,7 +39,7 @@ pub struct Disk {
 
 enum Format {
     Plain,
-    Erasure { deployment: String, this: String, sets: Vec<Vec<String>> },
+    Erasure { deployment: String, disk_id: String, sets: Vec<Vec<String>> },
 }
 
 /// Returns whether MinIO has formatted the directory.
@@ -59,9 +59,9 @@ impl Layout {
                     let disks = vec![Disk { root: directory.clone(), is_healing: false }];
                     return Self::with_buckets(true, 1, vec![Set { width: 1, disks }], warnings);
                 }
-                Ok(Format::Erasure { deployment, this, sets }) => {
+                Ok(Format::Erasure { deployment, disk_id, sets }) => {
                     deployments.insert(deployment);
-                    if pools.entry(sets).or_default().insert(this, directory).is_some() {
+                    if pools.entry(sets).or_default().insert(disk_id, directory).is_some() {
                         bail!("{} is the same disk as another directory", directory.display());
                     }
                 }
@@ -152,9 +152,9 @@ fn read_format(directory: &DiskPath) -> Result<Format> {
         Some("fs") => Ok(Format::Plain),
         Some("xl" | "xl-single") => {
             let sets: Vec<Vec<String>> = serde_json::from_value(format["xl"]["sets"].clone())?;
-            let this = text(&format["xl"]["this"]);
-            ensure!(sets.iter().any(|set| set.contains(&this)), "its format.json puts it in no erasure set");
-            Ok(Format::Erasure { deployment: text(&format["id"]), this, sets })
+            let disk_id = text(&format["xl"]["this"]);
+            ensure!(sets.iter().any(|set| set.contains(&disk_id)), "its format.json puts it in no erasure set");
+            Ok(Format::Erasure { deployment: text(&format["id"]), disk_id, sets })
         }
         _ => bail!("its format.json names an unknown layout"),
     }

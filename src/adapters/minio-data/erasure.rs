@@ -53,7 +53,7 @@ pub enum Algorithm {
 pub struct Shards {
     code: Code,
     /// The shards' locations, sorted by shard number, so that data shards are tried first.
-    places: Vec<(u8, ShardLocation)>,
+    locations: Vec<(u8, ShardLocation)>,
 }
 
 impl Code {
@@ -62,37 +62,37 @@ impl Code {
         let data = u8::try_from(data)?;
         let parity = u8::try_from(parity)?;
         let index = u8::try_from(index)?;
-        let is_sound = data > 0 && data.checked_add(parity).is_some_and(|all| (1..=all).contains(&index));
-        ensure!(is_sound && (1..=BLOCK_BYTES_MAX).contains(&block_bytes), "its erasure code is impossible");
+        let is_valid = data > 0 && data.checked_add(parity).is_some_and(|all| (1..=all).contains(&index));
+        ensure!(is_valid && (1..=BLOCK_BYTES_MAX).contains(&block_bytes), "its erasure code is impossible");
         Ok((Self { data, parity, block_bytes }, index - 1))
     }
 }
 
 impl Shards {
-    pub fn new(code: Code, mut places: Vec<(u8, ShardLocation)>) -> Self {
-        places.sort_by_key(|(number, _)| *number);
-        Self { code, places }
+    pub fn new(code: Code, mut locations: Vec<(u8, ShardLocation)>) -> Self {
+        locations.sort_by_key(|(number, _)| *number);
+        Self { code, locations }
     }
 
     /// Returns a stream of a part's stored bytes, without the first `skipped` bytes.
     pub fn read(&self, part: Part, skipped: u64) -> Stream {
         let Code { data, block_bytes, .. } = self.code;
-        let mut at = skipped;
-        let mut places: Vec<_> =
-            self.places.iter().map(|(number, place)| (*number, place.clone(), None::<bool>)).collect();
+        let mut position = skipped;
+        let mut locations: Vec<_> =
+            self.locations.iter().map(|(number, location)| (*number, location.clone(), None::<bool>)).collect();
         blocks(move || {
-            if at >= part.stored_bytes {
+            if position >= part.stored_bytes {
                 return Ok(None);
             }
-            let block = at / block_bytes;
-            let within = at % block_bytes;
-            let bytes = block_bytes.min(part.stored_bytes - (at - within));
+            let block = position / block_bytes;
+            let within = position % block_bytes;
+            let bytes = block_bytes.min(part.stored_bytes - (position - within));
             let step = block_bytes.div_ceil(data.into());
             let length = bytes.div_ceil(data.into()) as usize;
             let mut shards: Vec<(u8, Vec<u8>)> = Vec::new();
-            for (number, place, is_intact) in &mut places {
+            for (number, location, is_intact) in &mut locations {
                 if shards.len() < usize::from(data) && shards.last().is_none_or(|(last, _)| *last != *number) {
-                    let shard = read_shard(place, part.number, (block, step), length, is_intact);
+                    let shard = read_shard(location, part.number, (block, step), length, is_intact);
                     shards.extend(shard.map(|shard| (*number, shard)));
                 }
             }
@@ -100,12 +100,12 @@ impl Shards {
             let number = part.number;
             ensure!(
                 intact == usize::from(data),
-                "part {number} is damaged at byte {at}: {intact} of {data} needed shards are intact"
+                "part {number} is damaged at byte {position}: {intact} of {data} needed shards are intact"
             );
             let mut joined = join(&shards);
             joined.truncate(bytes as usize);
             joined.drain(..within as usize);
-            at += bytes - within;
+            position += bytes - within;
             Ok(Some(joined))
         })
     }
@@ -117,34 +117,34 @@ impl Shards {
 /// `step` is the size of a full block's shard. `is_intact` caches whether a file with a single checksum has been
 /// verified.
 fn read_shard(
-    place: &ShardLocation,
+    location: &ShardLocation,
     part: u64,
     (block, step): (u64, u64),
     bytes: usize,
     is_intact: &mut Option<bool>,
 ) -> Option<Vec<u8>> {
-    if let ShardLocation::Legacy(folder, checksums) = place
+    if let ShardLocation::Legacy(folder, checksums) = location
         && let Some((algorithm, expected)) = checksums.get(&part)
     {
         let path = folder.join(format!("part.{part}"));
-        let mut read = vec![0; bytes];
+        let mut buffer = vec![0; bytes];
         let verify = || file_checksum(&path, *algorithm).is_ok_and(|checksum| checksum == *expected);
         if !*is_intact.get_or_insert_with(verify) {
             return None;
         }
-        path.read_exact_at(&mut read, block.checked_mul(step)?).ok()?;
-        return Some(read);
+        path.read_exact_at(&mut buffer, block.checked_mul(step)?).ok()?;
+        return Some(buffer);
     }
     let offset = block.checked_mul(step + CHECKSUM_BYTES as u64)?;
-    let (file, start) = match place {
+    let (file, start) = match location {
         ShardLocation::Inline(path, start) => (path.clone(), *start),
         ShardLocation::Parts(folder) | ShardLocation::Legacy(folder, _) => (folder.join(format!("part.{part}")), 0),
     };
-    let mut read = vec![0; CHECKSUM_BYTES + bytes];
-    file.read_exact_at(&mut read, start.checked_add(offset)?).ok()?;
-    let checksum = HighwayHasher::new(CHECKSUM_KEY).hash256(&read[CHECKSUM_BYTES..]).map(u64::to_le_bytes);
-    let is_intact = read.drain(..CHECKSUM_BYTES).as_slice() == checksum.as_flattened();
-    is_intact.then_some(read)
+    let mut buffer = vec![0; CHECKSUM_BYTES + bytes];
+    file.read_exact_at(&mut buffer, start.checked_add(offset)?).ok()?;
+    let checksum = HighwayHasher::new(CHECKSUM_KEY).hash256(&buffer[CHECKSUM_BYTES..]).map(u64::to_le_bytes);
+    let is_intact = buffer.drain(..CHECKSUM_BYTES).as_slice() == checksum.as_flattened();
+    is_intact.then_some(buffer)
 }
 
 fn file_checksum(path: &DiskPath, algorithm: Algorithm) -> io::Result<Vec<u8>> {

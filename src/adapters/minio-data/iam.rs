@@ -58,7 +58,7 @@ impl MinioData {
                 let name = match found? {
                     Found::Key(name) => name,
                     Found::Stray(_) => continue,
-                    Found::Refused(name, why) => bail!("cannot read {SYSTEM}/config/iam/{kind}/{name}: {why}"),
+                    Found::Refused(name, reason) => bail!("cannot read {SYSTEM}/config/iam/{kind}/{name}: {reason}"),
                 };
                 let path = format!("config/iam/{kind}/{name}");
                 if !name.ends_with(".json") {

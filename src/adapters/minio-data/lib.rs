@@ -207,7 +207,7 @@ impl Iterator for Keys {
                         versions: Ok(vec![Version { id: version::NULL.into(), modified_ns: 0, bytes: 0, state }]),
                     }
                 }
-                Ok(walk::Found::Refused(name, why)) => Key { name, versions: Err(anyhow::Error::msg(why)) },
+                Ok(walk::Found::Refused(name, reason)) => Key { name, versions: Err(anyhow::Error::msg(reason)) },
                 Err(error) => return Some(Err(error)),
             };
             if !key.versions.as_ref().is_ok_and(Vec::is_empty) {

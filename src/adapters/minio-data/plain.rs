@@ -30,15 +30,15 @@ pub fn find(root: &Path, bucket: &str, key: &str) -> Result<Option<Stored>> {
         ensure!(is_inside, "it is a link that leaves MinIO's directory");
     }
     let bytes = if is_folder { 0 } else { file.len() };
-    let notes = if is_folder || bucket == SYSTEM {
+    let fs_json = if is_folder || bucket == SYSTEM {
         None
     } else {
         read_json(&DiskPath::local(root).join(SYSTEM).join("buckets").join(bucket).join(key).join("fs.json"))
             .context("its fs.json cannot be read")?
     };
-    let notes = notes.unwrap_or_default();
+    let fs_json = fs_json.unwrap_or_default();
     let field = |(name, value): (&String, &Value)| Some((name.to_ascii_lowercase(), value.as_str()?.into()));
-    let mut fields: Fields = notes["meta"].as_object().into_iter().flatten().filter_map(field).collect();
+    let mut fields: Fields = fs_json["meta"].as_object().into_iter().flatten().filter_map(field).collect();
     let guessed = if is_folder { None } else { mime_guess::from_path(key).first_raw() };
     let guessed = guessed.unwrap_or("application/octet-stream");
     fields.entry("content-type".into()).or_insert_with(|| guessed.into());
@@ -52,12 +52,18 @@ pub fn find(root: &Path, bucket: &str, key: &str) -> Result<Option<Stored>> {
             bytes: part["actualSize"].as_u64(),
         })
     };
-    let mut parts: Vec<_> = notes["parts"].as_array().into_iter().flatten().filter_map(part).collect();
+    let mut parts: Vec<_> = fs_json["parts"].as_array().into_iter().flatten().filter_map(part).collect();
     // If the recorded parts do not match the file, another program has written the file since.
     if stored_bytes(&parts) != Some(bytes) {
         parts = vec![Part { number: 1, stored_bytes: bytes, bytes: None }];
     }
     let modified = file.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
     let modified_ns = modified.as_nanos().try_into().unwrap_or(u64::MAX);
-    Ok(Some(Stored { id: NULL.to_owned(), modified_ns, fields, parts, verdict: Verdict::At(Location::File(path)) }))
+    Ok(Some(Stored {
+        id: NULL.to_owned(),
+        modified_ns,
+        fields,
+        parts,
+        verdict: Verdict::Readable(Location::File(path)),
+    }))
 }

@@ -56,17 +56,21 @@ pub fn to_stored(policy: &Value) -> Option<String> {
         };
         statement.retain(|name, value| !is_unused(name, value));
         let actions = statement.get("Action").cloned().unwrap_or_default();
-        let is_of_s3 = |action: &Value| action.as_str().is_none_or(|action| action == "*" || action.starts_with("s3:"));
-        if list(&actions).next().is_some() && !list(&actions).any(is_of_s3) && !statement.contains_key("NotResource") {
+        let is_s3_action =
+            |action: &Value| action.as_str().is_none_or(|action| action == "*" || action.starts_with("s3:"));
+        if list(&actions).next().is_some()
+            && !list(&actions).any(is_s3_action)
+            && !statement.contains_key("NotResource")
+        {
             statement.entry("Resource").or_insert(json!("*"));
         }
         let is_deny = statement.get("Effect").is_some_and(|effect| effect == "Deny");
         if let Some(excepted) = statement.get_mut("NotAction")
             && !is_deny
         {
-            let more = implied(excepted, &DENIED_TOO);
-            if !more.is_empty() {
-                *excepted = list(excepted).cloned().chain(more).collect::<Value>();
+            let implied_actions = implied(excepted, &DENIED_TOO);
+            if !implied_actions.is_empty() {
+                *excepted = list(excepted).cloned().chain(implied_actions).collect::<Value>();
             }
         }
         if let Some(excepted) = statement.get_mut("NotResource") {
@@ -75,20 +79,20 @@ pub fn to_stored(policy: &Value) -> Option<String> {
                 *excepted = list(excepted).cloned().chain(buckets.into_iter().map(Value::String)).collect::<Value>();
             }
         }
-        let more = implied(&actions, if is_deny { &DENIED_TOO[..] } else { &[] });
+        let implied_actions = implied(&actions, if is_deny { &DENIED_TOO[..] } else { &[] });
         let buckets = implied_buckets(statement.get("Resource").unwrap_or(&Value::Null), is_deny);
         let mut copy = statement.clone();
         copy.insert("Sid".to_owned(), json!(ADDED));
-        if !more.is_empty() {
-            let mut of_more = copy.clone();
-            of_more.insert("Action".to_owned(), json!(more));
-            added.push(Value::Object(of_more));
+        if !implied_actions.is_empty() {
+            let mut implied_statement = copy.clone();
+            implied_statement.insert("Action".to_owned(), json!(implied_actions));
+            added.push(Value::Object(implied_statement));
         }
-        let is_of_bucket =
+        let is_bucket_action =
             |action: &Action| ["Bucket", "Configuration"].iter().any(|word| action.name().contains(word));
-        if !buckets.is_empty() && (actions.is_null() || named(&actions).iter().any(is_of_bucket)) {
+        if !buckets.is_empty() && (actions.is_null() || named(&actions).iter().any(is_bucket_action)) {
             if !actions.is_null() {
-                copy.insert("Action".to_owned(), list(&actions).cloned().chain(more).collect());
+                copy.insert("Action".to_owned(), list(&actions).cloned().chain(implied_actions).collect());
             }
             copy.insert("Resource".to_owned(), json!(buckets));
             added.push(Value::Object(copy));
@@ -107,9 +111,9 @@ fn named(patterns: &Value) -> Vec<Action> {
 }
 
 /// Returns the actions that the patterns imply in MinIO but do not name.
-pub(crate) fn implied(patterns: &Value, besides_versions: &[(Action, Action)]) -> Vec<Value> {
+pub(crate) fn implied(patterns: &Value, extra_pairs: &[(Action, Action)]) -> Vec<Value> {
     let named = named(patterns);
-    let pairs = VERSION_ACTIONS.iter().chain(besides_versions);
+    let pairs = VERSION_ACTIONS.iter().chain(extra_pairs);
     let missing = pairs.filter(|(first, second)| named.contains(first) && !named.contains(second));
     missing.map(|(_, second)| Value::String(format!("s3:{}", second.name()))).collect()
 }

@@ -50,18 +50,20 @@ fn decide(Write { modified_ns, id, kind }: Write, votes: Votes, width: usize, un
     if fields.contains_key("x-minio-internal-free-version") {
         return None;
     }
-    let to_read = if let Kind::Object { code, .. } = &kind { code.data.into() } else { (width / 2).max(1) };
-    let to_write = to_read.max(width / 2 + 1);
+    let read_quorum = if let Kind::Object { code, .. } = &kind { code.data.into() } else { (width / 2).max(1) };
+    let write_quorum = read_quorum.max(width / 2 + 1);
     let (verdict, parts) = match kind {
-        _ if holders < to_read && holders + unknown < to_write => {
-            let why = format!("only {holders} of {width} disks have it, so its write failed or it was deleted");
-            (Verdict::Leftover(why), Vec::new())
+        _ if holders < read_quorum && holders + unknown < write_quorum => {
+            let reason = format!("only {holders} of {width} disks have it, so its write failed or it was deleted");
+            (Verdict::Leftover(reason), Vec::new())
         }
-        _ if holders < to_read => {
-            (Verdict::Unreadable(format!("only {holders} disks have it, and it needs {to_read}")), Vec::new())
+        _ if holders < read_quorum => {
+            (Verdict::Unreadable(format!("only {holders} disks have it, and it needs {read_quorum}")), Vec::new())
         }
         Kind::Marker => (Verdict::Marker, Vec::new()),
-        Kind::Object { code, parts, .. } => (Verdict::At(Location::Shards(Shards::new(code, votes.shards))), parts),
+        Kind::Object { code, parts, .. } => {
+            (Verdict::Readable(Location::Shards(Shards::new(code, votes.shards))), parts)
+        }
     };
     Some(Stored { id, modified_ns, fields, parts, verdict })
 }

@@ -49,7 +49,7 @@ impl Secrets {
 
     /// Decrypts a data key that the KMS key `name` has encrypted for a context.
     pub(crate) fn unseal(&self, name: &str, sealed: &[u8], context: &BTreeMap<String, String>) -> Result<Key> {
-        let Some((_, master)) = self.kms_key.as_ref().filter(|(own, _)| own == name) else {
+        let Some((_, master)) = self.kms_key.as_ref().filter(|(key_name, _)| key_name == name) else {
             bail!("it is encrypted with the KMS key `{name}`: set MINIO_KMS_SECRET_KEY, or import it over S3");
         };
         // Until 2024, the pieces were in JSON, and the cipher depended on the processor.

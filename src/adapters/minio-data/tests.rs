@@ -78,7 +78,7 @@ fn bytes_of(version: &Version) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn why_not(data: &MinioData, key: &str) -> String {
+fn read_error(data: &MinioData, key: &str) -> String {
     format!("{:#}", bytes_of(&latest(data, key)).unwrap_err())
 }
 
@@ -123,7 +123,7 @@ fn it_reads_the_layout_of_before_2020() {
     assert_eq!(disks.open(&ALL).keys("jars").count(), 6, "no part is taken for a stray file");
     for key in ["blake2b", "highway", "sha256", "streaming"] {
         flip(&disks.path(&format!("d1/jars/{key}/part.1")), 100);
-        assert!(why_not(&disks.open(&ALL[..2]), key).contains("part 1 is damaged"), "{key}");
+        assert!(read_error(&disks.open(&ALL[..2]), key).contains("part 1 is damaged"), "{key}");
     }
     assert_eq!(contents(&disks.open(&ALL[..3])), disks.served());
 }
@@ -157,7 +157,7 @@ fn a_disk_that_missed_changes_is_outvoted() {
     assert_eq!(latest(&data, "tagged").object().unwrap().headers["x-amz-tagging"], b"a=new");
     assert!(matches!(latest(&data, "deleted").state, State::Leftover(_)));
     // The newer write may have been acknowledged, so the older one must not be returned as the object.
-    assert_eq!(why_not(&disks.open(&["stale", "d2"]), "replaced"), "only 1 disks have it, and it needs 2");
+    assert_eq!(read_error(&disks.open(&["stale", "d2"]), "replaced"), "only 1 disks have it, and it needs 2");
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn damage_is_repaired_block_by_block_or_else_named() {
     }
     assert!(bytes_of(&latest(&data, "blocks")).unwrap() == intact);
     flip(&disks.shard("d1"), second_block);
-    assert_eq!(why_not(&data, "blocks"), "part 1 is damaged at byte 1048576: 1 of 2 needed shards are intact");
+    assert_eq!(read_error(&data, "blocks"), "part 1 is damaged at byte 1048576: 1 of 2 needed shards are intact");
 
     ALL[..2].iter().for_each(|disk| flip(&disks.path(disk).join("jars/dir0/xl.meta"), 60));
     assert_eq!(bytes_of(&latest(&data, "dir0")).unwrap(), b"dir0");
@@ -223,7 +223,7 @@ fn what_cannot_be_read_is_named() {
     let disks = Disks::from_zip(RELEASES[0]);
     let data = MinioData::open(&disks.paths(&ALL), Secrets::default()).unwrap();
     for (key, why) in [("sse-c", "SSE-C"), ("tiered", "tier COLD"), ("sse-s3.log", "KMS key `kiln`")] {
-        assert!(why_not(&data, key).contains(why), "{key}");
+        assert!(read_error(&data, key).contains(why), "{key}");
     }
     assert!(format!("{:#}", data.iam().err().unwrap()).contains("MINIO_KMS_SECRET_KEY"));
     ALL.iter().for_each(|disk| disks.write(&format!("{disk}/jars/old/xl.json"), "{}"));

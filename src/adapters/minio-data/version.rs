@@ -34,7 +34,7 @@ pub struct Stored {
 }
 
 pub enum Verdict {
-    At(Location),
+    Readable(Location),
     Marker,
     Unreadable(String),
     Leftover(String),
@@ -116,13 +116,13 @@ impl Version {
         let ranges = ranges(&fields, &parts);
         let bytes = ranges.iter().flatten().next_back().map_or(0, |range| range.end);
         let state = match verdict {
-            Verdict::Leftover(why) => State::Leftover(why),
-            Verdict::Unreadable(why) => State::Unreadable(why),
-            Verdict::At(_) if internal(&fields, "purgestatus").is_some_and(|status| !status.is_empty()) => {
+            Verdict::Leftover(reason) => State::Leftover(reason),
+            Verdict::Unreadable(reason) => State::Unreadable(reason),
+            Verdict::Readable(_) if internal(&fields, "purgestatus").is_some_and(|status| !status.is_empty()) => {
                 State::Leftover("it was deleted, and MinIO only kept it until its replicas are deleted".into())
             }
             Verdict::Marker => State::Marker,
-            Verdict::At(location) => {
+            Verdict::Readable(location) => {
                 match ranges
                     .and_then(|ranges| Object::new(fields, parts.into_iter().zip(ranges), location, name, secrets))
                 {
@@ -139,7 +139,7 @@ impl Version {
         match &self.state {
             State::Object(object) => Ok(object),
             State::Marker => bail!("it is a delete marker"),
-            State::Unreadable(why) | State::Leftover(why) => bail!("{why}"),
+            State::Unreadable(reason) | State::Leftover(reason) => bail!("{reason}"),
         }
     }
 }
@@ -164,9 +164,9 @@ impl Object {
         let mut pieces = Vec::new();
         let mut stored_start = 0_u64;
         for (part, range) in parts {
-            let of_part =
+            let part_key =
                 |key: Key| if has_part_keys { key.derive(&[&(part.number as u32).to_le_bytes()]) } else { key };
-            pieces.push(Piece { part, stored_start, range, key: key.map(of_part) });
+            pieces.push(Piece { part, stored_start, range, key: key.map(part_key) });
             stored_start = stored_start.saturating_add(part.stored_bytes);
         }
         let etag = fields.remove("etag").or_else(|| fields.remove("md5sum")).unwrap_or_default();
@@ -195,20 +195,20 @@ impl Object {
         let mut pieces = pieces.into_iter();
         let location = self.location.clone();
         let is_compressed = self.is_compressed;
-        let mut at = range.start;
+        let mut position = range.start;
         let mut end = range.start;
         let mut stream = Box::new(io::empty()) as Stream;
         blocks(move || {
-            if at >= range.end {
+            if position >= range.end {
                 return Ok(None);
             }
-            if at == end {
+            if position == end {
                 let piece = pieces.next().context("the range ends after the object")?;
-                stream = piece.read(&location, is_compressed, at - piece.range.start)?;
+                stream = piece.read(&location, is_compressed, position - piece.range.start)?;
                 end = piece.range.end.min(range.end);
             }
-            let step = STEP_BYTES.min(end - at);
-            at += step;
+            let step = STEP_BYTES.min(end - position);
+            position += step;
             exactly(&mut stream, step as usize).map(Some)
         })
     }
@@ -216,13 +216,13 @@ impl Object {
 
 impl Piece {
     fn read(&self, location: &Location, is_compressed: bool, skipped: u64) -> Result<Stream> {
-        let sought = if is_compressed || self.key.is_some() { 0 } else { skipped };
+        let seek_bytes = if is_compressed || self.key.is_some() { 0 } else { skipped };
         let mut stream = match location {
-            Location::Shards(shards) => shards.read(self.part, sought),
+            Location::Shards(shards) => shards.read(self.part, seek_bytes),
             Location::File(path) => {
                 let mut file = File::open(path)?;
-                file.seek(SeekFrom::Start(self.stored_start + sought))?;
-                Box::new(file.take(self.part.stored_bytes - sought))
+                file.seek(SeekFrom::Start(self.stored_start + seek_bytes))?;
+                Box::new(file.take(self.part.stored_bytes - seek_bytes))
             }
         };
         if let Some(key) = self.key {
@@ -231,7 +231,7 @@ impl Piece {
         if is_compressed {
             stream = s2::decompress(stream);
         }
-        io::copy(&mut stream.by_ref().take(skipped - sought), &mut io::sink())?;
+        io::copy(&mut stream.by_ref().take(skipped - seek_bytes), &mut io::sink())?;
         Ok(stream)
     }
 }
@@ -244,12 +244,12 @@ fn internal<'a>(fields: &'a Fields, name: &str) -> Option<&'a str> {
 fn ranges(fields: &Fields, parts: &[Part]) -> Result<Vec<Range<u64>>> {
     let is_compressed = internal(fields, "compression").is_some();
     let is_encrypted = internal(fields, "server-side-encryption-iv").is_some();
-    let of_only_part =
+    let single_part_bytes =
         if parts.len() == 1 { internal(fields, "actual-size").and_then(|text| text.parse().ok()) } else { None };
     let mut end = 0_u64;
     let range = |part: &Part| {
         let bytes = match (is_compressed, is_encrypted) {
-            (true, _) => of_only_part.or(part.bytes).context("its size before compression is unknown")?,
+            (true, _) => single_part_bytes.or(part.bytes).context("its size before compression is unknown")?,
             (false, true) => dare_payload_bytes(part.stored_bytes),
             (false, false) => part.stored_bytes,
         };

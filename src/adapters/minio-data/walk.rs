@@ -29,7 +29,7 @@ pub enum Found {
 enum Kind {
     Key,
     Stray,
-    NoText,
+    NotUtf8,
     /// A link to a folder, which may be anywhere, even above the link.
     Link,
     Folder,
@@ -51,9 +51,9 @@ struct Folder {
     prefix: String,
     batch: BTreeSet<Name>,
     /// The last name that was taken from the batch.
-    taken: Option<Name>,
+    last_taken: Option<Name>,
     /// Whether the batch holds the last names of the folder.
-    is_read: bool,
+    is_last_batch: bool,
 }
 
 impl Walk {
@@ -63,23 +63,23 @@ impl Walk {
 
     fn step(&mut self) -> Result<Option<Found>> {
         while let Some(mut folder) = self.folders.pop() {
-            if folder.batch.is_empty() && !folder.is_read {
+            if folder.batch.is_empty() && !folder.is_last_batch {
                 self.read(&mut folder).with_context(|| format!("cannot list {}/{}", self.top, folder.prefix))?;
             }
             let Some((name, kind)) = folder.batch.pop_first() else {
                 // In the plain-file layout, an empty folder is an object.
-                if self.layout.is_plain && folder.taken.is_none() && !folder.prefix.is_empty() {
+                if self.layout.is_plain && folder.last_taken.is_none() && !folder.prefix.is_empty() {
                     return Ok(Some(Found::Key(folder.prefix)));
                 }
                 continue;
             };
             let path = format!("{}{name}", folder.prefix);
-            folder.taken = Some((name, kind));
+            folder.last_taken = Some((name, kind));
             self.folders.push(folder);
             match kind {
                 Kind::Key => return Ok(Some(Found::Key(path))),
                 Kind::Stray => return Ok(Some(Found::Stray(path))),
-                Kind::NoText => return Ok(Some(Found::Refused(path, "its name is not UTF-8"))),
+                Kind::NotUtf8 => return Ok(Some(Found::Refused(path, "its name is not UTF-8"))),
                 Kind::Link => return Ok(Some(Found::Refused(path, "it is a link to a folder, which is not followed"))),
                 Kind::Folder => self.folders.push(Folder { prefix: path, ..Folder::default() }),
             }
@@ -88,7 +88,7 @@ impl Walk {
     }
 
     fn read(&self, folder: &mut Folder) -> Result<()> {
-        folder.is_read = true;
+        folder.is_last_batch = true;
         for set in &self.layout.sets {
             let mut failed = 0;
             for disk in &set.disks {
@@ -127,7 +127,7 @@ impl Walk {
                 }
             }
             let names = match name {
-                name if !is_text => vec![(name, Kind::NoText)],
+                name if !is_text => vec![(name, Kind::NotUtf8)],
                 name if is_link => vec![(name, Kind::Link)],
                 name if !is_folder => vec![(name, if self.layout.is_plain { Kind::Key } else { Kind::Stray })],
                 name if self.layout.is_plain => vec![(name + "/", Kind::Folder)],
@@ -136,10 +136,10 @@ impl Walk {
                     None => vec![(format!("{name}/"), Kind::Folder), (name, Kind::Key)],
                 },
             };
-            folder.batch.extend(names.into_iter().filter(|name| Some(name) > folder.taken.as_ref()));
+            folder.batch.extend(names.into_iter().filter(|name| Some(name) > folder.last_taken.as_ref()));
             while folder.batch.len() > self.batch_max {
                 folder.batch.pop_last();
-                folder.is_read = false;
+                folder.is_last_batch = false;
             }
         }
         Ok(())

@@ -57,11 +57,11 @@ fn parse_json(json: &serde_json::Value) -> Option<Legacy> {
     let modified = OffsetDateTime::parse(json["stat"]["modTime"].as_str()?, &Rfc3339).ok()?;
     let number = |name: &str| erasure[name].as_u64();
     let field = |(name, value): (&String, &Value)| Some((name.to_ascii_lowercase(), value.as_str()?.into()));
-    let part = |of: &Value| new_part(of["number"].as_u64(), of["size"].as_u64(), of["actualSize"].as_u64());
-    let checksum = |of: &Value| {
-        let (_, algorithm) = ALGORITHMS.into_iter().find(|(name, _)| of["algorithm"] == *name)?;
-        let part: u64 = of["name"].as_str()?.strip_prefix("part.")?.parse().ok()?;
-        Some((part, algorithm, hex::decode(of["hash"].as_str().unwrap_or("")).ok()?))
+    let part = |item: &Value| new_part(item["number"].as_u64(), item["size"].as_u64(), item["actualSize"].as_u64());
+    let checksum = |item: &Value| {
+        let (_, algorithm) = ALGORITHMS.into_iter().find(|(name, _)| item["algorithm"] == *name)?;
+        let part: u64 = item["name"].as_str()?.strip_prefix("part.")?.parse().ok()?;
+        Some((part, algorithm, hex::decode(item["hash"].as_str().unwrap_or("")).ok()?))
     };
     Some(Legacy {
         modified_ns: modified.unix_timestamp_nanos().try_into().unwrap_or(0),
@@ -84,12 +84,13 @@ fn parse_message_pack(object: &rmpv::Value) -> Option<Legacy> {
     let field =
         |(name, value): &(Value, Value)| Some((name.as_str()?.to_ascii_lowercase(), value.as_slice()?.to_vec()));
     // Older releases use the long field names.
-    let either = |of: &Value, short: &str, long: &str| of[short].as_u64().or_else(|| of[long].as_u64());
-    let part =
-        |of: &Value| new_part(either(of, "n", "Number"), either(of, "s", "Size"), either(of, "as", "ActualSize"));
-    let checksum = |of: &Value| {
-        let (_, algorithm) = ALGORITHMS.get(usize::try_from(of["Algorithm"].as_u64()?).ok()?.checked_sub(1)?)?;
-        Some((of["PartNumber"].as_u64()?, *algorithm, of["Hash"].as_slice().unwrap_or_default().to_vec()))
+    let either = |item: &Value, short: &str, long: &str| item[short].as_u64().or_else(|| item[long].as_u64());
+    let part = |item: &Value| {
+        new_part(either(item, "n", "Number"), either(item, "s", "Size"), either(item, "as", "ActualSize"))
+    };
+    let checksum = |item: &Value| {
+        let (_, algorithm) = ALGORITHMS.get(usize::try_from(item["Algorithm"].as_u64()?).ok()?.checked_sub(1)?)?;
+        Some((item["PartNumber"].as_u64()?, *algorithm, item["Hash"].as_slice().unwrap_or_default().to_vec()))
     };
     Some(Legacy {
         modified_ns: seconds.saturating_mul(1_000_000_000).saturating_add(nanoseconds.into()),
@@ -115,11 +116,13 @@ impl Legacy {
         if let Some(part) = parts.iter().find(|part| part.stored_bytes > 0 && !known.contains_key(&part.number)) {
             bail!("part {} has no checksum of a known kind", part.number);
         }
-        let of_files = known.into_iter().filter_map(|(part, (kind, sum))| Some((part, (kind?, sum)))).collect();
-        let has_stayed = parts.iter().any(|part| folder.join(format!("part.{}", part.number)).is_file());
-        let place =
-            ShardLocation::Legacy(if has_stayed { folder.clone() } else { folder.join(MOVED) }, Arc::new(of_files));
+        let file_checksums = known.into_iter().filter_map(|(part, (kind, sum))| Some((part, (kind?, sum)))).collect();
+        let is_in_place = parts.iter().any(|part| folder.join(format!("part.{}", part.number)).is_file());
+        let location = ShardLocation::Legacy(
+            if is_in_place { folder.clone() } else { folder.join(MOVED) },
+            Arc::new(file_checksums),
+        );
         let kind = Kind::Object { folder: MOVED.to_owned(), code, parts };
-        Ok(Record { write: Write { modified_ns, id: NULL.to_owned(), kind }, fields, shard: Some((shard, place)) })
+        Ok(Record { write: Write { modified_ns, id: NULL.to_owned(), kind }, fields, shard: Some((shard, location)) })
     }
 }

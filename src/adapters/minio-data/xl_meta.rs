@@ -78,7 +78,7 @@ fn parse(file: &mut BufReader<DiskFile>, folder: &DiskPath, path: &DiskPath) -> 
     // Damage in the inline data is ignored: it only costs this disk's shards, which have checksums of their own.
     let mut inline = BTreeMap::new();
     let _ = find_inline(file, &mut inline);
-    let place = |id: &str, data: &str| match inline.get(id).or_else(|| inline.get(data)) {
+    let locate = |id: &str, data: &str| match inline.get(id).or_else(|| inline.get(data)) {
         Some(offset) => ShardLocation::Inline(path.clone(), *offset),
         None => ShardLocation::Parts(folder.join(data)),
     };
@@ -89,7 +89,7 @@ fn parse(file: &mut BufReader<DiskFile>, folder: &DiskPath, path: &DiskPath) -> 
             .as_array()
             .into_iter()
             .flatten()
-            .map(|version| record(version, folder, place))
+            .map(|version| record(version, folder, locate))
             .collect();
     }
     let [_header_format, format, count]: [u64; 3] = [read_int(rest)?, read_int(rest)?, read_int(rest)?];
@@ -97,7 +97,7 @@ fn parse(file: &mut BufReader<DiskFile>, folder: &DiskPath, path: &DiskPath) -> 
     let next = |_| {
         let _summary = value(rest)?;
         let version = value(rest)?;
-        record(&value(&mut version.as_slice().context("a version is missing")?)?, folder, place)
+        record(&value(&mut version.as_slice().context("a version is missing")?)?, folder, locate)
     };
     (0..count).map(next).collect()
 }
@@ -126,17 +126,17 @@ pub fn value(bytes: &mut &[u8]) -> Result<Value> {
     Ok(rmpv::decode::read_value_with_max_depth(bytes, DEPTH_MAX)?)
 }
 
-fn record(version: &Value, folder: &DiskPath, place: impl Fn(&str, &str) -> ShardLocation) -> Result<Record> {
-    let (of, is_object) = match version["Type"].as_u64() {
+fn record(version: &Value, folder: &DiskPath, locate: impl Fn(&str, &str) -> ShardLocation) -> Result<Record> {
+    let (entry, is_object) = match version["Type"].as_u64() {
         Some(1) => (&version["V2Obj"], true),
         Some(2) => (&version["DelObj"], false),
         Some(3) => return xl_json::read_converted(&version["V1Obj"], folder),
         _ => bail!("a version is of an unknown kind"),
     };
-    let number = |name: &str| of[name].as_u64().with_context(|| format!("a version has no {name}"));
-    let id = uuid(&of["ID"])?;
-    let modified_ns = of["MTime"].as_u64().unwrap_or(0);
-    let pairs = ["MetaUsr", "MetaSys"].into_iter().filter_map(|name| of[name].as_map()).flatten();
+    let number = |name: &str| entry[name].as_u64().with_context(|| format!("a version has no {name}"));
+    let id = uuid(&entry["ID"])?;
+    let modified_ns = entry["MTime"].as_u64().unwrap_or(0);
+    let pairs = ["MetaUsr", "MetaSys"].into_iter().filter_map(|name| entry[name].as_map()).flatten();
     let field = |(name, value): &(Value, Value)| {
         Some((name.as_str()?.to_ascii_lowercase(), value.as_slice().unwrap_or_default().to_vec()))
     };
@@ -146,15 +146,15 @@ fn record(version: &Value, folder: &DiskPath, place: impl Fn(&str, &str) -> Shar
     }
     ensure!((number("EcAlgo")?, number("CSumAlgo")?) == (1, 1), "its erasure code or checksum is unknown");
     let (code, shard) = Code::with_shard([number("EcM")?, number("EcN")?, number("EcBSize")?, number("EcIndex")?])?;
-    let part = |(at, number): (usize, &Value)| {
-        let stored_bytes = of["PartSizes"][at].as_u64()?;
-        Some(Part { number: number.as_u64()?, stored_bytes, bytes: of["PartASizes"][at].as_u64() })
+    let part = |(index, number): (usize, &Value)| {
+        let stored_bytes = entry["PartSizes"][index].as_u64()?;
+        Some(Part { number: number.as_u64()?, stored_bytes, bytes: entry["PartASizes"][index].as_u64() })
     };
-    let parts: Option<Vec<_>> = of["PartNums"].as_array().into_iter().flatten().enumerate().map(part).collect();
+    let parts: Option<Vec<_>> = entry["PartNums"].as_array().into_iter().flatten().enumerate().map(part).collect();
     let parts = parts.context("a part has no size")?;
     ensure!(stored_bytes(&parts) == Some(number("Size")?), "its parts do not add up to its size");
-    let folder = uuid(&of["DDir"])?;
-    let shard = Some((shard, place(&id, &folder)));
+    let folder = uuid(&entry["DDir"])?;
+    let shard = Some((shard, locate(&id, &folder)));
     let kind = Kind::Object { folder, code, parts };
     Ok(Record { write: Write { modified_ns, id, kind }, fields, shard })
 }

@@ -38,8 +38,8 @@ impl EncryptedDirectory {
     /// Creates a directory whose key is bound to `purpose`. Files that were written for another purpose cannot be
     /// decrypted.
     pub(crate) fn new(path: PathBuf, key: &[u8; 32], purpose: &str) -> Self {
-        let own = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), purpose.as_bytes());
-        Self { path, key: hmac::Key::new(hmac::HMAC_SHA256, own.as_ref()) }
+        let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), purpose.as_bytes());
+        Self { path, key: hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()) }
     }
 
     fn key_of(&self, name: &Path, salt: &[u8; SALT_BYTES]) -> io::Result<LessSafeKey> {

@@ -25,7 +25,7 @@ use crate::words::Query;
 
 /// The version of the index format. It is raised when the same file gets other terms or the schema changes, so that all
 /// indexes are rebuilt.
-const EDITION: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 /// Tantivy refuses a writer with less than 15 MB.
 const WRITER_BYTES_MIN: u64 = 16 << 20;
 const WRITER_BYTES_MAX: u64 = 32 << 20;
@@ -76,7 +76,7 @@ pub struct Indexes {
     /// The most bytes in one merge, which holds the term dictionaries of its segments in memory.
     merged_bytes_max: u64,
     segments: Cache<SegmentKey, (SegmentReader, u64), ByBytes>,
-    writing: Mutex<()>,
+    write_lock: Mutex<()>,
 }
 
 /// A segment, and the last commit that deleted from it.
@@ -103,14 +103,14 @@ impl Indexes {
             merged_bytes_max: half.min(MERGED_BYTES_MAX),
             // With so few items the cache has one shard, so that one large dictionary may take most of it.
             segments: Cache::with_weighter(32, limits.cache_bytes, ByBytes),
-            writing: Mutex::new(()),
+            write_lock: Mutex::new(()),
         }
     }
 
     pub fn for_drive(self: &Arc<Self>, drive: u64, key: &[u8; 32]) -> Index {
         let path = self.folder.join(drive.to_string());
-        let purpose = format!("{drive} {EDITION}");
-        Index { all: self.clone(), directory: EncryptedDirectory::new(path, key, &purpose) }
+        let purpose = format!("{drive} {FORMAT_VERSION}");
+        Index { indexes: self.clone(), directory: EncryptedDirectory::new(path, key, &purpose) }
     }
 
     /// Returns the drives that have a folder.
@@ -128,7 +128,7 @@ impl Indexes {
 /// The index of one drive. It is cheap to clone.
 #[derive(Clone)]
 pub struct Index {
-    all: Arc<Indexes>,
+    indexes: Arc<Indexes>,
     directory: EncryptedDirectory,
 }
 
@@ -152,13 +152,13 @@ impl Index {
 
     /// Stores changes and the new cursor together. Returns `false`, and stores nothing, unless the cursor is still
     /// `expected_cursor`: the index may have been removed since it was read.
-    pub fn commit(&self, before: Option<&str>, changes: &Changes, cursor: &str) -> tantivy::Result<bool> {
-        let _writing = self.all.writing.lock();
-        self.write(before, changes, cursor).inspect_err(|error| self.discard(error))
+    pub fn commit(&self, expected_cursor: Option<&str>, changes: &Changes, cursor: &str) -> tantivy::Result<bool> {
+        let _writing = self.indexes.write_lock.lock();
+        self.write(expected_cursor, changes, cursor).inspect_err(|error| self.discard(error))
     }
 
     pub fn remove(&self) -> io::Result<()> {
-        let _writing = self.all.writing.lock();
+        let _writing = self.indexes.write_lock.lock();
         remove_folder(&self.directory.path)
     }
 
@@ -176,7 +176,7 @@ impl Index {
     fn read(&self, select: &Select<'_>) -> Found {
         self.try_read(select).unwrap_or_else(|_| {
             // A commit may have deleted files of the state that was being read.
-            let _writing = self.all.writing.lock();
+            let _writing = self.indexes.write_lock.lock();
             self.try_read(select).inspect_err(|error| self.discard(error)).unwrap_or_default()
         })
     }
@@ -205,12 +205,12 @@ impl Index {
 
     fn segment(&self, index: &tantivy::Index, meta: &SegmentMeta) -> tantivy::Result<SegmentReader> {
         let key: SegmentKey = (meta.id(), meta.delete_opstamp());
-        if let Some((segment, _)) = self.all.segments.get(&key) {
+        if let Some((segment, _)) = self.indexes.segments.get(&key) {
             return Ok(segment);
         }
         let segment = SegmentReader::open(&index.segment(meta.clone()))?;
         let bytes = SEGMENT_BYTES + self.bytes_of(meta, SegmentComponent::Terms)?;
-        self.all.segments.insert(key, (segment.clone(), bytes));
+        self.indexes.segments.insert(key, (segment.clone(), bytes));
         Ok(segment)
     }
 
@@ -220,7 +220,7 @@ impl Index {
 
     fn create(&self) -> tantivy::Result<tantivy::Index> {
         remove_folder(&self.directory.path)?;
-        for folder in [&self.all.folder, &self.directory.path] {
+        for folder in [&self.indexes.folder, &self.directory.path] {
             match DirBuilder::new().mode(0o700).create(folder) {
                 Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error.into()),
                 _ => {}
@@ -230,17 +230,19 @@ impl Index {
     }
 
     /// Writes one commit. The writer and its threads exist only for this commit, so an idle index costs nothing.
-    fn write(&self, before: Option<&str>, changes: &Changes, cursor: &str) -> tantivy::Result<bool> {
+    fn write(&self, expected_cursor: Option<&str>, changes: &Changes, cursor: &str) -> tantivy::Result<bool> {
         let index = match self.open()? {
             Some(index) => index,
-            None if before.is_none() => self.create()?,
+            None if expected_cursor.is_none() => self.create()?,
             None => return Ok(false),
         };
-        if index.load_metas()?.payload.as_deref() != before {
+        if index.load_metas()?.payload.as_deref() != expected_cursor {
             return Ok(false);
         }
-        let options =
-            IndexWriterOptions::builder().memory_budget_per_thread(self.all.writer_bytes).num_merge_threads(1).build();
+        let options = IndexWriterOptions::builder()
+            .memory_budget_per_thread(self.indexes.writer_bytes)
+            .num_merge_threads(1)
+            .build();
         let mut writer: IndexWriter = index.writer_with_options(options)?;
         writer.set_merge_policy(Box::new(NoMergePolicy));
         let schema = index.schema();
@@ -276,17 +278,17 @@ impl Index {
             segments.push((bytes, meta.id(), meta.num_deleted_docs() > meta.max_doc() / 10));
         }
         segments.sort_by_key(|(bytes, ..)| *bytes);
-        let worn = segments.iter().position(|(_, _, is_worn)| *is_worn);
-        let mut chosen = worn.map(|at| &segments[at..=at]);
+        let sparse = segments.iter().position(|(_, _, is_sparse)| *is_sparse);
+        let mut chosen = sparse.map(|position| &segments[position..=position]);
         let mut smaller_bytes = 0_u64;
-        for (at, (bytes, ..)) in segments.iter().enumerate() {
-            let fits = smaller_bytes + bytes <= self.all.merged_bytes_max;
-            if at + 1 >= MERGED_SEGMENTS_MIN && *bytes <= smaller_bytes && fits {
-                chosen = Some(&segments[..=at]);
+        for (position, (bytes, ..)) in segments.iter().enumerate() {
+            let fits = smaller_bytes + bytes <= self.indexes.merged_bytes_max;
+            if position + 1 >= MERGED_SEGMENTS_MIN && *bytes <= smaller_bytes && fits {
+                chosen = Some(&segments[..=position]);
             }
             smaller_bytes += bytes;
         }
-        let chosen = chosen.filter(|chosen| self.all.has_space(chosen.iter().map(|(bytes, ..)| bytes).sum()));
+        let chosen = chosen.filter(|chosen| self.indexes.has_space(chosen.iter().map(|(bytes, ..)| bytes).sum()));
         Ok(chosen.map(|chosen| chosen.iter().map(|(_, id, _)| *id).collect()))
     }
 }
@@ -310,7 +312,7 @@ fn matching_doc_ids(segment: &SegmentReader, query: &Query) -> tantivy::Result<V
     let inverted = segment.inverted_index(segment.schema().get_field(TERMS)?)?;
     // For each document, how many of the query's terms it has before the first that it lacks.
     let mut counts = vec![0_u32; segment.max_doc() as usize];
-    let mut wanted = 0_u32;
+    let mut matched_terms = 0_u32;
     for term in query.terms() {
         let mut terms = inverted.terms().range().ge(term.text.as_bytes()).into_stream()?;
         while terms.advance() && term.matches(terms.key()) {
@@ -318,17 +320,17 @@ fn matching_doc_ids(segment: &SegmentReader, query: &Query) -> tantivy::Result<V
             while !postings.docs().is_empty() {
                 for id in postings.docs() {
                     let count = &mut counts[*id as usize];
-                    *count += u32::from(*count == wanted);
+                    *count += u32::from(*count == matched_terms);
                 }
                 postings.advance();
             }
         }
-        wanted += 1;
-        if !counts.contains(&wanted) {
+        matched_terms += 1;
+        if !counts.contains(&matched_terms) {
             return Ok(Vec::new());
         }
     }
-    Ok((0..segment.max_doc()).filter(|id| counts[*id as usize] == wanted).collect())
+    Ok((0..segment.max_doc()).filter(|id| counts[*id as usize] == matched_terms).collect())
 }
 
 fn doc_ids_for_entries(segment: &SegmentReader, entries: &[u64]) -> tantivy::Result<Vec<DocId>> {

@@ -44,13 +44,13 @@ pub fn text(zip: &[u8]) -> String {
     let mut text = String::new();
     let mut bytes_left = UNPACKED_BYTES_MAX;
     let Ok(archive) = ZipArchive::from_slice(zip) else { return text };
-    'all: for beginning in MEMBERS {
+    'all: for prefix in MEMBERS {
         let mut members = archive.entries();
         while let Ok(Some(member)) = members.next_entry() {
             // Member names are case-insensitive, and some Windows programs write backslashes.
             let path = member.file_path();
             let name = String::from_utf8_lossy(path.as_ref()).to_ascii_lowercase().replace('\\', "/");
-            if !name.ends_with(".xml") || !name.starts_with(beginning) {
+            if !name.ends_with(".xml") || !name.starts_with(prefix) {
                 continue;
             }
             let Ok(packed) = archive.get_entry(member.wayfinder()) else { continue };
@@ -79,35 +79,37 @@ fn append(xml: &str, is_open_document: bool, text: &mut String) {
     let has_text = |name: &str| if is_open_document { matches!(name, "p" | "h") } else { matches!(name, "t" | "v") };
     let mut reader = Reader::from_str(xml);
     // The number of open elements that contain text, and the depth inside a skipped element.
-    let mut with_text = 0_usize;
-    let mut skipped = 0_usize;
+    let mut text_depth = 0_usize;
+    let mut skip_depth = 0_usize;
     let mut is_shared_string = false;
     while text.len() < TEXT_BYTES_MAX {
         match reader.read_event() {
             Ok(Event::Eof) | Err(_) => return,
-            Ok(Event::Start(_)) if skipped > 0 => skipped += 1,
-            Ok(Event::End(_)) if skipped > 0 => skipped -= 1,
-            Ok(_) if skipped > 0 => {}
+            Ok(Event::Start(_)) if skip_depth > 0 => skip_depth += 1,
+            Ok(Event::End(_)) if skip_depth > 0 => skip_depth -= 1,
+            Ok(_) if skip_depth > 0 => {}
             Ok(Event::Start(start)) => {
                 let name = start.local_name();
                 let name: &str = name.as_ref();
                 match name {
                     "c" => is_shared_string = names_shared_string(&start),
-                    "v" if is_shared_string => skipped = 1,
+                    "v" if is_shared_string => skip_depth = 1,
                     // Skip pronunciations, deleted text, pictures, and the author and date of comments.
-                    "rPh" | "rt" | "ruby-text" | "tracked-changes" | "binary-data" | "creator" | "date" => skipped = 1,
-                    _ => with_text += usize::from(has_text(name)),
+                    "rPh" | "rt" | "ruby-text" | "tracked-changes" | "binary-data" | "creator" | "date" => {
+                        skip_depth = 1
+                    }
+                    _ => text_depth += usize::from(has_text(name)),
                 }
                 separate(name, text);
             }
             Ok(Event::End(end)) => {
-                with_text = with_text.saturating_sub(usize::from(has_text(end.local_name().as_ref())));
+                text_depth = text_depth.saturating_sub(usize::from(has_text(end.local_name().as_ref())));
                 separate(end.local_name().as_ref(), text);
             }
             Ok(Event::Empty(empty)) => separate(empty.local_name().as_ref(), text),
-            Ok(Event::Text(piece)) if with_text > 0 => text.push_str(&piece.xml10_content()),
-            Ok(Event::CData(piece)) if with_text > 0 => text.push_str(&piece.xml10_content()),
-            Ok(Event::GeneralRef(name)) if with_text > 0 => match name.resolve_char_ref() {
+            Ok(Event::Text(piece)) if text_depth > 0 => text.push_str(&piece.xml10_content()),
+            Ok(Event::CData(piece)) if text_depth > 0 => text.push_str(&piece.xml10_content()),
+            Ok(Event::GeneralRef(name)) if text_depth > 0 => match name.resolve_char_ref() {
                 Ok(Some(character)) => text.push(character),
                 _ => text.push_str(resolve_predefined_entity(&name.xml10_content()).unwrap_or(" ")),
             },

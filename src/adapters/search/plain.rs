@@ -20,14 +20,14 @@ fn encoding_of(bytes: &[u8]) -> Option<&'static Encoding> {
             return wide;
         }
     }
-    let high = bytes.iter().filter(|byte| !byte.is_ascii()).count();
+    let non_ascii = bytes.iter().filter(|byte| !byte.is_ascii()).count();
     let is_cut = |error: std::str::Utf8Error| error.error_len().is_none() && bytes.len() >= crate::TEXT_BYTES_MAX;
     let invalid = || bytes.utf8_chunks().map(|chunk| chunk.invalid().len()).sum::<usize>();
-    if std::str::from_utf8(bytes).err().is_none_or(is_cut) || invalid() * 10 < high {
+    if std::str::from_utf8(bytes).err().is_none_or(is_cut) || invalid() * 10 < non_ascii {
         return Some(UTF_8);
     }
     // The web's EUC-KR is CP949, and its Windows-1252 includes Latin-1.
-    Some(if 4 * common_syllables(bytes) > high { EUC_KR } else { WINDOWS_1252 })
+    Some(if 4 * common_syllables(bytes) > non_ascii { EUC_KR } else { WINDOWS_1252 })
 }
 
 /// Detects UTF-16 without a byte order mark. Spaces and Latin letters all have their zero byte in the same position,

@@ -21,7 +21,7 @@ const LEAD_CHARS_MAX: usize = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Script {
     Spaced,
-    Paired,
+    Bigram,
 }
 
 fn script_of(character: char) -> Option<Script> {
@@ -35,7 +35,7 @@ fn script_of(character: char) -> Option<Script> {
         | '\u{30FC}'..='\u{30FF}'
         | '\u{3400}'..='\u{9FFF}'
         | '\u{AC00}'..='\u{D7FF}'
-        | '\u{20000}'..='\u{3FFFF}' => Some(Script::Paired),
+        | '\u{20000}'..='\u{3FFFF}' => Some(Script::Bigram),
         _ => character.is_alphanumeric().then_some(Script::Spaced),
     }
 }
@@ -69,7 +69,7 @@ fn each_word(run: &str, visit: &mut dyn FnMut(&str, Script)) {
         let (word, after) = rest.split_at(rest.find(|next| script_of(next) != script).unwrap_or(rest.len()));
         match script {
             Some(Script::Spaced) => visit(&word[..word.floor_char_boundary(WORD_BYTES_MAX)], Script::Spaced),
-            Some(Script::Paired) => visit(word, Script::Paired),
+            Some(Script::Bigram) => visit(word, Script::Bigram),
             None => {}
         }
         rest = after;
@@ -101,7 +101,7 @@ pub fn terms(text: &str) -> String {
             each_term(word, script, &mut add);
             // A query of one character finds the pairs that begin with it. No pair begins with the last character, so
             // add it alone.
-            if script == Script::Paired {
+            if script == Script::Bigram {
                 add(&word[word.floor_char_boundary(word.len() - 1)..]);
             }
         });
@@ -128,7 +128,7 @@ impl QueryTerm {
 }
 
 fn is_prefix(word: &str, script: Script) -> bool {
-    script == Script::Paired || word.chars().nth(PREFIX_CHARS_MIN - 1).is_some()
+    script == Script::Bigram || word.chars().nth(PREFIX_CHARS_MIN - 1).is_some()
 }
 
 impl Query {
@@ -156,32 +156,33 @@ impl Query {
     /// than the index, which does not know whether two pairs of characters are adjacent.
     pub fn line_in(&self, text: &str) -> Option<String> {
         let mut missing = self.words.iter().enumerate().collect::<Vec<_>>();
-        let mut place = 0;
+        let mut offset = 0;
         for run in runs(text) {
             each_word(run, &mut |word, _| {
-                missing.retain(|(number, (sought, script))| {
+                missing.retain(|(number, (query_word, script))| {
                     let is_found = match script {
-                        Script::Paired => word.contains(sought.as_str()),
-                        Script::Spaced if is_prefix(sought, *script) => word.starts_with(sought.as_str()),
-                        Script::Spaced => word == sought.as_str(),
+                        Script::Bigram => word.contains(query_word.as_str()),
+                        Script::Spaced if is_prefix(query_word, *script) => word.starts_with(query_word.as_str()),
+                        Script::Spaced => word == query_word.as_str(),
                     };
                     if is_found && *number == 0 {
-                        place = run.as_ptr().addr() - text.as_ptr().addr() + run.find(sought.as_str()).unwrap_or(0);
+                        offset =
+                            run.as_ptr().addr() - text.as_ptr().addr() + run.find(query_word.as_str()).unwrap_or(0);
                     }
                     !is_found
                 });
             });
             if missing.is_empty() {
-                return Some(line_at(text, place));
+                return Some(line_at(text, offset));
             }
         }
         None
     }
 }
 
-fn line_at(text: &str, place: usize) -> String {
+fn line_at(text: &str, offset: usize) -> String {
     let is_break = |character: char| matches!(character, '\n' | '\r' | '\u{C}');
-    let (before, after) = text.split_at(place);
+    let (before, after) = text.split_at(offset);
     let before = before.rsplit(is_break).next().unwrap_or_default();
     let after = after.split(is_break).next().unwrap_or_default();
     let mut lead = before.to_owned();

@@ -42,8 +42,8 @@ impl Vault {
         if let (StatusCode::OK, Some(text)) = (status, answer["data"][field].as_str()) {
             return Ok(text.to_owned());
         }
-        let is_lasting = matches!(status, StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND);
-        let kind = if is_lasting { ErrorKind::Conflict } else { ErrorKind::Unavailable };
+        let is_permanent = matches!(status, StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND);
+        let kind = if is_permanent { ErrorKind::Conflict } else { ErrorKind::Unavailable };
         Err(failed(kind, format!("{status}: {}", quoted(answer["errors"][0].as_str().unwrap_or("no reason given")))))
     }
 }

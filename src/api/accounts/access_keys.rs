@@ -83,7 +83,7 @@ pub async fn list(
     AuthenticatedCaller(caller): AuthenticatedCaller,
 ) -> Result<Response> {
     let access_keys = accounts.identity.own_access_keys(&caller).await?.into_iter().map(|entry| {
-        let KeyEntry { key, rights, expires_ms, maker } = entry;
+        let KeyEntry { key, rights, expires_ms, created_by } = entry;
         let policy = rights.as_ref().and_then(KeyRights::policy).map(str::to_owned);
         let iam_user = rights.as_ref().and_then(KeyRights::iam_user).map(str::to_owned);
         AccessKey {
@@ -94,7 +94,7 @@ pub async fn list(
             policy,
             iam_user,
             expires: expires_ms.map(iso_8601),
-            made_by: maker,
+            made_by: created_by,
         }
     });
     Ok(crate::json(&List { access_keys: access_keys.collect() }))
@@ -126,10 +126,10 @@ pub async fn create(
         None => None,
         Some(expires) => Some(expires.ok_or(invalid)?.saturating_mul(1000)),
     };
-    let reach = AccessKeyScope::new(&buckets, prefix, read_only).map_err(AccountError::Service)?;
-    let terms = KeyTerms::choose(&reach, None, expires_ms).map_err(|problem| AccountError::Invalid(problem.into()))?;
-    let made = accounts.identity.create_own_access_key(&caller, &name, terms).await?;
-    Ok(crate::json(&Created { access_key: &made.access_key, secret_key: made.secret.expose() }))
+    let scope = AccessKeyScope::new(&buckets, prefix, read_only).map_err(AccountError::Service)?;
+    let terms = KeyTerms::choose(&scope, None, expires_ms).map_err(|problem| AccountError::Invalid(problem.into()))?;
+    let key_pair = accounts.identity.create_own_access_key(&caller, &name, terms).await?;
+    Ok(crate::json(&Created { access_key: &key_pair.access_key, secret_key: key_pair.secret.expose() }))
 }
 
 /// Delete an access key

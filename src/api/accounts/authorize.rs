@@ -90,9 +90,9 @@ pub async fn show(State(accounts): State<Accounts>, request: Request) -> Respons
     let form = Form::parse(request.uri().query().unwrap_or("").as_bytes());
     let language = page::language_of(request.headers());
     match AuthorizeRequest::parse(&form, &accounts.redirect_uris, language) {
-        Ok(ask) => match ask.code_request(&form) {
-            Ok(_) => page::sign_in(&ask, accounts.single_sign_on.name(), None),
-            Err(problem) => ask.error_response("invalid_request", problem),
+        Ok(authorization) => match authorization.code_request(&form) {
+            Ok(_) => page::sign_in(&authorization, accounts.single_sign_on.name(), None),
+            Err(problem) => authorization.error_response("invalid_request", problem),
         },
         Err(problem) => page::problem(language, problem),
     }
@@ -118,27 +118,27 @@ pub async fn submit(State(accounts): State<Accounts>, address: PeerAddress, requ
         Err(error) => return error.into_response(),
     };
     let language = page::language_of(&head.headers);
-    let ask = match AuthorizeRequest::parse(&form, &accounts.redirect_uris, language) {
-        Ok(ask) => ask,
+    let authorization = match AuthorizeRequest::parse(&form, &accounts.redirect_uris, language) {
+        Ok(authorization) => authorization,
         Err(problem) => return page::problem(language, problem),
     };
-    let code_request = match ask.code_request(&form) {
+    let code_request = match authorization.code_request(&form) {
         Ok(code_request) => code_request,
-        Err(problem) => return ask.error_response("invalid_request", problem),
+        Err(problem) => return authorization.error_response("invalid_request", problem),
     };
     if form.get("provider").is_ok_and(|chosen| chosen.is_some()) {
-        let asked = form_urlencoded::Serializer::new(String::new()).extend_pairs(ask.parameters()).finish();
-        return single_sign_on::begin_for_client(&accounts, &head, &asked).await;
+        let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(authorization.parameters()).finish();
+        return single_sign_on::begin_for_client(&accounts, &head, &query).await;
     }
-    match sign_in(&accounts, &ask, &form, code_request, address, origin(&head.uri, &head.headers)).await {
+    match sign_in(&accounts, &authorization, &form, code_request, address, origin(&head.uri, &head.headers)).await {
         Ok(response) => response,
-        Err(error) => page::sign_in(&ask, accounts.single_sign_on.name(), Some(&error)),
+        Err(error) => page::sign_in(&authorization, accounts.single_sign_on.name(), Some(&error)),
     }
 }
 
 /// Completes an authorization request after the user has signed in at the identity provider, to which `submit` sent
 /// them.
-pub async fn grant_vouched(
+pub async fn grant_for_provider_user(
     accounts: &Accounts,
     form: &Form,
     user: UserRecord,
@@ -146,13 +146,17 @@ pub async fn grant_vouched(
     language: Language,
 ) -> Response {
     let asked = AuthorizeRequest::parse(form, &accounts.redirect_uris, language)
-        .and_then(|ask| Ok((ask.code_request(form)?, ask)));
-    let (code_request, ask) = match asked {
+        .and_then(|authorization| Ok((authorization.code_request(form)?, authorization)));
+    let (code_request, authorization) = match asked {
         Ok(asked) => asked,
         Err(problem) => return page::problem(language, problem),
     };
-    match accounts.service.authorize_vouched(user, &ask.client, address.ip(), code_request).await {
-        Ok(code) => ask.grant_response(&code),
+    match accounts
+        .service
+        .authorize_client_for_provider_user(user, &authorization.client, address.ip(), code_request)
+        .await
+    {
+        Ok(code) => authorization.grant_response(&code),
         Err(error) => page::failure(language, &AuthError(error)),
     }
 }
@@ -160,7 +164,7 @@ pub async fn grant_vouched(
 /// Grants the request, or asks for the second factor.
 async fn sign_in(
     accounts: &Accounts,
-    ask: &AuthorizeRequest,
+    authorization: &AuthorizeRequest,
     form: &Form,
     code_request: CodeRequest,
     address: PeerAddress,
@@ -177,20 +181,20 @@ async fn sign_in(
     let sign_in = SignIn {
         user: user.to_owned(),
         password: password.clone(),
-        second: SecondStep { origin, otp, passkey },
-        device: ask.client.clone(),
-        client: ask.client.clone(),
+        second_factor: SecondStep { origin, otp, passkey },
+        device: authorization.client.clone(),
+        client: authorization.client.clone(),
         address: address.ip(),
     };
     match accounts.service.authorize_client(sign_in, code_request).await {
-        Ok(code) => Ok(ask.grant_response(&code)),
+        Ok(code) => Ok(authorization.grant_response(&code)),
         Err(error) if error.offer().is_some() => {
             // Reuse the sealed password, because sealing it again would extend its lifetime.
             let sealed = match sealed {
                 Some(sealed) => sealed.to_owned(),
                 None => accounts.service.seal_password(&password)?,
             };
-            Ok(page::second_step::ask_for_factor(ask, user, &sealed, &AuthError(error)))
+            Ok(page::second_step::ask_for_factor(authorization, user, &sealed, &AuthError(error)))
         }
         Err(error) => Err(error.into()),
     }
@@ -200,8 +204,8 @@ impl AuthorizeRequest {
     fn parse(form: &Form, registered: &[String], language: Language) -> Result<Self, Message> {
         let get = |name| form.get(name).map_err(|_| "A parameter occurs twice.");
         let client = get("client_id")?.ok_or("The application did not send its name (client_id).")?;
-        let is_shown = client.chars().count() <= CLIENT_CHARS_MAX && !client.chars().any(char::is_control);
-        if !is_shown {
+        let is_displayable = client.chars().count() <= CLIENT_CHARS_MAX && !client.chars().any(char::is_control);
+        if !is_displayable {
             return Err("The name of the application (client_id) is too long or has control characters.".into());
         }
         let redirect = match get("redirect_uri")? {

@@ -60,8 +60,8 @@ pub async fn open(
     let language = mail::language_of_page(request.headers());
     let Open { user, password, otp, passkey } = request_body::json(request).await?;
     let password = Secret::new(password);
-    let second = second_factor::second_step(origin, otp, passkey);
-    let sign_in = SignIn { user, password, second, device, client: String::new(), address: address.ip() };
+    let second_factor = second_factor::second_step(origin, otp, passkey);
+    let sign_in = SignIn { user, password, second_factor, device, client: String::new(), address: address.ip() };
     let session = accounts.service.open_console(sign_in).await?;
     mail::sync_mail_language(&accounts, session.user.id, language).await;
     let body = crate::json(&Session { user: &session.user.name, admin: session.user.admin, csrf: &session.csrf });
@@ -121,7 +121,7 @@ const SYSTEMS: [(&str, &str); 6] = [
 pub fn browser_name(user_agent: Option<&str>) -> String {
     let agent = user_agent.unwrap_or("");
     let find =
-        |known: &[(&str, &'static str)]| known.iter().find(|(mark, _)| agent.contains(mark)).map(|(_, name)| *name);
+        |known: &[(&str, &'static str)]| known.iter().find(|(marker, _)| agent.contains(marker)).map(|(_, name)| *name);
     match (find(&BROWSERS), find(&SYSTEMS)) {
         (Some(browser), Some(system)) => format!("{browser} on {system}"),
         (Some(only), None) | (None, Some(only)) => only.to_owned(),

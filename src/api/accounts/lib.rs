@@ -25,7 +25,7 @@ use http::{HeaderValue, StatusCode};
 use onggi_cluster::id::GrantId;
 use onggi_services::accounts::identity::IdentityService;
 use onggi_services::accounts::single_sign_on::SingleSignOn;
-use onggi_services::accounts::{AccountError, AccountService, CONSOLE_LIFE, Caller};
+use onggi_services::accounts::{AccountError, AccountService, CONSOLE_SESSION_LIFETIME, Caller};
 use onggi_services::mail::MailService;
 use onggi_services::{Secret, Services};
 use onggi_web_middleware::auth::{AuthError, COOKIE_NAME, Result, authenticate};
@@ -115,7 +115,7 @@ pub fn no_content() -> Response {
 }
 
 pub fn with_cookie(response: Response, cookie: &Secret) -> Response {
-    set_cookie(response, cookie.expose(), CONSOLE_LIFE.as_secs())
+    set_cookie(response, cookie.expose(), CONSOLE_SESSION_LIFETIME.as_secs())
 }
 
 pub fn without_cookie(response: Response) -> Response {

@@ -97,8 +97,9 @@ async fn poll(State(accounts): State<Accounts>, address: PeerAddress, request: R
     let redeem = RedeemCode { code: &code, verifier, redirect_uri: Some(RETURN_PATH), client: &client };
     let tokens = service.redeem_code(redeem, address.ip()).await?;
     let caller = service.caller(Proof::Bearer(tokens.access.expose()), address.ip()).await?;
-    let made = service.create_app_password(&caller, &client).await;
+    let created = service.create_app_password(&caller, &client).await;
     service.sign_out(&caller).await?;
-    let login = json!({ "server": server, "loginName": caller.principal.name, "appPassword": made?.password.expose() });
+    let login =
+        json!({ "server": server, "loginName": caller.principal.name, "appPassword": created?.password.expose() });
     Ok(crate::json(&login))
 }

@@ -218,15 +218,15 @@ pub async fn choose(
 pub async fn change_address(
     State(accounts): State<Accounts>,
     AuthenticatedCaller(caller): AuthenticatedCaller,
-    from: PeerAddress,
+    client_address: PeerAddress,
     Origin(origin): Origin,
     request: Request,
 ) -> Result<Response> {
     let ChangeMailAddress { address, password, otp, passkey } = request_body::json(request).await?;
     let address = if address.is_empty() { None } else { Some(address.as_str()) };
     let password = Secret::new(password.unwrap_or_default());
-    let second = second_factor::second_step(origin, otp, passkey);
-    accounts.mail.change_own_address(&caller, address, password, second, from.ip()).await?;
+    let second_factor = second_factor::second_step(origin, otp, passkey);
+    accounts.mail.change_own_address(&caller, address, password, second_factor, client_address.ip()).await?;
     settings(&accounts, &caller).await
 }
 
@@ -236,9 +236,13 @@ pub async fn change_address(
     request_body = ForgottenPassword, security(()),
     responses((status = 204, description = "The answer is the same whether or not the user exists and is mailed.")),
 )]
-pub async fn forgotten(State(accounts): State<Accounts>, from: PeerAddress, request: Request) -> Result<Response> {
+pub async fn forgotten(
+    State(accounts): State<Accounts>,
+    client_address: PeerAddress,
+    request: Request,
+) -> Result<Response> {
     let ForgottenPassword { user } = request_body::json(request).await?;
-    accounts.mail.forgot_password(user, from.ip())?;
+    accounts.mail.forgot_password(user, client_address.ip())?;
     Ok(crate::no_content())
 }
 
@@ -247,9 +251,13 @@ pub async fn forgotten(State(accounts): State<Accounts>, from: PeerAddress, requ
     post, path = "/account/mail/link", tag = "mail", operation_id = "open_mail_link", request_body = OpenMailLink,
     security(()), responses((status = 200, description = "The link, which stays valid.", body = MailLink)),
 )]
-pub async fn open_link(State(accounts): State<Accounts>, from: PeerAddress, request: Request) -> Result<Response> {
+pub async fn open_link(
+    State(accounts): State<Accounts>,
+    client_address: PeerAddress,
+    request: Request,
+) -> Result<Response> {
     let OpenMailLink { token } = request_body::json(request).await?;
-    let link = accounts.mail.open_link(&Secret::new(token), from.ip()).await?;
+    let link = accounts.mail.open_link(&Secret::new(token), client_address.ip()).await?;
     let kind = match link.kind {
         MailKind::Invitation => MailLinkKind::Invitation,
         MailKind::Address => MailLinkKind::Address,
@@ -265,8 +273,12 @@ pub async fn open_link(State(accounts): State<Accounts>, from: PeerAddress, requ
     post, path = "/account/mail/link/use", tag = "mail", operation_id = "use_mail_link", request_body = UseMailLink,
     security(()), responses((status = 204, description = "The link was used.")),
 )]
-pub async fn use_link(State(accounts): State<Accounts>, from: PeerAddress, request: Request) -> Result<Response> {
+pub async fn use_link(
+    State(accounts): State<Accounts>,
+    client_address: PeerAddress,
+    request: Request,
+) -> Result<Response> {
     let UseMailLink { token, password } = request_body::json(request).await?;
-    accounts.mail.use_link(&Secret::new(token), Secret::new(password.unwrap_or_default()), from.ip()).await?;
+    accounts.mail.use_link(&Secret::new(token), Secret::new(password.unwrap_or_default()), client_address.ip()).await?;
     Ok(crate::no_content())
 }

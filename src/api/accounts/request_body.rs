@@ -115,8 +115,8 @@ pub async fn change(
     request: Request,
 ) -> Result<Response> {
     let Change { old, new, otp, passkey } = json(request).await?;
-    let second = second_factor::second_step(origin, otp, passkey);
-    accounts.service.change_password(&caller, Secret::new(old), second, Secret::new(new), address.ip()).await?;
+    let second_factor = second_factor::second_step(origin, otp, passkey);
+    accounts.service.change_password(&caller, Secret::new(old), second_factor, Secret::new(new), address.ip()).await?;
     Ok(crate::no_content())
 }
 

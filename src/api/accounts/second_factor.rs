@@ -155,16 +155,16 @@ pub async fn begin(
     request_body::refuse_other_sites(request.headers())?;
     let BeginFactorChange { user, password, otp, passkey } = request_body::json(request).await?;
     let password = Secret::new(password);
-    let second = second_step(origin, otp, passkey);
+    let second_factor = second_step(origin, otp, passkey);
     let sign_in =
-        SignIn { user, password, second, device: String::new(), client: String::new(), address: address.ip() };
-    let begun = accounts.service.begin_factor_change(sign_in).await?;
+        SignIn { user, password, second_factor, device: String::new(), client: String::new(), address: address.ip() };
+    let issued = accounts.service.begin_factor_change(sign_in).await?;
     Ok(crate::json(&FactorTicket {
-        ticket: begun.ticket,
-        secret: begun.secret.expose().to_owned(),
-        uri: begun.uri.expose().to_owned(),
-        passkey_options: begun.passkey_options,
-        needs_new_password: begun.needs_new_password,
+        ticket: issued.ticket,
+        secret: issued.secret.expose().to_owned(),
+        uri: issued.uri.expose().to_owned(),
+        passkey_options: issued.passkey_options,
+        needs_new_password: issued.needs_new_password,
     }))
 }
 
@@ -192,7 +192,7 @@ pub async fn change(State(accounts): State<Accounts>, address: PeerAddress, requ
         Action::RemoveAuthenticator => FactorAction::RemoveAuthenticator,
         Action::AddPasskey => FactorAction::AddPasskey {
             name: name.unwrap_or_default(),
-            answer: passkey.ok_or_else(|| AccountError::Invalid("passkey is missing".into()))?,
+            credential_json: passkey.ok_or_else(|| AccountError::Invalid("passkey is missing".into()))?,
         },
         Action::RemovePasskey => FactorAction::RemovePasskey {
             id: id
@@ -202,8 +202,8 @@ pub async fn change(State(accounts): State<Accounts>, address: PeerAddress, requ
         Action::NewRecoveryCodes => FactorAction::NewRecoveryCodes,
     };
     let new_password = new_password.map(Secret::new);
-    let asked = FactorRequest { ticket, action, new_password, browser, address: address.ip() };
-    let changed = accounts.service.change_factors(asked).await?;
+    let factor_request = FactorRequest { ticket, action, new_password, browser, address: address.ip() };
+    let changed = accounts.service.change_factors(factor_request).await?;
     let body = crate::json(&ChangedFactors { recovery_codes: changed.recovery_codes });
     Ok(match changed.session {
         Some(session) => crate::with_cookie(body, &session.cookie),

@@ -58,32 +58,32 @@ pub async fn begin(State(accounts): State<Accounts>, request: Request) -> Respon
     send_to_provider(&accounts, &head, next.to_owned(), redirect).await
 }
 
-/// Like `begin`, for a person who has consented to the request of an OAuth client. `asked` has that request's
+/// Like `begin`, for a person who has consented to the request of an OAuth client. `client_query` has that request's
 /// parameters, form-encoded.
-pub async fn begin_for_client(accounts: &Accounts, head: &Parts, asked: &str) -> Response {
+pub async fn begin_for_client(accounts: &Accounts, head: &Parts, client_query: &str) -> Response {
     let language = page::language_of(&head.headers);
-    if asked.len() >= NEXT_BYTES_MAX {
+    if client_query.len() >= NEXT_BYTES_MAX {
         return page::problem(language, "The request of the application is too long for single sign-on.");
     }
     // Use a refresh, because a redirect would be refused by our form's content security policy, which cannot name every
     // host of the provider.
-    let moved_on = |url: &str| {
+    let refresh_page = |url: &str| {
         let mut response = page::continue_link(language, url);
         response.headers_mut().extend(HeaderValue::try_from(format!("0; url={url}")).map(|to| (REFRESH, to)));
         response
     };
-    send_to_provider(accounts, head, format!("?{asked}"), moved_on).await
+    send_to_provider(accounts, head, format!("?{client_query}"), refresh_page).await
 }
 
 async fn send_to_provider(
     accounts: &Accounts,
     head: &Parts,
     next: String,
-    to: impl FnOnce(&str) -> Response,
+    respond: impl FnOnce(&str) -> Response,
 ) -> Response {
     match accounts.single_sign_on.begin(host_of(&head.uri, &head.headers), CALLBACK, next).await {
-        Ok((url, cookie)) => with_cookie(to(&url), &cookie, SIGN_IN_TIME_MAX.as_secs()),
-        Err(refused) => error_page(page::language_of(&head.headers), refused),
+        Ok((url, cookie)) => with_cookie(respond(&url), &cookie, SIGN_IN_TIME_MAX.as_secs()),
+        Err(refusal) => error_page(page::language_of(&head.headers), refusal),
     }
 }
 
@@ -98,9 +98,9 @@ async fn send_to_provider(
 )]
 pub async fn finish(State(accounts): State<Accounts>, address: PeerAddress, request: Request) -> Response {
     let (head, _) = request.into_parts();
-    let response = complete_sign_in(&accounts, &head, address).await.unwrap_or_else(|refused| {
-        tracing::warn!(target: "onggi::audit", address = %address.ip(), error = %refused, "single sign-on refused");
-        error_page(page::language_of(&head.headers), refused)
+    let response = complete_sign_in(&accounts, &head, address).await.unwrap_or_else(|refusal| {
+        tracing::warn!(target: "onggi::audit", address = %address.ip(), error = %refusal, "single sign-on refused");
+        error_page(page::language_of(&head.headers), refusal)
     });
     with_cookie(response, "", 0)
 }
@@ -116,11 +116,18 @@ async fn complete_sign_in(accounts: &Accounts, head: &Parts, address: PeerAddres
     }
     let (user, next) = accounts.single_sign_on.finish(&cookie, get("state"), get("code")).await?;
     let language = page::language_of(&head.headers);
-    if let Some(asked) = next.strip_prefix('?') {
-        return Ok(authorize::grant_vouched(accounts, &Form::parse(asked.as_bytes()), user, address, language).await);
+    if let Some(client_query) = next.strip_prefix('?') {
+        return Ok(authorize::grant_for_provider_user(
+            accounts,
+            &Form::parse(client_query.as_bytes()),
+            user,
+            address,
+            language,
+        )
+        .await);
     }
     let device = console_session::browser_name(head.headers.get(USER_AGENT).and_then(|value| value.to_str().ok()));
-    Ok(match accounts.service.open_vouched_console(user, device, address.ip()).await {
+    Ok(match accounts.service.open_console_for_provider_user(user, device, address.ip()).await {
         Ok(session) => crate::with_cookie(redirect(&next), &session.cookie),
         Err(error) => page::failure(language, &AuthError(error)),
     })
@@ -147,14 +154,14 @@ fn with_cookie(mut response: Response, value: &str, seconds: u64) -> Response {
     response
 }
 
-fn error_page(language: Language, refused: SignOnError) -> Response {
-    let (status, code) = match refused {
+fn error_page(language: Language, refusal: SignOnError) -> Response {
+    let (status, code) = match refusal {
         SignOnError::Service(error) => return page::failure(language, &AuthError(AccountError::Service(error))),
         SignOnError::Unreachable(_) => (StatusCode::BAD_GATEWAY, "unavailable"),
         SignOnError::NotAdmitted(_) => (StatusCode::FORBIDDEN, "denied"),
         SignOnError::Invalid(_) | SignOnError::Expired | SignOnError::Ended => (StatusCode::BAD_REQUEST, "invalid"),
     };
-    page::cannot_sign_in(language, status, code, &refused.message())
+    page::cannot_sign_in(language, status, code, &refusal.message())
 }
 
 #[cfg(test)]

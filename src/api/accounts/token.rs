@@ -8,7 +8,7 @@ use onggi_formats::reason::Message;
 use onggi_observability::access;
 use onggi_services::Secret;
 use onggi_services::accounts::factors::SecondStep;
-use onggi_services::accounts::{ACCESS_TOKEN_LIFE, AccountError, RedeemCode, SignIn, Tokens};
+use onggi_services::accounts::{ACCESS_TOKEN_LIFETIME, AccountError, RedeemCode, SignIn, Tokens};
 use onggi_web_middleware::auth::account_id;
 use onggi_web_middleware::auth::{AuthError, PeerAddress};
 use serde::Serialize;
@@ -80,7 +80,7 @@ pub async fn token(State(accounts): State<Accounts>, request: Request) -> Result
             let sign_in = SignIn {
                 user: form.require("username", "username is missing")?.to_owned(),
                 password: Secret::new(form.require("password", "password is missing")?),
-                second: SecondStep { otp: form.get("otp")?.map(Secret::new), ..SecondStep::default() },
+                second_factor: SecondStep { otp: form.get("otp")?.map(Secret::new), ..SecondStep::default() },
                 device: form.get("device")?.unwrap_or(client).to_owned(),
                 client: client.to_owned(),
                 address,
@@ -109,7 +109,7 @@ fn token_response(tokens: &Tokens) -> Response {
     let body = TokenAnswer {
         access_token: tokens.access.expose(),
         token_type: "bearer",
-        expires_in: ACCESS_TOKEN_LIFE.as_secs(),
+        expires_in: ACCESS_TOKEN_LIFETIME.as_secs(),
         refresh_token: tokens.refresh.as_ref().map(Secret::expose),
         account_id: account_id(tokens.user),
         uid: tokens.user.0.to_string(),

@@ -58,11 +58,11 @@ pub async fn require_admin(State(api): State<AdminApi>, request: Request, next: 
             let access_key = principal.access_key.clone();
             request.extensions_mut().insert(principal);
             let response = next.run(request).await;
-            action.done(&name, &access_key, response.status());
+            action.log_completed(&name, &access_key, response.status());
             response
         }
         Err(error) => {
-            action.refused(&error);
+            action.log_refused(&error);
             error.into_response()
         }
     };
@@ -128,16 +128,16 @@ async fn authenticate_signature(api: &AdminApi, head: &Parts, body: Option<&Byte
         latest: api.services.accounts.latest_time(),
     };
     let mut principal = None;
-    let found = &mut principal;
-    let proven = api
+    let principal_slot = &mut principal;
+    let authenticated = api
         .authenticator
         .authenticate(signed, async |access_key| {
             access::note_access_key(&access_key);
-            extract_secret(credentials(api, head, &access_key).await, found)
+            extract_secret(credentials(api, head, &access_key).await, principal_slot)
         })
         .await
         .map_err(AdminError::from_s3)?;
-    match (body, proven.body) {
+    match (body, authenticated.body) {
         (Some(body), integrity) => check_body(head, body, integrity)?,
         (None, BodyIntegrity::Unsigned) => {}
         (None, _) => return Err(AdminError::invalid("x-amz-content-sha256 must be UNSIGNED-PAYLOAD here".into())),
@@ -150,10 +150,10 @@ async fn authenticate_signature(api: &AdminApi, head: &Parts, body: Option<&Byte
 /// Looks up the credentials of the signer. For the cluster status, a node without a quorum falls back to its local
 /// state, so that admins can see what is wrong.
 async fn credentials(api: &AdminApi, head: &Parts, access_key: &str) -> Result<Credentials, Error> {
-    let asks_how_it_is = head.method == Method::GET && ["/status", "/cluster", "/hosts"].contains(&path_of(head));
-    if !asks_how_it_is || !api.system.is_cut_off() {
+    let is_status_request = head.method == Method::GET && ["/status", "/cluster", "/hosts"].contains(&path_of(head));
+    if !is_status_request || !api.system.is_cut_off() {
         match api.services.identity.credentials(access_key).await {
-            Err(error) if asks_how_it_is && error.kind() == ErrorKind::Unavailable => {}
+            Err(error) if is_status_request && error.kind() == ErrorKind::Unavailable => {}
             known => return known,
         }
     }
@@ -189,7 +189,7 @@ impl Action {
         Self { method: head.method.clone(), path: path_of(head).to_string() }
     }
 
-    pub fn done(&self, user: &str, access_key: &str, status: StatusCode) {
+    pub fn log_completed(&self, user: &str, access_key: &str, status: StatusCode) {
         let method = self.method.as_str();
         let path = self.path.as_str();
         // Watchers poll every second, and a backup makes a request for each large object. These requests appear only in
@@ -202,7 +202,7 @@ impl Action {
         tracing::info!(target: "onggi::audit", user, access_key, method, path, status = status.as_u16(), "admin request");
     }
 
-    pub fn refused(&self, error: &AdminError) {
+    pub fn log_refused(&self, error: &AdminError) {
         let method = self.method.as_str();
         let path = self.path.as_str();
         tracing::warn!(target: "onggi::audit", method, path, code = error.code(), "admin request refused");

@@ -53,8 +53,8 @@ impl AdminError {
         Self::new(StatusCode::UNAUTHORIZED, "Unauthenticated", message)
     }
 
-    pub fn not_found(what: &str) -> Self {
-        Self::new(StatusCode::NOT_FOUND, "NotFound", format!("there is no {what}"))
+    pub fn not_found(resource: &str) -> Self {
+        Self::new(StatusCode::NOT_FOUND, "NotFound", format!("there is no {resource}"))
     }
 
     /// Adds the reason by which clients translate the message.

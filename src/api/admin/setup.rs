@@ -118,7 +118,7 @@ pub(crate) async fn apply_setup(
     body: Bytes,
 ) -> Result<Json<AppliedSetup>, AdminError> {
     let ApplySetup { text, values, dry_run } = wire::parse(&body)?;
-    let refused = |error: anyhow::Error| {
+    let to_admin_error = |error: anyhow::Error| {
         if is_transient(&error) {
             AdminError::unavailable(&format!("{error:#}"))
         } else {
@@ -128,7 +128,7 @@ pub(crate) async fn apply_setup(
     let document = Document::parse(&text, &mut |source| {
         values.get(source).cloned().ok_or_else(|| anyhow!("the request lacks the value in `values`"))
     })
-    .map_err(refused)?;
-    let changes = document.apply(&api, Some(&admin), dry_run).await.map_err(refused)?;
+    .map_err(to_admin_error)?;
+    let changes = document.apply(&api, Some(&admin), dry_run).await.map_err(to_admin_error)?;
     Ok(Json(AppliedSetup { changes }))
 }

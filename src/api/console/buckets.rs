@@ -105,7 +105,7 @@ impl FromRequestParts<BucketApi> for PageUser {
 
     async fn from_request_parts(head: &mut Parts, api: &BucketApi) -> std::result::Result<Self, AuthError> {
         let caller = auth::authenticate(&api.services().accounts, head).await?;
-        if !caller.is_on_the_web_page() {
+        if !caller.is_console_session() {
             return Err(
                 AccountError::Denied("buckets are only served to the web page here: programs use S3".into()).into()
             );
@@ -161,7 +161,7 @@ impl PageUser {
     async fn may(&self, api: &BucketApi, operation: Operation, target: Target, query: &[(&str, &str)]) -> Result<bool> {
         match logging::unlogged(self.admit(api, operation, target, query)).await {
             Ok(S3Request { restricted: Some(restricted), .. }) => {
-                Ok(authorize::may(Some(&restricted), &authorize::resolved_access(&restricted, &NO_FACTS)?))
+                Ok(authorize::is_allowed(Some(&restricted), &authorize::resolved_access(&restricted, &NO_FACTS)?))
             }
             Err(error) if error.0.status == StatusCode::FORBIDDEN => Ok(false),
             admitted => admitted.map(|_| true),
@@ -175,20 +175,20 @@ impl PageUser {
         method: Method,
         bucket: &str,
         path: &str,
-        sent: S3RequestParts,
+        parts: S3RequestParts,
     ) -> Result<Reply> {
         self.require_own(api, &BucketName::parse(bucket)?).await?;
-        self.run_anywhere(api, method, &format!("/{}{path}", segment(bucket)), sent).await
+        self.run_anywhere(api, method, &format!("/{}{path}", segment(bucket)), parts).await
     }
 
-    async fn run_anywhere(&self, api: &BucketApi, method: Method, path: &str, sent: S3RequestParts) -> Result<Reply> {
+    async fn run_anywhere(&self, api: &BucketApi, method: Method, path: &str, parts: S3RequestParts) -> Result<Reply> {
         let mut request = http::Request::builder()
             .method(method)
             .uri(path)
-            .body(sent.document)
+            .body(parts.document)
             .map_err(|error| DriveError::invalid(format!("the address is not valid: {error}")))?;
         request.headers_mut().extend(self.headers.clone());
-        request.headers_mut().extend(sent.headers);
+        request.headers_mut().extend(parts.headers);
         api.s3.run_for(self.principal.clone(), request, &self.info).await.map_err(with_rate_limit)
     }
 }
@@ -337,20 +337,20 @@ pub struct Create {
 pub async fn create(
     State(api): State<BucketApi>,
     user: PageUser,
-    Document(asked): Document<Create>,
+    Document(arguments): Document<Create>,
 ) -> Result<Json<Done>> {
-    let name = BucketName::parse(&asked.name)?;
+    let name = BucketName::parse(&arguments.name)?;
     // This is checked here, because S3 reports success if the caller already has such a bucket.
     if api.services().buckets.get(&user.principal, &name).await.is_ok() {
         return Err(DriveError::conflict("exists", "you already have a bucket of this name").into());
     }
-    let mut sent = S3RequestParts::default();
-    if asked.object_lock {
+    let mut parts = S3RequestParts::default();
+    if arguments.object_lock {
         let name = HeaderName::from_static("x-amz-bucket-object-lock-enabled");
-        sent.headers.insert(name, HeaderValue::from_static("true"));
+        parts.headers.insert(name, HeaderValue::from_static("true"));
     }
-    user.run_anywhere(&api, Method::PUT, &format!("/{name}"), sent).await?;
-    if asked.versioning && !asked.object_lock {
+    user.run_anywhere(&api, Method::PUT, &format!("/{name}"), parts).await?;
+    if arguments.versioning && !arguments.object_lock {
         let document = S3RequestParts::document(bucket::versioning(Versioning::Enabled).into());
         user.run(&api, Method::PUT, name.as_str(), "?versioning", document).await?;
     }

@@ -66,8 +66,8 @@ pub fn document() -> OpenApi {
     for item in document.paths.paths.values_mut() {
         let PathItem { get, put, post, patch, delete, .. } = item;
         for operation in [get, put, post, patch, delete].into_iter().flatten() {
-            let answers = &mut operation.responses.responses;
-            answers.entry("default".to_owned()).or_insert_with(|| Ref::from_response_name(ERROR).into());
+            let responses = &mut operation.responses.responses;
+            responses.entry("default".to_owned()).or_insert_with(|| Ref::from_response_name(ERROR).into());
         }
     }
     document
@@ -113,7 +113,7 @@ struct RenderedDescription {
     body: String,
 }
 
-fn with_description(answer: impl FnOnce(&'static RenderedDescription) -> Response) -> Response {
+fn with_description(respond: impl FnOnce(&'static RenderedDescription) -> Response) -> Response {
     static DESCRIBED: LazyLock<serde_json::Result<RenderedDescription>> = LazyLock::new(|| {
         let document = document();
         Ok(RenderedDescription {
@@ -122,7 +122,7 @@ fn with_description(answer: impl FnOnce(&'static RenderedDescription) -> Respons
         })
     });
     match &*DESCRIBED {
-        Ok(described) => answer(described),
+        Ok(described) => respond(described),
         Err(error) => {
             tracing::error!(%error, "cannot convert the API description to JSON");
             StatusCode::INTERNAL_SERVER_ERROR.into_response()

@@ -58,11 +58,11 @@ pub fn router() -> Router {
 
 /// Returns whether a path belongs to the console, for the access log and metrics.
 pub fn owns(path: &str) -> bool {
-    let rooms = PAGES.into_iter().chain(FILES).chain(["/assets"]).filter(|page| !page.ends_with(['/', '}']));
+    let prefixes = PAGES.into_iter().chain(FILES).chain(["/assets"]).filter(|page| !page.ends_with(['/', '}']));
     path == "/"
-        || rooms
+        || prefixes
             .into_iter()
-            .any(|room| path.strip_prefix(room).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
+            .any(|prefix| path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
 }
 
 async fn page(headers: HeaderMap) -> Response {

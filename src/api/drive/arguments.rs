@@ -44,17 +44,17 @@ impl Arguments {
     }
 
     /// Checks and deserializes the arguments of a route. `T` must have the fields that the table marks as `read`.
-    pub fn parse_for_route<T: DeserializeOwned>(&self, route: &str, given: Value) -> Result<T> {
+    pub fn parse_for_route<T: DeserializeOwned>(&self, route: &str, arguments: Value) -> Result<T> {
         // A route that is not in the table takes no arguments.
         let kind = self.routes.get(route).map(String::as_str);
-        self.parse_for_types(kind.as_slice(), given)
+        self.parse_for_types(kind.as_slice(), arguments)
     }
 
-    pub fn parse_for_types<T: DeserializeOwned>(&self, types: &[&str], mut given: Value) -> Result<T> {
-        if let Value::Object(fields) = &mut given {
+    pub fn parse_for_types<T: DeserializeOwned>(&self, types: &[&str], mut arguments: Value) -> Result<T> {
+        if let Value::Object(fields) = &mut arguments {
             self.check(types, fields)?;
         }
-        serde_json::from_value(given)
+        serde_json::from_value(arguments)
             .map_err(|error| DriveError::invalid(format!("the JSON is not as expected: {error}")))
     }
 
@@ -108,8 +108,8 @@ impl Arguments {
     }
 }
 
-fn not_implemented(what: &str) -> DriveError {
-    let message = format!("{what}: see docs/files/clients.md");
+fn not_implemented(problem: &str) -> DriveError {
+    let message = format!("{problem}: see docs/files/clients.md");
     DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", message)
 }
 
@@ -203,8 +203,8 @@ mod tests {
         status = { only = ["active", "any"] }
     "#;
 
-    fn answer(given: Value) -> String {
-        match Arguments::new(TABLE).parse_for_route::<Value>("files/find", given) {
+    fn answer(arguments: Value) -> String {
+        match Arguments::new(TABLE).parse_for_route::<Value>("files/find", arguments) {
             Ok(read) => read.to_string(),
             Err(error) => format!("{} {}", error.status.as_u16(), error.message),
         }
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn nothing_is_taken_and_dropped() {
-        for (given, expected) in [
+        for (arguments, expected) in [
             (json!({ "path": "/a", "quietly": true, "colour": null }), r#"{"path":"/a"}"#),
             (json!({ "colour": "red" }), "501 `colour` is not supported: see docs/files/clients.md"),
             (json!({ "size": null }), "400 unknown argument `size`"),
@@ -223,7 +223,7 @@ mod tests {
                 r#"501 `status` can only be "active" or "any": see docs/files/clients.md"#,
             ),
         ] {
-            assert_eq!(answer(given), expected);
+            assert_eq!(answer(arguments), expected);
         }
     }
 

@@ -108,7 +108,7 @@ async fn run(script: &[Step]) -> Run {
     let mut person = Person::new(&node, &account, ClientState::default());
     let mut trees = Vec::new();
     for (number, step) in script.iter().enumerate() {
-        person.take(*step).await;
+        person.run_step(*step).await;
         recorder.answered(&person.notes);
         trees.push(person.tree().await);
         // A real database may flush at any time. After a flush, earlier changes no longer depend on the log.
@@ -117,7 +117,7 @@ async fn run(script: &[Step]) -> Run {
         }
     }
     let (left, states) = recorder.end();
-    let ending = node.ending(&account, &person).await;
+    let ending = node.final_state(&account, &person).await;
     node.stop().await;
     Run { account, left, states, trees, ending }
 }
@@ -140,8 +140,8 @@ async fn resume(run: &Run, left: &CrashState, script: &[Step]) {
         assert!(is_whole, "the tree is neither as before the request nor as after it: {tree:#?}");
     }
     for step in &script[left.answered..] {
-        person.take(*step).await;
+        person.run_step(*step).await;
     }
-    assert_eq!(node.ending(&run.account, &person).await, run.ending);
+    assert_eq!(node.final_state(&run.account, &person).await, run.ending);
     node.stop().await;
 }

@@ -80,7 +80,7 @@ impl CursorKey {
 
     /// Like `open`, but also returns `None` if the cursor was given to another user.
     pub fn open_for(&self, user: UserId, text: &str) -> Option<Position> {
-        self.open(text).filter(|(of, _)| *of == user).map(|(_, position)| position)
+        self.open(text).filter(|(holder, _)| *holder == user).map(|(_, position)| position)
     }
 }
 
@@ -120,8 +120,8 @@ impl SealKey {
         }
         let sealed = URL_SAFE_NO_PAD.decode(text).ok()?;
         let (tag, bytes) = sealed.split_first_chunk::<TAG_BYTES>()?;
-        let is_ours = self.0.all().iter().any(|key| Self::tag(key, bytes)[..].ct_eq(&tag[..]).into());
-        is_ours.then(|| bytes.to_vec())
+        let is_authentic = self.0.all().iter().any(|key| Self::tag(key, bytes)[..].ct_eq(&tag[..]).into());
+        is_authentic.then(|| bytes.to_vec())
     }
 
     fn tag(key: &[u8], bytes: &[u8]) -> [u8; TAG_BYTES] {

@@ -88,8 +88,8 @@ impl From<AuthError> for DriveError {
 impl From<WaitLimitExceeded> for DriveError {
     fn from(error: WaitLimitExceeded) -> Self {
         let (status, code) = match error {
-            WaitLimitExceeded::OfAll => (StatusCode::SERVICE_UNAVAILABLE, "overloaded"),
-            WaitLimitExceeded::OfUser(_) => (StatusCode::TOO_MANY_REQUESTS, "too_many_requests"),
+            WaitLimitExceeded::Total => (StatusCode::SERVICE_UNAVAILABLE, "overloaded"),
+            WaitLimitExceeded::PerUser(_) => (StatusCode::TOO_MANY_REQUESTS, "too_many_requests"),
         };
         Self::new(status, code, error.to_string())
     }
@@ -139,7 +139,7 @@ impl From<Error> for DriveError {
                 Self::new(StatusCode::GONE, "cursor_reset", "the cursor is expired or not of this tree: list again")
             }
             Error::Body(ref source) => Self::invalid(format!("the body could not be read: {source}")),
-            Error::TooManyArchives { of_user: true } => {
+            Error::TooManyArchives { is_per_drive_limit: true } => {
                 Self::new(StatusCode::TOO_MANY_REQUESTS, "too_many_requests", error.to_string())
             }
             error => map_by_kind(&error),
@@ -242,8 +242,8 @@ mod tests {
         );
         assert_eq!(shown(Error::CursorReset), "410 cursor_reset {}");
         assert_eq!(shown(Error::Vanished), "503 unavailable {}");
-        assert_eq!(shown(Error::TooManyArchives { of_user: false }), "503 overloaded {}");
-        assert_eq!(shown(Error::TooManyArchives { of_user: true }), "429 too_many_requests {}");
+        assert_eq!(shown(Error::TooManyArchives { is_per_drive_limit: false }), "503 overloaded {}");
+        assert_eq!(shown(Error::TooManyArchives { is_per_drive_limit: true }), "429 too_many_requests {}");
     }
 
     #[test]
@@ -251,7 +251,7 @@ mod tests {
         let after = |error: DriveError| error.into_response().headers().get(RETRY_AFTER).cloned();
         let wait = Duration::from_millis(61_500);
         assert_eq!(after(AuthError(AccountError::TooManyAttempts { retry_after: wait }).into()).unwrap(), "62");
-        assert_eq!(after(Error::TooManyArchives { of_user: true }.into()).unwrap(), "10");
+        assert_eq!(after(Error::TooManyArchives { is_per_drive_limit: true }.into()).unwrap(), "10");
         assert_eq!(after(Error::Vanished.into()).unwrap(), "2");
         assert_eq!(after(Error::CursorReset.into()), None);
     }

@@ -29,7 +29,7 @@ impl IntoResponses for FileBytes {
                 .header("Onggi-Entry", header("The entry as JSON, for signed-in users only."))
         };
         let error = ContentBuilder::new().schema(Some(Ref::from_schema_name("ErrorJson"))).build();
-        let answers = [
+        let responses = [
             ("200", bytes("The whole file, with its media type.")),
             (
                 "206",
@@ -43,7 +43,7 @@ impl IntoResponses for FileBytes {
                     .content("application/json", error),
             ),
         ];
-        answers.map(|(status, answer)| (status.to_owned(), answer.build().into())).into()
+        responses.map(|(status, builder)| (status.to_owned(), builder.build().into())).into()
     }
 }
 

@@ -34,7 +34,7 @@ where
     if let Ok(changes) = timeout(KEEP_ALIVE_INTERVAL, &mut waiting).await {
         return Ok(Json(Waited { changes: changes? }).into_response());
     }
-    let beats = stream::unfold(Some(waiting), |waiting| async {
+    let keep_alives = stream::unfold(Some(waiting), |waiting| async {
         let mut waiting = waiting?;
         let Ok(changes) = timeout(KEEP_ALIVE_INTERVAL, &mut waiting).await else {
             return Some((Bytes::from_static(b" "), Some(waiting)));
@@ -43,7 +43,7 @@ where
         let waited = Waited { changes: changes.unwrap_or(true) };
         Some((serde_json::to_vec(&waited).unwrap_or_default().into(), None))
     });
-    let mut response = Response::new(Body::from_stream(futures::StreamExt::map(beats, Ok::<_, Error>)));
+    let mut response = Response::new(Body::from_stream(futures::StreamExt::map(keep_alives, Ok::<_, Error>)));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(response)
 }

@@ -139,9 +139,9 @@ impl Reader {
                 return Ok(Some(piece).filter(|piece| !piece.is_empty()));
             }
             // The last bytes may be the beginning of a delimiter.
-            let sure = (self.buffer.len() + 1).saturating_sub(self.delimiter.len());
-            if sure > 0 {
-                return Ok(Some(self.buffer.split_to(sure).freeze()));
+            let safe_bytes = (self.buffer.len() + 1).saturating_sub(self.delimiter.len());
+            if safe_bytes > 0 {
+                return Ok(Some(self.buffer.split_to(safe_bytes).freeze()));
             }
             self.fill(usize::MAX).await?;
         }
@@ -197,8 +197,8 @@ impl Reader {
     }
 }
 
-fn find(bytes: &[u8], sought: &[u8]) -> Option<usize> {
-    let (first, rest) = sought.split_first()?;
+fn find(bytes: &[u8], needle: &[u8]) -> Option<usize> {
+    let (first, rest) = needle.split_first()?;
     let mut from = 0;
     while let Some(at) = bytes[from..].iter().position(|byte| byte == first) {
         let at = from + at;

@@ -155,8 +155,8 @@ impl FromRequestParts<DriveApi> for ManagedDriveNoAppPassword {
         if !caller.may_manage_account() {
             return Err(AuthError(AccountError::Denied(NO_APP_PASSWORD.into())).into_response());
         }
-        let who = caller.principal.clone();
-        Ok(Self(manage(api, caller, &parts.uri).await.map_err(DriveError::into_response)?, who))
+        let principal = caller.principal.clone();
+        Ok(Self(manage(api, caller, &parts.uri).await.map_err(DriveError::into_response)?, principal))
     }
 }
 
@@ -166,8 +166,8 @@ async fn manage(api: &DriveApi, caller: Caller, uri: &Uri) -> Result<Actor> {
 }
 
 async fn enter_space(api: &DriveApi, caller: Caller, uri: &Uri) -> Result<Actor> {
-    let asked: SpaceRoot = query(uri)?;
-    let Some(text) = asked.root else { return Ok(Actor::new(caller.principal, caller.device)) };
+    let arguments: SpaceRoot = query(uri)?;
+    let Some(text) = arguments.root else { return Ok(Actor::new(caller.principal, caller.device)) };
     let Some(root) = text_form::parse_shared_root(&text).filter(|root| root.folder == EntryId::ROOT) else {
         return Err(DriveError::invalid("this is only possible in your own drive or a team space: leave out `root`"));
     };

@@ -52,12 +52,12 @@ pub fn parse_shared_root(text: &str) -> Option<SharedRoot> {
 
 /// Formats a time like `2026-11-22T20:00:00.123Z`.
 pub fn time(unix_ms: u64) -> String {
-    moment(unix_ms).format(MILLISECONDS).unwrap_or_default()
+    to_date_time(unix_ms).format(MILLISECONDS).unwrap_or_default()
 }
 
 /// Formats a time like `2026-11-22T20:00:00Z`, because Dropbox's SDKs accept no fractions.
 pub fn time_in_seconds(unix_ms: u64) -> String {
-    moment(unix_ms).format(SECONDS).unwrap_or_default()
+    to_date_time(unix_ms).format(SECONDS).unwrap_or_default()
 }
 
 /// Parses RFC 3339, or seconds or milliseconds since 1970. Earlier times become 1970, so that a file with such a time
@@ -90,7 +90,7 @@ pub fn client_time(revision: &RevisionRecord) -> Option<String> {
 }
 
 /// Converts a Unix time. Later times become the end of the year 9999, because a client may send any time.
-fn moment(unix_ms: u64) -> OffsetDateTime {
+fn to_date_time(unix_ms: u64) -> OffsetDateTime {
     const LATEST_MS: u64 = 253_402_300_799_999;
     OffsetDateTime::UNIX_EPOCH + Duration::from_millis(unix_ms.min(LATEST_MS))
 }

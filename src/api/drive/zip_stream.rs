@@ -80,19 +80,19 @@ async fn write(
     actor: Actor,
     sender: mpsc::Sender<Bytes>,
 ) -> Result<()> {
-    let outbox = SendBuffer::default();
-    let mut archive = Archive::new(&name, outbox.clone());
+    let send_buffer = SendBuffer::default();
+    let mut archive = Archive::new(&name, send_buffer.clone());
     archive.add_folder("", folder.entry.record.created_ms)?;
-    let WholeFolder { members, place: _place, .. } = folder;
+    let WholeFolder { members, permit: _place, .. } = folder;
     let open = |member| open_ahead(drive.clone(), actor.clone(), member);
     let mut opened = stream::iter(members).map(open).buffered(FILES_AHEAD_MAX);
-    while let Some((member, ahead)) = opened.try_next().await? {
+    while let Some((member, prefetched)) = opened.try_next().await? {
         let Some(file) = member.file else {
             archive.add_folder(&member.path, member.modified_ms)?;
-            outbox.send(&sender, PIECE_BYTES).await?;
+            send_buffer.send(&sender, PIECE_BYTES).await?;
             continue;
         };
-        let mut pieces = match ahead {
+        let mut pieces = match prefetched {
             Some(pieces) => pieces,
             None => drive.read_pinned_file(&actor, file).await?,
         };
@@ -102,13 +102,13 @@ async fn write(
             for piece in piece.chunks(PIECE_BYTES) {
                 checksum.update(piece);
                 entry.write(piece)?;
-                outbox.send(&sender, PIECE_BYTES).await?;
+                send_buffer.send(&sender, PIECE_BYTES).await?;
             }
         }
         entry.finish(checksum.finalize() as u32)?;
     }
     archive.writer.finish()?;
-    outbox.send(&sender, 1).await
+    send_buffer.send(&sender, 1).await
 }
 
 /// Returns the member, with its contents already opened if it is a small file.
@@ -122,19 +122,19 @@ async fn open_ahead(drive: DriveService, actor: Actor, member: Member) -> Result
 
 struct Archive<W> {
     /// The name of the folder that has everything in it.
-    top: String,
+    root_name: String,
     writer: ZipArchiveWriter<W>,
 }
 
 impl<W: Write> Archive<W> {
-    fn new(name: &str, into: W) -> Self {
-        Self { top: name.to_owned(), writer: ZipArchiveWriter::new(into) }
+    fn new(name: &str, output: W) -> Self {
+        Self { root_name: name.to_owned(), writer: ZipArchiveWriter::new(output) }
     }
 
     /// Returns a member's path in the archive. A colon becomes the full-width colon, as with rclone, because Windows
     /// cannot unpack a name with a colon and `rawzip` would drop everything before it.
     fn path(&self, below: &str) -> String {
-        format!("{}/{below}", self.top).replace(':', "\u{ff1a}")
+        format!("{}/{below}", self.root_name).replace(':', "\u{ff1a}")
     }
 
     /// Adds a folder. `path` is empty for the top folder.
@@ -157,7 +157,7 @@ impl<W: Write> Archive<W> {
         let file = self.writer.new_file(&path).unix_permissions(FILE_MODE).last_modified(time.date());
         let file = file.compression_method(CompressionMethod::DEFLATE);
         let entry = file.extra_field(ExtraFieldId::EXTENDED_TIMESTAMP, &time.field(), Header::LOCAL)?.start()?.0;
-        let mut blocks = Blocks { entry, bytes, unannounced: bytes, room: 0 };
+        let mut blocks = Blocks { entry, bytes, bytes_after_block: bytes, block_bytes_left: 0 };
         blocks.begin()?;
         Ok(blocks)
     }
@@ -170,31 +170,31 @@ struct Blocks<'a, W> {
     entry: ZipEntryWriter<'a, W>,
     bytes: u64,
     /// Bytes of the file after the current block.
-    unannounced: u64,
+    bytes_after_block: u64,
     /// Bytes that the current block still takes.
-    room: usize,
+    block_bytes_left: usize,
 }
 
 impl<W: Write> Blocks<'_, W> {
     fn begin(&mut self) -> io::Result<()> {
-        let bytes = u16::try_from(self.unannounced).unwrap_or(u16::MAX);
-        self.unannounced -= u64::from(bytes);
-        self.room = bytes.into();
+        let bytes = u16::try_from(self.bytes_after_block).unwrap_or(u16::MAX);
+        self.bytes_after_block -= u64::from(bytes);
+        self.block_bytes_left = bytes.into();
         let [low, high] = bytes.to_le_bytes();
-        let is_last = self.unannounced == 0;
+        let is_last = self.bytes_after_block == 0;
         self.entry.write_all(&[is_last.into(), low, high, !low, !high])
     }
 
     fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
         while !bytes.is_empty() {
-            match (self.room, self.unannounced) {
+            match (self.block_bytes_left, self.bytes_after_block) {
                 (0, 0) => return Err("a file is longer than its record says".into()),
                 (0, _) => self.begin()?,
                 _ => {}
             }
-            let (now, rest) = bytes.split_at(bytes.len().min(self.room));
-            self.entry.write_all(now)?;
-            self.room -= now.len();
+            let (head, rest) = bytes.split_at(bytes.len().min(self.block_bytes_left));
+            self.entry.write_all(head)?;
+            self.block_bytes_left -= head.len();
             bytes = rest;
         }
         Ok(())

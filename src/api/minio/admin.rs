@@ -44,7 +44,7 @@ const PAGE: usize = 1000;
 /// One request, from an authenticated caller.
 struct Call<'a> {
     endpoints: &'a Endpoints,
-    inside: ExtensionContext<'a>,
+    context: ExtensionContext<'a>,
     identity: &'a IdentityService,
     caller: Caller,
     account: UserId,
@@ -56,39 +56,40 @@ struct Call<'a> {
 pub async fn answer(
     endpoints: &Endpoints,
     request: Request<RequestBody>,
-    inside: ExtensionContext<'_>,
+    context: ExtensionContext<'_>,
 ) -> Result<Reply> {
     let (head, body) = request.into_parts();
     let query = Query::parse(head.uri.query().unwrap_or(""))?;
     let method = &head.method;
     let uri = &head.uri;
     let headers = &head.headers;
-    let latest = inside.services.accounts.latest_time();
+    let latest = context.services.accounts.latest_time();
     let signed =
         SignedRequest { method, uri, headers, query: &query, target: &Target::Service, now: SystemTime::now(), latest };
     let mut principal = None;
     let mut secret = None;
     let token = session_token(headers, &query);
-    let found = &mut principal;
-    let kept = &mut secret;
+    let principal_slot = &mut principal;
+    let secret_slot = &mut secret;
     let look_up = |access_key| async move {
-        *kept = look_up_secret(inside.services, access_key, token, found).await?;
-        Ok(kept.clone())
+        *secret_slot = look_up_secret(context.services, access_key, token, principal_slot).await?;
+        Ok(secret_slot.clone())
     };
-    let proven = endpoints.authenticator.authenticate(signed, look_up).await?;
+    let authenticated = endpoints.authenticator.authenticate(signed, look_up).await?;
     let (principal, secret) = principal.zip(secret).ok_or_else(MinioError::denied)?;
     access::note_user(&principal.name);
     // Presigned requests are refused, because a presigned URL for an object in a bucket named `minio` can have the path
     // of a call. Other accounts are refused, because only administrators may choose the names of keys, or create keys
     // of an account's owner without the owner's password.
-    if proven.presigned || !is_operator(&principal) {
+    if authenticated.presigned || !is_operator(&principal) {
         return Err(MinioError::denied());
     }
     let account = principal.user;
-    let caller = Caller::from_principal(inside.services, principal).await?;
-    let body =
-        request_body::RequestBody::new(body, proven.body).into_document(headers, DocumentChecksum::IfSent).await?;
-    let call = Call { endpoints, inside, identity: &inside.services.identity, caller, account, secret, query, body };
+    let caller = Caller::from_principal(context.services, principal).await?;
+    let body = request_body::RequestBody::new(body, authenticated.body)
+        .into_document(headers, DocumentChecksum::IfSent)
+        .await?;
+    let call = Call { endpoints, context, identity: &context.services.identity, caller, account, secret, query, body };
     let name = uri.path().strip_prefix("/minio/admin/v3/").unwrap_or(uri.path());
     let reply = call.run(method.as_str(), name).await?;
     if method != http::Method::GET {

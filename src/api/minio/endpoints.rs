@@ -112,7 +112,7 @@ impl Extension for Endpoints {
         is_minio_path(path) || !self.setup.is_formed() || (path == hosts::PATH && self.setup.hosts.is_some())
     }
 
-    fn answer<'a>(&'a self, request: Request<RequestBody>, inside: ExtensionContext<'a>) -> BoxFuture<'a, Reply> {
+    fn answer<'a>(&'a self, request: Request<RequestBody>, context: ExtensionContext<'a>) -> BoxFuture<'a, Reply> {
         Box::pin(async move {
             let path = request.uri().path().to_owned();
             if let Some(list) = self.setup.hosts.as_ref()
@@ -122,16 +122,16 @@ impl Extension for Endpoints {
                 return if path == hosts::PATH {
                     with_operation_name(
                         "hosts",
-                        list.answer(&head.headers, &self.setup.root, self.setup.takeover.as_ref(), inside).await,
+                        list.answer(&head.headers, &self.setup.root, self.setup.takeover.as_ref(), context).await,
                     )
                 } else {
                     with_operation_name("hosts", hosts::not_formed())
                 };
             }
             let (name, answered) = if path.starts_with(admin::PATH_PREFIX) {
-                ("admin", admin::answer(self, request, inside).await)
+                ("admin", admin::answer(self, request, context).await)
             } else {
-                ("metrics", metrics::answer(self, &request.into_parts().0, inside).await)
+                ("metrics", metrics::answer(self, &request.into_parts().0, context).await)
             };
             with_operation_name(name, answered.unwrap_or_else(|fault| fault.into_reply(&path)))
         })
@@ -139,7 +139,7 @@ impl Extension for Endpoints {
 }
 
 fn is_minio_path(path: &str) -> bool {
-    path.starts_with(admin::PATH_PREFIX) || METRICS.iter().any(|beginning| path.starts_with(beginning))
+    path.starts_with(admin::PATH_PREFIX) || METRICS.iter().any(|prefix| path.starts_with(prefix))
 }
 
 fn with_operation_name(operation: &'static str, mut reply: Reply) -> Reply {

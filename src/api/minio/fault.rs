@@ -29,16 +29,16 @@ impl MinioError {
         Self::refused("XMinioAdminInvalidArgument", message)
     }
 
-    pub fn missing(code: &'static str, what: &str) -> Self {
-        Self { status: StatusCode::NOT_FOUND, code, message: format!("The specified {what} does not exist") }
+    pub fn missing(code: &'static str, subject: &str) -> Self {
+        Self { status: StatusCode::NOT_FOUND, code, message: format!("The specified {subject} does not exist") }
     }
 
     pub fn denied() -> Self {
         Self { status: StatusCode::FORBIDDEN, code: "AccessDenied", message: "Access Denied".to_owned() }
     }
 
-    pub fn not_implemented(what: &str) -> Self {
-        let message = format!("{what} is not implemented by Onggi");
+    pub fn not_implemented(subject: &str) -> Self {
+        let message = format!("{subject} is not implemented by Onggi");
         Self { status: StatusCode::NOT_IMPLEMENTED, code: "NotImplemented", message }
     }
 

@@ -54,7 +54,7 @@ pub struct List {
     /// The hosts' origins, like `http://minio1:9000`, without duplicates and in the order of the arguments.
     pub origins: Vec<String>,
     /// The index of this process in `origins`.
-    pub own: usize,
+    pub own_index: usize,
 }
 
 pub struct Hosts {
@@ -64,7 +64,7 @@ pub struct Hosts {
     /// Whether this host has no cluster, and has begun neither to found nor to join one.
     is_new: AtomicBool,
     /// The ids of the requests that got a token, so that a replayed request cannot fill the list of tokens.
-    answered: Mutex<VecDeque<String>>,
+    served_request_ids: Mutex<VecDeque<String>>,
 }
 
 impl Hosts {
@@ -81,12 +81,12 @@ impl Hosts {
         let is_due = data_dirs.iter().any(|data_dir| data_dir.join(TAKEOVER_FILE).exists());
         let link = Arc::new(Link::new(list, Channel::new(root)?, authority, is_due, is_formed));
         let is_new = AtomicBool::new(false);
-        let answered = Mutex::default();
-        Ok(Self { link, hosts_may_fail, data_dirs, is_new, answered })
+        let served_request_ids = Mutex::default();
+        Ok(Self { link, hosts_may_fail, data_dirs, is_new, served_request_ids })
     }
 
     fn own_origin(&self) -> &str {
-        &self.link.list.origins[self.link.list.own]
+        &self.link.list.origins[self.link.list.own_index]
     }
 
     /// Waits until a member invites this host, or until this host may found the cluster.
@@ -97,12 +97,12 @@ impl Hosts {
         let earlier_id = earlier.as_deref().and_then(|text| Some(JoinToken::parse(text).ok()?.token.to_string()));
         let others: Vec<&String> =
             self.link.list.origins.iter().filter(|origin| *origin != self.own_origin()).collect();
-        let mut logged = Instant::now();
+        let mut last_logged = Instant::now();
         let mut were_all_new = false;
         self.is_new.store(true, Ordering::SeqCst);
         loop {
-            let asked = others.iter().map(|other| self.link.channel.ask(&client, other, Question::State));
-            let answers = join_all(asked.collect::<Vec<_>>()).await;
+            let requests = others.iter().map(|other| self.link.channel.ask(&client, other, Question::State));
+            let answers = join_all(requests.collect::<Vec<_>>()).await;
             let mut obstacles = Vec::new();
             for (other, answer) in others.iter().zip(answers) {
                 let answer = match answer {
@@ -117,9 +117,9 @@ impl Hosts {
                         self.is_new.store(false, Ordering::SeqCst);
                         self.link.is_formed.store(is_formed, Ordering::SeqCst);
                         let token = token.or(earlier).context("a member sent no join token")?;
-                        let kept =
+                        let saved =
                             std::fs::create_dir_all(data_dir).and_then(|()| private_file::replace(&file, &token));
-                        kept.with_context(|| format!("write {}", file.display()))?;
+                        saved.with_context(|| format!("write {}", file.display()))?;
                         return Ok(Some(Invitation { member: HostPort(peer), token: Secret::new(token) }));
                     }
                     Ok(Answer::New { first, has_takeover }) if first == self.link.list.origins[0] => {
@@ -131,15 +131,15 @@ impl Hosts {
             }
             // Two rounds must agree, because the answers of one round are not simultaneous: a host may have joined
             // another host that has been emptied since.
-            if self.link.list.own == 0 && obstacles.is_empty() && were_all_new {
+            if self.link.list.own_index == 0 && obstacles.is_empty() && were_all_new {
                 self.is_new.store(false, Ordering::SeqCst);
                 self.link.is_formed.store(false, Ordering::SeqCst);
                 tracing::info!("no host of the list has a cluster: this one creates it");
                 return Ok(None);
             }
             were_all_new = obstacles.is_empty();
-            if logged.elapsed() >= LOG_INTERVAL {
-                logged = Instant::now();
+            if last_logged.elapsed() >= LOG_INTERVAL {
+                last_logged = Instant::now();
                 tracing::warn!(why = obstacles.join("; "), "waiting for a member, or for all hosts of a new cluster");
             }
             sleep(PAUSE).await;
@@ -149,11 +149,11 @@ impl Hosts {
     /// Records that some host has MinIO data to take over. Even a host with empty directories must not serve before
     /// that takeover, not even after a restart.
     fn note_takeover(&self, data_dir: &Path, has_takeover: bool) -> Result<()> {
-        if has_takeover && !self.link.is_due() {
+        if has_takeover && !self.link.is_takeover_due() {
             let file = data_dir.join(TAKEOVER_FILE);
-            let kept = std::fs::create_dir_all(data_dir).and_then(|()| private_file::replace(&file, ""));
-            kept.with_context(|| format!("write {}", file.display()))?;
-            self.link.set_due(true);
+            let saved = std::fs::create_dir_all(data_dir).and_then(|()| private_file::replace(&file, ""));
+            saved.with_context(|| format!("write {}", file.display()))?;
+            self.link.set_takeover_due(true);
         }
         Ok(())
     }
@@ -163,7 +163,7 @@ impl Hosts {
         self.is_new.load(Ordering::SeqCst).then(|| match self.link.channel.open(self.own_origin(), headers) {
             Some((id, _)) => self.link.channel.reply(
                 &id,
-                &Answer::New { first: self.link.list.origins[0].clone(), has_takeover: self.link.is_due() },
+                &Answer::New { first: self.link.list.origins[0].clone(), has_takeover: self.link.is_takeover_due() },
             ),
             None => reply::empty(StatusCode::FORBIDDEN),
         })
@@ -174,7 +174,7 @@ impl Hosts {
         headers: &HeaderMap,
         root: &KeyPair,
         takeover: Option<&Takeover>,
-        inside: ExtensionContext<'_>,
+        context: ExtensionContext<'_>,
     ) -> Reply {
         let Some((id, question)) = self.link.channel.open(self.own_origin(), headers) else {
             return reply::empty(StatusCode::FORBIDDEN);
@@ -182,17 +182,17 @@ impl Hosts {
         let answer = match question {
             Question::State => Ok(Some(Answer::Member)),
             Question::Takeover => {
-                let standing = takeover.and_then(Takeover::status);
-                Ok(standing.map(|standing| Answer::Takeover(Box::new(standing))))
+                let status = takeover.and_then(Takeover::status);
+                Ok(status.map(|status| Answer::Takeover(Box::new(status))))
             }
-            Question::File { path, wish } => {
+            Question::File { path, wish: request } => {
                 let Some(takeover) = takeover else { return reply::empty(StatusCode::FORBIDDEN) };
-                let Some(offered) = takeover.serve_file(path, wish).await else {
+                let Some(response) = takeover.serve_file(path, request).await else {
                     return reply::empty(StatusCode::SERVICE_UNAVAILABLE);
                 };
-                Ok(Some(Answer::File(offered)))
+                Ok(Some(Answer::File(response)))
             }
-            Question::Invite { earlier } => self.invite(&id, earlier, root, inside).await,
+            Question::Invite { earlier } => self.invite(&id, earlier, root, context).await,
         };
         match answer {
             Ok(Some(answer)) => self.link.channel.reply(&id, &answer),
@@ -209,31 +209,36 @@ impl Hosts {
         id: &str,
         earlier: Option<String>,
         root: &KeyPair,
-        inside: ExtensionContext<'_>,
+        context: ExtensionContext<'_>,
     ) -> onggi_services::Result<Option<Answer>> {
-        let cluster = &inside.services.cluster;
-        let identity = &inside.services.identity;
+        let cluster = &context.services.cluster;
+        let identity = &context.services.identity;
         // The key is compared with the cluster's, because this host may still have a password that another host has
         // replaced.
         let known = existing(identity.credentials(&root.access_key).await)?;
         if known.is_none_or(|known| known.secret != root.secret) || !self.is_first_time(id).await {
             return Ok(None);
         }
-        let peer = cluster.node(inside.system.node()).await?.peer_address;
+        let peer = cluster.node(context.system.node()).await?.peer_address;
         let tokens = cluster.join_tokens().await?;
         let was_admitted =
             tokens.iter().any(|known| known.used_by.is_some() && Some(known.token.to_string()) == earlier);
         let token = if was_admitted { None } else { Some(cluster.invite(TOKEN_LIFETIME, None).await?.token.to_text()) };
-        Ok(Some(Answer::Invited { peer, token, is_formed: self.is_formed(), has_takeover: self.link.is_due() }))
+        Ok(Some(Answer::Invited {
+            peer,
+            token,
+            is_formed: self.is_formed(),
+            has_takeover: self.link.is_takeover_due(),
+        }))
     }
 
     async fn is_first_time(&self, id: &str) -> bool {
-        let mut answered = self.answered.lock().await;
-        if answered.iter().any(|known| known == id) {
+        let mut served_request_ids = self.served_request_ids.lock().await;
+        if served_request_ids.iter().any(|known| known == id) {
             return false;
         }
-        answered.truncate(ANSWERED_MAX);
-        answered.push_front(id.to_owned());
+        served_request_ids.truncate(ANSWERED_MAX);
+        served_request_ids.push_front(id.to_owned());
         true
     }
 
@@ -256,7 +261,8 @@ impl Hosts {
     /// change that another host has made.
     pub fn has_same_root(&self) -> bool {
         let is_same = |data_dir: &PathBuf| {
-            std::fs::read_to_string(data_dir.join(ROOT_FILE)).is_ok_and(|kept| kept == self.link.channel.fingerprint)
+            std::fs::read_to_string(data_dir.join(ROOT_FILE))
+                .is_ok_and(|stored| stored == self.link.channel.fingerprint)
         };
         self.data_dirs.iter().any(is_same)
     }

@@ -19,19 +19,19 @@ use crate::admin::Caller;
 use crate::fault::{MinioError, Result};
 use crate::survey::{Survey, used_bytes};
 
-pub async fn answer(endpoints: &Endpoints, head: &Parts, inside: ExtensionContext<'_>) -> Result<Reply> {
+pub async fn answer(endpoints: &Endpoints, head: &Parts, context: ExtensionContext<'_>) -> Result<Reply> {
     if !endpoints.setup.has_public_metrics {
         let token = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-        authenticate(inside.services, token.unwrap_or("")).await?.require_operator("Prometheus")?;
+        authenticate(context.services, token.unwrap_or("")).await?.require_operator("Prometheus")?;
     }
     let mut page = Page::default();
     match head.uri.path() {
         "/minio/v2/metrics/cluster" | "/minio/prometheus/metrics" => {
-            page.cluster(&*endpoints.surveys.current(inside).await?);
-            page.node(inside);
+            page.cluster(&*endpoints.surveys.current(context).await?);
+            page.node(context);
         }
-        "/minio/v2/metrics/bucket" => page.buckets(&*endpoints.surveys.current(inside).await?),
-        "/minio/v2/metrics/node" => page.node(inside),
+        "/minio/v2/metrics/bucket" => page.buckets(&*endpoints.surveys.current(context).await?),
+        "/minio/v2/metrics/node" => page.node(context),
         path => return Err(MinioError::not_implemented(path)),
     }
     let mut reply = reply::with_body(StatusCode::OK, ReplyBody::Whole(page.text().into()));
@@ -95,15 +95,15 @@ impl Page {
 
     fn cluster(&mut self, survey: &Survey) {
         let stored = survey.sum(|counters| counters.bytes);
-        let room = survey.here.safety.room_bytes;
+        let usable_free = survey.local.safety.room_bytes;
         let free: u64 = survey.statuses().map(|status| status.drive.free_bytes).sum();
         let used: u64 = survey.statuses().flat_map(|status| &status.drives).map(used_bytes).sum();
         let machines = survey.statuses().count();
         let (online, offline) = survey.disks();
         self.gauge("cluster_capacity_raw_free_bytes", free);
         self.gauge("cluster_capacity_raw_total_bytes", free + used);
-        self.gauge("cluster_capacity_usable_free_bytes", room);
-        self.gauge("cluster_capacity_usable_total_bytes", room + stored);
+        self.gauge("cluster_capacity_usable_free_bytes", usable_free);
+        self.gauge("cluster_capacity_usable_total_bytes", usable_free + stored);
         self.gauge("cluster_usage_total_bytes", stored);
         self.gauge("cluster_usage_object_total", survey.sum(|counters| counters.objects));
         self.gauge("cluster_usage_version_total", survey.sum(|counters| counters.versions));
@@ -114,10 +114,10 @@ impl Page {
         self.gauge("cluster_drive_online_total", online as u64);
         self.gauge("cluster_drive_offline_total", offline as u64);
         self.gauge("cluster_drive_total", (online + offline) as u64);
-        let is_healthy = u64::from(survey.here.ready && survey.here.safety.volumes_away == 0);
+        let is_healthy = u64::from(survey.local.ready && survey.local.safety.volumes_away == 0);
         self.gauge("cluster_health_status", is_healthy);
         // All disks count as one erasure set.
-        let quorum = (online as u64).saturating_sub(survey.here.safety.disks_may_fail);
+        let quorum = (online as u64).saturating_sub(survey.local.safety.disks_may_fail);
         for (name, value) in [
             ("cluster_health_erasure_set_status", is_healthy),
             ("cluster_health_erasure_set_online_drives", online as u64),
@@ -145,9 +145,9 @@ impl Page {
     }
 
     /// Adds the metrics of this process, converted from Onggi's own metrics.
-    fn node(&mut self, inside: ExtensionContext<'_>) {
-        self.gauge("node_process_uptime_seconds", inside.system.status().uptime_seconds);
-        for line in inside.metrics.text().lines().filter(|line| line.contains(r#"{api="s3""#)) {
+    fn node(&mut self, context: ExtensionContext<'_>) {
+        self.gauge("node_process_uptime_seconds", context.system.status().uptime_seconds);
+        for line in context.metrics.text().lines().filter(|line| line.contains(r#"{api="s3""#)) {
             let label =
                 |name: &str| line.split_once(&format!("{name}=\"")).and_then(|(_, rest)| rest.split('"').next());
             let Some(value) = line.rsplit(' ').next().and_then(|value| value.parse().ok()) else { continue };

@@ -26,9 +26,10 @@ impl AdminRights {
 
     /// Returns whether the policies allow `action`, which has no `admin:` prefix.
     pub fn allow(&self, action: &str) -> bool {
-        let is_plain = |said: &&Value| said["Condition"].as_object().is_none_or(|conditions| conditions.is_empty());
-        let allows = self.0.iter().filter(|said| said["Effect"] == "Allow").filter(is_plain);
-        let mut patterns = allows.flat_map(|said| list(&said["Action"])).filter_map(Value::as_str);
+        let is_unconditional =
+            |statement: &&Value| statement["Condition"].as_object().is_none_or(|conditions| conditions.is_empty());
+        let allows = self.0.iter().filter(|statement| statement["Effect"] == "Allow").filter(is_unconditional);
+        let mut patterns = allows.flat_map(|statement| list(&statement["Action"])).filter_map(Value::as_str);
         let is_named = |pattern: &str| pattern == "*" || pattern == action;
         !self.deny(action) && patterns.any(|pattern| pattern.strip_prefix("admin:").is_some_and(is_named))
     }
@@ -36,13 +37,13 @@ impl AdminRights {
     pub fn deny(&self, action: &str) -> bool {
         let action = format!("admin:{action}").to_ascii_lowercase();
         let may_match = |pattern: &str| match pattern.to_ascii_lowercase().split_once(['*', '?']) {
-            Some((beginning, _)) => action.starts_with(beginning),
+            Some((prefix, _)) => action.starts_with(prefix),
             None => pattern.eq_ignore_ascii_case(&action),
         };
-        let may_apply = |said: &Value| {
-            !said["NotAction"].is_null() || list(&said["Action"]).filter_map(Value::as_str).any(may_match)
+        let may_apply = |statement: &Value| {
+            !statement["NotAction"].is_null() || list(&statement["Action"]).filter_map(Value::as_str).any(may_match)
         };
-        self.0.iter().any(|said| said["Effect"] == "Deny" && may_apply(said))
+        self.0.iter().any(|statement| statement["Effect"] == "Deny" && may_apply(statement))
     }
 }
 

@@ -27,7 +27,7 @@ pub struct Setup {
     pub named_key: Option<String>,
     pub has_public_metrics: bool,
     /// Whether other machines can connect without TLS.
-    pub is_plain: bool,
+    pub allows_plain_http: bool,
     pub hosts: Option<Hosts>,
     pub takeover: Option<Takeover>,
     /// Whether an identity provider or a directory is configured, whose users may get policies.
@@ -43,7 +43,7 @@ pub struct Webhook {
 pub struct NewBucket {
     name: BucketName,
     /// The actions that anonymous clients may perform.
-    public: Vec<&'static str>,
+    public_actions: Vec<&'static str>,
 }
 
 const DOWNLOAD: [&str; 3] = ["s3:GetBucketLocation", "s3:ListBucket", "s3:GetObject"];
@@ -59,7 +59,7 @@ impl NewBucket {
     /// Parses `NAME` or `NAME:ACCESS`, with the words of `mc anonymous set`.
     pub fn parse(text: &str) -> Result<Self> {
         let (name, access) = text.split_once(':').unwrap_or((text, "none"));
-        let public = match access {
+        let public_actions = match access {
             "none" | "private" => Vec::new(),
             "download" => DOWNLOAD.to_vec(),
             "upload" => UPLOAD.to_vec(),
@@ -68,7 +68,7 @@ impl NewBucket {
         };
         let name = BucketName::parse(name).context(name.to_owned())?;
         ensure!(!name.is_drive(), "{name}: the name is reserved for a drive");
-        Ok(Self { name, public })
+        Ok(Self { name, public_actions })
     }
 
     pub fn name(&self) -> String {
@@ -84,10 +84,9 @@ impl NewBucket {
             // Another host of the list may have created it first.
             existing(services.buckets.owner(&self.name).await)?.ok_or(error)?;
         }
-        if !self.public.is_empty() {
+        if !self.public_actions.is_empty() {
             let resources = [format!("arn:aws:s3:::{}", self.name), format!("arn:aws:s3:::{}/*", self.name)];
-            let statement =
-                json!({"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": self.public, "Resource": resources});
+            let statement = json!({"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": self.public_actions, "Resource": resources});
             let policy = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
             services.buckets.set_bucket_setting(root, &self.name, BucketSetting::Policy(policy)).await?;
         }
@@ -175,9 +174,9 @@ impl Setup {
     async fn set_root_key(&self, services: &Services) -> Result<()> {
         let identity = &services.identity;
         let KeyPair { access_key, secret } = &self.root;
-        if let Some(standing) = existing(identity.access_key(access_key).await)? {
-            let is_roots = standing.key.user == UserId::ROOT && standing.rights.is_none();
-            ensure!(is_roots, "the access key {access_key} belongs to another user");
+        if let Some(current) = existing(identity.access_key(access_key).await)? {
+            let belongs_to_root = current.key.user == UserId::ROOT && current.rights.is_none();
+            ensure!(belongs_to_root, "the access key {access_key} belongs to another user");
             match identity.credentials(access_key).await {
                 Ok(known) if known.secret == *secret => {
                     return Ok(services.accounts.set_first_password(UserId::ROOT, secret.clone()).await?);
@@ -205,7 +204,7 @@ impl Setup {
         let warnings = [
             (self.root.secret.expose() == DEFAULT_CREDENTIAL, "root has the default password: set MINIO_ROOT_PASSWORD"),
             (
-                self.is_plain,
+                self.allows_plain_http,
                 "S3 and the web page accept plain HTTP, which others can read: give --certs-dir a certificate",
             ),
         ];

@@ -145,7 +145,7 @@ impl Start {
         let origin = if given.is_some() { "--address" } else { "MinIO's defaults" };
         let s3 = address(&given.unwrap_or(format!(":{S3_PORT}"))).context("--address")?;
         settings.set(origin, "s3.listen", s3);
-        let Volumes { directories, several } = Volumes::parse(&patterns, s3)?;
+        let Volumes { directories, multi_host } = Volumes::parse(&patterns, s3)?;
         let data_dirs: Vec<String> = directories.iter().map(|directory| data_dir(directory)).collect::<Result<_>>()?;
         settings.set("the directories", "data_dir", &data_dirs[0]);
         settings.set("the directories", "storage.more_data_dirs", data_dirs[1..].join(","));
@@ -154,22 +154,22 @@ impl Start {
         }
         let home = arguments.config_dir.clone().or_else(|| Some(Path::new(&environment.home()?).join(".minio")));
         let certs = arguments.certs_dir.clone().or(home.map(|home| home.join("certs"))).unwrap_or_default();
-        let is_plain = listen(&arguments, s3, &certs, &mut environment, &mut settings)?;
+        let allows_plain_http = listen(&arguments, s3, &certs, &mut environment, &mut settings)?;
         let mut ignored = Vec::new();
-        if several.is_none() && directories.iter().any(|directory| onggi_minio_data::holds_data(directory)) {
+        if multi_host.is_none() && directories.iter().any(|directory| onggi_minio_data::holds_data(directory)) {
             let config = config::Config::read(&directories, environment.secrets()?);
             *inherited = environment.add_defaults(config.variables);
             ignored.extend(config.ignored);
         }
         let authority = outside::authorities(&certs, &mut settings, &mut ignored)?;
-        let mut setup = match several {
+        let mut setup = match multi_host {
             None => environment.translate(data_dirs.len(), &mut settings)?,
-            Some(several) => {
-                let hosts_may_fail = configure_host_list(&several, s3, &variables, &mut environment, &mut settings)?;
+            Some(multi_host) => {
+                let hosts_may_fail = configure_host_list(&multi_host, s3, &variables, &mut environment, &mut settings)?;
                 // The number of disks is 0 here, because the parity has already been translated for hosts.
                 let setup = environment.translate(0, &mut settings)?;
                 let data_dirs = data_dirs.iter().map(PathBuf::from).collect();
-                let hosts = Hosts::new(several.list, hosts_may_fail, data_dirs, authority, &setup.root)?;
+                let hosts = Hosts::new(multi_host.list, hosts_may_fail, data_dirs, authority, &setup.root)?;
                 Setup { hosts: Some(hosts), ..setup }
             }
         };
@@ -199,14 +199,14 @@ impl Start {
         if let Some(data_dir) = with_key
             && master_key.is_some()
         {
-            let of_takeover = setup.takeover.as_ref().map(Takeover::late_key_advice).unwrap_or_default();
+            let takeover_advice = setup.takeover.as_ref().map(Takeover::late_key_advice).unwrap_or_default();
             bail!(
                 "MINIO_KMS_SECRET_KEY would not protect this store, which was first started without it, and has its \
-                 master key in {data_dir}: start without the variable, and see `onggi admin master-key`{of_takeover}"
+                 master key in {data_dir}: start without the variable, and see `onggi admin master-key`{takeover_advice}"
             );
         }
         ignored.extend(environment.into_warnings()?);
-        let endpoints = Endpoints::new(Setup { is_plain, ..setup });
+        let endpoints = Endpoints::new(Setup { allows_plain_http, ..setup });
         Ok(Self { inputs: settings.into_inputs(variables), endpoints, ignored, master_key })
     }
 }
@@ -229,25 +229,26 @@ fn with_two_dashes(word: &OsString) -> OsString {
 
 /// Sets the peer address for a list of hosts. Returns how many hosts may fail at once.
 fn configure_host_list(
-    several: &MultiHost,
+    multi_host: &MultiHost,
     s3: SocketAddr,
     variables: &[(String, String)],
     environment: &mut Environment,
     settings: &mut Settings,
 ) -> Result<u64> {
-    let own = |variable: &str| variables.iter().find(|(name, _)| name == variable).map(|(_, value)| value.as_str());
+    let onggi_variable =
+        |variable: &str| variables.iter().find(|(name, _)| name == variable).map(|(_, value)| value.as_str());
     let scheme = if settings.0.iter().any(|(_, path, _)| path == "s3.tls") { "https://" } else { "http://" };
     ensure!(
-        several.list.origins.iter().all(|origin| origin.starts_with(scheme)),
+        multi_host.list.origins.iter().all(|origin| origin.starts_with(scheme)),
         "all hosts must begin with {scheme} here: they have https:// if --certs-dir has a certificate, else http://"
     );
-    let usual = s3.port().checked_add(PEER_PORT_OFFSET).unwrap_or_else(|| s3.port() - PEER_PORT_OFFSET);
-    let chosen = own("ONGGI_CLUSTER_PEER_LISTEN").and_then(|address| address.parse::<SocketAddr>().ok());
-    let port = chosen.map_or(usual, |address| address.port());
+    let default_port = s3.port().checked_add(PEER_PORT_OFFSET).unwrap_or_else(|| s3.port() - PEER_PORT_OFFSET);
+    let chosen = onggi_variable("ONGGI_CLUSTER_PEER_LISTEN").and_then(|address| address.parse::<SocketAddr>().ok());
+    let port = chosen.map_or(default_port, |address| address.port());
     settings.set("the list of hosts", "cluster.peer_listen", SocketAddr::new(s3.ip(), port));
-    settings.set("the list of hosts", "cluster.peer_advertise", format!("{}:{port}", several.own_name));
-    let promised = environment.hosts_may_fail(several.list.origins.len(), several.disks_max, settings)?;
-    Ok(if own("ONGGI_STORAGE_FAILURES_TO_TOLERATE") == Some("1") { 1 } else { promised })
+    settings.set("the list of hosts", "cluster.peer_advertise", format!("{}:{port}", multi_host.own_name));
+    let hosts_may_fail = environment.hosts_may_fail(multi_host.list.origins.len(), multi_host.disks_max, settings)?;
+    Ok(if onggi_variable("ONGGI_STORAGE_FAILURES_TO_TOLERATE") == Some("1") { 1 } else { hosts_may_fail })
 }
 
 fn data_dir(directory: &Path) -> Result<String> {
@@ -309,8 +310,8 @@ fn listen(
     let private_key = certs.join("private.key");
     // If only one of the two files exists, or a file cannot be checked, that is a mistake and must not result in plain
     // HTTP.
-    let is_asked_for = arguments.certs_dir.is_some();
-    let has_tls = [&certificate, &private_key].iter().any(|file| file.try_exists().unwrap_or(is_asked_for));
+    let is_explicit = arguments.certs_dir.is_some();
+    let has_tls = [&certificate, &private_key].iter().any(|file| file.try_exists().unwrap_or(is_explicit));
     if has_tls {
         settings.set("--certs-dir", "tls.certificate", certificate.display());
         settings.set("--certs-dir", "tls.private_key", private_key.display());
@@ -326,8 +327,8 @@ fn listen(
 fn address(text: &str) -> Result<SocketAddr> {
     let invalid = || format!("`{text}` is not an address like :9000 or 127.0.0.1:9000");
     if let Some(port) = text.strip_prefix(':') {
-        let has_both = std::fs::read("/proc/sys/net/ipv6/bindv6only").is_ok_and(|only| only.starts_with(b"0"));
-        let all = if has_both { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+        let is_dual_stack = std::fs::read("/proc/sys/net/ipv6/bindv6only").is_ok_and(|only| only.starts_with(b"0"));
+        let all = if is_dual_stack { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
         return Ok(SocketAddr::new(all, port.parse().with_context(invalid)?));
     }
     text.to_socket_addrs().with_context(invalid)?.min_by_key(SocketAddr::is_ipv6).with_context(invalid)

@@ -18,7 +18,7 @@ const CACHE_TIME: Duration = Duration::from_secs(2);
 pub struct SurveyCache(Mutex<Option<(Instant, Arc<Survey>)>>);
 
 pub struct Survey {
-    pub here: Status,
+    pub local: Status,
     pub machines: Vec<Machine>,
     pub buckets: Vec<BucketSummary>,
 }
@@ -31,29 +31,29 @@ pub struct Machine {
 }
 
 impl SurveyCache {
-    pub async fn current(&self, inside: ExtensionContext<'_>) -> Result<Arc<Survey>> {
+    pub async fn current(&self, context: ExtensionContext<'_>) -> Result<Arc<Survey>> {
         let mut last = self.0.lock().await;
-        if let Some((_, survey)) = last.as_ref().filter(|(made, _)| made.elapsed() < CACHE_TIME) {
+        if let Some((_, survey)) = last.as_ref().filter(|(cached_at, _)| cached_at.elapsed() < CACHE_TIME) {
             return Ok(survey.clone());
         }
         let mut machines = Vec::new();
         let mut buckets = Vec::new();
-        for report in inside.system.ask_hosts(HostQuestion::Status).await {
+        for report in context.system.ask_hosts(HostQuestion::Status).await {
             let status = if let Some(HostAnswer::Status(status)) = report.answer { Some(*status) } else { None };
             machines.push(Machine { address: report.web_address, disks: report.nodes.len(), status });
         }
-        for user in inside.services.identity.users().await? {
-            buckets.extend(inside.services.buckets.summaries(&Principal::new(user, CredentialCheck::none())).await?);
+        for user in context.services.identity.users().await? {
+            buckets.extend(context.services.buckets.summaries(&Principal::new(user, CredentialCheck::none())).await?);
         }
-        let survey = Arc::new(Survey { here: inside.system.status(), machines, buckets });
+        let survey = Arc::new(Survey { local: context.system.status(), machines, buckets });
         *last = Some((Instant::now(), survey.clone()));
         Ok(survey)
     }
 }
 
 impl Survey {
-    pub fn sum(&self, of: fn(&Counters) -> u64) -> u64 {
-        self.buckets.iter().map(|bucket| of(&bucket.counters)).sum()
+    pub fn sum(&self, counter: fn(&Counters) -> u64) -> u64 {
+        self.buckets.iter().map(|bucket| counter(&bucket.counters)).sum()
     }
 
     pub fn statuses(&self) -> impl Iterator<Item = &Status> {

@@ -68,7 +68,7 @@ pub struct Takeover {
     directories: Vec<PathBuf>,
     /// MinIO's data. It is `None` if an earlier start has completed the takeover, and in a list of hosts.
     data: Option<MinioData>,
-    among: Option<HostListTakeover>,
+    host_list: Option<HostListTakeover>,
     /// The trace of MinIO's last run, as it was at this start.
     trace: Trace,
     state: Arc<Mutex<State>>,
@@ -85,7 +85,7 @@ struct Run {
     directories: Vec<PathBuf>,
     state: Arc<Mutex<State>>,
     /// What earlier attempts have done.
-    before: TakeoverCounts,
+    earlier_counts: TakeoverCounts,
     /// In a list of hosts, the link to the other hosts, and its number of outages before this attempt.
     link: Option<(Arc<Link>, u64)>,
     report: Mutex<Report>,
@@ -126,18 +126,18 @@ impl Takeover {
                 return Ok(None);
             }
             Some(directory) => {
-                let holds = format!("{} holds MinIO's data", directory.display());
+                let problem = format!("{} holds MinIO's data", directory.display());
                 ensure!(record.as_ref().is_none_or(|record| !trace.is_after(&record.trace)), RAN_MEANWHILE);
-                let data =
-                    MinioData::open(directories, secrets).with_context(|| format!("{holds}, which cannot be read"))?;
+                let data = MinioData::open(directories, secrets)
+                    .with_context(|| format!("{problem}, which cannot be read"))?;
                 // The secrets are checked before the store is created, because a wrong key would become its master key.
-                data.check_secrets().with_context(|| format!("{holds}: {WRONG_SECRETS}"))?;
+                data.check_secrets().with_context(|| format!("{problem}: {WRONG_SECRETS}"))?;
                 Some(data)
             }
         };
         let done = record.as_ref().map(|record| record.done).unwrap_or_default();
         let state = Arc::new(Mutex::new(State { record, done }));
-        Ok(Some(Self { inherited: Vec::new(), directories: directories.to_vec(), data, among: None, trace, state }))
+        Ok(Some(Self { inherited: Vec::new(), directories: directories.to_vec(), data, host_list: None, trace, state }))
     }
 
     /// Keeps only those `folders` of the first directory that were created for Onggi, and not by MinIO.
@@ -199,8 +199,8 @@ impl Takeover {
     }
 
     pub async fn run(&self, node: &ImportContext<'_>, root: &KeyPair) -> Result<()> {
-        let found = match &self.among {
-            Some(among) => self.lead_or_follow(among).await?,
+        let found = match &self.host_list {
+            Some(host_list) => self.lead_or_follow(host_list).await?,
             None => self.data.clone().map(|data| (data, self.trace.clone())),
         };
         let Some((data, trace)) = found else { return Ok(()) };
@@ -215,8 +215,8 @@ impl Takeover {
         let TakeoverCounts { versions, bytes, failed } = loop {
             let outages = self.outages();
             let outcome = self.attempt(&data, &admin, &store).await;
-            if let (Err(_), Some(among)) = (&outcome, &self.among) {
-                among.wait_for_all_hosts().await?;
+            if let (Err(_), Some(host_list)) = (&outcome, &self.host_list) {
+                host_list.wait_for_all_hosts().await?;
             }
             match outcome {
                 Err(error) if self.outages() > outages => {
@@ -236,8 +236,8 @@ impl Takeover {
                 Ok(done) => break done,
             }
         };
-        if let Some(among) = &self.among {
-            among.link.set_due(false);
+        if let Some(host_list) = &self.host_list {
+            host_list.link.set_takeover_due(false);
         }
         tracing::info!(
             versions,
@@ -250,25 +250,25 @@ impl Takeover {
     }
 
     fn outages(&self) -> u64 {
-        self.among.as_ref().map_or(0, |among| among.link.outages())
+        self.host_list.as_ref().map_or(0, |host_list| host_list.link.outages())
     }
 
     /// Imports the buckets that are not finished yet, and the users.
     async fn attempt(&self, data: &MinioData, admin: &AdminClient, store: &Store) -> Result<TakeoverCounts> {
-        let before = self.state.lock().record.as_ref().map(|record| record.done).unwrap_or_default();
+        let earlier_counts = self.state.lock().record.as_ref().map(|record| record.done).unwrap_or_default();
         let report = Mutex::new(Report::open(&self.report_file())?);
-        let link = self.among.as_ref().map(|among| (among.link.clone(), among.link.outages()));
+        let link = self.host_list.as_ref().map(|host_list| (host_list.link.clone(), host_list.link.outages()));
         let directories = self.directories.clone();
         let state = self.state.clone();
-        let run = Arc::new(Run { directories, state, before, link, report });
+        let run = Arc::new(Run { directories, state, earlier_counts, link, report });
         tracing::info!("the server is not ready: {}", self.progress().unwrap_or_default());
         if self.directories.iter().any(|directory| has_uploads(directory)) {
             run.on_message("unfinished multipart uploads are left out", false);
         }
         let counts = onggi_import::from_directories(admin, store, data.clone(), run.clone()).await?;
         ensure!(!Trace::read(&self.directories).is_after(&self.trace), RAN_MEANWHILE);
-        if let Some(among) = &self.among {
-            let has_minio_run = among.wait_for_all_hosts().await?;
+        if let Some(host_list) = &self.host_list {
+            let has_minio_run = host_list.wait_for_all_hosts().await?;
             ensure!(!has_minio_run, RAN_MEANWHILE);
         }
         run.save(&counts, |record| {
@@ -277,7 +277,7 @@ impl Takeover {
             record.inherited.clone_from(&self.inherited);
             record.buckets = data.buckets().iter().cloned().collect();
         })?;
-        Ok(before.plus(&counts))
+        Ok(earlier_counts.plus(&counts))
     }
 
     /// Checks that the store is empty and has enough space, and writes the first record, which reaches the disks before
@@ -288,7 +288,7 @@ impl Takeover {
         tracing::info!("found MinIO's data, and counts it before the takeover");
         let began_ns = record::now_ns();
         let size = survey(data.clone()).await?;
-        let hosts = self.among.as_ref().map_or(1, |among| among.link.others().len() + 1);
+        let hosts = self.host_list.as_ref().map_or(1, |host_list| host_list.link.others().len() + 1);
         capacity::check(node, &size, hosts).await?;
         let record = Record {
             began_ns,
@@ -351,10 +351,10 @@ impl Run {
     fn save(&self, counts: &Counts, change: impl FnOnce(&mut Record)) -> Result<()> {
         self.report.lock().sync().context("write the report of the takeover")?;
         let mut record = self.state.lock().record.clone().context("the takeover has not begun")?;
-        let done = self.before.plus(counts);
+        let done = self.earlier_counts.plus(counts);
         // A transfer that has waited for a host may have timed out.
-        let was_away = self.link.as_ref().is_some_and(|(link, outages)| link.outages() > *outages);
-        if was_away && done.failed > record.done.failed {
+        let had_outage = self.link.as_ref().is_some_and(|(link, outages)| link.outages() > *outages);
+        if had_outage && done.failed > record.done.failed {
             self.on_message("a host was away, so the last failures are tried again", false);
             anyhow::bail!("something failed while a host was away");
         }
@@ -370,7 +370,7 @@ impl Observer for Run {
     fn on_progress(&self, counts: &Counts) {
         let mut report = self.report.lock();
         let mut state = self.state.lock();
-        state.done = self.before.plus(counts);
+        state.done = self.earlier_counts.plus(counts);
         if report.progress_logged.elapsed() >= LOG_INTERVAL {
             report.progress_logged = Instant::now();
             tracing::info!("the server is not ready: {}", state.progress().unwrap_or_default());

@@ -58,7 +58,7 @@ struct Watcher {
     positions: BTreeMap<u64, u64>,
     has_more: bool,
     ping: Duration,
-    checked: Instant,
+    checked_at: Instant,
     _slot: Option<WaitingSlot>,
 }
 
@@ -120,7 +120,7 @@ impl Watcher {
             positions: BTreeMap::new(),
             has_more: false,
             ping: Duration::from_secs(ping.clamp(1, PING_SECONDS_MAX)),
-            checked: Instant::now(),
+            checked_at: Instant::now(),
             _slot: slot.map_err(|_| S3Error::with_message(ErrorCode::SlowDown, "Too many requests wait for events"))?,
         };
         watcher.collect(true).await?;
@@ -135,7 +135,7 @@ impl Watcher {
                 sleep(INTERVAL).await;
             }
             let mut events = self.collect(false).await?;
-            if self.checked.elapsed() >= CHECK_INTERVAL {
+            if self.checked_at.elapsed() >= CHECK_INTERVAL {
                 self.check().await?;
             }
             if self.bucket.is_none() {
@@ -181,17 +181,17 @@ impl Watcher {
             return Err(S3Error::with_message(ErrorCode::ServiceUnavailable, problem));
         }
         let identity = &self.services.identity;
-        let before = self.sender.principal.take().ok_or(ErrorCode::AccessDenied)?;
-        let now = match before.limits.as_ref().and_then(|limits| limits.session_token.as_ref()) {
-            Some(token) => identity.session_credentials(&before.access_key, token.expose()).await?,
-            None => identity.credentials(&before.access_key).await?,
+        let previous = self.sender.principal.take().ok_or(ErrorCode::AccessDenied)?;
+        let current = match previous.limits.as_ref().and_then(|limits| limits.session_token.as_ref()) {
+            Some(token) => identity.session_credentials(&previous.access_key, token.expose()).await?,
+            None => identity.credentials(&previous.access_key).await?,
         };
-        if now.secret != self.secret || now.principal.user != before.user {
+        if current.secret != self.secret || current.principal.user != previous.user {
             return Err(ErrorCode::AccessDenied.into());
         }
-        self.sender.principal = Some(now.principal);
+        self.sender.principal = Some(current.principal);
         authorize_watch(&self.services, self.sender.clone(), self.bucket.as_ref()).await?;
-        self.checked = Instant::now();
+        self.checked_at = Instant::now();
         Ok(())
     }
 
@@ -220,15 +220,15 @@ async fn authorize_watch(services: &Services, sender: RequestSender, bucket: Opt
     Ok(admission.principal)
 }
 
-fn unavailable(why: &'static str) -> S3Error {
-    S3Error::with_message(ErrorCode::ServiceUnavailable, why)
+fn unavailable(reason: &'static str) -> S3Error {
+    S3Error::with_message(ErrorCode::ServiceUnavailable, reason)
 }
 
 /// Parses the event filter from the query. The result has no owner and no bucket yet.
 fn filter(query: &Query) -> Result<EventFilter> {
     // Lifecycle expiration cannot be watched, because no request causes it.
-    let of_objects = event_names().filter(|name| !name.starts_with("s3:LifecycleExpiration:"));
-    let known: Vec<&str> = of_objects.chain([BUCKET_CREATED, BUCKET_REMOVED]).collect();
+    let object_events = event_names().filter(|name| !name.starts_with("s3:LifecycleExpiration:"));
+    let known: Vec<&str> = object_events.chain([BUCKET_CREATED, BUCKET_REMOVED]).collect();
     let mut events = BTreeSet::new();
     for (_, pattern) in query.iter().filter(|(name, _)| *name == "events") {
         if !known.iter().any(|name| pattern_matches_event(pattern, name)) {

@@ -52,7 +52,7 @@ impl RegionClient {
     }
 
     async fn send(&self, region: &str, method: &str, head: Bytes, pieces: Option<ContentStream>) -> Result<Bytes> {
-        let unavailable = |why: &str| Error::new(ErrorKind::Unavailable, format!("the region `{region}` {why}"));
+        let unavailable = |reason: &str| Error::new(ErrorKind::Unavailable, format!("the region `{region}` {reason}"));
         let latest = self.known.latest().await?;
         let record = latest.regions.others.iter().find(|record| record.name() == region);
         let record = record.ok_or_else(|| unavailable("is unknown"))?;
@@ -68,14 +68,15 @@ impl RegionClient {
         routes.retain(|name, _| latest.regions.others.iter().any(|record| record.name() == name));
         let RegionRecord { region, .. } = record;
         let existing = routes.get(record.name());
-        if let Some(known) = existing.filter(|it| it.region == *region && it.issued_at == latest.issued_at) {
+        if let Some(known) = existing.filter(|cached| cached.region == *region && cached.issued_at == latest.issued_at)
+        {
             return Ok(known.route.clone());
         }
         let route = Arc::new(Route::new(RouteOptions {
             cluster: region.cluster,
             urls: region.urls.clone(),
             authority: &region.authority,
-            own: &latest.tls,
+            own_tls: &latest.tls,
             endpoints: self.endpoints.clone(),
         })?);
         let known = KnownRoute { route: route.clone(), region: region.clone(), issued_at: latest.issued_at };

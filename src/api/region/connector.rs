@@ -57,14 +57,14 @@ struct ConnectorState {
 #[derive(Default)]
 struct Availability {
     /// Index of the last address that worked, which is tried first.
-    best: usize,
-    down: Option<Outage>,
+    preferred: usize,
+    outage: Option<Outage>,
 }
 
 struct Outage {
     until: Instant,
     pause: Duration,
-    why: String,
+    reason: String,
 }
 
 impl Connector {
@@ -75,37 +75,37 @@ impl Connector {
     /// Connects to the first address that works. Errors are always `Unavailable` and list the problem of each address.
     async fn connect(self) -> Result<RegionConnection> {
         let ConnectorState { urls, state, .. } = &*self.inner;
-        let best = {
+        let preferred = {
             let state = state.lock();
-            if let Some(down) = state.down.as_ref().filter(|down| Instant::now() < down.until) {
-                return Err(Error::new(ErrorKind::Unavailable, down.why.clone()));
+            if let Some(outage) = state.outage.as_ref().filter(|outage| Instant::now() < outage.until) {
+                return Err(Error::new(ErrorKind::Unavailable, outage.reason.clone()));
             }
-            state.best
+            state.preferred
         };
         let mut failures = Vec::new();
-        for index in (0..urls.len()).map(|step| (best + step) % urls.len()) {
+        for index in (0..urls.len()).map(|step| (preferred + step) % urls.len()) {
             match self.connect_to(&urls[index]).await {
                 Ok(connection) => {
-                    *state.lock() = Availability { best: index, down: None };
+                    *state.lock() = Availability { preferred: index, outage: None };
                     return Ok(connection);
                 }
                 Err(error) => failures.push(error),
             }
         }
-        let why = failures.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-        self.inner.mark_down(&why);
-        Err(Error::new(ErrorKind::Unavailable, why))
+        let reason = failures.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+        self.inner.mark_down(&reason);
+        Err(Error::new(ErrorKind::Unavailable, reason))
     }
 
     async fn connect_to(&self, url: &str) -> Result<RegionConnection> {
-        let mut last = None;
+        let mut last_error = None;
         for address in self.inner.endpoints.resolve_url(url).await? {
             match self.connect_at(address).await {
                 Ok(stream) => return Ok(stream),
-                Err(cause) => last = Some(cause),
+                Err(cause) => last_error = Some(cause),
             }
         }
-        let cause = last.unwrap_or_else(|| io::ErrorKind::AddrNotAvailable.into());
+        let cause = last_error.unwrap_or_else(|| io::ErrorKind::AddrNotAvailable.into());
         Err(Error::caused_by(ErrorKind::Unavailable, format!("cannot connect to {url}"), cause))
     }
 
@@ -132,10 +132,10 @@ impl Connector {
 }
 
 impl ConnectorState {
-    fn mark_down(&self, why: &str) {
+    fn mark_down(&self, reason: &str) {
         let mut state = self.state.lock();
-        let pause = state.down.as_ref().map_or(PAUSE_MIN, |down| (down.pause * 2).min(PAUSE_MAX));
-        state.down = Some(Outage { until: Instant::now() + pause, pause, why: why.to_owned() });
+        let pause = state.outage.as_ref().map_or(PAUSE_MIN, |outage| (outage.pause * 2).min(PAUSE_MAX));
+        state.outage = Some(Outage { until: Instant::now() + pause, pause, reason: reason.to_owned() });
     }
 }
 

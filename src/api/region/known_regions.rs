@@ -13,8 +13,8 @@ use rustls::ServerConfig;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::failed;
 use crate::throttle::{Throttle, Throttles};
+use crate::to_region_error;
 
 const AGE_MAX: Duration = Duration::from_secs(1);
 /// The age at which the certificate is renewed, which is a thirtieth of its lifetime.
@@ -36,7 +36,7 @@ pub struct Snapshot {
     /// Changes with the certificate. Connections to other regions are then replaced.
     pub issued_at: Instant,
     /// When the certificate was issued by the wall clock, which may be corrected meanwhile.
-    dated: SystemTime,
+    issued_wall_time: SystemTime,
     read_at: Instant,
 }
 
@@ -59,7 +59,7 @@ impl KnownRegions {
     /// Returns the throttle for data to a region. Each node gets an equal share of the region's limit.
     pub fn throttle(&self, region: &RegionRecord, latest: &Snapshot) -> Arc<Throttle> {
         let nodes = latest.regions.nodes.len().max(1) as u64;
-        self.throttles.for_region(region.name(), region.bytes_per_second.map(|all| (all / nodes).max(1)))
+        self.throttles.for_region(region.name(), region.bytes_per_second.map(|total| (total / nodes).max(1)))
     }
 
     /// Discards the cache after a change on this node.
@@ -67,21 +67,22 @@ impl KnownRegions {
         *self.latest.lock().await = None;
     }
 
-    async fn read(&self, before: Option<&Snapshot>) -> Result<Snapshot> {
+    async fn read(&self, previous: Option<&Snapshot>) -> Result<Snapshot> {
         let read_at = Instant::now();
-        let regions = self.service.regions().await.map_err(failed)?;
-        let before = before.filter(|before| before.dated.elapsed().is_ok_and(|age| age < CERTIFICATE_AGE_MAX));
-        let (tls, issued_at, dated) = match before {
-            Some(before) => (before.tls.clone(), before.issued_at, before.dated),
+        let regions = self.service.regions().await.map_err(to_region_error)?;
+        let previous =
+            previous.filter(|previous| previous.issued_wall_time.elapsed().is_ok_and(|age| age < CERTIFICATE_AGE_MAX));
+        let (tls, issued_at, issued_wall_time) = match previous {
+            Some(previous) => (previous.tls.clone(), previous.issued_at, previous.issued_wall_time),
             None => {
-                let credentials = self.service.credentials().await.map_err(failed)?;
+                let credentials = self.service.credentials().await.map_err(to_region_error)?;
                 (RegionTls::new(self.service.cluster_id(), credentials), read_at, SystemTime::now())
             }
         };
-        let server = match before.filter(|before| before.regions.others == regions.others) {
-            Some(before) => before.server.clone(),
+        let server = match previous.filter(|previous| previous.regions.others == regions.others) {
+            Some(previous) => previous.server.clone(),
             None => tls.server(&regions.others)?,
         };
-        Ok(Snapshot { regions, tls, server, issued_at, dated, read_at })
+        Ok(Snapshot { regions, tls, server, issued_at, issued_wall_time, read_at })
     }
 }

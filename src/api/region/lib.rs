@@ -22,7 +22,7 @@ pub use server::RegionApi;
 use onggi_cluster::{Error, ErrorKind};
 
 /// Converts a service error for the other region. A refusal becomes a text that helps the operator there.
-fn failed(error: onggi_services::Error) -> Error {
+fn to_region_error(error: onggi_services::Error) -> Error {
     match error {
         onggi_services::Error::Cluster(error) => error,
         onggi_services::Error::Refused(refusal) => Error::new(ErrorKind::Conflict, refusal.to_string()),

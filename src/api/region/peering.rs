@@ -15,7 +15,7 @@ use onggi_types::format::Record;
 
 use crate::route::{Message, Route, RouteOptions};
 use crate::throttle::Throttle;
-use crate::{Endpoints, KnownRegions, failed, wire};
+use crate::{Endpoints, KnownRegions, to_region_error, wire};
 
 /// Runs both sides of the peering exchange. Cheap to clone.
 #[derive(Clone)]
@@ -62,7 +62,7 @@ impl Peering {
             cluster: token.cluster,
             urls: region.urls.clone(),
             authority: &region.authority,
-            own: &RegionTls::new(own.cluster, token.credentials),
+            own_tls: &RegionTls::new(own.cluster, token.credentials),
             endpoints: self.endpoints.clone(),
         })?;
         let message = Message { head: own.to_bytes(), pieces: None, throttle: Arc::new(Throttle::new(None)) };
@@ -77,7 +77,7 @@ impl Peering {
     /// Handles `add` of another cluster. The response contains the URLs of this cluster.
     pub(super) async fn accept_introduction(&self, token: TokenId, head: &Bytes) -> Result<Bytes> {
         let region = NewRegion::from_bytes(head)?;
-        let own = self.describe(None, Vec::new()).await.map_err(failed)?;
+        let own = self.describe(None, Vec::new()).await.map_err(to_region_error)?;
         check_new_region(&region).map_err(refused)?;
         if region.cluster == own.cluster {
             return Err(refused("a cluster cannot be a region of itself".to_owned()));
@@ -107,7 +107,7 @@ impl Peering {
                 tracing::warn!(target: "onggi::audit", region = name, cluster, %token, %error, "region refused");
             }
         }
-        admitted.map_err(failed)?;
+        admitted.map_err(to_region_error)?;
         self.known.invalidate().await;
         Ok(own.to_bytes())
     }
@@ -128,8 +128,8 @@ impl Peering {
     }
 
     /// Adds the URLs that the region reported, after those of the operator, as alternatives.
-    async fn with_more_urls(&self, mut region: NewRegion, told: Vec<String>) -> NewRegion {
-        for url in told {
+    async fn with_more_urls(&self, mut region: NewRegion, reported_urls: Vec<String>) -> NewRegion {
+        for url in reported_urls {
             let is_new = region.urls.len() < REGION_URLS_MAX && !region.urls.contains(&url);
             if is_new && self.endpoints.check(&url).await.is_ok() {
                 region.urls.push(url);

@@ -42,7 +42,7 @@ pub struct Route {
     uri: String,
     connector: Connector,
     http: Mutex<HttpClient<CallBody, Connector>>,
-    turns: Arc<Semaphore>,
+    write_permits: Arc<Semaphore>,
 }
 
 /// Location of a region, and the credentials of both sides.
@@ -50,7 +50,7 @@ pub struct RouteOptions<'a> {
     pub cluster: ClusterId,
     pub urls: Vec<String>,
     pub authority: &'a Bytes,
-    pub own: &'a RegionTls,
+    pub own_tls: &'a RegionTls,
     pub endpoints: Endpoints,
 }
 
@@ -62,33 +62,33 @@ pub struct Message {
 
 impl Route {
     pub fn new(options: RouteOptions<'_>) -> Result<Self> {
-        let RouteOptions { cluster, urls, authority, own, endpoints } = options;
+        let RouteOptions { cluster, urls, authority, own_tls, endpoints } = options;
         let server = RegionTls::server_name(cluster)?;
         let uri = format!("https://{}{}", server.to_str(), wire::PATH_PREFIX);
-        let connector = Connector::new(urls, server, TlsConnector::from(own.client(authority)?), endpoints);
+        let connector = Connector::new(urls, server, TlsConnector::from(own_tls.client(authority)?), endpoints);
         let http = Mutex::new(connections(&connector));
-        let turns = Arc::new(Semaphore::new(WRITTEN_AT_ONCE_MAX));
-        Ok(Self { uri, connector, http, turns })
+        let write_permits = Arc::new(Semaphore::new(WRITTEN_AT_ONCE_MAX));
+        Ok(Self { uri, connector, http, write_permits })
     }
 
     /// Sends a call and returns the response. The errors are those of `RegionLink::call`.
     pub async fn call(&self, method: &str, message: Message) -> Result<Bytes> {
         // The semaphore is never closed, so acquiring it cannot fail.
-        let turn = match message.pieces {
-            None => self.turns.clone().acquire_owned().await.ok(),
+        let permit = match message.pieces {
+            None => self.write_permits.clone().acquire_owned().await.ok(),
             Some(_) => None,
         };
-        let moved = Progress::now();
-        let body = body(message, moved.clone(), turn)?;
+        let progress = Progress::now();
+        let body = body(message, progress.clone(), permit)?;
         let request = Request::post(format!("{}{method}", self.uri)).body(body);
         let request =
             request.map_err(|cause| Error::caused_by(ErrorKind::Internal, "cannot create the call", cause))?;
-        let mut exchange = pin!(self.exchange(request, moved.clone()));
+        let mut exchange = pin!(self.exchange(request, progress.clone()));
         loop {
-            let end = moved.at() + STALL_MAX;
+            let deadline = progress.at() + STALL_MAX;
             tokio::select! {
                 answer = exchange.as_mut() => return answer,
-                () = sleep_until(end) => if moved.at() + STALL_MAX <= end {
+                () = sleep_until(deadline) => if progress.at() + STALL_MAX <= deadline {
                     // The other connections may be dead as well, which would only be noticed when they are used.
                     *self.http.lock() = connections(&self.connector);
                     let context = format!("the call made no progress for {} s", STALL_MAX.as_secs());
@@ -98,13 +98,13 @@ impl Route {
         }
     }
 
-    async fn exchange(&self, request: Request<CallBody>, moved: Progress) -> Result<Bytes> {
+    async fn exchange(&self, request: Request<CallBody>, progress: Progress) -> Result<Bytes> {
         let http = self.http.lock().clone();
         let response = http.request(request).await.map_err(|error| classify_transport_error(&error))?;
         let (head, body) = response.into_parts();
         // The other region may throttle the response, so each frame counts as progress.
         let body = body.map_frame(move |frame| {
-            moved.set(Instant::now());
+            progress.set(Instant::now());
             frame
         });
         let body = Limited::new(body, RegionMethod::HEAD_BYTES_MAX).collect().await;
@@ -118,13 +118,13 @@ fn connections(connector: &Connector) -> HttpClient<CallBody, Connector> {
 }
 
 /// Builds the body of a call. `permit` is released when the body has been written.
-fn body(message: Message, moved: Progress, turn: Option<OwnedSemaphorePermit>) -> Result<CallBody> {
+fn body(message: Message, progress: Progress, permit: Option<OwnedSemaphorePermit>) -> Result<CallBody> {
     let Message { head, pieces, throttle } = message;
     let front = stream::iter([Ok(wire::encode_head(&head)?)]);
     let whole = front.chain(pieces.unwrap_or_else(|| Box::pin(stream::empty())));
     let paced = throttle.pace(whole, move |at| {
-        let _ = &turn;
-        moved.set(at);
+        let _ = &permit;
+        progress.set(at);
     });
     Ok(StreamBody::new(Box::pin(paced.map_ok(Frame::data))))
 }
@@ -151,11 +151,11 @@ impl Progress {
 /// the object's data could not be read. After any other error, the outcome is unknown.
 fn classify_transport_error(error: &(dyn StdError + 'static)) -> Error {
     let chain = || std::iter::successors(Some(error), |error| (*error).source());
-    if let Some(own) = chain().find_map(|cause| cause.downcast_ref::<Error>()) {
-        return Error::new(own.kind(), own.to_string());
+    if let Some(region_error) = chain().find_map(|cause| cause.downcast_ref::<Error>()) {
+        return Error::new(region_error.kind(), region_error.to_string());
     }
-    let all = chain().map(ToString::to_string).collect::<Vec<_>>().join(": ");
-    Error::new(ErrorKind::OutcomeUnknown, format!("the call to the region failed: {all}"))
+    let causes = chain().map(ToString::to_string).collect::<Vec<_>>().join(": ");
+    Error::new(ErrorKind::OutcomeUnknown, format!("the call to the region failed: {causes}"))
 }
 
 #[cfg(test)]

@@ -32,9 +32,9 @@ const PERMITS_MIN: usize = 16;
 pub struct RegionApi {
     known: KnownRegions,
     peering: Peering,
-    answers: Arc<dyn RegionCallHandler>,
-    room: Arc<Semaphore>,
-    reads: Arc<Semaphore>,
+    handler: Arc<dyn RegionCallHandler>,
+    call_permits: Arc<Semaphore>,
+    read_permits: Arc<Semaphore>,
     server_name: Arc<str>,
 }
 
@@ -48,14 +48,14 @@ impl RegionApi {
     pub fn new(
         known: KnownRegions,
         peering: Peering,
-        answers: Arc<dyn RegionCallHandler>,
+        handler: Arc<dyn RegionCallHandler>,
         fit: &dyn Fn(usize) -> usize,
     ) -> Result<Self> {
         let server_name = RegionTls::server_name(known.service.cluster_id())?.to_str().into();
-        let permits = |most: usize| Arc::new(Semaphore::new(fit(most).max(PERMITS_MIN)));
-        let room = permits(CALLS_MAX);
-        let reads = permits(READS_MAX);
-        Ok(Self { known, peering, answers, room, reads, server_name })
+        let permits = |max: usize| Arc::new(Semaphore::new(fit(max).max(PERMITS_MIN)));
+        let call_permits = permits(CALLS_MAX);
+        let read_permits = permits(READS_MAX);
+        Ok(Self { known, peering, handler, call_permits, read_permits, server_name })
     }
 
     /// Returns whether the server name of a TLS hello is that of calls from other regions to this cluster.
@@ -72,7 +72,7 @@ impl RegionApi {
     }
 
     async fn answer(&self, caller: RegionCaller, request: Request<Body>) -> Result<Body> {
-        let _permit = self.room.try_acquire().map_err(overloaded)?;
+        let _permit = self.call_permits.try_acquire().map_err(overloaded)?;
         let (parts, body) = request.into_parts();
         let name = if parts.method == Method::POST { parts.uri.path().strip_prefix(wire::PATH_PREFIX) } else { None };
         let name = name.ok_or_else(unknown_method)?;
@@ -94,12 +94,12 @@ impl RegionApi {
                     return Err(unavailable("this cluster has paused the calling region, so drives are not synced"));
                 }
                 let (head, body) = wire::read(body).await?;
-                let answer = self.answers.answer(record.name(), method, head, body);
+                let answer = self.handler.answer(record.name(), method, head, body);
                 if method != RegionMethod::ReadDrive {
                     return answer.await.map(Body::from);
                 }
                 // The data counts towards the limit of the region and is held in memory until it is sent.
-                let permit = self.reads.clone().try_acquire_owned().map_err(overloaded)?;
+                let permit = self.read_permits.clone().try_acquire_owned().map_err(overloaded)?;
                 let answer = answer.await?;
                 let throttle = self.known.throttle(record, &latest);
                 Ok(Body::from_stream(throttle.pace(stream::iter([Ok(answer)]), move |_| _ = &permit)))
@@ -130,6 +130,6 @@ fn unknown_method() -> Error {
     RegionFault::UnknownMethod.into_error("this release has no such call")
 }
 
-fn unavailable(why: &str) -> Error {
-    Error::new(ErrorKind::Unavailable, why)
+fn unavailable(reason: &str) -> Error {
+    Error::new(ErrorKind::Unavailable, reason)
 }

@@ -26,7 +26,7 @@ pub struct Throttle {
 }
 
 struct State {
-    free_at: Instant,
+    next_send_at: Instant,
     bytes_per_second: Option<u64>,
 }
 
@@ -46,7 +46,7 @@ impl Throttles {
 
 impl Throttle {
     pub fn new(bytes_per_second: Option<u64>) -> Self {
-        Self { state: Mutex::new(State { free_at: Instant::now(), bytes_per_second }) }
+        Self { state: Mutex::new(State { next_send_at: Instant::now(), bytes_per_second }) }
     }
 
     /// Delays each piece until the limit allows it. `on_scheduled` is called in advance with the time at which a piece
@@ -54,15 +54,15 @@ impl Throttle {
     pub fn pace(
         self: Arc<Self>,
         pieces: impl Stream<Item = Result<Bytes>> + Send,
-        moves: impl Fn(Instant) + Send,
+        on_scheduled: impl Fn(Instant) + Send,
     ) -> impl Stream<Item = Result<Bytes>> + Send {
-        let cutter = self.clone();
-        let steps = pieces.flat_map(move |piece| stream::iter(cutter.steps(piece)));
+        let throttle = self.clone();
+        let steps = pieces.flat_map(move |piece| stream::iter(throttle.steps(piece)));
         steps.then(move |step| {
-            let begins = step.as_ref().map_or_else(|_| Instant::now(), |step| self.reserve(step.len()));
-            moves(begins);
+            let send_at = step.as_ref().map_or_else(|_| Instant::now(), |step| self.reserve(step.len()));
+            on_scheduled(send_at);
             async move {
-                sleep_until(begins).await;
+                sleep_until(send_at).await;
                 step
             }
         })
@@ -82,9 +82,9 @@ impl Throttle {
         let mut state = self.state.lock();
         let Some(bytes_per_second) = state.bytes_per_second else { return now };
         let cost = Duration::from_secs_f64(bytes as f64 / bytes_per_second.max(1) as f64);
-        let begins = state.free_at.max(now.checked_sub(BURST).unwrap_or(now));
-        state.free_at = begins + cost;
-        begins
+        let send_at = state.next_send_at.max(now.checked_sub(BURST).unwrap_or(now));
+        state.next_send_at = send_at + cost;
+        send_at
     }
 }
 
@@ -118,13 +118,14 @@ mod tests {
         let calls = (0..32).map(|_| async {
             let last = Mutex::new(start);
             let longest = &longest;
-            let moves = move |at: Instant| {
+            let on_scheduled = move |at: Instant| {
                 let since = at - std::mem::replace(&mut *last.lock(), at);
                 let mut longest = longest.lock();
                 *longest = since.max(*longest);
             };
             let piece = Bytes::from(vec![7; 1 << 20]);
-            let paced = throttles.for_region("there", Some(1 << 20)).pace(stream::iter([Ok(piece.clone())]), moves);
+            let paced =
+                throttles.for_region("there", Some(1 << 20)).pace(stream::iter([Ok(piece.clone())]), on_scheduled);
             assert_eq!(paced.try_collect::<Vec<_>>().await.unwrap().concat(), piece);
         });
         futures::future::join_all(calls).await;

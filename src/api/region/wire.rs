@@ -50,37 +50,37 @@ pub fn encode_head(head: &Bytes) -> Result<Bytes> {
         return Err(too_long(head.len()));
     }
     let length = u32::try_from(head.len()).map_err(|_| too_long(head.len()))?;
-    let mut front = BytesMut::with_capacity(LENGTH_BYTES + head.len());
-    front.put_u32(length);
-    front.extend_from_slice(head);
-    Ok(front.freeze())
+    let mut encoded = BytesMut::with_capacity(LENGTH_BYTES + head.len());
+    encoded.put_u32(length);
+    encoded.extend_from_slice(head);
+    Ok(encoded.freeze())
 }
 
 /// Splits a body into the head and the object data after it.
 pub async fn read(body: Body) -> Result<(Bytes, ContentStream)> {
     let mut pieces = body.into_data_stream().map_err(interrupted);
-    let mut read = BytesMut::new();
-    fill(&mut read, LENGTH_BYTES, &mut pieces).await?;
-    let length = read.get_u32() as usize;
+    let mut buffer = BytesMut::new();
+    fill(&mut buffer, LENGTH_BYTES, &mut pieces).await?;
+    let length = buffer.get_u32() as usize;
     if length > RegionMethod::HEAD_BYTES_MAX {
         return Err(too_long(length));
     }
-    fill(&mut read, length, &mut pieces).await?;
-    let head = read.split_to(length).freeze();
-    let rest = futures::stream::iter((!read.is_empty()).then(|| Ok(read.freeze())));
+    fill(&mut buffer, length, &mut pieces).await?;
+    let head = buffer.split_to(length).freeze();
+    let rest = futures::stream::iter((!buffer.is_empty()).then(|| Ok(buffer.freeze())));
     Ok((head, Box::pin(rest.chain(pieces))))
 }
 
 async fn fill(
-    read: &mut BytesMut,
+    buffer: &mut BytesMut,
     bytes: usize,
     pieces: &mut (impl Stream<Item = Result<Bytes>> + Unpin),
 ) -> Result<()> {
-    while read.len() < bytes {
+    while buffer.len() < bytes {
         let piece = pieces.try_next().await?;
         let piece =
             piece.ok_or_else(|| Error::new(ErrorKind::Unavailable, "the call ended before the end of its head"))?;
-        read.extend_from_slice(&piece);
+        buffer.extend_from_slice(&piece);
     }
     Ok(())
 }

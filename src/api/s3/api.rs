@@ -218,16 +218,19 @@ impl S3Api {
         let mut secret = None::<Secret>;
         let token = session_token(headers, query);
         let services = &self.services;
-        let found = &mut principal;
-        let kept = &mut secret;
+        let principal_slot = &mut principal;
+        let secret_slot = &mut secret;
         let look_up = |access_key| async move {
-            *kept = look_up_secret(services, access_key, token, found).await?;
-            Ok(kept.clone())
+            *secret_slot = look_up_secret(services, access_key, token, principal_slot).await?;
+            Ok(secret_slot.clone())
         };
-        let proven = self.authenticator.authenticate(signed, look_up).await?;
+        let authenticated = self.authenticator.authenticate(signed, look_up).await?;
         let (principal, secret) = principal.zip(secret).ok_or(ErrorCode::AccessDenied)?;
         access::note_user(&principal.name);
-        Ok((condition_keys::sender(Some(principal), info.origin(), Some(proven.signature), headers, latest), secret))
+        Ok((
+            condition_keys::sender(Some(principal), info.origin(), Some(authenticated.signature), headers, latest),
+            secret,
+        ))
     }
 
     /// Runs an IAM action for a user who is signed in to the web page.
@@ -238,8 +241,8 @@ impl S3Api {
     /// Answers a browser that visits the website of a bucket.
     async fn serve_website(&self, bucket: &str, request: &http::Request<Incoming>, info: &RequestInfo) -> Reply {
         let is_head = request.method() == Method::HEAD;
-        let shown = self.website_page(bucket, request, info).await;
-        shown.unwrap_or_else(|error| {
+        let page = self.website_page(bucket, request, info).await;
+        page.unwrap_or_else(|error| {
             access::note_error_code(error.code.as_str());
             website::error_page(error, &info.id, is_head)
         })
@@ -257,8 +260,8 @@ impl S3Api {
             return cors::answer_preflight(&self.services, &self.options, &target, headers).await;
         }
         let configuration = self.services.buckets.website(&bucket).await?;
-        let read = |method: Method, key: String, reading: WebsiteReadMode| {
-            self.read_anonymously(&bucket, method, key, reading, headers, info).boxed()
+        let read = |method: Method, key: String, read_mode: WebsiteReadMode| {
+            self.read_anonymously(&bucket, method, key, read_mode, headers, info).boxed()
         };
         let mut reply = site.answer(&configuration, read).await?;
         if headers.contains_key(ORIGIN) {
@@ -275,14 +278,14 @@ impl S3Api {
         bucket: &BucketName,
         method: Method,
         key: String,
-        reading: WebsiteReadMode,
+        read_mode: WebsiteReadMode,
         headers: &HeaderMap,
         info: &RequestInfo,
     ) -> Result<Reply> {
         router::target::check_key(&key)?;
         let mut request = http::Request::new(http_body_util::Empty::new().map_err(|never| match never {}).boxed());
         let conditions = [RANGE, IF_RANGE, IF_MATCH, IF_NONE_MATCH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE];
-        let conditions = if reading == WebsiteReadMode::AsAsked { conditions.to_vec() } else { Vec::new() };
+        let conditions = if read_mode == WebsiteReadMode::Conditional { conditions.to_vec() } else { Vec::new() };
         for name in conditions.into_iter().chain([REFERER, USER_AGENT]) {
             if let Some(value) = headers.get(&name) {
                 request.headers_mut().insert(name, value.clone());
@@ -306,7 +309,7 @@ impl S3Api {
     /// without them.
     async fn answer(&self, request: http::Request<Incoming>, route: Route, info: &RequestInfo) -> Reply {
         let is_head = request.method() == Method::HEAD;
-        let is_of_control = route.operation.is_s3_control();
+        let is_s3_control = route.operation.is_s3_control();
         let path = request.uri().path().to_owned();
         let cors = if request.headers().contains_key(ORIGIN) && route.operation != Operation::Preflight {
             let method = request.method();
@@ -322,7 +325,7 @@ impl S3Api {
             Operation::PostObject => Box::pin(self.handle_post_form(request, route, info)).await,
             _ => self.run(request, route, info).await,
         };
-        let outcome = outcome.map_err(|error| if is_of_control { error.for_s3_control() } else { error });
+        let outcome = outcome.map_err(|error| if is_s3_control { error.for_s3_control() } else { error });
         let mut reply = outcome.unwrap_or_else(|error| error_reply(error, &path, &info.id, is_head));
         reply.headers_mut().extend(cors);
         reply
@@ -358,7 +361,7 @@ impl S3Api {
         let key = request.target.object().map_or("", |(_, key)| key);
         let hides_missing_keys = authorize::hides_missing(request.restricted.as_ref(), key);
         let reply = operation.run(&self.services, request).await;
-        reply.map_err(|error| if hides_missing_keys { authorize::without_missing_keys(error) } else { error })
+        reply.map_err(|error| if hides_missing_keys { authorize::mask_missing_key(error) } else { error })
     }
 
     /// Runs an operation for a user whom another API has authenticated. The same rules apply as for a signed request.
@@ -407,14 +410,14 @@ impl S3Api {
             None => {
                 let mut principal = None;
                 let services = &self.services;
-                let found = &mut principal;
+                let principal_slot = &mut principal;
                 let token = session_token(&head.headers, &route.query);
-                let proven = self
+                let authenticated = self
                     .authenticator
-                    .authenticate(signed, |access_key| look_up_secret(services, access_key, token, found))
+                    .authenticate(signed, |access_key| look_up_secret(services, access_key, token, principal_slot))
                     .await?;
                 let principal = principal.ok_or(ErrorCode::AccessDenied)?;
-                (Some(principal), proven.body, Some(proven.signature), proven.presigned)
+                (Some(principal), authenticated.body, Some(authenticated.signature), authenticated.presigned)
             }
         };
         remove_unset(&mut head.headers);
@@ -483,7 +486,7 @@ pub(crate) async fn authorize_and_count(
     let request = event_request(&sender, request_id);
     let mut admission = authorize::admit(services, sender, route, headers).await?;
     admission.principal.request = Some(request);
-    if let (Some(_), Ok(bucket)) = (admission.principal.needs, route.target.bucket()) {
+    if let (Some(_), Ok(bucket)) = (admission.principal.required_grant, route.target.bucket()) {
         ticket::enter_bucket_later(bucket.as_str(), is_anonymous.then_some(admission.principal.user)).await?;
         return Ok(admission);
     }

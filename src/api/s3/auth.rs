@@ -96,18 +96,22 @@ impl Authenticator {
         F: Future<Output = Result<Option<SecretKey>>>,
     {
         refuse_repeated_headers(request.headers)?;
-        let proof = RequestSignature::find(&request, &self.options)?;
-        let access_key = proof.access_key().to_owned();
+        let parsed_signature = RequestSignature::find(&request, &self.options)?;
+        let access_key = parsed_signature.access_key().to_owned();
         let secret = lookup(access_key.clone()).await?.ok_or_else(|| unknown_access_key(&access_key))?;
-        let (body, presigned) = match &proof {
-            RequestSignature::Header(proof) => (proof.verify(&request, &secret, &self.signing_keys)?, false),
-            RequestSignature::Query(proof) => (proof.verify(&request, &secret, &self.signing_keys)?, true),
-            RequestSignature::QueryV2(proof) => {
-                proof.verify(&request, &secret)?;
+        let (body, presigned) = match &parsed_signature {
+            RequestSignature::Header(parsed_signature) => {
+                (parsed_signature.verify(&request, &secret, &self.signing_keys)?, false)
+            }
+            RequestSignature::Query(parsed_signature) => {
+                (parsed_signature.verify(&request, &secret, &self.signing_keys)?, true)
+            }
+            RequestSignature::QueryV2(parsed_signature) => {
+                parsed_signature.verify(&request, &secret)?;
                 (BodyIntegrity::Unsigned, true)
             }
-            RequestSignature::HeaderV2(proof) => {
-                proof.verify(&request, &secret)?;
+            RequestSignature::HeaderV2(parsed_signature) => {
+                parsed_signature.verify(&request, &secret)?;
                 (unsigned_body(request.headers)?, false)
             }
         };
@@ -116,9 +120,11 @@ impl Authenticator {
         }
         ticket::admit_claimed().await?;
         let signature = Signature {
-            place: if presigned { "REST-QUERY-STRING" } else { "REST-HEADER" },
-            made_s: match &proof {
-                RequestSignature::Header(proof) | RequestSignature::Query(proof) => Some(proof.made_s),
+            auth_type: if presigned { "REST-QUERY-STRING" } else { "REST-HEADER" },
+            signed_at_s: match &parsed_signature {
+                RequestSignature::Header(parsed_signature) | RequestSignature::Query(parsed_signature) => {
+                    Some(parsed_signature.signed_at_s)
+                }
                 RequestSignature::QueryV2(_) | RequestSignature::HeaderV2(_) => None,
             },
             is_payload_unsigned: matches!(body, BodyIntegrity::Unsigned),
@@ -182,8 +188,12 @@ impl RequestSignature {
 
     fn access_key(&self) -> &str {
         match self {
-            RequestSignature::Header(proof) | RequestSignature::Query(proof) => proof.access_key(),
-            RequestSignature::HeaderV2(proof) | RequestSignature::QueryV2(proof) => proof.access_key(),
+            RequestSignature::Header(parsed_signature) | RequestSignature::Query(parsed_signature) => {
+                parsed_signature.access_key()
+            }
+            RequestSignature::HeaderV2(parsed_signature) | RequestSignature::QueryV2(parsed_signature) => {
+                parsed_signature.access_key()
+            }
         }
     }
 }
@@ -197,13 +207,13 @@ const SIGV2_PARAMETERS: &[&str] = &["awsaccesskeyid", "signature", "expires"];
 
 /// Returns whether the headers or the query contain any trace of credentials.
 pub fn claims_identity(headers: &HeaderMap, query: &Query) -> bool {
-    let is_of_proof = |name: &str| {
+    let is_auth_parameter = |name: &str| {
         let name = name.to_ascii_lowercase();
         name.starts_with("x-amz-") || SIGV2_PARAMETERS.contains(&name.as_str())
     };
     headers.contains_key(AUTHORIZATION)
         || headers.contains_key("x-amz-security-token")
-        || query.iter().any(|(name, _)| is_of_proof(name))
+        || query.iter().any(|(name, _)| is_auth_parameter(name))
 }
 
 /// Returns how the body of an anonymous request is verified, or `None` if the request has credentials.
@@ -236,7 +246,7 @@ pub async fn look_up_secret(
     services: &Services,
     access_key: String,
     token: Option<&str>,
-    found: &mut Option<Principal>,
+    principal_slot: &mut Option<Principal>,
 ) -> Result<Option<SecretKey>> {
     access::note_access_key(&access_key);
     let token = if access_key.starts_with(SESSION_KEY_PREFIX) { token } else { None };
@@ -249,7 +259,7 @@ pub async fn look_up_secret(
         let parent = token.and_then(|token| services.identity.parent_access_key(&access_key, token));
         ticket::claim(Sender::Key(credentials.principal.user, parent.unwrap_or(access_key)));
     }
-    extract_secret(looked_up, found)
+    extract_secret(looked_up, principal_slot)
 }
 
 /// Returns the token that temporary credentials need with every request.
@@ -260,11 +270,11 @@ pub fn session_token<'a>(headers: &'a HeaderMap, query: &'a Query) -> Option<&'a
 
 pub fn extract_secret(
     looked_up: Result<Credentials, Error>,
-    found: &mut Option<Principal>,
+    principal_slot: &mut Option<Principal>,
 ) -> Result<Option<SecretKey>> {
     match looked_up {
         Ok(credentials) => {
-            *found = Some(credentials.principal);
+            *principal_slot = Some(credentials.principal);
             Ok(Some(credentials.secret))
         }
         Err(Error::UnknownAccessKey | Error::Disabled) => Ok(None),

@@ -4,7 +4,7 @@
 //! `router::operation` lists the actions of each operation, and `RestrictedCaller::verdict` makes each decision.
 //!
 //! Invariant: before an operation runs in the owner's name, all of its accesses have been authorized. The one exception
-//! is a permission that the object's ACL must grant, which the services check (`Principal::needs`).
+//! is a permission that the object's ACL must grant, which the services check (`Principal::required_grant`).
 
 use http::HeaderMap;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
@@ -72,31 +72,33 @@ async fn admit_restricted(
         let may_delete = restricted.may_be_allowed(&[Action::DeleteObject, Action::DeleteObjectVersion]);
         return if may_delete { Ok(()) } else { Err(ErrorCode::AccessDenied.into()) };
     };
-    let mut asked = access_from_route(route, *first)?;
-    add_facts_of_condition(&mut asked.facts, route.operation, headers);
+    let mut requested = access_from_route(route, *first)?;
+    add_condition_facts(&mut requested.facts, route.operation, headers);
     if let (Ok((bucket, key)), Some(version)) = (route.target.object(), version) {
         let target = ObjectTarget { bucket: bucket.clone(), key: ObjectKey::parse(key)? };
-        condition_keys::add_version(&mut asked.facts, version);
+        condition_keys::add_version(&mut requested.facts, version);
         if actions.iter().all(|action| !action.changes_object()) {
-            asked = with_existing_tags(services, bucket_owner, restricted, (&target, version), asked).await?;
+            requested = with_existing_tags(services, bucket_owner, restricted, (&target, version), requested).await?;
         }
     }
-    let named_key = add_facts_of_upload(services, bucket_owner, route, &mut asked).await?;
-    restricted.admitted = actions.iter().map(|action| asked.with_action(*action)).collect();
-    if let Some(own) = action_of_s3_control(route.operation).map(|action| asked.with_action(action)) {
-        [&asked, &own].into_iter().try_for_each(|access| refuse_denied(Some(restricted), access))?;
-        if may(Some(restricted), &own) {
-            restricted.admitted = vec![own];
+    let named_key = add_upload_facts(services, bucket_owner, route, &mut requested).await?;
+    restricted.admitted = actions.iter().map(|action| requested.with_action(*action)).collect();
+    if let Some(control_access) = action_of_s3_control(route.operation).map(|action| requested.with_action(action)) {
+        [&requested, &control_access].into_iter().try_for_each(|access| refuse_denied(Some(restricted), access))?;
+        if is_allowed(Some(restricted), &control_access) {
+            restricted.admitted = vec![control_access];
         }
     }
     match required_grant_for_all(restricted, &restricted.admitted) {
-        Ok(needed) => bucket_owner.needs = needed,
+        Ok(needed) => bucket_owner.required_grant = needed,
         Err(_) if is_implicitly_allowed(services, bucket_owner, restricted, route).await? => return Ok(()),
         Err(denied) => return Err(denied),
     }
     encryption::require_key(Some(restricted), Action::GenerateDataKey, named_key.as_deref())?;
-    if asked.open != WRITE_KEY_PREFIXES && !matches!(route.operation.row().verb, Verb::Get | Verb::Head) {
-        let needed = bucket_owner.needs;
+    if requested.deferred_key_prefixes != WRITE_KEY_PREFIXES
+        && !matches!(route.operation.row().verb, Verb::Get | Verb::Head)
+    {
+        let needed = bucket_owner.required_grant;
         restricted.recheck_before_commit(services, bucket_owner, restricted.admitted.clone(), needed);
     }
     Ok(())
@@ -116,9 +118,9 @@ fn action_of_s3_control(operation: Operation) -> Option<Action> {
 /// Returns the version that the operation acts on, or `None` if its id is not valid.
 fn version_of(route: &Route) -> Option<VersionSelector> {
     use Operation::{GetObjectLegalHold, GetObjectRetention, PutObjectLegalHold, PutObjectRetention};
-    let is_of_lock =
+    let is_object_lock =
         matches!(route.operation, GetObjectLegalHold | GetObjectRetention | PutObjectLegalHold | PutObjectRetention);
-    let has_versions = is_of_lock || route.operation.row().policy.len() > 1;
+    let has_versions = is_object_lock || route.operation.row().policy.len() > 1;
     let version = if has_versions { route.query.get("versionId") } else { None };
     versioning::parse_id(version).ok()
 }
@@ -127,7 +129,7 @@ fn version_of(route: &Route) -> Option<VersionSelector> {
 fn access_from_route(route: &Route, action: Action) -> Result<Access> {
     use Operation::{ListMultipartUploads, ListObjectVersions, ListObjects, ListObjectsV2};
     let is_listing = matches!(route.operation, ListObjects | ListObjectsV2 | ListObjectVersions | ListMultipartUploads);
-    let said = |name| match route.query.get(name) {
+    let listing_parameter = |name| match route.query.get(name) {
         _ if !is_listing => Ok(None),
         // No key is that long, and a policy may take long to compare the text.
         Some(text) if text.len() > ObjectKey::BYTES_MAX => Err(S3Error::from(ErrorCode::AccessDenied)),
@@ -135,11 +137,13 @@ fn access_from_route(route: &Route, action: Action) -> Result<Access> {
     };
     let target = match route.target.object() {
         Ok((_, key)) => AccessTarget::Object(ObjectKey::parse(key)?),
-        Err(_) => AccessTarget::Bucket { prefix: said("prefix")?, delimiter: said("delimiter")? },
+        Err(_) => {
+            AccessTarget::Bucket { prefix: listing_parameter("prefix")?, delimiter: listing_parameter("delimiter")? }
+        }
     };
     let mut access = Access::new(action, target);
     if route.operation != ListMultipartUploads
-        && said("max-keys")?.is_some_and(|text| !text.is_empty())
+        && listing_parameter("max-keys")?.is_some_and(|text| !text.is_empty())
         && let Ok(limit) = listing::limit(&route.query, "max-keys", u32::MAX)
     {
         access.facts.add("s3:max-keys", limit.to_string());
@@ -148,14 +152,14 @@ fn access_from_route(route: &Route, action: Action) -> Result<Access> {
         access.facts.add_unknown("s3:requestobjecttag");
     }
     if route.operation.is_reauthorized() {
-        access.open = WRITE_KEY_PREFIXES;
+        access.deferred_key_prefixes = WRITE_KEY_PREFIXES;
     }
     Ok(access)
 }
 
 /// Adds the condition keys of conditional writes and deletes, for the operations that `NewObject` does not authorize.
 /// An invalid condition is reported later by the operation, so only authorized callers see that error.
-fn add_facts_of_condition(facts: &mut Facts, operation: Operation, headers: &HeaderMap) {
+fn add_condition_facts(facts: &mut Facts, operation: Operation, headers: &HeaderMap) {
     match operation {
         Operation::UploadPart | Operation::UploadPartCopy => {
             condition_keys::add_write(facts, false, &WriteCondition::None)
@@ -172,7 +176,7 @@ fn add_facts_of_condition(facts: &mut Facts, operation: Operation, headers: &Hea
 
 /// Adds the condition keys from the upload's record, because requests for parts and completions do not repeat the
 /// settings with which the upload was created. Returns the name of the upload's KMS key, if it has one.
-async fn add_facts_of_upload(
+async fn add_upload_facts(
     services: &Services,
     bucket_owner: &Principal,
     route: &Route,
@@ -185,7 +189,7 @@ async fn add_facts_of_upload(
     let Some(upload) = find_upload(services, bucket_owner, route).await? else {
         // The upload does not exist, so nothing can be written. A repeated completion gets the same answer as the
         // first.
-        access.open = WRITE_KEY_PREFIXES;
+        access.deferred_key_prefixes = WRITE_KEY_PREFIXES;
         return Ok(None);
     };
     let encryption = Encryption::from_upload(&upload);
@@ -196,7 +200,7 @@ async fn add_facts_of_upload(
     condition_keys::add_new_tags(&mut access.facts, &upload.tags);
     condition_keys::add_lock(&mut access.facts, upload.lock);
     if route.operation != UploadPartCopy {
-        access.open = UPLOAD_CREATION_KEYS;
+        access.deferred_key_prefixes = UPLOAD_CREATION_KEYS;
     }
     Ok(encryption.named_key().map(str::to_owned))
 }
@@ -268,7 +272,7 @@ async fn is_implicitly_allowed(
         Operation::HeadBucket => Ok(restricted.sender.limits().is_some()
             && restricted.is_owner()
             && !restricted.admitted.iter().any(|access| restricted.has_deny(access))
-            && may(Some(restricted), &Access::new(Action::GetBucketLocation, AccessTarget::BUCKET))),
+            && is_allowed(Some(restricted), &Access::new(Action::GetBucketLocation, AccessTarget::BUCKET))),
         Operation::HeadObject if is_missing_folder(services, bucket_owner, restricted, route).await? => {
             Err(ErrorCode::NoSuchKey.into())
         }
@@ -288,7 +292,7 @@ async fn is_missing_folder(
     let listing =
         Access::new(Action::ListBucket, AccessTarget::Bucket { prefix: Some(format!("{key}/")), delimiter: None });
     let is_own_folder =
-        restricted.is_owner() && hides_missing(Some(restricted), key) && may(Some(restricted), &listing);
+        restricted.is_owner() && hides_missing(Some(restricted), key) && is_allowed(Some(restricted), &listing);
     if !is_own_folder || restricted.admitted.iter().any(|access| restricted.has_deny(access)) {
         return Ok(false);
     }
@@ -297,8 +301,9 @@ async fn is_missing_folder(
 }
 
 fn refuse_owner_only_headers(restricted: &RestrictedCaller, headers: &HeaderMap) -> Result<()> {
-    let is_of_lock = |name: &str| name.starts_with("x-amz-object-lock-") || name == "x-amz-bypass-governance-retention";
-    if !restricted.is_owner() && headers.keys().any(|name| is_of_lock(name.as_str())) {
+    let is_object_lock =
+        |name: &str| name.starts_with("x-amz-object-lock-") || name == "x-amz-bypass-governance-retention";
+    if !restricted.is_owner() && headers.keys().any(|name| is_object_lock(name.as_str())) {
         Err(S3Error::access_denied("Only the owner of a bucket may lock its objects"))
     } else {
         Ok(())
@@ -321,23 +326,23 @@ fn refuse_anonymous_response_overrides(restricted: &RestrictedCaller, route: &Ro
 pub fn resolved_access(restricted: &RestrictedCaller, facts: &Facts) -> Result<Access> {
     let mut access = restricted.admitted.first().ok_or(ErrorCode::AccessDenied)?.clone();
     access.facts.overlay(facts);
-    access.open = &[];
+    access.deferred_key_prefixes = &[];
     Ok(access)
 }
 
 /// Authorizes an operation that `is_reauthorized` for the second time, now with all its `facts`, together with the
-/// further actions in `more` on the same target. Returns the same as `required_grant`. The decision is added to the
+/// further actions in `extra` on the same target. Returns the same as `required_grant`. The decision is added to the
 /// checks of `bucket_owner`, so the operation must commit with that principal.
 pub fn reauthorize(
     services: &Services,
     (bucket_owner, restricted): (&mut Principal, Option<&RestrictedCaller>),
     facts: &Facts,
-    more: &[Action],
+    extra: &[Action],
 ) -> Result<Option<ObjectGrant>> {
     let Some(restricted) = restricted else { return Ok(None) };
     let access = resolved_access(restricted, facts)?;
-    let more = more.iter().map(|action| access.with_action(*action)).collect();
-    authorize_resolved(services, (bucket_owner, restricted), access, more)
+    let extra = extra.iter().map(|action| access.with_action(*action)).collect();
+    authorize_resolved(services, (bucket_owner, restricted), access, extra)
 }
 
 /// Like `reauthorize`, for an access that `resolved_access` returned.
@@ -345,12 +350,12 @@ pub fn authorize_resolved(
     services: &Services,
     (bucket_owner, restricted): (&mut Principal, &RestrictedCaller),
     access: Access,
-    mut more: Vec<Access>,
+    mut extra: Vec<Access>,
 ) -> Result<Option<ObjectGrant>> {
-    more.iter().try_for_each(|access| require(Some(restricted), access))?;
+    extra.iter().try_for_each(|access| require(Some(restricted), access))?;
     let needed = required_grant(Some(restricted), &access)?;
-    more.push(access);
-    restricted.recheck_before_commit(services, bucket_owner, more, needed);
+    extra.push(access);
+    restricted.recheck_before_commit(services, bucket_owner, extra, needed);
     Ok(needed)
 }
 
@@ -363,11 +368,11 @@ pub fn authorize_copied_part(
 ) -> Result<()> {
     let Some(restricted) = restricted else { return Ok(()) };
     let mut access = resolved_access(restricted, facts)?;
-    access.open = UPLOAD_CREATION_KEYS;
+    access.deferred_key_prefixes = UPLOAD_CREATION_KEYS;
     authorize_resolved(services, (bucket_owner, restricted), access, Vec::new()).map(drop)
 }
 
-pub fn may(restricted: Option<&RestrictedCaller>, access: &Access) -> bool {
+pub fn is_allowed(restricted: Option<&RestrictedCaller>, access: &Access) -> bool {
     require(restricted, access).is_ok()
 }
 
@@ -388,7 +393,7 @@ pub fn refuse_denied(restricted: Option<&RestrictedCaller>, access: &Access) -> 
 }
 
 /// Like `require`, but if the object's ACL could still allow the access, returns the permission that the ACL must
-/// grant. Store the result in `Principal::needs`.
+/// grant. Store the result in `Principal::required_grant`.
 pub fn required_grant(restricted: Option<&RestrictedCaller>, access: &Access) -> Result<Option<ObjectGrant>> {
     match restricted.map_or(Verdict::Allowed, |restricted| restricted.verdict(access)) {
         Verdict::Allowed => Ok(None),
@@ -468,14 +473,14 @@ pub async fn authorize_deletions(
         condition_keys::add_condition(&mut delete.facts, condition);
         let bypass = bypasses_governance.then(|| delete.with_action(Action::BypassGovernanceRetention));
         let accesses: Vec<Access> = bypass.into_iter().chain([delete.clone()]).collect();
-        let decided = match accesses.iter().try_for_each(|access| require(Some(restricted), access)) {
+        let decision = match accesses.iter().try_for_each(|access| require(Some(restricted), access)) {
             Ok(()) => {
                 authorize_against_existing(services, (&*bucket_owner, Some(restricted)), (&delete, *version), condition)
                     .await
             }
             denied => denied,
         };
-        match decided {
+        match decision {
             Ok(()) => allowed.extend(accesses),
             Err(denied) => *result = Err(denied),
         }
@@ -500,13 +505,14 @@ pub fn refuse_denied_bucket_list(restricted: Option<&RestrictedCaller>) -> Resul
 
 /// Returns whether ListBuckets shows this bucket to the caller.
 pub fn is_bucket_visible(restricted: Option<&RestrictedCaller>, bucket: &str) -> bool {
-    let asks = [("", Action::ListAllMyBuckets), (bucket, Action::ListBucket), (bucket, Action::GetBucketLocation)];
+    let checks = [("", Action::ListAllMyBuckets), (bucket, Action::ListBucket), (bucket, Action::GetBucketLocation)];
     // Policies for home folders allow listing the top level only with this prefix and delimiter.
-    let top = || AccessTarget::Bucket { prefix: Some(String::new()), delimiter: Some("/".to_owned()) };
+    let top_level = || AccessTarget::Bucket { prefix: Some(String::new()), delimiter: Some("/".to_owned()) };
     restricted.is_none_or(|restricted| {
-        asks.into_iter()
+        checks
+            .into_iter()
             .any(|(bucket, action)| restricted.key_allows(bucket, &Access::new(action, AccessTarget::BUCKET)))
-            || restricted.key_allows(bucket, &Access::new(Action::ListBucket, top()))
+            || restricted.key_allows(bucket, &Access::new(Action::ListBucket, top_level()))
     })
 }
 
@@ -515,11 +521,12 @@ pub fn is_bucket_visible(restricted: Option<&RestrictedCaller>, bucket: &str) ->
 pub fn hides_missing(restricted: Option<&RestrictedCaller>, key: &str) -> bool {
     let Some(restricted) = restricted else { return false };
     let listing = |prefix| Access::new(Action::ListBucket, AccessTarget::Bucket { prefix, delimiter: None });
-    let of_key = listing(Some(key.to_owned()));
-    !may(Some(restricted), &of_key) && (restricted.has_deny(&of_key) || !may(Some(restricted), &listing(None)))
+    let key_listing = listing(Some(key.to_owned()));
+    !is_allowed(Some(restricted), &key_listing)
+        && (restricted.has_deny(&key_listing) || !is_allowed(Some(restricted), &listing(None)))
 }
 
-pub fn without_missing_keys(error: S3Error) -> S3Error {
+pub fn mask_missing_key(error: S3Error) -> S3Error {
     match error.code {
         ErrorCode::NoSuchKey | ErrorCode::NoSuchVersion => ErrorCode::AccessDenied.into(),
         _ => error,

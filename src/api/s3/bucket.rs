@@ -151,15 +151,15 @@ pub async fn create_bucket(services: &Services, request: Request) -> Result<Repl
     let bucket = request.bucket()?.clone();
     let object_lock = object_lock::is_enabled(&request.headers)?;
     let default = if bucket.is_drive() { Ownership::Unset } else { request.options.ownership };
-    let asked_ownership = access::ownership_from_header(&request.headers)?;
-    let ownership = asked_ownership.unwrap_or(default);
+    let requested_ownership = access::ownership_from_header(&request.headers)?;
+    let ownership = requested_ownership.unwrap_or(default);
     let access = BucketAccess::for_new_bucket(request.principal.user, ownership);
-    let (asked_acl, acl) = acl::for_new_bucket(services, &request.headers, &access).await?;
+    let (requested_acl, acl) = acl::for_new_bucket(services, &request.headers, &access).await?;
     let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let new = NewBucket { object_lock, ownership, acl, ..parse_create_bucket(&document)? };
     check_bucket_tags(&new.tags)?;
     if let Some(restricted) = &request.restricted {
-        authorize_creation(restricted, &new, asked_acl.as_ref(), asked_ownership)?;
+        authorize_creation(restricted, &new, requested_acl.as_ref(), requested_ownership)?;
     }
     match services.buckets.create(&request.principal, &bucket, new.clone()).await {
         Err(Error::Refused(Refusal::BucketOwnedByYou))
@@ -181,16 +181,16 @@ fn authorize_creation(
     acl: Option<&RequestedAcl>,
     ownership: Option<Ownership>,
 ) -> Result<()> {
-    let mut written = Facts::default();
-    acl::add_facts(&mut written, acl);
-    condition_keys::add_request_tags(&mut written, &new.tags);
+    let mut facts = Facts::default();
+    acl::add_facts(&mut facts, acl);
+    condition_keys::add_request_tags(&mut facts, &new.tags);
     if let Some(name) = ownership.and_then(access::ownership_name) {
-        written.add("s3:x-amz-object-ownership", name);
+        facts.add("s3:x-amz-object-ownership", name);
     }
     if !new.location.is_empty() {
-        written.add("s3:locationconstraint", &new.location);
+        facts.add("s3:locationconstraint", &new.location);
     }
-    let create = authorize::resolved_access(restricted, &written)?;
+    let create = authorize::resolved_access(restricted, &facts)?;
     let needed = [
         (true, Action::CreateBucket),
         (acl.is_some_and(|acl| *acl != RequestedAcl::Canned(CannedAcl::Private)), Action::PutBucketAcl),
@@ -201,7 +201,7 @@ fn authorize_creation(
         authorize::require(Some(restricted), &create.with_action(action))?;
     }
     let implied = [(new.object_lock, Action::PutBucketVersioning), (!new.tags.is_empty(), Action::PutBucketTagging)];
-    let mut implied = implied.into_iter().filter(|(is_done, _)| *is_done);
+    let mut implied = implied.into_iter().filter(|(is_implied, _)| *is_implied);
     implied.try_for_each(|(_, action)| authorize::refuse_denied(Some(restricted), &create.with_action(action)))
 }
 
@@ -213,8 +213,9 @@ async fn may_be_created_again(
     new: &NewBucket,
 ) -> Result<bool> {
     let existing = services.buckets.find_with_settings(principal, name, new).await?;
-    let asked = if new.location.is_empty() { &options.region } else { &new.location };
-    Ok(asked == LENIENT_REGION && existing.is_some_and(|bucket| options.region_of(&bucket) == LENIENT_REGION))
+    let requested_region = if new.location.is_empty() { &options.region } else { &new.location };
+    Ok(requested_region == LENIENT_REGION
+        && existing.is_some_and(|bucket| options.region_of(&bucket) == LENIENT_REGION))
 }
 
 const FORCE: &str = "x-minio-force-delete";
@@ -294,14 +295,14 @@ pub async fn list_buckets(services: &Services, request: Request) -> Result<Reply
     let only_region = request.query.get("bucket-region").filter(|region| !region.is_empty());
     // Buckets that a limited key may not see are removed before the page is truncated, because the continuation token
     // names the page's last bucket.
-    let read = if request.restricted.is_some() { BUCKETS_MAX } else { limit };
-    let mut of_spaces = Box::pin(services.shares.buckets_of_spaces(&request.principal)).await?;
-    of_spaces.retain(|bucket| {
+    let fetch_limit = if request.restricted.is_some() { BUCKETS_MAX } else { limit };
+    let mut space_buckets = Box::pin(services.shares.buckets_of_spaces(&request.principal)).await?;
+    space_buckets.retain(|bucket| {
         bucket.name.starts_with(prefix.unwrap_or(""))
             && after.as_deref().is_none_or(|after| bucket.name.as_str() > after)
     });
-    let mut page = services.buckets.list(&request.principal, prefix.unwrap_or(""), after, read as usize).await?;
-    page.buckets.extend(of_spaces);
+    let mut page = services.buckets.list(&request.principal, prefix.unwrap_or(""), after, fetch_limit as usize).await?;
+    page.buckets.extend(space_buckets);
     page.buckets.sort_by(|one, other| one.name.cmp(&other.name));
     page.buckets.retain(|bucket| authorize::is_bucket_visible(request.restricted.as_ref(), &bucket.name));
     authorize::require_budget(request.restricted.as_ref())?;

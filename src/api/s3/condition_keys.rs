@@ -27,9 +27,9 @@ const DAY_S: u64 = 24 * 60 * 60;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Signature {
     /// `REST-HEADER`, `REST-QUERY-STRING` or `POST`.
-    pub place: &'static str,
+    pub auth_type: &'static str,
     /// The time of signing, in Unix seconds. It is only known for Version 4.
-    pub made_s: Option<u64>,
+    pub signed_at_s: Option<u64>,
     pub is_payload_unsigned: bool,
 }
 
@@ -58,11 +58,11 @@ pub fn sender(
     let now_s = now.unix_seconds();
     facts.add("aws:currenttime", now_s.to_string());
     facts.add("aws:epochtime", now_s.to_string());
-    if let Some(Signature { place, made_s, .. }) = signature {
-        facts.add("s3:authtype", place);
-        facts.add("s3:signatureversion", if made_s.is_some() { "AWS4-HMAC-SHA256" } else { "AWS" });
-        match made_s {
-            Some(made_s) => facts.add("s3:signatureage", (now_s.saturating_sub(made_s) * 1000).to_string()),
+    if let Some(Signature { auth_type, signed_at_s, .. }) = signature {
+        facts.add("s3:authtype", auth_type);
+        facts.add("s3:signatureversion", if signed_at_s.is_some() { "AWS4-HMAC-SHA256" } else { "AWS" });
+        match signed_at_s {
+            Some(signed_at_s) => facts.add("s3:signatureage", (now_s.saturating_sub(signed_at_s) * 1000).to_string()),
             None => facts.add_unknown("s3:signatureage"),
         }
     }
@@ -108,10 +108,10 @@ pub fn add_request_tags(facts: &mut Facts, tags: &Pairs) {
 
 pub fn add_lock(facts: &mut Facts, lock: ObjectLock) {
     if let Some(retention) = lock.retention {
-        let left_s = retention.until_s.saturating_sub(unix_seconds(SystemTime::now()));
+        let remaining_s = retention.until_s.saturating_sub(unix_seconds(SystemTime::now()));
         facts.add("s3:object-lock-mode", object_lock::mode_name(retention.mode));
         facts.add("s3:object-lock-retain-until-date", retention.until_s.to_string());
-        facts.add("s3:object-lock-remaining-retention-days", left_s.div_ceil(DAY_S).to_string());
+        facts.add("s3:object-lock-remaining-retention-days", remaining_s.div_ceil(DAY_S).to_string());
     }
     if let Some(is_on) = lock.legal_hold {
         facts.add("s3:object-lock-legal-hold", object_lock::status_name(is_on));

@@ -49,11 +49,11 @@ impl ReadConditions {
         let [if_match, if_none_match, if_modified_since, if_unmodified_since] = names.map(|name| joined(headers, name));
         // A date in the future is ignored. Otherwise a client whose clock is ahead would miss changes.
         let now = unix_seconds(SystemTime::now());
-        let has_come = |date: &u64| *date <= now;
+        let is_past = |date: &u64| *date <= now;
         Self {
             if_match: if_match.map(|text| ETagList::parse(&text)),
             if_none_match: if_none_match.map(|text| ETagList::parse(&text)),
-            if_modified_since: if_modified_since.and_then(|text| parse_date(&text)).filter(has_come),
+            if_modified_since: if_modified_since.and_then(|text| parse_date(&text)).filter(is_past),
             if_unmodified_since: if_unmodified_since.and_then(|text| parse_date(&text)),
         }
     }

@@ -51,7 +51,7 @@ pub struct S3Error {
     pub headers: Vec<(HeaderName, HeaderValue)>,
     /// Whether the error answers an S3 Control request. S3 Control wraps errors in `<ErrorResponse>`, and its clients
     /// look for the code only there.
-    is_of_control: bool,
+    is_s3_control: bool,
 }
 
 impl S3Error {
@@ -69,7 +69,7 @@ impl S3Error {
             resource: None,
             fields: Vec::new(),
             headers: Vec::new(),
-            is_of_control: false,
+            is_s3_control: false,
         }
     }
 
@@ -89,8 +89,8 @@ impl S3Error {
     }
 
     /// Returns status 501 with the name of the missing feature.
-    pub fn not_implemented(what: &str) -> Self {
-        Self::with_message(ErrorCode::NotImplemented, format!("{what} is not implemented."))
+    pub fn not_implemented(feature: &str) -> Self {
+        Self::with_message(ErrorCode::NotImplemented, format!("{feature} is not implemented."))
     }
 
     /// Returns status 501 for a header that would change what is stored or who may read it.
@@ -123,14 +123,14 @@ impl S3Error {
     }
 
     pub fn for_s3_control(mut self) -> Self {
-        self.is_of_control = true;
+        self.is_s3_control = true;
         self
     }
 
     /// Returns the body of the response. For HEAD requests it is omitted.
     pub fn to_xml(&self, request_id: &str, host_id: &str) -> String {
         let mut xml = XmlWriter::document();
-        if self.is_of_control {
+        if self.is_s3_control {
             xml.nest("ErrorResponse", |xml| {
                 self.write_into(xml, request_id, host_id);
                 xml.text("RequestId", request_id);

@@ -33,7 +33,7 @@ pub fn event_request(sender: &RequestSender, request_id: &str) -> Arc<EventReque
 
 pub fn event_message(event: &Event, region: &str) -> Value {
     let record = &event.record;
-    let told = BucketEvent {
+    let bucket_event = BucketEvent {
         name: record.kind.name().to_owned(),
         time_ms: record.time_ms,
         owner: event.user.0,
@@ -44,7 +44,7 @@ pub fn event_message(event: &Event, region: &str) -> Value {
         etag: record.etag.as_ref().map(etag::bare),
         ..BucketEvent::caused_by(record.request.as_ref())
     };
-    build_message(&told, &record.rule, event.clock, region)
+    build_message(&bucket_event, &record.rule, event.clock, region)
 }
 
 /// Builds the JSON message of an event. `rule` is the id of the notification rule that matched it.

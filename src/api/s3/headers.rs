@@ -8,7 +8,7 @@ use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT
 use http::{HeaderMap, HeaderName, HeaderValue};
 use onggi_cluster::metadata::object::{ObjectHeaders, StorageClass};
 
-use crate::checksum::request::is_value;
+use crate::checksum::request::is_checksum_header;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::router::Query;
 
@@ -34,8 +34,9 @@ pub fn object_headers(headers: &HeaderMap) -> Result<ObjectHeaders> {
 /// Parses `x-amz-website-redirect-location`.
 pub fn redirect_location(headers: &HeaderMap) -> Result<Option<String>> {
     let location = text(headers, &WEBSITE_REDIRECT);
-    let is_one = |location: &String| ["/", "http://", "https://"].iter().any(|prefix| location.starts_with(prefix));
-    if location.as_ref().is_none_or(is_one) {
+    let has_valid_prefix =
+        |location: &String| ["/", "http://", "https://"].iter().any(|prefix| location.starts_with(prefix));
+    if location.as_ref().is_none_or(has_valid_prefix) {
         Ok(location)
     } else {
         Err(S3Error::new(ErrorCode::InvalidRedirectLocation))
@@ -115,7 +116,8 @@ const VERIFYING_HEADERS: &[&str] = &["authorization", "content-md5", "x-amz-cont
 /// Returns whether an empty header is treated as missing. Applications often send optional settings as empty text. User
 /// metadata may be empty.
 pub fn is_unset(name: &str, value: &[u8]) -> bool {
-    let may_be_empty = || VERIFYING_HEADERS.contains(&name) || is_value(name) || name.starts_with("x-amz-meta-");
+    let may_be_empty =
+        || VERIFYING_HEADERS.contains(&name) || is_checksum_header(name) || name.starts_with("x-amz-meta-");
     value.trim_ascii().is_empty() && !may_be_empty()
 }
 

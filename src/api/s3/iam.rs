@@ -72,10 +72,10 @@ pub fn is_call(request: &http::Request<Incoming>, domains: &[String]) -> bool {
 
 impl IamApi {
     pub fn new(services: Services, options: &AuthOptions) -> Self {
-        let of = |service| {
+        let authenticator_for = |service| {
             Authenticator::new(AuthOptions { service, region: None, sigv2_headers: false, ..options.clone() })
         };
-        Self { services, iam: of("iam"), sts: of("sts") }
+        Self { services, iam: authenticator_for("iam"), sts: authenticator_for("sts") }
     }
 
     pub async fn answer(&self, request: http::Request<Incoming>, info: &RequestInfo) -> Reply {
@@ -146,9 +146,11 @@ impl IamApi {
         let authenticator = if authorization.contains("/sts/aws4_request") { &self.sts } else { &self.iam };
         let mut principal = None;
         let services = &self.services;
-        let found = &mut principal;
+        let principal_slot = &mut principal;
         let token = session_token(&headers, &query);
-        authenticator.authenticate(signed, |access_key| look_up_secret(services, access_key, token, found)).await?;
+        authenticator
+            .authenticate(signed, |access_key| look_up_secret(services, access_key, token, principal_slot))
+            .await?;
         principal.ok_or_else(|| ErrorCode::AccessDenied.into())
     }
 }

@@ -69,12 +69,12 @@ impl MarkedPage<'_> {
 }
 
 /// Parses a page size and limits it to `max`, which is also the default.
-pub fn limit(query: &Query, name: &'static str, most: u32) -> Result<u32> {
+pub fn limit(query: &Query, name: &'static str, max: u32) -> Result<u32> {
     let Some(text) = query.get(name).filter(|text| !text.is_empty()) else {
-        return Ok(most);
+        return Ok(max);
     };
     match text.parse::<i32>() {
-        Ok(limit @ 0..) => Ok(most.min(limit.unsigned_abs())),
+        Ok(limit @ 0..) => Ok(max.min(limit.unsigned_abs())),
         _ => {
             let message = format!("Provided {name} not an integer or within integer range");
             Err(S3Error::invalid_argument(message, name, text))

@@ -96,11 +96,11 @@ pub fn write(lock: &ObjectLock, headers: &mut HeaderMap) {
 
 /// Parses the end of a retention, which must be in the future.
 pub fn parse_until(text: &str) -> Result<u64> {
-    let refused = |message| S3Error::invalid_argument(message, RETAIN_UNTIL.as_str(), text);
+    let invalid = |message| S3Error::invalid_argument(message, RETAIN_UNTIL.as_str(), text);
     let until_s = timestamp::parse_date_rounding_up(text)
-        .ok_or_else(|| refused("The retain until date must be provided in ISO 8601 format"))?;
+        .ok_or_else(|| invalid("The retain until date must be provided in ISO 8601 format"))?;
     if until_s <= timestamp::unix_seconds(SystemTime::now()) {
-        return Err(refused("The retain until date must be in the future!"));
+        return Err(invalid("The retain until date must be in the future!"));
     }
     Ok(until_s)
 }
@@ -186,10 +186,10 @@ pub fn parse_retention(document: &[u8]) -> Result<Option<Retention>> {
     }
 }
 
-pub fn retention_document(retention_document: &Retention) -> String {
+pub fn retention_document(retention: &Retention) -> String {
     XmlWriter::root("Retention", |xml| {
-        xml.text("Mode", mode_name(retention_document.mode));
-        xml.text("RetainUntilDate", &iso_8601(retention_document.until_s * 1000));
+        xml.text("Mode", mode_name(retention.mode));
+        xml.text("RetainUntilDate", &iso_8601(retention.until_s * 1000));
     })
 }
 
@@ -228,12 +228,12 @@ pub async fn put_object_retention(services: &Services, mut request: Request) -> 
     let bypass = bypasses_governance(&request.headers)?;
     let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let retention = parse_retention(&document)?;
-    let more = if bypass { &[Action::BypassGovernanceRetention][..] } else { &[] };
+    let extra_actions = if bypass { &[Action::BypassGovernanceRetention][..] } else { &[] };
     authorize::reauthorize(
         services,
         (&mut request.principal, request.restricted.as_ref()),
         &lock_facts(ObjectLock { retention, legal_hold: None }),
-        more,
+        extra_actions,
     )?;
     services.object_locks.set_retention(&request.principal, &target, version, retention, bypass).await?;
     Ok(reply::empty(StatusCode::OK))
@@ -257,9 +257,9 @@ pub async fn put_object_legal_hold(services: &Services, mut request: Request) ->
 }
 
 fn lock_facts(lock: ObjectLock) -> Facts {
-    let mut written = Facts::default();
-    condition_keys::add_lock(&mut written, lock);
-    written
+    let mut facts = Facts::default();
+    condition_keys::add_lock(&mut facts, lock);
+    facts
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ pub enum DocumentChecksum {
     /// Verified if it was sent.
     IfSent,
     /// Only Content-MD5 is verified if it was sent, because the checksum in the headers is not that of the document.
-    NotNeeded,
+    Md5Only,
 }
 
 impl RequestBody {
@@ -91,7 +91,7 @@ impl RequestBody {
     }
 
     /// Reads a document and verifies its integrity.
-    pub async fn into_document(mut self, headers: &HeaderMap, proof: DocumentChecksum) -> Result<Bytes> {
+    pub async fn into_document(mut self, headers: &HeaderMap, requirement: DocumentChecksum) -> Result<Bytes> {
         let mut decoder = BodyDecoder::new(self.integrity, headers)?;
         if decoder.payload_bytes().is_some_and(|bytes| bytes > DOCUMENT_BYTES_MAX as u64) {
             return Err(ErrorCode::MaxMessageLengthExceeded.into());
@@ -110,7 +110,7 @@ impl RequestBody {
         }
         let trailers = decoder.finish()?;
         let is_sent = || Ok::<_, S3Error>(content_md5(headers)?.is_some() || BodyChecksum::parse(headers)?.is_some());
-        if proof == DocumentChecksum::Required || (proof == DocumentChecksum::IfSent && is_sent()?) {
+        if requirement == DocumentChecksum::Required || (requirement == DocumentChecksum::IfSent && is_sent()?) {
             let checksum = BodyChecksum::parse(headers)?;
             let trailer = checksum.as_ref().and_then(|checksum| trailers.get(header_name(checksum.algorithm).as_str()));
             verify_document(headers, trailer, &document)?;

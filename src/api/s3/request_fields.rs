@@ -10,7 +10,7 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use Treatment::{Done, Harmless, Invalid, Only, Refused};
+use Treatment::{Ignored, Invalid, Only, Refused, Supported};
 use http::HeaderMap;
 
 use crate::error::{ErrorCode, Result, S3Error};
@@ -30,7 +30,7 @@ use crate::xml::reader::{Element, malformed};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Treatment {
     /// It is supported.
-    Done,
+    Supported,
     /// It is refused with status 501.
     Refused,
     /// It is refused with status 400, as on Amazon S3.
@@ -38,7 +38,7 @@ pub enum Treatment {
     /// It is refused with status 501, except for these values, which describe the default behavior.
     Only(&'static [&'static str]),
     /// It is accepted without effect, for this reason.
-    Harmless(&'static str),
+    Ignored(&'static str),
 }
 
 /// A row of a table: the operations (empty means all), the names separated by spaces, and their treatment.
@@ -57,18 +57,18 @@ const CREATIONS: &[Operation] = &[PutObject, CopyObject, CreateMultipartUpload, 
 
 /// The treatment of a header in operations that it does not apply to. Some clients, such as ClickHouse, send the
 /// headers of their uploads with every request.
-const ELSEWHERE: Treatment = Harmless("other operations make nothing that it describes");
+const NOT_APPLICABLE: Treatment = Ignored("other operations make nothing that it describes");
 
 /// The treatment of each header. The first row that matches the operation and the name applies.
 pub const HEADERS: &[Row] = &[
-    (&[], "Content-Length Content-MD5 x-amz-sdk-checksum-algorithm x-amz-expected-bucket-owner", Done),
-    (&[], "x-amz-request-payer", Harmless("no request costs anything")),
+    (&[], "Content-Length Content-MD5 x-amz-sdk-checksum-algorithm x-amz-expected-bucket-owner", Supported),
+    (&[], "x-amz-request-payer", Ignored("no request costs anything")),
     (
         &[PutObject, CopyObject, CreateMultipartUpload, CreateBucket, PutBucketAcl, PutObjectAcl],
         "x-amz-acl x-amz-grant-full-control x-amz-grant-read x-amz-grant-read-acp x-amz-grant-write x-amz-grant-write-acp",
-        Done,
+        Supported,
     ),
-    (&[CreateBucket], "x-amz-object-ownership", Done),
+    (&[CreateBucket], "x-amz-object-ownership", Supported),
     (&[RenameObject], "x-amz-acl", Only(&["private", "bucket-owner-full-control", "bucket-owner-read"])),
     (WRITES, "x-amz-storage-class", Only(&["STANDARD", "REDUCED_REDUNDANCY"])),
     (&[RenameObject], "x-amz-storage-class", Only(&["STANDARD"])),
@@ -78,8 +78,8 @@ pub const HEADERS: &[Row] = &[
         Refused,
     ),
     (ENCRYPTED, "x-amz-server-side-encryption", Only(&["AES256", "aws:kms"])),
-    (ENCRYPTED, "x-amz-server-side-encryption-aws-kms-key-id x-amz-server-side-encryption-context", Done),
-    (ENCRYPTED, "x-amz-server-side-encryption-bucket-key-enabled", Harmless("every named key saves these calls")),
+    (ENCRYPTED, "x-amz-server-side-encryption-aws-kms-key-id x-amz-server-side-encryption-context", Supported),
+    (ENCRYPTED, "x-amz-server-side-encryption-bucket-key-enabled", Ignored("every named key saves these calls")),
     (
         &[
             PutObject,
@@ -95,13 +95,13 @@ pub const HEADERS: &[Row] = &[
         ],
         "x-amz-server-side-encryption-customer-algorithm x-amz-server-side-encryption-customer-key \
          x-amz-server-side-encryption-customer-key-MD5",
-        Done,
+        Supported,
     ),
     (
         COPIES,
         "x-amz-copy-source-server-side-encryption-customer-algorithm x-amz-copy-source-server-side-encryption-customer-key \
          x-amz-copy-source-server-side-encryption-customer-key-MD5",
-        Done,
+        Supported,
     ),
     (READS, "x-amz-server-side-encryption", Invalid),
     (
@@ -118,7 +118,7 @@ pub const HEADERS: &[Row] = &[
         WRITES,
         "Cache-Control Content-Disposition Content-Encoding Content-Language Content-Type Expires x-amz-meta- x-amz-tagging \
          x-amz-website-redirect-location x-amz-object-lock-mode x-amz-object-lock-retain-until-date x-amz-object-lock-legal-hold",
-        Done,
+        Supported,
     ),
     (CREATIONS, "x-amz-object-lock-event-hold", Only(&["OFF"])),
     (CREATIONS, "x-amz-object-lock-event-hold-duration-days x-amz-object-lock-event-hold-duration-years", Refused),
@@ -126,50 +126,50 @@ pub const HEADERS: &[Row] = &[
         &[PutObject, UploadPart, CompleteMultipartUpload],
         "x-amz-checksum-crc32 x-amz-checksum-crc32c x-amz-checksum-crc64nvme x-amz-checksum-md5 x-amz-checksum-sha1 \
          x-amz-checksum-sha256 x-amz-checksum-sha512 x-amz-checksum-xxhash3 x-amz-checksum-xxhash64 x-amz-checksum-xxhash128",
-        Done,
+        Supported,
     ),
-    (&[CopyObject, CreateMultipartUpload], "x-amz-checksum-algorithm", Done),
-    (&[CreateMultipartUpload, CompleteMultipartUpload], "x-amz-checksum-type", Done),
-    (&[CompleteMultipartUpload], "x-amz-mp-object-size", Done),
-    (&[PutObject, CopyObject, CompleteMultipartUpload, RenameObject], "If-Match If-None-Match", Done),
-    (&[AbortMultipartUpload], "x-amz-if-match-initiated-time", Done),
+    (&[CopyObject, CreateMultipartUpload], "x-amz-checksum-algorithm", Supported),
+    (&[CreateMultipartUpload, CompleteMultipartUpload], "x-amz-checksum-type", Supported),
+    (&[CompleteMultipartUpload], "x-amz-mp-object-size", Supported),
+    (&[PutObject, CopyObject, CompleteMultipartUpload, RenameObject], "If-Match If-None-Match", Supported),
+    (&[AbortMultipartUpload], "x-amz-if-match-initiated-time", Supported),
     (
         COPIES,
         "x-amz-copy-source x-amz-copy-source-if-match x-amz-copy-source-if-none-match x-amz-copy-source-if-modified-since \
          x-amz-copy-source-if-unmodified-since x-amz-source-expected-bucket-owner",
-        Done,
+        Supported,
     ),
-    (&[UploadPartCopy], "x-amz-copy-source-range", Done),
-    (&[CopyObject], "x-amz-metadata-directive x-amz-tagging-directive", Done),
-    (&[CopyObject], "x-amz-object-annotation-directive", Harmless("no object has annotations")),
-    (&[RenameObject], "x-amz-rename-source x-amz-rename-source-if-match x-amz-client-token", Done),
+    (&[UploadPartCopy], "x-amz-copy-source-range", Supported),
+    (&[CopyObject], "x-amz-metadata-directive x-amz-tagging-directive", Supported),
+    (&[CopyObject], "x-amz-object-annotation-directive", Ignored("no object has annotations")),
+    (&[RenameObject], "x-amz-rename-source x-amz-rename-source-if-match x-amz-client-token", Supported),
     (
         &[RenameObject],
         "If-Modified-Since If-Unmodified-Since x-amz-rename-source-if-none-match x-amz-rename-source-if-modified-since \
          x-amz-rename-source-if-unmodified-since",
         Refused,
     ),
-    (READS, "If-Match If-None-Match If-Modified-Since If-Unmodified-Since Range x-amz-checksum-mode", Done),
-    (&[GetObjectAttributes], "x-amz-object-attributes x-amz-max-parts x-amz-part-number-marker", Done),
-    (&[DeleteObject], "If-Match", Done),
+    (READS, "If-Match If-None-Match If-Modified-Since If-Unmodified-Since Range x-amz-checksum-mode", Supported),
+    (&[GetObjectAttributes], "x-amz-object-attributes x-amz-max-parts x-amz-part-number-marker", Supported),
+    (&[DeleteObject], "If-Match", Supported),
     (&[DeleteObject], "x-amz-if-match-last-modified-time x-amz-if-match-size", Refused),
-    (&[DeleteObject, DeleteObjects, PutObjectRetention], "x-amz-bypass-governance-retention", Done),
-    (&[DeleteObject, DeleteObjects, PutBucketVersioning], "x-amz-mfa", Harmless("no bucket can ask for it")),
-    (LISTINGS, "x-amz-optional-object-attributes", Harmless("no object has any of them")),
+    (&[DeleteObject, DeleteObjects, PutObjectRetention], "x-amz-bypass-governance-retention", Supported),
+    (&[DeleteObject, DeleteObjects, PutBucketVersioning], "x-amz-mfa", Ignored("no bucket can ask for it")),
+    (LISTINGS, "x-amz-optional-object-attributes", Ignored("no object has any of them")),
     (&[DeleteObject], "x-minio-force-delete", Only(&["false"])),
-    (&[PutObject, CreateMultipartUpload, DeleteObject], "x-amz-onggi-origin", Done),
+    (&[PutObject, CreateMultipartUpload, DeleteObject], "x-amz-onggi-origin", Supported),
     (&[], "x-amz-onggi-origin", Refused),
     // Buckets.
-    (&[DeleteBucket], "x-minio-force-delete", Done),
-    (&[CreateBucket], "x-amz-bucket-object-lock-enabled", Done),
+    (&[DeleteBucket], "x-minio-force-delete", Supported),
+    (&[CreateBucket], "x-amz-bucket-object-lock-enabled", Supported),
     (&[CreateBucket], "x-amz-bucket-namespace", Only(&["global"])),
-    (&[PutObjectLockConfiguration, PutBucketReplication], "x-amz-bucket-object-lock-token", Harmless("none is needed")),
-    (&[PutBucketPolicy], "x-amz-confirm-remove-self-bucket-access", Harmless("the owner can always change the policy")),
-    (&[PutBucketLifecycleConfiguration], "x-amz-transition-default-minimum-object-size", Done),
+    (&[PutObjectLockConfiguration, PutBucketReplication], "x-amz-bucket-object-lock-token", Ignored("none is needed")),
+    (&[PutBucketPolicy], "x-amz-confirm-remove-self-bucket-access", Ignored("the owner can always change the policy")),
+    (&[PutBucketLifecycleConfiguration], "x-amz-transition-default-minimum-object-size", Supported),
     (
         &[PutBucketNotificationConfiguration],
         "x-amz-skip-destination-validation",
-        Harmless("no test message is sent to a destination"),
+        Ignored("no test message is sent to a destination"),
     ),
     // The headers of the rows above, in all other operations.
     (
@@ -179,7 +179,7 @@ pub const HEADERS: &[Row] = &[
          x-amz-object-lock-mode x-amz-object-lock-retain-until-date x-amz-object-lock-legal-hold x-amz-object-lock-event-hold \
          x-amz-object-lock-event-hold-duration-days x-amz-object-lock-event-hold-duration-years \
          x-amz-bucket-object-lock-enabled x-amz-bucket-object-lock-token x-amz-bucket-namespace x-amz-bucket-region",
-        ELSEWHERE,
+        NOT_APPLICABLE,
     ),
     (
         &[],
@@ -188,7 +188,7 @@ pub const HEADERS: &[Row] = &[
          x-amz-server-side-encryption-customer-key x-amz-server-side-encryption-customer-key-MD5 \
          x-amz-copy-source-server-side-encryption-customer-algorithm x-amz-copy-source-server-side-encryption-customer-key \
          x-amz-copy-source-server-side-encryption-customer-key-MD5",
-        ELSEWHERE,
+        NOT_APPLICABLE,
     ),
     (&[], "x-minio-extract", Only(&["false"])),
 ];
@@ -207,18 +207,22 @@ const REFUSED_PREFIXES: [&str; 7] = [
 
 /// Parameters of operations. The sub-resources that select an operation are in the router's table.
 pub const PARAMETERS: &[Row] = &[
-    (&[], "AWSAccessKeyId Signature Expires content-md5 content-type", Done),
-    (&[ListObjects, ListObjectsV2, ListObjectVersions, ListMultipartUploads], "prefix delimiter encoding-type", Done),
-    (LISTINGS, "max-keys", Done),
-    (&[ListObjects], "marker", Done),
-    (&[ListObjectsV2], "list-type start-after continuation-token fetch-owner", Done),
-    (&[ListObjectVersions, ListMultipartUploads], "key-marker", Done),
-    (&[ListObjectVersions], "version-id-marker", Done),
-    (&[ListMultipartUploads], "upload-id-marker max-uploads", Done),
-    (&[ListBuckets], "prefix continuation-token max-buckets bucket-region", Done),
-    (&[ListParts], "max-parts part-number-marker", Done),
-    (&[ListParts, UploadPart, UploadPartCopy, CompleteMultipartUpload, AbortMultipartUpload], "uploadId", Done),
-    (&[GetObject, HeadObject, UploadPart, UploadPartCopy], "partNumber", Done),
+    (&[], "AWSAccessKeyId Signature Expires content-md5 content-type", Supported),
+    (
+        &[ListObjects, ListObjectsV2, ListObjectVersions, ListMultipartUploads],
+        "prefix delimiter encoding-type",
+        Supported,
+    ),
+    (LISTINGS, "max-keys", Supported),
+    (&[ListObjects], "marker", Supported),
+    (&[ListObjectsV2], "list-type start-after continuation-token fetch-owner", Supported),
+    (&[ListObjectVersions, ListMultipartUploads], "key-marker", Supported),
+    (&[ListObjectVersions], "version-id-marker", Supported),
+    (&[ListMultipartUploads], "upload-id-marker max-uploads", Supported),
+    (&[ListBuckets], "prefix continuation-token max-buckets bucket-region", Supported),
+    (&[ListParts], "max-parts part-number-marker", Supported),
+    (&[ListParts, UploadPart, UploadPartCopy, CompleteMultipartUpload, AbortMultipartUpload], "uploadId", Supported),
+    (&[GetObject, HeadObject, UploadPart, UploadPartCopy], "partNumber", Supported),
     (
         &[
             GetObject,
@@ -236,17 +240,17 @@ pub const PARAMETERS: &[Row] = &[
             PutObjectLegalHold,
         ],
         "versionId",
-        Done,
+        Supported,
     ),
     (
         READS,
         "response-cache-control response-content-disposition response-content-encoding response-content-language \
          response-content-type response-expires",
-        Done,
+        Supported,
     ),
     // Parameters of clients for other stores.
-    (&[], "allow-unordered unsorted", Harmless("any order will do, and keys are sorted")),
-    (&[], "metadata", Harmless("`mc` reads the metadata where a listing has none")),
+    (&[], "allow-unordered unsorted", Ignored("any order will do, and keys are sorted")),
+    (&[], "metadata", Ignored("`mc` reads the metadata where a listing has none")),
     (&[ListBuckets, ListObjects], "events replication-metrics max-directory-buckets", Refused),
     (READS, "lambdaArn", Refused),
     // In Ceph this parameter appends to the object. Ignoring it would replace the object.
@@ -267,14 +271,14 @@ pub fn check_headers(operation: Operation, headers: &HeaderMap) -> Result<()> {
     for (name, value) in headers {
         let name = name.as_str();
         let is_refused = match treatment(operation, name) {
-            Some(Done | Harmless(_)) => false,
+            Some(Supported | Ignored(_)) => false,
             Some(Refused) => true,
             Some(Invalid) => {
                 let message = format!("{name} header is not supported for this operation.");
                 return Err(S3Error::invalid_argument(message, name, &String::from_utf8_lossy(value.as_bytes())));
             }
             Some(Only(values)) => !values.iter().any(|accepted| value == accepted),
-            None => REFUSED_PREFIXES.iter().any(|beginning| name.starts_with(beginning)),
+            None => REFUSED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)),
         };
         if !is_refused {
             continue;
@@ -299,23 +303,23 @@ static ROWS_BY_HEADER: LazyLock<HashMap<String, Vec<&Row>>> = LazyLock::new(|| {
 
 /// Returns how an operation treats a header, if the table lists it. `header` must be in lower case.
 fn treatment(operation: Operation, header: &str) -> Option<Treatment> {
-    let is_of = |(operations, ..): &&&Row| operations.is_empty() || operations.contains(&operation);
-    ROWS_BY_HEADER.get(header)?.iter().find(is_of).map(|(_, _, treatment)| *treatment)
+    let applies = |(operations, ..): &&&Row| operations.is_empty() || operations.contains(&operation);
+    ROWS_BY_HEADER.get(header)?.iter().find(applies).map(|(_, _, treatment)| *treatment)
 }
 
 /// Returns whether any operation supports a parameter.
 pub fn is_parameter(name: &str) -> bool {
-    let is_of = |(_, names, treatment): &Row| *treatment != Refused && names.split(' ').any(|known| known == name);
-    PARAMETERS.iter().any(is_of)
+    let supports = |(_, names, treatment): &Row| *treatment != Refused && names.split(' ').any(|known| known == name);
+    PARAMETERS.iter().any(supports)
 }
 
 /// Refuses parameters that only other stores support.
 pub fn check_parameters(operation: Operation, query: &Query) -> Result<()> {
     let is_refused = |name: &str| {
-        let is_of = |(operations, names, treatment): &Row| {
+        let refuses = |(operations, names, treatment): &Row| {
             *treatment == Refused && operations.contains(&operation) && names.split(' ').any(|known| known == name)
         };
-        PARAMETERS.iter().any(is_of)
+        PARAMETERS.iter().any(refuses)
     };
     match query.iter().find(|(name, _)| is_refused(name)) {
         Some((name, _)) => Err(S3Error::not_implemented(&format!("The parameter {name}"))),
@@ -351,12 +355,12 @@ pub fn check_document(root: &mut Element, name: &str) -> Result<()> {
         let mut documents = Operation::TABLE.iter().filter_map(|row| row.document);
         documents.find(|elements| elements.first().is_some_and(|(root, ..)| *root == name))
     };
-    let Some(elements @ [(_, taken, refused), ..]) = with_root(name) else {
+    let Some(elements @ [(_, supported, refused), ..]) = with_root(name) else {
         return Err(S3Error::not_implemented(&format!("The document <{name}>")));
     };
     if root.name != name {
         let is_known = |child: &Element| {
-            taken.split(' ').chain(refused.split(' ')).any(|name| name.trim_end_matches('*') == child.name)
+            supported.split(' ').chain(refused.split(' ')).any(|name| name.trim_end_matches('*') == child.name)
         };
         // A document that was meant for something else must not replace a setting.
         if with_root(&root.name).is_some() || !root.children.iter().all(is_known) {
@@ -370,7 +374,8 @@ pub fn check_document(root: &mut Element, name: &str) -> Result<()> {
 
 fn remove_features_that_are_off(parent: &mut Element) {
     let is_off = |child: &Element| {
-        let row = ACCEPTED_IF_OFF.iter().find(|(of, name, _)| *of == parent.name && *name == child.name);
+        let row =
+            ACCEPTED_IF_OFF.iter().find(|(parent_name, name, _)| *parent_name == parent.name && *name == child.name);
         row.is_some_and(|(.., off)| match off {
             Off::Text(text) => child.children.is_empty() && child.text.trim() == *text,
             Off::Disabled => child.text("Status") == Some("Disabled"),
@@ -382,11 +387,13 @@ fn remove_features_that_are_off(parent: &mut Element) {
 
 fn check_element(element: &Element, elements: &[DocumentElement]) -> Result<()> {
     // An element that is not in the table contains only text.
-    let taken = elements.iter().find(|(name, ..)| *name == element.name).map_or("", |(_, taken, _)| taken);
-    for (at, child) in element.children.iter().enumerate() {
-        match taken.split(' ').find(|name| name.trim_end_matches('*') == child.name) {
+    let supported = elements.iter().find(|(name, ..)| *name == element.name).map_or("", |(_, supported, _)| supported);
+    for (index, child) in element.children.iter().enumerate() {
+        match supported.split(' ').find(|name| name.trim_end_matches('*') == child.name) {
             Some(name) if name.ends_with('*') => {}
-            Some(name) if element.children[..at].iter().any(|earlier| earlier.name == name) => return Err(malformed()),
+            Some(name) if element.children[..index].iter().any(|earlier| earlier.name == name) => {
+                return Err(malformed());
+            }
             Some(_) => {}
             None => return Err(S3Error::not_implemented(&format!("<{}> in <{}>", child.name, element.name))),
         }

@@ -145,9 +145,9 @@ fn is_sub_resource(name: &str) -> bool {
 /// Returns whether a query parameter selects an operation. In a request for an object, a bucket's sub-resource with a
 /// value (`location=seoul`) does not: it is the application's own parameter.
 fn selects_operation(scope: Scope, name: &str, value: &str) -> bool {
-    let is_of_objects = |row: &Row| row.scope == Scope::Object && row.marker.sub_resource() == Some(name);
+    let is_object_sub_resource = |row: &Row| row.scope == Scope::Object && row.marker.sub_resource() == Some(name);
     if scope == Scope::Object && !value.is_empty() {
-        Operation::TABLE.iter().any(is_of_objects)
+        Operation::TABLE.iter().any(is_object_sub_resource)
     } else {
         is_sub_resource(name)
     }
@@ -170,22 +170,22 @@ fn goes_with_sub_resource(name: &str, query: &Query) -> bool {
 /// Names beginning with `x-` are reserved for clients (Amazon S3 User Guide, "Including additional information in
 /// access logs"), such as `x-id` and hoisted `X-Amz-*` headers.
 fn refuse_unknown_parameters(verb: Verb, scope: Scope, query: &Query) -> Result<()> {
-    let only_reads = matches!(verb, Verb::Get | Verb::Head);
-    if only_reads && scope == Scope::Object {
+    let is_read = matches!(verb, Verb::Get | Verb::Head);
+    if is_read && scope == Scope::Object {
         return Ok(());
     }
     let is_presigned = query.has("X-Amz-Signature");
     for (name, value) in query.iter() {
         let is_header = headers::hoisted::is_ordinary_header(name);
-        let for_the_client = name.get(..2).is_some_and(|start| start.eq_ignore_ascii_case("x-"));
+        let is_client_defined = name.get(..2).is_some_and(|start| start.eq_ignore_ascii_case("x-"));
         let is_known =
             request_fields::is_parameter(name) || is_sub_resource(name) || goes_with_sub_resource(name, query);
-        if for_the_client || is_known || (is_presigned && is_header) {
+        if is_client_defined || is_known || (is_presigned && is_header) {
             continue;
         }
         let is_misspelled =
             ["versionId", "uploadId", "partNumber"].iter().any(|known| known.eq_ignore_ascii_case(name));
-        let has_effect = !only_reads && (is_header || is_misspelled);
+        let has_effect = !is_read && (is_header || is_misspelled);
         if has_effect || (value.is_empty() && could_be_sub_resource(name)) {
             return Err(S3Error::not_implemented(&format!("The sub-resource or parameter {name:?}")));
         }
@@ -212,7 +212,7 @@ fn is_copy(query: &Query, headers: &HeaderMap) -> bool {
 fn refuse_contradictions(query: &Query) -> Result<()> {
     let mut seen: Vec<(&str, &str)> = Vec::new();
     for (name, value) in query.iter().filter(|(name, _)| request_fields::is_parameter(name) || is_sub_resource(name)) {
-        match seen.iter().find(|(have, _)| *have == name) {
+        match seen.iter().find(|(seen_name, _)| *seen_name == name) {
             Some((_, first)) if *first != value => {
                 return Err(S3Error::invalid_argument("The parameter has more than one value.", name, value));
             }

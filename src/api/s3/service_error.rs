@@ -62,7 +62,7 @@ impl From<Error> for S3Error {
             // An unknown key and a disabled key get the same response, so that it does not reveal which keys exist.
             Error::UnknownAccessKey | Error::Disabled => S3Error::new(ErrorCode::InvalidAccessKeyId),
             Error::SessionExpired => S3Error::new(ErrorCode::ExpiredToken),
-            Error::DeleteMarker { marker, named } => delete_marker_error(&marker, named),
+            Error::DeleteMarker { marker, is_explicit_version } => delete_marker_error(&marker, is_explicit_version),
             Error::InvalidBucketName(rule) => {
                 let message = format!("The specified bucket is not valid: {rule}.");
                 S3Error::with_message(ErrorCode::InvalidBucketName, message)
@@ -99,7 +99,7 @@ impl From<Error> for S3Error {
                 "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object requests with Object Lock parameters",
             ),
             Error::Body(source) => match source.downcast::<S3Error>() {
-                Ok(own) => *own,
+                Ok(s3_error) => *s3_error,
                 Err(_) => S3Error::new(ErrorCode::IncompleteBody),
             },
             Error::CursorReset
@@ -109,9 +109,9 @@ impl From<Error> for S3Error {
             | Error::DriveText(_)
             | Error::TooManyArchives { .. }
             | Error::BucketNotDeletable { .. }
-            | Error::BucketInTheWay(_)
-            | Error::KeyNeeded(_)
-            | Error::NoHeir
+            | Error::BucketBlocksHandover(_)
+            | Error::KeyInUseByLockedVersion(_)
+            | Error::InvalidHandoverTarget
             | Error::InexactUserName(_)
             | Error::Busy(_)
             | Error::SearchIndexBusy

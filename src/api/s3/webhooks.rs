@@ -58,19 +58,19 @@ impl Webhooks {
     }
 
     async fn deliver(&self, target: &NotificationTargetRecord, message: String) -> Result<(), DeliveryError> {
-        let answer = timeout(RESPONSE_TIMEOUT, self.post(target, message)).await;
-        let why = || format!("no response within {} s", RESPONSE_TIMEOUT.as_secs());
-        answer.unwrap_or_else(|_| Err(DeliveryError::Unavailable { why: why(), rest: None }))
+        let response = timeout(RESPONSE_TIMEOUT, self.post(target, message)).await;
+        let reason = || format!("no response within {} s", RESPONSE_TIMEOUT.as_secs());
+        response.unwrap_or_else(|_| Err(DeliveryError::Unavailable { reason: reason(), retry_after: None }))
     }
 
     async fn post(&self, target: &NotificationTargetRecord, message: String) -> Result<(), DeliveryError> {
         let request = self.request(target, message).map_err(|error| DeliveryError::Refused(error.to_string()))?;
-        let answer = self
+        let response = self
             .http
             .request(request)
             .await
-            .map_err(|error| DeliveryError::Unavailable { why: root_cause(&error), rest: None })?;
-        delivery_result(answer.status(), answer.headers())
+            .map_err(|error| DeliveryError::Unavailable { reason: root_cause(&error), retry_after: None })?;
+        delivery_result(response.status(), response.headers())
     }
 
     fn request(&self, target: &NotificationTargetRecord, message: String) -> Result<Request<Full<Bytes>>> {
@@ -93,17 +93,17 @@ impl Webhooks {
 
 /// Converts a target's response to the result of the delivery, which also says whether later events must wait or stop.
 fn delivery_result(status: StatusCode, headers: &HeaderMap) -> Result<(), DeliveryError> {
-    let answers = format!("the target responded with {status}");
+    let message = format!("the target responded with {status}");
     match (status, parse_retry_after(headers)) {
         (status, _) if status.is_success() => Ok(()),
         (StatusCode::GONE, _) => Err(DeliveryError::Gone(format!(
-            "{answers}: nothing is sent to it until you run `onggi admin notification-target add` again"
+            "{message}: nothing is sent to it until you run `onggi admin notification-target add` again"
         ))),
-        (_, Some(rest)) => {
-            let why = format!("{answers} and asked to retry after {} s", rest.as_secs());
-            Err(DeliveryError::Unavailable { why, rest: Some(rest) })
+        (_, Some(retry_after)) => {
+            let reason = format!("{message} and asked to retry after {} s", retry_after.as_secs());
+            Err(DeliveryError::Unavailable { reason, retry_after: Some(retry_after) })
         }
-        (_, None) => Err(DeliveryError::Refused(answers)),
+        (_, None) => Err(DeliveryError::Refused(message)),
     }
 }
 
@@ -170,8 +170,8 @@ fn parse(url: &str) -> Result<Uri> {
 
 fn host_port_of(uri: &Uri) -> Result<String> {
     let host = uri.host().ok_or_else(|| Error::new(ErrorKind::Conflict, format!("`{uri}` has no host")))?;
-    let usual = if uri.scheme_str() == Some("https") { 443 } else { 80 };
-    Ok(format!("{host}:{}", uri.port_u16().unwrap_or(usual)))
+    let default_port = if uri.scheme_str() == Some("https") { 443 } else { 80 };
+    Ok(format!("{host}:{}", uri.port_u16().unwrap_or(default_port)))
 }
 
 #[cfg(test)]
@@ -197,8 +197,8 @@ mod tests {
         let target = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/", target.local_addr().unwrap());
         let endpoints = Endpoints::new(&[], "notifications.allowed_networks");
-        let answer = timeout(RESPONSE_TIMEOUT, guarded_client(endpoints).unwrap().get(url.parse().unwrap())).await;
-        assert!(root_cause(&answer.unwrap().unwrap_err()).contains("`notifications.allowed_networks`"));
+        let response = timeout(RESPONSE_TIMEOUT, guarded_client(endpoints).unwrap().get(url.parse().unwrap())).await;
+        assert!(root_cause(&response.unwrap().unwrap_err()).contains("`notifications.allowed_networks`"));
     }
 
     #[test]
@@ -207,8 +207,8 @@ mod tests {
             let headers = HeaderMap::from_iter([(RETRY_AFTER, retry_after.parse().unwrap())]);
             delivery_result(StatusCode::from_u16(status).unwrap(), &headers)
         };
-        let rest = |answer| match answer {
-            Err(DeliveryError::Unavailable { rest, .. }) => rest.map(|rest| rest.as_secs()),
+        let rest = |response| match response {
+            Err(DeliveryError::Unavailable { retry_after: rest, .. }) => rest.map(|rest| rest.as_secs()),
             _ => None,
         };
         assert_eq!(judged(204, "5"), Ok(()));

@@ -78,9 +78,9 @@ impl KeyEncoding {
 }
 
 /// Parses all `Tag` elements. The caller must check the tags (`tagging::check_object_tags`, `check_bucket_tags`).
-pub(crate) fn parse_tags(holder: &Element) -> Result<Pairs> {
+pub(crate) fn parse_tags(parent: &Element) -> Result<Pairs> {
     let tag = |tag: &Element| Ok((tag.require("Key")?.text.clone(), tag.require("Value")?.text.clone()));
-    holder.children("Tag").map(tag).collect()
+    parent.children("Tag").map(tag).collect()
 }
 
 pub(crate) fn write_tags(xml: &mut XmlWriter, tags: &Pairs) {

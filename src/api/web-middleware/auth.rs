@@ -75,9 +75,9 @@ pub async fn authenticate(accounts: &AccountService, head: &Parts) -> Result<Cal
 /// other ports of the host, such as HTML that somebody stored in a bucket. Such a page could embed the user's files, or
 /// run them as scripts. It may only link to them (Fetch Metadata Request Headers).
 fn refuse_other_pages(headers: &HeaderMap) -> Result<()> {
-    let said = |name: &str| headers.get(name).map(HeaderValue::as_bytes);
-    let is_of_other_page = matches!(said("sec-fetch-site"), Some(b"same-site" | b"cross-site"));
-    if is_of_other_page && said("sec-fetch-dest") != Some(b"document") {
+    let header = |name: &str| headers.get(name).map(HeaderValue::as_bytes);
+    let is_from_other_page = matches!(header("sec-fetch-site"), Some(b"same-site" | b"cross-site"));
+    if is_from_other_page && header("sec-fetch-dest") != Some(b"document") {
         Err(AccountError::Denied("only the web page itself can use its session".into()).into())
     } else {
         Ok(())
@@ -120,7 +120,9 @@ pub fn cookie(headers: &HeaderMap, name: &str) -> Result<Option<String>> {
     let mut found = None;
     for header in headers.get_all(COOKIE) {
         for pair in header.to_str().unwrap_or("").split(';') {
-            let Some((_, value)) = pair.trim().split_once('=').filter(|(of, _)| *of == name) else { continue };
+            let Some((_, value)) = pair.trim().split_once('=').filter(|(cookie_name, _)| *cookie_name == name) else {
+                continue;
+            };
             if found.replace(value.to_owned()).is_some() {
                 return Err(AccountError::Invalid("the request has the same cookie twice".into()).into());
             }

@@ -46,8 +46,8 @@ impl Page<'_> {
         Page { body: &body, ..*self }.render(status, &format!("; script-src 'sha256-{hash}'"))
     }
 
-    /// Renders the page, with `more` appended to the content security policy.
-    fn render(&self, status: StatusCode, more: &str) -> Response {
+    /// Renders the page, with `extra_policy` appended to the content security policy.
+    fn render(&self, status: StatusCode, extra_policy: &str) -> Response {
         let Self { title, style, form_action, body } = self;
         let html = format!(
             "<!doctype html><html lang=\"en\"><head><meta charset=\"utf-8\"><title>{}</title>\
@@ -56,7 +56,7 @@ impl Page<'_> {
         );
         let style_hash = STANDARD.encode(Sha256::digest(style));
         let policy = format!(
-            "default-src 'none'; style-src 'sha256-{style_hash}'; form-action {form_action}; base-uri 'none'; frame-ancestors 'none'{more}"
+            "default-src 'none'; style-src 'sha256-{style_hash}'; form-action {form_action}; base-uri 'none'; frame-ancestors 'none'{extra_policy}"
         );
         let policy = HeaderValue::try_from(policy).unwrap_or(HeaderValue::from_static("default-src 'none'"));
         let headers = [

@@ -67,9 +67,9 @@ impl Job<'_> {
             let snapshot = self.snapshot(source, options).await?;
             // If the master key has changed meanwhile, the backup's accounts might need a different key than the backup
             // names.
-            let now: BackupSource = self.admin.get("/backup").await?;
+            let current: BackupSource = self.admin.get("/backup").await?;
             ensure!(
-                now.master_key_check == snapshot.master_key_check,
+                current.master_key_check == snapshot.master_key_check,
                 "the master key was changed meanwhile: try again"
             );
             self.repository.put_snapshot(&snapshot).await?;
@@ -90,7 +90,7 @@ impl Job<'_> {
         let BackupSource { cluster, founded_ms, release, level, master_key_check, known_key_checks, .. } = source;
         let is_full = options.full;
         let mut time_ms = unix_ms(SystemTime::now());
-        let mut before = HashMap::new();
+        let mut known_packs = HashMap::new();
         match self.repository.names().await?.last() {
             None => {
                 eprintln!("a restore needs the master key, which is not in the backup: keep a copy of it elsewhere")
@@ -109,12 +109,12 @@ impl Job<'_> {
                     );
                     // The new backup must sort last by name, whatever the clock says.
                     time_ms = time_ms.max(last.time_ms + 1);
-                    let whole = last.users.into_iter().filter(|user| user.lost.is_empty() && !is_full);
-                    before.extend(whole.map(|user| (user.id, user.packs)));
+                    let complete = last.users.into_iter().filter(|user| user.lost.is_empty() && !is_full);
+                    known_packs.extend(complete.map(|user| (user.id, user.packs)));
                 }
             },
         }
-        let (accounts, users) = self.accounts_and_owners(before, is_full).await?;
+        let (accounts, users) = self.accounts_and_owners(known_packs, is_full).await?;
         Ok(Snapshot { format: FORMAT, time_ms, cluster, founded_ms, release, level, master_key_check, accounts, users })
     }
 
@@ -137,8 +137,8 @@ impl Job<'_> {
                 if is_last_pass {
                     break;
                 }
-                let whole = copied.drain(..).filter(|user| user.lost.is_empty());
-                known_packs.extend(whole.map(|user| (user.id, user.packs)));
+                let complete = copied.drain(..).filter(|user| user.lost.is_empty());
+                known_packs.extend(complete.map(|user| (user.id, user.packs)));
             }
             for user in &copied {
                 owners.remove(&user.id);
@@ -296,14 +296,14 @@ impl Job<'_> {
     async fn report_lost(&self, user: &str, packs: &[String], lost: &HashSet<String>) -> Result<()> {
         let mut uploads = BTreeMap::new();
         let packs = if lost.is_empty() { &[][..] } else { packs };
-        let tell =
+        let report_loss =
             |key: &[u8]| self.report.problem(format!("{user}: the cluster has lost the bytes of {}", describe(key)));
         for pack in packs {
             let blobs = self.repository.pack_blobs(pack).await?;
             for (_, key) in blobs.into_iter().filter(|(layout, _)| lost.contains(&blob_name(layout))) {
                 match key::parse(&key)? {
                     Key::Bucket(_, BucketKey::Part { upload, .. }) => drop(uploads.insert(upload, Some(key))),
-                    _ => tell(&key),
+                    _ => report_loss(&key),
                 }
             }
         }
@@ -314,11 +314,11 @@ impl Job<'_> {
                     && let Some(part) = uploads.get_mut(&upload)
                 {
                     *part = None;
-                    tell(&row.key);
+                    report_loss(&row.key);
                 }
             }
         }
-        uploads.into_values().flatten().for_each(|part| tell(&part));
+        uploads.into_values().flatten().for_each(|part| report_loss(&part));
         Ok(())
     }
 }

@@ -98,7 +98,7 @@ pub fn run(connection: &ConnectionArguments, command: BackupCommand) -> LocalBox
 
 async fn execute(connection: &ConnectionArguments, command: BackupCommand) -> Result<()> {
     let report = Report::default();
-    let (done, name) = match command {
+    let (verb, name) = match command {
         BackupCommand::List { place } => return list(&place.open()?, connection.json).await,
         BackupCommand::Create { place, options } => {
             let job = Job { admin: AdminClient::new(connection)?, repository: place.open()?, report: &report };
@@ -117,7 +117,7 @@ async fn execute(connection: &ConnectionArguments, command: BackupCommand) -> Re
             ("restored", snapshot.name())
         }
     };
-    report.end(&name, done, connection.json)
+    report.end(&name, verb, connection.json)
 }
 
 async fn list(repository: &Repository, json: bool) -> Result<()> {
@@ -150,29 +150,30 @@ async fn list(repository: &Repository, json: bool) -> Result<()> {
 }
 
 async fn check(repository: &Repository, snapshot: &Snapshot, report: &Report) -> Result<()> {
-    let noted = |what: &str, outcome: Result<usize>| {
+    let record = |subject: &str, outcome: Result<usize>| {
         match outcome {
             Ok(bytes) => report.add(bytes),
-            Err(error) if error.is::<Damaged>() => report.problem(format!("{what}: {error}")),
+            Err(error) if error.is::<Damaged>() => report.problem(format!("{subject}: {error}")),
             Err(error) => return Err(error),
         }
         Ok(())
     };
-    let of_users = snapshot.users.iter().map(|user| (user.name.as_str(), &user.packs, &user.lost[..]));
-    for (user, packs, lost) in of_users.chain([("accounts", &snapshot.accounts, &[][..])]) {
+    let per_user = snapshot.users.iter().map(|user| (user.name.as_str(), &user.packs, &user.lost[..]));
+    for (user, packs, lost) in per_user.chain([("accounts", &snapshot.accounts, &[][..])]) {
         let mut seen = HashSet::new();
         for pack in packs {
             let files = repository.pack_files(pack).await;
-            let is_whole = files.is_ok();
-            noted(user, files.map(|(records, payloads)| records.len() + payloads.len()))?;
-            let mut blobs = if is_whole { repository.pack_blobs(pack).await? } else { Vec::new() };
+            let is_intact = files.is_ok();
+            record(user, files.map(|(records, payloads)| records.len() + payloads.len()))?;
+            let mut blobs = if is_intact { repository.pack_blobs(pack).await? } else { Vec::new() };
             blobs.retain(|(layout, _)| seen.insert(layout.blob));
-            let of_blobs = blobs.iter().flat_map(|(layout, key)| pieces(layout).map(move |piece| (layout, key, piece)));
+            let blob_pieces =
+                blobs.iter().flat_map(|(layout, key)| pieces(layout).map(move |piece| (layout, key, piece)));
             let verify =
-                stream::iter(of_blobs).map(Ok).try_for_each_concurrent(JOBS, |(layout, key, piece)| async move {
+                stream::iter(blob_pieces).map(Ok).try_for_each_concurrent(JOBS, |(layout, key, piece)| async move {
                     let read = repository.piece(layout, piece).await.map(|stored| stored.len());
                     let was_lost = lost.contains(&repository::blob_name(layout));
-                    noted(&format!("{user}: {}{}", describe(key), if was_lost { ", lost before" } else { "" }), read)
+                    record(&format!("{user}: {}{}", describe(key), if was_lost { ", lost before" } else { "" }), read)
                 });
             verify.await?;
         }
@@ -248,17 +249,17 @@ impl Report {
         }
     }
 
-    fn end(self, name: &str, done: &str, json: bool) -> Result<()> {
+    fn end(self, name: &str, verb: &str, json: bool) -> Result<()> {
         drop(self.line);
         let counts = Counts { backup: name.to_owned(), ..self.counts.into_inner() };
         match (json, counts.deleted_backups) {
             (true, _) => output::print_json(&counts)?,
-            (false, 0) => println!("backup {name}: {} {done}", output::bytes(counts.bytes)),
-            (false, old) => println!("backup {name}: {} {done}, {old} older ones deleted", output::bytes(counts.bytes)),
+            (false, 0) => println!("backup {name}: {} {verb}", output::bytes(counts.bytes)),
+            (false, old) => println!("backup {name}: {} {verb}, {old} older ones deleted", output::bytes(counts.bytes)),
         }
         ensure!(
             counts.problem_count == 0,
-            "everything else is {done}, but not the {} named above",
+            "everything else is {verb}, but not the {} named above",
             counts.problem_count
         );
         Ok(())

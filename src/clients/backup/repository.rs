@@ -33,7 +33,7 @@ const SNAPSHOTS: &str = "snapshots";
 const LOCKS: &str = "locks";
 const LOCK_RENEWAL: Duration = Duration::from_secs(60);
 /// After this time without renewal, the lock of another machine counts as stale.
-const LOCK_LIFE_MS: u64 = 30 * 60_000;
+const LOCK_TTL_MS: u64 = 30 * 60_000;
 
 /// One backup.
 #[derive(Debug, Serialize, Deserialize)]
@@ -93,7 +93,7 @@ struct Lock {
 }
 
 pub struct Repository {
-    place: BackupLocation,
+    location: BackupLocation,
 }
 
 /// Returns the name of a blob in a backup. It stays the same after a restore, so the new cluster can reuse the same
@@ -132,18 +132,18 @@ fn checksum(path: &str, bytes: &[u8]) -> [u8; 32] {
 }
 
 impl Repository {
-    pub fn new(place: BackupLocation) -> Self {
-        Self { place }
+    pub fn new(location: BackupLocation) -> Self {
+        Self { location }
     }
 
     async fn put(&self, path: String, bytes: Bytes) -> Result<()> {
         let seal = move || ([&bytes[..], &checksum(&path, &bytes)].concat(), path);
         let (sealed, path) = spawn_blocking(seal).await?;
-        self.place.put(&path, sealed.into()).await
+        self.location.put(&path, sealed.into()).await
     }
 
     async fn get(&self, path: String) -> Result<Bytes> {
-        let sealed = self.place.get(&path).await?.unwrap_or_default();
+        let sealed = self.location.get(&path).await?.unwrap_or_default();
         let verify = move || match sealed.split_last_chunk() {
             Some((bytes, sum)) if checksum(&path, bytes) == *sum => Ok(sealed.slice(..bytes.len())),
             _ => Err(Damaged(path).into()),
@@ -154,7 +154,10 @@ impl Repository {
     /// Stores the two files of a pack, and returns whether they were written. Existing files are only written again
     /// with `replace`.
     pub async fn put_pack(&self, name: &str, records: Bytes, payloads: Bytes, replace: bool) -> Result<bool> {
-        if !replace && self.place.has(&path(RECORDS, name)).await? && self.place.has(&path(PAYLOADS, name)).await? {
+        if !replace
+            && self.location.has(&path(RECORDS, name)).await?
+            && self.location.has(&path(PAYLOADS, name)).await?
+        {
             return Ok(false);
         }
         tokio::try_join!(self.put(path(PAYLOADS, name), payloads), self.put(path(RECORDS, name), records))?;
@@ -202,7 +205,7 @@ impl Repository {
     }
 
     pub async fn has_piece(&self, layout: &ReferencedBlob, piece: u64) -> Result<bool> {
-        self.place.has(&piece_path(layout, piece)).await
+        self.location.has(&piece_path(layout, piece)).await
     }
 
     pub async fn put_piece(&self, layout: &ReferencedBlob, piece: u64, stored: Bytes) -> Result<()> {
@@ -215,7 +218,7 @@ impl Repository {
 
     /// Returns the names of all backups, oldest first.
     pub async fn names(&self) -> Result<Vec<String>> {
-        let files = self.place.list(SNAPSHOTS).await?;
+        let files = self.location.list(SNAPSHOTS).await?;
         let mut names: Vec<String> =
             files.iter().filter_map(|file| file.strip_suffix(".json")).map(str::to_owned).collect();
         names.sort();
@@ -238,9 +241,9 @@ impl Repository {
     }
 
     pub async fn put_snapshot(&self, snapshot: &Snapshot) -> Result<()> {
-        self.place.sync().await?;
+        self.location.sync().await?;
         self.put(format!("{SNAPSHOTS}/{}.json", snapshot.name()), serde_json::to_vec(snapshot)?.into()).await?;
-        self.place.sync().await
+        self.location.sync().await
     }
 
     /// Deletes all but the `latest` backups, and then the files that the remaining backups do not need. Returns the
@@ -257,14 +260,14 @@ impl Repository {
             let Snapshot { accounts, users, .. } = self.snapshot(name).await?;
             packs.extend(users.into_iter().flat_map(|user| user.packs).chain(accounts));
         }
-        let mut of_packs = stream::iter(&packs).map(|pack| self.pack_blobs(pack)).buffer_unordered(JOBS);
-        while let Some(of_pack) = of_packs.try_next().await? {
-            blobs.extend(of_pack.iter().map(|(layout, _)| blob_name(layout)));
+        let mut pack_blobs = stream::iter(&packs).map(|pack| self.pack_blobs(pack)).buffer_unordered(JOBS);
+        while let Some(referenced) = pack_blobs.try_next().await? {
+            blobs.extend(referenced.iter().map(|(layout, _)| blob_name(layout)));
         }
         for name in old {
-            self.place.delete(&format!("{SNAPSHOTS}/{name}.json")).await?;
+            self.location.delete(&format!("{SNAPSHOTS}/{name}.json")).await?;
         }
-        self.place.sync().await?;
+        self.location.sync().await?;
         let kinds = [(RECORDS, &packs), (PAYLOADS, &packs), (PIECES, &blobs)].into_iter();
         let folders =
             kinds.flat_map(|(kind, needed)| (0..=u8::MAX).map(move |digits| (format!("{kind}/{digits:02x}"), needed)));
@@ -275,11 +278,11 @@ impl Repository {
 
     /// Deletes the unneeded and unfinished files in a folder. Files of other programs are left alone.
     async fn clear(&self, folder: &str, needed: &HashSet<String>) -> Result<()> {
-        for file in self.place.list(folder).await? {
+        for file in self.location.list(folder).await? {
             let name = file.split('.').next().unwrap_or("");
             let is_ours = matches!(name.len(), 44 | 64) && name.bytes().all(|byte| byte.is_ascii_hexdigit());
             if is_ours && (file.ends_with(PART) || !needed.contains(name)) {
-                self.place.delete(&format!("{folder}/{file}")).await?;
+                self.location.delete(&format!("{folder}/{file}")).await?;
             }
         }
         Ok(())
@@ -288,48 +291,50 @@ impl Repository {
     /// Runs `work` while no other process writes to this location. Each process writes its own lock first and then
     /// looks for other locks, so two processes that start together may both give up, but never both continue.
     pub async fn with_lock<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        self.place.prepare()?;
-        let own = format!("{:016x}.json", rand::random::<u64>());
-        let path = format!("{LOCKS}/{own}");
+        self.location.prepare()?;
+        let own_lock = format!("{:016x}.json", rand::random::<u64>());
+        let path = format!("{LOCKS}/{own_lock}");
         let renew = async || {
             let lock = Lock {
                 machine: machine().to_owned(),
                 process: std::process::id(),
                 renewed_ms: unix_ms(SystemTime::now()),
             };
-            self.place.put(&path, serde_json::to_vec(&lock)?.into()).await
+            self.location.put(&path, serde_json::to_vec(&lock)?.into()).await
         };
         renew().await?;
         let renewing = async {
             loop {
                 tokio::time::sleep(LOCK_RENEWAL).await;
                 ensure!(
-                    self.place.has(&path).await?,
+                    self.location.has(&path).await?,
                     "this backup stood still for so long that another one took its lock"
                 );
                 renew().await?;
             }
         };
-        let alone = async {
-            self.check_other_locks(&own).await?;
+        let exclusive = async {
+            self.check_other_locks(&own_lock).await?;
             work.await
         };
         let outcome = tokio::select! {
-            outcome = alone => outcome,
+            outcome = exclusive => outcome,
             failed = renewing => failed,
         };
-        let unlocked = self.place.delete(&path).await;
+        let unlocked = self.location.delete(&path).await;
         outcome.and_then(|done| unlocked.map(|()| done))
     }
 
-    async fn check_other_locks(&self, own: &str) -> Result<()> {
-        for file in self.place.list(LOCKS).await?.into_iter().filter(|file| file != own && file.ends_with(".json")) {
+    async fn check_other_locks(&self, own_lock: &str) -> Result<()> {
+        for file in
+            self.location.list(LOCKS).await?.into_iter().filter(|file| file != own_lock && file.ends_with(".json"))
+        {
             let path = format!("{LOCKS}/{file}");
-            let lock = self.place.get(&path).await?.and_then(|lock| serde_json::from_slice::<Lock>(&lock).ok());
+            let lock = self.location.get(&path).await?.and_then(|lock| serde_json::from_slice::<Lock>(&lock).ok());
             if let Some(Lock { machine, process, .. }) = lock.filter(Lock::is_held) {
                 bail!("another backup is writing to this place: process {process} on {machine}");
             }
-            self.place.delete(&path).await?;
+            self.location.delete(&path).await?;
         }
         Ok(())
     }
@@ -338,8 +343,8 @@ impl Repository {
 impl Lock {
     fn is_held(&self) -> bool {
         let has_ended = |process| test_kill_process(process) == Err(rustix::io::Errno::SRCH);
-        let is_left = self.machine == machine() && Pid::from_raw(self.process as i32).is_some_and(has_ended);
-        !is_left && unix_ms(SystemTime::now()) < self.renewed_ms + LOCK_LIFE_MS
+        let is_abandoned = self.machine == machine() && Pid::from_raw(self.process as i32).is_some_and(has_ended);
+        !is_abandoned && unix_ms(SystemTime::now()) < self.renewed_ms + LOCK_TTL_MS
     }
 }
 

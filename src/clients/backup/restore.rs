@@ -34,19 +34,19 @@ pub struct Options {
 
 impl Job<'_> {
     pub async fn restore(&self, snapshot: &Snapshot, options: Options) -> Result<()> {
-        let here: BackupSource = self.admin.get("/backup").await?;
+        let target: BackupSource = self.admin.get("/backup").await?;
         ensure!(
-            snapshot.level <= here.level,
+            snapshot.level <= target.level,
             "the backup is of release {}: upgrade all machines first",
             snapshot.release
         );
-        let lacks_key = here.master_key_check != snapshot.master_key_check;
+        let lacks_key = target.master_key_check != snapshot.master_key_check;
         ensure!(
             !lacks_key || options.without_master_key,
             "this cluster has another master key than the backup: found a new one with the key of that time in ONGGI_MASTER_KEY. If \
              the key is lost, --without-master-key restores all but access keys and encrypted objects"
         );
-        match here.restoring_ms {
+        match target.restoring_ms {
             // The packs are verified first, because once a restore has begun, no other backup can be restored into this
             // cluster.
             None => {
@@ -81,8 +81,8 @@ impl Job<'_> {
             }
             let taken = self.call(Method::POST, &format!("{base}/buckets?user={}", user.id), Bytes::new()).await?;
             for bucket in serde_json::from_slice::<Vec<String>>(&taken)? {
-                let why = "its name went to another user while the backup was made";
-                self.report.problem(format!("{}: the bucket `{bucket}` cannot be reached: {why}", user.name));
+                let reason = "its name went to another user while the backup was made";
+                self.report.problem(format!("{}: the bucket `{bucket}` cannot be reached: {reason}", user.name));
             }
         }
         match self.call(Method::DELETE, &base, Bytes::new()).await {
@@ -107,19 +107,19 @@ impl Job<'_> {
         let missing = stream::iter(&user.packs).map(|pack| self.missing(base, user, pack)).buffered(2);
         let missing = missing.map_ok(|blobs| stream::iter(blobs).map(Ok)).try_flatten();
         let put = async |(layout, key): (ReferencedBlob, Bytes)| {
-            let what = describe(&key);
+            let description = describe(&key);
             if user.lost.contains(&blob_name(&layout)) {
-                self.report.problem(format!("{}: the bytes of {what} were lost before the backup", user.name));
+                self.report.problem(format!("{}: the bytes of {description} were lost before the backup", user.name));
                 return Ok(());
             }
             let counted = AtomicUsize::new(0);
             match with_retries(layout.bytes, async || self.put_blob(base, &layout, &counted).await).await {
                 Err(error) if error.is::<Damaged>() && options.skip_damaged => {
-                    self.report.problem(format!("{}: {what}: {error}", user.name));
+                    self.report.problem(format!("{}: {description}: {error}", user.name));
                     Ok(())
                 }
                 Err(error) if error.is::<Damaged>() => {
-                    Err(error.context(format!("{what} (--skip-damaged goes on without it)")))
+                    Err(error.context(format!("{description} (--skip-damaged goes on without it)")))
                 }
                 outcome => outcome,
             }
@@ -132,9 +132,9 @@ impl Job<'_> {
     async fn missing(&self, base: &str, user: &UserPacks, pack: &str) -> Result<Vec<(ReferencedBlob, Bytes)>> {
         let mut blobs = self.repository.pack_blobs(pack).await?;
         if !blobs.is_empty() {
-            let asked =
+            let request =
                 serde_json::to_vec(&blobs.iter().map(|(layout, _)| blob_text(layout.blob)).collect::<Vec<_>>())?;
-            let answer = self.call(Method::POST, &format!("{base}/missing?user={}", user.id), asked.into()).await?;
+            let answer = self.call(Method::POST, &format!("{base}/missing?user={}", user.id), request.into()).await?;
             let missing: HashSet<String> = serde_json::from_slice(&answer)?;
             blobs.retain(|(layout, _)| missing.contains(&blob_text(layout.blob)));
         }

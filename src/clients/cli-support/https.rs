@@ -89,8 +89,8 @@ pub fn working_data_dir(given: PathBuf) -> PathBuf {
     let Ok(config) = Config::load(&inputs) else { return given };
     let disks = config.data_dirs();
     let is_given = |disk: &PathBuf| std::path::absolute(disk).ok() == std::path::absolute(&given).ok();
-    let is_of_this_machine = disks.iter().any(is_given);
-    disks.into_iter().find(|disk| is_of_this_machine && !is_given(disk) && is_usable(disk)).unwrap_or(given)
+    let is_local_disk = disks.iter().any(is_given);
+    disks.into_iter().find(|disk| is_local_disk && !is_given(disk) && is_usable(disk)).unwrap_or(given)
 }
 
 /// Returns whether a data directory is usable. The check runs on another thread, because a disk that hangs would block
@@ -98,9 +98,9 @@ pub fn working_data_dir(given: PathBuf) -> PathBuf {
 fn is_usable(data_dir: &Path) -> bool {
     const WAIT_MAX: Duration = Duration::from_secs(2);
     let data_dir = data_dir.to_owned();
-    let (tell, told) = std::sync::mpsc::channel();
-    let look = move || tell.send(data_dir.join("drive.json").exists() && !has_failed(&data_dir));
-    std::thread::Builder::new().spawn(look).is_ok() && told.recv_timeout(WAIT_MAX) == Ok(true)
+    let (sender, receiver) = std::sync::mpsc::channel();
+    let probe = move || sender.send(data_dir.join("drive.json").exists() && !has_failed(&data_dir));
+    std::thread::Builder::new().spawn(probe).is_ok() && receiver.recv_timeout(WAIT_MAX) == Ok(true)
 }
 
 /// Returns whether the disk answers with I/O errors. Some of its files may still be cached.
@@ -128,13 +128,13 @@ pub fn error_chain_text(error: &(dyn std::error::Error + 'static)) -> String {
 /// Finds the certificate error, which is wrapped in nested I/O errors of the connection.
 fn refused_certificate<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a CertificateError> {
     match error.downcast_ref::<rustls::Error>() {
-        Some(rustls::Error::InvalidCertificate(why)) => Some(why),
+        Some(rustls::Error::InvalidCertificate(error_kind)) => Some(error_kind),
         _ => refused_certificate(error.downcast_ref::<std::io::Error>()?.get_ref()?),
     }
 }
 
-fn advice(why: &CertificateError) -> Option<&'static str> {
-    match why {
+fn advice(error_kind: &CertificateError) -> Option<&'static str> {
+    match error_kind {
         CertificateError::UnknownIssuer => Some(pick(
             "the server uses its own certificate authority: copy the file that `onggi admin ca` prints there, and name the copy with --ca; on its machine, name a disk that works with --data-dir",
             "서버가 자체 인증 기관을 씁니다. 서버에서 `onggi admin ca`가 알려 주는 파일을 복사해 --ca로 지정하세요. 그 장비에서는 --data-dir로 정상 디스크를 지정하세요",

@@ -205,8 +205,8 @@ pub fn quota(quota_bytes: Option<u64>) -> String {
     quota_bytes.map_or(pick("none", "없음").into(), |bytes| ByteSize(bytes).text())
 }
 
-pub fn yes_no(truth: bool) -> String {
-    String::from(if truth { pick("yes", "예") } else { pick("no", "아니요") })
+pub fn yes_no(value: bool) -> String {
+    String::from(if value { pick("yes", "예") } else { pick("no", "아니요") })
 }
 
 pub fn time(unix_ms: u64) -> String {

@@ -126,26 +126,26 @@ fn prompt_hidden(question: &str) -> Result<String> {
 /// A terminal with hidden input. Dropping this restores its settings.
 struct HiddenInput<'a> {
     terminal: &'a File,
-    before: Termios,
+    original: Termios,
 }
 
 impl<'a> HiddenInput<'a> {
     fn begin(terminal: &'a File) -> Result<Self> {
-        let before = tcgetattr(terminal)
+        let original = tcgetattr(terminal)
             .context(pick("cannot read the terminal's settings", "터미널 설정을 읽을 수 없습니다"))?;
-        let mut silent = before.clone();
+        let mut silent = original.clone();
         // Ctrl-C ends the line instead of the process, because a killed process would leave the input hidden.
         silent.local_modes.remove(LocalModes::ECHO | LocalModes::ISIG);
         silent.special_codes[SpecialCodeIndex::VEOL] = INTERRUPT;
         tcsetattr(terminal, OptionalActions::Flush, &silent)
             .context(pick("cannot hide the input of the terminal", "터미널의 입력을 숨길 수 없습니다"))?;
-        Ok(Self { terminal, before })
+        Ok(Self { terminal, original })
     }
 }
 
 impl Drop for HiddenInput<'_> {
     fn drop(&mut self) {
         // If the terminal is gone, there is nothing to restore.
-        let _ = tcsetattr(self.terminal, OptionalActions::Now, &self.before);
+        let _ = tcsetattr(self.terminal, OptionalActions::Now, &self.original);
     }
 }

@@ -14,12 +14,12 @@ use crate::output;
 const BAR_CHARS: u64 = 24;
 
 /// Formats a progress bar, like `[######------------------]  25 %`.
-pub fn bar(done: u64, all: u64) -> String {
+pub fn bar(done: u64, total: u64) -> String {
     // An empty task counts as complete.
-    let (done, all) = if all == 0 { (1, 1) } else { (done.min(all), all) };
-    let of = |parts: u64| u128::from(done) * u128::from(parts) / u128::from(all);
-    let full = usize::try_from(of(BAR_CHARS)).unwrap_or(0);
-    format!("[{}{}] {:3} %", "#".repeat(full), "-".repeat(BAR_CHARS as usize - full), of(100))
+    let (done, total) = if total == 0 { (1, 1) } else { (done.min(total), total) };
+    let scaled_to = |parts: u64| u128::from(done) * u128::from(parts) / u128::from(total);
+    let full = usize::try_from(scaled_to(BAR_CHARS)).unwrap_or(0);
+    format!("[{}{}] {:3} %", "#".repeat(full), "-".repeat(BAR_CHARS as usize - full), scaled_to(100))
 }
 
 /// Formats a duration, like `1m 05s`.
@@ -140,23 +140,23 @@ impl Line {
 pub struct Transfers {
     line: Mutex<Line>,
     done: AtomicU64,
-    all: u64,
+    total: u64,
 }
 
 impl Transfers {
     /// Creates the status line. `total` is the size of all files in bytes.
-    pub fn new(all: u64) -> Self {
-        Self { line: Mutex::default(), done: AtomicU64::new(0), all }
+    pub fn new(total: u64) -> Self {
+        Self { line: Mutex::default(), done: AtomicU64::new(0), total }
     }
 
     /// Returns a callback for the transfer of one file, which takes the number of its bytes transferred so far.
     pub fn file<'a>(&'a self, name: &'a str) -> impl FnMut(u64) + Send + 'a {
-        let mut told = 0;
+        let mut reported = 0;
         move |bytes: u64| {
-            let more = bytes.saturating_sub(told);
-            told += more;
-            let done = self.done.fetch_add(more, Ordering::Relaxed) + more;
-            self.line.lock().show(format!("{} {name}", bar(done, self.all)));
+            let delta = bytes.saturating_sub(reported);
+            reported += delta;
+            let done = self.done.fetch_add(delta, Ordering::Relaxed) + delta;
+            self.line.lock().show(format!("{} {name}", bar(done, self.total)));
         }
     }
 

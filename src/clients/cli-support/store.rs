@@ -43,8 +43,8 @@ pub fn status_of(error: &anyhow::Error) -> Option<u16> {
     error.downcast_ref::<StoreRefused>().map(|refused| refused.status.as_u16())
 }
 
-pub fn has_code(error: &anyhow::Error, sought: &str) -> bool {
-    error.downcast_ref::<StoreRefused>().is_some_and(|refused| refused.code == sought)
+pub fn has_code(error: &anyhow::Error, expected_code: &str) -> bool {
+    error.downcast_ref::<StoreRefused>().is_some_and(|refused| refused.code == expected_code)
 }
 
 /// Returns whether the same request, to a store or the admin API, may succeed later.
@@ -151,10 +151,10 @@ impl Store {
     }
 
     /// Sends a request once. `streamed_body` is a body that is streamed from the source of an import.
-    pub async fn send(&self, call: Call, passed_on: Option<AnyBody>) -> Result<Response<Incoming>> {
+    pub async fn send(&self, call: Call, streamed_body: Option<AnyBody>) -> Result<Response<Incoming>> {
         let head = Request::builder().method(call.method).uri(format!("{}{}", self.endpoint, call.path));
         let head = call.headers.into_iter().fold(head, |head, (name, value)| head.header(name, value));
-        let (mut request, signed) = match passed_on {
+        let (mut request, signed) = match streamed_body {
             Some(body) => (head.body(Either::Right(body))?, SignableBody::UnsignedPayload),
             None => (head.body(Either::Left(Full::new(call.body.clone())))?, SignableBody::Bytes(&call.body)),
         };
@@ -162,9 +162,9 @@ impl Store {
             request.headers_mut().insert("content-length", call.body.len().into());
         }
         sign_request(&mut request, &self.keys, (call.service, &self.region), signed)?;
-        let is_long = matches!(request.body(), Either::Right(_));
+        let is_streamed = matches!(request.body(), Either::Right(_));
         let response = self.http.request(request);
-        let response = if is_long { response.await } else { self.with_timeout(response).await? };
+        let response = if is_streamed { response.await } else { self.with_timeout(response).await? };
         let response = response.map_err(|error| self.broken(&error))?;
         match response.status() {
             status if status.is_success() => Ok(response),
@@ -197,8 +197,8 @@ impl Store {
     }
 
     /// Returns whether the error is this store's answer with this code.
-    pub fn has_refused(&self, error: &anyhow::Error, sought: &str) -> bool {
-        matches!(error.downcast_ref(), Some(StoreRefused { store, code, .. }) if *store == self.endpoint && code == sought)
+    pub fn has_refused(&self, error: &anyhow::Error, expected_code: &str) -> bool {
+        matches!(error.downcast_ref(), Some(StoreRefused { store, code, .. }) if *store == self.endpoint && code == expected_code)
     }
 
     /// Waits for the beginning of a response, or for its next piece.

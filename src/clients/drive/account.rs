@@ -48,11 +48,11 @@ pub struct LoginArguments {
 /// Returns the directory for sign-ins, which is `given` or a directory in the user's configuration, and creates it if
 /// it does not exist.
 pub fn home(given: Option<PathBuf>) -> Result<PathBuf> {
-    let of_user = || {
+    let config_dir = || {
         let configuration = std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from);
         configuration.or_else(|| std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".config")))
     };
-    let home = given.or_else(|| of_user().map(|folder| folder.join("onggi-drive")));
+    let home = given.or_else(|| config_dir().map(|folder| folder.join("onggi-drive")));
     let home = home.ok_or_else(|| {
         anyhow!(pick(
             "there is no directory for the sign-in: set HOME or ONGGI_DRIVE_HOME",
@@ -64,8 +64,8 @@ pub fn home(given: Option<PathBuf>) -> Result<PathBuf> {
     Ok(home)
 }
 
-pub fn client_without_tokens(home: &Path, who: UserAtServer) -> Result<DriveClient> {
-    let UserAtServer { endpoint, user, ca, data_dir } = who;
+pub fn client_without_tokens(home: &Path, target: UserAtServer) -> Result<DriveClient> {
+    let UserAtServer { endpoint, user, ca, data_dir } = target;
     // The path is stored as an absolute one, because later commands may run in other directories.
     let authority = authority(ca, &working_data_dir(data_dir)).map(std::path::absolute).transpose();
     let sign_in = SignIn {
@@ -82,21 +82,22 @@ pub fn client_without_tokens(home: &Path, who: UserAtServer) -> Result<DriveClie
 }
 
 pub async fn login(home: &Path, arguments: LoginArguments, json: bool) -> Result<()> {
-    let LoginArguments { who, password_stdin, device } = arguments;
-    let client = client_without_tokens(home, who)?;
+    let LoginArguments { who: target, password_stdin, device } = arguments;
+    let client = client_without_tokens(home, target)?;
     let user = client.user().to_owned();
     let password = password::read_current(password_stdin, &user)?;
     let device = device.or_else(machine_name).unwrap_or_else(|| "onggi drive".to_owned());
     let fields = [("grant_type", "password"), ("username", &user), ("password", &password), ("device", &device)];
-    let (mut is_in, mut body) = request_tokens(&client, &fields).await?;
-    if !is_in && serde_json::from_slice::<Value>(&body).is_ok_and(|answer| answer["error"] == "second_factor_required")
+    let (mut is_accepted, mut body) = request_tokens(&client, &fields).await?;
+    if !is_accepted
+        && serde_json::from_slice::<Value>(&body).is_ok_and(|answer| answer["error"] == "second_factor_required")
     {
         let code = password::code(password_stdin)?;
         let mut fields = fields.to_vec();
         fields.push(("otp", code.as_str()));
-        (is_in, body) = request_tokens(&client, &fields).await?;
+        (is_accepted, body) = request_tokens(&client, &fields).await?;
     }
-    if !is_in {
+    if !is_accepted {
         let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
         let message = answer["error_description"]
             .as_str()
@@ -121,8 +122,8 @@ pub async fn login(home: &Path, arguments: LoginArguments, json: bool) -> Result
 /// Returns whether the server accepted the sign-in, and the body of its response.
 async fn request_tokens(client: &DriveClient, fields: &[(&str, &str)]) -> Result<(bool, Bytes)> {
     let response = client.post_oauth_form("/oauth2/token", fields).await?;
-    let is_in = response.status().is_success();
-    Ok((is_in, read_whole_body(response).await?))
+    let is_accepted = response.status().is_success();
+    Ok((is_accepted, read_whole_body(response).await?))
 }
 
 pub fn machine_name() -> Option<String> {

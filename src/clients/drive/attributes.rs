@@ -8,24 +8,24 @@ use anyhow::Result;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-pub fn is_executable(found: &Metadata) -> bool {
-    found.mode() & 0o100 != 0
+pub fn is_executable(metadata: &Metadata) -> bool {
+    metadata.mode() & 0o100 != 0
 }
 
 /// Sets the execute bit for everyone who may read the file, or clears it. Changes nothing if the drive has not stored
 /// the bit.
 pub fn set_executable(file: &File, executable: Option<bool>) -> io::Result<()> {
-    let found = file.metadata()?;
-    let mode = match executable.filter(|&executable| executable != is_executable(&found)) {
+    let metadata = file.metadata()?;
+    let mode = match executable.filter(|&executable| executable != is_executable(&metadata)) {
         None => return Ok(()),
-        Some(true) => found.mode() | ((found.mode() & 0o444) >> 2),
-        Some(false) => found.mode() & !0o111,
+        Some(true) => metadata.mode() | ((metadata.mode() & 0o444) >> 2),
+        Some(false) => metadata.mode() & !0o111,
     };
     set_mode(file, mode)
 }
 
-pub fn is_private(found: &Metadata) -> bool {
-    found.mode() & 0o044 == 0
+pub fn is_private(metadata: &Metadata) -> bool {
+    metadata.mode() & 0o044 == 0
 }
 
 /// Returns whether only the owner may enter a folder. The drive stores no permissions for folders, so the files in such
@@ -36,8 +36,8 @@ pub fn is_private_folder(folder: &Metadata) -> bool {
 
 /// Removes all permissions of the group and of others. Only the user can give them back.
 pub fn make_private(file: &File) -> io::Result<()> {
-    let found = file.metadata()?;
-    if is_private(&found) { Ok(()) } else { set_mode(file, found.mode() & !0o077) }
+    let metadata = file.metadata()?;
+    if is_private(&metadata) { Ok(()) } else { set_mode(file, metadata.mode() & !0o077) }
 }
 
 pub fn set_writable(file: &File, is_writable: bool) -> io::Result<()> {
@@ -60,6 +60,6 @@ pub fn rfc3339(unix_ns: i128) -> Result<String> {
     Ok(time.format(&Rfc3339)?)
 }
 
-pub fn modified(found: &Metadata) -> Result<String> {
-    rfc3339(i128::from(found.mtime()) * 1_000_000_000 + i128::from(found.mtime_nsec()))
+pub fn modified(metadata: &Metadata) -> Result<String> {
+    rfc3339(i128::from(metadata.mtime()) * 1_000_000_000 + i128::from(metadata.mtime_nsec()))
 }

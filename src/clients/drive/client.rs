@@ -64,7 +64,7 @@ pub enum TransferError {
     #[error("{}", cannot_connect(.0))]
     Unreachable(String),
     #[error("{}", pick("the connection was interrupted", "연결이 끊어졌습니다"))]
-    BrokenOff,
+    Interrupted,
     #[error("{}", pick("the received data does not match the file", "받은 데이터가 파일과 일치하지 않습니다"))]
     Damaged,
 }
@@ -248,7 +248,7 @@ impl DriveClient {
 
     /// Returns a newer access token than `stale`, which the server has refused.
     async fn refresh(&self, stale: &str) -> Result<String> {
-        let _only_one = self.refreshing.lock().await;
+        let _guard = self.refreshing.lock().await;
         // Another request or another command on this machine may have refreshed the token already.
         for known in [Some(self.sign_in()), read_sign_in(&self.file).ok()].into_iter().flatten() {
             if known.access_token != stale && known.endpoint == self.endpoint && known.user == self.user {
@@ -273,14 +273,14 @@ impl DriveClient {
 
     /// Stores new tokens for this and later commands. Returns the access token.
     pub fn store_tokens(&self, tokens: Tokens) -> Result<String> {
-        let mut kept = self.sign_in();
-        kept.access_token.clone_from(&tokens.access_token);
+        let mut updated = self.sign_in();
+        updated.access_token.clone_from(&tokens.access_token);
         if let Some(refresh_token) = tokens.refresh_token {
-            kept.refresh_token = refresh_token;
+            updated.refresh_token = refresh_token;
         }
-        private_file::replace(&self.file, &serde_json::to_string_pretty(&kept)?)
+        private_file::replace(&self.file, &serde_json::to_string_pretty(&updated)?)
             .with_context(|| say!("cannot write {}", "{}에 쓸 수 없습니다", self.file.display()))?;
-        *self.sign_in.lock() = kept;
+        *self.sign_in.lock() = updated;
         Ok(tokens.access_token)
     }
 
@@ -308,7 +308,7 @@ fn read_sign_in(file: &Path) -> Result<SignIn> {
 
 pub async fn read_whole_body(response: Response<Incoming>) -> Result<Bytes> {
     let body = Limited::new(response.into_body(), JSON_BYTES_MAX).collect().await;
-    Ok(body.map_err(|error| anyhow!(error).context(TransferError::BrokenOff))?.to_bytes())
+    Ok(body.map_err(|error| anyhow!(error).context(TransferError::Interrupted))?.to_bytes())
 }
 
 pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T> {

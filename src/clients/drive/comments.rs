@@ -21,18 +21,18 @@ pub struct CommentArguments {
 }
 
 pub async fn write(client: &DriveClient, arguments: CommentArguments, json: bool) -> Result<()> {
-    let mut asked = json!({ "path": arguments.path, "text": arguments.text });
+    let mut request = json!({ "path": arguments.path, "text": arguments.text });
     let operation = match arguments.edit {
         Some(number) => {
-            asked["comment"] = json!(number);
+            request["comment"] = json!(number);
             "/files/comments/edit"
         }
         None => {
-            asked["request_id"] = json!(hex::encode(rand::random::<[u8; 16]>()));
+            request["request_id"] = json!(hex::encode(rand::random::<[u8; 16]>()));
             "/files/comments/add"
         }
     };
-    let written: Value = with_retries(async || client.call::<Value>(operation, &asked).await).await?;
+    let written: Value = with_retries(async || client.call::<Value>(operation, &request).await).await?;
     if json {
         return output::print_json(&written);
     }

@@ -57,7 +57,7 @@ pub struct GetArguments {
 pub async fn get(client: &DriveClient, arguments: GetArguments, json: bool) -> Result<()> {
     let GetArguments { path, to, rev, overwrite } = arguments;
     let entry: Entry = client.call("/files/metadata", &json!({ "path": path })).await?;
-    let above = entry.path().rsplit_once('/').map_or("", |(above, _)| above).to_owned();
+    let parent = entry.path().rsplit_once('/').map_or("", |(parent, _)| parent).to_owned();
     let mut report = Report::new(pick("downloaded", "다운로드"), json);
     let files: Vec<File> = match entry {
         Entry::File(file) => match rev {
@@ -69,14 +69,14 @@ pub async fn get(client: &DriveClient, arguments: GetArguments, json: bool) -> R
             "{path} 항목은 폴더입니다. 버전은 파일에만 있습니다"
         )),
         Entry::Folder(folder) => {
-            std::fs::create_dir_all(local_path(&to, &above, &folder.path))?;
+            std::fs::create_dir_all(local_path(&to, &parent, &folder.path))?;
             let mut files = Vec::new();
             for entry in entries::list_all(client, &folder.path, true).await? {
                 match entry {
                     Entry::File(file) => files.push(file),
                     // Empty folders are created, too.
                     Entry::Folder(folder) => {
-                        if let Err(error) = std::fs::create_dir_all(local_path(&to, &above, &folder.path)) {
+                        if let Err(error) = std::fs::create_dir_all(local_path(&to, &parent, &folder.path)) {
                             report.add(folder.path, Err(error.into()));
                         }
                     }
@@ -89,7 +89,7 @@ pub async fn get(client: &DriveClient, arguments: GetArguments, json: bool) -> R
     };
     let transfers = Transfers::new(files.iter().map(|file| file.size).sum());
     let fetched = futures::stream::iter(&files).map(|file| async {
-        let local = local_path(&to, &above, &file.path);
+        let local = local_path(&to, &parent, &file.path);
         let fetched = fetch(client, file, &local, overwrite, &mut transfers.file(&file.path)).await;
         (file.path.clone(), fetched.map(|()| file.size))
     });
@@ -121,9 +121,9 @@ async fn revision(client: &DriveClient, file: File, rev: String) -> Result<File>
 }
 
 /// Returns the local path of an entry, which is always inside `to`.
-fn local_path(to: &Path, above: &str, path: &str) -> PathBuf {
-    let below = path.strip_prefix(above).unwrap_or(path);
-    below
+fn local_path(to: &Path, parent: &str, path: &str) -> PathBuf {
+    let relative = path.strip_prefix(parent).unwrap_or(path);
+    relative
         .split('/')
         .filter(|name| !name.is_empty() && *name != "." && *name != "..")
         .fold(to.to_owned(), |to, name| to.join(name))
@@ -134,7 +134,7 @@ async fn fetch(
     file: &File,
     local: &Path,
     overwrite: bool,
-    show: &mut (impl FnMut(u64) + Send),
+    on_progress: &mut (impl FnMut(u64) + Send),
 ) -> Result<()> {
     if let Some(folder) = local.parent() {
         std::fs::create_dir_all(folder)?;
@@ -148,7 +148,7 @@ async fn fetch(
             bail!(say!("{} is a folder", "{} 항목은 폴더입니다", local.display()));
         }
         if file.content_hash.is_some() && has_contents(local, file.size, file.content_hash.as_ref()).await {
-            show(file.size);
+            on_progress(file.size);
             return Ok(());
         }
         // The server does not know the hash of files that were uploaded in parts through S3.
@@ -159,7 +159,7 @@ async fn fetch(
     // The name contains the revision, so that a download never continues another one's partial file. It does not
     // contain the name of the file, which may already have the maximum length.
     let part = local.with_file_name(format!(".{}-{}.onggi-part", file.id.trim_start_matches("id:"), file.rev));
-    let hash = fetch_part(client, &file.into(), &part, show).await?;
+    let hash = fetch_part(client, &file.into(), &part, on_progress).await?;
     if existing.is_some() && !overwrite && has_contents(local, file.size, Some(&hash)).await {
         return Ok(std::fs::remove_file(&part)?);
     }
@@ -180,11 +180,11 @@ async fn fetch(
 /// Returns whether the local file already has these contents.
 async fn has_contents(local: &Path, bytes: u64, hash: Option<&String>) -> bool {
     let path = local.to_owned();
-    let seen = spawn_blocking(move || {
-        let is_as_long = path.metadata().is_ok_and(|found| found.is_file() && found.len() == bytes);
-        is_as_long.then(|| HashedFile::open(&path).ok()).flatten()
+    let hashed = spawn_blocking(move || {
+        let has_same_size = path.metadata().is_ok_and(|found| found.is_file() && found.len() == bytes);
+        has_same_size.then(|| HashedFile::open(&path).ok()).flatten()
     });
-    seen.await.is_ok_and(|seen| seen.is_some_and(|seen| Some(&seen.hash) == hash))
+    hashed.await.is_ok_and(|hashed| hashed.is_some_and(|hashed| Some(&hashed.hash) == hash))
 }
 
 fn move_into_place(part: &Path, local: &Path, overwrite: bool) -> Result<()> {
@@ -238,12 +238,12 @@ impl From<&File> for DownloadTarget {
 /// hash, the file is complete and synced to disk.
 pub async fn fetch_part(
     client: &DriveClient,
-    wanted: &DownloadTarget,
+    download: &DownloadTarget,
     part: &Path,
-    show: &mut (impl FnMut(u64) + Send),
+    on_progress: &mut (impl FnMut(u64) + Send),
 ) -> Result<String> {
-    check_free_space(wanted.bytes, part)?;
-    let received = with_retries(async || receive(client, wanted, part, show).await).await;
+    check_free_space(download.bytes, part)?;
+    let received = with_retries(async || receive(client, download, part, on_progress).await).await;
     let is_full = |error: &std::io::Error| matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
     if received.as_ref().is_err_and(|error| error.downcast_ref().is_some_and(is_full)) {
         // The partial file is removed, to leave the remaining space to other programs.
@@ -272,31 +272,31 @@ fn check_free_space(bytes: u64, part: &Path) -> Result<()> {
 
 async fn receive(
     client: &DriveClient,
-    wanted: &DownloadTarget,
+    download: &DownloadTarget,
     part: &Path,
-    show: &mut (impl FnMut(u64) + Send),
+    on_progress: &mut (impl FnMut(u64) + Send),
 ) -> Result<String> {
     // An earlier attempt may have given the partial file the permissions of the read-only file that it was to replace.
     if part.metadata().is_ok_and(|found| found.permissions().readonly()) {
         tokio::fs::remove_file(part).await?;
     }
-    let mode = if wanted.private { 0o600 } else { 0o666 };
+    let mode = if download.private { 0o600 } else { 0o666 };
     let options = tokio::fs::OpenOptions::new().mode(mode).create(true).append(true).open(part).await;
     let mut out = options.with_context(|| say!("cannot open {}", "{} 파일을 열 수 없습니다", part.display()))?;
     let mut received = out.metadata().await?.len();
-    let starts = (received..wanted.bytes).step_by(usize::try_from(PIECE_BYTES)?);
-    let pieces = starts.map(|first| receive_piece(client, wanted, first..wanted.bytes.min(first + PIECE_BYTES)));
+    let starts = (received..download.bytes).step_by(usize::try_from(PIECE_BYTES)?);
+    let pieces = starts.map(|first| receive_piece(client, download, first..download.bytes.min(first + PIECE_BYTES)));
     let mut pieces = futures::stream::iter(pieces).buffered(PIECES_MAX);
     while let Some(piece) = pieces.try_next().await? {
         out.write_all(&piece).await?;
         received += piece.len() as u64;
-        show(received);
+        on_progress(received);
     }
     out.flush().await?;
     out.sync_all().await?;
     let path = part.to_owned();
     let hash = spawn_blocking(move || HashedFile::open(&path)).await??.hash;
-    if received != wanted.bytes || wanted.hash.as_ref().is_some_and(|expected| *expected != hash) {
+    if received != download.bytes || download.hash.as_ref().is_some_and(|expected| *expected != hash) {
         // The partial file may have been damaged by an interruption, so the next attempt starts from the beginning.
         tokio::fs::remove_file(part).await?;
         return Err(TransferError::Damaged.into());
@@ -304,11 +304,11 @@ async fn receive(
     Ok(hash)
 }
 
-async fn receive_piece(client: &DriveClient, wanted: &DownloadTarget, range: Range<u64>) -> Result<Bytes> {
+async fn receive_piece(client: &DriveClient, download: &DownloadTarget, range: Range<u64>) -> Result<Bytes> {
     let headers = HeaderMap::from_iter([(RANGE, format!("bytes={}-{}", range.start, range.end - 1).parse()?)]);
-    let target = format!("/files/download?id={}&rev={}", segment(&wanted.id), wanted.rev);
+    let target = format!("/files/download?id={}&rev={}", segment(&download.id), download.rev);
     let body = client.send(Method::GET, &target, headers, Bytes::new()).await?.into_body();
     let body = Limited::new(body, usize::try_from(PIECE_BYTES)?).collect().await;
-    let piece = body.map_err(|error| anyhow!(error).context(TransferError::BrokenOff))?.to_bytes();
-    if piece.len() as u64 == range.end - range.start { Ok(piece) } else { Err(TransferError::BrokenOff.into()) }
+    let piece = body.map_err(|error| anyhow!(error).context(TransferError::Interrupted))?.to_bytes();
+    if piece.len() as u64 == range.end - range.start { Ok(piece) } else { Err(TransferError::Interrupted.into()) }
 }

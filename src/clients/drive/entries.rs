@@ -40,7 +40,7 @@ pub async fn list_all(client: &DriveClient, path: &str, recursive: bool) -> Resu
 struct Listed {
     /// The entries by case-folded path, each with its position in the listing.
     by_path: BTreeMap<String, (usize, Entry)>,
-    taken: usize,
+    next_position: usize,
 }
 
 impl Listed {
@@ -50,16 +50,16 @@ impl Listed {
             // `0` is the next character after `/`.
             self.by_path.extract_if(format!("{path}/")..format!("{path}0"), |_, _| true).for_each(drop);
         }
-        self.taken += 1;
+        self.next_position += 1;
         match entry {
             Entry::Removed { .. } => self.by_path.remove(&path),
-            entry => self.by_path.insert(path, (self.taken, entry)),
+            entry => self.by_path.insert(path, (self.next_position, entry)),
         };
     }
 
     fn into_entries(self) -> Vec<Entry> {
         let mut entries: Vec<_> = self.by_path.into_values().collect();
-        entries.sort_by_key(|(place, _)| *place);
+        entries.sort_by_key(|(position, _)| *position);
         entries.into_iter().map(|(_, entry)| entry).collect()
     }
 }

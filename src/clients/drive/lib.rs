@@ -166,7 +166,7 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
     let verb = match verb {
         Verb::Login(login) => return account::login(&home, login, json).await,
         Verb::SecondFactor(arguments) => return second_factor::run(&home, arguments, json).await,
-        Verb::ForgotPassword(who) => return mail_link::ask_for_link(&home, who, json).await,
+        Verb::ForgotPassword(target) => return mail_link::ask_for_link(&home, target, json).await,
         Verb::UseLink(arguments) => return mail_link::use_link(&home, arguments, json).await,
         Verb::SignedIn(verb) => verb,
     };

@@ -37,28 +37,28 @@ pub struct MailArguments {
 
 pub async fn run(client: &DriveClient, arguments: MailArguments, json: bool) -> Result<()> {
     let MailArguments { address, password_stdin, language, on, off } = arguments;
-    let mut now: Value = client.json(Method::GET, PATH, HeaderMap::new(), Bytes::new()).await?;
+    let mut settings: Value = client.json(Method::GET, PATH, HeaderMap::new(), Bytes::new()).await?;
     if language.is_some() || !on.is_empty() || !off.is_empty() {
         let names = |named: &[String], kind: &str| named.iter().any(|name| name == kind);
-        let is_off = |kind: &&str| names(&off, kind) || (is_muted(&now, kind) && !names(&on, kind));
+        let is_off = |kind: &&str| names(&off, kind) || (is_muted(&settings, kind) && !names(&on, kind));
         let muted: Vec<&str> = KINDS.into_iter().filter(is_off).collect();
-        now = client.call(PATH, &json!({ "language": language, "muted": muted })).await?;
+        settings = client.call(PATH, &json!({ "language": language, "muted": muted })).await?;
     }
     if let Some(address) = address {
-        let is_needed = now["needs_password"] == true;
+        let is_needed = settings["needs_password"] == true;
         let password = is_needed.then(|| password::read_current(password_stdin, client.user())).transpose()?;
         let address = if address == "none" { "" } else { address.as_str() };
         let change = json!({ "address": address, "password": password });
-        now = call_with_factor(client, "/account/mail/address", change, password_stdin).await?;
+        settings = call_with_factor(client, "/account/mail/address", change, password_stdin).await?;
     }
     if json {
-        return output::print_json(&now);
+        return output::print_json(&settings);
     }
-    if now["available"] == false {
+    if settings["available"] == false {
         println!("{}", pick("this server sends no mail", "이 서버는 메일을 보내지 않습니다"));
     }
-    println!("{}", say!("address   {}", "주소      {}", now["address"].as_str().unwrap_or(pick("none", "없음"))));
-    if let Some(pending) = now["pending_address"].as_str() {
+    println!("{}", say!("address   {}", "주소      {}", settings["address"].as_str().unwrap_or(pick("none", "없음"))));
+    if let Some(pending) = settings["pending_address"].as_str() {
         println!(
             "{}",
             say!(
@@ -67,9 +67,9 @@ pub async fn run(client: &DriveClient, arguments: MailArguments, json: bool) -> 
             )
         );
     }
-    println!("{}", say!("language  {}", "언어      {}", now["language"].as_str().unwrap_or("")));
+    println!("{}", say!("language  {}", "언어      {}", settings["language"].as_str().unwrap_or("")));
     for kind in KINDS {
-        println!("{kind:<8}  {}", if is_muted(&now, kind) { pick("off", "꺼짐") } else { pick("on", "켜짐") });
+        println!("{kind:<8}  {}", if is_muted(&settings, kind) { pick("off", "꺼짐") } else { pick("on", "켜짐") });
     }
     Ok(())
 }

@@ -23,8 +23,8 @@ pub struct LinkArguments {
     password_stdin: bool,
 }
 
-pub async fn ask_for_link(home: &Path, who: UserAtServer, json: bool) -> Result<()> {
-    let client = client_without_tokens(home, who)?;
+pub async fn ask_for_link(home: &Path, target: UserAtServer, json: bool) -> Result<()> {
+    let client = client_without_tokens(home, target)?;
     post(&client, "/account/mail/forgotten", json!({ "user": client.user() })).await?;
     output::done(
         json,
@@ -36,8 +36,8 @@ pub async fn ask_for_link(home: &Path, who: UserAtServer, json: bool) -> Result<
 }
 
 pub async fn use_link(home: &Path, arguments: LinkArguments, json: bool) -> Result<()> {
-    let LinkArguments { who, password_stdin } = arguments;
-    let client = client_without_tokens(home, who)?;
+    let LinkArguments { who: target, password_stdin } = arguments;
+    let client = client_without_tokens(home, target)?;
     let typed = password::link(password_stdin)?;
     let (_, token) = typed.trim().split_once('#').context(pick(
         "this is not a mailed link: it has no `#`",

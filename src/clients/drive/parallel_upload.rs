@@ -40,17 +40,17 @@ pub async fn send(
     client: &DriveClient,
     session: &UploadSession<'_>,
     file: Arc<HashedFile>,
-    room: &Semaphore,
-    show: &mut (impl FnMut(u64) + Send),
+    permits: &Semaphore,
+    on_progress: &mut (impl FnMut(u64) + Send),
 ) -> Result<File> {
     let stored: Stored =
         with_retries(|| client.json(Method::GET, session.url(), HeaderMap::new(), Bytes::new())).await?;
     let stored: Vec<Range<u64>> = stored.stored.into_iter().map(|range| range.first..range.last + 1).collect();
     let missing = missing(session.bytes(), &stored);
     let mut sent = session.bytes() - missing.iter().map(|piece| piece.end - piece.start).sum::<u64>();
-    show(sent);
+    on_progress(sent);
     let pieces = missing.into_iter().map(|piece| async {
-        let _room = room.acquire().await?;
+        let _permit = permits.acquire().await?;
         let file = file.clone();
         let range = piece.clone();
         let bytes = spawn_blocking(move || file.read(range)).await??;
@@ -58,19 +58,19 @@ pub async fn send(
         anyhow::Ok((piece, progress))
     });
     let mut pieces = futures::stream::iter(pieces).buffer_unordered(PIECES_MAX);
-    let mut made = None;
+    let mut created = None;
     while let Some((piece, progress)) = pieces.try_next().await? {
         sent += piece.end - piece.start;
-        show(sent);
+        on_progress(sent);
         if let Progress::Finished(file) = progress {
-            made = Some(*file);
+            created = Some(*file);
         }
     }
-    match made {
-        Some(made) => Ok(made),
+    match created {
+        Some(created) => Ok(created),
         // Nothing was missing, or the response with the finished file was lost.
         None => match with_retries(|| session.progress()).await? {
-            Progress::Finished(made) => Ok(*made),
+            Progress::Finished(created) => Ok(*created),
             Progress::Received(_) => bail!(pick(
                 "the server has received all data, but did not create the file",
                 "서버가 데이터를 모두 받았지만 파일을 만들지 않았습니다"
@@ -83,8 +83,8 @@ pub async fn send(
 fn missing(bytes: u64, stored: &[Range<u64>]) -> Vec<Range<u64>> {
     let is_stored =
         |piece: &Range<u64>| stored.iter().any(|range| range.start <= piece.start && piece.end <= range.end);
-    let cuts = (0..bytes).step_by(usize::try_from(PIECE_BYTES).unwrap_or(usize::MAX));
-    cuts.map(|first| first..bytes.min(first + PIECE_BYTES)).filter(|piece| !is_stored(piece)).collect()
+    let starts = (0..bytes).step_by(usize::try_from(PIECE_BYTES).unwrap_or(usize::MAX));
+    starts.map(|first| first..bytes.min(first + PIECE_BYTES)).filter(|piece| !is_stored(piece)).collect()
 }
 
 #[cfg(test)]

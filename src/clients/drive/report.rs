@@ -20,52 +20,61 @@ pub struct Report {
     files: u64,
     bytes: u64,
     /// Paths that are not files or folders and were skipped, with the reason.
-    left_out: Vec<(String, &'static str)>,
+    skipped: Vec<(String, &'static str)>,
     failed: Vec<(String, Error)>,
     /// Number of consecutive files that failed with a temporary error.
-    unanswered: usize,
-    is_over: bool,
+    consecutive_failures: usize,
+    is_aborted: bool,
 }
 
 impl Report {
     pub fn new(what: &'static str, json: bool) -> Self {
-        Self { what, json, files: 0, bytes: 0, left_out: Vec::new(), failed: Vec::new(), unanswered: 0, is_over: false }
+        Self {
+            what,
+            json,
+            files: 0,
+            bytes: 0,
+            skipped: Vec::new(),
+            failed: Vec::new(),
+            consecutive_failures: 0,
+            is_aborted: false,
+        }
     }
 
     pub fn add_skipped(&mut self, path: &Path, why: &'static str) {
-        self.left_out.push((path.display().to_string(), why));
+        self.skipped.push((path.display().to_string(), why));
     }
 
     /// Adds the result for a file, which on success is its size in bytes. Returns whether the other files should be
     /// tried.
-    pub fn add(&mut self, name: String, done: Result<u64>) -> bool {
-        match done {
+    pub fn add(&mut self, name: String, result: Result<u64>) -> bool {
+        match result {
             Ok(bytes) => {
-                (self.files, self.bytes, self.unanswered) = (self.files + 1, self.bytes + bytes, 0);
+                (self.files, self.bytes, self.consecutive_failures) = (self.files + 1, self.bytes + bytes, 0);
                 true
             }
             Err(error) => {
-                self.unanswered = if is_retryable(&error) { self.unanswered + 1 } else { 0 };
-                self.is_over |= error.is::<SignedOut>() || self.unanswered == FILES_MAX;
+                self.consecutive_failures = if is_retryable(&error) { self.consecutive_failures + 1 } else { 0 };
+                self.is_aborted |= error.is::<SignedOut>() || self.consecutive_failures == FILES_MAX;
                 self.failed.push((name, error));
-                !self.is_over
+                !self.is_aborted
             }
         }
     }
 
     /// Prints all results. Returns an error if a file failed.
     pub fn finish(mut self) -> Result<()> {
-        if self.files == 0 && self.failed.len() == 1 && self.left_out.is_empty() {
+        if self.files == 0 && self.failed.len() == 1 && self.skipped.is_empty() {
             let (name, error) = self.failed.remove(0);
             return Err(error.context(name));
         }
-        let Self { what, json, files, bytes, left_out, failed, is_over, .. } = self;
+        let Self { what, json, files, bytes, skipped, failed, is_aborted, .. } = self;
         if json {
             let document = |(path, reason): &(String, &str)| json!({ "path": path, "reason": reason });
-            let left_out: Vec<Value> = left_out.iter().map(document).collect();
-            output::print_json(&json!({ "files": files, "bytes": bytes, "left_out": left_out }))?;
+            let skipped: Vec<Value> = skipped.iter().map(document).collect();
+            output::print_json(&json!({ "files": files, "bytes": bytes, "left_out": skipped }))?;
         } else {
-            left_out
+            skipped
                 .iter()
                 .for_each(|(path, why)| eprintln!("{}", say!("skipped: {path}: {why}", "건너뜀: {path}: {why}")));
             failed.iter().for_each(|(path, error)| {
@@ -82,7 +91,7 @@ impl Report {
             document["path"] = json!(path);
             document
         };
-        let others = if is_over {
+        let others = if is_aborted {
             pick("; the others were not tried", ". 나머지는 시도하지 않았습니다")
         } else {
             ""

@@ -52,8 +52,8 @@ pub async fn rewind(client: &DriveClient, arguments: RewindArguments, json: bool
     let mut sum = Rewound::default();
     let mut cursor = None;
     loop {
-        let asked = json!({ "path": path, "to": to, "preview": preview, "cursor": cursor });
-        let done: Rewound = client.call("/files/rewind", &asked).await?;
+        let request = json!({ "path": path, "to": to, "preview": preview, "cursor": cursor });
+        let done: Rewound = client.call("/files/rewind", &request).await?;
         sum.add(&done);
         cursor = done.cursor;
         if cursor.is_none() {
@@ -70,7 +70,7 @@ pub async fn rewind(client: &DriveClient, arguments: RewindArguments, json: bool
         (sum.reset, pick("files reset to their previous contents", "파일을 이전 내용으로 되돌림")),
         (sum.lost, pick("permanently deleted, cannot be restored", "영구 삭제되어 복원할 수 없음")),
     ];
-    let rows: Vec<_> = rows.into_iter().map(|(count, what)| vec![count.to_string(), what.to_owned()]).collect();
+    let rows: Vec<_> = rows.into_iter().map(|(count, label)| vec![count.to_string(), label.to_owned()]).collect();
     let change = if preview { pick("WOULD BE", "바뀔 내용") } else { pick("CHANGE", "바뀐 내용") };
     print!("{}", output::table(&[pick("COUNT", "개수"), change], &rows));
     Ok(())
@@ -89,10 +89,10 @@ pub fn parse_past_time(text: &str) -> Result<String, String> {
     from_now(text, |now, distance| now.checked_sub(distance))
 }
 
-fn from_now(text: &str, there: impl Fn(Duration, Duration) -> Option<Duration>) -> Result<String, String> {
+fn from_now(text: &str, shift: impl Fn(Duration, Duration) -> Option<Duration>) -> Result<String, String> {
     let Ok(distance) = Duration::parse(text) else { return Ok(text.to_owned()) };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let moment = there(now, distance).and_then(|moment| rfc3339(i128::try_from(moment.as_nanos()).ok()?).ok());
+    let moment = shift(now, distance).and_then(|moment| rfc3339(i128::try_from(moment.as_nanos()).ok()?).ok());
     moment.ok_or_else(|| pick("the time is out of range", "시간이 범위를 벗어났습니다").into())
 }
 

@@ -45,7 +45,7 @@ pub async fn search(client: &DriveClient, arguments: SearchArguments, json: bool
     let mut cursor = None::<String>;
     let mut waits = 0;
     let is_indexing = loop {
-        let asked = json!({
+        let request = json!({
             "query": query,
             "path": arguments.path,
             "limit": limit - hits.len(),
@@ -53,7 +53,7 @@ pub async fn search(client: &DriveClient, arguments: SearchArguments, json: bool
             // The server must wait for the context lines, because a terminal cannot add them later.
             "wait_for_context": true,
         });
-        let page: Page = client.call("/files/search_contents", &asked).await?;
+        let page: Page = client.call("/files/search_contents", &request).await?;
         if page.indexing && cursor.is_none() && waits < WAITS_MAX {
             waits += 1;
             tokio::time::sleep(WAIT).await;

@@ -42,7 +42,9 @@ pub async fn run(home: &Path, arguments: FactorArguments, json: bool) -> Result<
     let signed_in = || DriveClient::signed_in(home);
     let (client, mut change) = match command {
         FactorCommand::List => return list(&signed_in()?, json).await,
-        FactorCommand::AddApp(who) => (client_without_tokens(home, who)?, json!({ "action": "add_authenticator" })),
+        FactorCommand::AddApp(target) => {
+            (client_without_tokens(home, target)?, json!({ "action": "add_authenticator" }))
+        }
         FactorCommand::RemoveApp => (signed_in()?, json!({ "action": "remove_authenticator" })),
         FactorCommand::RemovePasskey { id } => (signed_in()?, json!({ "action": "remove_passkey", "id": id })),
         FactorCommand::NewCodes => (signed_in()?, json!({ "action": "new_recovery_codes" })),

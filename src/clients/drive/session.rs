@@ -35,8 +35,8 @@ pub struct UploadSession<'a> {
 /// The order in which the pieces of a session are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionKind {
-    InOrder,
-    SideBySide,
+    Sequential,
+    Parallel,
 }
 
 /// The state of an upload on the server.
@@ -50,10 +50,10 @@ pub enum Progress {
 /// A range of the new file that is either sent or copied from a stored revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Run {
-    pub at: u64,
+    pub offset: u64,
     pub bytes: u64,
     /// Position in the stored revision. `None` if the range has to be sent.
-    pub stored_at: Option<u64>,
+    pub stored_offset: Option<u64>,
 }
 
 /// The stored revision that ranges are copied from.
@@ -77,22 +77,22 @@ impl<'a> UploadSession<'a> {
     /// stores it there.
     pub async fn open(
         client: &'a DriveClient,
-        memory: &Path,
+        state_file: &Path,
         kind: SessionKind,
         argument: &Value,
         bytes: u64,
     ) -> Result<Self> {
         let new = |url: String| {
             let mode = argument["mode"].as_str().filter(|mode| ["add", "overwrite"].contains(mode));
-            let before = if url.contains('?') { '&' } else { '?' };
-            let query = mode.map_or_else(String::new, |mode| format!("{before}mode={mode}"));
+            let separator = if url.contains('?') { '&' } else { '?' };
+            let query = mode.map_or_else(String::new, |mode| format!("{separator}mode={mode}"));
             Self { client, pieces_url: format!("{url}{query}"), url, bytes }
         };
         let content_hash = argument["content_hash"].as_str().map(str::to_owned);
-        if let Some(unfinished) = unfinished(memory) {
+        if let Some(unfinished) = unfinished(state_file) {
             let session = new(unfinished.session);
-            let is_of_this = unfinished.content_hash.is_none() || unfinished.content_hash == content_hash;
-            match session.can_resume(is_of_this).await {
+            let is_same_file = unfinished.content_hash.is_none() || unfinished.content_hash == content_hash;
+            match session.can_resume(is_same_file).await {
                 Ok(true) => return Ok(session),
                 // The stored data is still valid, so the session is kept.
                 Err(error) if is_retryable(&error) || is_refused(&error, "exists") => return Err(error),
@@ -105,8 +105,8 @@ impl<'a> UploadSession<'a> {
         ]);
         let body = Bytes::from(serde_json::to_vec(argument)?);
         let target = match kind {
-            SessionKind::InOrder => "/files/upload?uploadType=resumable",
-            SessionKind::SideBySide => "/files/upload?uploadType=parallel",
+            SessionKind::Sequential => "/files/upload?uploadType=resumable",
+            SessionKind::Parallel => "/files/upload?uploadType=parallel",
         };
         let response = client.send(Method::POST, target, headers, body).await?;
         let url = response.headers().get(LOCATION).and_then(|location| location.to_str().ok()).map(str::to_owned);
@@ -114,8 +114,8 @@ impl<'a> UploadSession<'a> {
             "the server's response contains no URL of an upload session",
             "서버의 응답에 업로드 세션의 URL이 없습니다",
         ))?;
-        std::fs::write(memory, serde_json::to_vec(&Unfinished { session: url.clone(), content_hash })?)
-            .with_context(|| say!("cannot write {}", "{}에 쓸 수 없습니다", memory.display()))?;
+        std::fs::write(state_file, serde_json::to_vec(&Unfinished { session: url.clone(), content_hash })?)
+            .with_context(|| say!("cannot write {}", "{}에 쓸 수 없습니다", state_file.display()))?;
         Ok(new(url))
     }
 
@@ -129,10 +129,10 @@ impl<'a> UploadSession<'a> {
 
     /// Returns whether the session can be resumed. `is_same_file` says whether the file is unchanged since the session
     /// was started.
-    async fn can_resume(&self, is_of_this: bool) -> Result<bool> {
+    async fn can_resume(&self, is_same_file: bool) -> Result<bool> {
         let get = || self.client.json(Method::GET, &self.url, HeaderMap::new(), Bytes::new());
         let SessionStatus { finished } = with_retries(get).await?;
-        match (finished, is_of_this) {
+        match (finished, is_same_file) {
             // The file that the session created may have been deleted since.
             (true, _) => Ok(false),
             (false, false) => {
@@ -166,9 +166,9 @@ impl<'a> UploadSession<'a> {
         read: impl AsyncFn(u64, usize) -> Result<Bytes>,
         runs: &[Run],
         base: Option<&Base>,
-        show: &mut (impl FnMut(u64) + Send),
+        on_progress: &mut (impl FnMut(u64) + Send),
     ) -> Result<File> {
-        with_retries(async || self.send_remaining(&read, runs, base, show).await).await
+        with_retries(async || self.send_remaining(&read, runs, base, on_progress).await).await
     }
 
     async fn send_remaining(
@@ -176,33 +176,33 @@ impl<'a> UploadSession<'a> {
         read: &impl AsyncFn(u64, usize) -> Result<Bytes>,
         runs: &[Run],
         base: Option<&Base>,
-        show: &mut (impl FnMut(u64) + Send),
+        on_progress: &mut (impl FnMut(u64) + Send),
     ) -> Result<File> {
         let mut progress = self.progress().await?;
         loop {
-            let at = match progress {
-                Progress::Finished(made) => {
-                    show(self.bytes);
-                    return Ok(*made);
+            let offset = match progress {
+                Progress::Finished(created) => {
+                    on_progress(self.bytes);
+                    return Ok(*created);
                 }
-                Progress::Received(at) => at,
+                Progress::Received(offset) => offset,
             };
-            show(at);
-            let Some(run) = runs.iter().find(|run| (run.at..run.at + run.bytes).contains(&at)) else {
+            on_progress(offset);
+            let Some(run) = runs.iter().find(|run| (run.offset..run.offset + run.bytes).contains(&offset)) else {
                 bail!(pick(
                     "the server has received all data, but did not create the file",
                     "서버가 데이터를 모두 받았지만 파일을 만들지 않았습니다"
                 ))
             };
-            let left = run.at + run.bytes - at;
-            progress = match (run.stored_at, base) {
+            let left = run.offset + run.bytes - offset;
+            progress = match (run.stored_offset, base) {
                 (Some(first), Some(base)) => {
-                    let first = first + (at - run.at);
-                    self.copy(base, first, left.min(COPY_BYTES_MAX), at).await?
+                    let first = first + (offset - run.offset);
+                    self.copy(base, first, left.min(COPY_BYTES_MAX), offset).await?
                 }
                 _ => {
-                    let piece = read(at, usize::try_from(left.min(PIECE_BYTES))?).await?;
-                    self.put_piece(at, piece).await?
+                    let piece = read(offset, usize::try_from(left.min(PIECE_BYTES))?).await?;
+                    self.put_piece(offset, piece).await?
                 }
             };
         }
@@ -213,8 +213,8 @@ impl<'a> UploadSession<'a> {
         parse_progress(self.client.send(Method::PUT, &self.pieces_url, headers, piece).await?).await
     }
 
-    async fn copy(&self, base: &Base, first: u64, bytes: u64, at: u64) -> Result<Progress> {
-        let argument = json!({ "id": base.id, "rev": base.rev, "first": first, "bytes": bytes, "at": at });
+    async fn copy(&self, base: &Base, first: u64, bytes: u64, offset: u64) -> Result<Progress> {
+        let argument = json!({ "id": base.id, "rev": base.rev, "first": first, "bytes": bytes, "at": offset });
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         let body = Bytes::from(serde_json::to_vec(&argument)?);
         parse_progress(self.client.send(Method::POST, &format!("{}/copy", self.url), headers, body).await?).await
@@ -233,8 +233,8 @@ struct SessionStatus {
     finished: bool,
 }
 
-fn unfinished(memory: &Path) -> Option<Unfinished> {
-    serde_json::from_slice(&std::fs::read(memory).ok()?).ok()
+fn unfinished(state_file: &Path) -> Option<Unfinished> {
+    serde_json::from_slice(&std::fs::read(state_file).ok()?).ok()
 }
 
 /// Parses the number of stored bytes from `Range: bytes=0-262143`. Without this header, nothing is stored yet.

@@ -61,17 +61,17 @@ pub async fn share(client: &DriveClient, arguments: ShareArguments, json: bool) 
     if let Some(team) = with_team {
         return add_team(client, &path, &team, member_role(role)?, json).await;
     }
-    let mut asked = json!({ "path": path, "role": role.to_possible_value().map(|role| role.get_name().to_owned()) });
+    let mut request = json!({ "path": path, "role": role.to_possible_value().map(|role| role.get_name().to_owned()) });
     if let Some(expires) = expires {
-        asked["expires"] = json!(expires);
+        request["expires"] = json!(expires);
     }
     if password || password_stdin {
-        asked["password"] = json!(password::read_new(password_stdin, pick("the link", "링크의"))?);
+        request["password"] = json!(password::read_new(password_stdin, pick("the link", "링크의"))?);
     }
     if let Some(max_downloads) = max_downloads {
-        asked["max_downloads"] = json!(max_downloads);
+        request["max_downloads"] = json!(max_downloads);
     }
-    let link: Value = client.call("/links/create", &asked).await?;
+    let link: Value = client.call("/links/create", &request).await?;
     if json {
         return output::print_json(&link);
     }

@@ -82,7 +82,16 @@ pub async fn sync(client: DriveClient, arguments: SyncArguments, json: bool) -> 
     let dir = dir.canonicalize().with_context(|| dir.display().to_string())?;
     let device = device.or_else(machine_name).unwrap_or_default();
     let excluded = Excluded::new(&exclude, with_temporary).context("--exclude")?.only(&only).context("--only")?;
-    let sync = Sync { client: Arc::new(client), dir, path, device, excluded, told: BTreeSet::new(), fault: None, json };
+    let sync = Sync {
+        client: Arc::new(client),
+        dir,
+        path,
+        device,
+        excluded,
+        reported_problems: BTreeSet::new(),
+        fault: None,
+        json,
+    };
     if once { sync.run_once().await } else { sync.run_continuously().await }
 }
 
@@ -111,7 +120,7 @@ struct Sync {
     device: String,
     excluded: Excluded,
     /// Problems that were already reported, so that they are not repeated in each pass.
-    told: BTreeSet<String>,
+    reported_problems: BTreeSet<String>,
     /// The last reported error that stopped the sync, and the delay if it occurs again.
     fault: Option<(String, Duration)>,
     json: bool,
@@ -135,12 +144,12 @@ impl Sync {
                     if outcome.problems.is_empty() {
                         if outcome.is_settled {
                             self.print_counts(counts)?;
-                            let is_whole = engine.unsyncable().next().is_none();
-                            return if is_whole { Ok(()) } else { Err(incomplete(&engine, &outcome).into()) };
+                            let is_complete = engine.unsyncable().next().is_none();
+                            return if is_complete { Ok(()) } else { Err(incomplete(&engine, &outcome).into()) };
                         } else if pass >= BUSY_PASSES_MAX && !engine.busy().is_empty() {
                             break;
                         }
-                    } else if outcome.may_pass && tries < TRIES_MAX {
+                    } else if outcome.has_transient_problems && tries < TRIES_MAX {
                         tries += 1;
                     } else {
                         self.print_counts(counts)?;
@@ -187,9 +196,9 @@ impl Sync {
 
     async fn sync_on_changes(&mut self, mut engine: Engine, watch: &mut Watch) -> Result<Infallible> {
         let mut delay = RETRY_MIN;
-        let mut at_rest = Instant::now();
+        let mut last_idle = Instant::now();
         loop {
-            let begun = Instant::now();
+            let started = Instant::now();
             let outcome = match engine.pass().await {
                 Err(error) if is_retryable(&error) => {
                     self.back_off(&error).await;
@@ -200,9 +209,9 @@ impl Sync {
             self.fault = None;
             let has_new_folders = watch.watch_folders(engine.folders());
             if engine.busy().is_empty() {
-                at_rest = begun;
+                last_idle = started;
             }
-            let busy = if at_rest.elapsed() > BUSY_REPORT_DELAY { engine.busy() } else { &[] };
+            let busy = if last_idle.elapsed() > BUSY_REPORT_DELAY { engine.busy() } else { &[] };
             self.print_problems(&engine, &outcome, busy, watch.problem());
             if outcome.counts != Counts::default() {
                 self.print_counts(outcome.counts)?;
@@ -212,8 +221,8 @@ impl Sync {
             }
             let is_done = outcome.is_settled && outcome.problems.is_empty();
             delay = if is_done { RETRY_MIN } else { (delay * 2).min(RETRY_MAX) };
-            let at_most = (!is_done).then_some(delay);
-            if watch.wait_for_change(&self.client, engine.cursor(), begun.elapsed(), at_most).await
+            let wait_max = (!is_done).then_some(delay);
+            if watch.wait_for_change(&self.client, engine.cursor(), started.elapsed(), wait_max).await
                 && outcome.problems.is_empty()
             {
                 // Otherwise a file that was written to for a while would wait a minute after its last change.
@@ -224,9 +233,9 @@ impl Sync {
 
     /// Reports an error if it is new, and waits. The delay doubles until a pass succeeds.
     async fn back_off(&mut self, error: &anyhow::Error) {
-        let (told, delay) = self.fault.take().unwrap_or((String::new(), RETRY_MIN));
+        let (last_message, delay) = self.fault.take().unwrap_or((String::new(), RETRY_MIN));
         let text = retrying(error);
-        if text != told {
+        if text != last_message {
             eprintln!("{text}");
         }
         self.fault = Some((text, (delay * 2).min(FAULT_RETRY_MAX)));
@@ -234,7 +243,7 @@ impl Sync {
     }
 
     /// Reports new problems. `busy` are files that other programs have been writing to for a long time.
-    fn print_problems(&mut self, engine: &Engine, outcome: &Outcome, busy: &[String], of_watch: Option<&str>) {
+    fn print_problems(&mut self, engine: &Engine, outcome: &Outcome, busy: &[String], watch_problem: Option<&str>) {
         let failed =
             outcome.problems.iter().map(|(key, why)| say!("not synced: {key}: {why}", "동기화 안 됨: {key}: {why}"));
         let unsyncable = engine.unsyncable().map(|(_, why)| say!("not synced: {why}", "동기화 안 됨: {why}"));
@@ -244,9 +253,10 @@ impl Sync {
                 "아직 동기화 안 됨: {path}: 다른 프로그램이 계속 쓰고 있습니다"
             )
         });
-        let all: BTreeSet<String> = unsyncable.chain(failed).chain(busy).chain(of_watch.map(str::to_owned)).collect();
-        all.difference(&self.told).for_each(|problem| eprintln!("{problem}"));
-        self.told = all;
+        let all: BTreeSet<String> =
+            unsyncable.chain(failed).chain(busy).chain(watch_problem.map(str::to_owned)).collect();
+        all.difference(&self.reported_problems).for_each(|problem| eprintln!("{problem}"));
+        self.reported_problems = all;
     }
 
     fn print_counts(&self, counts: Counts) -> Result<()> {

@@ -85,9 +85,9 @@ async fn wait_for_transfer(client: &DriveClient, mut transfer: Value, json: bool
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         let listed = with_retries(async || fetch_transfers(client).await).await?;
-        let now = listed.into_iter().find(|now| now["id"] == transfer["id"]);
-        transfer =
-            now.context(pick("the server no longer lists the transfer", "서버의 목록에 이 넘기기가 더 이상 없습니다"))?;
+        let current = listed.into_iter().find(|current| current["id"] == transfer["id"]);
+        transfer = current
+            .context(pick("the server no longer lists the transfer", "서버의 목록에 이 넘기기가 더 이상 없습니다"))?;
     }
     line.end();
     let [id, state, to, name] = ["id", "state", "to", "name"].map(|field| text(&transfer[field]));

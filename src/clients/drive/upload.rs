@@ -78,10 +78,10 @@ pub async fn put(client: &DriveClient, home: &Path, arguments: PutArguments, jso
     }
     let Search { files, mut report, .. } = search;
     let transfers = Transfers::new(files.iter().map(|file| file.bytes).sum());
-    let room = Semaphore::new(PIECES_OF_ALL_MAX);
+    let permits = Semaphore::new(PIECES_OF_ALL_MAX);
     let sent = futures::stream::iter(&files).map(|file| async {
         let name = file.local.display().to_string();
-        let sent = send(client, home, file, &room, &mut transfers.file(&name)).await;
+        let sent = send(client, home, file, &permits, &mut transfers.file(&name)).await;
         (name, sent)
     });
     {
@@ -108,7 +108,7 @@ struct Place {
     local: PathBuf,
     path: String,
     /// Device and inode of all parent folders.
-    above: Vec<(u64, u64)>,
+    ancestors: Vec<(u64, u64)>,
 }
 
 impl Search<'_> {
@@ -116,15 +116,15 @@ impl Search<'_> {
     /// continue.
     async fn walk(&mut self, from: &Path, to: &str) -> bool {
         let name = from.canonicalize().map(|path| path.file_name().map(OsString::from).unwrap_or_default());
-        let place = |name| Place { local: from.to_owned(), path: format!("{to}/{name}"), above: Vec::new() };
-        let mut left = match name.map_err(anyhow::Error::from).and_then(text) {
+        let place = |name| Place { local: from.to_owned(), path: format!("{to}/{name}"), ancestors: Vec::new() };
+        let mut pending = match name.map_err(anyhow::Error::from).and_then(text) {
             Ok(name) => vec![place(name)],
             Err(error) => return self.report.add(from.display().to_string(), Err(error)),
         };
-        while let Some(place) = left.pop() {
+        while let Some(place) = pending.pop() {
             let name = place.local.display().to_string();
             match self.visit(place).await {
-                Ok(children) => left.extend(children),
+                Ok(children) => pending.extend(children),
                 Err(error) => {
                     if !self.report.add(name, Err(error)) {
                         return false;
@@ -137,9 +137,9 @@ impl Search<'_> {
 
     /// Adds a file, or returns the contents of a folder.
     async fn visit(&mut self, place: Place) -> Result<Vec<Place>> {
-        let Place { local, path, mut above } = place;
+        let Place { local, path, mut ancestors } = place;
         let found = match std::fs::metadata(&local) {
-            Err(error) if !above.is_empty() && is_dangling(&error) => {
+            Err(error) if !ancestors.is_empty() && is_dangling(&error) => {
                 self.report.add_skipped(&local, pick("a link whose target does not exist", "대상이 없는 링크입니다"));
                 return Ok(Vec::new());
             }
@@ -150,27 +150,29 @@ impl Search<'_> {
             return Ok(Vec::new());
         }
         if !found.is_dir() {
-            if above.is_empty() {
+            if ancestors.is_empty() {
                 bail!(pick("it is neither a file nor a folder", "파일도 폴더도 아닙니다"));
             }
             self.report.add_skipped(&local, pick("neither a file nor a folder", "파일도 폴더도 아닙니다"));
             return Ok(Vec::new());
         }
         let folder = (found.dev(), found.ino());
-        if above.contains(&folder) {
+        if ancestors.contains(&folder) {
             self.report
                 .add_skipped(&local, pick("a link to one of its parent folders", "상위 폴더를 가리키는 링크입니다"));
             return Ok(Vec::new());
         }
-        above.push(folder);
+        ancestors.push(folder);
         let entries = std::fs::read_dir(&local)?.collect::<std::io::Result<Vec<_>>>()?;
         create_folder(self.client, &path).await?;
         let mut children = Vec::new();
         for entry in entries {
             match text(entry.file_name()) {
-                Ok(name) => {
-                    children.push(Place { local: entry.path(), path: format!("{path}/{name}"), above: above.clone() })
-                }
+                Ok(name) => children.push(Place {
+                    local: entry.path(),
+                    path: format!("{path}/{name}"),
+                    ancestors: ancestors.clone(),
+                }),
                 Err(error) => drop(self.report.add(entry.path().display().to_string(), Err(error))),
             }
         }
@@ -187,9 +189,9 @@ fn is_dangling(error: &std::io::Error) -> bool {
 }
 
 async fn create_folder(client: &DriveClient, path: &str) -> Result<()> {
-    let is_there = |refused: &Refused| refused.code == "exists" && refused.fields["what"] != "file";
+    let folder_exists = |refused: &Refused| refused.code == "exists" && refused.fields["what"] != "file";
     match client.call::<Entry>("/files/create_folder", &json!({ "path": path })).await {
-        Err(error) if error.downcast_ref().is_some_and(is_there) => Ok(()),
+        Err(error) if error.downcast_ref().is_some_and(folder_exists) => Ok(()),
         made => made.map(drop).with_context(|| {
             say!("cannot create the folder {path} in the drive", "드라이브에 {path} 폴더를 만들 수 없습니다")
         }),
@@ -201,26 +203,26 @@ async fn send(
     client: &DriveClient,
     home: &Path,
     file: &Upload,
-    room: &Semaphore,
-    show: &mut (impl FnMut(u64) + Send),
+    permits: &Semaphore,
+    on_progress: &mut (impl FnMut(u64) + Send),
 ) -> Result<u64> {
     for _ in 1..TRIES_MAX {
-        match send_once(client, home, file, room, show).await {
+        match send_once(client, home, file, permits, on_progress).await {
             Err(error) if error.is::<FileKeepsChanging>() => tokio::time::sleep(PAUSE).await,
             sent => return sent,
         }
     }
-    send_once(client, home, file, room, show).await
+    send_once(client, home, file, permits, on_progress).await
 }
 
 async fn send_once(
     client: &DriveClient,
     home: &Path,
     file: &Upload,
-    room: &Semaphore,
-    show: &mut (impl FnMut(u64) + Send),
+    permits: &Semaphore,
+    on_progress: &mut (impl FnMut(u64) + Send),
 ) -> Result<u64> {
-    let memory = home.join(format!("parallel-upload-{}.json", fingerprint(client, file)));
+    let state_file = home.join(format!("parallel-upload-{}.json", fingerprint(client, file)));
     let existing = if file.bytes > PIECE_BYTES { existing(client, &file.path).await? } else { None };
     let existing = match existing {
         Some(Entry::Folder(_)) => {
@@ -229,22 +231,22 @@ async fn send_once(
         Some(Entry::File(existing)) => Some(existing),
         _ => None,
     };
-    let is_refused_anyway = |there: &File| file.mode == "add" && there.size != file.bytes;
+    let is_refused_anyway = |remote_file: &File| file.mode == "add" && remote_file.size != file.bytes;
     if existing.as_ref().is_some_and(is_refused_anyway) {
         return Err(already_exists_error(file));
     }
     let local = file.local.clone();
-    let seen = Arc::new(spawn_blocking(move || HashedFile::open(&local)).await??);
-    let bytes = seen.bytes;
+    let hashed = Arc::new(spawn_blocking(move || HashedFile::open(&local)).await??);
+    let bytes = hashed.bytes;
     if bytes <= PIECE_BYTES {
-        send_whole(client, file, &seen).await?;
-        show(bytes);
+        send_whole(client, file, &hashed).await?;
+        on_progress(bytes);
         return Ok(bytes);
     }
     match existing {
-        Some(there) if there.content_hash.as_ref() == Some(&seen.hash) => {
-            show(bytes);
-            std::fs::remove_file(&memory).ok();
+        Some(remote_file) if remote_file.content_hash.as_ref() == Some(&hashed.hash) => {
+            on_progress(bytes);
+            std::fs::remove_file(&state_file).ok();
             return Ok(bytes);
         }
         Some(_) if file.mode == "add" => return Err(already_exists_error(file)),
@@ -253,37 +255,37 @@ async fn send_once(
     let argument = json!({
         "path": file.path,
         "mode": file.mode,
-        "client_modified": modified(&seen.metadata)?,
-        "content_hash": seen.hash,
-        "executable": is_executable(&seen.metadata),
-        "private": is_private(&seen.metadata),
+        "client_modified": modified(&hashed.metadata)?,
+        "content_hash": hashed.hash,
+        "executable": is_executable(&hashed.metadata),
+        "private": is_private(&hashed.metadata),
     });
-    let session = UploadSession::open(client, &memory, SessionKind::SideBySide, &argument, bytes).await?;
-    let sent = parallel_upload::send(client, &session, seen, room, show).await;
+    let session = UploadSession::open(client, &state_file, SessionKind::Parallel, &argument, bytes).await?;
+    let sent = parallel_upload::send(client, &session, hashed, permits, on_progress).await;
     match &sent {
         // The uploaded data is kept, so that the same command can continue, or replace the existing file with
         // `--overwrite`.
         Err(error) if is_retryable(error) || is_refused(error, "exists") => {}
         Err(_) => {
             session.abort().await;
-            std::fs::remove_file(&memory).ok();
+            std::fs::remove_file(&state_file).ok();
         }
-        Ok(_) => drop(std::fs::remove_file(&memory)),
+        Ok(_) => drop(std::fs::remove_file(&state_file)),
     }
     sent.map(|_| bytes)
 }
 
-async fn send_whole(client: &DriveClient, file: &Upload, seen: &HashedFile) -> Result<()> {
-    let body = seen.read(0..seen.bytes)?;
+async fn send_whole(client: &DriveClient, file: &Upload, hashed: &HashedFile) -> Result<()> {
+    let body = hashed.read(0..hashed.bytes)?;
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))]);
     let target = format!(
         "/files/upload?uploadType=media&path={}&mode={}&client_modified={}&content_hash={}&executable={}&private={}",
         segment(&file.path),
         file.mode,
-        segment(&modified(&seen.metadata)?),
-        seen.hash,
-        is_executable(&seen.metadata),
-        is_private(&seen.metadata)
+        segment(&modified(&hashed.metadata)?),
+        hashed.hash,
+        is_executable(&hashed.metadata),
+        is_private(&hashed.metadata)
     );
     let _: File = with_retries(|| client.json(Method::POST, &target, headers.clone(), body.clone())).await?;
     Ok(())

@@ -55,20 +55,20 @@ impl Import<'_> {
     async fn acls(&self, bucket: Bucket<'_>, owner: &str) -> Result<()> {
         self.acl(bucket, owner, bucket.source, bucket.source_call(Method::GET), |method| bucket.target_call(method))
             .await?;
-        let of_key = async |key: &str, there: Vec<Entry>, here: Vec<Entry>| {
-            let what = format!("{}/{key}", bucket.source);
+        let import_key_acls = async |key: &str, source_side: Vec<Entry>, target_side: Vec<Entry>| {
+            let subject = format!("{}/{key}", bucket.source);
             for Pair { entry, origin, .. } in
-                pair_up(&there, &here).0.into_iter().filter(|pair| pair.entry.etag.is_some())
+                pair_up(&source_side, &target_side).0.into_iter().filter(|pair| pair.entry.etag.is_some())
             {
                 let version = Version { import: self, bucket, entry, origin };
-                let outcome = self.acl(bucket, owner, &what, version.original().call(Method::GET), |method| {
+                let outcome = self.acl(bucket, owner, &subject, version.original().call(Method::GET), |method| {
                     version.imported_call(method)
                 });
                 outcome.await.context("its ACL")?;
             }
             Ok(())
         };
-        self.for_each_key(bucket, of_key).await
+        self.for_each_key(bucket, import_key_acls).await
     }
 
     /// Imports the ACL of a bucket or a version. Without `--delete`, a private ACL in the source leaves the ACL here
@@ -77,19 +77,19 @@ impl Import<'_> {
         &self,
         bucket: Bucket<'_>,
         owner: &str,
-        what: &str,
-        there: Call,
-        here: impl Fn(Method) -> Call,
+        subject: &str,
+        source_side: Call,
+        target_side: impl Fn(Method) -> Call,
     ) -> Result<()> {
         let Source::Store(from) = self.from else { return Ok(()) };
-        let Some(list) = unless_missing(from.document(there.query("acl", "")).await)? else { return Ok(()) };
+        let Some(list) = unless_missing(from.document(source_side.query("acl", "")).await)? else { return Ok(()) };
         let mut wanted = Grants::new();
         for (permission, kind, grantee) in grants_in(&list, owner) {
             let grantee = match self.ceph.as_ref().filter(|ceph| ceph.has_user(&grantee)) {
                 _ if kind == "URI" => grantee,
                 Some(ceph) => canonical_id(UserId(ceph.user(&grantee).await?.id)),
                 None => {
-                    self.report.note(what, &format!("the grant of {permission} to the user {grantee} is left out"));
+                    self.report.note(subject, &format!("the grant of {permission} to the user {grantee} is left out"));
                     continue;
                 }
             };
@@ -99,13 +99,13 @@ impl Import<'_> {
             return Ok(());
         }
         // If the version is missing here, its copy has failed, which was reported, or a client has replaced it.
-        let Some(list) = unless_missing(bucket.to.document(here(Method::GET).query("acl", "")).await)? else {
+        let Some(list) = unless_missing(bucket.to.document(target_side(Method::GET).query("acl", "")).await)? else {
             return Ok(());
         };
         let owner = owner_in(&list).context("it has no owner here")?;
         if grants_in(&list, owner) != wanted {
             wanted.insert(("FULL_CONTROL".to_owned(), "ID", owner.to_owned()));
-            bucket.to.bytes(here(Method::PUT).query("acl", "").body(document(owner, &wanted))).await?;
+            bucket.to.bytes(target_side(Method::PUT).query("acl", "").body(document(owner, &wanted))).await?;
             self.report.count(|counts| counts.acls += 1);
         }
         Ok(())

@@ -33,7 +33,7 @@ pub struct Ceph<'a> {
     /// The ids of Ceph's users, as `NAME` or `TENANT$NAME`.
     uids: BTreeSet<String>,
     /// Onggi's users by name, each with the Ceph user that it is known to correspond to.
-    here: Mutex<BTreeMap<String, (User, Option<String>)>>,
+    local_users: Mutex<BTreeMap<String, (User, Option<String>)>>,
 }
 
 #[derive(Deserialize)]
@@ -83,8 +83,8 @@ impl<'a> Ceph<'a> {
         }
         let Ok(uids) = serde_json::from_slice(&from.bytes(list).await?) else { return Ok(None) };
         let users = admin.get::<Users>("/users").await?.users;
-        let here = Mutex::new(users.into_iter().map(|user| (user.name.clone(), (user, None))).collect());
-        Ok(Some(Self { from, admin, uids, here }))
+        let local_users = Mutex::new(users.into_iter().map(|user| (user.name.clone(), (user, None))).collect());
+        Ok(Some(Self { from, admin, uids, local_users }))
     }
 
     /// Returns the buckets of all users, as `NAME` or `TENANT:NAME`.
@@ -107,8 +107,8 @@ impl<'a> Ceph<'a> {
         ensure!(self.has_user(uid), "Ceph has no user {uid}");
         let name = uid.replacen('$', ".", 1);
         let mark = format!("Ceph user {uid}");
-        let mut here = self.here.lock().await;
-        let user = match here.get(&name) {
+        let mut local_users = self.local_users.lock().await;
+        let user = match local_users.get(&name) {
             Some((user, Some(known))) if known == uid => return Ok(user.clone()),
             Some((user, _)) => {
                 ensure!(
@@ -125,7 +125,7 @@ impl<'a> Ceph<'a> {
                 user
             }
         };
-        here.insert(name, (user.clone(), Some(uid.to_owned())));
+        local_users.insert(name, (user.clone(), Some(uid.to_owned())));
         Ok(user)
     }
 
@@ -133,8 +133,8 @@ impl<'a> Ceph<'a> {
     /// switch-over.
     pub async fn borrow_key(&self, owner: &User, bucket: &str) -> Result<KeyPair> {
         let description = format!("for the import of {bucket}");
-        for left in self.list_keys(owner).await?.iter().filter(|key| key.description == description) {
-            self.delete_key(&left.access_key).await?;
+        for leftover in self.list_keys(owner).await?.iter().filter(|key| key.description == description) {
+            self.delete_key(&leftover.access_key).await?;
         }
         let key = self.add_key(owner, CreateKey { description, ..CreateKey::default() }).await?;
         Ok(KeyPair { access_key: key.access_key, secret: Secret::new(key.secret_key) })
@@ -182,18 +182,18 @@ impl<'a> Ceph<'a> {
     }
 
     async fn import_user(&self, uid: &str, report: &Report) -> Result<()> {
-        let there: CephUser = self.ask(Call::new(Method::GET, "/admin/user").query("uid", uid)).await?;
+        let ceph_user: CephUser = self.ask(Call::new(Method::GET, "/admin/user").query("uid", uid)).await?;
         let user = self.user(uid).await?;
         let named = format!("user {uid}");
         let known = self.list_keys(&user).await?;
-        let is_enabled = |key: &CephKey| there.suspended == 0 && key.active != Some(false);
+        let is_enabled = |key: &CephKey| ceph_user.suspended == 0 && key.active != Some(false);
         for key in known.iter().filter(|key| key.enabled && key.description == IMPORTED) {
-            if !there.keys.iter().any(|other| other.access_key == key.access_key && is_enabled(other)) {
+            if !ceph_user.keys.iter().any(|other| other.access_key == key.access_key && is_enabled(other)) {
                 self.disable(&key.access_key).await?;
                 report.note(&key.access_key, "the key is disabled here, too");
             }
         }
-        for key in &there.keys {
+        for key in &ceph_user.keys {
             if !is_enabled(key) {
                 report.note(&key.access_key, "the key is disabled, and is left out");
             } else if known.iter().any(|known| known.access_key == key.access_key) {
@@ -202,15 +202,16 @@ impl<'a> Ceph<'a> {
                     "the key is here already, and keeps its secret and the rights that it has here",
                 );
             } else {
-                let made = async { self.add_key(&user, there.key_request(key)?).await };
+                let made = async { self.add_key(&user, ceph_user.key_request(key)?).await };
                 let made = made.await.map(|_| report.count(|counts| counts.access_keys += 1));
                 report.record_outcome(&format!("access key {}", key.access_key), made)?;
             }
         }
-        if !there.swift_keys.is_empty() {
+        if !ceph_user.swift_keys.is_empty() {
             report.note(&named, "its keys for Swift are left out");
         }
-        let quota_bytes = if there.user_quota.enabled { u64::try_from(there.user_quota.max_size).ok() } else { None };
+        let quota_bytes =
+            if ceph_user.user_quota.enabled { u64::try_from(ceph_user.user_quota.max_size).ok() } else { None };
         if quota_bytes.is_some() && user.quota_bytes.is_none() {
             let update = UpdateUser { quota_bytes, ..UpdateUser::default() };
             self.admin.patch::<User>(&format!("/users/{}", segment(&user.name)), &update).await?;
@@ -223,8 +224,8 @@ impl CephUser {
     /// Builds the request that imports a key with the same restrictions. Fails if Onggi has no equivalent restriction.
     fn key_request(&self, key: &CephKey) -> Result<CreateKey> {
         let subuser = self.subusers.iter().find(|subuser| subuser.id == key.user);
-        let of_user = if key.user.contains(':') { "<none>" } else { "full-control" };
-        let permissions = subuser.map_or(of_user, |subuser| &subuser.permissions);
+        let default_permissions = if key.user.contains(':') { "<none>" } else { "full-control" };
+        let permissions = subuser.map_or(default_permissions, |subuser| &subuser.permissions);
         let existing = Some(ExistingKey { access_key: key.access_key.clone(), secret_key: key.secret_key.clone() });
         let all = CreateKey { description: IMPORTED.to_owned(), existing, ..CreateKey::default() };
         Ok(match (&*self.op_mask, permissions) {

@@ -120,16 +120,16 @@ impl Walk {
 pub fn keep_readable(entries: &mut Vec<Entry>, bucket: Bucket<'_>, report: &Report) -> Result<bool> {
     let mut is_complete = true;
     for entry in std::mem::take(entries) {
-        let what = || match entry.id.as_str() {
+        let subject = || match entry.id.as_str() {
             NULL => format!("{}/{}", bucket.source, entry.key),
             id => format!("{}/{}, version {id}", bucket.source, entry.key),
         };
-        let why = match entry.stored.as_deref().map(|stored| &stored.state) {
-            Some(State::Leftover(why)) => {
-                report.note(&what(), &format!("it is left out: {why}"));
+        let reason = match entry.stored.as_deref().map(|stored| &stored.state) {
+            Some(State::Leftover(reason)) => {
+                report.note(&subject(), &format!("it is left out: {reason}"));
                 continue;
             }
-            Some(State::Unreadable(why)) => why.clone(),
+            Some(State::Unreadable(reason)) => reason.clone(),
             // Without versioning, each version would replace the one before it.
             Some(_) if entry.id != NULL && !bucket.has_versions => "its bucket's versioning setting is lost".to_owned(),
             _ => {
@@ -138,7 +138,7 @@ pub fn keep_readable(entries: &mut Vec<Entry>, bucket: Bucket<'_>, report: &Repo
             }
         };
         is_complete = false;
-        report.record_outcome(&what(), Err(anyhow::Error::msg(why)))?;
+        report.record_outcome(&subject(), Err(anyhow::Error::msg(reason)))?;
     }
     Ok(is_complete)
 }

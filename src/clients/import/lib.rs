@@ -291,7 +291,10 @@ impl Import<'_> {
         let [encryption, others @ ..] = SETTINGS;
         let failed_before = self.report.failed();
         self.copy_setting(bucket, encryption).await.context("its encryption")?;
-        self.for_each_key(bucket, async |key, there, here| self.import_key(bucket, key, there, here).await).await?;
+        self.for_each_key(bucket, async |key, source_side, target_side| {
+            self.import_key(bucket, key, source_side, target_side).await
+        })
+        .await?;
         let others = others.into_iter().filter(|setting| has_locks || *setting != "object-lock");
         // Lifecycle rules would delete an old version whose lock or tags have not been copied.
         let takes_rules = self.arguments.with_lifecycle && self.report.failed() == failed_before;
@@ -364,16 +367,16 @@ impl Import<'_> {
         step: impl AsyncFn(&str, Vec<Entry>, Vec<Entry>) -> Result<()>,
     ) -> Result<()> {
         let listings = (self.from.keys(bucket), Listing::new(bucket.to, bucket.name, true));
-        let keys = stream::try_unfold(listings, async |(mut there, mut here)| {
-            let Some(key) = there.peek().await?.into_iter().chain(here.peek().await?).min() else {
+        let keys = stream::try_unfold(listings, async |(mut source_side, mut target_side)| {
+            let Some(key) = source_side.peek().await?.into_iter().chain(target_side.peek().await?).min() else {
                 return anyhow::Ok(None);
             };
-            let versions = (there.take(&key).await?, here.take(&key).await?);
-            Ok(Some(((key, versions), (there, here))))
+            let versions = (source_side.take(&key).await?, target_side.take(&key).await?);
+            Ok(Some(((key, versions), (source_side, target_side))))
         });
         let step = &step;
-        keys.try_for_each_concurrent(usize::from(self.arguments.jobs), |(key, (there, here))| async move {
-            let outcome = step(&key, there, here).await;
+        keys.try_for_each_concurrent(usize::from(self.arguments.jobs), |(key, (source_side, target_side))| async move {
+            let outcome = step(&key, source_side, target_side).await;
             self.report.record_outcome(&format!("{}/{key}", bucket.source), outcome)
         })
         .await
@@ -381,25 +384,34 @@ impl Import<'_> {
 
     /// Imports one key. `source_side` and `target_side` are its versions in the two stores, oldest first. If one
     /// version fails, the others are still copied.
-    async fn import_key(&self, bucket: Bucket<'_>, key: &str, mut there: Vec<Entry>, here: Vec<Entry>) -> Result<()> {
-        let is_complete = keep_readable(&mut there, bucket, &self.report)?;
+    async fn import_key(
+        &self,
+        bucket: Bucket<'_>,
+        key: &str,
+        mut source_side: Vec<Entry>,
+        target_side: Vec<Entry>,
+    ) -> Result<()> {
+        let is_complete = keep_readable(&mut source_side, bucket, &self.report)?;
         // Detects that source and target are the same store. Aliases are skipped, since they are meant to be equal in
         // both stores.
-        let latest = there.iter().rfind(|entry| entry.id != NULL && entry.alias().is_none());
-        ensure!(latest.is_none_or(|latest| !here.contains(latest)), "both addresses lead to the same store");
+        let latest = source_side.iter().rfind(|entry| entry.id != NULL && entry.alias().is_none());
+        ensure!(latest.is_none_or(|latest| !target_side.contains(latest)), "both addresses lead to the same store");
         if let Source::Store(from) = self.from
             && self.arguments.delete
-            && !pair_up(&there, &here).1.is_empty()
+            && !pair_up(&source_side, &target_side).1.is_empty()
         {
             // Lists the key again, so that nothing is deleted just because a listing was in an unusual order.
-            there = Listing::new(from, bucket.source, bucket.has_versions).versions_of_key(key).await?;
+            source_side = Listing::new(from, bucket.source, bucket.has_versions).versions_of_key(key).await?;
         }
-        let (pairs, surplus) = pair_up(&there, &here);
+        let (pairs, surplus) = pair_up(&source_side, &target_side);
         let mut outcome = Ok(());
-        for Pair { entry, origin, is_here, may_be_here } in pairs {
+        for Pair { entry, origin, is_imported, may_be_imported } in pairs {
             let version = Version { import: self, bucket, entry, origin };
-            outcome =
-                outcome.and(if is_here { version.update_existing().await } else { version.copy(may_be_here).await });
+            outcome = outcome.and(if is_imported {
+                version.update_existing().await
+            } else {
+                version.copy(may_be_imported).await
+            });
         }
         // Nothing is deleted after a failure: until its successor is copied, an old version may be the only one.
         outcome?;

@@ -135,20 +135,20 @@ impl<'a> Listing<'a> {
 pub struct Pair<'a> {
     pub entry: &'a Entry,
     pub origin: Origin,
-    pub is_here: bool,
+    pub is_imported: bool,
     /// Whether this cluster has a null version that was modified in the same second.
-    pub may_be_here: bool,
+    pub may_be_imported: bool,
 }
 
 /// Returns a pair for each version of a key in the source, and the versions here that match none of them.
-pub fn pair_up<'a>(there: &'a [Entry], here: &'a [Entry]) -> (Vec<Pair<'a>>, Vec<&'a Entry>) {
+pub fn pair_up<'a>(source_versions: &'a [Entry], target_versions: &'a [Entry]) -> (Vec<Pair<'a>>, Vec<&'a Entry>) {
     let id_of = |entry: &Entry| VersionId::parse(&entry.id);
     // Null versions have the map key `None`.
     let hash_of = |entry: &Entry| entry.alias().map(|_| entry.hash()).or_else(|| id_of(entry).map(VersionId::random));
-    let mut unpaired: HashMap<_, _> = here.iter().map(|entry| (hash_of(entry), entry)).collect();
+    let mut unpaired: HashMap<_, _> = target_versions.iter().map(|entry| (hash_of(entry), entry)).collect();
     let mut pairs = Vec::new();
     let mut next_clock = 0;
-    for entry in there {
+    for entry in source_versions {
         let is_null = entry.id == NULL;
         let hash = entry.hash();
         let found = unpaired.remove(&(!is_null).then_some(hash));
@@ -156,8 +156,12 @@ pub fn pair_up<'a>(there: &'a [Entry], here: &'a [Entry]) -> (Vec<Pair<'a>>, Vec
         let version = found.and_then(id_of).unwrap_or(new_id);
         next_clock = version.clock().saturating_add(1);
         // Onggi's listings have a resolution of whole seconds.
-        let alike = found.filter(|found| found.modified_ms / 1000 == entry.modified_ms / 1000);
-        let is_here = if is_null { alike.is_some_and(|alike| alike.etag == entry.etag) } else { found.is_some() };
+        let same_second = found.filter(|found| found.modified_ms / 1000 == entry.modified_ms / 1000);
+        let is_imported = if is_null {
+            same_second.is_some_and(|same_second| same_second.etag == entry.etag)
+        } else {
+            found.is_some()
+        };
         // Versions that an earlier release imported have no alias.
         let id = match found.unwrap_or(entry).alias() {
             Some(alias) => OriginId::Alias(alias),
@@ -165,7 +169,7 @@ pub fn pair_up<'a>(there: &'a [Entry], here: &'a [Entry]) -> (Vec<Pair<'a>>, Vec
             None => OriginId::Own,
         };
         let origin = Origin { version, modified_ms: entry.modified_ms, id };
-        pairs.push(Pair { entry, origin, is_here, may_be_here: alike.is_some() });
+        pairs.push(Pair { entry, origin, is_imported, may_be_imported: same_second.is_some() });
     }
     (pairs, unpaired.into_values().collect())
 }
@@ -201,32 +205,32 @@ mod tests {
 
     #[test]
     fn versions_of_one_millisecond_keep_their_order_and_are_known_again() {
-        let there = ["c", "a", "b"].map(|id| entry(id, 5000));
-        let ids: Vec<_> = pair_up(&there, &[]).0.iter().map(|pair| pair.origin.version).collect();
+        let source_versions = ["c", "a", "b"].map(|id| entry(id, 5000));
+        let ids: Vec<_> = pair_up(&source_versions, &[]).0.iter().map(|pair| pair.origin.version).collect();
         assert!(ids.is_sorted());
-        let here: Vec<_> = ids.iter().map(|id| entry(&id.to_string(), 5000)).collect();
+        let target_versions: Vec<_> = ids.iter().map(|id| entry(&id.to_string(), 5000)).collect();
         let later = [entry("b", 5000), entry("d", 5000)];
-        let (pairs, surplus) = pair_up(&later, &here);
-        assert_eq!((pairs[0].is_here, pairs[1].is_here, surplus.len()), (true, false, 2));
+        let (pairs, surplus) = pair_up(&later, &target_versions);
+        assert_eq!((pairs[0].is_imported, pairs[1].is_imported, surplus.len()), (true, false, 2));
         assert!(pairs[1].origin.version > ids[2]);
     }
 
     #[test]
     fn a_uuid_stays_and_is_known_again_also_from_an_earlier_release() {
-        let there = [entry("0f1e2d3c-4b5a-4978-8796-a5b4c3d2e1f0", 5000)];
-        let origin = pair_up(&there, &[]).0[0].origin;
-        assert_eq!(origin.alias().unwrap().to_string(), there[0].id);
-        for (id, known) in [(there[0].id.clone(), origin.id), (origin.version.to_string(), OriginId::Own)] {
-            let here = [entry(&id, 5000)];
-            let (pairs, surplus) = pair_up(&there, &here);
-            assert_eq!((pairs[0].is_here, pairs[0].origin.id, surplus.len()), (true, known, 0));
+        let source_versions = [entry("0f1e2d3c-4b5a-4978-8796-a5b4c3d2e1f0", 5000)];
+        let origin = pair_up(&source_versions, &[]).0[0].origin;
+        assert_eq!(origin.alias().unwrap().to_string(), source_versions[0].id);
+        for (id, known) in [(source_versions[0].id.clone(), origin.id), (origin.version.to_string(), OriginId::Own)] {
+            let target_versions = [entry(&id, 5000)];
+            let (pairs, surplus) = pair_up(&source_versions, &target_versions);
+            assert_eq!((pairs[0].is_imported, pairs[0].origin.id, surplus.len()), (true, known, 0));
         }
     }
 
     #[test]
     fn a_null_version_is_the_same_with_its_second_and_etag() {
-        let is_here = |there| pair_up(&[there], &[entry(NULL, 5000)]).0[0].is_here;
+        let is_imported = |source_versions| pair_up(&[source_versions], &[entry(NULL, 5000)]).0[0].is_imported;
         let changed = Entry { etag: Some("f".into()), ..entry(NULL, 5000) };
-        assert_eq!([entry(NULL, 5999), entry(NULL, 6000), changed].map(is_here), [true, false, false]);
+        assert_eq!([entry(NULL, 5999), entry(NULL, 6000), changed].map(is_imported), [true, false, false]);
     }
 }

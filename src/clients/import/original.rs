@@ -108,8 +108,8 @@ impl SourceVersion<'_> {
         match unless_missing(store.bytes(self.call(Method::GET).query("tagging", "")).await)? {
             // Ceph 16 cannot read tags that were set at the start of a multipart upload.
             Some(document) if document.is_empty() => {
-                let what = format!("{}/{}", self.bucket.source, self.entry.key);
-                report.note(&what, "the source cannot read its tags, which are left out");
+                let subject = format!("{}/{}", self.bucket.source, self.entry.key);
+                report.note(&subject, "the source cannot read its tags, which are left out");
                 Ok(None)
             }
             Some(document) => Ok(Some(tags_in(&parse_xml(&document).context("the source sends its tags in no XML")?))),
@@ -153,9 +153,9 @@ impl SourceVersion<'_> {
         let (head, body) = store.send(read, None).await?.into_parts();
         let bytes: u64 = text(&head.headers, "content-length").context("the source sends no length")?.parse()?;
         // A store that ignores the number of a part sends everything.
-        let is_part = head.headers.contains_key("content-range")
+        let is_part_response = head.headers.contains_key("content-range")
             || self.entry.etag.as_ref().is_some_and(|etag| etag.ends_with("-1"));
-        if matches!(span, Span::Part(_)) && !is_part {
+        if matches!(span, Span::Part(_)) && !is_part_response {
             return Err(EtagUnverified.into());
         }
         Ok(Opened { bytes, body: body.map_err(BoxError::from).boxed_unsync(), failure: Arc::default() })

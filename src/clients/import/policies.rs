@@ -31,9 +31,9 @@ pub async fn import(to: &Store, name: &str, arn: &str, document: &str) -> Result
     }
     let versions = to.document(Call::iam("GetPolicy", &[("PolicyArn", arn)])).await?;
     let id = text_at_path(&versions, ["GetPolicyResult", "Policy", "DefaultVersionId"])?;
-    let here = to.document(Call::iam("GetPolicyVersion", &[("PolicyArn", arn), ("VersionId", id)])).await?;
-    let here = text_at_path(&here, ["GetPolicyVersionResult", "PolicyVersion", "Document"])?;
-    match compare_with_existing(name, &percent_decode_str(here).decode_utf8()?, document)? {
+    let existing = to.document(Call::iam("GetPolicyVersion", &[("PolicyArn", arn), ("VersionId", id)])).await?;
+    let existing = text_at_path(&existing, ["GetPolicyVersionResult", "PolicyVersion", "Document"])?;
+    match compare_with_existing(name, &percent_decode_str(existing).decode_utf8()?, document)? {
         PolicyComparison::Same => Ok(()),
         PolicyComparison::Outdated => {
             let fields = [("PolicyArn", arn), ("PolicyDocument", document), ("SetAsDefault", "true")];
@@ -46,23 +46,23 @@ pub async fn import(to: &Store, name: &str, arn: &str, document: &str) -> Result
 /// Returns whether `document` differs from the built-in policy of this name, or there is no such built-in policy.
 pub fn is_custom(name: &str, document: &str) -> Result<bool> {
     let Some(built_in) = stored_built_in(name) else { return Ok(true) };
-    let usual = parse_rules(&built_in)?;
+    let built_in_rules = parse_rules(&built_in)?;
     let wanted = parse_rules(document)?;
     // The admin actions differ between MinIO's releases. Converting to the stored form adds some to every policy.
-    let varies = rules(&to_original(&built_in)).iter().any(|rule| rule.is_of_admin);
-    Ok(if varies { compare(&built_in, document)? != PolicyComparison::Same } else { usual != wanted })
+    let varies = rules(&to_original(&built_in)).iter().any(|rule| rule.is_admin_action);
+    Ok(if varies { compare(&built_in, document)? != PolicyComparison::Same } else { built_in_rules != wanted })
 }
 
 fn stored_built_in(name: &str) -> Option<String> {
     to_stored(&built_in(name)?)
 }
 
-fn compare_with_existing(name: &str, here: &str, wanted: &str) -> Result<PolicyComparison> {
+fn compare_with_existing(name: &str, existing: &str, wanted: &str) -> Result<PolicyComparison> {
     match stored_built_in(name) {
-        Some(built_in) if parse_rules(&built_in)? == parse_rules(here)? && is_custom(name, wanted)? => {
+        Some(built_in) if parse_rules(&built_in)? == parse_rules(existing)? && is_custom(name, wanted)? => {
             Ok(PolicyComparison::Outdated)
         }
-        _ => compare(here, wanted),
+        _ => compare(existing, wanted),
     }
 }
 
@@ -70,22 +70,23 @@ fn parse_rules(document: &str) -> Result<BTreeSet<Rule>> {
     Ok(rules(&serde_json::from_str::<Value>(document)?))
 }
 
-fn compare(here: &str, wanted: &str) -> Result<PolicyComparison> {
-    let mut standing: Value = serde_json::from_str(here)?;
-    let mark = json!({ "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*" });
-    let is_of_earlier_release = list(&standing["Statement"]).any(|statement| *statement == mark);
-    if is_of_earlier_release {
+fn compare(existing: &str, wanted: &str) -> Result<PolicyComparison> {
+    let mut existing_policy: Value = serde_json::from_str(existing)?;
+    let legacy_statement =
+        json!({ "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*" });
+    let is_from_earlier_release = list(&existing_policy["Statement"]).any(|statement| *statement == legacy_statement);
+    if is_from_earlier_release {
         // Converting to the stored form also changes statements, such as those with `NotAction`.
-        standing = to_original(&to_stored(&standing).unwrap_or_default());
+        existing_policy = to_original(&to_stored(&existing_policy).unwrap_or_default());
     }
     let written = to_original(wanted);
-    let here = rules(&standing);
+    let existing = rules(&existing_policy);
     let wanted = parse_rules(wanted)?;
-    Ok(if !here.is_subset(&wanted) {
+    Ok(if !existing.is_subset(&wanted) {
         PolicyComparison::Other
-    } else if is_of_earlier_release && rules(&written).difference(&here).all(|rule| rule.is_of_admin) {
+    } else if is_from_earlier_release && rules(&written).difference(&existing).all(|rule| rule.is_admin_action) {
         PolicyComparison::Outdated
-    } else if wanted.difference(&here).all(|rule| rule.is_of_admin && rule.is_allow) {
+    } else if wanted.difference(&existing).all(|rule| rule.is_admin_action && rule.is_allow) {
         // The built-in `diagnostics` has fewer actions than MinIO's.
         PolicyComparison::Same
     } else {
@@ -99,7 +100,7 @@ struct Rule {
     text: String,
     is_allow: bool,
     /// Whether the action is an `admin:`, `kms:` or `sts:` action, not an S3 action.
-    is_of_admin: bool,
+    is_admin_action: bool,
 }
 
 /// Normalizes a policy for comparison. MinIO writes lists in a different order each time, and its releases group
@@ -113,17 +114,17 @@ fn rules(policy: &Value) -> BTreeSet<Rule> {
         }
         for action in actions {
             let name = action.as_str().unwrap_or("");
-            let is_of_admin = ["admin:", "kms:", "sts:"].into_iter().any(|kind| name.starts_with(kind));
+            let is_admin_action = ["admin:", "kms:", "sts:"].into_iter().any(|kind| name.starts_with(kind));
             let is_allow = statement["Effect"] == "Allow";
             let mut rule = statement.as_object().cloned().unwrap_or_default();
             rule.remove("Sid");
-            if is_of_admin && is_allow {
+            if is_admin_action && is_allow {
                 rule.remove("Resource");
             }
             rule.insert("Action".to_owned(), action.clone());
             let mut rule = Value::Object(rule);
             sort(&mut rule);
-            rules.insert(Rule { text: rule.to_string(), is_allow, is_of_admin });
+            rules.insert(Rule { text: rule.to_string(), is_allow, is_admin_action });
         }
     }
     rules
@@ -157,10 +158,10 @@ mod tests {
 
     #[test]
     fn the_order_and_the_grouping_of_actions_do_not_matter() {
-        let here = as_stored(&[bucket_statement("Allow", &["s3:GetObject", "s3:PutObject"])]);
+        let existing = as_stored(&[bucket_statement("Allow", &["s3:GetObject", "s3:PutObject"])]);
         let wanted =
             as_stored(&[bucket_statement("Allow", &["s3:PutObject"]), bucket_statement("Allow", &["s3:GetObject"])]);
-        assert_eq!(compare(&here, &wanted).unwrap(), PolicyComparison::Same);
+        assert_eq!(compare(&existing, &wanted).unwrap(), PolicyComparison::Same);
         let exported = as_stored(&[
             json!({ "Effect": "Allow", "Action": ["admin:*"] }),
             json!({ "Effect": "Allow", "Action": ["kms:*"] }),
@@ -190,24 +191,27 @@ mod tests {
 
     #[test]
     fn a_redefinition_replaces_a_built_in_policy_that_nobody_has_changed() {
-        let usual = stored_built_in("readwrite").unwrap();
+        let built_in_rules = stored_built_in("readwrite").unwrap();
         let narrow = as_stored(&[bucket_statement("Allow", &["s3:*"])]);
         let changed = as_stored(&[bucket_statement("Allow", &["s3:GetObject"])]);
-        assert!(is_custom("readwrite", &narrow).unwrap() && !is_custom("readwrite", &usual).unwrap());
-        let standings =
-            [&usual, &narrow, &changed].map(|here| compare_with_existing("readwrite", here, &narrow).unwrap());
+        assert!(is_custom("readwrite", &narrow).unwrap() && !is_custom("readwrite", &built_in_rules).unwrap());
+        let standings = [&built_in_rules, &narrow, &changed]
+            .map(|existing| compare_with_existing("readwrite", existing, &narrow).unwrap());
         assert_eq!(standings, [PolicyComparison::Outdated, PolicyComparison::Same, PolicyComparison::Other]);
-        assert_eq!(compare_with_existing("potters", &usual, &narrow).unwrap(), PolicyComparison::Other);
+        assert_eq!(compare_with_existing("potters", &built_in_rules, &narrow).unwrap(), PolicyComparison::Other);
     }
 
     #[test]
     fn a_redefinition_that_only_adds_administration_holds() {
         let with = |name: &str| {
-            let usual = built_in(name).unwrap()["Statement"][0].clone();
-            as_stored(&[usual, json!({ "Effect": "Allow", "Action": ["admin:ServerTrace"] })])
+            let built_in_rules = built_in(name).unwrap()["Statement"][0].clone();
+            as_stored(&[built_in_rules, json!({ "Effect": "Allow", "Action": ["admin:ServerTrace"] })])
         };
-        let here = stored_built_in("readonly").unwrap();
-        assert_eq!(compare_with_existing("readonly", &here, &with("readonly")).unwrap(), PolicyComparison::Outdated);
+        let existing = stored_built_in("readonly").unwrap();
+        assert_eq!(
+            compare_with_existing("readonly", &existing, &with("readonly")).unwrap(),
+            PolicyComparison::Outdated
+        );
         assert!(!is_custom("diagnostics", &with("diagnostics")).unwrap(), "MinIO's own has more actions");
     }
 
@@ -215,14 +219,14 @@ mod tests {
     fn what_an_earlier_release_imported_is_updated() {
         let keys = json!({ "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*" });
         let denial = bucket_statement("Deny", &["s3:DeleteObject", "s3:DeleteObjectVersion"]);
-        let here = json!({ "Statement": [keys, bucket_statement("Allow", &["s3:*"]), denial] }).to_string();
+        let existing = json!({ "Statement": [keys, bucket_statement("Allow", &["s3:*"]), denial] }).to_string();
         let mut written = vec![
             bucket_statement("Allow", &["s3:*"]),
             bucket_statement("Deny", &["s3:DeleteObject"]),
             bucket_statement("Deny", &["admin:*"]),
         ];
-        assert_eq!(compare(&here, &as_stored(&written)).unwrap(), PolicyComparison::Outdated);
+        assert_eq!(compare(&existing, &as_stored(&written)).unwrap(), PolicyComparison::Outdated);
         written.push(bucket_statement("Deny", &["s3:PutObject"]));
-        assert_eq!(compare(&here, &as_stored(&written)).unwrap(), PolicyComparison::Other);
+        assert_eq!(compare(&existing, &as_stored(&written)).unwrap(), PolicyComparison::Other);
     }
 }

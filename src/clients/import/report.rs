@@ -87,12 +87,12 @@ impl Report {
         self.counts.lock().failed
     }
 
-    pub fn note(&self, what: &str, note: &str) {
-        self.emit(&mut self.counts.lock().notes, format!("{what}: {note}"), false);
+    pub fn note(&self, subject: &str, note: &str) {
+        self.emit(&mut self.counts.lock().notes, format!("{subject}: {note}"), false);
     }
 
     /// Records a failure, so that the import can continue. Returns an error if there is no point in continuing.
-    pub fn record_outcome(&self, what: &str, outcome: Result<()>) -> Result<()> {
+    pub fn record_outcome(&self, subject: &str, outcome: Result<()>) -> Result<()> {
         let mut counts = self.counts.lock();
         ensure!(counts.unreached < UNREACHED_MAX, "a store does not answer; the same command goes on from here");
         match outcome {
@@ -102,7 +102,7 @@ impl Report {
             Err(error) => {
                 counts.failed += 1;
                 counts.unreached += u32::from(is_retryable(&error));
-                self.emit(&mut counts.failures, format!("{what}: {error:#}"), true);
+                self.emit(&mut counts.failures, format!("{subject}: {error:#}"), true);
             }
         }
         Ok(())
@@ -147,7 +147,7 @@ impl Counts {
             (access_keys, "access keys"),
         ];
         let others: String =
-            others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")).collect();
+            others.iter().filter(|(count, _)| *count > 0).map(|(count, label)| format!(", {count} {label}")).collect();
         format!("{} copied ({}){others}", counted(copied, "version", "versions"), output::bytes(self.copied_bytes))
     }
 }

@@ -55,9 +55,9 @@ impl<'a> Source<'a> {
     pub async fn is_minio(self, bucket: &str) -> Result<bool> {
         let Self::Store(store) = self else { return Ok(true) };
         let headers = store.headers(get(bucket, "policy")).await?;
-        let is_named = headers.get("server").is_some_and(|server| server.as_bytes().starts_with(b"MinIO"));
+        let has_server_header = headers.get("server").is_some_and(|server| server.as_bytes().starts_with(b"MinIO"));
         // A proxy may have replaced the `Server` header.
-        Ok(is_named || (headers.contains_key("x-amz-id-2") && headers.contains_key("x-ratelimit-remaining")))
+        Ok(has_server_header || (headers.contains_key("x-amz-id-2") && headers.contains_key("x-ratelimit-remaining")))
     }
 
     /// Returns a setting that is in XML, parsed.

@@ -68,8 +68,8 @@ struct Export {
     users: BTreeMap<String, User>,
     groups: BTreeMap<String, Group>,
     service_accounts: BTreeMap<String, ServiceAccount>,
-    of_users: BTreeMap<String, Mapping>,
-    of_groups: BTreeMap<String, Mapping>,
+    user_mappings: BTreeMap<String, Mapping>,
+    group_mappings: BTreeMap<String, Mapping>,
 }
 
 /// Maps the name of a policy to its ARN, or to the reason why it was not imported.
@@ -83,7 +83,7 @@ struct Users<'a> {
     /// The name of MinIO's root user.
     root: &'a str,
     /// The keys that the owner has already.
-    known: BTreeMap<String, Key>,
+    existing_keys: BTreeMap<String, Key>,
 }
 
 /// The user who runs the import.
@@ -95,8 +95,8 @@ pub struct Owner {
 
 impl Owner {
     pub async fn fetch(store: &Store) -> Result<Self> {
-        let answer = store.document(Call::iam("GetUser", &[])).await?;
-        let text = |name| text_at_path(&answer, ["GetUserResult", "User", name]);
+        let response = store.document(Call::iam("GetUser", &[])).await?;
+        let text = |name| text_at_path(&response, ["GetUserResult", "User", name]);
         let name = text("UserName")?;
         let (arn, _) = text("Arn")?.rsplit_once(':').unwrap_or_default();
         Ok(Self { name: name.to_owned(), arn: arn.to_owned() })
@@ -112,14 +112,14 @@ pub async fn import(import: &Import<'_>, admin: &AdminClient, owner: &Owner) -> 
             (Export::from_directory(iam), directory.data.secrets().root_user())
         }
     };
-    let known: Keys = admin.get(&format!("/users/{}/keys", segment(&owner.name))).await?;
+    let existing_keys: Keys = admin.get(&format!("/users/{}/keys", segment(&owner.name))).await?;
     let users = Users {
         import,
         admin,
         owner,
         export,
         root,
-        known: known.keys.into_iter().map(|key| (key.access_key.clone(), key)).collect(),
+        existing_keys: existing_keys.keys.into_iter().map(|key| (key.access_key.clone(), key)).collect(),
     };
     import.report.record_outcome("disabled keys", users.disable_keys().await)?;
     let policies = users.import_policies().await?;
@@ -151,8 +151,8 @@ impl Export {
             users: read(&zip, "users")?,
             groups: read(&zip, "groups")?,
             service_accounts: read(&zip, "svcaccts")?,
-            of_users: read(&zip, "user_mappings")?,
-            of_groups: read(&zip, "group_mappings")?,
+            user_mappings: read(&zip, "user_mappings")?,
+            group_mappings: read(&zip, "group_mappings")?,
         })
     }
 
@@ -165,8 +165,8 @@ impl Export {
 
     /// Returns the policies of a user, including those of the user's groups.
     fn policies_of(&self, user: &str) -> Vec<&str> {
-        let of_groups = self.groups_of(user).into_iter().filter_map(|group| self.of_groups.get(group));
-        self.of_users.get(user).into_iter().chain(of_groups).flat_map(Mapping::names).collect()
+        let group_mappings = self.groups_of(user).into_iter().filter_map(|group| self.group_mappings.get(group));
+        self.user_mappings.get(user).into_iter().chain(group_mappings).flat_map(Mapping::names).collect()
     }
 
     fn from_directory(iam: Iam) -> Self {
@@ -185,8 +185,8 @@ impl Export {
                 session_policy: account.policy,
                 expiration: account.expiration,
             }),
-            of_users: each(iam.policies_of_users, |policy| Mapping { policy }),
-            of_groups: each(iam.policies_of_groups, |policy| Mapping { policy }),
+            user_mappings: each(iam.policies_of_users, |policy| Mapping { policy }),
+            group_mappings: each(iam.policies_of_groups, |policy| Mapping { policy }),
         }
     }
 }
@@ -217,7 +217,7 @@ impl Users<'_> {
 
     /// Disables the keys that an earlier run created and that have since been disabled or deleted in MinIO.
     async fn disable_keys(&self) -> Result<()> {
-        for key in self.known.values().filter(|key| key.enabled && key.description == IMPORTED) {
+        for key in self.existing_keys.values().filter(|key| key.enabled && key.description == IMPORTED) {
             let name = &key.access_key;
             let exists = self.export.users.contains_key(name) || self.export.service_accounts.contains_key(name);
             if !(exists && self.is_enabled(name)) {
@@ -253,13 +253,13 @@ impl Users<'_> {
     async fn import_user(&self, name: &str, user: &User, policies: &Policies<'_>) -> Result<()> {
         // All policies are checked before any is attached, because the user may have a key from an earlier run.
         for policy in self.export.policies_of(name) {
-            if let Some(Err(why)) = policies.get(policy) {
-                bail!("policy {policy}: {why}");
+            if let Some(Err(reason)) = policies.get(policy) {
+                bail!("policy {policy}: {reason}");
             }
         }
-        self.create_identity("User", name, self.export.of_users.get(name), policies).await?;
+        self.create_identity("User", name, self.export.user_mappings.get(name), policies).await?;
         for group in self.export.groups_of(name) {
-            self.create_identity("Group", group, self.export.of_groups.get(group), policies)
+            self.create_identity("Group", group, self.export.group_mappings.get(group), policies)
                 .await
                 .with_context(|| format!("group {group}"))?;
             self.iam("AddUserToGroup", &[("UserName", name), ("GroupName", group)]).await?;
@@ -327,7 +327,7 @@ impl Users<'_> {
         let report = &self.import.report;
         if !self.is_enabled(access_key) {
             report.note(access_key, "the key is disabled, and is left out");
-        } else if self.known.contains_key(access_key) {
+        } else if self.existing_keys.contains_key(access_key) {
             report.note(access_key, "the key is here already, and keeps its secret and the rights that it has here");
         } else {
             let existing = Some(ExistingKey { access_key: access_key.to_owned(), secret_key: secret_key.to_owned() });
@@ -339,7 +339,7 @@ impl Users<'_> {
     }
 }
 
-pub fn text_at_path<'a>(answer: &'a Element, path: [&str; 3]) -> Result<&'a str> {
-    let element = path.iter().try_fold(answer, |element, name| element.child(name));
+pub fn text_at_path<'a>(response: &'a Element, path: [&str; 3]) -> Result<&'a str> {
+    let element = path.iter().try_fold(response, |element, name| element.child(name));
     element.map(|element| element.text.trim()).with_context(|| format!("the answer has no {}", path.join("/")))
 }

@@ -70,10 +70,10 @@ impl Version<'_> {
     }
 
     /// Copies the version. `may_be_imported` means that it may have been imported already, with another ETag.
-    pub async fn copy(&self, may_be_here: bool) -> Result<()> {
+    pub async fn copy(&self, may_be_imported: bool) -> Result<()> {
         let report = &self.import.report;
         let to = self.bucket.to;
-        if may_be_here && to.headers(self.imported_call(Method::HEAD)).await.is_ok() {
+        if may_be_imported && to.headers(self.imported_call(Method::HEAD)).await.is_ok() {
             return self.update_existing().await;
         }
         let written = match &self.entry.etag {
@@ -122,7 +122,7 @@ impl Version<'_> {
         let begin = |method| self.with_headers(self.key(method), head, &tags);
         let known_parts = self.original().parts();
         let uses_kms = text(head, "x-amz-server-side-encryption") == Some("aws:kms");
-        let proven = match etag::parse(etag) {
+        let verified = match etag::parse(etag) {
             _ if uses_kms => Err(EtagUnverified.into()),
             Some(ETag { parts: None, md5 }) if self.entry.bytes <= PUT_BYTES_MAX => {
                 let put = begin(Method::PUT).header("content-md5", STANDARD.encode(md5));
@@ -140,8 +140,8 @@ impl Version<'_> {
             }
             _ => Err(EtagUnverified.into()),
         };
-        if !proven.as_ref().is_err_and(needs_fallback) {
-            return proven;
+        if !verified.as_ref().is_err_and(needs_fallback) {
+            return verified;
         }
         let bytes = self.entry.bytes;
         let step = RANGE_BYTES.max(self.entry.bytes.div_ceil(PARTS_MAX));
@@ -164,8 +164,8 @@ impl Version<'_> {
         ensure!(compared?, "the source returns other bytes each time");
         // For an unencrypted file, a mismatched ETag is the only sign of damage.
         if is_in_directory && !etag.is_empty() && !head.contains_key("x-amz-server-side-encryption") {
-            let what = format!("{}/{}", self.bucket.source, self.entry.key);
-            self.import.report.note(&what, "it is copied, but its ETag could not be verified, and changes");
+            let subject = format!("{}/{}", self.bucket.source, self.entry.key);
+            self.import.report.note(&subject, "it is copied, but its ETag could not be verified, and changes");
         }
         Ok(())
     }
@@ -204,8 +204,8 @@ impl Version<'_> {
             );
             let written =
                 self.bucket.to.send(write.clone().header("content-length", bytes.to_string()), Some(body)).await;
-            if let Some(why) = failure.get() {
-                bail!("{why}");
+            if let Some(reason) = failure.get() {
+                bail!("{reason}");
             }
             Ok((bytes, text(written?.headers(), "etag").unwrap_or("").to_owned()))
         })
@@ -214,23 +214,23 @@ impl Version<'_> {
 
     /// Copies the version as a multipart upload, with one part for each of `spans`. `expected_md5` is the MD5 of the
     /// parts' MD5s.
-    async fn copy_multipart(&self, begin: Call, spans: Vec<Span>, proof: Option<[u8; 16]>) -> Result<()> {
+    async fn copy_multipart(&self, begin: Call, spans: Vec<Span>, expected_md5: Option<[u8; 16]>) -> Result<()> {
         let to = self.bucket.to;
         self.abort_earlier_uploads().await?;
-        let begun = to.document(begin.query("uploads", "")).await?;
-        let of_upload = |method| self.key(method).query("uploadId", begun.text("UploadId").unwrap_or(""));
+        let created = to.document(begin.query("uploads", "")).await?;
+        let upload_call = |method| self.key(method).query("uploadId", created.text("UploadId").unwrap_or(""));
         let upload = async {
             let mut etags = Vec::new();
             let mut md5s = Md5::new();
             let mut bytes = 0;
             for (number, span) in (1_u32..).zip(spans) {
-                let write = of_upload(Method::PUT).query("partNumber", &number.to_string());
-                let (more, etag) = self.copy_span(span, write).await?;
+                let write = upload_call(Method::PUT).query("partNumber", &number.to_string());
+                let (part_bytes, etag) = self.copy_span(span, write).await?;
                 md5s.update(etag::parse(&etag).context("a part has no ETag")?.md5);
                 etags.push((number, etag));
-                bytes += more;
+                bytes += part_bytes;
             }
-            ensure!(bytes == self.entry.bytes && proof.is_none_or(|md5| md5s.finalize() == md5), EtagUnverified);
+            ensure!(bytes == self.entry.bytes && expected_md5.is_none_or(|md5| md5s.finalize() == md5), EtagUnverified);
             let parts = XmlWriter::root("CompleteMultipartUpload", |xml| {
                 for (number, etag) in &etags {
                     xml.nest("Part", |xml| {
@@ -239,12 +239,12 @@ impl Version<'_> {
                     });
                 }
             });
-            to.document(of_upload(Method::POST).body(parts)).await.map(drop)
+            to.document(upload_call(Method::POST).body(parts)).await.map(drop)
         };
         let outcome = upload.await;
         if outcome.is_err() {
             // If the abort fails, the next run aborts the upload.
-            let _ = to.bytes(of_upload(Method::DELETE)).await;
+            let _ = to.bytes(upload_call(Method::DELETE)).await;
         }
         outcome
     }
@@ -265,11 +265,11 @@ impl Version<'_> {
         Ok(())
     }
 
-    async fn has_same_bytes(&self, here: Call) -> Result<bool> {
-        let there = with_retries(self.entry.bytes, async || self.original().digest().await);
-        let here = with_retries(self.entry.bytes, async || digest(self.bucket.to, here.clone()).await);
-        let (there, here) = tokio::try_join!(there, here)?;
-        Ok(there == here)
+    async fn has_same_bytes(&self, target: Call) -> Result<bool> {
+        let source = with_retries(self.entry.bytes, async || self.original().digest().await);
+        let target = with_retries(self.entry.bytes, async || digest(self.bucket.to, target.clone()).await);
+        let (source, target) = tokio::try_join!(source, target)?;
+        Ok(source == target)
     }
 
     async fn sync_tags(&self) -> Result<()> {
@@ -298,10 +298,13 @@ impl Version<'_> {
         let arguments = &self.import.arguments;
         let original = self.original();
         let to = self.bucket.to;
-        let (there, here) = tokio::try_join!(original.lock(), Lock::fetch(to, self.target_call(Method::GET)))?;
-        if there.retention != here.retention && (arguments.delete || there.retention > here.retention) {
+        let (source_lock, target_lock) =
+            tokio::try_join!(original.lock(), Lock::fetch(to, self.target_call(Method::GET)))?;
+        if source_lock.retention != target_lock.retention
+            && (arguments.delete || source_lock.retention > target_lock.retention)
+        {
             let document = XmlWriter::root("Retention", |xml| {
-                if let Some((until_s, mode)) = &there.retention {
+                if let Some((until_s, mode)) = &source_lock.retention {
                     xml.text("Mode", mode);
                     xml.text("RetainUntilDate", &iso_8601(until_s * 1000));
                 }
@@ -310,9 +313,9 @@ impl Version<'_> {
             let put = put.header("x-amz-bypass-governance-retention", "true");
             to.bytes(put.body(document)).await.context("its retention")?;
         }
-        if there.is_held != here.is_held && (arguments.delete || there.is_held) {
+        if source_lock.is_held != target_lock.is_held && (arguments.delete || source_lock.is_held) {
             let document =
-                XmlWriter::root("LegalHold", |xml| xml.text("Status", if there.is_held { "ON" } else { "OFF" }));
+                XmlWriter::root("LegalHold", |xml| xml.text("Status", if source_lock.is_held { "ON" } else { "OFF" }));
             to.bytes(self.target_call(Method::PUT).query("legal-hold", "").body(document))
                 .await
                 .context("its legal hold")?;

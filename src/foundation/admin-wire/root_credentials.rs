@@ -71,9 +71,9 @@ pub fn pending_recovery(data_dir: &Path) -> Result<Option<KeyPair>> {
 
 /// Completes a recovery once the credentials belong to root: writes them to each disk in place of the old ones, and
 /// removes the file that `recover` stored.
-pub fn finish_recovery(data_dirs: &[PathBuf], left_in: &Path, credentials: &KeyPair) -> Result<()> {
+pub fn finish_recovery(data_dirs: &[PathBuf], recovery_dir: &Path, credentials: &KeyPair) -> Result<()> {
     data_dirs.iter().try_for_each(|data_dir| replace(data_dir, credentials))?;
-    let recovery = recovery_path(left_in);
+    let recovery = recovery_path(recovery_dir);
     std::fs::remove_file(&recovery).with_context(|| format!("cannot remove {}", recovery.display()))
 }
 

@@ -157,9 +157,9 @@ fn who_waits_lets_others_work() {
     let wait = |user| admission.admit(line.clone(), ARRIVAL).unwrap().wait(UserId(user));
     let first = wait(1).unwrap();
     let _second = wait(1).unwrap();
-    assert_eq!(wait(1).err(), Some(WaitLimitExceeded::OfUser(NonZeroUsize::new(2).unwrap())));
+    assert_eq!(wait(1).err(), Some(WaitLimitExceeded::PerUser(NonZeroUsize::new(2).unwrap())));
     let _other = wait(2).unwrap();
-    assert_eq!(wait(3).err(), Some(WaitLimitExceeded::OfAll));
+    assert_eq!(wait(3).err(), Some(WaitLimitExceeded::Total));
     assert_eq!(line.waiting.load(Ordering::Relaxed), 3);
     drop(first);
     assert_eq!(line.waiting.load(Ordering::Relaxed), 2);
@@ -223,8 +223,8 @@ async fn a_request_counts_once_and_a_denied_one_not_for_the_bucket() {
         ticket::admit(sender).await?;
         ticket::enter_bucket("jars")
     };
-    request(&admission, get(Sender::VisitorOf(UserId(2)))).await.unwrap().answered(StatusCode::FORBIDDEN, 0);
-    request(&admission, get(ANA)).await.unwrap().answered(StatusCode::OK, 0);
+    request(&admission, get(Sender::VisitorOf(UserId(2)))).await.unwrap().on_response_ready(StatusCode::FORBIDDEN, 0);
+    request(&admission, get(ANA)).await.unwrap().on_response_ready(StatusCode::OK, 0);
     assert_eq!(request(&admission, ticket::admit(ANA)).await.err(), Some(Overload::Rate));
     assert_eq!(request(&admission, get(BOB)).await.err(), Some(Overload::Rate));
     assert!(request(&admission, ticket::admit(BOB)).await.is_ok());
@@ -244,7 +244,7 @@ async fn visitors_who_are_refused_cost_the_owner_neither_requests_nor_bytes() {
         ticket::enter_bucket("jars")
     };
     let denied = request(&admission, visit()).await.unwrap();
-    denied.answered(StatusCode::FORBIDDEN, 0);
+    denied.on_response_ready(StatusCode::FORBIDDEN, 0);
     assert_eq!(denied.pace(1 << 20), (1 << 20, Duration::ZERO), "the rest of its body is not the owner's");
     request(&admission, visit()).await.unwrap();
     for _ in 0..5 {
@@ -332,7 +332,7 @@ async fn a_body_that_blocks_its_connection_is_refused_at_once_only_for_the_heavy
     assert!(began.elapsed() < LONG, "on the paused clock");
 
     let copy = admission.admit(line.clone(), Arrival { may_wait: false, ..ARRIVAL }).unwrap();
-    copy.body_is_read();
+    copy.mark_body_read();
     let ends = async {
         tokio::time::sleep(LONG).await;
         of_ana.truncate(3);

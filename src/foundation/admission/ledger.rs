@@ -25,7 +25,7 @@ pub enum Party {
     /// The sender is not known yet. Only the capacity limits these requests.
     Unknown,
     /// A client that sends a body before it has authenticated.
-    Stranger(IpAddr),
+    Unauthenticated(IpAddr),
     User(UserId),
     /// Everybody who uses the share links or public buckets of this user. They are one party, so that many visitors
     /// together cannot starve other users.
@@ -131,11 +131,11 @@ impl Ledger {
 
     /// Takes `amount`, and returns `None` if the wait exceeds the given time. An amount counts as half of the capacity
     /// at most, so that it can be granted.
-    pub async fn take(self: &Arc<Self>, party: Party, amount: u64, patience: Duration) -> Option<Charge> {
+    pub async fn take(self: &Arc<Self>, party: Party, amount: u64, wait_max: Duration) -> Option<Charge> {
         let (granted, charge) = oneshot::channel();
         let amount = amount.min(self.capacity / 2);
         self.change(|state| state.waiters.push(Waiter { party, amount, granted }));
-        let charge = timeout(patience, charge).await.ok().and_then(Result::ok);
+        let charge = timeout(wait_max, charge).await.ok().and_then(Result::ok);
         if charge.is_none() {
             self.serve();
         }
@@ -189,13 +189,15 @@ impl State {
     /// sender may be the heaviest party, so nothing is taken for it from the only holder, or from a light one with less
     /// than the average.
     fn must_yield(&self, holder: Party, party: Party, amount: u64) -> bool {
-        let of_holder = self.held_by(holder);
+        let holder_amount = self.held_by(holder);
         let parties = self.held.len() as u64;
         match self.held_by(party) {
-            _ if of_holder == 0 => false,
-            _ if party == Party::Unknown => parties > 1 && (of_holder > LIGHT_MAX || of_holder >= self.used / parties),
+            _ if holder_amount == 0 => false,
+            _ if party == Party::Unknown => {
+                parties > 1 && (holder_amount > LIGHT_MAX || holder_amount >= self.used / parties)
+            }
             0 => true,
-            held => of_holder > held + amount,
+            held => holder_amount > held + amount,
         }
     }
 

@@ -33,7 +33,7 @@ pub use stalls::SEARCH_INTERVAL;
 pub use ticket::{Arrival, RequestSlot};
 
 /// The usual maximum of one request: three chunks of 4 MiB, their parity, and what waits for its hash.
-const BUFFERS_OF_REQUEST_BYTES: u64 = 24 << 20;
+const REQUEST_BUFFER_BYTES: u64 = 24 << 20;
 
 /// The least capacity of the ledger of connections, which leaves one party 280 connections. If the process has too few
 /// descriptors for the usual 256 of one client, further connections wait to be accepted, which is better than 503.
@@ -80,7 +80,7 @@ impl Shares {
     pub fn new(memory: &MemoryPlan) -> Arc<Self> {
         Arc::new(Self {
             open: Ledger::new(memory.open_requests, 1),
-            buffers: Ledger::new(memory.buffer_bytes, BUFFERS_OF_REQUEST_BYTES),
+            buffers: Ledger::new(memory.buffer_bytes, REQUEST_BUFFER_BYTES),
             rates: Rates::default(),
             turns: Turns::new(),
             stalls: Stalls::default(),
@@ -143,7 +143,7 @@ impl Admission {
         let slots_max =
             if connections < config.connections_max { config.waiting_max.min(half) } else { config.waiting_max };
         let connections = connections.get().max(CONNECTIONS_SHARED_MIN).min(config.connections_max.get());
-        let waiting = Waiting { slots_max, slots_of_user_max: config.waiting_per_user_max, taken: Mutex::default() };
+        let waiting = Waiting { slots_max, slots_per_user_max: config.waiting_per_user_max, taken: Mutex::default() };
         Arc::new(Self {
             shares,
             slots: Ledger::new(config.requests_max.get() as u64, 1),
@@ -234,7 +234,7 @@ impl ConnectionShare {
 
 struct Waiting {
     slots_max: NonZeroUsize,
-    slots_of_user_max: NonZeroUsize,
+    slots_per_user_max: NonZeroUsize,
     taken: Mutex<Taken>,
 }
 
@@ -242,7 +242,7 @@ struct Waiting {
 struct Taken {
     slots: usize,
     /// Contains only users with waiting requests.
-    of_users: HashMap<UserId, usize>,
+    by_user: HashMap<UserId, usize>,
 }
 
 /// Held while a request waits.
@@ -256,9 +256,9 @@ pub struct WaitingSlot {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum WaitLimitExceeded {
     #[error("too many requests are waiting for changes on this machine: try again later")]
-    OfAll,
+    Total,
     #[error("you already have {0} requests waiting for changes on this machine: end one of them first")]
-    OfUser(NonZeroUsize),
+    PerUser(NonZeroUsize),
 }
 
 impl Waiting {
@@ -269,14 +269,14 @@ impl Waiting {
     ) -> Result<WaitingSlot, WaitLimitExceeded> {
         let mut taken = self.taken.lock();
         if taken.slots >= self.slots_max.get() {
-            return Err(WaitLimitExceeded::OfAll);
+            return Err(WaitLimitExceeded::Total);
         }
-        let of_user = taken.of_users.get(&user).copied().unwrap_or(0);
-        if of_user >= self.slots_of_user_max.get() {
-            return Err(WaitLimitExceeded::OfUser(self.slots_of_user_max));
+        let user_slots = taken.by_user.get(&user).copied().unwrap_or(0);
+        if user_slots >= self.slots_per_user_max.get() {
+            return Err(WaitLimitExceeded::PerUser(self.slots_per_user_max));
         }
         taken.slots += 1;
-        taken.of_users.insert(user, of_user + 1);
+        taken.by_user.insert(user, user_slots + 1);
         connection.wait_begins();
         Ok(WaitingSlot { user, waiting: self.clone(), connection })
     }
@@ -287,9 +287,9 @@ impl Drop for WaitingSlot {
         self.connection.wait_ends();
         let mut taken = self.waiting.taken.lock();
         taken.slots -= 1;
-        match taken.of_users.get_mut(&self.user) {
+        match taken.by_user.get_mut(&self.user) {
             Some(slots @ 2..) => *slots -= 1,
-            _ => drop(taken.of_users.remove(&self.user)),
+            _ => drop(taken.by_user.remove(&self.user)),
         }
     }
 }

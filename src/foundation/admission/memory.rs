@@ -97,7 +97,7 @@ impl MemoryPlan {
     }
 
     /// Returns the settings that the limit lowers, each with its value in effect.
-    pub fn lowered(&self, config: &Config) -> Vec<(&'static str, u64)> {
+    pub fn lowered_settings(&self, config: &Config) -> Vec<(&'static str, u64)> {
         let count = |count: NonZeroUsize| count.get() as u64;
         let gateway = &config.gateway;
         let storage = &config.storage;
@@ -138,8 +138,8 @@ impl MemoryPlan {
         let disks = config.data_dirs().len() as u64;
         let log_tail_bytes = LOG_TAIL_BYTES.min(limit_bytes / 32 / disks);
         let drive_cache_bytes = thumbnail_cache_bytes + search_cache_bytes;
-        let taken = [FIXED_BYTES, block_cache_bytes, write_buffer_bytes, drive_cache_bytes, disks * log_tail_bytes];
-        let budget = taken.into_iter().fold(limit_bytes, u64::saturating_sub).clamp(BUDGET_BYTES_MIN, budget_max);
+        let reserved = [FIXED_BYTES, block_cache_bytes, write_buffer_bytes, drive_cache_bytes, disks * log_tail_bytes];
+        let budget = reserved.into_iter().fold(limit_bytes, u64::saturating_sub).clamp(BUDGET_BYTES_MIN, budget_max);
         let connections = usize::try_from(budget / 4 / CONNECTION_BYTES).unwrap_or(usize::MAX);
         let at_least_one = |count: usize| NonZeroUsize::new(count).unwrap_or(NonZeroUsize::MIN);
         Self {
@@ -255,8 +255,8 @@ mod tests {
         assert_eq!(large.thumbnail_jobs(two), (two, THUMBNAIL_BYTES_MAX));
         assert!(MemoryPlan::divide(&config, 2048 * MIB, u64::MAX).thumbnail_jobs(two).1 >= 512 * MIB);
         assert_eq!((small.for_peers(64), large.for_peers(64)), (8, 64));
-        assert_eq!(small.lowered(&config)[0], ("gateway.requests_max", 320));
-        assert!(large.lowered(&config).is_empty());
+        assert_eq!(small.lowered_settings(&config)[0], ("gateway.requests_max", 320));
+        assert!(large.lowered_settings(&config).is_empty());
     }
 
     #[test]

@@ -59,25 +59,26 @@ impl Proxies {
 
     /// Determines the client of a request. The optional address is the client's, from the PROXY protocol header of a
     /// trusted peer.
-    pub fn client(&self, peer: IpAddr, told: Option<IpAddr>, headers: &HeaderMap) -> Client {
-        let is = |address: IpAddr, is_known| Client { address: address.to_canonical(), is_known, over_tls: false };
+    pub fn client(&self, peer: IpAddr, proxy_reported: Option<IpAddr>, headers: &HeaderMap) -> Client {
+        let client_at =
+            |address: IpAddr, is_known| Client { address: address.to_canonical(), is_known, over_tls: false };
         if !self.is_trusted(peer) {
             // No proxies are configured: a peer that sends a proxy's headers may be one, and so not the client.
             let may_be_proxy = self.trusted.is_empty() && PROXY_HEADERS.iter().any(|name| headers.contains_key(*name));
-            return is(peer, !may_be_proxy);
+            return client_at(peer, !may_be_proxy);
         }
-        if let Some(told) = told.filter(|told| !self.is_trusted(*told)) {
-            return is(told, true);
+        if let Some(proxy_reported) = proxy_reported.filter(|proxy_reported| !self.is_trusted(*proxy_reported)) {
+            return client_at(proxy_reported, true);
         }
         let (hops, over_tls) = match self.header {
             ForwardedHeader::XForwardedFor => parse_x_forwarded_for(headers),
             ForwardedHeader::Forwarded => parse_forwarded(headers),
         };
         // Start at the nearest hop: entries further left come from outside and may be forged.
-        let mut last = is(told.unwrap_or(peer), told.is_some());
+        let mut last = client_at(proxy_reported.unwrap_or(peer), proxy_reported.is_some());
         for hop in hops.into_iter().rev() {
             last = match hop {
-                Some(address) => is(address, true),
+                Some(address) => client_at(address, true),
                 None => Client { is_known: false, ..last },
             };
             if !last.is_known || !self.is_trusted(last.address) {
@@ -117,7 +118,7 @@ fn items<'h>(headers: &'h HeaderMap, name: &'static str) -> impl Iterator<Item =
 /// Reads the PROXY protocol header, version 1 or 2, and not a byte more. Returns `None` if it names no client, as for
 /// the proxy's own health checks.
 pub async fn read_proxy_header<S: AsyncRead + Unpin>(stream: &mut S) -> io::Result<Option<IpAddr>> {
-    let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, format!("PROXY protocol: {why}"));
+    let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, format!("PROXY protocol: {reason}"));
     let mut header = vec![0; SHORTEST_BYTES];
     stream.read_exact(&mut header).await?;
     if header.starts_with(v2::PROTOCOL_PREFIX) {
@@ -238,9 +239,9 @@ mod tests {
     #[test]
     fn a_balancer_of_connections_may_stand_before_one_of_requests() {
         let proxies = proxies(&["10.0.0.0/24"], ForwardedHeader::XForwardedFor);
-        let client = |told: &str| {
+        let client = |proxy_reported: &str| {
             let headers = headers(&[("x-forwarded-for", "1.1.1.1")]);
-            shown(proxies.client(BALANCER.parse().unwrap(), Some(told.parse().unwrap()), &headers))
+            shown(proxies.client(BALANCER.parse().unwrap(), Some(proxy_reported.parse().unwrap()), &headers))
         };
         assert_eq!(client("192.0.2.1"), "192.0.2.1", "the client sent the header itself");
         assert_eq!(client("10.0.0.8"), "1.1.1.1");
@@ -269,8 +270,8 @@ mod tests {
         for (header, expected) in cases {
             let all = [&header[..], b"GET / HTTP/1.1"].concat();
             let mut stream = &all[..];
-            let told = read_proxy_header(&mut stream).await.unwrap();
-            assert_eq!(told, expected.map(|address| address.parse().unwrap()), "{}", header.escape_ascii());
+            let proxy_reported = read_proxy_header(&mut stream).await.unwrap();
+            assert_eq!(proxy_reported, expected.map(|address| address.parse().unwrap()), "{}", header.escape_ascii());
             assert_eq!(stream, b"GET / HTTP/1.1");
         }
         for wrong in [

@@ -25,14 +25,14 @@ pub(super) struct Stalls {
     /// The connections that have had a party, including some that are closed.
     connections: Mutex<Vec<Weak<dyn Connection>>>,
     /// The result of the last search for each ledger, by the ledger's address.
-    found: Mutex<BTreeMap<usize, Found>>,
+    last_searches: Mutex<BTreeMap<usize, Found>>,
 }
 
 #[derive(Default)]
 struct Found {
-    at: Option<Instant>,
+    searched_at: Option<Instant>,
     /// The stalled holders of each party. The last one in each list has waited longest.
-    of_parties: BTreeMap<Party, Vec<(Instant, Holder)>>,
+    by_party: BTreeMap<Party, Vec<(Instant, Holder)>>,
 }
 
 enum Holder {
@@ -56,15 +56,15 @@ impl Stalls {
     /// any. The caller must hold no lock of a ticket or connection.
     pub fn reclaim(&self, ledger: &Arc<Ledger>, party: Party, amount: u64) -> bool {
         let now = Instant::now();
-        let mut all = self.found.lock();
+        let mut all = self.last_searches.lock();
         let found = all.entry(Arc::as_ptr(ledger).addr()).or_default();
-        if found.at.is_none_or(|at| now.duration_since(at) >= SEARCH_INTERVAL) {
-            *found = Found { at: Some(now), of_parties: self.search(ledger, now) };
+        if found.searched_at.is_none_or(|at| now.duration_since(at) >= SEARCH_INTERVAL) {
+            *found = Found { searched_at: Some(now), by_party: self.search(ledger, now) };
         }
         loop {
-            let longest = found.of_parties.iter().filter_map(|(party, stalled)| Some((*party, stalled.last()?.0)));
+            let longest = found.by_party.iter().filter_map(|(party, stalled)| Some((*party, stalled.last()?.0)));
             let Some(heaviest) = ledger.heaviest_of(longest, party, amount) else { return false };
-            let Some((_, holder)) = found.of_parties.get_mut(&heaviest).and_then(Vec::pop) else { return false };
+            let Some((_, holder)) = found.by_party.get_mut(&heaviest).and_then(Vec::pop) else { return false };
             if holder.stall(ledger, now).is_some_and(|(party, _)| party == heaviest) {
                 ledger.send_to_back(heaviest);
                 holder.end(ledger);
@@ -75,19 +75,19 @@ impl Stalls {
 
     fn search(&self, ledger: &Arc<Ledger>, now: Instant) -> BTreeMap<Party, Vec<(Instant, Holder)>> {
         let connections: Vec<_> = self.connections.lock().iter().filter_map(Weak::upgrade).collect();
-        let mut of_parties = BTreeMap::<Party, Vec<(Instant, Holder)>>::new();
+        let mut by_party = BTreeMap::<Party, Vec<(Instant, Holder)>>::new();
         for connection in connections {
             let requests = connection.share().requests().into_iter().map(Holder::Request);
             for holder in requests.chain([Holder::Idle(Arc::downgrade(&connection))]) {
                 if let Some((party, since)) = holder.stall(ledger, now) {
-                    of_parties.entry(party).or_default().push((since, holder));
+                    by_party.entry(party).or_default().push((since, holder));
                 }
             }
         }
-        for stalled in of_parties.values_mut() {
+        for stalled in by_party.values_mut() {
             stalled.sort_by_key(|(since, _)| Reverse(*since));
         }
-        of_parties
+        by_party
     }
 }
 

@@ -110,8 +110,8 @@ enum Content {
 }
 
 /// Runs the API's part of a request, with `slot` as the current ticket.
-pub fn with_ticket<F: Future>(slot: Option<RequestSlot>, answering: F) -> impl Future<Output = F::Output> {
-    CURRENT.scope(slot, answering)
+pub fn with_ticket<F: Future>(slot: Option<RequestSlot>, future: F) -> impl Future<Output = F::Output> {
+    CURRENT.scope(slot, future)
 }
 
 /// Runs `part` with the current ticket. Use it for a part of the request that runs in a task of its own, or while the
@@ -169,13 +169,13 @@ pub fn enter_bucket(name: &str) -> Result<(), Overload> {
 
 /// Like `enter_bucket`, for a request that the ACL of its object may still deny. It counts only from `object_allows`
 /// on. The user is the owner of the bucket, and is given if the sender has no credentials.
-pub async fn enter_bucket_later(name: &str, visited: Option<UserId>) -> Result<(), Overload> {
+pub async fn enter_bucket_later(name: &str, visited_owner: Option<UserId>) -> Result<(), Overload> {
     let Some(RequestSlot(ticket)) = current() else { return Ok(()) };
-    if let Some(party) = visited.map(Party::Visitors) {
+    if let Some(party) = visited_owner.map(Party::Visitors) {
         ticket.join(party)?;
         ticket.take_turn(party).await;
     }
-    let subjects = visited.map(RateSubject::User).into_iter().chain([RateSubject::Bucket(name.to_owned())]);
+    let subjects = visited_owner.map(RateSubject::User).into_iter().chain([RateSubject::Bucket(name.to_owned())]);
     ticket.state.lock().deferred = subjects.collect();
     Ok(())
 }
@@ -256,14 +256,14 @@ impl Ticket {
     /// Moves the request and its connection to a party.
     fn join(self: &Arc<Self>, party: Party) -> Result<(), Overload> {
         let Admission { shares, slots, connections, .. } = &*self.admission;
-        while let Err(short) = self.move_to(party) {
-            let ledger = match short {
+        while let Err(overload) = self.move_to(party) {
+            let ledger = match overload {
                 Overload::Connections => connections,
                 Overload::Slots => slots,
                 Overload::Memory | Overload::Rate => &shares.open,
             };
             if !shares.stalls.reclaim(ledger, party, 1) {
-                return Err(shares.refuse(short));
+                return Err(shares.refuse(overload));
             }
         }
         Ok(())
@@ -277,11 +277,11 @@ impl Ticket {
         if !self.connection.share().join(self, party) {
             return Err(Overload::Connections);
         }
-        let stays = |charge: &mut Charge| charge.party() != party && !charge.move_to(party);
-        if state.slot.as_mut().is_some_and(stays) {
+        let cannot_move = |charge: &mut Charge| charge.party() != party && !charge.move_to(party);
+        if state.slot.as_mut().is_some_and(cannot_move) {
             return Err(Overload::Slots);
         }
-        if state.open.as_mut().is_some_and(stays) {
+        if state.open.as_mut().is_some_and(cannot_move) {
             return Err(Overload::Memory);
         }
         state.party = party;
@@ -305,12 +305,12 @@ impl Ticket {
         if party != Party::Unknown {
             return Ok(party);
         }
-        let stranger = Party::Stranger(match self.arrival.address.to_canonical() {
+        let by_address = Party::Unauthenticated(match self.arrival.address.to_canonical() {
             // One client usually has a whole /64.
             IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64))),
             address => address,
         });
-        self.join(stranger).map(|()| stranger)
+        self.join(by_address).map(|()| by_address)
     }
 
     fn count(&self, subjects: impl IntoIterator<Item = RateSubject>, are_own: bool) -> Result<(), Overload> {
@@ -355,8 +355,9 @@ impl Ticket {
 impl RequestSlot {
     pub(super) fn new(admission: &Arc<Admission>, connection: Arc<dyn Connection>, arrival: Arrival) -> Option<Self> {
         let shares = &admission.shares;
-        let take =
-            |ledger: &Arc<Ledger>, short: Overload| shares.take_one(ledger).ok_or_else(|| shares.refuse(short)).ok();
+        let take = |ledger: &Arc<Ledger>, overload: Overload| {
+            shares.take_one(ledger).ok_or_else(|| shares.refuse(overload)).ok()
+        };
         let slot = take(&admission.slots, Overload::Slots)?;
         let open = take(&shares.open, Overload::Memory)?;
         let state = Mutex::new(State {
@@ -404,7 +405,7 @@ impl RequestSlot {
 
     /// Releases the slot and settles the rate limits. Call it once the response is ready. `document_bytes` is how much
     /// of the response is in memory until the client has read it.
-    pub fn answered(&self, status: StatusCode, document_bytes: u64) {
+    pub fn on_response_ready(&self, status: StatusCode, document_bytes: u64) {
         let rates = &self.0.admission.shares.rates;
         let mut state = self.0.state.lock();
         state.slot = None;

@@ -76,9 +76,9 @@ section! {
                 ldap.bind_dn.is_empty() != ldap.bind_password_file.is_none(),
                 "`ldap.bind_dn` and `ldap.bind_password_file` belong together: set both",
             ),
-            (!ldap.filter_of_users().contains("%s"), "`ldap.user_filter` needs `%s` for the typed name"),
+            (!ldap.effective_user_filter().contains("%s"), "`ldap.user_filter` needs `%s` for the typed name"),
             (
-                ldap.filter_of_groups().is_some_and(|filter| !filter.contains("%s") && !filter.contains("%d")),
+                ldap.effective_group_filter().is_some_and(|filter| !filter.contains("%s") && !filter.contains("%d")),
                 "`ldap.group_filter` needs `%d` or `%s`: otherwise everybody would be in its groups",
             ),
             (ldap.check_interval < Duration::from_secs(1), "`ldap.check_interval` must be at least 1s"),
@@ -98,11 +98,11 @@ impl LdapConfig {
         bases(if self.group_base.is_empty() { &self.base } else { &self.group_base })
     }
 
-    pub fn filter_of_users(&self) -> &str {
+    pub fn effective_user_filter(&self) -> &str {
         if self.user_filter.is_empty() { USER_FILTER } else { &self.user_filter }
     }
 
-    pub fn filter_of_groups(&self) -> Option<&str> {
+    pub fn effective_group_filter(&self) -> Option<&str> {
         match self.group_filter.as_str() {
             "" => Some("(|(member=%d)(uniqueMember=%d)(memberUid=%s))"),
             "none" => None,
@@ -124,8 +124,8 @@ impl LdapUrl {
     fn needs_start_tls(&self) -> bool {
         let uri = self.0.parse::<http::Uri>().unwrap_or_default();
         let host = uri.host().unwrap_or("").trim_matches(['[', ']']);
-        let is_here = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-        self.0.starts_with("ldap://") && !is_here
+        let is_loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        self.0.starts_with("ldap://") && !is_loopback
     }
 }
 

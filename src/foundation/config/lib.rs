@@ -192,7 +192,7 @@ impl Config {
             self.tls.problems(),
             self.gateway.problems(),
             self.storage.problems(),
-            self.storage.problems_of_kinds(&self.data_dirs()),
+            self.storage.disk_kind_problems(&self.data_dirs()),
             self.cluster.problems(),
             self.mail.problems(),
             self.office.problems(),
@@ -207,12 +207,13 @@ impl Config {
     }
 
     fn missing_trusted_proxies(&self) -> Vec<String> {
-        let asked = [("s3", self.s3.proxy_protocol), ("web", self.web.proxy_protocol)];
-        let asked = asked.into_iter().filter(|(_, is_asked)| *is_asked && self.gateway.trusted_proxies.is_empty());
+        let listeners = [("s3", self.s3.proxy_protocol), ("web", self.web.proxy_protocol)];
+        let listeners =
+            listeners.into_iter().filter(|(_, is_enabled)| *is_enabled && self.gateway.trusted_proxies.is_empty());
         let problem = |(listener, _)| {
             format!("`{listener}.proxy_protocol` requires `gateway.trusted_proxies`: name the load balancers there")
         };
-        asked.map(problem).collect()
+        listeners.map(problem).collect()
     }
 
     fn same_address_twice(&self) -> Vec<String> {

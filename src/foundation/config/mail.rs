@@ -54,10 +54,10 @@ impl Security {
     /// Returns what `Auto` means for this server.
     pub fn resolve_for(self, server: &HostPort) -> Self {
         let host = server.host().trim_matches(['[', ']']);
-        let is_here = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        let is_loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
         match self {
             Self::Auto if server.0.ends_with(":465") => Self::Tls,
-            Self::Auto if is_here => Self::Plain,
+            Self::Auto if is_loopback => Self::Plain,
             Self::Auto => Self::StartTls,
             chosen => chosen,
         }

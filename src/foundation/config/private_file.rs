@@ -70,7 +70,7 @@ pub fn read(path: &Path) -> io::Result<Option<String>> {
     }
     let bytes = fs::read(path)?;
     // A file that the disk has filled with zeros is returned, so that the caller reports it as damaged.
-    let text = onggi_formats::text::read(&bytes).or_else(|why| String::from_utf8(bytes).map_err(|_| why))?;
+    let text = onggi_formats::text::read(&bytes).or_else(|reason| String::from_utf8(bytes).map_err(|_| reason))?;
     Ok(Some(text))
 }
 

@@ -175,8 +175,8 @@ impl Setting for Origin {
         let is_known = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
         let is_part = |part: &str| !part.is_empty() && part.bytes().all(is_known);
         let port = host.rsplit_once(':').map(|(_, port)| port);
-        let has_own_port = matches!((scheme, port), ("https", Some("443")) | ("http", Some("80")));
-        if !is_part(scheme) || !is_part(host) || has_own_port {
+        let has_default_port = matches!((scheme, port), ("https", Some("443")) | ("http", Some("80")));
+        if !is_part(scheme) || !is_part(host) || has_default_port {
             return Err("expected an origin, like `https://app.example` or `http://localhost:8080`".into());
         }
         Ok(Self(origin))
@@ -195,10 +195,10 @@ impl Setting for SafeUrl {
     fn parse(text: &str) -> Result<Self, String> {
         let uri = text.parse::<http::Uri>().unwrap_or_default();
         let host = uri.host().unwrap_or("").trim_matches(['[', ']']);
-        let is_here = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        let is_loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
         match uri.scheme_str() {
             Some("https") => Ok(Self(text.to_owned())),
-            Some("http") if is_here => Ok(Self(text.to_owned())),
+            Some("http") if is_loopback => Ok(Self(text.to_owned())),
             _ => Err("expected a URL with `https://`, or with `http://` for a loopback address".into()),
         }
     }
@@ -285,9 +285,9 @@ impl Setting for ByteSize {
         // As for `df` and Kubernetes, `G` and `Gi` are `GiB`.
         let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
         let unit = unit.trim_start();
-        let is_meant =
+        let matches_unit =
             |name: &str| ["", "iB", "B"].iter().any(|end| name.eq_ignore_ascii_case(&format!("{unit}{end}")));
-        let factor = BYTE_UNITS.iter().find(|(name, _)| is_meant(name)).map(|(_, factor)| *factor);
+        let factor = BYTE_UNITS.iter().find(|(name, _)| matches_unit(name)).map(|(_, factor)| *factor);
         factor.and_then(|factor| number.parse::<u64>().ok()?.checked_mul(factor)).map(ByteSize).ok_or_else(|| {
             "expected a whole number with a unit (B, KiB, MiB, GiB, TiB, KB, MB, GB, TB), like `64MiB`".into()
         })

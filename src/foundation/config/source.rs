@@ -64,12 +64,13 @@ pub fn from_file_bytes(path: &Path, bytes: &[u8]) -> Result<Vec<Assignment>, Str
     let parse = |saved: &str| from_file_text(path, saved).or_else(|_| from_file_text(path, &text::straightened(saved)));
     match text::read(bytes) {
         Ok(saved) => parse(&saved),
-        Err(why) => {
+        Err(reason) => {
             // The encoding of comments does not matter.
-            let is_whole =
-                |all: &Vec<Assignment>| all.iter().all(|one| !one.text.contains(char::REPLACEMENT_CHARACTER));
-            let assignments = parse(&String::from_utf8_lossy(bytes)).ok().filter(is_whole);
-            assignments.ok_or_else(|| format!("cannot read {}: {why}", path.display()))
+            let is_intact = |all: &Vec<Assignment>| {
+                all.iter().all(|assignment| !assignment.text.contains(char::REPLACEMENT_CHARACTER))
+            };
+            let assignments = parse(&String::from_utf8_lossy(bytes)).ok().filter(is_intact);
+            assignments.ok_or_else(|| format!("cannot read {}: {reason}", path.display()))
         }
     }
 }
@@ -101,7 +102,7 @@ fn scalar(value: &toml::Value) -> Option<String> {
     match value {
         toml::Value::String(text) => Some(text.clone()),
         toml::Value::Integer(number) => Some(number.to_string()),
-        toml::Value::Boolean(truth) => Some(truth.to_string()),
+        toml::Value::Boolean(flag) => Some(flag.to_string()),
         toml::Value::Array(items) => items.iter().map(scalar).collect::<Option<Vec<_>>>().map(|items| items.join(",")),
         toml::Value::Float(_) | toml::Value::Datetime(_) | toml::Value::Table(_) => None,
     }

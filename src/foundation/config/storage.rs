@@ -130,7 +130,7 @@ impl StorageConfig {
     }
 
     /// Returns a sentence for each path in `hdd_dirs` or `ssd_dirs` that covers no data directory, or is in both.
-    pub(super) fn problems_of_kinds(&self, data_dirs: &[PathBuf]) -> Vec<String> {
+    pub(super) fn disk_kind_problems(&self, data_dirs: &[PathBuf]) -> Vec<String> {
         let mut problems = Vec::new();
         for (key, paths) in [("hdd_dirs", &self.hdd_dirs), ("ssd_dirs", &self.ssd_dirs)] {
             for path in paths {

@@ -7,17 +7,17 @@ pub const BLOCK_BYTES: u64 = 4 << 20;
 
 /// Hashes the next piece of a file, which begins at the given offset. Calls `completed` for every block that the piece
 /// completes.
-pub fn hash_blocks(block: &mut Sha256, at: u64, piece: &[u8], mut completed: impl FnMut([u8; 32])) {
-    let mut at = at;
+pub fn hash_blocks(block: &mut Sha256, offset: u64, piece: &[u8], mut completed: impl FnMut([u8; 32])) {
+    let mut offset = offset;
     let mut rest = piece;
     while !rest.is_empty() {
-        let room = BLOCK_BYTES - at % BLOCK_BYTES;
-        let take = rest.len().min(usize::try_from(room).unwrap_or(usize::MAX));
+        let block_bytes_left = BLOCK_BYTES - offset % BLOCK_BYTES;
+        let take = rest.len().min(usize::try_from(block_bytes_left).unwrap_or(usize::MAX));
         let (head, tail) = rest.split_at(take);
         block.update(head);
-        at += take as u64;
+        offset += take as u64;
         rest = tail;
-        if at.is_multiple_of(BLOCK_BYTES) {
+        if offset.is_multiple_of(BLOCK_BYTES) {
             completed(block.finalize_reset().into());
         }
     }

@@ -128,8 +128,8 @@ pub fn split_extension(name: &EntryName, is_folder: bool) -> (EntryName, EntryNa
     };
     let dot = name.rfind('.').filter(|&at| at > 0 && !is_folder && is_extension(&name[at..]));
     let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));
-    let room = NAME_BYTES_MAX - LABEL_BYTES_MAX - extension.len();
-    let cut = (0..=stem.len().min(room)).rev().find(|&end| stem.is_char_boundary(end)).unwrap_or(0);
+    let stem_bytes_max = NAME_BYTES_MAX - LABEL_BYTES_MAX - extension.len();
+    let cut = (0..=stem.len().min(stem_bytes_max)).rev().find(|&end| stem.is_char_boundary(end)).unwrap_or(0);
     (normalize_part(stem[..cut].trim_end()), normalize_part(extension))
 }
 
@@ -215,7 +215,7 @@ pub fn path_text(path: &[EntryName]) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TextLimit {
     /// Name in messages, with its article.
-    what: &'static str,
+    subject: &'static str,
     pub max: usize,
     unit: Unit,
 }
@@ -229,7 +229,7 @@ enum Unit {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{} has at most {} {}", .0.what, .0.max, .0.unit)]
+#[error("{} has at most {} {}", .0.subject, .0.max, .0.unit)]
 pub struct TextTooLong(TextLimit);
 
 /// The limit for a name, which is that of the file systems that people sync to.
@@ -265,8 +265,8 @@ pub const QUERY: TextLimit = TextLimit::new("a search", 1000, Unit::Characters);
 pub const QUERY_WORDS: TextLimit = TextLimit::new("a search", 32, Unit::Words);
 
 impl TextLimit {
-    const fn new(what: &'static str, max: usize, unit: Unit) -> Self {
-        Self { what, max, unit }
+    const fn new(subject: &'static str, max: usize, unit: Unit) -> Self {
+        Self { subject, max, unit }
     }
 
     pub fn check(self, text: &str) -> Result<(), TextTooLong> {
@@ -327,8 +327,8 @@ mod tests {
     #[test]
     fn the_page_has_the_same_table() {
         let page = include_str!("../../../docs/files/api.md");
-        for TextLimit { what, max, unit } in ALL {
-            let row = format!("| {what} | {max} {unit} |");
+        for TextLimit { subject, max, unit } in ALL {
+            let row = format!("| {subject} | {max} {unit} |");
             assert!(page.contains(&row), "docs/files/api.md lacks the row: {row}");
         }
     }

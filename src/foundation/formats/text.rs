@@ -40,8 +40,8 @@ impl From<Unreadable> for Message {
 }
 
 impl From<Unreadable> for io::Error {
-    fn from(why: Unreadable) -> Self {
-        Self::new(io::ErrorKind::InvalidData, why)
+    fn from(reason: Unreadable) -> Self {
+        Self::new(io::ErrorKind::InvalidData, reason)
     }
 }
 
@@ -124,7 +124,7 @@ fn plain_char(c: char) -> Option<char> {
 /// Repairs pasted JSON or TOML: outside of strings it is made `plain`, and typographic quotes around a string become
 /// straight ones. Valid JSON does not change.
 pub fn straightened(text: &str) -> String {
-    let mut mended = String::with_capacity(text.len());
+    let mut repaired = String::with_capacity(text.len());
     // The straight quote of the string that is open, and whether it was typed as a typographic one.
     let mut open: Option<(char, bool)> = None;
     let mut is_escaped = false;
@@ -137,23 +137,23 @@ pub fn straightened(text: &str) -> String {
         match open {
             None if matches!(straight, '"' | '\'') => {
                 open = Some((straight, straight != c));
-                mended.push(straight);
+                repaired.push(straight);
             }
-            None => mended.extend(plain_char(c)),
+            None => repaired.extend(plain_char(c)),
             Some((quote, is_typographic)) if !is_escaped && (c == quote || (is_typographic && straight == quote)) => {
                 open = None;
-                mended.push(quote);
+                repaired.push(quote);
             }
             Some(_) => {
                 if c == '\n' {
                     open = None;
                 }
-                mended.push(c);
+                repaired.push(c);
             }
         }
         is_escaped = c == '\\' && !is_escaped;
     }
-    mended
+    repaired
 }
 
 /// Returns certificates or keys in the form that a strict PEM parser takes.
@@ -175,9 +175,9 @@ pub fn read_pem_file(path: &Path) -> io::Result<String> {
 }
 
 /// Formats a count with the words that fit it: `1 file`, `2 files`.
-pub fn counted(count: impl Display, one: &str, several: &str) -> String {
+pub fn counted(count: impl Display, singular: &str, plural: &str) -> String {
     let count = count.to_string();
-    format!("{count} {}", if count == "1" { one } else { several })
+    format!("{count} {}", if count == "1" { singular } else { plural })
 }
 
 #[cfg(test)]

@@ -17,11 +17,11 @@ pub fn is_same(one: &str, other: &str) -> bool {
 /// Returns the item with exactly this name, or else the only one with another spelling of it.
 pub fn find_by_name<T>(items: Vec<T>, typed: &str, name_of: fn(&T) -> &str) -> Option<T> {
     let wanted = key(typed);
-    let mut alike: Vec<T> = items.into_iter().filter(|item| key(name_of(item)) == wanted).collect();
-    if alike.len() > 1 {
-        alike.retain(|item| name_of(item) == typed.trim());
+    let mut matching: Vec<T> = items.into_iter().filter(|item| key(name_of(item)) == wanted).collect();
+    if matching.len() > 1 {
+        matching.retain(|item| name_of(item) == typed.trim());
     }
-    alike.pop()
+    matching.pop()
 }
 
 #[cfg(test)]

@@ -49,8 +49,8 @@ pub struct Step(Option<(&'static str, Instant)>);
 
 impl Drop for Step {
     fn drop(&mut self) {
-        if let Some((name, begun)) = self.0 {
-            write(|note| note.steps.extend((note.steps.len() < STEPS_MAX).then(|| (name, begun, Instant::now()))));
+        if let Some((name, started_at)) = self.0 {
+            write(|note| note.steps.extend((note.steps.len() < STEPS_MAX).then(|| (name, started_at, Instant::now()))));
         }
     }
 }
@@ -111,8 +111,8 @@ pub fn request_id() -> Option<String> {
 }
 
 /// Runs the future and collects its notes in `note`.
-pub fn with_note<F: Future>(note: Arc<Mutex<Note>>, answering: F) -> impl Future<Output = F::Output> {
-    NOTE.scope(note, answering)
+pub fn with_note<F: Future>(note: Arc<Mutex<Note>>, future: F) -> impl Future<Output = F::Output> {
+    NOTE.scope(note, future)
 }
 
 /// Runs `part` with the current request's note. Use it for a part of the request that runs in a task of its own.

@@ -22,12 +22,12 @@ pub const TARGET: &str = "onggi::audit";
 
 pub struct Audit {
     queues: Vec<Queue>,
-    has_reads: bool,
+    includes_reads: bool,
 }
 
 impl Audit {
-    pub fn new(queues: Vec<Queue>, has_reads: bool) -> Self {
-        Self { queues, has_reads }
+    pub fn new(queues: Vec<Queue>, includes_reads: bool) -> Self {
+        Self { queues, includes_reads }
     }
 
     /// Records a finished request if it wrote or was refused, or if reads are audited. `may_write` says that it is an
@@ -35,7 +35,7 @@ impl Audit {
     pub fn request(&self, status: u16, may_write: bool, note: &Note, finished: impl FnOnce() -> Finished) {
         let is_refused = status == 403 || status == 401 && note.access_key.is_some();
         let has_details = !note.details.is_empty();
-        if !(self.has_reads || may_write || note.has_proposed || has_details || is_refused) {
+        if !(self.includes_reads || may_write || note.has_proposed || has_details || is_refused) {
             return;
         }
         if let Ok(Value::Object(mut fields)) = serde_json::to_value(finished()) {

@@ -75,29 +75,29 @@ pub async fn flush() {
 impl Exports {
     /// Creates the queues. Fails if a file cannot be used. Nothing is sent before `start`.
     pub fn new(audit: &AuditConfig, traces: &TracesConfig) -> anyhow::Result<Self> {
-        let mut of_audit = Vec::new();
+        let mut audit_queues = Vec::new();
         if let Some(path) = &audit.file {
             let has_folder = std::path::absolute(path)?.parent().is_some_and(Path::is_dir);
             anyhow::ensure!(has_folder, "`audit.file`: the folder of {} does not exist", path.display());
-            of_audit.push(Queue::new("audit_file", Destination::File(path.clone())));
+            audit_queues.push(Queue::new("audit_file", Destination::File(path.clone())));
         }
         if let Some(url) = &audit.webhook {
             let client = JsonClient::new(audit.ca.as_deref()).context("`audit.ca`")?;
             let receiver = Receiver { client, url: url.0.clone(), token_file: audit.token_file.clone() };
-            of_audit.push(Queue::new("audit_webhook", Destination::Webhook(receiver)));
+            audit_queues.push(Queue::new("audit_webhook", Destination::Webhook(receiver)));
         }
-        let mut queues = of_audit.clone();
-        let mut of_traces = None;
+        let mut queues = audit_queues.clone();
+        let mut trace_export = None;
         if let Some(url) = &traces.url {
             let client = JsonClient::new(traces.ca.as_deref()).context("`traces.ca`")?;
             let url = format!("{}/v1/traces", url.trim_end_matches('/').trim_end_matches("/v1/traces"));
             let receiver = Receiver { client, url, token_file: traces.token_file.clone() };
             let queue = Queue::new("traces", Destination::Collector(receiver));
             queues.push(queue.clone());
-            of_traces = Some(Traces::new(queue, traces.one_in));
+            trace_export = Some(Traces::new(queue, traces.one_in));
         }
-        let audit = (!of_audit.is_empty()).then(|| Audit::new(of_audit, audit.reads));
-        Ok(Self { audit, traces: of_traces, queues })
+        let audit = (!audit_queues.is_empty()).then(|| Audit::new(audit_queues, audit.reads));
+        Ok(Self { audit, traces: trace_export, queues })
     }
 
     /// Starts the delivery. Call it once in a process, before logging is initialized.
@@ -172,7 +172,7 @@ impl Queue {
     async fn run(self) {
         let destination = self.0.name;
         let mut pause = GATHER;
-        let mut told = 0;
+        let mut logged_drops = 0;
         loop {
             if self.waiting() == 0 {
                 self.0.added.notified().await;
@@ -192,9 +192,9 @@ impl Queue {
                 }
             }
             let dropped = self.0.dropped.load(Ordering::Relaxed);
-            if dropped > told {
-                tracing::warn!(destination, entries = dropped - told, "entries were lost on their way");
-                told = dropped;
+            if dropped > logged_drops {
+                tracing::warn!(destination, entries = dropped - logged_drops, "entries were lost on their way");
+                logged_drops = dropped;
             }
         }
     }

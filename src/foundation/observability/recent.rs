@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 
 use crate::traffic::Traffic;
 
-const TROUBLED_MAX: usize = 100;
+const SLOW_OR_FAILED_MAX: usize = 100;
 /// Denied requests are kept separately, so that strangers who try keys do not push out the slow and failed ones.
 const DENIED_MAX: usize = 25;
 const LIVE_MAX: usize = 1000;
@@ -68,7 +68,7 @@ pub struct Recent {
     started: Instant,
     /// Until when all requests are recorded, in ms since `started`.
     watched_until_ms: AtomicU64,
-    troubled: Mutex<VecDeque<Finished>>,
+    slow_or_failed: Mutex<VecDeque<Finished>>,
     denied: Mutex<VecDeque<Finished>>,
     /// The number of the next request, and the most recent requests.
     live: Mutex<(u64, VecDeque<Finished>)>,
@@ -76,8 +76,8 @@ pub struct Recent {
 
 impl Default for Recent {
     fn default() -> Self {
-        let (traffic, troubled, denied, live) = Default::default();
-        Self { traffic, started: Instant::now(), watched_until_ms: AtomicU64::new(0), troubled, denied, live }
+        let (traffic, slow_or_failed, denied, live) = Default::default();
+        Self { traffic, started: Instant::now(), watched_until_ms: AtomicU64::new(0), slow_or_failed, denied, live }
     }
 }
 
@@ -97,7 +97,7 @@ impl Recent {
             finished
         };
         match status {
-            _ if is_slow || status >= 500 => push(&mut self.troubled.lock(), TROUBLED_MAX, finished()),
+            _ if is_slow || status >= 500 => push(&mut self.slow_or_failed.lock(), SLOW_OR_FAILED_MAX, finished()),
             403 => push(&mut self.denied.lock(), DENIED_MAX, finished()),
             _ => {}
         }
@@ -112,7 +112,7 @@ impl Recent {
 
     /// Returns the recent slow, failed and denied requests.
     pub fn notable(&self) -> Vec<Finished> {
-        let mut all: Vec<Finished> = self.troubled.lock().iter().cloned().collect();
+        let mut all: Vec<Finished> = self.slow_or_failed.lock().iter().cloned().collect();
         all.extend(self.denied.lock().iter().cloned());
         all
     }
@@ -130,8 +130,8 @@ impl Recent {
     }
 }
 
-fn push(ring: &mut VecDeque<Finished>, most: usize, finished: Finished) {
-    if ring.len() == most {
+fn push(ring: &mut VecDeque<Finished>, capacity: usize, finished: Finished) {
+    if ring.len() == capacity {
         ring.pop_front();
     }
     ring.push_back(finished);

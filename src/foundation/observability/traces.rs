@@ -45,7 +45,7 @@ impl Traces {
         }
     }
 
-    pub fn request(&self, traced: &Traced, begun: Instant, note: &Note, finished: &Finished) {
+    pub fn request(&self, traced: &Traced, started_at: Instant, note: &Note, finished: &Finished) {
         let now = Instant::now();
         let id = rand::random::<u64>() | 1;
         let unix = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or(Duration::ZERO);
@@ -62,12 +62,12 @@ impl Traces {
             })
         };
         let name = format!("{} {}", finished.api, finished.operation);
-        let mut whole = span(id, traced.parent, &name, KIND_SERVER, (begun, now));
-        whole["attributes"] = attributes(finished);
+        let mut request_span = span(id, traced.parent, &name, KIND_SERVER, (started_at, now));
+        request_span["attributes"] = attributes(finished);
         if finished.status >= 500 {
-            whole["status"] = json!({ "code": STATUS_ERROR });
+            request_span["status"] = json!({ "code": STATUS_ERROR });
         }
-        self.queue.push(whole.to_string());
+        self.queue.push(request_span.to_string());
         for (name, start, end) in &note.steps {
             self.queue.push(span(rand::random::<u64>() | 1, Some(id), name, KIND_INTERNAL, (*start, *end)).to_string());
         }

@@ -21,7 +21,7 @@ pub(super) fn wait_for(runtime: &Handle, future: AsyncWork) -> Option<Output> {
     // at shutdown.
     match runtime.block_on(runtime.spawn(future)) {
         Ok(output) => Some(output),
-        Err(ended) => ended.try_into_panic().ok().map(|panic| resume_unwind(panic)),
+        Err(error) => error.try_into_panic().ok().map(|panic| resume_unwind(panic)),
     }
 }
 
@@ -37,7 +37,7 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_time().build().unwrap();
         let handle = runtime.handle().clone();
         let (begin, begun) = channel();
-        let (end, ended) = channel();
+        let (end, error) = channel();
         runtime.spawn_blocking(move || {
             let waited = wait_for(&handle, async move {
                 begin.send(()).unwrap();
@@ -47,6 +47,6 @@ mod tests {
         });
         begun.recv().unwrap();
         drop(runtime);
-        assert_eq!(ended.recv(), Ok(None));
+        assert_eq!(error.recv(), Ok(None));
     }
 }

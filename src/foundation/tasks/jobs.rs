@@ -187,16 +187,16 @@ pub async fn supervise_finite<'a, F>(
 /// resumed.
 pub async fn count_panic<T>(name: &'static str, task: impl Future<Output = T>) -> T {
     let mut task = Box::pin(task);
-    let ended = poll_fn(|context| catch_poll(|| task.as_mut().poll(context))).await;
-    ended.unwrap_or_else(|panic| {
+    let result = poll_fn(|context| catch_poll(|| task.as_mut().poll(context))).await;
+    result.unwrap_or_else(|panic| {
         record_failure(name, &describe_panic(&*panic));
         resume_unwind(panic)
     })
 }
 
 /// Logs and counts a failure. Work that has its own way to recover or to stop the node calls this itself.
-pub fn record_failure(name: &'static str, why: &str) {
-    tracing::error!(job = name, why, "a background job failed");
+pub fn record_failure(name: &'static str, reason: &str) {
+    tracing::error!(job = name, why = reason, "a background job failed");
     let mut all = FAILURES.lock();
     let failures = all.entry(name).or_default();
     failures.count += 1;
@@ -232,8 +232,8 @@ async fn run_restarted<'a>(
         let started_at = Instant::now();
         // `start` is called inside the future, so that its own panic is caught, too.
         let work = Box::pin(async { start().await });
-        let Err(why) = run_once(work, end, stop).await else { return };
-        record_failure(name, &why);
+        let Err(reason) = run_once(work, end, stop).await else { return };
+        record_failure(name, &reason);
         if started_at.elapsed() >= HEALTHY_RUN {
             backoff = BACKOFF_MIN;
         }
@@ -247,17 +247,17 @@ async fn run_restarted<'a>(
 
 async fn run_vital(name: &'static str, work: BoxFuture<'static>, stop: CancellationToken, failure: Arc<VitalFailure>) {
     register(name);
-    if let Err(why) = run_once(work, ExpectedEnd::AtStop, &stop).await {
-        record_failure(name, &why);
-        failure.message.get_or_init(|| format!("the job \"{name}\" failed and cannot be started again: {why}"));
+    if let Err(reason) = run_once(work, ExpectedEnd::AtStop, &stop).await {
+        record_failure(name, &reason);
+        failure.message.get_or_init(|| format!("the job \"{name}\" failed and cannot be started again: {reason}"));
         failure.has_happened.cancel();
     }
 }
 
 /// Runs a job once. Returns an error with the reason if it panics or ends too early.
 async fn run_once(mut work: BoxFuture<'_>, end: ExpectedEnd, stop: &CancellationToken) -> Result<(), String> {
-    let ended = poll_fn(|context| catch_poll(|| work.as_mut().poll(context))).await;
-    ended.map_err(|panic| describe_panic(&*panic))?;
+    let result = poll_fn(|context| catch_poll(|| work.as_mut().poll(context))).await;
+    result.map_err(|panic| describe_panic(&*panic))?;
     if end == ExpectedEnd::AtStop && !stop.is_cancelled() {
         return Err(UNEXPECTED_END.to_owned());
     }

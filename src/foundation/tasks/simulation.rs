@@ -77,13 +77,13 @@ struct FutureSender(Sender<PendingFuture>);
 
 impl FutureSender {
     fn wait_for<T: Send + 'static>(&self, future: impl Future<Output = T> + Send + 'static) -> T {
-        let (answer, answered) = channel();
-        let errand: PendingFuture = Box::pin(async move {
+        let (answer, receiver) = channel();
+        let pending: PendingFuture = Box::pin(async move {
             // Fails only if the simulation has ended, when nobody waits.
             let _ = answer.send(future.await);
         });
-        let sent = self.0.send(errand);
-        match answered.recv() {
+        let sent = self.0.send(pending);
+        match receiver.recv() {
             Ok(answer) if sent.is_ok() => answer,
             _ => panic!("the simulation ended"),
         }
@@ -93,37 +93,37 @@ impl FutureSender {
 /// Runs blocking work that waits for async code. It cannot run on the thread that runs the async code, so it gets a
 /// helper thread. The two run in lockstep: while one runs, the other waits.
 async fn run_in_lockstep<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let (errands, waiting) = channel();
-    let dice = next_random();
+    let (sender, receiver) = channel();
+    let seed = next_random();
     let runtime = Handle::current();
     let thread = thread::spawn(move || {
-        DICE.set(dice);
+        DICE.set(seed);
         // Without this, the thread would use real time.
         let _entered = runtime.enter();
-        CALLER.set(Some(FutureSender(errands)));
-        let done = catch_unwind(AssertUnwindSafe(work));
+        CALLER.set(Some(FutureSender(sender)));
+        let result = catch_unwind(AssertUnwindSafe(work));
         // This closes the channel, which tells the other thread that no more futures will come.
         CALLER.set(None);
-        done
+        result
     });
     let mut thread = Some(thread);
     loop {
-        match next_yield(&waiting, &mut thread) {
-            HelperYield::Wait(errand) => errand.await,
-            HelperYield::Done(Ok(done)) => return done,
+        match next_yield(&receiver, &mut thread) {
+            HelperYield::Wait(pending) => pending.await,
+            HelperYield::Done(Ok(result)) => return result,
             HelperYield::Done(Err(panic)) => resume_unwind(panic),
         }
     }
 }
 
 fn next_yield<T>(
-    waiting: &Receiver<PendingFuture>,
+    receiver: &Receiver<PendingFuture>,
     thread: &mut Option<thread::JoinHandle<thread::Result<T>>>,
 ) -> HelperYield<T> {
-    match (waiting.recv(), thread.take()) {
-        (Ok(errand), running) => {
+    match (receiver.recv(), thread.take()) {
+        (Ok(pending), running) => {
             *thread = running;
-            HelperYield::Wait(errand)
+            HelperYield::Wait(pending)
         }
         (Err(_ended), Some(ended)) => HelperYield::Done(ended.join().unwrap_or_else(Err)),
         (Err(_ended), None) => unreachable!("it has ended once"),

@@ -30,7 +30,7 @@ pub struct Observers {
 
 /// Logs and counts a request when it is dropped. It lives from the request's headers to the end of its response, even
 /// if the client disconnects in between.
-pub struct RequestEnd {
+pub struct RequestTracker {
     api: &'static str,
     id: RequestId,
     connection: ConnectionInfo,
@@ -42,14 +42,14 @@ pub struct RequestEnd {
     note: Arc<Mutex<Note>>,
     bytes_received: Arc<AtomicU64>,
     /// The status and the operation of the response. `None` if the client disconnected before there was one.
-    answer: Option<(u16, &'static str)>,
-    until_answer: Option<Duration>,
+    response: Option<(u16, &'static str)>,
+    time_to_response: Option<Duration>,
     bytes_sent: u64,
     complete: bool,
     _guard: RequestGuard,
 }
 
-impl RequestEnd {
+impl RequestTracker {
     pub fn begin<B>(
         api: &'static str,
         id: RequestId,
@@ -65,14 +65,14 @@ impl RequestEnd {
             id,
             connection,
             method: request.method().clone(),
-            path: loggable(request.uri().path()),
+            path: redact_path(request.uri().path()),
             started: Instant::now(),
             observers,
             traced: export::traces().and_then(|traces| traces.sample(request.headers())),
             note: Arc::new(Mutex::new(note)),
             bytes_received: Arc::default(),
-            answer: None,
-            until_answer: None,
+            response: None,
+            time_to_response: None,
             bytes_sent: 0,
             complete: false,
             _guard: guard,
@@ -89,10 +89,10 @@ impl RequestEnd {
         self.bytes_received.clone()
     }
 
-    pub fn answered(&mut self, status: StatusCode, operation: Option<OperationName>) {
+    pub fn record_response(&mut self, status: StatusCode, operation: Option<OperationName>) {
         let operation = operation.map(|name| name.0).or_else(|| self.note.lock().operation);
-        self.answer = Some((status.as_u16(), operation.unwrap_or("unknown")));
-        self.until_answer = Some(self.started.elapsed());
+        self.response = Some((status.as_u16(), operation.unwrap_or("unknown")));
+        self.time_to_response = Some(self.started.elapsed());
     }
 
     fn notify_observers(&self, status: u16, operation: &'static str, elapsed: Duration, note: &Note) {
@@ -124,7 +124,7 @@ impl RequestEnd {
             bytes_sent: self.bytes_sent,
             ms: elapsed.as_millis() as u64,
         };
-        let is_slow = !note.waits && recent::is_slow(self.until_answer.unwrap_or(elapsed), bytes_received);
+        let is_slow = !note.waits && recent::is_slow(self.time_to_response.unwrap_or(elapsed), bytes_received);
         self.observers.recent.add(status, is_slow, finished);
         if let Some(audit) = export::audit() {
             audit.request(status, self.api == "s3" && !self.method.is_safe(), note, finished);
@@ -135,17 +135,17 @@ impl RequestEnd {
     }
 }
 
-impl OnEnd for RequestEnd {
+impl OnEnd for RequestTracker {
     fn ended(&mut self, bytes_sent: u64, complete: bool) {
         self.bytes_sent = bytes_sent;
         self.complete = complete;
     }
 }
 
-impl Drop for RequestEnd {
+impl Drop for RequestTracker {
     fn drop(&mut self) {
         let elapsed = self.started.elapsed();
-        let (status, operation) = self.answer.unwrap_or((CLIENT_CLOSED, "unknown"));
+        let (status, operation) = self.response.unwrap_or((CLIENT_CLOSED, "unknown"));
         self.observers.metrics.request_ends(&Observation {
             api: self.api,
             operation,
@@ -179,7 +179,7 @@ impl Drop for RequestEnd {
 }
 
 /// Removes the token of a share link or temporary link: whoever knows it has access.
-fn loggable(path: &str) -> String {
+fn redact_path(path: &str) -> String {
     for prefix in ["/s/", "/t/"] {
         if let Some(rest) = path.strip_prefix(prefix) {
             return format!("{prefix}-{}", rest.find('/').map_or("", |end| &rest[end..]));
@@ -211,7 +211,7 @@ impl fmt::Display for RequestId {
 
 #[cfg(test)]
 mod tests {
-    use crate::access_log::loggable;
+    use crate::access_log::redact_path;
 
     #[test]
     fn a_share_link_is_not_logged() {
@@ -224,7 +224,7 @@ mod tests {
             ("/shared", "/shared"),
             ("/bucket/s/onl_AAAA", "/bucket/s/onl_AAAA"),
         ] {
-            assert_eq!(loggable(path), logged);
+            assert_eq!(redact_path(path), logged);
         }
     }
 }

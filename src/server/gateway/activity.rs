@@ -39,19 +39,19 @@ const NO_HEADERS: u64 = u64::MAX;
 pub struct Activity {
     opened: Instant,
     /// Milliseconds from `opened` to the last byte of a request or response, or to the end of a request.
-    last_ms: AtomicU64,
+    last_activity_ms: AtomicU64,
     /// Milliseconds from `opened` to the first byte of incomplete request headers; `NO_HEADERS` if there are none.
-    headers_ms: AtomicU64,
+    headers_started_ms: AtomicU64,
     requests: AtomicUsize,
     /// Requests that wait for a change (long polls). While they wait, neither side has bytes to send.
     waiting: AtomicUsize,
     /// Requests that wait for the client's next bytes.
     reading: AtomicUsize,
     /// Whether a write is blocked because the client is not reading.
-    is_blocked: AtomicBool,
-    refused_a_body: AtomicBool,
+    is_write_blocked: AtomicBool,
+    has_refused_body: AtomicBool,
     /// HTTP/1 only: bytes of a response that hyper has taken since its buffer was last empty.
-    buffered: AtomicUsize,
+    buffered_bytes: AtomicUsize,
     /// Whether the response waits until that buffer is empty.
     awaits_flush: AtomicBool,
     share: ConnectionShare,
@@ -63,14 +63,14 @@ impl Activity {
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
             opened: Instant::now(),
-            last_ms: AtomicU64::new(0),
-            headers_ms: AtomicU64::new(NO_HEADERS),
+            last_activity_ms: AtomicU64::new(0),
+            headers_started_ms: AtomicU64::new(NO_HEADERS),
             requests: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
             reading: AtomicUsize::new(0),
-            is_blocked: AtomicBool::new(false),
-            refused_a_body: AtomicBool::new(false),
-            buffered: AtomicUsize::new(0),
+            is_write_blocked: AtomicBool::new(false),
+            has_refused_body: AtomicBool::new(false),
+            buffered_bytes: AtomicUsize::new(0),
             awaits_flush: AtomicBool::new(false),
             share: ConnectionShare::default(),
             closed: Default::default(),
@@ -80,7 +80,7 @@ impl Activity {
     /// Counts a request as in progress. The guard is held from the request's headers to the last byte of its response.
     pub fn begin_request(self: &Arc<Self>) -> RequestGuard {
         self.requests.fetch_add(1, Ordering::Relaxed);
-        self.headers_ms.store(NO_HEADERS, Ordering::Relaxed);
+        self.headers_started_ms.store(NO_HEADERS, Ordering::Relaxed);
         self.touch();
         RequestGuard(self.clone())
     }
@@ -107,31 +107,31 @@ impl Activity {
 
     /// Records that a request was refused while its body may still be arriving, so that the connection lingers when it
     /// closes.
-    pub fn refused_a_body(&self) {
-        self.refused_a_body.store(true, Ordering::Relaxed);
+    pub fn note_refused_body(&self) {
+        self.has_refused_body.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether the connection was idle or stalled for too long, or its request headers take too long.
-    pub fn expired(&self, bounds: ConnectionTimeouts, stopping: bool) -> bool {
+    pub fn expired(&self, timeouts: ConnectionTimeouts, stopping: bool) -> bool {
         let since = |ms| self.opened.elapsed().saturating_sub(Duration::from_millis(ms));
-        let quiet = since(self.last_ms.load(Ordering::Relaxed));
+        let quiet_time = since(self.last_activity_ms.load(Ordering::Relaxed));
         let requests = self.requests.load(Ordering::Relaxed);
         let waiting = self.waiting.load(Ordering::Relaxed);
         match (requests, waiting) {
             (0, _) => {}
             // Clients need not wait for changes on a node that is stopping, because another node reports them, too.
-            _ if stopping && waiting >= requests => return quiet > STOP_GRACE,
-            _ if stopping && self.awaits_client(requests - waiting) && quiet > STOP_STALL => return true,
-            (_, 0) => return quiet > bounds.stall,
+            _ if stopping && waiting >= requests => return quiet_time > STOP_GRACE,
+            _ if stopping && self.awaits_client(requests - waiting) && quiet_time > STOP_STALL => return true,
+            (_, 0) => return quiet_time > timeouts.stall,
             _ => return false,
         }
-        let headers = self.headers_ms.load(Ordering::Relaxed);
-        let is_slow = headers != NO_HEADERS && since(headers) > bounds.headers;
-        is_slow || quiet > if stopping { STOP_GRACE.min(bounds.idle) } else { bounds.idle }
+        let headers = self.headers_started_ms.load(Ordering::Relaxed);
+        let is_slow = headers != NO_HEADERS && since(headers) > timeouts.headers;
+        is_slow || quiet_time > if stopping { STOP_GRACE.min(timeouts.idle) } else { timeouts.idle }
     }
 
     fn awaits_client(&self, requests: usize) -> bool {
-        self.is_blocked.load(Ordering::Relaxed) || self.reading.load(Ordering::Relaxed) >= requests
+        self.is_write_blocked.load(Ordering::Relaxed) || self.reading.load(Ordering::Relaxed) >= requests
     }
 
     /// Counts a request as waiting for the client's next bytes, for as long as the guard is held.
@@ -141,16 +141,16 @@ impl Activity {
     }
 
     pub fn touch(&self) {
-        self.last_ms.store(self.now_ms(), Ordering::Relaxed);
+        self.last_activity_ms.store(self.now_ms(), Ordering::Relaxed);
     }
 
     /// Records bytes of HTTP/1: of a request in progress, or of the headers of the next one.
     fn received(&self) {
         let now_ms = self.now_ms();
-        self.last_ms.store(now_ms, Ordering::Relaxed);
+        self.last_activity_ms.store(now_ms, Ordering::Relaxed);
         if self.is_idle() {
             let began = (NO_HEADERS, now_ms);
-            let _ = self.headers_ms.compare_exchange(began.0, began.1, Ordering::Relaxed, Ordering::Relaxed);
+            let _ = self.headers_started_ms.compare_exchange(began.0, began.1, Ordering::Relaxed, Ordering::Relaxed);
         }
     }
 
@@ -183,7 +183,7 @@ impl admission::Connection for Activity {
     }
 
     fn last_transfer(&self) -> Instant {
-        self.opened + Duration::from_millis(self.last_ms.load(Ordering::Relaxed))
+        self.opened + Duration::from_millis(self.last_activity_ms.load(Ordering::Relaxed))
     }
 
     fn close(&self) {
@@ -222,20 +222,20 @@ pub struct ActiveStream<S> {
     inner: S,
     activity: Arc<Activity>,
     /// For HTTP/2, the parsers of the received and of the sent frames.
-    frames: Option<(Frames, Frames)>,
+    frames: Option<(FrameScanner, FrameScanner)>,
     linger: Option<Linger>,
 }
 
 impl<S> ActiveStream<S> {
     pub fn new(inner: S, http2: bool, activity: Arc<Activity>) -> Self {
-        let frames = http2.then(|| (Frames::after_preface(), Frames::default()));
+        let frames = http2.then(|| (FrameScanner::after_preface(), FrameScanner::default()));
         Self { inner, activity, frames, linger: None }
     }
 
     fn received(&mut self, bytes: &[u8]) {
         match &mut self.frames {
             Some((received, _)) => {
-                if received.have_content(bytes) {
+                if received.scan_for_content(bytes) {
                     self.activity.touch();
                 }
             }
@@ -245,7 +245,7 @@ impl<S> ActiveStream<S> {
     }
 
     fn sent(&mut self, bytes: &[u8]) {
-        if self.frames.as_mut().is_none_or(|(_, sent)| sent.have_content(bytes)) {
+        if self.frames.as_mut().is_none_or(|(_, sent)| sent.scan_for_content(bytes)) {
             self.activity.touch();
         }
     }
@@ -263,7 +263,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for ActiveStream<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ActiveStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.inner).poll_write(cx, bytes);
-        self.activity.is_blocked.store(polled.is_pending(), Ordering::Relaxed);
+        self.activity.is_write_blocked.store(polled.is_pending(), Ordering::Relaxed);
         if let Poll::Ready(Ok(written)) = &polled {
             self.sent(&bytes[..*written]);
         }
@@ -276,7 +276,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ActiveStream<S> {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.inner).poll_write_vectored(cx, slices);
-        self.activity.is_blocked.store(polled.is_pending(), Ordering::Relaxed);
+        self.activity.is_write_blocked.store(polled.is_pending(), Ordering::Relaxed);
         if let Poll::Ready(Ok(written)) = &polled {
             let mut left = *written;
             for slice in slices {
@@ -294,7 +294,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ActiveStream<S> {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         // hyper flushes when it has written its buffer. With HTTP/1, it polls the body in the same task.
-        self.activity.buffered.store(0, Ordering::Relaxed);
+        self.activity.buffered_bytes.store(0, Ordering::Relaxed);
         if self.activity.awaits_flush.swap(false, Ordering::Relaxed) {
             cx.waker().wake_by_ref();
         }
@@ -305,7 +305,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ActiveStream<S> {
         let this = &mut *self;
         if this.linger.is_none() {
             ready!(Pin::new(&mut this.inner).poll_shutdown(cx))?;
-            if !this.activity.refused_a_body.load(Ordering::Relaxed) {
+            if !this.activity.has_refused_body.load(Ordering::Relaxed) {
                 return Poll::Ready(Ok(()));
             }
         }
@@ -336,13 +336,13 @@ impl<B: Body<Data = Bytes> + Unpin> Body for PacedBody<B> {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let this = &mut *self;
         let Some(connection) = &this.connection else { return Pin::new(&mut this.inner).poll_frame(cx) };
-        if connection.buffered.load(Ordering::Relaxed) >= BUFFERED_BYTES_MAX {
+        if connection.buffered_bytes.load(Ordering::Relaxed) >= BUFFERED_BYTES_MAX {
             connection.awaits_flush.store(true, Ordering::Relaxed);
             return Poll::Pending;
         }
         let frame = ready!(Pin::new(&mut this.inner).poll_frame(cx));
         if let Some(Ok(frame)) = &frame {
-            connection.buffered.fetch_add(frame.data_ref().map_or(0, Bytes::len), Ordering::Relaxed);
+            connection.buffered_bytes.fetch_add(frame.data_ref().map_or(0, Bytes::len), Ordering::Relaxed);
         }
         Poll::Ready(frame)
     }
@@ -372,20 +372,20 @@ const CONTINUATION: u8 = 9;
 
 /// The frame parser for one direction of a connection.
 #[derive(Debug, Default)]
-pub struct Frames {
+pub struct FrameScanner {
     header: [u8; HEADER_BYTES],
     header_bytes: usize,
     payload_left: usize,
     is_content: bool,
 }
 
-impl Frames {
+impl FrameScanner {
     pub fn after_preface() -> Self {
         Self { payload_left: PREFACE_BYTES, ..Self::default() }
     }
 
     /// Parses the next bytes of the connection, and returns whether they contain part of a request or response.
-    pub fn have_content(&mut self, mut bytes: &[u8]) -> bool {
+    pub fn scan_for_content(&mut self, mut bytes: &[u8]) -> bool {
         let mut has_content = false;
         while !bytes.is_empty() {
             let taken = match self.payload_left {
@@ -433,8 +433,8 @@ mod tests {
     use tokio::time::{advance, timeout};
 
     use crate::activity::{
-        ActiveStream, Activity, BUFFERED_BYTES_MAX, ConnectionTimeouts, DATA, Frames, HEADERS, PacedBody, STOP_GRACE,
-        STOP_STALL,
+        ActiveStream, Activity, BUFFERED_BYTES_MAX, ConnectionTimeouts, DATA, FrameScanner, HEADERS, PacedBody,
+        STOP_GRACE, STOP_STALL,
     };
     use onggi_admission::Connection;
 
@@ -573,21 +573,21 @@ mod tests {
         let ping = frame(6, &[0; 8]);
         let settings = frame(4, &[]);
         let window = frame(8, &[0; 4]);
-        let mut frames = Frames::after_preface();
-        assert!(!frames.have_content(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"));
+        let mut frames = FrameScanner::after_preface();
+        assert!(!frames.scan_for_content(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"));
         for other in [&ping, &settings, &window, &[&ping[..], &settings].concat()] {
-            assert!(!frames.have_content(other));
+            assert!(!frames.scan_for_content(other));
         }
-        assert!(frames.have_content(&[&ping[..], &frame(DATA, b"x"), &ping].concat()));
-        assert!(!frames.have_content(&ping));
-        assert!(frames.have_content(&frame(HEADERS, b"x")));
+        assert!(frames.scan_for_content(&[&ping[..], &frame(DATA, b"x"), &ping].concat()));
+        assert!(!frames.scan_for_content(&ping));
+        assert!(frames.scan_for_content(&frame(HEADERS, b"x")));
     }
 
     #[test]
     fn frames_may_come_byte_by_byte() {
-        let mut frames = Frames::default();
+        let mut frames = FrameScanner::default();
         let all = [frame(6, &[0; 8]), frame(DATA, b"abc"), frame(4, &[]), frame(6, &[0; 8])].concat();
-        let content = all.iter().filter(|byte| frames.have_content(std::slice::from_ref(byte)));
+        let content = all.iter().filter(|byte| frames.scan_for_content(std::slice::from_ref(byte)));
         assert_eq!(content.copied().collect::<Vec<_>>(), b"abc");
     }
 }

@@ -76,7 +76,7 @@ pub struct ConnectionInfo {
     /// The other end of the TCP connection: the client or a proxy.
     pub peer: SocketAddr,
     /// The client's address according to the peer's PROXY protocol header, if it sent one.
-    pub told: Option<IpAddr>,
+    pub proxied_address: Option<IpAddr>,
     /// The client that the request comes from.
     pub client: Client,
     pub tls: bool,
@@ -88,9 +88,9 @@ pub struct ConnectionInfo {
 #[derive(Clone, Debug)]
 pub struct ConnectionOptions {
     pub header_bytes_max: usize,
-    pub bounds: ConnectionTimeouts,
+    pub timeouts: ConnectionTimeouts,
     /// The proxies whose connections begin with a PROXY protocol header.
-    pub announced_by: Option<Proxies>,
+    pub proxy_protocol_peers: Option<Proxies>,
     /// Whether a client that does not begin a TLS handshake is served in plain HTTP.
     pub is_tls_optional: bool,
     pub is_memory_scarce: bool,
@@ -100,7 +100,7 @@ pub struct ConnectionOptions {
 #[derive(Clone)]
 pub struct ConnectionLimit {
     /// One permit for each further connection.
-    pub free: Arc<Semaphore>,
+    pub permits: Arc<Semaphore>,
     pub connections_max: usize,
 }
 
@@ -108,7 +108,7 @@ impl ConnectionLimit {
     /// Returns whether to close the connection so that others can be accepted: the listener is nearly full, and the
     /// connection belongs to no known sender, or to one who has too many.
     fn should_evict(&self, activity: &Activity) -> bool {
-        self.free.available_permits() <= self.connections_max / 16 && !activity.has_share()
+        self.permits.available_permits() <= self.connections_max / 16 && !activity.has_share()
     }
 }
 
@@ -118,7 +118,7 @@ pub async fn serve<S: Service>(
     peer: SocketAddr,
     tls: Option<Handshake>,
     options: &ConnectionOptions,
-    crowd: ConnectionLimit,
+    limit: ConnectionLimit,
     service: S,
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
@@ -129,25 +129,29 @@ pub async fn serve<S: Service>(
         // Some sandboxes do not have this option, and the connection works without it.
         let _ = SockRef::from(&stream).set_tcp_notsent_lowat(SCARCE_UNSENT_BYTES_MAX);
     }
-    let is_announced = options.announced_by.as_ref().is_some_and(|proxies| proxies.is_trusted(peer.ip()));
-    let told =
-        if is_announced { timeout(options.bounds.headers, read_proxy_header(&mut stream)).await?? } else { None };
+    let expects_proxy_header =
+        options.proxy_protocol_peers.as_ref().is_some_and(|proxies| proxies.is_trusted(peer.ip()));
+    let proxied_address = if expects_proxy_header {
+        timeout(options.timeouts.headers, read_proxy_header(&mut stream)).await??
+    } else {
+        None
+    };
     let mut first = [TLS_HANDSHAKE];
     if options.is_tls_optional {
-        timeout(options.bounds.headers, stream.peek(&mut first)).await??;
+        timeout(options.timeouts.headers, stream.peek(&mut first)).await??;
     }
     let tls = if first == [TLS_HANDSHAKE] { tls } else { None };
-    let client = Client { address: told.unwrap_or(peer.ip()), is_known: true, over_tls: false };
-    let info = ConnectionInfo { peer, told, client, tls: tls.is_some(), tls_version: None, region: None };
+    let client = Client { address: proxied_address.unwrap_or(peer.ip()), is_known: true, over_tls: false };
+    let info = ConnectionInfo { peer, proxied_address, client, tls: tls.is_some(), tls_version: None, region: None };
     match tls {
-        None => serve_http(stream, false, info, options, crowd, service, stop).await,
+        None => serve_http(stream, false, info, options, limit, service, stop).await,
         Some(handshake) => {
-            let (stream, region) = timeout(options.bounds.headers, handshake.accept(stream)).await??;
+            let (stream, region) = timeout(options.timeouts.headers, handshake.accept(stream)).await??;
             let http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-            let is_latest = stream.get_ref().1.protocol_version() == Some(rustls::ProtocolVersion::TLSv1_3);
-            let tls_version = Some(if is_latest { "1.3" } else { "1.2" });
+            let is_tls_1_3 = stream.get_ref().1.protocol_version() == Some(rustls::ProtocolVersion::TLSv1_3);
+            let tls_version = Some(if is_tls_1_3 { "1.3" } else { "1.2" });
             let info = ConnectionInfo { region, tls_version, ..info };
-            serve_http(stream, http2, info, options, crowd, service, stop).await
+            serve_http(stream, http2, info, options, limit, service, stop).await
         }
     }
 }
@@ -157,28 +161,28 @@ async fn serve_http<S: Service, I: AsyncRead + AsyncWrite + Send + Unpin + 'stat
     http2: bool,
     info: ConnectionInfo,
     options: &ConnectionOptions,
-    crowd: ConnectionLimit,
+    limit: ConnectionLimit,
     service: S,
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
     let activity = Activity::new();
     let io = TokioIo::new(ActiveStream::new(stream, http2, activity.clone()));
-    let requests = activity.clone();
-    let others = crowd.clone();
+    let shared_activity = activity.clone();
+    let shared_limit = limit.clone();
     let handle = service_fn(move |request: Request<Incoming>| {
-        let guard = requests.begin_request();
+        let guard = shared_activity.begin_request();
         let service = service.clone();
-        let activity = requests.clone();
-        let crowd = others.clone();
+        let activity = shared_activity.clone();
+        let limit = shared_limit.clone();
         // hyper keeps space for this future as long as the connection lives. Boxed, an idle connection does not hold
         // it.
         Box::pin(async move {
             let has_body = !request.body().is_end_stream();
             let mut response = service.call(request, info, guard).await;
             if has_body && !response.status().is_success() {
-                activity.refused_a_body();
+                activity.note_refused_body();
             }
-            if !http2 && crowd.should_evict(&activity) {
+            if !http2 && limit.should_evict(&activity) {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok::<_, Infallible>(response.map(|body| PacedBody::new(body, (!http2).then_some(activity))))
@@ -193,15 +197,15 @@ async fn serve_http<S: Service, I: AsyncRead + AsyncWrite + Send + Unpin + 'stat
             .adaptive_window(true)
             .max_send_buf_size(STREAM_BUFFER_BYTES_MAX)
             // Detects clients that disappeared without closing the connection, also while a request waits.
-            .keep_alive_interval(options.bounds.idle / 2)
-            .keep_alive_timeout(options.bounds.headers);
+            .keep_alive_interval(options.timeouts.idle / 2)
+            .keep_alive_timeout(options.timeouts.headers);
         if options.is_memory_scarce {
             builder
                 .initial_stream_window_size(SCARCE_WINDOW_BYTES)
                 .initial_connection_window_size(2 * STREAMS_MAX * SCARCE_WINDOW_BYTES);
         }
         let connection = builder.serve_connection(io, handle);
-        watch(connection, |running| running.graceful_shutdown(), &activity, options.bounds, &crowd, stop).await
+        watch(connection, |running| running.graceful_shutdown(), &activity, options.timeouts, &limit, stop).await
     } else {
         let buffer_bytes_max = if options.is_memory_scarce { SCARCE_BUFFER_BYTES_MAX } else { BUFFER_BYTES_MAX };
         let mut builder = http1::Builder::new();
@@ -213,7 +217,7 @@ async fn serve_http<S: Service, I: AsyncRead + AsyncWrite + Send + Unpin + 'stat
             .max_header_size(options.header_bytes_max)
             .max_headers(HEADERS_MAX);
         let connection = builder.serve_connection(io, handle);
-        watch(connection, |running| running.graceful_shutdown(), &activity, options.bounds, &crowd, stop).await
+        watch(connection, |running| running.graceful_shutdown(), &activity, options.timeouts, &limit, stop).await
     }
 }
 
@@ -223,14 +227,14 @@ async fn watch<C: Future<Output = Result<(), hyper::Error>>>(
     connection: C,
     graceful_shutdown: impl Fn(Pin<&mut C>),
     activity: &Arc<Activity>,
-    bounds: ConnectionTimeouts,
-    crowd: &ConnectionLimit,
+    timeouts: ConnectionTimeouts,
+    limit: &ConnectionLimit,
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
     let mut connection = pin!(connection);
-    let may_be_displaced = || activity.is_idle() && activity.age() >= FIRST_REQUEST_GRACE;
+    let is_evictable = || activity.is_idle() && activity.age() >= FIRST_REQUEST_GRACE;
     let mut stopping = false;
-    let shortest = bounds.idle.min(bounds.stall).min(bounds.headers);
+    let shortest = timeouts.idle.min(timeouts.stall).min(timeouts.headers);
     let mut check = interval((shortest / 4).clamp(Duration::from_millis(50), Duration::from_secs(5)));
     check.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -239,14 +243,14 @@ async fn watch<C: Future<Output = Result<(), hyper::Error>>>(
             () = poll_fn(|cx| activity.poll_closed(cx)) => return Ok(()),
             () = stop.cancelled(), if !stopping => {}
             _ = check.tick() => {
-                if activity.expired(bounds, stopping) {
+                if activity.expired(timeouts, stopping) {
                     if stopping || !activity.is_idle() {
                         return Ok(());
                     }
                     // A request may be on its way: a graceful shutdown tells an HTTP/2 client whether it will still be
                     // answered.
                     activity.touch();
-                } else if stopping || !may_be_displaced() || !crowd.should_evict(activity) {
+                } else if stopping || !is_evictable() || !limit.should_evict(activity) {
                     continue;
                 }
             }

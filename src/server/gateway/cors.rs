@@ -17,7 +17,7 @@ use onggi_config::setting::Origin;
 
 /// Paths for users' own programs, which send a token, or use an address that is itself secret (`/t/`). Excluded are our
 /// web pages, share links, account management, and the paths for operators.
-const FOR_PROGRAMS: [&str; 10] = [
+const API_PREFIXES: [&str; 10] = [
     "/files/",
     "/links/",
     "/members/",
@@ -29,7 +29,7 @@ const FOR_PROGRAMS: [&str; 10] = [
     "/resumable/upload/drive/v3/",
     "/discovery/",
 ];
-const FOR_PROGRAMS_EXACTLY: [&str; 3] = ["/account", "/oauth2/token", "/oauth2/revoke"];
+const API_PATHS: [&str; 3] = ["/account", "/oauth2/token", "/oauth2/revoke"];
 
 const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS");
 /// Response headers that the drive's protocols use. Scripts can read a few others without permission.
@@ -56,18 +56,18 @@ impl Cors {
     /// else.
     pub fn preflight<B>(&self, request: &Request<B>) -> Option<Response<Body>> {
         let headers = request.headers();
-        let is_asked = request.method() == Method::OPTIONS && headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD);
-        if !is_asked || self.allowed(request).is_none() {
+        let is_preflight = request.method() == Method::OPTIONS && headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD);
+        if !is_preflight || self.allowed(request).is_none() {
             return None;
         }
         let mut response = Response::new(Body::empty());
         *response.status_mut() = StatusCode::NO_CONTENT;
-        let answer = response.headers_mut();
-        answer.insert(ACCESS_CONTROL_ALLOW_METHODS, METHODS);
-        answer.insert(ACCESS_CONTROL_MAX_AGE, MAX_AGE);
+        let response_headers = response.headers_mut();
+        response_headers.insert(ACCESS_CONTROL_ALLOW_METHODS, METHODS);
+        response_headers.insert(ACCESS_CONTROL_MAX_AGE, MAX_AGE);
         // Without credentials, a page can do no more with any header than any other program can.
-        if let Some(asked) = headers.get(ACCESS_CONTROL_REQUEST_HEADERS) {
-            answer.insert(ACCESS_CONTROL_ALLOW_HEADERS, asked.clone());
+        if let Some(requested_headers) = headers.get(ACCESS_CONTROL_REQUEST_HEADERS) {
+            response_headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, requested_headers.clone());
         }
         Some(response)
     }
@@ -75,7 +75,7 @@ impl Cors {
     /// Returns the CORS headers for every response to the request, including errors.
     pub fn headers<B>(&self, request: &Request<B>) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        if self.origins.is_empty() || !is_for_programs(request.uri().path()) {
+        if self.origins.is_empty() || !is_api_path(request.uri().path()) {
             return headers;
         }
         // Caches must not serve one origin's response to another.
@@ -91,12 +91,12 @@ impl Cors {
     fn allowed<'r, B>(&self, request: &'r Request<B>) -> Option<&'r HeaderValue> {
         let origin = request.headers().get(ORIGIN)?;
         let is_known = self.origins.iter().any(|known| known.0.as_bytes() == origin.as_bytes());
-        (is_known && is_for_programs(request.uri().path())).then_some(origin)
+        (is_known && is_api_path(request.uri().path())).then_some(origin)
     }
 }
 
-fn is_for_programs(path: &str) -> bool {
-    FOR_PROGRAMS.iter().any(|start| path.starts_with(start)) || FOR_PROGRAMS_EXACTLY.contains(&path)
+fn is_api_path(path: &str) -> bool {
+    API_PREFIXES.iter().any(|start| path.starts_with(start)) || API_PATHS.contains(&path)
 }
 
 #[cfg(test)]
@@ -133,14 +133,14 @@ mod tests {
     #[test]
     fn a_page_that_is_known_may_ask() {
         let cors = cors("http://localhost:8080,https://app.example");
-        let answer = cors.preflight(&preflight(PAGE, "/files/tus/1")).unwrap();
-        assert_eq!(answer.status(), StatusCode::NO_CONTENT);
+        let response_headers = cors.preflight(&preflight(PAGE, "/files/tus/1")).unwrap();
+        assert_eq!(response_headers.status(), StatusCode::NO_CONTENT);
         expect![[r#"
             access-control-allow-methods: GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS
             access-control-max-age: 7200
             access-control-allow-headers: authorization,upload-offset
         "#]]
-        .assert_eq(&show(answer.headers()));
+        .assert_eq(&show(response_headers.headers()));
         let told = cors.headers(&request(Method::GET, "/2/files/download", &[("origin", PAGE)]));
         assert_eq!(
             (&told["vary"], &told["access-control-allow-origin"]),

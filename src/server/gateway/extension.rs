@@ -87,5 +87,5 @@ pub trait Extension: Send + Sync + 'static {
     /// Returns whether `answer` takes this path of the S3 port.
     fn owns(&self, path: &str) -> bool;
 
-    fn answer<'a>(&'a self, request: Request<RequestBody>, inside: ExtensionContext<'a>) -> BoxFuture<'a, Reply>;
+    fn answer<'a>(&'a self, request: Request<RequestBody>, context: ExtensionContext<'a>) -> BoxFuture<'a, Reply>;
 }

@@ -16,7 +16,7 @@ use onggi_config::gateway::GatewayConfig;
 use onggi_observability::access::with_note;
 use tracing::Instrument;
 
-use crate::access_log::{Observers, RequestEnd, RequestId};
+use crate::access_log::{Observers, RequestId, RequestTracker};
 use crate::activity::RequestGuard;
 use crate::body::{ReceivedBody, Receiving, RequestBody, Sending, SentBody, UnreadBody};
 use crate::connection::{BoxError, ConnectionInfo, Service};
@@ -93,7 +93,7 @@ impl<A: Api> Front<A> {
 }
 
 impl<A: Api> Service for Front<A> {
-    type Body = SentBody<A::Body, RequestEnd>;
+    type Body = SentBody<A::Body, RequestTracker>;
 
     async fn call(
         &self,
@@ -102,22 +102,22 @@ impl<A: Api> Service for Front<A> {
         guard: RequestGuard,
     ) -> Response<Self::Body> {
         let id = RequestId::random();
-        let client = self.proxies.client(connection.peer.ip(), connection.told, request.headers());
+        let client = self.proxies.client(connection.peer.ip(), connection.proxied_address, request.headers());
         let connection = ConnectionInfo { client, ..connection };
-        let line = guard.connection();
-        let mut end = RequestEnd::begin(A::NAME, id, connection, &request, self.observers.clone(), guard);
+        let activity = guard.connection();
+        let mut tracker = RequestTracker::begin(A::NAME, id, connection, &request, self.observers.clone(), guard);
         let is_for_operators = A::is_for_operators(request.uri());
         // A request that waits leaves its body unread. In HTTP/2, that would use up the window that all streams of the
         // connection share, unless the streams have small windows, as they do where memory is scarce.
         let has_own_window = request.version() < Version::HTTP_2 || self.admission.is_memory_scarce();
         let may_wait = has_own_window || request.body().is_end_stream();
         let mut slot =
-            self.admission.admit(line.clone(), Arrival { address: client.address, may_wait, is_for_operators });
+            self.admission.admit(activity.clone(), Arrival { address: client.address, may_wait, is_for_operators });
         let host = (!is_for_operators).then(|| self.host.clone());
         let receiving = Receiving {
             stall_max: self.stall_max,
-            bytes_received: end.bytes_received(),
-            connection: line,
+            bytes_received: tracker.bytes_received(),
+            connection: activity,
             slot: slot.clone(),
             host: host.clone(),
         };
@@ -128,11 +128,11 @@ impl<A: Api> Service for Front<A> {
                 request.extensions_mut().insert(slot.clone());
             }
             let span = tracing::info_span!("request", request_id = %id, api = A::NAME);
-            ticket::with_ticket(slot.clone(), with_note(end.note(), self.api.handle(request, id, connection)))
+            ticket::with_ticket(slot.clone(), with_note(tracker.note(), self.api.handle(request, id, connection)))
                 .instrument(span)
                 .await
         } else {
-            let response = with_note(end.note(), async { self.api.slow_down(&request, id, connection) }).await;
+            let response = with_note(tracker.note(), async { self.api.slow_down(&request, id, connection) }).await;
             drop(request);
             response
         };
@@ -142,7 +142,7 @@ impl<A: Api> Service for Front<A> {
             let request = Request::new(RequestBody::default());
             let operation = response.extensions_mut().remove::<OperationName>();
             let cors = std::mem::take(response.headers_mut());
-            response = with_note(end.note(), async { self.api.slow_down(&request, id, connection) }).await;
+            response = with_note(tracker.note(), async { self.api.slow_down(&request, id, connection) }).await;
             for (name, value) in cors.iter().filter(|(name, _)| name.as_str().starts_with("access-control-")) {
                 response.headers_mut().insert(name, value.clone());
             }
@@ -154,7 +154,7 @@ impl<A: Api> Service for Front<A> {
         // The error page of a website is a download like any other.
         let status = if response.headers().contains_key(ETAG) { StatusCode::OK } else { response.status() };
         if let Some(slot) = &slot {
-            slot.answered(status, document_bytes);
+            slot.on_response_ready(status, document_bytes);
         }
         // Errors are short, and must not wait for a limit on bytes.
         if !status.is_success() {
@@ -165,12 +165,12 @@ impl<A: Api> Service for Front<A> {
             response.headers_mut().extend(A::IS_FOR_AWS_SDKS.then_some(SDK_RETRY_AFTER));
         }
         unread_body.settle(&mut response).await;
-        end.answered(response.status(), response.extensions().get::<OperationName>().copied());
+        tracker.record_response(response.status(), response.extensions().get::<OperationName>().copied());
         let content_length =
             response.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
         let has_charged_pieces = document_bytes >= CHARGED_DOCUMENT_BYTES_MIN;
         let sending = Sending { content_length, slot, has_charged_pieces, host };
-        response.map(|body| SentBody::new(body, sending, end))
+        response.map(|body| SentBody::new(body, sending, tracker))
     }
 
     fn reclaim_connection(&self) {

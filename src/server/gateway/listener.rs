@@ -43,12 +43,12 @@ impl Listener {
         };
         let options = ConnectionOptions {
             header_bytes_max: usize::try_from(config.header_bytes_max.0).unwrap_or(usize::MAX),
-            bounds: ConnectionTimeouts {
+            timeouts: ConnectionTimeouts {
                 headers: config.header_timeout,
                 idle: config.idle_timeout,
                 stall: config.stall_timeout,
             },
-            announced_by: None,
+            proxy_protocol_peers: None,
             is_tls_optional: false,
             is_memory_scarce: false,
         };
@@ -90,7 +90,7 @@ impl Listener {
 
     /// Expects a PROXY protocol header at the start of connections from these proxies.
     pub fn with_proxy_protocol(mut self, proxies: Proxies) -> Self {
-        self.options.announced_by = Some(proxies);
+        self.options.proxy_protocol_peers = Some(proxies);
         self
     }
 
@@ -117,10 +117,10 @@ impl Listener {
             let service = service.clone();
             let stop = stop.clone();
             let listener = self.name;
-            let crowd = ConnectionLimit { free: permits.clone(), connections_max: self.connections_max.get() };
+            let limit = ConnectionLimit { permits: permits.clone(), connections_max: self.connections_max.get() };
             connections.spawn(async move {
                 let _permit = permit;
-                if let Err(error) = connection::serve(stream, peer, tls, &options, crowd, service, stop).await {
+                if let Err(error) = connection::serve(stream, peer, tls, &options, limit, service, stop).await {
                     tracing::debug!(listener, %peer, %error, "connection ended early");
                 }
             });

@@ -21,9 +21,9 @@ const PREFIX: &str = "plain";
 pub fn refusal(operation: OperationName, method: &Method, path: &str) -> Option<Response> {
     let bucket = path.strip_prefix("/account/buckets/").and_then(|rest| rest.split('/').next()).unwrap_or("");
     // No bucket's name needs percent-encoding.
-    let is_of_drive = bucket.contains('%') || BucketName::parse(bucket).is_ok_and(|name| name.is_drive());
+    let is_drive_bucket = bucket.contains('%') || BucketName::parse(bucket).is_ok_and(|name| name.is_drive());
     let makes_app_password = method == Method::POST && path == "/account/app_passwords";
-    if SERVED.contains(&operation.0) && !is_of_drive && !makes_app_password {
+    if SERVED.contains(&operation.0) && !is_drive_bucket && !makes_app_password {
         return None;
     }
     access::note_error_code("needs_https");

@@ -28,8 +28,9 @@ impl Api for S3Api {
     ) -> Response<ReplyBody> {
         // Browsers send the web page's cookies to every port of its host. A stored page could read them in an error that
         // repeats the signed headers.
-        let is_ours = |cookies: &HeaderValue| String::from_utf8_lossy(cookies.as_bytes()).contains(COOKIE_NAME);
-        if request.headers().get_all(COOKIE).iter().any(is_ours) {
+        let has_session_cookie =
+            |cookies: &HeaderValue| String::from_utf8_lossy(cookies.as_bytes()).contains(COOKIE_NAME);
+        if request.headers().get_all(COOKIE).iter().any(has_session_cookie) {
             request.headers_mut().remove(COOKIE);
         }
         let mut reply = S3Api::handle(self, request, info(id, connection)).await;

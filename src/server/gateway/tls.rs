@@ -51,13 +51,13 @@ pub enum CertificateSource {
 /// The current certificate, shared by all listeners.
 pub struct Certificates {
     source: CertificateSource,
-    current: RwLock<Current>,
+    current: RwLock<LoadedCertificate>,
 }
 
-struct Current {
+struct LoadedCertificate {
     key: Arc<CertifiedKey>,
     /// Expiry, in seconds since 1970.
-    end_seconds: i64,
+    expiry_seconds: i64,
     loaded: SystemTime,
     modified: Option<SystemTime>,
 }
@@ -78,8 +78,8 @@ impl Certificates {
     }
 
     /// Returns the expiry of the current certificate, in seconds since 1970.
-    pub fn end_seconds(&self) -> i64 {
-        self.current.read().end_seconds
+    pub fn expiry_seconds(&self) -> i64 {
+        self.current.read().expiry_seconds
     }
 
     /// Reloads on SIGHUP and when the source has changed, until `stop`. An invalid certificate is not used.
@@ -120,7 +120,7 @@ impl Certificates {
 }
 
 impl CertificateSource {
-    fn load(&self) -> Result<Current> {
+    fn load(&self) -> Result<LoadedCertificate> {
         // Read this before the files: a change in between is then noticed at the next check.
         let modified = self.modified();
         let (chain, private_key) = match self {
@@ -129,10 +129,10 @@ impl CertificateSource {
             }
             CertificateSource::LocalAuthority { authority, names } => authority.issue(names)?,
         };
-        let end_seconds = end_of(&chain)?;
+        let expiry_seconds = expiry_of(&chain)?;
         let key = CertifiedKey::from_der(chain, private_key, &ring::default_provider())
             .context("the private key cannot be used with the certificate")?;
-        Ok(Current { key: Arc::new(key), end_seconds, loaded: SystemTime::now(), modified })
+        Ok(LoadedCertificate { key: Arc::new(key), expiry_seconds, loaded: SystemTime::now(), modified })
     }
 
     fn modified(&self) -> Option<SystemTime> {
@@ -143,9 +143,9 @@ impl CertificateSource {
 }
 
 /// Returns the expiry of the server's own certificate, in seconds since 1970. The authorities in the chain live longer.
-fn end_of(chain: &[CertificateDer<'_>]) -> Result<i64> {
-    let own = chain.first().context("the certificate chain is empty")?;
-    Ok(validity_of(own)?.end.unix_timestamp())
+fn expiry_of(chain: &[CertificateDer<'_>]) -> Result<i64> {
+    let leaf = chain.first().context("the certificate chain is empty")?;
+    Ok(validity_of(leaf)?.end.unix_timestamp())
 }
 
 fn validity_of(certificate: &CertificateDer<'_>) -> Result<Range<OffsetDateTime>> {
@@ -239,12 +239,13 @@ impl Handshake {
         let Some(regions) = &self.regions else {
             return Ok((TlsAcceptor::from(self.config.clone()).accept(stream).await?, None));
         };
-        let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-        let Some(api) = regions().filter(|api| api.matches_server_name(begun.client_hello().server_name())) else {
-            return Ok((begun.into_stream(self.config.clone()).await?, None));
+        let pending_handshake = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let Some(api) = regions().filter(|api| api.matches_server_name(pending_handshake.client_hello().server_name()))
+        else {
+            return Ok((pending_handshake.into_stream(self.config.clone()).await?, None));
         };
         let handshake_state = api.handshake_state().await?;
-        let mut stream = begun.into_stream(handshake_state.config()).await?;
+        let mut stream = pending_handshake.into_stream(handshake_state.config()).await?;
         let caller = handshake_state.admit(&mut stream).await?;
         Ok((stream, Some(caller)))
     }
@@ -277,7 +278,7 @@ mod tests {
     use rustls::pki_types::CertificateDer;
     use time::macros::datetime;
 
-    use crate::tls::end_of;
+    use crate::tls::expiry_of;
 
     #[test]
     fn the_end_of_a_certificate_is_read_in_both_forms() {
@@ -285,8 +286,8 @@ mod tests {
             let mut params = CertificateParams::new(["n1.example".to_string()]).unwrap();
             params.not_after = end;
             let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-            assert_eq!(end_of(&[certificate.der().clone()]).unwrap(), end.unix_timestamp());
+            assert_eq!(expiry_of(&[certificate.der().clone()]).unwrap(), end.unix_timestamp());
         }
-        assert!(end_of(&[CertificateDer::from(vec![48, 3, 1, 2])]).is_err());
+        assert!(expiry_of(&[CertificateDer::from(vec![48, 3, 1, 2])]).is_err());
     }
 }

@@ -51,12 +51,12 @@ pub struct Web {
 
 /// The endpoints for health and metrics. They need no authentication, and work before the node has started.
 #[derive(Clone)]
-pub struct Pages {
+pub struct MonitoringPages {
     pub system: Arc<dyn System>,
     pub metrics: Arc<Metrics>,
 }
 
-impl Pages {
+impl MonitoringPages {
     pub fn serves_path(path: &str) -> bool {
         ["/healthz", "/readyz", "/metrics"].contains(&path)
     }
@@ -87,7 +87,7 @@ impl Web {
         accounts: Accounts,
         buckets: BucketApi,
         regions: RegionApi,
-        pages: Pages,
+        pages: MonitoringPages,
         cors: Cors,
     ) -> Self {
         let apis = admin.router().merge(accounts.router()).merge(buckets.drive.clone().router());
@@ -106,14 +106,14 @@ async fn healthz() -> WebResponse {
 }
 
 /// The readiness check, which reports whether the node accepts requests, and why not.
-async fn readyz(State(pages): State<Pages>) -> WebResponse {
+async fn readyz(State(pages): State<MonitoringPages>) -> WebResponse {
     let problems = pages.system.problems();
     let status = if problems.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let failures = pages.system.failures();
     (status, Json(json!({ "ready": problems.is_empty(), "problems": problems, "failures": failures }))).into_response()
 }
 
-async fn metrics_page(State(pages): State<Pages>) -> WebResponse {
+async fn metrics_page(State(pages): State<MonitoringPages>) -> WebResponse {
     ([(CONTENT_TYPE, METRICS_TYPE)], pages.metrics.text()).into_response()
 }
 
@@ -143,7 +143,7 @@ impl Api for Web {
         let info = s3::info(id, connection);
         request.extensions_mut().insert(info.clone());
         let name = operation_name(request.uri().path());
-        let for_browsers = self.cors.headers(&request);
+        let cors_headers = self.cors.headers(&request);
         let is_plain = !info.tls;
         if is_plain {
             plain_http::read_cookie(request.headers_mut());
@@ -152,10 +152,10 @@ impl Api for Web {
         let mut response = match refusal.or_else(|| self.cors.preflight(&request)) {
             Some(answer) => answer,
             None => {
-                let of_bucket = (name.0 == "buckets").then(|| RequestFacts::from_request(&request, &info));
+                let log_facts = (name.0 == "buckets").then(|| RequestFacts::from_request(&request, &info));
                 let answer = self.routes.call(request.map(Body::new));
                 let answer = answer.map(|answered| answered.unwrap_or_else(|never| match never {}));
-                match of_bucket {
+                match log_facts {
                     Some(request) => Box::pin(self.buckets.s3.log_console_request(request, answer)).await,
                     None => answer.await,
                 }
@@ -165,12 +165,12 @@ impl Api for Web {
             plain_http::write_cookie(response.headers_mut());
         }
         response.extensions_mut().insert(name);
-        response.headers_mut().extend(for_browsers);
+        response.headers_mut().extend(cors_headers);
         with_request_id(response, id)
     }
 
     fn is_for_monitoring(request: &Request<RequestBody>) -> bool {
-        Pages::serves_path(request.uri().path())
+        MonitoringPages::serves_path(request.uri().path())
     }
 
     fn slow_down(&self, request: &Request<RequestBody>, id: RequestId, _: ConnectionInfo) -> Response<Body> {

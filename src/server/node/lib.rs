@@ -34,7 +34,7 @@ use onggi_gateway::extension::Extension;
 use onggi_gateway::front::Front;
 use onggi_gateway::listener::Listener;
 use onggi_gateway::tls::{CertificateSource, Certificates, Handshake, LocalAuthority};
-use onggi_gateway::web::Pages;
+use onggi_gateway::web::MonitoringPages;
 use onggi_observability::logging;
 use onggi_observability::metrics::Metrics;
 use onggi_services::Secret;
@@ -66,7 +66,7 @@ use crate::startup::late_disks::LateDisk;
 use crate::startup::member;
 use crate::startup::mounts::Mounts;
 use crate::startup::options;
-use crate::startup::options::{Bound, SharedMemory};
+use crate::startup::options::{BoundAddresses, SharedMemory};
 use crate::startup::setup;
 use crate::startup::welcome::Welcome;
 use crate::status::alarm_mail;
@@ -197,7 +197,7 @@ impl Node {
         let shares = Shares::new(&plan);
         let s3_socket = s3.share().context("keep the socket of the S3 listener")?;
         let peer_port = PeerPort::bind(config.cluster.peer_listen).await?;
-        let bound = Bound { peer: peer_port.address()?, web: web.address()?, s3: s3.address()? };
+        let bound = BoundAddresses { peer: peer_port.address()?, web: web.address()?, s3: s3.address()? };
         let (mut directories, late) = late_disks::classify(&config.data_dirs(), replaced, &damage).await?;
         directories.leave_out_unmounted(&Mounts::read(), replaced)?;
         directories.put_hard_disks_first(|path| devices::kind_of(&config, path));
@@ -237,20 +237,22 @@ impl Node {
                 tracing::error!(%error, "cannot wait for SIGHUP");
             }
         });
-        let pages = Pages { system: system.clone(), metrics: metrics.clone() };
+        let pages = MonitoringPages { system: system.clone(), metrics: metrics.clone() };
         let web_port = WebPort { roster: roster.clone(), system: system.clone(), pages, is_private: false };
         let observers = Arc::new(Observers { metrics: metrics.clone(), recent: system.recent() });
         let admission = Admission::new(&config.gateway, web.connections_max(), shares.clone());
         let front = Front::new(web_port, &config.gateway, admission, observers, this_host.clone());
         early.web.spawn_vital("web listener", |stop| web.run(front, stop));
-        let limited = (shares.clone(), roster.clone());
-        early.web.spawn("rate limits", limited, |(shares, roster), stop| follow_rate_limits(shares, roster, stop));
+        let rate_limit_context = (shares.clone(), roster.clone());
+        early.web.spawn("rate limits", rate_limit_context, |(shares, roster), stop| {
+            follow_rate_limits(shares, roster, stop)
+        });
         memory_release::spawn_job(&early.web, &plan);
 
         let memory = SharedMemory::new(&config, &plan);
         let drive = options::drive(&config, &plan, shares.clone());
-        let key = OnceLock::new();
-        let healing = Arc::default();
+        let master_keys = OnceLock::new();
+        let heal_lock = Arc::default();
         let parts = HostParts {
             config,
             bound,
@@ -263,8 +265,8 @@ impl Node {
             metrics,
             roster,
             authority,
-            key,
-            healing,
+            master_keys,
+            heal_lock,
         };
         match Self::start_host(parts, directories, late, join_token, s3, shares).await {
             Ok(started) => Ok(started.into_node(early, s3_socket)),
@@ -295,9 +297,9 @@ impl Node {
         let admission = Admission::new(&config.gateway, s3.connections_max(), shares.clone());
         let front = Front::new(s3_port, &config.gateway, admission, observers, this_host);
         let s3_jobs = Jobs::default();
-        let mut idle_s3 = Some((s3, front));
+        let mut unstarted_s3 = Some((s3, front));
         let mut listen = |jobs: &Jobs| {
-            if let Some((s3, front)) = idle_s3.take() {
+            if let Some((s3, front)) = unstarted_s3.take() {
                 jobs.spawn_vital("s3 listener", |stop| s3.run(front, stop));
             }
         };
@@ -326,13 +328,13 @@ impl Node {
             parts.config.cluster.spread_buckets = SpreadBuckets::Always;
         }
         system.enter(Phase::Opening);
-        let (host, arriving) = Host::open(parts, directories, &mut late).await?;
-        system.enter(Phase::TakingPlace);
+        let (host, starting) = Host::open(parts, directories, &mut late).await?;
+        system.enter(Phase::AwaitingPlacement);
         // The healer starts this early, because the other disks may need a damaged disk for their majority.
         s3_jobs.spawn("healer", host.clone(), healer::run);
         s3_jobs.spawn_vital("late disks", |stop| late_disks::run(host.clone(), late, stop));
         listen(&s3_jobs);
-        match Self::begin_serving(&config, &host, arriving, &system).await {
+        match Self::begin_serving(&config, &host, starting, &system).await {
             Ok(root_key) => {
                 let welcome = welcome(&config, &host.primary_data_dir()?, bound, root_key);
                 Ok(Started { host, system, s3: s3_jobs, shares, welcome, stop_grace: config.gateway.stop_grace })
@@ -348,10 +350,10 @@ impl Node {
     async fn begin_serving(
         config: &Config,
         host: &Host,
-        arriving: Vec<StartingNode>,
+        starting: Vec<StartingNode>,
         system: &HostSystem,
     ) -> Result<RootKey> {
-        host.wait_until_ready(arriving).await?;
+        host.wait_until_ready(starting).await?;
         let has_import = system.extension().is_some_and(|extension| extension.import_progress().is_some());
         let (first, root_key) = loop {
             let first = host.roster().serving().context("no disk is in use")?;
@@ -433,10 +435,10 @@ impl Node {
     /// other process is up.
     pub async fn wind_down(&self) {
         self.system.begin_stop();
-        let end = Instant::now() + self.stop_grace;
+        let deadline = Instant::now() + self.stop_grace;
         let others_are_up = || self.host.roster().in_use().iter().any(|node| node.cluster.has_other_hosts_up());
-        while others_are_up() && Instant::now() < end {
-            tokio::time::sleep(WIND_DOWN_POLL_INTERVAL.min(end.saturating_duration_since(Instant::now()))).await;
+        while others_are_up() && Instant::now() < deadline {
+            tokio::time::sleep(WIND_DOWN_POLL_INTERVAL.min(deadline.saturating_duration_since(Instant::now()))).await;
         }
     }
 
@@ -476,21 +478,26 @@ pub fn check(config: &Config) -> Result<()> {
     options::services(config, Arc::default()).map(drop)
 }
 
-async fn bind(name: &'static str, address: SocketAddr, announced: bool, config: &Config) -> Result<Listener> {
+async fn bind(
+    name: &'static str,
+    address: SocketAddr,
+    expects_proxy_header: bool,
+    config: &Config,
+) -> Result<Listener> {
     let listener = Listener::bind(name, address, &config.gateway).await.with_context(|| {
         format!("cannot listen on {address}: if another process uses it, choose another address with --{name}-listen")
     })?;
-    Ok(if announced { listener.with_proxy_protocol(Proxies::new(&config.gateway)) } else { listener })
+    Ok(if expects_proxy_header { listener.with_proxy_protocol(Proxies::new(&config.gateway)) } else { listener })
 }
 
-fn welcome(config: &Config, home: &Path, bound: Bound, root_key: RootKey) -> Welcome {
+fn welcome(config: &Config, primary_dir: &Path, bound: BoundAddresses, root_key: RootKey) -> Welcome {
     let absolute = |path: PathBuf| std::path::absolute(&path).unwrap_or(path);
-    let local_authority = config.tls.certificate.is_none().then(|| authority_path(home));
+    let local_authority = config.tls.certificate.is_none().then(|| authority_path(primary_dir));
     Welcome {
         s3: bound.s3,
         s3_tls: config.s3.tls,
         web: bound.web,
-        data_dir: absolute(home.to_path_buf()),
+        data_dir: absolute(primary_dir.to_path_buf()),
         program: std::env::current_exe().unwrap_or_else(|_| "onggi".into()),
         authority: local_authority.map(absolute),
         credentials: root_key.credentials,
@@ -514,8 +521,8 @@ fn certificate_source(config: &Config, directories: &Directories) -> Result<Cert
     names.extend(config.tls.names.iter().cloned());
     names.sort();
     names.dedup();
-    let homes = if directories.members.is_empty() { &directories.new } else { &directories.members };
-    Ok(CertificateSource::LocalAuthority { authority: Box::new(LocalAuthority::open_or_create(homes)?), names })
+    let data_dirs = if directories.members.is_empty() { &directories.new } else { &directories.members };
+    Ok(CertificateSource::LocalAuthority { authority: Box::new(LocalAuthority::open_or_create(data_dirs)?), names })
 }
 
 fn host_name() -> Option<String> {

@@ -42,10 +42,10 @@ pub struct PolicyService {
     metadata: MetadataAccess,
     /// A cache of bucket owners by bucket name. A stale entry admits nobody, because the old owner no longer has the
     /// bucket.
-    hosts: Arc<ShortCache<String, Arc<Principal>>>,
+    bucket_owners: Arc<ShortCache<String, Arc<Principal>>>,
     /// A cache of bucket settings, used for requests by the bucket's owner. Adding or removing a Deny for the owner
     /// takes effect on other nodes when their entry expires.
-    of_owners: Arc<ShortCache<String, Arc<BucketAccess>>>,
+    owner_access_cache: Arc<ShortCache<String, Arc<BucketAccess>>>,
 }
 
 /// The sender of a request.
@@ -84,12 +84,12 @@ pub struct RestrictedCaller {
     /// The principal's teams. They are looked up only if the bucket's policy names a team.
     teams: Vec<UserId>,
     budget: Budget,
-    since: Instant,
+    admitted_at: Instant,
 }
 
 impl PolicyService {
     pub(crate) fn new(metadata: MetadataAccess) -> Self {
-        Self { metadata, hosts: Arc::default(), of_owners: Arc::default() }
+        Self { metadata, bucket_owners: Arc::default(), owner_access_cache: Arc::default() }
     }
 
     /// Returns the policy document and the other access settings of the bucket.
@@ -116,23 +116,24 @@ impl PolicyService {
         parse(&self.access(principal, bucket).await?, bucket)
     }
 
-    /// Returns all settings that decide access to the bucket. `host` is the bucket's owner.
-    pub async fn bucket_access(&self, host: &Principal, bucket: &BucketName) -> Result<BucketAccess> {
+    /// Returns all settings that decide access to the bucket. `bucket_owner` is the bucket's owner.
+    pub async fn bucket_access(&self, bucket_owner: &Principal, bucket: &BucketName) -> Result<BucketAccess> {
         let in_bucket = self
             .metadata
-            .read_bucket_for_object(host, bucket, |view, owner, bucket| {
+            .read_bucket_for_object(bucket_owner, bucket, |view, owner, bucket| {
                 bucket::query::bucket_policy(view, owner, bucket.id)
             })
             .await?;
         if bucket_view::is_drive(&in_bucket.bucket) {
-            return Ok(BucketAccess::for_drive(host.user));
+            return Ok(BucketAccess::for_drive(bucket_owner.user));
         }
         let record = in_bucket.found.unwrap_or_default();
-        let mut access = BucketAccess::new(host.user, parse(&record, bucket)?, record);
+        let mut access = BucketAccess::new(bucket_owner.user, parse(&record, bucket)?, record);
         let BucketRecord { name, location, log_target, encryption, .. } = in_bucket.bucket;
         access.default_key = encryption.named_key().map(str::to_owned);
         access.encrypts = encryption.default_key != DefaultKey::None;
-        access.log = log_target.map(|target| Arc::new(LoggedBucket { owner: host.user, name, location, target }));
+        access.log =
+            log_target.map(|target| Arc::new(LoggedBucket { owner: bucket_owner.user, name, location, target }));
         Ok(access)
     }
 
@@ -189,8 +190,8 @@ impl PolicyService {
         for named in policy.named_users() {
             let user = named.user;
             let existing = self.metadata.read_system(move |view| account::query::user(view, user)).await?;
-            let is_the_one = existing.is_some_and(|user| named.name.as_ref().is_none_or(|name| *name == user.name));
-            if !is_the_one {
+            let is_same_user = existing.is_some_and(|user| named.name.as_ref().is_none_or(|name| *name == user.name));
+            if !is_same_user {
                 return Err(PolicyFault::malformed("Invalid principal in policy").into());
             }
         }
@@ -200,10 +201,12 @@ impl PolicyService {
     /// Decides in whose name a request is executed. Users act in their own name in their own buckets and in buckets
     /// that do not exist. Elsewhere they are restricted callers, who may do what `RestrictedCaller::verdict` allows.
     pub async fn admit(&self, sender: RequestSender, bucket: &BucketName) -> Result<Admission> {
-        let host = self.bucket_owner(bucket).await?;
-        let is_own = |host: &Arc<Principal>| sender.principal.as_ref().is_some_and(|asks| asks.user == host.user);
-        if let Some(host) = host.as_ref().filter(|host| is_own(host)) {
-            let access = self.access_of_owner(host, bucket).await?;
+        let bucket_owner = self.bucket_owner(bucket).await?;
+        let is_own = |bucket_owner: &Arc<Principal>| {
+            sender.principal.as_ref().is_some_and(|asks| asks.user == bucket_owner.user)
+        };
+        if let Some(bucket_owner) = bucket_owner.as_ref().filter(|bucket_owner| is_own(bucket_owner)) {
+            let access = self.access_of_owner(bucket_owner, bucket).await?;
             let log = access.as_ref().and_then(|access| access.log.clone());
             let admission = match access.filter(|access| sender.is_limited() || access.restricts_owner()) {
                 Some(access) => {
@@ -214,32 +217,33 @@ impl PolicyService {
             };
             return Ok(Admission { log, ..admission? });
         }
-        let access = match &host {
-            Some(host) => match Box::pin(self.bucket_access(host, bucket)).await {
+        let access = match &bucket_owner {
+            Some(bucket_owner) => match Box::pin(self.bucket_access(bucket_owner, bucket)).await {
                 // A policy that an older release accepted but this one does not enforce admits nobody.
                 Err(Error::Refused(Refusal::NoSuchBucket) | Error::AccessDenied | Error::Policy(_)) => None,
                 access => Some(access?),
             },
             None => None,
         };
-        if sender.principal.is_none() && host.is_none() && !Box::pin(self.bucket_name_exists(bucket)).await? {
+        if sender.principal.is_none() && bucket_owner.is_none() && !Box::pin(self.bucket_name_exists(bucket)).await? {
             return Err(Error::Refused(Refusal::NoSuchBucket));
         }
         let teams = match &access {
             Some(access) => self.teams_of(&sender, access).await?,
             None => Vec::new(),
         };
-        match (host, access, sender) {
-            (Some(host), Some(mut access), sender) => {
+        match (bucket_owner, access, sender) {
+            (Some(bucket_owner), Some(mut access), sender) => {
                 let mut principal =
-                    Principal { credential_check: sender.credential_check(), ..Principal::clone(&host) };
-                if let Some(who) = sender.principal.as_ref()
+                    Principal { credential_check: sender.credential_check(), ..Principal::clone(&bucket_owner) };
+                if let Some(caller) = sender.principal.as_ref()
                     && bucket.is_drive()
                 {
-                    let drive = (host.user, vec![bucket.as_str().to_owned()]);
-                    let role = Box::pin(spaces::role_in(&self.metadata, drive, who.user)).await?;
-                    access.member = role.map(|role| (who.user, role));
-                    principal.author = Some(Arc::new(Author { user: who.user, device: format!("{}'s S3", who.name) }));
+                    let drive = (bucket_owner.user, vec![bucket.as_str().to_owned()]);
+                    let role = Box::pin(spaces::role_in(&self.metadata, drive, caller.user)).await?;
+                    access.member = role.map(|role| (caller.user, role));
+                    principal.author =
+                        Some(Arc::new(Author { user: caller.user, device: format!("{}'s S3", caller.name) }));
                 }
                 let log = access.log.clone();
                 let restricted = RestrictedCaller::new(sender, Arc::new(access), teams, bucket.as_str());
@@ -262,8 +266,8 @@ impl PolicyService {
     /// Returns the settings of the bucket for a request of its owner.
     async fn access_of_owner(&self, owner: &Principal, bucket: &BucketName) -> Result<Option<Arc<BucketAccess>>> {
         let now = Instant::now();
-        if let Some(known) = self.of_owners.get(bucket.as_str(), now) {
-            return Ok(Some(known));
+        if let Some(cached) = self.owner_access_cache.get(bucket.as_str(), now) {
+            return Ok(Some(cached));
         }
         let access = match Box::pin(self.bucket_access(owner, bucket)).await {
             Ok(access) => Arc::new(access),
@@ -271,13 +275,13 @@ impl PolicyService {
             Err(Error::Refused(Refusal::NoSuchBucket) | Error::AccessDenied | Error::Policy(_)) => return Ok(None),
             Err(error) => return Err(error),
         };
-        self.of_owners.put(now, bucket.as_str().to_owned(), access.clone());
+        self.owner_access_cache.put(now, bucket.as_str().to_owned(), access.clone());
         Ok(Some(access))
     }
 
     /// Clears the cached bucket settings, so that the next requests by owners see new settings.
     pub(crate) fn clear_owner_cache(&self) {
-        self.of_owners.clear();
+        self.owner_access_cache.clear();
     }
 
     async fn bucket_name_exists(&self, bucket: &BucketName) -> Result<bool> {
@@ -289,8 +293,8 @@ impl PolicyService {
     /// Returns the owner of the bucket, or `None` if there is no owner or the owner is disabled.
     async fn bucket_owner(&self, bucket: &BucketName) -> Result<Option<Arc<Principal>>> {
         let now = Instant::now();
-        if let Some(host) = self.hosts.get(bucket.as_str(), now) {
-            return Ok(Some(host));
+        if let Some(bucket_owner) = self.bucket_owners.get(bucket.as_str(), now) {
+            return Ok(Some(bucket_owner));
         }
         Box::pin(self.look_up_bucket_owner(bucket, now)).await
     }
@@ -308,15 +312,15 @@ impl PolicyService {
             .await?;
         let Some((owner, key)) = owner.filter(|(owner, _)| owner.enabled) else { return Ok(None) };
         self.metadata.cache_owner_key(now, bucket.as_str().to_owned(), owner.id, key);
-        let host = Arc::new(Principal {
+        let bucket_owner = Arc::new(Principal {
             // Hidden, because restricted callers would see it in listings, and the owner signs in with it.
             name: String::new(),
             admin: false,
             // The principal is cached, so `admit` adds the sender's checks for each request.
             ..Principal::new(owner, CredentialCheck::none())
         });
-        self.hosts.put(now, bucket.as_str().to_owned(), host.clone());
-        Ok(Some(host))
+        self.bucket_owners.put(now, bucket.as_str().to_owned(), bucket_owner.clone());
+        Ok(Some(bucket_owner))
     }
 }
 
@@ -420,7 +424,7 @@ impl RestrictedCaller {
             access,
             bucket: bucket.to_owned(),
             admitted: Vec::new(),
-            since: Instant::now(),
+            admitted_at: Instant::now(),
         }
     }
 
@@ -437,7 +441,7 @@ impl RestrictedCaller {
         let identity = services.identity.clone();
         let admitted = Arc::new((policies, identity, self.sender.clone(), self.bucket.clone(), decided));
         let owner = self.access.owner();
-        bucket_owner.credential_check.recheck_before_commit_since(self.since, move || {
+        bucket_owner.credential_check.recheck_before_commit_since(self.admitted_at, move || {
             let admitted = admitted.clone();
             async move {
                 let (policies, identity, sender, bucket, decided) = &*admitted;
@@ -466,28 +470,30 @@ impl RestrictedCaller {
     }
 
     /// Decides one access. Every API that reaches a bucket calls this function.
-    pub fn verdict(&self, ask: &Access) -> Verdict {
+    pub fn verdict(&self, access: &Access) -> Verdict {
         // Only a key with all rights may change a policy that denies it.
-        let is_denied = self.sender.is_limited() && self.access.denies(self.requester(), ask);
-        if !is_denied && self.key_allows_here(ask) {
-            self.access.decide(self.requester(), ask)
+        let is_denied = self.sender.is_limited() && self.access.denies(self.requester(), access);
+        if !is_denied && self.key_allows_in_bucket(access) {
+            self.access.decide(self.requester(), access)
         } else {
             Verdict::Refused
         }
     }
 
     /// Returns whether the access key's limits allow the access, regardless of its user's rights.
-    pub fn key_allows(&self, bucket: &str, ask: &Access) -> bool {
-        self.sender.limits().is_none_or(|limits| limits.allow(self.requester_in_own_account(bucket), ask))
+    pub fn key_allows(&self, bucket: &str, access: &Access) -> bool {
+        self.sender.limits().is_none_or(|limits| limits.allow(self.requester_in_own_account(bucket), access))
     }
 
     /// Returns whether the access key's limits allow the access in this bucket. Within one account, an Allow in either
     /// the identity's policy or the bucket's policy suffices.
-    fn key_allows_here(&self, ask: &Access) -> bool {
-        let lets_pass =
-            |limits: &KeyLimits| limits.allow_given_resource_policy(self.requester_in_own_account(&self.bucket), ask);
-        self.key_allows(&self.bucket, ask)
-            || (self.access.allows_own_identity(self.requester(), ask) && self.sender.limits().is_some_and(lets_pass))
+    fn key_allows_in_bucket(&self, access: &Access) -> bool {
+        let limits_allow = |limits: &KeyLimits| {
+            limits.allow_given_resource_policy(self.requester_in_own_account(&self.bucket), access)
+        };
+        self.key_allows(&self.bucket, access)
+            || (self.access.allows_own_identity(self.requester(), access)
+                && self.sender.limits().is_some_and(limits_allow))
     }
 
     /// Returns the sender as the policies of its own account see it.
@@ -498,8 +504,8 @@ impl RestrictedCaller {
     /// Returns whether the sender may read or write under a named key, where the bucket admits them. As on AWS, the default
     /// key needs no permission, and anonymous requests get none.
     pub fn may_use_key(&self, action: Action, name: &str) -> bool {
-        let ask = Access::new(action, AccessTarget::NamedKey(name.to_owned()));
-        self.user().is_some() && (name == DEFAULT_KEY || self.key_allows(&self.bucket, &ask))
+        let access = Access::new(action, AccessTarget::NamedKey(name.to_owned()));
+        self.user().is_some() && (name == DEFAULT_KEY || self.key_allows(&self.bucket, &access))
     }
 
     /// Returns whether the decision depends on the tags that an object has.
@@ -509,19 +515,19 @@ impl RestrictedCaller {
 
     /// Returns whether the sender may give others access to the object that they write.
     pub fn may_set_acl_on_write(&self, write: &Access) -> bool {
-        self.key_allows_here(&write.with_action(Action::PutObjectAcl))
+        self.key_allows_in_bucket(&write.with_action(Action::PutObjectAcl))
             && self.access.may_set_acl_on_write(self.requester(), write)
     }
 
     /// Returns whether a Deny applies, of the bucket or of the access key.
-    pub fn has_deny(&self, ask: &Access) -> bool {
-        let of_key = |limits: &KeyLimits| limits.deny(self.requester_in_own_account(&self.bucket), ask);
-        self.sender.limits().is_some_and(of_key) || self.access.denies(self.requester(), ask)
+    pub fn has_deny(&self, access: &Access) -> bool {
+        let key_denies = |limits: &KeyLimits| limits.deny(self.requester_in_own_account(&self.bucket), access);
+        self.sender.limits().is_some_and(key_denies) || self.access.denies(self.requester(), access)
     }
 
     /// Returns whether a Deny applies, or the access key does not allow the access.
-    pub fn is_denied(&self, ask: &Access) -> bool {
-        !self.key_allows_here(ask) || self.access.denies(self.requester(), ask)
+    pub fn is_denied(&self, access: &Access) -> bool {
+        !self.key_allows_in_bucket(access) || self.access.denies(self.requester(), access)
     }
 
     /// Checks a request before its target is known. `verdict` decides later.
@@ -530,8 +536,8 @@ impl RestrictedCaller {
     }
 
     fn requester(&self) -> Requester<'_> {
-        let asker = self.sender.requester(&self.facts, &self.budget, self.access.owner(), &self.bucket);
-        Requester { teams: &self.teams, ..asker }
+        let requester = self.sender.requester(&self.facts, &self.budget, self.access.owner(), &self.bucket);
+        Requester { teams: &self.teams, ..requester }
     }
 
     /// Returns whether the request has used up its budget for policy evaluation. Every further access is then refused.
@@ -556,7 +562,7 @@ impl RestrictedCaller {
 // (`access`) or by a share link (`shares`), acts in the owner's name.
 
 pub fn authorize(principal: &Principal, bucket_owner: UserId) -> Result<()> {
-    if principal.user == bucket_owner && principal.needs.is_none() && principal.limits.is_none() {
+    if principal.user == bucket_owner && principal.required_grant.is_none() && principal.limits.is_none() {
         Ok(())
     } else {
         Err(Error::AccessDenied)
@@ -579,7 +585,7 @@ mod tests {
             admin,
             access_key: String::new(),
             quota_bytes: None,
-            needs: None,
+            required_grant: None,
             tags_seen: None,
             limits: None,
             author: None,

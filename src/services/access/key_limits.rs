@@ -90,27 +90,27 @@ impl KeyLimits {
         self.layers.iter().flatten().any(Policy::denies_everything)
     }
 
-    pub fn allow(&self, asker: Requester<'_>, ask: &Access) -> bool {
-        self.allow_from_layer(0, asker, ask)
+    pub fn allow(&self, requester: Requester<'_>, access: &Access) -> bool {
+        self.allow_from_layer(0, requester, access)
     }
 
     /// Like `allow`, for an access that the policy of a bucket or role has already allowed to the identity. The
     /// identity then needs no Allow of its own, but a session policy still limits it.
-    pub fn allow_given_resource_policy(&self, asker: Requester<'_>, ask: &Access) -> bool {
-        self.allow_from_layer(usize::from(self.identity.is_some()), asker, ask)
+    pub fn allow_given_resource_policy(&self, requester: Requester<'_>, access: &Access) -> bool {
+        self.allow_from_layer(usize::from(self.identity.is_some()), requester, access)
     }
 
-    fn allow_from_layer(&self, first: usize, asker: Requester<'_>, ask: &Access) -> bool {
-        let allows = |policies: &Vec<Policy>| policies.iter().any(|policy| policy.allows(asker, ask));
-        !self.deny(asker, ask) && self.layers.iter().skip(first).all(allows)
+    fn allow_from_layer(&self, first: usize, requester: Requester<'_>, access: &Access) -> bool {
+        let allows = |policies: &Vec<Policy>| policies.iter().any(|policy| policy.allows(requester, access));
+        !self.deny(requester, access) && self.layers.iter().skip(first).all(allows)
     }
 
     /// Returns whether a Deny applies.
-    pub fn deny(&self, asker: Requester<'_>, ask: &Access) -> bool {
+    pub fn deny(&self, requester: Requester<'_>, access: &Access) -> bool {
         // The last layer of a federated user has the policies of the session, which are not about its caller.
         let layers_of_caller = self.layers.split_last().map_or(&[][..], |(_, earlier)| earlier);
-        self.layers.iter().flatten().any(|policy| policy.denies(asker, ask))
-            || layers_of_caller.iter().flatten().any(|policy| policy.denies_caller(asker, ask))
+        self.layers.iter().flatten().any(|policy| policy.denies(requester, access))
+            || layers_of_caller.iter().flatten().any(|policy| policy.denies_caller(requester, access))
     }
 }
 

@@ -53,7 +53,7 @@ pub struct Policy {
 #[derive(Clone, Debug, PartialEq)]
 struct Statement {
     effect: Effect,
-    whom: AnyOf<PolicyPrincipal>,
+    principals: AnyOf<PolicyPrincipal>,
     actions: Vec<Action>,
     /// Whether the statement explicitly names an action that is reserved for the bucket's account. A wildcard that also
     /// matches other actions does not count.
@@ -67,7 +67,7 @@ struct Statement {
 struct AnyOf<T> {
     items: Vec<T>,
     /// Whether the list matches everything except the items.
-    is_except: bool,
+    is_negated: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,7 +155,7 @@ pub struct Access {
     /// The condition key values of the operation, taken from the parameters that it runs with.
     pub facts: Facts,
     /// Prefixes of condition keys whose conditions are deferred to another decision about the same operation.
-    pub open: &'static [&'static str],
+    pub deferred_key_prefixes: &'static [&'static str],
     knows_tags: bool,
 }
 
@@ -169,7 +169,7 @@ impl Access {
         }
         // Only objects have tags.
         let knows_tags = !matches!(target, AccessTarget::Object(_) | AccessTarget::Prefix(_));
-        Self { action, target, facts, open: &[], knows_tags }
+        Self { action, target, facts, deferred_key_prefixes: &[], knows_tags }
     }
 
     /// Returns another access of the same operation to the same target.
@@ -221,8 +221,8 @@ impl Requester<'static> {
 }
 
 impl<T> AnyOf<T> {
-    fn matches_by(&self, is_one: impl Fn(&T) -> bool) -> bool {
-        self.items.iter().any(is_one) != self.is_except
+    fn matches_by(&self, is_match: impl Fn(&T) -> bool) -> bool {
+        self.items.iter().any(is_match) != self.is_negated
     }
 }
 
@@ -255,100 +255,113 @@ impl Policy {
         Ok([Level(2), Level(3)].into_iter().find(understands).unwrap_or(Level(4)))
     }
 
-    pub fn allows(&self, asker: Requester<'_>, ask: &Access) -> bool {
-        !self.denies(asker, ask) && self.matching_statements(Effect::Allow, asker, ask).next().is_some()
+    pub fn allows(&self, requester: Requester<'_>, access: &Access) -> bool {
+        !self.denies(requester, access) && self.matching_statements(Effect::Allow, requester, access).next().is_some()
     }
 
     /// Returns whether an Allow is for the IAM user or role itself, and not only for its account.
-    pub fn allows_identity(&self, asker: Requester<'_>, ask: &Access) -> bool {
-        let names_it = |said: &Statement| said.whom.matches_by(|whom| whom.matches_identity(asker));
+    pub fn allows_identity(&self, requester: Requester<'_>, access: &Access) -> bool {
+        let names_identity =
+            |statement: &Statement| statement.principals.matches_by(|principal| principal.matches_identity(requester));
         self.knows_identities
-            && asker.identity.is_some()
-            && self.matching_statements(Effect::Allow, asker, ask).any(names_it)
+            && requester.identity.is_some()
+            && self.matching_statements(Effect::Allow, requester, access).any(names_identity)
     }
 
     /// Returns whether a Deny applies, which overrides every Allow, or may apply because the budget is spent.
-    pub fn denies(&self, asker: Requester<'_>, ask: &Access) -> bool {
-        asker.spend(STATEMENT_STEPS * self.statements.len()).is_none()
-            || self.matching_statements(Effect::Deny, asker, ask).next().is_some()
+    pub fn denies(&self, requester: Requester<'_>, access: &Access) -> bool {
+        requester.spend(STATEMENT_STEPS * self.statements.len()).is_none()
+            || self.matching_statements(Effect::Deny, requester, access).next().is_some()
     }
 
     /// Returns whether the request comes from a federated user, and a Deny applies to the caller of GetFederationToken.
     /// Callers choose the name and the tags of their sessions, and must not escape a Deny by that.
-    pub fn denies_caller(&self, asker: Requester<'_>, ask: &Access) -> bool {
-        asker.facts.caller().is_some_and(|facts| self.denies(Requester { facts, ..asker }, ask))
+    pub fn denies_caller(&self, requester: Requester<'_>, access: &Access) -> bool {
+        requester.facts.caller().is_some_and(|facts| self.denies(Requester { facts, ..requester }, access))
     }
 
     /// Returns whether one statement denies every action on every resource, without a condition.
     pub fn denies_everything(&self) -> bool {
-        self.statements.iter().any(|said| {
-            let is_everywhere = !said.resources.is_except && said.resources.items.contains(&Resource::Everything);
-            let is_always = said.conditions.is_empty() && said.actions.len() == Action::ALL.len();
-            said.effect == Effect::Deny && is_everywhere && is_always
+        self.statements.iter().any(|statement| {
+            let is_everywhere =
+                !statement.resources.is_negated && statement.resources.items.contains(&Resource::Everything);
+            let is_always = statement.conditions.is_empty() && statement.actions.len() == Action::ALL.len();
+            statement.effect == Effect::Deny && is_everywhere && is_always
         })
     }
 
     fn matching_statements(
         &self,
         effect: Effect,
-        asker: Requester<'_>,
-        ask: &Access,
+        requester: Requester<'_>,
+        access: &Access,
     ) -> impl Iterator<Item = &Statement> {
-        self.statements.iter().filter(move |said| {
+        self.statements.iter().filter(move |statement| {
             // As on AWS, `NotPrincipal` exempts an IAM user or role only if it names that identity. Naming its account
             // is not enough.
-            let needs_name = self.knows_identities && said.whom.is_except && asker.identity.is_some();
-            let is_named = |whom: &PolicyPrincipal| {
-                whom.matches_identity(asker) || (!needs_name && whom.matches_account(asker.user, asker.teams))
+            let needs_name = self.knows_identities && statement.principals.is_negated && requester.identity.is_some();
+            let is_named = |principal: &PolicyPrincipal| {
+                principal.matches_identity(requester)
+                    || (!needs_name && principal.matches_account(requester.user, requester.teams))
             };
-            said.effect == effect && said.whom.matches_by(is_named) && said.applies_to(asker, ask)
+            statement.effect == effect
+                && statement.principals.matches_by(is_named)
+                && statement.applies_to(requester, access)
         })
     }
 
     /// Returns whether some request of this user can be allowed. `None` stands for anonymous requests.
     pub fn may_allow(&self, user: Option<UserId>, teams: &[UserId], actions: &[Action]) -> bool {
-        let is_named = |said: &Statement| said.actions.iter().any(|action| actions.contains(action));
-        self.statements
-            .iter()
-            .any(|said| said.effect == Effect::Allow && is_named(said) && said.may_apply_to(user, Some(teams)))
+        let is_named = |statement: &Statement| statement.actions.iter().any(|action| actions.contains(action));
+        self.statements.iter().any(|statement| {
+            statement.effect == Effect::Allow && is_named(statement) && statement.may_apply_to(user, Some(teams))
+        })
     }
 
     /// Returns whether the policy is public by the definition of Amazon S3: it admits everybody, or everybody with an
     /// account.
     pub fn is_public(&self) -> bool {
-        let names_everybody =
-            |said: &Statement| said.names_everybody() && !said.conditions.iter().any(Condition::restricts_requesters);
-        self.statements.iter().any(|said| said.effect == Effect::Allow && names_everybody(said))
+        let names_everybody = |statement: &Statement| {
+            statement.names_everybody() && !statement.conditions.iter().any(Condition::restricts_requesters)
+        };
+        self.statements.iter().any(|statement| statement.effect == Effect::Allow && names_everybody(statement))
     }
 
     /// Returns whether a Deny may apply to some request of this user.
     pub fn may_deny(&self, user: UserId) -> bool {
-        self.statements.iter().any(|said| said.effect == Effect::Deny && said.may_apply_to(Some(user), None))
+        self.statements
+            .iter()
+            .any(|statement| statement.effect == Effect::Deny && statement.may_apply_to(Some(user), None))
     }
 
     /// Returns whether an Allow names a reserved action for an identity of another account. Such a grant would have no
     /// effect.
     pub fn grants_reserved_to_others(&self, owner: UserId) -> bool {
-        let is_other =
-            |whom: &PolicyPrincipal| !matches!(whom, PolicyPrincipal::Identity { account, .. } if *account == owner);
-        let mut allows = self.statements.iter().filter(|said| said.effect == Effect::Allow && said.names_reserved);
-        allows.any(|said| said.whom.items.iter().any(is_other))
+        let is_other = |principal: &PolicyPrincipal| !matches!(principal, PolicyPrincipal::Identity { account, .. } if *account == owner);
+        let mut allows =
+            self.statements.iter().filter(|statement| statement.effect == Effect::Allow && statement.names_reserved);
+        allows.any(|statement| statement.principals.items.iter().any(is_other))
     }
 
     /// Returns whether a condition compares the tags that an object has.
     pub fn needs_object_tags(&self) -> bool {
-        let of_conditions = self.statements.iter().flat_map(|said| &said.conditions).flat_map(Condition::keys);
-        let of_patterns = self.statements.iter().flat_map(Statement::patterns).flat_map(Pattern::variables);
-        of_conditions.chain(of_patterns).any(|key| key.is_existing_tag_key())
+        let condition_keys =
+            self.statements.iter().flat_map(|statement| &statement.conditions).flat_map(Condition::keys);
+        let variable_keys = self.statements.iter().flat_map(Statement::patterns).flat_map(Pattern::variables);
+        condition_keys.chain(variable_keys).any(|key| key.is_existing_tag_key())
     }
 
     pub fn names_teams(&self) -> bool {
-        self.statements.iter().flat_map(|said| &said.whom.items).any(|whom| matches!(whom, PolicyPrincipal::Team(_)))
+        self.statements
+            .iter()
+            .flat_map(|statement| &statement.principals.items)
+            .any(|principal| matches!(principal, PolicyPrincipal::Team(_)))
     }
 
     /// Returns the users that the policy names.
     pub fn named_users(&self) -> impl Iterator<Item = &NamedUser> {
-        self.statements.iter().flat_map(|statement| &statement.whom.items).filter_map(|whom| match whom {
+        self.statements.iter().flat_map(|statement| &statement.principals.items).filter_map(|principal| match principal
+        {
             PolicyPrincipal::User(named) => Some(named),
             _ => None,
         })
@@ -364,11 +377,11 @@ fn check_size(document: &str) -> Result<(), PolicyFault> {
 }
 
 impl PolicyPrincipal {
-    fn matches_identity(&self, asker: Requester<'_>) -> bool {
+    fn matches_identity(&self, requester: Requester<'_>) -> bool {
         match self {
             Self::Everybody => true,
             Self::Identity { account, id } => {
-                asker.user == Some(*account) && asker.identity.is_some_and(|identity| identity.id == *id)
+                requester.user == Some(*account) && requester.identity.is_some_and(|identity| identity.id == *id)
             }
             Self::User(_) | Self::Team(_) | Self::LogDelivery => false,
         }
@@ -384,36 +397,38 @@ impl PolicyPrincipal {
 }
 
 impl Statement {
-    fn applies_to(&self, asker: Requester<'_>, ask: &Access) -> bool {
+    fn applies_to(&self, requester: Requester<'_>, access: &Access) -> bool {
         // An unknown value never grants access. A deferred condition does not refuse it.
         let is_deny = self.effect == Effect::Deny;
-        let must_be_sure = is_deny == self.resources.is_except;
+        let must_cover_all = is_deny == self.resources.is_negated;
         let is_met = |condition: &Condition| {
-            if condition.is_deferred(ask) { !is_deny } else { condition.holds(asker, ask).unwrap_or(is_deny) }
+            if condition.is_deferred(access) { !is_deny } else { condition.holds(requester, access).unwrap_or(is_deny) }
         };
-        self.actions.contains(&ask.action)
-            && self.resources.matches_by(|resource| resource.covers(asker, ask, must_be_sure))
+        self.actions.contains(&access.action)
+            && self.resources.matches_by(|resource| resource.covers(requester, access, must_cover_all))
             && self.conditions.iter().all(is_met)
     }
 
     fn names_everybody(&self) -> bool {
-        self.whom.matches_by(|whom| *whom == PolicyPrincipal::Everybody)
+        self.principals.matches_by(|principal| *principal == PolicyPrincipal::Everybody)
     }
 
     /// Returns all patterns that are compared with strings of requests.
     fn patterns(&self) -> impl Iterator<Item = &Pattern> {
-        let of_keys = self.resources.items.iter().filter_map(Resource::pattern);
-        of_keys.chain(self.conditions.iter().flat_map(Condition::patterns))
+        let resource_patterns = self.resources.items.iter().filter_map(Resource::pattern);
+        resource_patterns.chain(self.conditions.iter().flat_map(Condition::patterns))
     }
 
     /// Returns whether the statement can apply to some request of this user. `teams` is `None` if they are unknown.
     fn may_apply_to(&self, user: Option<UserId>, teams: Option<&[UserId]>) -> bool {
-        let may_be_named = |whom: &PolicyPrincipal| match whom {
-            PolicyPrincipal::Identity { account, .. } => !self.whom.is_except && Some(*account) == user,
-            PolicyPrincipal::Team(_) if teams.is_none() => !self.whom.is_except,
-            whom => *whom == PolicyPrincipal::Everybody || whom.matches_account(user, teams.unwrap_or_default()),
+        let may_be_named = |principal: &PolicyPrincipal| match principal {
+            PolicyPrincipal::Identity { account, .. } => !self.principals.is_negated && Some(*account) == user,
+            PolicyPrincipal::Team(_) if teams.is_none() => !self.principals.is_negated,
+            principal => {
+                *principal == PolicyPrincipal::Everybody || principal.matches_account(user, teams.unwrap_or_default())
+            }
         };
-        self.whom.matches_by(may_be_named) && self.conditions.iter().all(|condition| condition.may_hold_for(user))
+        self.principals.matches_by(may_be_named) && self.conditions.iter().all(|condition| condition.may_hold_for(user))
     }
 }
 
@@ -427,17 +442,17 @@ impl Resource {
         }
     }
 
-    /// Returns whether the resource matches the target of the access. With `must_be_sure`, it must match everything
+    /// Returns whether the resource matches the target of the access. With `must_cover_all`, it must match everything
     /// that the access may touch; otherwise any overlap suffices.
-    fn covers(&self, asker: Requester<'_>, ask: &Access, must_be_sure: bool) -> bool {
-        let bucket = asker.bucket;
-        let (how, key) = match &ask.target {
+    fn covers(&self, requester: Requester<'_>, access: &Access, must_cover_all: bool) -> bool {
+        let bucket = requester.bucket;
+        let (match_kind, key) = match &access.target {
             AccessTarget::Object(key) => (Match::Like, Some(key.as_str())),
-            AccessTarget::Prefix(prefix) if must_be_sure => (Match::AllWithPrefix, Some(prefix.as_str())),
+            AccessTarget::Prefix(prefix) if must_cover_all => (Match::AllWithPrefix, Some(prefix.as_str())),
             AccessTarget::Prefix(prefix) => (Match::SomeWithPrefix, Some(prefix.as_str())),
             _ => (Match::Like, None),
         };
-        let name = match (self, &ask.target, key) {
+        let name = match (self, &access.target, key) {
             (Self::Bucket, AccessTarget::Bucket { .. }, _) | (Self::Everything, ..) => return true,
             (Self::Objects(_), _, Some(key)) => key.to_owned(),
             (Self::Named(_), _, Some(key)) => format!("{bucket}/{key}"),
@@ -450,12 +465,12 @@ impl Resource {
             (Self::Arn(_), AccessTarget::NamedKey(name), _) => named_key::arn_of(name),
             _ => return false,
         };
-        let folds = key.is_some() && bucket.ends_with(DRIVE_SUFFIX);
+        let ignores_case = key.is_some() && bucket.ends_with(DRIVE_SUFFIX);
         self.pattern().is_some_and(|pattern| {
-            if pattern.variables().any(|key| key.is_deferred(ask)) {
-                must_be_sure
+            if pattern.variables().any(|key| key.is_deferred(access)) {
+                must_cover_all
             } else {
-                pattern.compare(how, &name, folds, asker, ask).unwrap_or(!must_be_sure)
+                pattern.compare(match_kind, &name, ignores_case, requester, access).unwrap_or(!must_cover_all)
             }
         })
     }

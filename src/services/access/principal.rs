@@ -29,7 +29,7 @@ pub struct Principal {
     pub quota_bytes: Option<u64>,
     /// Set if the request may use only an object whose ACL grants this permission to the sender. Services then refuse
     /// everything else.
-    pub needs: Option<ObjectGrant>,
+    pub required_grant: Option<ObjectGrant>,
     /// Set if a policy decision depended on these tags of the object. Services then treat an object with other tags as
     /// not found.
     pub tags_seen: Option<Arc<Pairs>>,
@@ -84,7 +84,7 @@ impl Principal {
             admin: user.admin,
             access_key: String::new(),
             quota_bytes: user.quota_bytes,
-            needs: None,
+            required_grant: None,
             tags_seen: None,
             limits: None,
             author: None,

@@ -58,7 +58,7 @@ fn may(access: &BucketAccess, user: Option<UserId>, action: Action, object: Opti
 }
 
 /// Returns which of anonymous (`-`), Ben, Ana and the owner may perform the action.
-fn who(access: &BucketAccess, action: Action, object: Option<&Acl>) -> String {
+fn allowed_users(access: &BucketAccess, action: Action, object: Option<&Acl>) -> String {
     let names = EVERYBODY.iter().zip(["-", "ben", "ana", "owner"]);
     names.filter(|(user, _)| may(access, **user, action, object)).map(|(_, name)| name).collect::<Vec<_>>().join(" ")
 }
@@ -67,8 +67,8 @@ fn who(access: &BucketAccess, action: Action, object: Option<&Acl>) -> String {
 fn nothing_is_open_that_nobody_opened() {
     let access = with_acl(None);
     for action in Action::ALL {
-        assert_eq!(who(&access, *action, None), "owner", "{action:?}");
-        assert_eq!(who(&access, *action, Some(&Acl::private(OWNER))), "owner", "{action:?}");
+        assert_eq!(allowed_users(&access, *action, None), "owner", "{action:?}");
+        assert_eq!(allowed_users(&access, *action, Some(&Acl::private(OWNER))), "owner", "{action:?}");
     }
 }
 
@@ -84,7 +84,7 @@ fn canned_acls_of_an_object_that_ana_wrote() {
         ("bucket-owner-full-control", "owner", "owner", "owner"),
     ] {
         let acl = bucket.acl_of_new_object(Some(ANA), &canned(name)).unwrap();
-        let who = |action| who(&bucket, action, acl.as_ref());
+        let who = |action| allowed_users(&bucket, action, acl.as_ref());
         assert_eq!(who(Action::GetObject), readers, "{name}");
         assert_eq!(who(Action::GetObjectVersion), readers, "{name}");
         assert_eq!(who(Action::GetObjectAcl), list_readers, "{name}");
@@ -106,7 +106,7 @@ fn canned_acls_of_a_bucket_open_no_object() {
         ("log-delivery-write", "owner", "owner", "owner"),
     ] {
         let access = with_acl(with_acl(None).acl_of_bucket(&canned(name)).unwrap());
-        let who = |action| who(&access, action, None);
+        let who = |action| allowed_users(&access, action, None);
         assert_eq!(who(Action::ListBucket), listers, "{name}");
         assert_eq!(who(Action::ListBucketVersions), listers, "{name}");
         assert_eq!(who(Action::PutObject), writers, "{name}");
@@ -126,26 +126,26 @@ fn each_permission_gives_its_own_actions() {
         let access = with_acl(Some(Acl { owner: OWNER, grants }));
         let given: Vec<_> = of_bucket.into_iter().filter(|action| may(&access, Some(ANA), *action, None)).collect();
         assert_eq!(given, [action]);
-        assert_eq!(who(&access, action, None), "ana owner");
+        assert_eq!(allowed_users(&access, action, None), "ana owner");
     }
     let grants = vec![grant(Grantee::User(ANA), Permission::FullControl)];
     let access = with_acl(Some(Acl { owner: OWNER, grants }));
-    assert!(of_bucket.into_iter().all(|action| who(&access, action, None) == "ana owner"));
+    assert!(of_bucket.into_iter().all(|action| allowed_users(&access, action, None) == "ana owner"));
 }
 
 #[test]
 fn who_wrote_an_object_keeps_its_list_even_without_a_grant() {
     let acl = Acl { owner: ANA, grants: vec![] };
     let bucket = with_acl(None);
-    assert_eq!(who(&bucket, Action::GetObject, Some(&acl)), "owner");
-    assert_eq!(who(&bucket, Action::GetObjectAcl, Some(&acl)), "ana owner");
-    assert_eq!(who(&bucket, Action::PutObjectAcl, Some(&acl)), "ana owner");
+    assert_eq!(allowed_users(&bucket, Action::GetObject, Some(&acl)), "owner");
+    assert_eq!(allowed_users(&bucket, Action::GetObjectAcl, Some(&acl)), "ana owner");
+    assert_eq!(allowed_users(&bucket, Action::PutObjectAcl, Some(&acl)), "ana owner");
 }
 
 #[test]
 fn the_settings_of_the_bucket_come_first() {
     let public = with_acl(None).acl_of_new_object(None, &canned("public-read")).unwrap();
-    let reads = |access: &BucketAccess| who(access, Action::GetObject, public.as_ref());
+    let reads = |access: &BucketAccess| allowed_users(access, Action::GetObject, public.as_ref());
     assert_eq!(reads(&with_acl(None)), "- ben ana owner");
     assert_eq!(reads(&access(&Value::Null, record(Ownership::BucketOwnerEnforced))), "owner");
     let block = |block| BucketPolicyRecord { public_access_block: Some(block), ..record(Ownership::Unset) };
@@ -183,7 +183,11 @@ fn a_policy_may_deny_the_owner_all_but_the_policy() {
     let of_roles =
         [Action::AssumeRole, Action::AssumeRoleWithWebIdentity, Action::TagSession, Action::GetFederationToken];
     for action in Action::ALL.iter().filter(|action| !of_service.contains(action) && !of_roles.contains(action)) {
-        assert_eq!(who(&access, *action, None), if open.contains(action) { "owner" } else { "" }, "{action:?}");
+        assert_eq!(
+            allowed_users(&access, *action, None),
+            if open.contains(action) { "owner" } else { "" },
+            "{action:?}"
+        );
     }
 }
 

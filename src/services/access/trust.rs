@@ -99,7 +99,7 @@ pub struct Trust(Vec<Rule>);
 #[derive(Clone, Debug, PartialEq)]
 struct Rule {
     is_deny: bool,
-    whom: TrustedPrincipal,
+    principal: TrustedPrincipal,
     actions: Vec<Action>,
     conditions: TrustConditions,
 }
@@ -140,12 +140,12 @@ impl Trust {
                     "A trust policy with more than {PRINCIPALS_MAX} principals"
                 )));
             }
-            for (at, whom) in principals.iter().cloned().enumerate() {
-                if principals[..at].contains(&whom) {
+            for (index, trusted) in principals.iter().cloned().enumerate() {
+                if principals[..index].contains(&trusted) {
                     continue;
                 }
-                let conditions = parse_conditions(&whom, &statement.condition)?;
-                rules.push(Rule { is_deny, whom, actions: actions.clone(), conditions });
+                let conditions = parse_conditions(&trusted, &statement.condition)?;
+                rules.push(Rule { is_deny, principal: trusted, actions: actions.clone(), conditions });
             }
         }
         Ok(Self(rules))
@@ -154,47 +154,51 @@ impl Trust {
     /// Returns whether the sender may do the action with a role of the account `owner`. As on AWS, a Deny in either the
     /// trust policy or the key's policy wins, and a limited key needs an Allow of its own unless the role's account
     /// trusts its own IAM user.
-    pub fn admits(&self, sender: &RequestSender, owner: UserId, ask: &Access) -> bool {
+    pub fn admits(&self, sender: &RequestSender, owner: UserId, access: &Access) -> bool {
         let Some(caller) = &sender.principal else { return false };
         let facts = sender.all_facts();
         let budget = Budget::default();
-        let asker = sender.requester(&facts, &budget, owner, "");
-        let Some(allowing) = self.allowed_principals(asker, ask, |whom| whom.includes(caller)) else { return false };
+        let requester = sender.requester(&facts, &budget, owner, "");
+        let Some(allowing) = self.allowed_principals(requester, access, |trusted| trusted.includes(caller)) else {
+            return false;
+        };
         let Some(limits) = sender.limits() else { return !allowing.is_empty() };
-        let suffices = |whom: &&TrustedPrincipal| match whom {
+        let suffices = |trusted: &&TrustedPrincipal| match trusted {
             TrustedPrincipal::Everybody | TrustedPrincipal::Identity(_) => caller.user == owner,
             // Older releases could not store such an Allow in the caller's own policy.
             TrustedPrincipal::Named(_) => true,
             TrustedPrincipal::Account(_) | TrustedPrincipal::Bearer(_) | TrustedPrincipal::Service => false,
         };
-        let asker = Requester { account_name: None, ..asker };
+        let requester = Requester { account_name: None, ..requester };
         if allowing.iter().any(suffices) {
-            limits.allow_given_resource_policy(asker, ask)
+            limits.allow_given_resource_policy(requester, access)
         } else {
-            !allowing.is_empty() && limits.allow(asker, ask)
+            !allowing.is_empty() && limits.allow(requester, access)
         }
     }
 
-    /// Returns whether the bearer of a token from this issuer may assume the role. `ask` contains the token's claims.
-    pub fn admits_bearer(&self, issuer: &str, asker: Requester<'_>, ask: &Access) -> bool {
-        let is_it = |whom: &TrustedPrincipal| matches!(whom, TrustedPrincipal::Bearer(provider) if provider == provider_name(issuer));
-        let allowing = self.allowed_principals(asker, ask, |whom| is_it(whom) || *whom == TrustedPrincipal::Everybody);
-        allowing.is_some_and(|allowing| allowing.into_iter().any(is_it))
+    /// Returns whether the bearer of a token from this issuer may assume the role. `access` contains the token's claims.
+    pub fn admits_bearer(&self, issuer: &str, requester: Requester<'_>, access: &Access) -> bool {
+        let is_issuer = |trusted: &TrustedPrincipal| matches!(trusted, TrustedPrincipal::Bearer(provider) if provider == provider_name(issuer));
+        let allowing = self.allowed_principals(requester, access, |trusted| {
+            is_issuer(trusted) || *trusted == TrustedPrincipal::Everybody
+        });
+        allowing.is_some_and(|allowing| allowing.into_iter().any(is_issuer))
     }
 
     /// Returns the principals whose Allow applies, or `None` if a Deny does.
     fn allowed_principals(
         &self,
-        asker: Requester<'_>,
-        ask: &Access,
+        requester: Requester<'_>,
+        access: &Access,
         names: impl Fn(&TrustedPrincipal) -> bool,
     ) -> Option<Vec<&TrustedPrincipal>> {
         let applies = |rule: &&Rule| {
-            names(&rule.whom)
-                && rule.actions.contains(&ask.action)
-                && rule.conditions.all_hold(asker, ask, rule.is_deny)
+            names(&rule.principal)
+                && rule.actions.contains(&access.action)
+                && rule.conditions.all_hold(requester, access, rule.is_deny)
         };
-        self.0.iter().filter(applies).map(|rule| (!rule.is_deny).then_some(&rule.whom)).collect()
+        self.0.iter().filter(applies).map(|rule| (!rule.is_deny).then_some(&rule.principal)).collect()
     }
 }
 
@@ -253,16 +257,16 @@ fn provider_name(issuer: &str) -> &str {
 
 /// Parses the conditions of a statement. For the bearer of a token, `PROVIDER:CLAIM` is also a valid key.
 fn parse_conditions(
-    whom: &TrustedPrincipal,
+    trusted: &TrustedPrincipal,
     all: &Entries<Entries<OneOrMore<String>>>,
 ) -> Result<TrustConditions, PolicyFault> {
     let mut parsed = TrustConditions::default();
     for (operator, keys) in &all.0 {
         for (key, values) in &keys.0 {
             let values = values.clone().into_vec();
-            let of_provider =
-                if let TrustedPrincipal::Bearer(provider) = whom { key.strip_prefix(provider) } else { None };
-            match of_provider.and_then(|rest| rest.trim_start_matches('/').strip_prefix(':')) {
+            let after_provider =
+                if let TrustedPrincipal::Bearer(provider) = trusted { key.strip_prefix(provider) } else { None };
+            match after_provider.and_then(|rest| rest.trim_start_matches('/').strip_prefix(':')) {
                 Some(claim) => parsed.add_on_claim(operator, claim, &values)?,
                 None => parsed.add(operator, key, &values)?,
             }
@@ -284,13 +288,14 @@ fn parse_trusted(text: &str, pinned: &PinnedPolicy<'_>) -> Option<TrustedPrincip
     let Some(arn) = text.strip_prefix("arn:aws:iam::") else {
         return parse_account_id(text).map(TrustedPrincipal::Account);
     };
-    let (account, who) = arn.split_once(':')?;
+    let (account, resource) = arn.split_once(':')?;
     let account = parse_account_id(account)?;
-    match who {
+    match resource {
         "root" => Some(TrustedPrincipal::Account(account)),
-        who => {
-            who.strip_prefix("user/").filter(|name| !name.is_empty()).map(|_| TrustedPrincipal::Named(text.to_owned()))
-        }
+        resource => resource
+            .strip_prefix("user/")
+            .filter(|name| !name.is_empty())
+            .map(|_| TrustedPrincipal::Named(text.to_owned())),
     }
 }
 

@@ -13,8 +13,8 @@ use onggi_tasks::spawn;
 
 use crate::accounts::token::{Token, TokenKind, hashes_equal};
 use crate::accounts::{
-    ACCESS_TOKEN_LIFE, Account, AccountError, AccountService, CONSOLE_LIFE, REFRESH_TOKEN_LIFE, Result,
-    SHOWN_CODE_LIFE, ms, user_name,
+    ACCESS_TOKEN_LIFETIME, Account, AccountError, AccountService, CONSOLE_SESSION_LIFETIME, REFRESH_TOKEN_LIFETIME,
+    Result, SHOWN_CODE_LIFETIME, ms, user_name,
 };
 use crate::{CredentialCheck, Error, Principal};
 
@@ -67,7 +67,7 @@ impl AccountService {
     async fn caller_for_token(&self, token: &Token) -> Result<Caller> {
         let read_at = Instant::now();
         let hash = token.hash();
-        if let Some(caller) = self.recent.get(&hash, read_at) {
+        if let Some(caller) = self.caller_cache.get(&hash, read_at) {
             return Ok(caller);
         }
         let (grant, account) = futures::try_join!(self.grant(token.user, token.grant), self.account(token.user))?;
@@ -85,7 +85,7 @@ impl AccountService {
             grant: grant.grant,
             proof,
         };
-        self.recent.put(read_at, hash, caller.clone());
+        self.caller_cache.put(read_at, hash, caller.clone());
         Ok(caller)
     }
 
@@ -131,8 +131,8 @@ impl AccountService {
         if now.unix_ms.saturating_sub(grant.used_ms) < ms(TOUCH_INTERVAL) {
             return;
         }
-        let Ok(permit) = self.touches.clone().try_acquire_owned() else { return };
-        let expires_ms = (grant.kind == GrantKind::Console).then(|| now.after(CONSOLE_LIFE));
+        let Ok(permit) = self.touch_permits.clone().try_acquire_owned() else { return };
+        let expires_ms = (grant.kind == GrantKind::Console).then(|| now.after(CONSOLE_SESSION_LIFETIME));
         let accounts = self.clone();
         let user = token.user;
         let change = OwnerChange::TouchGrant(TouchGrant { grant: grant.grant, expires_ms, under: None });
@@ -152,7 +152,7 @@ fn check_token(grant: &GrantRecord, token: &Token, now: LatestTime) -> Result<Pr
         (TokenKind::Access, GrantKind::SignIn { .. }) => {
             let access = grant.access.iter().find(|access| hashes_equal(&access.token, &hash));
             // A token that is not in the list was displaced by a newer one or never existed. A refresh shows which.
-            if access.is_some_and(|access| now.is_within(access.expires_ms, ACCESS_TOKEN_LIFE)) {
+            if access.is_some_and(|access| now.is_within(access.expires_ms, ACCESS_TOKEN_LIFETIME)) {
                 Ok(ProofKind::AccessToken)
             } else {
                 Err(AccountError::ExpiredToken)
@@ -168,8 +168,8 @@ fn check_token(grant: &GrantRecord, token: &Token, now: LatestTime) -> Result<Pr
 
 fn check_csrf(token: &Token, sent: Option<&str>) -> Result<()> {
     use subtle::ConstantTimeEq;
-    let is_ours = sent.is_none_or(|sent| sent.as_bytes().ct_eq(token.csrf().as_bytes()).into());
-    if is_ours {
+    let is_match = sent.is_none_or(|sent| sent.as_bytes().ct_eq(token.csrf().as_bytes()).into());
+    if is_match {
         Ok(())
     } else {
         Err(AccountError::Denied(Reason::CsrfMismatch.message("the X-Onggi-CSRF header does not match the session")))
@@ -179,18 +179,18 @@ fn check_csrf(token: &Token, sent: Option<&str>) -> Result<()> {
 impl Account {
     /// Returns whether a grant of this user is still valid.
     pub(super) fn is_grant_valid(&self, grant: &GrantRecord, now: LatestTime) -> bool {
-        let stands_under = self.password.as_ref().map(|password| match grant.kind {
+        let password_generation = self.password.as_ref().map(|password| match grant.kind {
             GrantKind::AppPassword => password.app_passwords,
             GrantKind::SignIn { .. } | GrantKind::Console | GrantKind::Code(_) => password.sign_ins,
         });
-        let life = match grant.kind {
+        let lifetime = match grant.kind {
             GrantKind::AppPassword => Duration::MAX,
-            GrantKind::SignIn { .. } => REFRESH_TOKEN_LIFE,
-            GrantKind::Console => CONSOLE_LIFE,
-            GrantKind::Code(_) => SHOWN_CODE_LIFE,
+            GrantKind::SignIn { .. } => REFRESH_TOKEN_LIFETIME,
+            GrantKind::Console => CONSOLE_SESSION_LIFETIME,
+            GrantKind::Code(_) => SHOWN_CODE_LIFETIME,
         };
-        let is_alive = grant.expires_ms.is_none_or(|expires_ms| now.is_within(expires_ms, life));
-        self.user.enabled && is_alive && stands_under == Some(grant.under)
+        let is_unexpired = grant.expires_ms.is_none_or(|expires_ms| now.is_within(expires_ms, lifetime));
+        self.user.enabled && is_unexpired && password_generation == Some(grant.under)
     }
 }
 
@@ -222,7 +222,7 @@ impl Caller {
     /// Returns whether the caller is a person on the web page, and not a program that the person authorized. Only the
     /// person may manage access keys, because a key outlives the sign-in that created it, and an admin's key gives
     /// access to the admin API.
-    pub fn is_on_the_web_page(&self) -> bool {
+    pub fn is_console_session(&self) -> bool {
         self.proof == ProofKind::Console
     }
 }

@@ -20,10 +20,10 @@ impl AccountService {
         &self,
         caller: &Caller,
         password: Secret,
-        second: SecondStep,
+        second_factor: SecondStep,
         address: IpAddr,
     ) -> Result<()> {
-        self.reauthenticate(&caller.principal, password, second, address).await.map(drop)
+        self.reauthenticate(&caller.principal, password, second_factor, address).await.map(drop)
     }
 
     /// Counts an unauthenticated request against the failure budget of its address, like an invalid token.

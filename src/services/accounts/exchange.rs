@@ -16,7 +16,7 @@ use subtle::ConstantTimeEq;
 
 use crate::Secret;
 use crate::accounts::token::{Token, TokenKind};
-use crate::accounts::{ACCESS_TOKEN_LIFE, AccountError, AccountService, REFRESH_TOKEN_LIFE, Result};
+use crate::accounts::{ACCESS_TOKEN_LIFETIME, AccountError, AccountService, REFRESH_TOKEN_LIFETIME, Result};
 
 /// Newly issued tokens. They cannot be shown again.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ pub struct RedeemCode<'a> {
 struct Terms {
     refresh: Option<Token>,
     expires_ms: u64,
-    shows_refresh: bool,
+    returns_refresh_token: bool,
 }
 
 impl AccountService {
@@ -53,8 +53,8 @@ impl AccountService {
                 return self.exchange(&code, Terms::for_refresh(&code, true, self.latest_time())).await;
             };
             let CodeTerms { challenge, redirect_uri, offline, .. } = terms;
-            let is_met = Challenge(*challenge).is_met_by(redeem.verifier);
-            if !is_met || redirect_uri.as_deref() != redeem.redirect_uri || grant.client != redeem.client {
+            let is_verifier_valid = Challenge(*challenge).is_met_by(redeem.verifier);
+            if !is_verifier_valid || redirect_uri.as_deref() != redeem.redirect_uri || grant.client != redeem.client {
                 return Err(AccountError::InvalidToken);
             }
             self.exchange(&code, Terms::for_code(&code, *offline, self.latest_time())).await
@@ -89,7 +89,7 @@ impl AccountService {
     async fn exchange(&self, presented: &Token, terms: Terms) -> Result<Tokens> {
         let user = presented.user;
         let access = Token::generate(TokenKind::Access, user, presented.grant);
-        let expires_ms = self.latest_time().after(ACCESS_TOKEN_LIFE);
+        let expires_ms = self.latest_time().after(ACCESS_TOKEN_LIFETIME);
         let change = RenewGrant {
             grant: presented.grant,
             presented: presented.hash(),
@@ -108,7 +108,7 @@ impl AccountService {
                 Err(AccountError::InvalidToken)
             }
             Ok(_) => {
-                let refresh = if terms.shows_refresh { terms.refresh.map(Token::into_text) } else { None };
+                let refresh = if terms.returns_refresh_token { terms.refresh.map(Token::into_text) } else { None };
                 Ok(Tokens { user, access: access.into_text(), refresh })
             }
             Err(AccountError::NotFound | AccountError::ExpiredToken) => Err(AccountError::InvalidToken),
@@ -130,15 +130,15 @@ impl AccountService {
 impl Terms {
     fn for_refresh(token: &Token, rotates: bool, now: LatestTime) -> Self {
         let refresh = rotates.then(|| token.successor());
-        Self { refresh, expires_ms: now.after(REFRESH_TOKEN_LIFE), shows_refresh: true }
+        Self { refresh, expires_ms: now.after(REFRESH_TOKEN_LIFETIME), returns_refresh_token: true }
     }
 
     /// Returns the terms for redeeming a code. Without `offline`, the client gets no refresh token and the sign-in ends
     /// with its access token.
     fn for_code(code: &Token, offline: bool, now: LatestTime) -> Self {
         let refresh = Some(code.successor());
-        let life = if offline { REFRESH_TOKEN_LIFE } else { ACCESS_TOKEN_LIFE };
-        Self { refresh, expires_ms: now.after(life), shows_refresh: offline }
+        let lifetime = if offline { REFRESH_TOKEN_LIFETIME } else { ACCESS_TOKEN_LIFETIME };
+        Self { refresh, expires_ms: now.after(lifetime), returns_refresh_token: offline }
     }
 }
 

@@ -52,12 +52,12 @@ pub struct FactorOffer {
 
 pub struct Factors {
     pub record: FactorsRecord,
-    pub is_required_of_all: bool,
+    pub is_required_for_all: bool,
 }
 
 impl Factors {
     pub fn is_required(&self) -> bool {
-        self.record.is_required || self.is_required_of_all
+        self.record.is_required || self.is_required_for_all
     }
 }
 
@@ -88,7 +88,7 @@ impl AccountService {
 
     pub async fn factors(&self, user: UserId) -> Result<Factors> {
         let factors = self.metadata.read_system(move |view| {
-            Ok(Factors { record: factor::factors(view, user)?, is_required_of_all: factor::is_required_of_all(view)? })
+            Ok(Factors { record: factor::factors(view, user)?, is_required_for_all: factor::is_required_of_all(view)? })
         });
         Ok(factors.await?)
     }
@@ -140,29 +140,29 @@ impl AccountService {
     pub(super) async fn check_second_factor(
         &self,
         user: &UserRecord,
-        given: &SecondStep,
+        second_factor: &SecondStep,
         purpose: Purpose,
     ) -> Result<()> {
         self.require_accounts_restored().await?;
         let factors = self.factors(user.id).await?;
         let record = &factors.record;
         if !record.has_factor() {
-            let is_barred = factors.is_required() && purpose == Purpose::Access;
-            return if is_barred { Err(AccountError::EnrolmentNeeded) } else { Ok(()) };
+            let must_enrol = factors.is_required() && purpose == Purpose::Access;
+            return if must_enrol { Err(AccountError::EnrolmentNeeded) } else { Ok(()) };
         }
-        let used = match (&given.passkey, &given.otp) {
-            (Some(answer), _) => self.verify_passkey(user, record, answer),
+        let used = match (&second_factor.passkey, &second_factor.otp) {
+            (Some(assertion_json), _) => self.verify_passkey(user, record, assertion_json),
             (None, Some(otp)) => self.verify_code(user.id, record, otp)?,
             (None, None) => {
-                return Err(AccountError::FactorNeeded(self.factor_offer(user.id, record, &given.origin)?));
+                return Err(AccountError::FactorNeeded(self.factor_offer(user.id, record, &second_factor.origin)?));
             }
         };
         let Some(change) = used else {
-            return Err(AccountError::WrongFactor(self.factor_offer(user.id, record, &given.origin)?));
+            return Err(AccountError::WrongFactor(self.factor_offer(user.id, record, &second_factor.origin)?));
         };
         let is_recovery = matches!(change, FactorChange::UseRecoveryCode { .. });
         if self.commit_factors(change).await? != Outcome::Done {
-            return Err(AccountError::WrongFactor(self.factor_offer(user.id, record, &given.origin)?));
+            return Err(AccountError::WrongFactor(self.factor_offer(user.id, record, &second_factor.origin)?));
         }
         if is_recovery {
             tracing::info!(target: "onggi::audit", user = %user.name, action = "use recovery code", "account changed");
@@ -185,18 +185,18 @@ impl AccountService {
     fn factor_offer(&self, user: UserId, record: &FactorsRecord, origin: &str) -> Result<FactorOffer> {
         let mut offer = FactorOffer { has_authenticator: record.authenticator.is_some(), passkey_options: None };
         let Some(site) = Site::from_origin(origin) else { return Ok(offer) };
-        let known = passkeys_at(record, &site);
-        if !known.is_empty() {
+        let passkeys = passkeys_at(record, &site);
+        if !passkeys.is_empty() {
             let challenge = self.seals.issue(&challenge_name(user, record), &[])?;
-            offer.passkey_options = Some(site.request_options(&challenge, &known).map_err(Error::Secret)?);
+            offer.passkey_options = Some(site.request_options(&challenge, &passkeys).map_err(Error::Secret)?);
         }
         Ok(offer)
     }
 
     /// Verifies a passkey assertion, and returns the change that records its use. It is verified against the passkey's
     /// stored origin, because whoever relays an assertion can choose the origin of the request.
-    fn verify_passkey(&self, user: &UserRecord, record: &FactorsRecord, answer: &str) -> Option<FactorChange> {
-        let assertion = Assertion::parse(answer).ok()?;
+    fn verify_passkey(&self, user: &UserRecord, record: &FactorsRecord, assertion_json: &str) -> Option<FactorChange> {
+        let assertion = Assertion::parse(assertion_json).ok()?;
         self.seals.redeem(&challenge_name(user.id, record), &assertion.challenge)?;
         let stored = record.passkeys.iter().find(|passkey| passkey.id == assertion.id)?;
         let verified = Site::from_origin(&stored.origin)?.verify(&user_handle(user), &passkey(stored), &assertion);

@@ -83,21 +83,21 @@ impl Attempt<'_> {
     }
 }
 
-fn charge(cells: &Mutex<Vec<Cell>>, at: usize, budget: Budget, now_ms: u64) -> Result<(), Duration> {
+fn charge(cells: &Mutex<Vec<Cell>>, index: usize, budget: Budget, now_ms: u64) -> Result<(), Duration> {
     let mut cells = cells.lock();
     let refill_ms = budget.refill.as_millis() as u64;
-    let full_at_ms = cells[at].max(now_ms) + refill_ms;
+    let full_at_ms = cells[index].max(now_ms) + refill_ms;
     let over_ms = full_at_ms.saturating_sub(now_ms + u64::from(budget.burst) * refill_ms);
     if over_ms > 0 {
         return Err(Duration::from_millis(over_ms));
     }
-    cells[at] = full_at_ms;
+    cells[index] = full_at_ms;
     Ok(())
 }
 
-fn refund(cells: &Mutex<Vec<Cell>>, at: usize, budget: Budget) {
+fn refund(cells: &Mutex<Vec<Cell>>, index: usize, budget: Budget) {
     let mut cells = cells.lock();
-    cells[at] = cells[at].saturating_sub(budget.refill.as_millis() as u64);
+    cells[index] = cells[index].saturating_sub(budget.refill.as_millis() as u64);
 }
 
 /// Returns the addresses that one customer has: an IPv4 address, or an IPv6 network of 64 bits.

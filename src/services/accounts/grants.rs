@@ -64,7 +64,7 @@ impl AccountService {
         }
         let user = require_account_manager(caller)?.principal.user;
         let account = self.account(user).await?.ok_or(AccountError::InvalidToken)?;
-        let under = account.password.ok_or(AccountError::InvalidToken)?.app_passwords;
+        let password_generation = account.password.ok_or(AccountError::InvalidToken)?.app_passwords;
         let token = Token::generate(TokenKind::AppPassword, user, GrantId(fresh::random()));
         let now_ms = fresh::unix_ms();
         let grant = GrantRecord {
@@ -75,7 +75,7 @@ impl AccountService {
             created_ms: now_ms,
             used_ms: now_ms,
             expires_ms: None,
-            under,
+            under: password_generation,
             token: token.hash(),
             lineage: token.lineage(),
             replaced: None,
@@ -125,12 +125,12 @@ impl AccountService {
         let Some(token) = Token::parse(text) else { return Ok(()) };
         let Some(grant) = self.grant(token.user, token.grant).await? else { return Ok(()) };
         let hash = token.hash();
-        let is_its = match token.kind {
+        let belongs_to_grant = match token.kind {
             TokenKind::Access => grant.access.iter().any(|access| hashes_equal(&access.token, &hash)),
             TokenKind::Refresh | TokenKind::Code => hashes_equal(&grant.token, &hash),
             TokenKind::AppPassword | TokenKind::Console => false,
         };
-        if !is_its {
+        if !belongs_to_grant {
             return Ok(());
         }
         match self.commit(token.user, OwnerChange::RevokeGrant { grant: token.grant }).await {
@@ -143,9 +143,9 @@ impl AccountService {
         }
     }
 
-    async fn revoke_if(&self, caller: &Caller, id: GrantId, is_it: fn(&GrantRecord) -> bool) -> Result<()> {
+    async fn revoke_if(&self, caller: &Caller, id: GrantId, is_expected_kind: fn(&GrantRecord) -> bool) -> Result<()> {
         let user = require_account_manager(caller)?.principal.user;
-        let grant = self.grant(user, id).await?.filter(is_it).ok_or(AccountError::NotFound)?;
+        let grant = self.grant(user, id).await?.filter(is_expected_kind).ok_or(AccountError::NotFound)?;
         self.commit(user, OwnerChange::RevokeGrant { grant: grant.grant }).await.map(drop)
     }
 

@@ -29,10 +29,11 @@ pub(crate) fn groups_named(view: &dyn MetadataView, account: UserId, names: &[St
 
 /// Returns the policies that the links of a session give.
 pub(crate) fn policies(view: &dyn MetadataView, account: UserId, links: &[String]) -> Result<Vec<IamPolicy>> {
-    let whole = links.iter().filter(|link| !link.starts_with(DENY_ONLY_PREFIX)).cloned().collect();
-    let denying = links.iter().filter_map(|link| link.strip_prefix(DENY_ONLY_PREFIX)).map(String::from).collect();
-    let mut policies = iam::linked_policies(view, account, whole)?;
-    policies.extend(iam::linked_policies(view, account, denying)?.into_iter().filter_map(denials));
+    let full_links = links.iter().filter(|link| !link.starts_with(DENY_ONLY_PREFIX)).cloned().collect();
+    let deny_only_links =
+        links.iter().filter_map(|link| link.strip_prefix(DENY_ONLY_PREFIX)).map(String::from).collect();
+    let mut policies = iam::linked_policies(view, account, full_links)?;
+    policies.extend(iam::linked_policies(view, account, deny_only_links)?.into_iter().filter_map(denials));
     Ok(policies)
 }
 

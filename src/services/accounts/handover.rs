@@ -30,13 +30,13 @@ use crate::name::BucketName;
 
 /// Maximum number of concurrent handovers on a node. Each reads and writes as fast as it can.
 const CONCURRENT_HANDOVERS_MAX: usize = 4;
-const FILES_AT_ONCE: usize = 16;
+const CONCURRENT_COPIES: usize = 16;
 /// The number of buckets per read.
 const PAGE: usize = 1_000;
 /// Name of the device in the history of the files.
 const DEVICE: &str = "handover";
 /// The most handovers that a node remembers, including finished ones whose result may still be requested.
-const KNOWN_MAX: usize = 100;
+const REMEMBERED_MAX: usize = 100;
 /// How long a request waits for the end of a handover before it returns the progress.
 const PROGRESS_WAIT: Duration = Duration::from_secs(5);
 
@@ -48,7 +48,7 @@ pub struct HandoverService {
     identity: IdentityService,
     /// The handovers, by the name of the user who is being deleted. The name is the key because the id cannot be looked
     /// up after the deletion.
-    running: Arc<Mutex<HashMap<String, Running>>>,
+    handovers: Arc<Mutex<HashMap<String, Running>>>,
 }
 
 struct Running {
@@ -65,7 +65,7 @@ pub struct Handover {
     pub files_done: u64,
     pub bytes: u64,
     pub bytes_done: u64,
-    pub end: Option<HandoverEnd>,
+    pub outcome: Option<HandoverEnd>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ pub enum HandoverEnd {
     /// The user was deleted.
     Done,
     /// The user is disabled, but still has all files.
-    Failed { why: Message },
+    Failed { reason: Message },
 }
 
 /// Source and destination of a handover.
@@ -86,7 +86,7 @@ struct HandoverRoute {
 
 impl HandoverService {
     pub(crate) fn new(drive: DriveService, buckets: BucketService, identity: IdentityService) -> Self {
-        Self { drive, buckets, identity, running: Arc::default() }
+        Self { drive, buckets, identity, handovers: Arc::default() }
     }
 
     /// Begins or continues a handover, and returns its progress after a few seconds at most.
@@ -99,18 +99,18 @@ impl HandoverService {
             Err(error) => self.known_progress(name, None).ok_or(error)?,
         };
         // If the task panicked, the sender is dropped without a result. The last known progress is returned then.
-        let ended = progress.wait_for(|progress| progress.end.is_some());
+        let ended = progress.wait_for(|progress| progress.outcome.is_some());
         let _ = tokio::time::timeout(PROGRESS_WAIT, ended).await;
-        let now = progress.borrow().clone();
-        if matches!(now.end, Some(HandoverEnd::Failed { .. })) {
-            self.running.lock().remove(name);
+        let current = progress.borrow().clone();
+        if matches!(current.outcome, Some(HandoverEnd::Failed { .. })) {
+            self.handovers.lock().remove(name);
         }
-        Ok(now)
+        Ok(current)
     }
 
     /// Returns the progress of a remembered handover. `user` is the user who has this name now, if any.
     fn known_progress(&self, name: &str, user: Option<UserId>) -> Option<watch::Receiver<Handover>> {
-        let running = self.running.lock();
+        let running = self.handovers.lock();
         let known = running.get(name).filter(|known| user.is_none_or(|user| user == known.user))?;
         Some(known.progress.clone())
     }
@@ -121,54 +121,54 @@ impl HandoverService {
             return Err(Error::Refused(Refusal::RootUser));
         }
         if to.id == user.id || !to.enabled {
-            return Err(Error::NoHeir);
+            return Err(Error::InvalidHandoverTarget);
         }
         // The handover outlives the admin's request, and so it does not depend on the admin's credential.
-        let way = HandoverRoute {
+        let route = HandoverRoute {
             // The name of a folder must not end with a dot.
             folder: format!("/Files of {}", user.name.trim_end_matches('.')),
             from: Actor::new(Principal::new(user.clone(), CredentialCheck::none()), DEVICE.to_owned()),
             to: Actor::new(Principal::new(to, CredentialCheck::none()), DEVICE.to_owned()),
         };
-        self.check_buckets(&way.from.principal).await?;
-        let root = self.drive.entry(&way.from, At::Entry(EntryId::ROOT)).await?.record.totals();
-        self.drive.check_space(&way.to, Some(root.bytes)).await?;
+        self.check_buckets(&route.from.principal).await?;
+        let root = self.drive.entry(&route.from, At::Entry(EntryId::ROOT)).await?.record.totals();
+        self.drive.check_space(&route.to, Some(root.bytes)).await?;
         let start =
-            Handover { folder: way.folder.clone(), files: root.files, bytes: root.bytes, ..Handover::default() };
+            Handover { folder: route.folder.clone(), files: root.files, bytes: root.bytes, ..Handover::default() };
         let (sender, progress) = watch::channel(start);
         {
-            let mut running = self.running.lock();
-            let is_running = |running: &Running| running.progress.borrow().end.is_none();
+            let mut running = self.handovers.lock();
+            let is_running = |running: &Running| running.progress.borrow().outcome.is_none();
             if running.values().filter(|running| is_running(running)).count() >= CONCURRENT_HANDOVERS_MAX {
                 return Err(Error::Busy(
                     Reason::TooManyHandovers
                         .message("other handovers are running on this machine: try again when one is done"),
                 ));
             }
-            if running.len() >= KNOWN_MAX {
+            if running.len() >= REMEMBERED_MAX {
                 running.retain(|_, running| is_running(running));
             }
             running.insert(user.name.clone(), Running { user: user.id, progress: progress.clone() });
         }
         let service = self.clone();
         spawn(async move {
-            let end = match service.run(&user, &way, &sender).await {
+            let outcome = match service.run(&user, &route, &sender).await {
                 Ok(()) => HandoverEnd::Done,
                 Err(error) => {
                     tracing::warn!(%error, user = user.name, "cannot hand over the files of a user");
-                    HandoverEnd::Failed { why: error.message() }
+                    HandoverEnd::Failed { reason: error.message() }
                 }
             };
-            sender.send_modify(|progress| progress.end = Some(end));
+            sender.send_modify(|progress| progress.outcome = Some(outcome));
         });
         Ok(progress)
     }
 
-    async fn run(&self, user: &UserRecord, way: &HandoverRoute, progress: &watch::Sender<Handover>) -> Result<()> {
+    async fn run(&self, user: &UserRecord, route: &HandoverRoute, progress: &watch::Sender<Handover>) -> Result<()> {
         self.identity.set_user_enabled(user.id, false).await?;
         // A request that had begun earlier may have created a bucket.
-        self.check_buckets(&way.from.principal).await?;
-        self.copy(way, progress).await?;
+        self.check_buckets(&route.from.principal).await?;
+        self.copy(route, progress).await?;
         self.identity.delete_user(user.id, true).await
     }
 
@@ -180,7 +180,7 @@ impl HandoverService {
             let page = self.buckets.list(user, "", after.take(), PAGE).await?;
             for bucket in &page.buckets {
                 if !BucketName::parse(&bucket.name)?.is_drive() {
-                    return Err(Error::BucketInTheWay(bucket.name.clone()));
+                    return Err(Error::BucketBlocksHandover(bucket.name.clone()));
                 }
             }
             match page.buckets.into_iter().last() {
@@ -190,13 +190,13 @@ impl HandoverService {
         }
     }
 
-    async fn copy(&self, way: &HandoverRoute, progress: &watch::Sender<Handover>) -> Result<()> {
+    async fn copy(&self, route: &HandoverRoute, progress: &watch::Sender<Handover>) -> Result<()> {
         let copier = Copier {
             drive: &self.drive,
-            from: &way.from,
-            to: &way.to,
+            from: &route.from,
+            to: &route.to,
             policy: CopyPolicy::Resume,
-            concurrency: FILES_AT_ONCE,
+            concurrency: CONCURRENT_COPIES,
         };
         let count_file = |bytes: u64| {
             progress.send_modify(|progress| {
@@ -204,6 +204,6 @@ impl HandoverService {
                 progress.bytes_done += bytes;
             });
         };
-        copier.copy_drive(&way.folder, &count_file).await
+        copier.copy_drive(&route.folder, &count_file).await
     }
 }

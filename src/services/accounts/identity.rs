@@ -43,7 +43,7 @@ pub struct IdentityService {
     accounts: AccountService,
     cache: Arc<ShortCache<String, Credentials>>,
     /// Seals the tokens of temporary credentials.
-    sessions: Arc<SecretBox>,
+    session_box: Arc<SecretBox>,
 }
 
 /// The data that a front end needs to check a signature.
@@ -63,8 +63,8 @@ impl IdentityService {
     pub(crate) fn new(metadata: MetadataAccess, master_key: &MasterKeys, accounts: AccountService) -> Self {
         let secret_box = Arc::new(SecretBox::new(master_key));
         let drive_keys = DriveKeys::derive(master_key);
-        let sessions = Arc::new(SecretBox::new(master_key.derived("onggi session token v1").without_earlier()));
-        Self { metadata, secret_box, drive_keys, accounts, cache: Arc::default(), sessions }
+        let session_box = Arc::new(SecretBox::new(master_key.derived("onggi session token v1").without_earlier()));
+        Self { metadata, secret_box, drive_keys, accounts, cache: Arc::default(), session_box }
     }
 
     /// Returns the key with which the drive presigns URLs for this user.
@@ -235,8 +235,10 @@ impl IdentityService {
         let read = move |view: &dyn MetadataView| {
             let all = account::query::access_keys(view, user)?.into_iter().map(KeyEntry::from);
             let all = all.chain(iam::limited_keys(view, user)?.into_iter().map(KeyEntry::from));
-            all.map(|entry| Ok(KeyEntry { maker: account::query::key_maker(view, &entry.key.access_key)?, ..entry }))
-                .collect()
+            all.map(|entry| {
+                Ok(KeyEntry { created_by: account::query::key_maker(view, &entry.key.access_key)?, ..entry })
+            })
+            .collect()
         };
         self.metadata.read_system(read).await
     }
@@ -248,19 +250,24 @@ impl IdentityService {
         key.ok_or(Error::Refused(Refusal::NoSuchAccessKey))
     }
 
-    /// Enables or disables an access key. `visitor` is the user who requests this on the web page, signed in with a
+    /// Enables or disables an access key. `console_user` is the user who requests this on the web page, signed in with a
     /// password.
-    pub async fn set_access_key_enabled(&self, access_key: &str, enabled: bool, visitor: Option<UserId>) -> Result<()> {
+    pub async fn set_access_key_enabled(
+        &self,
+        access_key: &str,
+        enabled: bool,
+        console_user: Option<UserId>,
+    ) -> Result<()> {
         if !enabled {
-            self.invalidate_matching_password(access_key, visitor).await?;
+            self.invalidate_matching_password(access_key, console_user).await?;
         }
         let change = SystemChange::UpdateAccessKey { access_key: access_key.to_owned(), enabled };
         self.commit(change).await.map(drop)
     }
 
-    /// Deletes an access key. `visitor` is the user who requests this on the web page, signed in with a password.
-    pub async fn delete_access_key(&self, access_key: &str, visitor: Option<UserId>) -> Result<()> {
-        self.invalidate_matching_password(access_key, visitor).await?;
+    /// Deletes an access key. `console_user` is the user who requests this on the web page, signed in with a password.
+    pub async fn delete_access_key(&self, access_key: &str, console_user: Option<UserId>) -> Result<()> {
+        self.invalidate_matching_password(access_key, console_user).await?;
         let change = SystemChange::DeleteAccessKey { access_key: access_key.to_owned() };
         self.commit(change).await.map(drop)
     }
@@ -268,14 +275,14 @@ impl IdentityService {
     /// Invalidates the user's password if it is the secret of this key, as root's first password is. Removing or
     /// disabling a key must end all access with its secret, including on the web port. Callers do this before they
     /// change the key, so that repeating an interrupted request completes it.
-    async fn invalidate_matching_password(&self, access_key: &str, visitor: Option<UserId>) -> Result<()> {
+    async fn invalidate_matching_password(&self, access_key: &str, console_user: Option<UserId>) -> Result<()> {
         let key = self.access_key(access_key).await?.key;
         // A key whose secret cannot be decrypted, because the master key was lost, can still be deleted.
         let Ok(secret) = self.unseal_secret(&key) else { return Ok(()) };
         if !self.accounts.is_password_of(key.user, secret).await.map_err(map_account_error)? {
             return Ok(());
         }
-        if visitor == Some(key.user) {
+        if console_user == Some(key.user) {
             return Err(Error::SecretIsPassword);
         }
         tracing::warn!(
@@ -316,7 +323,7 @@ impl IdentityService {
 
     /// Returns whether `secret` is the key's secret. Returns false if the stored secret cannot be decrypted.
     pub fn has_secret(&self, key: &AccessKeyRecord, secret: &Secret) -> bool {
-        self.unseal_secret(key).is_ok_and(|known| known == *secret)
+        self.unseal_secret(key).is_ok_and(|stored| stored == *secret)
     }
 
     fn unseal_secret(&self, key: &AccessKeyRecord) -> Result<Secret> {
@@ -369,7 +376,7 @@ const NAME_BYTES_MAX: usize = limits::DESCRIPTION_BYTES;
 
 impl IdentityService {
     pub async fn own_access_keys(&self, caller: &Caller) -> accounts::Result<Vec<KeyEntry>> {
-        if !caller.is_on_the_web_page() {
+        if !caller.is_console_session() {
             return Err(AccountError::Denied("access keys can only be managed on the web page".into()));
         }
         Ok(self.access_keys(caller.principal.user).await?)
@@ -389,12 +396,12 @@ impl IdentityService {
         if count >= KEYS_MAX {
             return Err(AccountError::TooMany { max: KEYS_MAX as u64 });
         }
-        let made = match terms {
+        let key_pair = match terms {
             Some(terms) => self.create_limited_key(caller.principal.user, name, terms).await?,
             None => self.create_access_key(caller.principal.user, name).await?,
         };
-        audit(caller, "create access key", &made.access_key);
-        Ok(made)
+        audit(caller, "create access key", &key_pair.access_key);
+        Ok(key_pair)
     }
 
     pub async fn delete_own_access_key(&self, caller: &Caller, access_key: &str) -> accounts::Result<()> {

@@ -49,8 +49,8 @@ pub struct LdapService {
     directory: Directory,
     metadata: MetadataAccess,
     teams: TeamService,
-    running: Arc<Semaphore>,
-    admitted: Arc<Semaphore>,
+    running_permits: Arc<Semaphore>,
+    queue_permits: Arc<Semaphore>,
     /// The groups that the last check has found hidden.
     hidden_groups: Arc<Mutex<Vec<String>>>,
 }
@@ -73,13 +73,13 @@ pub struct Profile {
     /// Whether the directory shows no group at all. If so, the person's empty list of groups removes no rights.
     are_groups_hidden: bool,
     /// When the directory gave this answer.
-    said_ms: u64,
+    queried_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The person is admitted. `admin` is `None` if the directory does not decide who is an admin.
-    In {
+    Admitted {
         admin: Option<bool>,
     },
     /// Disabled or expired.
@@ -93,8 +93,8 @@ impl LdapService {
             directory: options.0?,
             teams: TeamService::new(metadata.clone()),
             metadata,
-            running: Arc::new(Semaphore::new(CONCURRENT_SIGN_INS_MAX)),
-            admitted: Arc::new(Semaphore::new(CONCURRENT_SIGN_INS_MAX + WAITING_MAX)),
+            running_permits: Arc::new(Semaphore::new(CONCURRENT_SIGN_INS_MAX)),
+            queue_permits: Arc::new(Semaphore::new(CONCURRENT_SIGN_INS_MAX + WAITING_MAX)),
             hidden_groups: Arc::default(),
         })
     }
@@ -105,11 +105,11 @@ impl LdapService {
 
     /// Tests each server, and returns its error, if any, in the order of the settings.
     pub async fn try_servers(&self) -> Vec<Option<Message>> {
-        let mut tries = Vec::new();
+        let mut checks = Vec::new();
         for server in 0..self.config().servers.len() {
-            tries.push(self.try_server(server));
+            checks.push(self.try_server(server));
         }
-        join_all(tries).await.into_iter().map(|tried| tried.err().map(Message::from)).collect()
+        join_all(checks).await.into_iter().map(|tried| tried.err().map(Message::from)).collect()
     }
 
     async fn try_server(&self, server: usize) -> onggi_ldap::Result<()> {
@@ -145,7 +145,7 @@ impl LdapService {
     }
 
     async fn profile(&self, connection: &mut Connection, person: Person) -> onggi_ldap::Result<Profile> {
-        let said_ms = self.metadata.latest_time().unix_ms;
+        let queried_ms = self.metadata.latest_time().unix_ms;
         let mut profile = Profile {
             person,
             groups: Vec::new(),
@@ -155,25 +155,25 @@ impl LdapService {
             is_admitted_by_hidden_group: false,
             changed_groups: None,
             are_groups_hidden: false,
-            said_ms,
+            queried_ms,
         };
-        if profile.person.is_locked(said_ms) {
+        if profile.person.is_locked(queried_ms) {
             return Ok(profile);
         }
         let config = self.config();
         let last_seen = self.last_seen(&profile.person).await;
         let last_seen = last_seen.map_err(|error| onggi_ldap::Error::Unusable(error.to_string().into()))?;
         let mut found = connection.memberships(&profile.person, &last_seen.groups).await?;
-        if found.shown.is_empty() && admits_everybody(config) && groups_give_rights(config) {
+        if found.visible.is_empty() && admits_everybody(config) && groups_give_rights(config) {
             let shows_groups = connection.shows_groups().await?;
             // Query the groups again, because they may have been hidden until a moment ago.
             found = connection.memberships(&profile.person, &last_seen.groups).await?;
-            profile.are_groups_hidden = !shows_groups && found.shown.is_empty();
+            profile.are_groups_hidden = !shows_groups && found.visible.is_empty();
         }
-        profile.verdict = hidden_groups::verdict(&found, last_seen.is_out, config);
+        profile.verdict = hidden_groups::verdict(&found, last_seen.is_locked_out, config);
         profile.is_admitted_by_hidden_group =
-            profile.verdict != Verdict::NotAllowed && verdict_for_groups(&found.shown, config) == Verdict::NotAllowed;
-        profile.groups = [found.shown.as_slice(), &found.hidden].concat();
+            profile.verdict != Verdict::NotAllowed && verdict_for_groups(&found.visible, config) == Verdict::NotAllowed;
+        profile.groups = [found.visible.as_slice(), &found.hidden].concat();
         profile.teams =
             profile.groups.iter().filter(|group| matches_any_name(group, &config.team_groups)).cloned().collect();
         profile.hidden_groups = found.hidden;
@@ -207,8 +207,8 @@ impl Profile {
     /// Returns whether the person is an admin, or `None` if the directory does not decide or show that.
     fn admin(&self) -> Option<bool> {
         match self.verdict {
-            Verdict::In { admin } if !self.are_groups_hidden => admin,
-            Verdict::In { .. } | Verdict::Locked | Verdict::NotAllowed => None,
+            Verdict::Admitted { admin } if !self.are_groups_hidden => admin,
+            Verdict::Admitted { .. } | Verdict::Locked | Verdict::NotAllowed => None,
         }
     }
 }
@@ -223,7 +223,7 @@ fn verdict_for_groups(groups: &[String], config: &LdapConfig) -> Verdict {
     if !admits_everybody(config) && !is_in(&config.allowed_groups) {
         return Verdict::NotAllowed;
     }
-    Verdict::In { admin: (!config.admin_groups.is_empty()).then(|| is_in(&config.admin_groups)) }
+    Verdict::Admitted { admin: (!config.admin_groups.is_empty()).then(|| is_in(&config.admin_groups)) }
 }
 
 fn admits_everybody(config: &LdapConfig) -> bool {
@@ -239,7 +239,7 @@ fn groups_give_rights(config: &LdapConfig) -> bool {
 fn matches_any_name(group: &str, names: &[String]) -> bool {
     let group = group.to_lowercase();
     names.iter().map(|name| name.to_lowercase()).any(|name| match name.strip_suffix('*') {
-        Some(beginning) => group.starts_with(beginning),
+        Some(prefix) => group.starts_with(prefix),
         None => group == name,
     })
 }
@@ -255,9 +255,9 @@ mod tests {
             let config = LdapConfig { allowed_groups: list(allowed), admin_groups: list(admins), ..Default::default() };
             verdict_for_groups(&list(groups), &config)
         };
-        assert_eq!(verdict("", "*", ""), Verdict::In { admin: None });
-        assert_eq!(verdict("STAFF ops2", "Staff", "ops"), Verdict::In { admin: Some(false) });
-        assert_eq!(verdict("team-a ops", "team-*", "ops"), Verdict::In { admin: Some(true) });
+        assert_eq!(verdict("", "*", ""), Verdict::Admitted { admin: None });
+        assert_eq!(verdict("STAFF ops2", "Staff", "ops"), Verdict::Admitted { admin: Some(false) });
+        assert_eq!(verdict("team-a ops", "team-*", "ops"), Verdict::Admitted { admin: Some(true) });
         assert_eq!(verdict("ops staff2 *", "staff", "ops"), Verdict::NotAllowed);
     }
 }

@@ -63,15 +63,15 @@ pub fn check_password(user: &str, password: &Secret) -> Result<()> {
 /// Hashes and verifies passwords, with limited concurrency. It is cheap to clone.
 #[derive(Clone)]
 pub(super) struct PasswordHasher {
-    running: Arc<Semaphore>,
-    admitted: Arc<Semaphore>,
+    running_permits: Arc<Semaphore>,
+    queue_permits: Arc<Semaphore>,
 }
 
 impl PasswordHasher {
     pub fn new() -> Self {
-        let at_once = available_parallelism().map_or(1, NonZeroUsize::get).min(CONCURRENT_HASHES_MAX);
-        let running = Arc::new(Semaphore::new(at_once));
-        Self { running, admitted: Arc::new(Semaphore::new(at_once + WAITING_MAX)) }
+        let concurrency = available_parallelism().map_or(1, NonZeroUsize::get).min(CONCURRENT_HASHES_MAX);
+        let running_permits = Arc::new(Semaphore::new(concurrency));
+        Self { running_permits, queue_permits: Arc::new(Semaphore::new(concurrency + WAITING_MAX)) }
     }
 
     pub async fn hash(&self, password: Secret) -> Result<PasswordHash> {
@@ -105,8 +105,8 @@ impl PasswordHasher {
     /// Runs `compute` on a blocking thread. The thread holds the permits, so that a client that disconnects does not
     /// release them early.
     async fn run<T: Send + 'static>(&self, compute: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-        let admitted = self.admitted.clone().try_acquire_owned().map_err(|_| AccountError::Busy)?;
-        let running = self.running.clone().acquire_owned().await.map_err(|_| AccountError::Busy)?;
+        let admitted = self.queue_permits.clone().try_acquire_owned().map_err(|_| AccountError::Busy)?;
+        let running = self.running_permits.clone().acquire_owned().await.map_err(|_| AccountError::Busy)?;
         let permits: [OwnedSemaphorePermit; 2] = [admitted, running];
         let job = spawn_blocking(move || {
             let computed = compute();
@@ -134,14 +134,14 @@ impl AccountService {
         &self,
         caller: &Caller,
         old: Secret,
-        second: SecondStep,
+        second_factor: SecondStep,
         new: Secret,
         address: IpAddr,
     ) -> Result<()> {
         let principal = &require_account_manager(caller)?.principal;
         self.require_local_password(principal.user).await?;
         check_password(&principal.name, &new)?;
-        let existing = self.reauthenticate(principal, old, second, address).await?;
+        let existing = self.reauthenticate(principal, old, second_factor, address).await?;
         let hash = self.hasher.hash(new).await?;
         let change =
             SetPassword { user: principal.user, hash, ends_app_passwords: false, expected: Some(existing.sign_ins) };
@@ -199,18 +199,18 @@ impl AccountService {
         self.hasher.hash(password).await
     }
 
-    /// Checks a password that protects something other than a user. `of` identifies that thing, which has a budget of
+    /// Checks a password that protects something other than a user. `resource` identifies that thing, which has a budget of
     /// wrong passwords like a user.
     pub(crate) async fn check_resource_password(
         &self,
-        of: &str,
+        resource: &str,
         address: IpAddr,
         password: Secret,
         hash: PasswordHash,
     ) -> Result<bool> {
         let attempt = self
             .failures
-            .begin(of, address, Instant::now())
+            .begin(resource, address, Instant::now())
             .map_err(|retry_after| AccountError::TooManyAttempts { retry_after })?;
         let verified = self.hasher.verify(password, Some(hash)).await;
         // An error is not a wrong password.
@@ -258,16 +258,17 @@ mod tests {
 
     #[tokio::test]
     async fn who_comes_too_late_is_told_so() {
-        let hasher = PasswordHasher { running: Arc::new(Semaphore::new(0)), admitted: Arc::new(Semaphore::new(1)) };
+        let hasher =
+            PasswordHasher { running_permits: Arc::new(Semaphore::new(0)), queue_permits: Arc::new(Semaphore::new(1)) };
         let waiting = tokio::spawn({
             let hasher = hasher.clone();
             async move { hasher.verify(Secret::new("a"), None).await }
         });
-        while hasher.admitted.available_permits() > 0 {
+        while hasher.queue_permits.available_permits() > 0 {
             tokio::task::yield_now().await;
         }
         assert!(matches!(hasher.verify(Secret::new("b"), None).await, Err(AccountError::Busy)));
-        hasher.running.add_permits(1);
+        hasher.running_permits.add_permits(1);
         assert!(!waiting.await.unwrap().unwrap());
     }
 }

@@ -13,7 +13,10 @@ use onggi_cluster::metadata::owner_change::OwnerChange;
 use super::exchange::Tokens;
 use super::factors::{Purpose, SecondStep};
 use super::token::{Token, TokenKind};
-use super::{ACCESS_TOKEN_LIFE, AccountService, CODE_LIFE, CONSOLE_LIFE, REFRESH_TOKEN_LIFE, SHOWN_CODE_LIFE};
+use super::{
+    ACCESS_TOKEN_LIFETIME, AccountService, CODE_LIFETIME, CONSOLE_SESSION_LIFETIME, REFRESH_TOKEN_LIFETIME,
+    SHOWN_CODE_LIFETIME,
+};
 use crate::accounts::exchange::Challenge;
 use crate::accounts::ldap::DirectoryPasswordCheck;
 use crate::accounts::{AccountError, Result};
@@ -24,7 +27,7 @@ use crate::{CredentialCheck, KeyPair, Principal, Secret, fresh};
 pub struct SignIn {
     pub user: String,
     pub password: Secret,
-    pub second: SecondStep,
+    pub second_factor: SecondStep,
     /// Name of the device in the user's list of sign-ins.
     pub device: String,
     /// The OAuth client; empty for first-party clients.
@@ -57,19 +60,19 @@ struct VerifiedUser {
 impl AccountService {
     /// Signs in with the password of the resource owner, for first-party clients.
     pub async fn sign_in(&self, sign_in: SignIn) -> Result<Tokens> {
-        let proven = self.authenticate(&sign_in).await?;
-        let user = proven.user.id;
+        let verified = self.authenticate(&sign_in).await?;
+        let user = verified.user.id;
         let grant = GrantId(fresh::random());
         let refresh = Token::generate(TokenKind::Refresh, user, grant);
         let access = Token::generate(TokenKind::Access, user, grant);
         let now = self.latest_time();
         let record = GrantRecord {
-            expires_ms: Some(now.after(REFRESH_TOKEN_LIFE)),
-            access: vec![AccessToken { token: access.hash(), expires_ms: now.after(ACCESS_TOKEN_LIFE) }],
-            ..proven.new_grant(&refresh, GrantKind::SignIn { rotates: true }, &sign_in, now.unix_ms)
+            expires_ms: Some(now.after(REFRESH_TOKEN_LIFETIME)),
+            access: vec![AccessToken { token: access.hash(), expires_ms: now.after(ACCESS_TOKEN_LIFETIME) }],
+            ..verified.new_grant(&refresh, GrantKind::SignIn { rotates: true }, &sign_in, now.unix_ms)
         };
         self.commit(user, OwnerChange::CreateGrant { grant: record }).await?;
-        self.audit_sign_in(&proven, &sign_in, "password");
+        self.audit_sign_in(&verified, &sign_in, "password");
         Ok(Tokens { user, access: access.into_text(), refresh: Some(refresh.into_text()) })
     }
 
@@ -78,7 +81,7 @@ impl AccountService {
     }
 
     /// Like `open_console`, for a user whom the identity provider has authenticated.
-    pub async fn open_vouched_console(
+    pub async fn open_console_for_provider_user(
         &self,
         user: UserRecord,
         device: String,
@@ -89,7 +92,7 @@ impl AccountService {
     }
 
     /// Like `authorize_client`, for a user whom the identity provider has authenticated.
-    pub async fn authorize_vouched(
+    pub async fn authorize_client_for_provider_user(
         &self,
         user: UserRecord,
         client: &str,
@@ -105,20 +108,21 @@ impl AccountService {
     async fn verified_by_provider(&self, user: UserRecord) -> Result<VerifiedUser> {
         self.set_first_password(user.id, KeyPair::generate().secret).await?;
         let account = self.account(user.id).await?.filter(|account| account.user.enabled);
-        let proven = account.and_then(|account| Some(VerifiedUser { user: account.user, password: account.password? }));
-        proven.ok_or(AccountError::Disabled)
+        let verified =
+            account.and_then(|account| Some(VerifiedUser { user: account.user, password: account.password? }));
+        verified.ok_or(AccountError::Disabled)
     }
 
-    async fn create_console_session(&self, proven: VerifiedUser, sign_in: &SignIn) -> Result<ConsoleSession> {
-        let cookie = Token::generate(TokenKind::Console, proven.user.id, GrantId(fresh::random()));
+    async fn create_console_session(&self, verified: VerifiedUser, sign_in: &SignIn) -> Result<ConsoleSession> {
+        let cookie = Token::generate(TokenKind::Console, verified.user.id, GrantId(fresh::random()));
         let now = self.latest_time();
         let record = GrantRecord {
-            expires_ms: Some(now.after(CONSOLE_LIFE)),
-            ..proven.new_grant(&cookie, GrantKind::Console, sign_in, now.unix_ms)
+            expires_ms: Some(now.after(CONSOLE_SESSION_LIFETIME)),
+            ..verified.new_grant(&cookie, GrantKind::Console, sign_in, now.unix_ms)
         };
-        self.commit(proven.user.id, OwnerChange::CreateGrant { grant: record }).await?;
-        self.audit_sign_in(&proven, sign_in, "console");
-        Ok(ConsoleSession { user: proven.user, csrf: cookie.csrf(), cookie: cookie.into_text() })
+        self.commit(verified.user.id, OwnerChange::CreateGrant { grant: record }).await?;
+        self.audit_sign_in(&verified, sign_in, "console");
+        Ok(ConsoleSession { user: verified.user, csrf: cookie.csrf(), cookie: cookie.into_text() })
     }
 
     /// Returns a code for an OAuth client. The user consents by signing in.
@@ -126,18 +130,18 @@ impl AccountService {
         self.issue_code(self.authenticate(&sign_in).await?, &sign_in, request).await
     }
 
-    async fn issue_code(&self, proven: VerifiedUser, sign_in: &SignIn, request: CodeRequest) -> Result<Secret> {
+    async fn issue_code(&self, verified: VerifiedUser, sign_in: &SignIn, request: CodeRequest) -> Result<Secret> {
         let CodeRequest { challenge, redirect_uri, offline, rotates } = request;
-        let life = if redirect_uri.is_some() { CODE_LIFE } else { SHOWN_CODE_LIFE };
-        let code = Token::generate(TokenKind::Code, proven.user.id, GrantId(fresh::random()));
+        let lifetime = if redirect_uri.is_some() { CODE_LIFETIME } else { SHOWN_CODE_LIFETIME };
+        let code = Token::generate(TokenKind::Code, verified.user.id, GrantId(fresh::random()));
         let terms = CodeTerms { challenge: challenge.0, redirect_uri, offline, rotates };
         let now = self.latest_time();
         let record = GrantRecord {
-            expires_ms: Some(now.after(life)),
-            ..proven.new_grant(&code, GrantKind::Code(terms), sign_in, now.unix_ms)
+            expires_ms: Some(now.after(lifetime)),
+            ..verified.new_grant(&code, GrantKind::Code(terms), sign_in, now.unix_ms)
         };
-        self.commit(proven.user.id, OwnerChange::CreateGrant { grant: record }).await?;
-        self.audit_sign_in(&proven, sign_in, "authorize client");
+        self.commit(verified.user.id, OwnerChange::CreateGrant { grant: record }).await?;
+        self.audit_sign_in(&verified, sign_in, "authorize client");
         Ok(code.into_text())
     }
 
@@ -146,22 +150,22 @@ impl AccountService {
         &self,
         who: &Principal,
         password: Secret,
-        second: SecondStep,
+        second_factor: SecondStep,
         address: IpAddr,
     ) -> Result<PasswordRecord> {
         let device = String::new();
         let client = String::new();
-        let sign_in = SignIn { user: who.name.clone(), password, second, device, client, address };
-        let proven = self.authenticate_for(&who.credential_check, &sign_in, Purpose::Access).await?;
+        let sign_in = SignIn { user: who.name.clone(), password, second_factor, device, client, address };
+        let verified = self.authenticate_for(&who.credential_check, &sign_in, Purpose::Access).await?;
         // Another user may have this name in the meantime.
-        if proven.user.id == who.user { Ok(proven.password) } else { Err(AccountError::WrongPassword) }
+        if verified.user.id == who.user { Ok(verified.password) } else { Err(AccountError::WrongPassword) }
     }
 
     /// Authenticates a user who wants to change their second factors. Returns the user, and the value of `sign_ins` for
     /// which the proof is valid.
     pub(super) async fn authenticate_for_factor_change(&self, sign_in: &SignIn) -> Result<(UserRecord, u64)> {
-        let proven = self.authenticate_for(&CredentialCheck::none(), sign_in, Purpose::Factors).await?;
-        Ok((proven.user, proven.password.sign_ins))
+        let verified = self.authenticate_for(&CredentialCheck::none(), sign_in, Purpose::Factors).await?;
+        Ok((verified.user, verified.password.sign_ins))
     }
 
     /// Like `open_console`, for a user who has just added their first second factor. It fails unless the user's counter
@@ -191,14 +195,14 @@ impl AccountService {
         sign_in: &SignIn,
         purpose: Purpose,
     ) -> Result<VerifiedUser> {
-        let proven = match self.check_first_factor(check, sign_in).await {
-            Ok(proven) => {
-                let checked = Box::pin(self.check_second_factor(&proven.user, &sign_in.second, purpose)).await;
-                checked.map(|()| proven)
+        let verified = match self.check_first_factor(check, sign_in).await {
+            Ok(verified) => {
+                let checked = Box::pin(self.check_second_factor(&verified.user, &sign_in.second_factor, purpose)).await;
+                checked.map(|()| verified)
             }
             Err(error) => Err(error),
         };
-        if let Err(error) = &proven {
+        if let Err(error) = &verified {
             let user = sign_in.user.escape_debug();
             let address = sign_in.address;
             let client = sign_in.client.escape_debug();
@@ -209,7 +213,7 @@ impl AccountService {
                 tracing::warn!(target: "onggi::audit", %user, %address, %client, %error, "sign-in refused");
             }
         }
-        proven
+        verified
     }
 
     async fn check_first_factor(&self, check: &CredentialCheck, sign_in: &SignIn) -> Result<VerifiedUser> {
@@ -222,29 +226,29 @@ impl AccountService {
         if !matches!(checked, Ok(None)) {
             attempt.succeeded();
         }
-        let proven = checked?.ok_or(AccountError::WrongPassword)?;
-        if proven.user.enabled { Ok(proven) } else { Err(AccountError::Disabled) }
+        let verified = checked?.ok_or(AccountError::WrongPassword)?;
+        if verified.user.enabled { Ok(verified) } else { Err(AccountError::Disabled) }
     }
 
     /// Verifies the password, locally or in the directory. Returns `None` if the user name or the password is wrong.
     async fn verify_password(&self, check: &CredentialCheck, sign_in: &SignIn) -> Result<Option<VerifiedUser>> {
         let account = self.account_by_name(&sign_in.user).await?;
-        let named = account.as_ref().map(|account| account.user.id);
-        let known = account.and_then(|account| Some((account.user, account.password?)));
-        let hash = known.as_ref().map(|(_, password)| password.hash.clone());
-        let is_right = self.hasher.verify(sign_in.password.clone(), hash).await?;
-        match Box::pin(self.check_directory_password(check, sign_in, named, is_right)).await? {
-            DirectoryPasswordCheck::Local if is_right => {
-                Ok(known.map(|(user, password)| VerifiedUser { user, password }))
+        let local_user = account.as_ref().map(|account| account.user.id);
+        let stored = account.and_then(|account| Some((account.user, account.password?)));
+        let hash = stored.as_ref().map(|(_, password)| password.hash.clone());
+        let is_correct = self.hasher.verify(sign_in.password.clone(), hash).await?;
+        match Box::pin(self.check_directory_password(check, sign_in, local_user, is_correct)).await? {
+            DirectoryPasswordCheck::Local if is_correct => {
+                Ok(stored.map(|(user, password)| VerifiedUser { user, password }))
             }
             DirectoryPasswordCheck::Local => Ok(None),
             DirectoryPasswordCheck::Wrong => Ok(None),
-            DirectoryPasswordCheck::Right(user) => self.verified_by_provider(user).await.map(Some),
+            DirectoryPasswordCheck::Correct(user) => self.verified_by_provider(user).await.map(Some),
         }
     }
 
-    fn audit_sign_in(&self, proven: &VerifiedUser, sign_in: &SignIn, action: &'static str) {
-        let user = &proven.user.name;
+    fn audit_sign_in(&self, verified: &VerifiedUser, sign_in: &SignIn, action: &'static str) {
+        let user = &verified.user.name;
         let address = sign_in.address;
         let client = sign_in.client.escape_debug();
         tracing::info!(target: "onggi::audit", %user, %address, %client, action, "signed in");
@@ -256,7 +260,7 @@ impl SignIn {
         Self {
             user: user.name.clone(),
             password: Secret::new(""),
-            second: SecondStep::default(),
+            second_factor: SecondStep::default(),
             device,
             client,
             address,

@@ -51,7 +51,7 @@ pub const SIGN_IN_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 /// The time between two scans for people who are due for a check. Each scan checks at most `CHECKS_MAX` people.
 const SCAN_INTERVAL: Duration = Duration::from_secs(10);
 const CHECKS_MAX: usize = 200;
-const CHECKS_AT_ONCE: usize = 4;
+const CONCURRENT_CHECKS: usize = 4;
 /// For this long after a start, failed checks lock nobody out: the cluster may have been down, and the provider may
 /// still be.
 const STARTUP_GRACE: Duration = Duration::from_secs(60 * 60);
@@ -66,7 +66,7 @@ pub struct SingleSignOnOptions {
     config: Arc<OidcConfig>,
     /// The provider at which people sign in.
     main: Option<Arc<Provider>>,
-    for_roles: Vec<Arc<Provider>>,
+    role_providers: Vec<Arc<Provider>>,
 }
 
 impl SingleSignOnOptions {
@@ -79,8 +79,8 @@ impl SingleSignOnOptions {
             Arc::new(Provider::new(issuer.0.clone(), http.clone(), config.token_file_of(&issuer.0)))
         };
         let main = config.issuer.as_ref().map(provider);
-        let for_roles = config.role_issuers.iter().map(provider).collect();
-        Ok(Self { config: Arc::new(config.clone()), main, for_roles })
+        let role_providers = config.role_issuers.iter().map(provider).collect();
+        Ok(Self { config: Arc::new(config.clone()), main, role_providers })
     }
 }
 
@@ -112,7 +112,7 @@ pub struct WebIdentity {
     pub audience: String,
     pub claims: Claims,
     /// Whether the token is from the provider where people sign in.
-    is_person: bool,
+    is_from_main_provider: bool,
 }
 
 impl SingleSignOn {
@@ -145,9 +145,9 @@ impl SingleSignOn {
     /// Begins a sign-in. Returns the provider's URL to redirect to, and the cookie that the browser must send when it
     /// returns to `path` on `host`. `finish` returns `next`.
     pub async fn begin(&self, host: &str, path: &str, next: String) -> Result<(String, String), SignOnError> {
-        let description = self.main_provider()?.description().await?;
+        let provider_metadata = self.main_provider()?.description().await?;
         let config = &self.options.config;
-        let endpoint = description.authorization_endpoint.as_ref();
+        let endpoint = provider_metadata.authorization_endpoint.as_ref();
         let endpoint = endpoint.ok_or_else(|| {
             SignOnError::Unreachable(Reason::NoAuthorizationEndpoint.message("it has no page to sign in"))
         })?;
@@ -161,7 +161,8 @@ impl SingleSignOn {
             expires_ms: self.metadata.latest_time().after(SIGN_IN_TIME_MAX),
             next,
         };
-        let is_offered = |scope: &&String| description.scopes_supported.as_ref().is_none_or(|all| all.contains(scope));
+        let is_offered =
+            |scope: &&String| provider_metadata.scopes_supported.as_ref().is_none_or(|all| all.contains(scope));
         let scopes = config.scopes.iter().filter(is_offered).fold("openid".to_owned(), |all, scope| all + " " + scope);
         let query = form_urlencoded::Serializer::new(String::new())
             .append_pair("response_type", "code")
@@ -183,12 +184,12 @@ impl SingleSignOn {
     /// passed to `begin`.
     pub async fn finish(&self, cookie: &str, state: &str, code: &str) -> Result<(UserRecord, String), SignOnError> {
         let opened = URL_SAFE_NO_PAD.decode(cookie).ok().and_then(|sealed| self.secrets.open(SIGN_IN, &sealed).ok());
-        let is_its = |pending: &PendingSignIn| {
+        let is_matching = |pending: &PendingSignIn| {
             bool::from(pending.state.as_bytes().ct_eq(state.as_bytes()))
                 && self.metadata.latest_time().is_within(pending.expires_ms, SIGN_IN_TIME_MAX)
         };
         let pending =
-            opened.and_then(|text| serde_json::from_slice(&text).ok()).filter(is_its).ok_or(SignOnError::Ended)?;
+            opened.and_then(|text| serde_json::from_slice(&text).ok()).filter(is_matching).ok_or(SignOnError::Ended)?;
         let grant = [
             ("grant_type", "authorization_code"),
             ("code", code),
@@ -207,8 +208,8 @@ impl SingleSignOn {
         if self.wants_groups(&claims) || claims.get(&config.user_claim).is_null() {
             claims = self.with_user_info(claims, &issued).await?;
         }
-        let said_ms = self.metadata.latest_time().unix_ms;
-        let user = self.commit_person(&claims, self.admit(&claims)?, issued.refresh.clone(), said_ms).await?;
+        let verified_ms = self.metadata.latest_time().unix_ms;
+        let user = self.commit_person(&claims, self.admit(&claims)?, issued.refresh.clone(), verified_ms).await?;
         self.sync_teams(user.id, &claims).await?;
         self.sync_mail_address(user.id, claims, &issued).await;
         Ok((user, pending.next))
@@ -231,15 +232,15 @@ impl SingleSignOn {
     /// Adds the claims from the user info endpoint. Some providers give names and groups only there.
     async fn with_user_info(&self, claims: Claims, issued: &IssuedTokens) -> Result<Claims, SignOnError> {
         Ok(match self.main_provider()?.user_info(issued.access.as_ref(), claims.subject()).await? {
-            Some(more) => more.merge(claims),
+            Some(user_info) => user_info.merge(claims),
             None => claims,
         })
     }
 
     fn lacks_groups(&self, claims: &Claims) -> bool {
         let config = &self.options.config;
-        let matter = config.allowed_groups != ["*"] || !config.admin_groups.is_empty();
-        matter && claims.get(&config.groups_claim).is_null()
+        let are_groups_relevant = config.allowed_groups != ["*"] || !config.admin_groups.is_empty();
+        are_groups_relevant && claims.get(&config.groups_claim).is_null()
     }
 
     /// Like `lacks_groups`, but also true if the missing groups are needed only for teams.
@@ -354,8 +355,8 @@ impl SingleSignOn {
 }
 
 fn new_name(claims: &Claims, claim: &str) -> Result<String, SignOnError> {
-    let is_doubtful = claim == "email" && claims.has_unverified_email();
-    let name = if is_doubtful { None } else { claims.text(claim) };
+    let is_unverified_email = claim == "email" && claims.has_unverified_email();
+    let name = if is_unverified_email { None } else { claims.text(claim) };
     let missing = || {
         let text = format!("the provider sent no (verified) `{claim}` to name the user");
         SignOnError::NotAdmitted(Reason::NoNameInClaim { claim: claim.to_owned() }.message(text))
@@ -370,20 +371,20 @@ impl SingleSignOn {
     pub async fn web_identity(&self, token: &str) -> Result<WebIdentity, SignOnError> {
         let token = Token::parse(token.trim())?;
         let config = &self.options.config;
-        let mut providers = self.options.main.iter().chain(&self.options.for_roles);
+        let mut providers = self.options.main.iter().chain(&self.options.role_providers);
         let provider = providers.find(|provider| provider.issuer == token.issuer());
         let provider = provider.ok_or_else(|| SignOnError::Invalid("no operator has named its issuer".into()))?;
-        let is_person = self.main_provider().is_ok_and(|main| main.issuer == provider.issuer);
-        let audiences = config.audiences.iter().chain(is_person.then_some(&config.client_id));
+        let is_from_main_provider = self.main_provider().is_ok_and(|main| main.issuer == provider.issuer);
+        let audiences = config.audiences.iter().chain(is_from_main_provider.then_some(&config.client_id));
         let audiences: Vec<&str> = audiences.map(String::as_str).collect();
         let (claims, audience) = provider.verify(token, &audiences, self.metadata.latest_time().unix_ms).await?;
-        if is_person {
+        if is_from_main_provider {
             if !claims.is_issued_to(&audiences) {
                 return Err(SignOnError::issued_to_other_client());
             }
             self.admit(&claims)?;
         }
-        Ok(WebIdentity { issuer: provider.issuer.clone(), audience, claims, is_person })
+        Ok(WebIdentity { issuer: provider.issuer.clone(), audience, claims, is_from_main_provider })
     }
 
     /// Returns the user of the token's bearer, and creates it if necessary.
@@ -394,11 +395,11 @@ impl SingleSignOn {
         let admin = self.admit(claims)?;
         let admin = if self.lacks_groups(claims) { None } else { admin };
         // A token that was issued before the provider's last answer must not bring anybody back into a team.
-        let tells_teams = !self.options.config.team_groups.is_empty()
+        let has_team_info = !self.options.config.team_groups.is_empty()
             && !self.wants_groups(claims)
             && self.person_of(claims).await?.is_none_or(|person| issued_ms > person.heard_ms);
         let user = self.commit_person(claims, admin, None, issued_ms).await?;
-        if tells_teams {
+        if has_team_info {
             self.sync_teams(user.id, claims).await?;
         }
         Ok(user)
@@ -460,7 +461,7 @@ impl WebIdentity {
     fn person_claims(&self) -> Result<&Claims, SignOnError> {
         let refused =
             || SignOnError::NotAdmitted("tokens of this issuer can only assume a role that trusts them".into());
-        self.is_person.then_some(&self.claims).ok_or_else(refused)
+        self.is_from_main_provider.then_some(&self.claims).ok_or_else(refused)
     }
 }
 
@@ -486,17 +487,17 @@ impl SingleSignOn {
                     Err(error) => tracing::warn!(user, %error, "cannot check a person; it is tried again"),
                 }
             };
-            stream::iter(due).take_until(stop.cancelled()).for_each_concurrent(CHECKS_AT_ONCE, check).await;
+            stream::iter(due).take_until(stop.cancelled()).for_each_concurrent(CONCURRENT_CHECKS, check).await;
         }
     }
 
     async fn check(&self, person: PersonRecord) -> Result<(), Error> {
         let PersonRecord { user, step, .. } = person;
         self.commit(PersonChange::BeginCheck { user, step }).await?;
-        let (word, refresh) = self.query_provider(&person).await;
+        let (verdict, refresh) = self.query_provider(&person).await;
         let sealed_token = self.seal_refresh_token(&person.subject, refresh)?;
-        self.commit(PersonChange::EndCheck { user, step: step + 1, sealed_token, word }).await?;
-        if word == Word::Out {
+        self.commit(PersonChange::EndCheck { user, step: step + 1, sealed_token, word: verdict }).await?;
+        if verdict == Word::Out {
             tracing::info!(target: "onggi::audit", user = user.0, "the identity provider no longer vouches for the user");
         }
         Ok(())
@@ -507,24 +508,24 @@ impl SingleSignOn {
         let opened = person.sealed_token.as_ref().and_then(|sealed| self.secrets.open(&person.subject, sealed).ok());
         let token = opened.and_then(|token| String::from_utf8(token).ok());
         // The token of an earlier provider is not shown to this one.
-        let asked = self
+        let provider_and_subject = self
             .main_provider()
             .ok()
             .and_then(|main| Some((main, person.subject.strip_prefix(&main.issuer)?.strip_prefix(' ')?)));
-        let (Some(token), Some((provider, subject))) = (token, asked) else {
+        let (Some(token), Some((provider, subject))) = (token, provider_and_subject) else {
             return (if self.is_overdue(person) { Word::Out } else { Word::Unknown }, None);
         };
         let grant = [("grant_type", "refresh_token"), ("refresh_token", &token)];
-        let (word, refresh) = match provider.exchange(self.client(), &grant).await {
+        let (verdict, refresh) = match provider.exchange(self.client(), &grant).await {
             Ok(issued) => (self.verdict_for_refresh(&issued, subject, person.user).await, issued.refresh),
             Err(SignOnError::Ended) => (Ok(Word::Out), None),
             Err(why) => (Err(why), None),
         };
         let unknown = |why: SignOnError| {
-            let has_run = self.started.elapsed() >= STARTUP_GRACE.min(self.options.config.unchecked_max);
+            let is_past_startup_grace = self.started.elapsed() >= STARTUP_GRACE.min(self.options.config.unchecked_max);
             let user = person.user.0;
             let why = quoted(&why.to_string());
-            if has_run && self.is_overdue(person) {
+            if is_past_startup_grace && self.is_overdue(person) {
                 tracing::warn!(
                     user,
                     why,
@@ -535,12 +536,12 @@ impl SingleSignOn {
             tracing::warn!(user, why, "cannot check a person, who stays in");
             Word::Unknown
         };
-        (word.unwrap_or_else(unknown), refresh)
+        (verdict.unwrap_or_else(unknown), refresh)
     }
 
     fn is_overdue(&self, person: &PersonRecord) -> bool {
-        let life = self.options.config.unchecked_max;
-        !self.metadata.latest_time().is_within(person.heard_ms.saturating_add(life.as_millis() as u64), life)
+        let max_age = self.options.config.unchecked_max;
+        !self.metadata.latest_time().is_within(person.heard_ms.saturating_add(max_age.as_millis() as u64), max_age)
     }
 
     async fn verdict_for_refresh(
@@ -549,7 +550,7 @@ impl SingleSignOn {
         subject: &str,
         user: UserId,
     ) -> Result<Word, SignOnError> {
-        let (word, claims) = match self.id_claims(issued).await? {
+        let (verdict, claims) = match self.id_claims(issued).await? {
             Some(claims) if claims.subject() != subject => {
                 return Err(SignOnError::Invalid("it is of another person".into()));
             }
@@ -573,13 +574,13 @@ impl SingleSignOn {
             }
         };
         // Without an ID token, a missing claim proves nothing, because the groups may be only in that token.
-        let tells_teams = issued.id_token.is_some() || !self.wants_groups(&claims);
-        if word != Word::Out
-            && tells_teams
+        let has_team_info = issued.id_token.is_some() || !self.wants_groups(&claims);
+        if verdict != Word::Out
+            && has_team_info
             && let Err(error) = self.sync_teams(user, &claims).await
         {
             tracing::warn!(user = user.0, %error, "cannot change the teams of a person; the next check tries again");
         }
-        Ok(word)
+        Ok(verdict)
     }
 }

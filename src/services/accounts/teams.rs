@@ -98,8 +98,8 @@ impl TeamService {
     /// if its name is not a valid team name or belongs to another team. Writes nothing if nothing has changed.
     pub async fn sync_group_teams(&self, check: &CredentialCheck, user: UserId, groups: Vec<String>) -> Result<()> {
         let groups = valid_names(groups);
-        let asked = groups.clone();
-        let plan = self.metadata.read_system(move |view| team::plan(view, user, &asked)).await?;
+        let names = groups.clone();
+        let plan = self.metadata.read_system(move |view| team::plan(view, user, &names)).await?;
         // People must still be able to sign in during an upgrade. Nobody is in a team until the upgrade has finished.
         if plan == Plan::default()
             || (plan.leave.is_empty() && self.metadata.require_level(SystemChange::TEAMS_LEVEL).await.is_err())
@@ -145,11 +145,11 @@ impl TeamService {
 
     /// Creates the teams that `sync_group_teams` would, without members. Writes nothing if none is missing.
     pub(crate) async fn create_for_groups(&self, groups: Vec<String>) -> Result<()> {
-        let asked = valid_names(groups);
+        let names = valid_names(groups);
         let read = self.metadata.read_system(move |view| match backup::restore(view)? {
             // During a restore, the ids must stay free for the users and teams of the backup.
             Some(_) => Ok(Vec::new()),
-            None => team::missing(view, &asked),
+            None => team::missing(view, &names),
         });
         let groups: Vec<TeamName> = read.await?;
         if groups.is_empty() {
@@ -181,8 +181,9 @@ impl TeamService {
     /// Returns whether the user is in the team. Only a positive answer comes from the cache, because the user may just
     /// have joined through another node.
     pub(crate) async fn has_member(&self, team: UserId, user: UserId) -> Result<bool> {
-        let is_known = self.metadata.teams.get(&user, Instant::now()).is_some_and(|teams| teams.contains(&team));
-        Ok(is_known || self.teams_of_user(user).await?.contains(&team))
+        let is_cached_member =
+            self.metadata.teams.get(&user, Instant::now()).is_some_and(|teams| teams.contains(&team));
+        Ok(is_cached_member || self.teams_of_user(user).await?.contains(&team))
     }
 
     async fn commit_departure(
@@ -221,8 +222,8 @@ pub(crate) fn find(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Resul
 /// Returns the groups that match one of the patterns. In a pattern, `*` stands for any text. Keycloak writes the path
 /// of a group, so a slash at the beginning is dropped.
 pub fn matching_groups(patterns: &[String], groups: &[String]) -> Vec<String> {
-    let is_chosen = |group: &&str| patterns.iter().any(|pattern| matches_glob(pattern.trim_start_matches('/'), group));
-    groups.iter().map(|group| group.trim_start_matches('/')).filter(is_chosen).map(str::to_owned).collect()
+    let is_match = |group: &&str| patterns.iter().any(|pattern| matches_glob(pattern.trim_start_matches('/'), group));
+    groups.iter().map(|group| group.trim_start_matches('/')).filter(is_match).map(str::to_owned).collect()
 }
 
 fn matches_glob(pattern: &str, name: &str) -> bool {

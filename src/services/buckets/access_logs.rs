@@ -31,20 +31,21 @@ use crate::objects::{ObjectService, PutOptions};
 /// A batch of records that reaches this size is delivered early.
 const OBJECT_BYTES_MAX: usize = 4 << 20;
 /// The limit for all buffered records. Further records are dropped.
-const WAITING_BYTES_MAX: usize = 32 << 20;
+const BUFFERED_BYTES_MAX: usize = 32 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest time for the final delivery at shutdown, in case a group has no leader.
 const LAST_DELIVERY_MAX: Duration = Duration::from_secs(5);
 
-const SECOND: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]-[hour]-[minute]-[second]");
-const FOLDERS_OF_DAY: &[BorrowedFormatItem<'_>] = format_description!("[year]/[month]/[day]");
+const TIMESTAMP_FORMAT: &[BorrowedFormatItem<'_>] =
+    format_description!("[year]-[month]-[day]-[hour]-[minute]-[second]");
+const DAY_PREFIX_FORMAT: &[BorrowedFormatItem<'_>] = format_description!("[year]/[month]/[day]");
 
 /// The service that buffers and delivers access logs. It is cheap to clone.
 #[derive(Clone)]
 pub struct AccessLogService {
     identity: IdentityService,
     objects: ObjectService,
-    waiting: Arc<Mutex<LogBuffer>>,
+    buffer: Arc<Mutex<LogBuffer>>,
 }
 
 /// A bucket whose requests are logged.
@@ -73,20 +74,20 @@ struct Batch {
 
 impl AccessLogService {
     pub(crate) fn new(identity: IdentityService, objects: ObjectService) -> Self {
-        Self { identity, objects, waiting: Arc::default() }
+        Self { identity, objects, buffer: Arc::default() }
     }
 
     /// Keeps a record until it is delivered. `record` ends with a line feed.
     pub fn add(&self, bucket: &Arc<LoggedBucket>, requested_ms: u64, record: &str) {
         let day = (bucket.target.keys == LogKeys::ByDayOfRequest).then_some(requested_ms / DAY_MS);
-        let mut waiting = self.waiting.lock();
-        if waiting.bytes + record.len() > WAITING_BYTES_MAX {
-            waiting.dropped += 1;
+        let mut buffer = self.buffer.lock();
+        if buffer.bytes + record.len() > BUFFERED_BYTES_MAX {
+            buffer.dropped += 1;
             return;
         }
-        waiting.bytes += record.len();
+        buffer.bytes += record.len();
         let new = || Batch { since: Instant::now(), records: Vec::new() };
-        waiting.batches.entry((bucket.clone(), day)).or_insert_with(new).records.extend_from_slice(record.as_bytes());
+        buffer.batches.entry((bucket.clone(), day)).or_insert_with(new).records.extend_from_slice(record.as_bytes());
     }
 
     /// Delivers records once they are `delay` old, and the rest at shutdown. `region` is the region of buckets without
@@ -107,16 +108,16 @@ impl AccessLogService {
 
     /// Delivers the records that are at least `age` old.
     pub async fn deliver(&self, region: &str, age: Duration) {
-        let ripe: Vec<_> = {
-            let mut waiting = self.waiting.lock();
-            if waiting.dropped > 0 {
-                tracing::warn!(records = waiting.dropped, "access logs of buckets are full: records were dropped");
-                waiting.dropped = 0;
+        let due: Vec<_> = {
+            let mut buffer = self.buffer.lock();
+            if buffer.dropped > 0 {
+                tracing::warn!(records = buffer.dropped, "access logs of buckets are full: records were dropped");
+                buffer.dropped = 0;
             }
-            let is_ripe = |batch: &Batch| batch.since.elapsed() >= age || batch.records.len() >= OBJECT_BYTES_MAX;
-            waiting.batches.extract_if(|_, batch| is_ripe(batch)).collect()
+            let is_due = |batch: &Batch| batch.since.elapsed() >= age || batch.records.len() >= OBJECT_BYTES_MAX;
+            buffer.batches.extract_if(|_, batch| is_due(batch)).collect()
         };
-        for ((bucket, day), batch) in ripe {
+        for ((bucket, day), batch) in due {
             let records = Bytes::from(batch.records);
             match self.put(&bucket, region, day, records.clone()).await {
                 Err(error) if may_succeed_later(&error) => {
@@ -130,15 +131,15 @@ impl AccessLogService {
                 }
                 Ok(()) => {}
             }
-            self.waiting.lock().bytes -= records.len();
+            self.buffer.lock().bytes -= records.len();
         }
     }
 
     /// Puts records back into the buffer, ahead of those that arrived in the meantime.
     fn requeue(&self, bucket: Arc<LoggedBucket>, day: Option<u64>, records: &[u8]) {
-        let mut waiting = self.waiting.lock();
+        let mut buffer = self.buffer.lock();
         let new = || Batch { since: Instant::now(), records: Vec::new() };
-        waiting.batches.entry((bucket, day)).or_insert_with(new).records.splice(0..0, records.iter().copied());
+        buffer.batches.entry((bucket, day)).or_insert_with(new).records.splice(0..0, records.iter().copied());
     }
 
     async fn put(&self, bucket: &LoggedBucket, region: &str, day: Option<u64>, records: Bytes) -> Result<()> {
@@ -162,8 +163,8 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 fn key(bucket: &LoggedBucket, default_region: &str, day: Option<u64>, now_ms: u64, unique: u64) -> String {
     let time = OffsetDateTime::UNIX_EPOCH + Duration::from_millis(day.map_or(now_ms, |day| day * DAY_MS));
     // Writing a date of this century cannot fail.
-    let second = time.format(SECOND).unwrap_or_default();
-    let day = time.format(FOLDERS_OF_DAY).unwrap_or_default();
+    let second = time.format(TIMESTAMP_FORMAT).unwrap_or_default();
+    let day = time.format(DAY_PREFIX_FORMAT).unwrap_or_default();
     let LogTarget { prefix, keys, .. } = &bucket.target;
     match keys {
         LogKeys::Simple => format!("{prefix}{second}-{unique:016X}"),

@@ -103,9 +103,9 @@ pub(crate) fn expiry_after_write(
     key: &str,
     tags: &Pairs,
 ) -> impl FnOnce(&ObjectWritten) -> Option<Expiry> + Send + use<> {
-    let followed = rules.map(|rules| (rules, key.to_owned(), tags.clone()));
+    let inputs = rules.map(|rules| (rules, key.to_owned(), tags.clone()));
     move |written| {
-        let (rules, key, tags) = followed?;
+        let (rules, key, tags) = inputs?;
         let traits = ObjectTraits { bytes: written.bytes, tags: &tags };
         rules.object_expiry(&key, traits, written.modified_ms).map(Expiry::from)
     }

@@ -100,7 +100,7 @@ struct Buffer {
     watchers: HashMap<u64, (EventFilter, Instant)>,
     events: VecDeque<BucketEvent>,
     /// The position of the first of `events`.
-    first: u64,
+    first_position: u64,
     bytes: usize,
 }
 
@@ -147,23 +147,23 @@ impl LiveEvents {
     /// Returns the events from the position `from` on. If `from` is `None`, starts a new watch.
     pub fn page(&self, watch: &Watch, from: Option<u64>) -> EventPage {
         let mut buffer = self.buffer.lock();
-        let is_lost = match from {
-            Some(from) => from < buffer.first || !buffer.watchers.contains_key(&watch.id),
+        let has_missed = match from {
+            Some(from) => from < buffer.first_position || !buffer.watchers.contains_key(&watch.id),
             None => {
                 buffer.drop_idle_watchers();
                 buffer.watchers.len() >= WATCHERS_MAX
             }
         };
-        if is_lost {
+        if has_missed {
             return EventPage::Missed;
         }
         buffer.watchers.insert(watch.id, (watch.filter.clone(), Instant::now() + LEASE));
         self.is_watched.store(true, Ordering::SeqCst);
 
-        let end = buffer.first + buffer.events.len() as u64;
+        let end = buffer.first_position + buffer.events.len() as u64;
         let mut events = Vec::new();
         let mut next = from.map_or(end, |from| from.min(end));
-        for event in buffer.events.range((next - buffer.first) as usize..) {
+        for event in buffer.events.range((next - buffer.first_position) as usize..) {
             if events.len() == PAGE_EVENTS {
                 break;
             }
@@ -197,18 +197,18 @@ impl LiveEvents {
         });
     }
 
-    /// Records that an object was deleted. `asked` is the version that the delete request selected.
+    /// Records that an object was deleted. `selector` is the version that the delete request selected.
     pub(crate) fn record_delete(
         &self,
         (owner, bucket): (&Principal, &BucketRecord),
         key: Option<String>,
         deleted: &ObjectDeleted,
-        asked: VersionSelector,
+        selector: VersionSelector,
     ) {
         let Some(key) = key else { return };
-        let is_marker = asked == VersionSelector::Latest && deleted.delete_marker;
+        let is_marker = selector == VersionSelector::Latest && deleted.delete_marker;
         let kind = if is_marker { EventKind::DeleteMarkerCreated } else { EventKind::Delete };
-        let version = if deleted.is_null { None } else { deleted.id_text(asked) };
+        let version = if deleted.is_null { None } else { deleted.id_text(selector) };
         self.add(BucketEvent { version, ..BucketEvent::new(kind.name(), owner, &bucket.name, &key) });
     }
 
@@ -254,7 +254,7 @@ impl Buffer {
             && let Some(oldest) = self.events.pop_front()
         {
             self.bytes -= EVENT_BYTES + oldest.key.len();
-            self.first += 1;
+            self.first_position += 1;
         }
     }
 }

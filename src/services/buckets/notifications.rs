@@ -88,8 +88,8 @@ impl NotificationService {
         let (targets, users) = read.await?;
         let mut all: BTreeMap<String, EventCounts> = BTreeMap::new();
         for user in users {
-            let of_keys = self.metadata.read_keys(user, notification::query::event_counts).await?;
-            for (target, counts) in of_keys.into_iter().flatten() {
+            let counts_per_key = self.metadata.read_keys(user, notification::query::event_counts).await?;
+            for (target, counts) in counts_per_key.into_iter().flatten() {
                 let sum = all.entry(target).or_default();
                 sum.waiting += counts.waiting;
                 sum.dropped += counts.dropped;

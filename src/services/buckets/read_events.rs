@@ -27,8 +27,8 @@ use crate::objects::found::FoundObject;
 use crate::short_cache::ShortCache;
 
 /// The most events in the queue of one target.
-const WAITING_MAX: usize = 10_000;
-const SENT_AT_ONCE: usize = 16;
+const QUEUE_LENGTH_MAX: usize = 10_000;
+const SEND_BATCH_SIZE: usize = 16;
 /// The pause after a failed delivery, unless the target asks for a different one.
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
@@ -69,7 +69,7 @@ struct Queue {
     events: VecDeque<ReadEvent>,
     is_sending: bool,
     /// The target's record at the time when it responded that it is gone. No events are sent until the record changes.
-    gone: Option<NotificationTargetRecord>,
+    gone_target: Option<NotificationTargetRecord>,
 }
 
 impl ReadEventService {
@@ -101,7 +101,7 @@ impl ReadEventService {
         let bucket = found.bucket.id;
         let now = Instant::now();
         let record = match self.rules.get(&(user, bucket), now) {
-            Some(known) => known,
+            Some(cached) => cached,
             None => {
                 let read = self
                     .metadata
@@ -123,12 +123,12 @@ impl ReadEventService {
     }
 
     /// Sends queued events until `stop`. Events that are still queued then are lost.
-    pub async fn run(self, link: Arc<dyn ReadEventTransport>, stop: CancellationToken) {
+    pub async fn run(self, transport: Arc<dyn ReadEventTransport>, stop: CancellationToken) {
         self.queues.release_all();
         let mut sending = FuturesUnordered::new();
         loop {
             for target in self.queues.claim_idle() {
-                sending.push(self.send_all(&*link, target));
+                sending.push(self.send_all(&*transport, target));
             }
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -138,7 +138,7 @@ impl ReadEventService {
         }
     }
 
-    async fn send_all(&self, link: &dyn ReadEventTransport, name: String) {
+    async fn send_all(&self, transport: &dyn ReadEventTransport, name: String) {
         while let Some(events) = self.queues.take(&name) {
             let wanted = name.clone();
             let read = self.metadata.read_system(move |view| notification::query::notification_target(view, &wanted));
@@ -149,10 +149,10 @@ impl ReadEventService {
             };
             let mut sent = Vec::new();
             for event in &events {
-                sent.push(link.send_read(&target, event));
+                sent.push(transport.send_read(&target, event));
             }
-            let answers = join_all(sent).await;
-            let pause = self.queues.record_results(&target, answers);
+            let results = join_all(sent).await;
+            let pause = self.queues.record_results(&target, results);
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
@@ -164,7 +164,7 @@ impl Queues {
     fn push(&self, target: &str, event: ReadEvent) {
         let mut by_target = self.by_target.lock();
         let queue = by_target.entry(target.to_owned()).or_default();
-        if queue.events.len() >= WAITING_MAX {
+        if queue.events.len() >= QUEUE_LENGTH_MAX {
             return self.count_dropped(1, "too many wait for their target");
         }
         queue.events.push_back(event);
@@ -196,31 +196,31 @@ impl Queues {
     fn take(&self, target: &str) -> Option<Vec<ReadEvent>> {
         let mut by_target = self.by_target.lock();
         let queue = by_target.get_mut(target)?;
-        let count = queue.events.len().min(SENT_AT_ONCE);
+        let count = queue.events.len().min(SEND_BATCH_SIZE);
         queue.is_sending = count > 0;
         queue.is_sending.then(|| queue.events.drain(..count).collect())
     }
 
     fn is_gone(&self, target: &NotificationTargetRecord) -> bool {
-        self.by_target.lock().get(&target.name).is_some_and(|queue| queue.gone.as_ref() == Some(target))
+        self.by_target.lock().get(&target.name).is_some_and(|queue| queue.gone_target.as_ref() == Some(target))
     }
 
     /// Counts the failed deliveries, and returns how long to pause before the next events.
-    fn record_results(&self, target: &NotificationTargetRecord, answers: Vec<Result<(), DeliveryError>>) -> Duration {
+    fn record_results(&self, target: &NotificationTargetRecord, results: Vec<Result<(), DeliveryError>>) -> Duration {
         let mut pause = Duration::ZERO;
-        for error in answers.into_iter().filter_map(|answer| answer.err()) {
-            let why = match error {
-                DeliveryError::Refused(why) => why,
-                DeliveryError::Unavailable { why, rest } => {
-                    pause = pause.max(rest.unwrap_or(PAUSE)).min(PAUSE_MAX);
-                    why
+        for error in results.into_iter().filter_map(|result| result.err()) {
+            let reason = match error {
+                DeliveryError::Refused(reason) => reason,
+                DeliveryError::Unavailable { reason, retry_after } => {
+                    pause = pause.max(retry_after.unwrap_or(PAUSE)).min(PAUSE_MAX);
+                    reason
                 }
-                DeliveryError::Gone(why) => {
-                    self.by_target.lock().entry(target.name.clone()).or_default().gone = Some(target.clone());
-                    why
+                DeliveryError::Gone(reason) => {
+                    self.by_target.lock().entry(target.name.clone()).or_default().gone_target = Some(target.clone());
+                    reason
                 }
             };
-            self.count_dropped(1, &why);
+            self.count_dropped(1, &reason);
         }
         pause
     }
@@ -243,7 +243,7 @@ mod tests {
     fn a_full_queue_drops_and_counts_and_holds_up_no_other_target() {
         let queues = Queues::default();
         let read = || ReadEvent { rule: String::new(), event: BucketEvent::default() };
-        (0..WAITING_MAX + 3).for_each(|_| queues.push("slow", read()));
+        (0..QUEUE_LENGTH_MAX + 3).for_each(|_| queues.push("slow", read()));
         assert_eq!(queues.claim_idle(), ["slow"]);
         queues.push("other", read());
         assert_eq!(queues.claim_idle(), ["other"]);

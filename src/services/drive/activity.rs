@@ -21,7 +21,7 @@ pub const STAR: (&str, &str) = ("http://owncloud.org/ns", "favorite");
 pub struct ActivityItem {
     pub action: Action,
     pub time_ms: u64,
-    pub by: Option<tree::Author>,
+    pub author: Option<tree::Author>,
     pub item: Item,
 }
 
@@ -42,23 +42,23 @@ impl DriveService {
         page: ActivityPage,
     ) -> Result<(Vec<ActivityItem>, Option<u64>)> {
         let ActivityPage { before, files_only, limit } = page;
-        let found = self.read_within(actor, move |view, reach| {
-            if !reach.can_edit() {
+        let found = self.read_within(actor, move |view, scope| {
+            if !scope.can_edit() {
                 return Ok(Err(Refusal::RoleForbids));
             }
-            let Some(top) = reach.find(view, &at)? else { return Ok(Err(Refusal::NoSuchEntry)) };
+            let Some(top) = scope.find(view, &at)? else { return Ok(Err(Refusal::NoSuchEntry)) };
             let Some(folder) = top.record.folder() else { return Ok(Err(Refusal::NotAFolder)) };
             let before = before.unwrap_or(folder.subtree_seq + 1);
-            let wanted = Activity { folder: top.record.id, before, files_only, limit };
-            let (found, next) = tree::query::activity(view, reach.tree, wanted)?;
-            let shown = |ActivityEvent { action, time_ms, by, event }| {
+            let activity_query = Activity { folder: top.record.id, before, files_only, limit };
+            let (found, next) = tree::query::activity(view, scope.tree, activity_query)?;
+            let to_item = |ActivityEvent { action, time_ms, by: author, event }| {
                 let item = match event {
                     TreeEvent::Changed { path, entry } => Item::Entry(Entry { path, record: entry }),
                     TreeEvent::Removed { path, entry, was_folder, .. } => Item::Removed { path, entry, was_folder },
                 };
-                ActivityItem { action, time_ms, by, item: reach.visible_item(item) }
+                ActivityItem { action, time_ms, author, item: scope.visible_item(item) }
             };
-            Ok(Ok((found.into_iter().map(shown).collect(), next)))
+            Ok(Ok((found.into_iter().map(to_item).collect(), next)))
         });
         found.await?.map_err(Error::Refused)
     }

@@ -27,7 +27,7 @@ pub struct Actor {
     /// Another user, who is a member of one folder of the tree.
     pub member: Option<Member>,
     /// A member of a team space who acts as its owner, and is recorded as the author. `member` is then `None`.
-    pub deputy: Option<Box<Member>>,
+    pub acting_as_owner: Option<Box<Member>>,
     /// The name of an admin who acts as the owner of a team space. Only the audit log shows it.
     pub admin: Option<String>,
 }
@@ -62,14 +62,14 @@ pub enum RenameReason {
 impl Actor {
     /// Returns a user who acts in their own tree.
     pub fn new(principal: Principal, device: String) -> Self {
-        Self { principal, device, member: None, deputy: None, admin: None }
+        Self { principal, device, member: None, acting_as_owner: None, admin: None }
     }
 
     /// Returns a member who acts in the tree of `owner`. The device gets the member's name, because a device of the
     /// owner may have the same name.
     pub fn for_member(owner: Principal, member: Member, device: &str) -> Self {
         let device = if device.is_empty() { member.name.clone() } else { format!("{}'s {device}", member.name) };
-        Self { principal: owner, device, member: Some(member), deputy: None, admin: None }
+        Self { principal: owner, device, member: Some(member), acting_as_owner: None, admin: None }
     }
 
     /// Returns the user who acts, in their own tree or another one.
@@ -87,7 +87,7 @@ impl Actor {
     }
 
     fn acting_member(&self) -> Option<&Member> {
-        self.member.as_ref().or(self.deputy.as_deref())
+        self.member.as_ref().or(self.acting_as_owner.as_deref())
     }
 
     /// Records the path that the request concerns, for the audit log.
@@ -110,23 +110,23 @@ impl Actor {
 
     /// Returns the parts from which a free name is built if the path is taken. Returns `None` for the root, which has
     /// no name.
-    pub(super) fn auto_rename(&self, path: &TreePath, renaming: RenameReason, is_folder: bool) -> Option<AutoRename> {
-        let rival = match renaming {
+    pub(super) fn auto_rename(&self, path: &TreePath, reason: RenameReason, is_folder: bool) -> Option<AutoRename> {
+        let conflict_source = match reason {
             RenameReason::Numbered => None,
             RenameReason::Conflict => Some(self.device.as_str()),
         };
-        Some(renamed(path.last()?, is_folder, rival))
+        Some(renamed(path.last()?, is_folder, conflict_source))
     }
 }
 
 /// Rules for names, which also apply to drives that are replicated to other regions.
 pub const NAME_RULES: NameRules = NameRules { parse: |text| name::entry_name(text).ok(), rename: renamed };
 
-/// Returns the parts of an automatic name. `rival` is the device or region that made a conflicted copy. If it is
+/// Returns the parts of an automatic name. `conflict_source` is the device or region that made a conflicted copy. If it is
 /// `None`, the name gets a number.
-fn renamed(name: &EntryName, is_folder: bool, rival: Option<&str>) -> AutoRename {
+fn renamed(name: &EntryName, is_folder: bool, conflict_source: Option<&str>) -> AutoRename {
     let (stem, extension) = name::split_extension(name, is_folder);
-    AutoRename { stem, label: rival.map_or_else(|| name::normalize_part(""), conflict_label), extension }
+    AutoRename { stem, label: conflict_source.map_or_else(|| name::normalize_part(""), conflict_label), extension }
 }
 
 fn conflict_label(device: &str) -> EntryName {
@@ -181,8 +181,8 @@ impl TreeScope {
 
     pub fn trash_item(&self, view: &dyn MetadataView, trashed: u64) -> ClusterResult<Option<TrashRecord>> {
         let Some(item) = tree::query::trash_item(view, self.tree, trashed)? else { return Ok(None) };
-        let is_held = self.shared.as_ref().map_or(Ok(true), |shared| shared.holds_trashed(view, &item))?;
-        Ok(is_held.then_some(item))
+        let is_in_scope = self.shared.as_ref().map_or(Ok(true), |shared| shared.holds_trashed(view, &item))?;
+        Ok(is_in_scope.then_some(item))
     }
 
     /// Converts a path as the actor sees it to a path from the root of the tree.

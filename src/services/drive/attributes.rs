@@ -31,7 +31,7 @@ pub struct Attributes {
 
 impl Attributes {
     pub fn from_revision(revision: &RevisionRecord) -> Self {
-        let value = |name| revision.headers.user_metadata.iter().find(|(of, _)| of == name).map(|(_, value)| value);
+        let value = |name| revision.headers.user_metadata.iter().find(|(key, _)| key == name).map(|(_, value)| value);
         let modified = if revision.client_modified_ms == Some(0) { value(MODIFIED) } else { None };
         Self {
             executable: value(EXECUTABLE).and_then(|value| value.parse().ok()),

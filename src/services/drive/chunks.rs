@@ -178,11 +178,11 @@ impl DriveService {
 
     /// Deletes a chunk, or returns `false` if there is no such chunk. Its bytes are freed when the session ends.
     pub async fn delete_chunk(&self, actor: &Actor, session: &Session, name: ChunkName) -> Result<bool> {
-        let order = name.sort_key();
+        let sort_key = name.sort_key();
         if session.record.finished.is_some() {
             return Err(Error::Refused(Refusal::SessionClosed));
         }
-        if !self.chunks(actor, session).await?.iter().any(|chunk| chunk.name.sort_key() == order) {
+        if !self.chunks(actor, session).await?.iter().any(|chunk| chunk.name.sort_key() == sort_key) {
             return Ok(false);
         }
         // A part without bytes would not be stored.
@@ -200,7 +200,7 @@ impl DriveService {
         claims: &FileClaims,
     ) -> Result<(EntryChanged, UploadId)> {
         let record = &session.record;
-        let is_one_tree = from.principal.user == to.principal.user;
+        let is_same_tree = from.principal.user == to.principal.user;
         let chunks = self.chunks(from, session).await?;
         if claims.bytes.is_none() {
             check_names(&chunks).map_err(Error::Refused)?;
@@ -208,7 +208,7 @@ impl DriveService {
         let is_in_place = is_stored_in_order(&chunks, record.received)
             && running_hash(record)?.bytes() == record.received
             && record.bytes.is_none_or(|bytes| bytes == record.received);
-        if is_one_tree && from.member == to.member && is_in_place {
+        if is_same_tree && from.member == to.member && is_in_place {
             return Ok((self.finish_session(to, session, target, claims).await?, record.session));
         }
         let ranges: Vec<Range<u64>> = chunks.into_iter().map(|chunk| chunk.range).collect();
@@ -218,7 +218,7 @@ impl DriveService {
         }
         // The chunks are deleted afterwards, so the quota need not hold the file twice.
         let mut to = to.clone();
-        let freed = if is_one_tree { record.received + record.reserved } else { 0 };
+        let freed = if is_same_tree { record.received + record.reserved } else { 0 };
         to.principal.quota_bytes = to.principal.quota_bytes.map(|quota| quota.saturating_add(freed));
         let pieces = self.read_chunks(from, session, ranges).await?;
         let details = SessionDetails { path: session.details.path.clone(), ..SessionDetails::default() };
@@ -226,7 +226,7 @@ impl DriveService {
         let copy = self.create_session(&to, new).await?;
         let copied = async {
             let empty = self.session(&to, copy).await?;
-            if let Some(error) = self.append(&to, &empty, Piece::new(0, None, pieces)).await?.broke_off {
+            if let Some(error) = self.append(&to, &empty, Piece::new(0, None, pieces)).await?.body_error {
                 return Err(error.into_source_error());
             }
             let full = self.session(&to, copy).await?;
@@ -244,27 +244,28 @@ impl DriveService {
 
     /// Closes the session, so that later chunks are refused. Fails if a chunk has arrived since the session was read,
     /// because the copy would lack it.
-    async fn close_if_unchanged(&self, actor: &Actor, read: &Session) -> Result<()> {
-        let mut now = self.session(actor, read.record.session).await?;
-        if now.record.parts == read.record.parts && !now.record.closed {
-            self.close_session(actor, &now).await?;
-            now = self.session(actor, read.record.session).await?;
+    async fn close_if_unchanged(&self, actor: &Actor, session: &Session) -> Result<()> {
+        let mut current = self.session(actor, session.record.session).await?;
+        if current.record.parts == session.record.parts && !current.record.closed {
+            self.close_session(actor, &current).await?;
+            current = self.session(actor, session.record.session).await?;
         }
-        if now.record.parts == read.record.parts {
+        if current.record.parts == session.record.parts {
             Ok(())
         } else {
-            Err(Error::Refused(Refusal::IncorrectOffset { expected: now.record.received }))
+            Err(Error::Refused(Refusal::IncorrectOffset { expected: current.record.received }))
         }
     }
 
     /// Returns whether the chunk of this name is stored, and has this hash.
     async fn has_chunk(&self, actor: &Actor, session: UploadId, name: ChunkName, hash: ContentHash) -> Result<bool> {
         let session = self.session(actor, session).await?;
-        let order = name.sort_key();
+        let sort_key = name.sort_key();
         let sent = hash.finish();
-        let is_it = |chunk: &Chunk| chunk.range.end - chunk.range.start == sent.bytes && chunk.name.sort_key() == order;
+        let is_same_chunk =
+            |chunk: &Chunk| chunk.range.end - chunk.range.start == sent.bytes && chunk.name.sort_key() == sort_key;
         let chunks = self.chunks(actor, &session).await?;
-        let Some(chunk) = chunks.into_iter().find(is_it) else { return Ok(false) };
+        let Some(chunk) = chunks.into_iter().find(is_same_chunk) else { return Ok(false) };
         let mut pieces = self.read_chunks(actor, &session, vec![chunk.range]).await?;
         let mut stored = BodyHash::new(ContentHash::default());
         while let Some(piece) = pieces.next().await {
@@ -294,8 +295,8 @@ impl DriveService {
         after: u16,
         limit: usize,
     ) -> Result<Vec<(ChunkName, u64)>> {
-        self.read_within(actor, move |view, reach| {
-            let parts = upload::query::parts(view, reach.tree.0.owner, reach.tree.0.bucket, session, after, limit)?;
+        self.read_within(actor, move |view, scope| {
+            let parts = upload::query::parts(view, scope.tree.0.owner, scope.tree.0.bucket, session, after, limit)?;
             Ok(parts.iter().map(|part| (ChunkName(part.md5), part.bytes)).collect())
         })
         .await
@@ -305,7 +306,7 @@ impl DriveService {
 /// The chunks of a session, as far as its parts have been read.
 struct ChunkLog {
     /// Whether the client numbers its chunks from 1, as clients do that name a destination at the start.
-    is_counted: bool,
+    is_numbered_from_one: bool,
     chunks: BTreeMap<Vec<u8>, Chunk>,
     parts: u16,
     end: u64,
@@ -314,8 +315,8 @@ struct ChunkLog {
 }
 
 impl ChunkLog {
-    fn new(is_counted: bool) -> Self {
-        Self { is_counted, chunks: BTreeMap::new(), parts: 0, end: 0, last: ChunkName::parse(UNNAMED) }
+    fn new(is_numbered_from_one: bool) -> Self {
+        Self { is_numbered_from_one, chunks: BTreeMap::new(), parts: 0, end: 0, last: ChunkName::parse(UNNAMED) }
     }
 
     fn push(&mut self, stored: ChunkName, bytes: u64) -> Result<(), Refusal> {
@@ -327,7 +328,7 @@ impl ChunkLog {
             return Ok(());
         }
         // Older releases store no names, and take a chunk only as the next one.
-        if stored == ChunkName::NONE && self.is_counted {
+        if stored == ChunkName::NONE && self.is_numbered_from_one {
             chunk.name = ChunkName::parse(&format!("{:05}", self.parts)).ok_or(Refusal::TooManyParts)?;
         } else if stored == ChunkName::NONE {
             chunk.name = self.last.ok_or(Refusal::SessionIncomplete { missing_at: chunk.range.start })?;
@@ -388,8 +389,8 @@ mod tests {
 
     /// Each of `parts` has one byte. `?` is a part from a release that stored no names, and the prefix `!` marks a
     /// tombstone.
-    fn file_of(is_counted: bool, parts: &str) -> String {
-        let mut log = ChunkLog::new(is_counted);
+    fn file_of(is_numbered_from_one: bool, parts: &str) -> String {
+        let mut log = ChunkLog::new(is_numbered_from_one);
         for part in parts.split(' ') {
             let name = match part.strip_prefix('!') {
                 Some(name) => ChunkName::parse(name).unwrap().toggle_tombstone(),
@@ -408,7 +409,7 @@ mod tests {
 
     #[test]
     fn parts_of_any_release_become_the_right_file_or_none() {
-        for (is_counted, parts, expected) in [
+        for (is_numbered_from_one, parts, expected) in [
             (true, "1 5 10", "in place"),
             (true, "? ? 3", "in place"),
             (true, "? ? 2 3", "023"),
@@ -422,7 +423,7 @@ mod tests {
             (false, "? ? 1-1", "refused"),
             (false, "0-0 2-2", "refused"),
         ] {
-            assert_eq!(file_of(is_counted, parts), expected, "{parts}");
+            assert_eq!(file_of(is_numbered_from_one, parts), expected, "{parts}");
         }
     }
 }

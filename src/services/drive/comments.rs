@@ -65,9 +65,9 @@ impl CommentService {
     /// Returns the comments with numbers above `after`, oldest first.
     pub async fn list(&self, actor: &Actor, at: At, after: u64, limit: usize) -> Result<CommentPage> {
         let file = self.file_id(actor, at).await?;
-        let read = self.drive.read_within(actor, move |view, reach| {
-            if reach.contains(view, file)? {
-                comments::comments(view, reach.tree, file, after, limit + 1).map(Some)
+        let read = self.drive.read_within(actor, move |view, scope| {
+            if scope.contains(view, file)? {
+                comments::comments(view, scope.tree, file, after, limit + 1).map(Some)
             } else {
                 Ok(None)
             }
@@ -105,7 +105,7 @@ impl CommentService {
         let file = self.file(actor, at).await?;
         let id = file.id;
         let number = self.change(actor, id, change).await?;
-        let read = self.drive.read_within(actor, move |view, reach| comments::comment(view, reach.tree, id, number));
+        let read = self.drive.read_within(actor, move |view, scope| comments::comment(view, scope.tree, id, number));
         let record = read.await?.ok_or(Error::Refused(Refusal::NoSuchComment))?;
         let not_notified = self.notify(actor, &file, &record).await?;
         let author = actor.name_of(record.author).map(str::to_owned);
@@ -130,12 +130,12 @@ impl CommentService {
 
     async fn file(&self, actor: &Actor, at: At) -> Result<File> {
         let id = self.file_id(actor, at).await?;
-        let read = self.drive.read_within(actor, move |view, reach| {
-            let Some(found) = query::find(view, reach.tree, &At::Entry(id))? else { return Ok(None) };
+        let read = self.drive.read_within(actor, move |view, scope| {
+            let Some(found) = query::find(view, scope.tree, &At::Entry(id))? else { return Ok(None) };
             // Each root costs several reads for each person whose access is checked, and most folders have no members.
             let mut roots = Vec::new();
             for entry in found.route.folders().iter().map(|folder| folder.id).chain([id]) {
-                if entry == EntryId::ROOT || !query::members(view, reach.tree, entry)?.is_empty() {
+                if entry == EntryId::ROOT || !query::members(view, scope.tree, entry)?.is_empty() {
                     roots.push(entry);
                 }
             }

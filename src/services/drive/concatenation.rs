@@ -30,7 +30,7 @@ use crate::request_scope::in_request_scope;
 
 /// How long the uploads are kept afterwards, because the response may be lost and the client may ask again. Until they
 /// are deleted, they count towards the quota in addition to the file.
-const KEPT_AFTERWARDS: Duration = Duration::from_secs(3600);
+const PARTIAL_RETENTION: Duration = Duration::from_secs(3600);
 
 impl DriveService {
     /// Concatenates the uploads, and returns the finished session of the combined file. The work continues if the
@@ -57,26 +57,26 @@ impl DriveService {
     ) -> Result<Session> {
         let bytes = partials.iter().map(|partial| partial.record.received).sum();
         let new = NewSession { details, kind: SessionKind::Sequential, bytes: Some(bytes) };
-        let whole = self.create_session(actor, new).await?;
+        let combined = self.create_session(actor, new).await?;
         let copied = async {
-            let session = self.session(actor, whole).await?;
+            let session = self.session(actor, combined).await?;
             self.copy_into(actor, &session, &partials).await?;
-            let session = self.session(actor, whole).await?;
+            let session = self.session(actor, combined).await?;
             let claims = session.details.claims(bytes);
             self.finish_session(actor, &session, &target, &claims).await
         };
         if let Err(error) = copied.await {
             // The first error is returned. A session that cannot be deleted now is deleted when it expires.
-            let _: Result<()> = self.abort_session(actor, whole).await;
+            let _: Result<()> = self.abort_session(actor, combined).await;
             return Err(error);
         }
         for partial in &partials {
             self.release_partial(actor, partial).await?;
         }
-        self.session(actor, whole).await
+        self.session(actor, combined).await
     }
 
-    async fn copy_into(&self, actor: &Actor, whole: &Session, partials: &[Session]) -> Result<()> {
+    async fn copy_into(&self, actor: &Actor, combined: &Session, partials: &[Session]) -> Result<()> {
         let mut sources = Vec::with_capacity(partials.len());
         for partial in partials {
             sources.push(self.stored_session(actor, partial).await?);
@@ -89,7 +89,7 @@ impl DriveService {
             })
             .try_flatten()
             .boxed();
-        match self.append(actor, whole, Piece::new(0, None, pieces)).await?.broke_off {
+        match self.append(actor, combined, Piece::new(0, None, pieces)).await?.body_error {
             None => Ok(()),
             Some(error) => Err(error.into_source_error()),
         }
@@ -123,7 +123,7 @@ impl DriveService {
             offset: partial.record.received,
             part: NewPart { number: 0, content: NewContent::empty(), md5: [0; 16], checksum: None },
             state: Bytes::new(),
-            expires_ms: self.metadata.latest_time().after(KEPT_AFTERWARDS),
+            expires_ms: self.metadata.latest_time().after(PARTIAL_RETENTION),
             close: true,
         };
         match self.change(actor, TreeChange::AppendSession(append)).await {

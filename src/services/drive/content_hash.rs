@@ -243,11 +243,11 @@ impl PieceDigests {
 const WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// The most concurrent computations. Each reads as fast as it can and takes half a core.
-const COMPUTED_AT_ONCE_MAX: usize = 2;
+const CONCURRENT_COMPUTATIONS_MAX: usize = 2;
 
 /// Maximum number of computed and pending hashes, about 300 bytes each. It is more than a page of any listing has. When
 /// it is reached, computed ones are dropped, and computed again when they are needed.
-const KNOWN_MAX: usize = 20_000;
+const CACHED_MAX: usize = 20_000;
 
 /// User, entry and revision. The content of a revision never changes.
 type Key = (UserId, EntryId, u64);
@@ -258,13 +258,13 @@ type PendingHash = Shared<BoxFuture<'static, Option<[u8; 32]>>>;
 /// The cache of computed and pending hashes. It is cheap to clone.
 #[derive(Clone)]
 pub(crate) struct LateHashes {
-    known: Arc<Mutex<HashMap<Key, PendingHash>>>,
-    turns: Arc<Semaphore>,
+    cache: Arc<Mutex<HashMap<Key, PendingHash>>>,
+    permits: Arc<Semaphore>,
 }
 
 impl Default for LateHashes {
     fn default() -> Self {
-        Self { known: Arc::default(), turns: Arc::new(Semaphore::new(COMPUTED_AT_ONCE_MAX)) }
+        Self { cache: Arc::default(), permits: Arc::new(Semaphore::new(CONCURRENT_COMPUTATIONS_MAX)) }
     }
 }
 
@@ -285,8 +285,8 @@ impl DriveService {
                 missing.push((self.late_hash(actor, id, file.head.rev)?, &mut file.head.content_hash));
             }
         }
-        for (hash, into) in missing {
-            *into = Some(self.wait_for(hash, deadline).await?);
+        for (hash, slot) in missing {
+            *slot = Some(self.wait_for(hash, deadline).await?);
         }
         Ok(())
     }
@@ -310,29 +310,29 @@ impl DriveService {
     /// Returns the cached computation of a hash, or starts it. Fails with `HashPending` if too many hashes are pending.
     fn late_hash(&self, actor: &Actor, entry: EntryId, rev: u64) -> Result<PendingHash> {
         let key = (actor.principal.user, entry, rev);
-        let mut known = self.late_hashes.known.lock();
-        match known.get(&key) {
+        let mut cache = self.late_hashes.cache.lock();
+        match cache.get(&key) {
             // A failed computation is repeated.
             Some(pending) if pending.peek() != Some(&None) => return Ok(pending.clone()),
             _ => {}
         }
-        if known.len() >= KNOWN_MAX {
-            known.retain(|_, pending| pending.peek().is_none());
+        if cache.len() >= CACHED_MAX {
+            cache.retain(|_, pending| pending.peek().is_none());
         }
-        if known.len() >= KNOWN_MAX {
+        if cache.len() >= CACHED_MAX {
             return Err(Error::HashPending);
         }
         let service = self.clone();
         let actor = actor.clone();
         let computed = spawn(async move {
-            let _turn = service.late_hashes.turns.acquire().await.ok()?;
+            let _permit = service.late_hashes.permits.acquire().await.ok()?;
             let hash = service.hash_stored(&actor, entry, rev).await;
             hash.inspect_err(|error| tracing::warn!(%error, entry = entry.0, rev, "content hash not computed")).ok()
         });
         let pending = computed.map(|done| done.ok().flatten()).boxed().shared();
         // `peek` only shows a result after the shared future was polled.
         spawn(pending.clone());
-        known.insert(key, pending.clone());
+        cache.insert(key, pending.clone());
         Ok(pending)
     }
 

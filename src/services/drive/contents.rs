@@ -70,8 +70,8 @@ struct Shared {
     has_work: Notify,
     /// Held by the task that does the indexing. Each disk of the machine runs such a task, because any disk may leave,
     /// but only one works at a time.
-    running: tokio::sync::Mutex<()>,
-    searchers: SearchLimiter,
+    indexer_lock: tokio::sync::Mutex<()>,
+    search_limiter: SearchLimiter,
     hit_reads: Semaphore,
     /// Limits the hits that hold a slot or wait for one, so that a page of hits does not queue ahead of thumbnails.
     hit_processes: Semaphore,
@@ -90,8 +90,8 @@ impl ContentSearch {
             shares,
             schedule: Mutex::default(),
             has_work: Notify::new(),
-            running: tokio::sync::Mutex::default(),
-            searchers: SearchLimiter::default(),
+            indexer_lock: tokio::sync::Mutex::default(),
+            search_limiter: SearchLimiter::default(),
             hit_reads: Semaphore::new(READS_MAX),
             hit_processes: Semaphore::new(slots.count.get()),
             slots,
@@ -103,7 +103,7 @@ impl ContentSearch {
         Box::pin(async move {
             let _in_use = self.0.disks.begin_use(&data_dir);
             let indexing = async {
-                let _running = self.0.running.lock().await;
+                let _running = self.0.indexer_lock.lock().await;
                 loop {
                     let mut changes = self.0.disks.changes();
                     // Turns may have been interrupted, so reset the schedule. The watcher enqueues all drives again.

@@ -30,7 +30,7 @@ const LINKS_MAX: usize = 10_000;
 pub struct Locks {
     /// The locks with paths as the actor sees them. A lock on an ancestor of the shared folder appears with the shared
     /// folder's path.
-    pub seen: Vec<DavLock>,
+    pub visible: Vec<DavLock>,
     record: DavRecord,
     /// The path of the actor's top folder: first from the root of the tree, then as the actor sees it.
     top: (String, String),
@@ -53,8 +53,8 @@ impl Locks {
     fn new(mut record: DavRecord, top: (String, String), total_max: usize) -> Self {
         let now_ms = fresh::unix_ms();
         record.locks.retain(|lock| lock.expires_ms > now_ms);
-        let mut locks = Self { seen: Vec::new(), record, top, total_max };
-        locks.seen = locks.record.locks.iter().filter_map(|lock| locks.to_visible_lock(lock)).collect();
+        let mut locks = Self { visible: Vec::new(), record, top, total_max };
+        locks.visible = locks.record.locks.iter().filter_map(|lock| locks.to_visible_lock(lock)).collect();
         locks
     }
 
@@ -73,13 +73,13 @@ impl Locks {
     /// actor's top folder.
     fn into_record(self) -> Option<DavRecord> {
         let (rooted, shown) = &self.top;
-        let mut seen = self.seen.clone();
+        let mut visible = self.visible.clone();
         let mut locks = self.record.locks.clone();
         locks.retain(|lock| lock_path_below(rooted, &lock.path).is_none());
         for above in locks.iter().filter_map(|lock| self.to_visible_lock(lock)) {
-            seen.remove(seen.iter().position(|lock| *lock == above)?);
+            visible.remove(visible.iter().position(|lock| *lock == above)?);
         }
-        for lock in seen {
+        for lock in visible {
             locks.push(DavLock { path: format!("{rooted}{}", lock_path_below(shown, &lock.path)?), ..lock });
         }
         Some(DavRecord { locks, ..self.record })
@@ -89,19 +89,19 @@ impl Locks {
 impl DriveService {
     /// Returns what WebDAV clients have stored with an entry.
     pub async fn dav(&self, actor: &Actor, entry: EntryId) -> Result<DavRecord> {
-        let found = self.read_within(actor, move |view, reach| {
-            reach.contains(view, entry)?.then(|| dav::dav(view, reach.tree, entry)).transpose()
+        let found = self.read_within(actor, move |view, scope| {
+            scope.contains(view, entry)?.then(|| dav::dav(view, scope.tree, entry)).transpose()
         });
         found.await?.ok_or(Error::Refused(Refusal::NoSuchEntry))
     }
 
     /// Returns those of the entries that the actor can see, each with what WebDAV clients have stored with it.
     pub async fn entries_with_dav(&self, actor: &Actor, entries: Vec<EntryId>) -> Result<Vec<(Entry, DavRecord)>> {
-        self.read_within(actor, move |view, reach| {
+        self.read_within(actor, move |view, scope| {
             let mut found = Vec::with_capacity(entries.len());
             for &id in &entries {
-                if let Some(entry) = reach.find(view, &At::Entry(id))? {
-                    found.push((entry, dav::dav(view, reach.tree, id)?));
+                if let Some(entry) = scope.find(view, &At::Entry(id))? {
+                    found.push((entry, dav::dav(view, scope.tree, id)?));
                 }
             }
             Ok(found)
@@ -111,18 +111,18 @@ impl DriveService {
 
     /// Stores a record that `dav` returned and the caller changed. Returns `false` if somebody else has changed it in
     /// the meantime.
-    pub async fn set_dav(&self, actor: &Actor, entry: EntryId, read: DavRecord) -> Result<bool> {
+    pub async fn set_dav(&self, actor: &Actor, entry: EntryId, record: DavRecord) -> Result<bool> {
         self.check_editor_of(actor, entry).await?;
-        self.store_dav(actor, entry, read).await
+        self.store_dav(actor, entry, record).await
     }
 
     pub async fn locks(&self, actor: &Actor) -> Result<Locks> {
         let top = actor.member.as_ref().map(|member| member.folder);
-        self.read_within(actor, move |view, reach| {
-            let record = dav::dav(view, reach.tree, EntryId::ROOT)?;
+        self.read_within(actor, move |view, scope| {
+            let record = dav::dav(view, scope.tree, EntryId::ROOT)?;
             let Some(top) = top else { return Ok(Locks::new(record, Default::default(), DAV_LOCKS)) };
-            let rooted = reach.tree_path(&[]);
-            let is_file = reach.find(view, &At::Entry(top))?.is_some_and(|top| !top.record.is_folder());
+            let rooted = scope.tree_path(&[]);
+            let is_file = scope.find(view, &At::Entry(top))?.is_some_and(|top| !top.record.is_folder());
             let shown = &rooted[rooted.len().saturating_sub(is_file.into())..];
             Ok(Locks::new(record, (lock_path(&rooted), lock_path(shown)), DAV_LOCKS / 2))
         })
@@ -131,24 +131,24 @@ impl DriveService {
 
     /// Stores locks that `locks` returned and the caller changed. Returns `false` if somebody else has changed them in
     /// the meantime.
-    pub async fn set_locks(&self, actor: &Actor, read: Locks) -> Result<bool> {
+    pub async fn set_locks(&self, actor: &Actor, locks: Locks) -> Result<bool> {
         self.check_editor_of(actor, actor.member.as_ref().map_or(EntryId::ROOT, |member| member.folder)).await?;
-        self.store_dav(actor, EntryId::ROOT, read.into_record().ok_or(Error::Refused(Refusal::RoleForbids))?).await
+        self.store_dav(actor, EntryId::ROOT, locks.into_record().ok_or(Error::Refused(Refusal::RoleForbids))?).await
     }
 
     async fn check_editor_of(&self, actor: &Actor, entry: EntryId) -> Result<()> {
-        let may =
-            move |view: &dyn MetadataView, reach: &TreeScope| Ok(reach.can_edit() && reach.contains(view, entry)?);
-        if actor.member.is_none() || self.read_within(actor, may).await? {
+        let can_edit_entry =
+            move |view: &dyn MetadataView, scope: &TreeScope| Ok(scope.can_edit() && scope.contains(view, entry)?);
+        if actor.member.is_none() || self.read_within(actor, can_edit_entry).await? {
             Ok(())
         } else {
             Err(Error::Refused(Refusal::RoleForbids))
         }
     }
 
-    async fn store_dav(&self, actor: &Actor, entry: EntryId, read: DavRecord) -> Result<bool> {
+    async fn store_dav(&self, actor: &Actor, entry: EntryId, record: DavRecord) -> Result<bool> {
         let owner = Actor { member: None, ..actor.clone() };
-        let next = DavRecord { step: read.step + 1, ..read };
+        let next = DavRecord { step: record.step + 1, ..record };
         match self.change(&owner, TreeChange::SetDav { entry, next }).await {
             Err(Error::Refused(Refusal::PreconditionFailed)) => Ok(false),
             changed => changed.map(|_| true),

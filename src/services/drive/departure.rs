@@ -29,7 +29,7 @@ use crate::{CredentialCheck, Principal};
 /// once after it.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 /// The most spaces whose shares are ended concurrently.
-const SPACES_AT_ONCE: usize = 32;
+const CONCURRENT_SPACES: usize = 32;
 
 /// People who are about to leave some teams.
 pub(crate) struct Departure {
@@ -51,14 +51,14 @@ struct Leavers {
     metadata: MetadataAccess,
     teams: Vec<UserId>,
     /// The ids whose shares may end: the people, and the team itself if it leaves a space.
-    holders: BTreeSet<UserId>,
+    grantees: BTreeSet<UserId>,
 }
 
 /// The member records of a space.
 #[derive(Default)]
 struct Members {
-    of_space: BTreeSet<UserId>,
-    inside: Vec<(BucketId, EntryId, UserId)>,
+    space_members: BTreeSet<UserId>,
+    folder_shares: Vec<(BucketId, EntryId, UserId)>,
 }
 
 impl Departure {
@@ -69,10 +69,10 @@ impl Departure {
         teams: Vec<UserId>,
         users: Vec<UserId>,
     ) -> Result<Self> {
-        let asked = teams.clone();
+        let team_ids = teams.clone();
         let read = metadata.read_system(move |view| {
             let mut teams_by_owner = BTreeMap::<UserId, Vec<UserId>>::new();
-            for id in &asked {
+            for id in &team_ids {
                 for note in team::shares(view, *id)?.into_iter().filter(|note| note.folder == EntryId::ROOT) {
                     teams_by_owner.entry(note.by).or_default().push(*id);
                 }
@@ -85,7 +85,7 @@ impl Departure {
             Ok(spaces)
         });
         let spaces = read.await?;
-        let leavers = Leavers { metadata: metadata.clone(), teams, holders: users.into_iter().collect() };
+        let leavers = Leavers { metadata: metadata.clone(), teams, grantees: users.into_iter().collect() };
         Ok(Self { leavers, joined: Vec::new(), spaces })
     }
 
@@ -111,7 +111,7 @@ impl Departure {
         spaces: Vec<&'a NotedSpace>,
         joining: &[UserId],
     ) -> Result<Vec<&'a NotedSpace>> {
-        let Leavers { metadata, holders, .. } = &self.leavers;
+        let Leavers { metadata, grantees, .. } = &self.leavers;
         if metadata.level() < TeamChange::DEPARTURES_LEVEL {
             for space in &spaces {
                 self.leavers.end_shares_if_member(&space.owner, joining).await?;
@@ -120,7 +120,7 @@ impl Departure {
         }
         let deadline = Instant::now() + WAIT_MAX;
         let mut finished = Vec::new();
-        for batch in spaces.chunks(SPACES_AT_ONCE) {
+        for batch in spaces.chunks(CONCURRENT_SPACES) {
             let mut attempts = Vec::new();
             for space in batch {
                 attempts.push(timeout_at(deadline, self.leavers.end_shares_if_member(&space.owner, joining)));
@@ -129,7 +129,7 @@ impl Departure {
                 if matches!(attempt, Ok(Ok(()))) {
                     finished.push(*space);
                 } else {
-                    postponed::note(metadata, &space.owner, &space.teams, holders).await?;
+                    postponed::note(metadata, &space.owner, &space.teams, grantees).await?;
                 }
             }
         }
@@ -145,15 +145,15 @@ pub(crate) async fn around_removal(
     team: UserId,
     removal: impl Future<Output = Result<()>>,
 ) -> Result<()> {
-    if !members(metadata, space).await?.of_space.contains(&team) {
+    if !members(metadata, space).await?.space_members.contains(&team) {
         return removal.await;
     }
     // Finish the postponed departures first. After the removal, nothing shows that those who left the team earlier were
     // members of the space.
     Box::pin(postponed::finish_in_space(metadata, space)).await?;
     let people = metadata.read_system(move |view| team::members(view, team, usize::MAX)).await?;
-    let holders = people.into_iter().chain([team]).collect();
-    let leavers = Leavers { metadata: metadata.clone(), teams: vec![team], holders };
+    let grantees = people.into_iter().chain([team]).collect();
+    let leavers = Leavers { metadata: metadata.clone(), teams: vec![team], grantees };
     Box::pin(leavers.end_shares(space, members(metadata, space).await?, &[])).await?;
     removal.await?;
     Box::pin(leavers.end_shares(space, members(metadata, space).await?, &[])).await
@@ -163,20 +163,20 @@ impl Leavers {
     /// Ends the shares if one of the teams is a member of the space. The member record of a deleted team counts too.
     async fn end_shares_if_member(&self, space: &Principal, joining: &[UserId]) -> Result<()> {
         let members = members(&self.metadata, space).await?;
-        if self.teams.iter().any(|team| members.of_space.contains(team)) {
+        if self.teams.iter().any(|team| members.space_members.contains(team)) {
             self.end_shares(space, members, joining).await?;
         }
         Ok(())
     }
 
     async fn end_shares(&self, space: &Principal, mut members: Members, joining: &[UserId]) -> Result<()> {
-        members.of_space.retain(|member| !self.teams.contains(member));
-        for (bucket, folder, user) in members.inside {
-            if !self.holders.contains(&user) || members.of_space.contains(&user) {
+        members.space_members.retain(|member| !self.teams.contains(member));
+        for (bucket, folder, user) in members.folder_shares {
+            if !self.grantees.contains(&user) || members.space_members.contains(&user) {
                 continue;
             }
             let teams = self.metadata.read_system(move |view| team::teams_of(view, user)).await?;
-            if !teams.iter().map(|(team, _)| team).chain(joining).any(|team| members.of_space.contains(team)) {
+            if !teams.iter().map(|(team, _)| team).chain(joining).any(|team| members.space_members.contains(team)) {
                 self.end_share(space, bucket, folder, user).await?;
             }
         }
@@ -197,18 +197,18 @@ impl Leavers {
     }
 }
 
-async fn members(metadata: &MetadataAccess, of: &Principal) -> Result<Members> {
-    let owner = of.owner_key();
-    let names = bucket_names(of);
+async fn members(metadata: &MetadataAccess, principal: &Principal) -> Result<Members> {
+    let owner = principal.owner_key();
+    let names = bucket_names(principal);
     let read = metadata.read_owner(owner, move |view| {
         let mut members = Members::default();
         for name in &names {
             let Some(found) = bucket::query::bucket(view, owner, name)? else { continue };
-            for (folder, holder) in tree::query::all_members(view, space(owner, found.id))? {
+            for (folder, grantee) in tree::query::all_members(view, space(owner, found.id))? {
                 if folder == EntryId::ROOT {
-                    members.of_space.insert(holder);
+                    members.space_members.insert(grantee);
                 } else {
-                    members.inside.push((found.id, folder, holder));
+                    members.folder_shares.push((found.id, folder, grantee));
                 }
             }
         }

@@ -279,11 +279,11 @@ impl DriveKeys {
     }
 }
 
-pub(crate) fn mac(key: &[u8; 32], purpose: &[u8], of: &[u8]) -> [u8; 32] {
+pub(crate) fn mac(key: &[u8; 32], purpose: &[u8], message: &[u8]) -> [u8; 32] {
     let mut tag = [0; 32];
     if let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(key) {
         mac.update(purpose);
-        mac.update(of);
+        mac.update(message);
         tag.copy_from_slice(&mac.finalize().into_bytes());
     }
     tag

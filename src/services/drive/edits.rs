@@ -26,7 +26,7 @@ const NO_REVISION: u64 = u64::MAX;
 
 impl DriveService {
     pub async fn may_edit(&self, actor: &Actor) -> Result<bool> {
-        self.read_within(actor, |_, reach| Ok(reach.can_edit())).await
+        self.read_within(actor, |_, scope| Ok(scope.can_edit())).await
     }
 
     /// Stores new contents of `file`, or of the conflicted copy that an earlier save made. `user` is the person who
@@ -39,8 +39,8 @@ impl DriveService {
         (claims, pieces): (FileClaims, Pieces),
     ) -> Result<EntryChanged> {
         let head = &file.record.file().ok_or(Error::Refused(Refusal::NotAFile))?.head;
-        let is_alone = actor.member.is_some()
-            && matches!(self.membership(actor).await?, Membership::Stands { top, .. } if !top.record.is_folder());
+        let is_single_file_share = actor.member.is_some()
+            && matches!(self.membership(actor).await?, Membership::Active { top, .. } if !top.record.is_folder());
         let path = name::tree_path(&file.path)?;
         let target = |path, rev, autorename| FileTarget {
             path,
@@ -52,10 +52,10 @@ impl DriveService {
             attributes: Attributes::default(),
         };
         if was_seen(head) {
-            return self.put_file(actor, target(path, head.rev, !is_alone), claims, pieces).await;
+            return self.put_file(actor, target(path, head.rev, !is_single_file_share), claims, pieces).await;
         }
         // A member of a single shared file cannot create a file beside it, so the copy goes to their own drive.
-        let actor = if is_alone { &Actor::new(user.clone(), actor.device.clone()) } else { actor };
+        let actor = if is_single_file_share { &Actor::new(user.clone(), actor.device.clone()) } else { actor };
         let (path, rev) = self.find_seen_copy(actor, &path, was_seen).await?.unwrap_or((path, NO_REVISION));
         self.put_file(actor, target(path, rev, true), claims, pieces).await
     }
@@ -75,10 +75,10 @@ impl DriveService {
         };
         let names = [own_name.clone()].into_iter().chain((1..=COPIES_MAX).map(|number| rename.name(number)));
         let paths: Vec<TreePath> = names.map(|name| [folder, &[name]].concat()).collect();
-        let found = self.read_within(actor, move |view, reach| {
+        let found = self.read_within(actor, move |view, scope| {
             let mut heads = Vec::new();
             for path in &paths {
-                let entry = reach.find(view, &At::Path(path.clone()))?;
+                let entry = scope.find(view, &At::Path(path.clone()))?;
                 heads.extend(entry.and_then(|entry| Some((path.clone(), entry.record.file()?.head.clone()))));
             }
             Ok(heads)

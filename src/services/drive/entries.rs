@@ -53,7 +53,7 @@ pub struct Usage {
 
 impl DriveService {
     pub async fn entry(&self, actor: &Actor, at: At) -> Result<Entry> {
-        let found = self.read_within(actor, move |view, reach| reach.find(view, &at)).await?;
+        let found = self.read_within(actor, move |view, scope| scope.find(view, &at)).await?;
         found.inspect(|entry| actor.audit_path(&entry.path)).ok_or(Error::Refused(Refusal::NoSuchEntry))
     }
 
@@ -94,10 +94,10 @@ impl DriveService {
     /// Returns the entry at `path` inside a deleted folder, as if it were a trash item of its own.
     pub async fn inside_trashed(&self, actor: &Actor, item: TrashRecord, path: TreePath) -> Result<TrashRecord> {
         let top = LocatedEntry { route: Route::root(), name: item.name.clone(), record: item.entry.clone() };
-        let place = format!("{}{}", item.path, path_text(&path));
+        let full_path = format!("{}{}", item.path, path_text(&path));
         let found = self.read(actor, move |view, tree| tree::query::find_below(view, tree, top.clone(), &path)).await?;
         let LocatedEntry { route, name, record } = found.ok_or(Error::Refused(Refusal::NoSuchEntry))?;
-        Ok(TrashRecord { parent: route.folder(), name, path: place, entry: record, ..item })
+        Ok(TrashRecord { parent: route.folder(), name, path: full_path, entry: record, ..item })
     }
 
     /// Returns a page of the direct children of a deleted folder. `after` is the `next` of the previous page.
@@ -119,7 +119,7 @@ impl DriveService {
     /// Restores an item of the trash to its old path, or to `to`.
     pub async fn untrash(&self, actor: &Actor, trashed: u64, to: Option<TreePath>) -> Result<Entry> {
         let item = self
-            .read_within(actor, move |view, reach| reach.trash_item(view, trashed))
+            .read_within(actor, move |view, scope| scope.trash_item(view, trashed))
             .await?
             .ok_or(Error::Refused(Refusal::NoSuchTrashItem))?;
         let named = to.clone().unwrap_or_else(|| vec![item.name.clone()]);

@@ -90,15 +90,15 @@ impl DriveService {
         recursive: bool,
         with_dav: bool,
     ) -> Result<(Entry, ChildrenPages)> {
-        let tree = self.read_within(actor, |_, reach| Ok(reach.tree)).await?;
+        let tree = self.read_within(actor, |_, scope| Ok(scope.tree)).await?;
         let member = actor.member.clone();
-        let moment = self.metadata.snapshot(actor.principal.owner_key()).await?;
-        let mut moment = moment.with_version(move |view| tree_version(view, tree));
-        let found = moment.read(move |view| {
-            let reach = member
+        let snapshot = self.metadata.snapshot(actor.principal.owner_key()).await?;
+        let mut snapshot = snapshot.with_version(move |view| tree_version(view, tree));
+        let found = snapshot.read(move |view| {
+            let scope = member
                 .as_ref()
                 .map_or(Ok(Some(TreeScope::whole_tree(tree))), |member| TreeScope::for_member(view, tree, member))?;
-            reach.map_or(Ok(None), |reach| reach.find(view, &At::Entry(folder)))
+            scope.map_or(Ok(None), |scope| scope.find(view, &At::Entry(folder)))
         });
         let top = found.await?.ok_or(Error::Refused(Refusal::NoSuchEntry))?;
         let path = top.path.trim_end_matches('/').to_owned();
@@ -113,12 +113,12 @@ impl DriveService {
             }
             Ok((entries, page.next))
         };
-        let pages = stream::try_unfold((moment, Some(None)), move |(mut moment, next)| {
+        let pages = stream::try_unfold((snapshot, Some(None)), move |(mut snapshot, next)| {
             let read = read.clone();
             async move {
                 let Some(after) = next else { return Ok(None) };
-                let (entries, next) = moment.read(move |view| read(view, after)).await?;
-                Ok::<_, Error>(Some((entries, (moment, next.map(Some)))))
+                let (entries, next) = snapshot.read(move |view| read(view, after)).await?;
+                Ok::<_, Error>(Some((entries, (snapshot, next.map(Some)))))
             }
         });
         Ok((top, pages.boxed()))
@@ -128,10 +128,10 @@ impl DriveService {
     pub async fn latest_position(&self, actor: &Actor, folder: At, recursive: bool) -> Result<Position> {
         let owner = actor.principal.owner_key();
         let found = self
-            .read_within(actor, move |view, reach| {
-                let bucket = reach.tree.0.bucket;
+            .read_within(actor, move |view, scope| {
+                let bucket = scope.tree.0.bucket;
                 let record = tree::query::tree(view, owner, bucket)?;
-                let found = reach.find(view, &folder)?;
+                let found = scope.find(view, &folder)?;
                 Ok(record.zip(found).map(|(record, found)| (bucket, record.seq, found.record)))
             })
             .await?;
@@ -169,17 +169,17 @@ impl DriveService {
             unchanged_since: Some(seq),
             limit,
         };
-        let tree_asked = position.tree;
+        let cursor_tree = position.tree;
         let (top, page) = self
-            .read_within(actor, move |view, reach| {
-                if reach.tree.0.bucket != tree_asked {
+            .read_within(actor, move |view, scope| {
+                if scope.tree.0.bucket != cursor_tree {
                     return Ok(None);
                 }
-                let Some(top) = reach.find(view, &At::Entry(walk.folder))? else {
+                let Some(top) = scope.find(view, &At::Entry(walk.folder))? else {
                     return Ok(None);
                 };
                 let walk = Walk { limit: tree::query::limit_below(&top.path, limit), ..walk.clone() };
-                Ok(Some((top.path, tree::query::walk(view, reach.tree, &walk)?)))
+                Ok(Some((top.path, tree::query::walk(view, scope.tree, &walk)?)))
             })
             .await?
             .ok_or(Error::CursorReset)?;
@@ -202,17 +202,18 @@ impl DriveService {
         limit: usize,
     ) -> Result<Page> {
         let owner = actor.principal.owner_key();
-        let Position { tree: tree_asked, folder, recursive, .. } = position.clone();
+        let Position { tree: cursor_tree, folder, recursive, .. } = position.clone();
         let (items, next, has_more) = self
-            .read_within(actor, move |view, reach| {
-                let tree = reach.tree;
+            .read_within(actor, move |view, scope| {
+                let tree = scope.tree;
                 let Some(record) = tree::query::tree(view, owner, tree.0.bucket)? else { return Ok(None) };
-                let is_of_now = tree.0.bucket == tree_asked && (record.feed_floor..=record.seq).contains(&after.seq);
-                if !is_of_now || !reach.contains(view, folder)? {
+                let is_cursor_valid =
+                    tree.0.bucket == cursor_tree && (record.feed_floor..=record.seq).contains(&after.seq);
+                if !is_cursor_valid || !scope.contains(view, folder)? {
                     return Ok(None);
                 }
                 let page = tree::query::changes(view, tree, folder, recursive, &after, limit)?;
-                let items = page.events.into_iter().map(|event| reach.visible_item(event.into())).collect();
+                let items = page.events.into_iter().map(|event| scope.visible_item(event.into())).collect();
                 Ok(Some((items, page.next, page.has_more)))
             })
             .await?
@@ -234,9 +235,9 @@ impl DriveService {
 
     /// Like `wait`, but checks the actor's access before and after. A member who has lost access to a folder does not
     /// even learn that something changed there.
-    pub async fn wait_within(&self, actor: &Actor, position: &Position, time: Duration) -> Result<bool> {
+    pub async fn wait_within(&self, actor: &Actor, position: &Position, timeout: Duration) -> Result<bool> {
         self.check_access(actor, position).await?;
-        let has_changed = self.wait(actor.principal.user, position, time).await?;
+        let has_changed = self.wait(actor.principal.user, position, timeout).await?;
         self.check_access(actor, position).await?;
         Ok(has_changed)
     }
@@ -248,17 +249,17 @@ impl DriveService {
         }
     }
 
-    /// Returns `true` as soon as something has changed, or `false` after `time`. `position` must have been returned to
+    /// Returns `true` as soon as something has changed, or `false` after `timeout`. `position` must have been returned to
     /// `user`.
-    pub async fn wait(&self, user: UserId, position: &Position, time: Duration) -> Result<bool> {
-        let deadline = Instant::now() + time;
+    pub async fn wait(&self, user: UserId, position: &Position, timeout: Duration) -> Result<bool> {
+        let deadline = Instant::now() + timeout;
         let owner = user.owner_key();
         let changes = self.notifier.subscribe(owner);
         loop {
-            let woken = changes.notified();
-            tokio::pin!(woken);
+            let notified = changes.notified();
+            tokio::pin!(notified);
             // A change between the check and the sleep must wake this task.
-            woken.as_mut().enable();
+            notified.as_mut().enable();
             if self.is_behind(owner, position).await? {
                 return Ok(true);
             }
@@ -267,7 +268,7 @@ impl DriveService {
                 return Ok(false);
             }
             tokio::select! {
-                () = woken => {}
+                () = notified => {}
                 () = sleep_until(deadline.min(now + POLL_INTERVAL)) => {}
             }
         }
@@ -296,7 +297,7 @@ const TRASHED_MAX: usize = 10_000;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum EntryState {
-    There {
+    Live {
         entry: Entry,
         parent: EntryId,
     },
@@ -378,7 +379,7 @@ fn trashed_between(
 
 fn entry_state(view: &dyn MetadataView, tree: TreeSpace, entry: EntryId) -> ClusterResult<EntryState> {
     if let Some(found) = tree::query::find(view, tree, &At::Entry(entry))? {
-        return Ok(EntryState::There { parent: found.route.folder(), entry: found.into() });
+        return Ok(EntryState::Live { parent: found.route.folder(), entry: found.into() });
     }
     let item = match tree::query::whereabouts(view, tree, entry)? {
         Whereabouts::Trashed { seq } => tree::query::trash_item(view, tree, seq)?,
@@ -424,12 +425,12 @@ mod tests {
         let two = notifier.subscribe(OwnerKey(2));
         {
             let one = notifier.subscribe(OwnerKey(1));
-            let mut woken = std::pin::pin!(one.notified());
+            let mut notified = std::pin::pin!(one.notified());
             let mut asleep = std::pin::pin!(two.notified());
-            woken.as_mut().enable();
+            notified.as_mut().enable();
             asleep.as_mut().enable();
             notifier.changed(OwnerKey(1));
-            woken.await;
+            notified.await;
             assert!(!asleep.as_mut().enable());
         }
         let _three = notifier.subscribe(OwnerKey(3));

@@ -65,11 +65,11 @@ impl DriveService {
         .await
     }
 
-    /// Returns a page of links in the order of their ids. If `of` is set, returns only the links to that entry.
+    /// Returns a page of links in the order of their ids. If `entry_filter` is set, returns only the links to that entry.
     pub(crate) async fn links(
         &self,
         actor: &Actor,
-        of: Option<EntryId>,
+        entry_filter: Option<EntryId>,
         after: Option<LinkId>,
         limit: usize,
     ) -> Result<LinkPage> {
@@ -84,7 +84,7 @@ impl DriveService {
                         return Ok(LinkPage { links, next: after });
                     }
                     after = Some(link.link);
-                    if of.is_none_or(|entry| entry == link.entry) {
+                    if entry_filter.is_none_or(|entry| entry == link.entry) {
                         links.push(with_entry(view, tree, link)?);
                     }
                 }
@@ -124,10 +124,10 @@ fn with_entry(view: &dyn MetadataView, tree: TreeSpace, link: LinkRecord) -> ong
 /// The state of a user's membership in a shared folder that they were notified of.
 pub(crate) enum Membership {
     /// The user is not a member.
-    Gone,
+    NotAMember,
     /// The folder is in the trash, and may be restored.
-    Away,
-    Stands {
+    Trashed,
+    Active {
         name: String,
         member: MemberRecord,
         /// The team that holds the member record. `None` if the user holds it.
@@ -166,15 +166,15 @@ impl DriveService {
     /// Returns the members of each entry, in one read. A missing entry has none.
     pub(crate) async fn members_of_each(&self, actor: &Actor, entries: Vec<At>) -> Result<Vec<Vec<UserId>>> {
         self.read(actor, move |view, tree| {
-            let mut each = Vec::with_capacity(entries.len());
+            let mut members_per_entry = Vec::with_capacity(entries.len());
             for at in &entries {
                 let members = match tree::query::find(view, tree, at)? {
                     Some(found) => tree::query::members(view, tree, found.record.id)?,
                     None => Vec::new(),
                 };
-                each.push(members.into_iter().map(|(user, _)| user).collect::<Vec<UserId>>());
+                members_per_entry.push(members.into_iter().map(|(user, _)| user).collect::<Vec<UserId>>());
             }
-            Ok(each)
+            Ok(members_per_entry)
         })
         .await
     }
@@ -191,23 +191,23 @@ impl DriveService {
         let found = self
             .read_existing(actor, move |view, tree| {
                 let mut roles: Vec<(UserId, MemberRole)> = Vec::new();
-                for holder in std::iter::once(&member.user).chain(&teams) {
-                    let record = tree::query::member(view, tree, member.folder, *holder)?;
-                    roles.extend(record.map(|record| (*holder, record.role)));
+                for grantee in std::iter::once(&member.user).chain(&teams) {
+                    let record = tree::query::member(view, tree, member.folder, *grantee)?;
+                    roles.extend(record.map(|record| (*grantee, record.role)));
                 }
-                let Some((holder, _)) = roles.into_iter().min_by_key(|(_, role)| Reverse(role_rank(*role))) else {
-                    return Ok(Membership::Gone);
+                let Some((grantee, _)) = roles.into_iter().min_by_key(|(_, role)| Reverse(role_rank(*role))) else {
+                    return Ok(Membership::NotAMember);
                 };
-                let team = (holder != member.user).then_some(holder);
-                let Some(folder) = SharedFolder::open(view, tree, member.folder, holder)? else {
-                    return Ok(Membership::Away);
+                let team = (grantee != member.user).then_some(grantee);
+                let Some(folder) = SharedFolder::open(view, tree, member.folder, grantee)? else {
+                    return Ok(Membership::Trashed);
                 };
-                let Some(top) = folder.find(view, &At::Entry(member.folder))? else { return Ok(Membership::Away) };
+                let Some(top) = folder.find(view, &At::Entry(member.folder))? else { return Ok(Membership::Trashed) };
                 let top = Box::new(Entry { path: folder.member_path(&top.path()), record: top.record });
-                Ok(Membership::Stands { name: folder.name().to_owned(), member: folder.member(), team, top })
+                Ok(Membership::Active { name: folder.name().to_owned(), member: folder.member(), team, top })
             })
             .await?;
-        Ok(found.unwrap_or(Membership::Gone))
+        Ok(found.unwrap_or(Membership::NotAMember))
     }
 }
 

@@ -45,11 +45,11 @@ impl FileTarget {
     }
 
     pub(super) fn rename(&self, actor: &Actor) -> Option<AutoRename> {
-        let renaming = match self.mode {
+        let reason = match self.mode {
             WriteMode::Update { .. } => RenameReason::Conflict,
             _ => RenameReason::Numbered,
         };
-        self.autorename.then(|| actor.auto_rename(&self.path, renaming, false)).flatten()
+        self.autorename.then(|| actor.auto_rename(&self.path, reason, false)).flatten()
     }
 
     /// Returns the record of the new file. `etag` is used if the MD5 is unknown.
@@ -86,10 +86,10 @@ impl DriveService {
         if let Some(revised) = target.revises {
             return self.revise_file(actor, revised, target, change).await;
         }
-        let makes_anew = target.autorename && matches!(target.mode, WriteMode::Update { .. });
+        let recreates_deleted = target.autorename && matches!(target.mode, WriteMode::Update { .. });
         let write = |mode| self.change_entry(actor, change(target.path.clone(), mode, target.rename(actor)));
         match write(self.effective_write_mode(actor, target).await?).await {
-            Err(Error::Refused(Refusal::NoSuchEntry)) if makes_anew => write(WriteMode::Add).await,
+            Err(Error::Refused(Refusal::NoSuchEntry)) if recreates_deleted => write(WriteMode::Add).await,
             done => done,
         }
     }
@@ -139,8 +139,8 @@ impl DriveService {
     pub async fn check_space(&self, actor: &Actor, bytes: Option<u64>) -> Result<()> {
         let owner = actor.principal.owner_key();
         let incoming = self.metadata.incoming_body(&actor.principal, None, bytes).await;
-        let fits = self.read_within(actor, move |view, reach| {
-            if reach.can_edit() {
+        let fits = self.read_within(actor, move |view, scope| {
+            if scope.can_edit() {
                 incoming.check_early(view, owner, None, || Ok(0))
             } else {
                 Ok(Err(Refusal::RoleForbids))

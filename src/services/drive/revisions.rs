@@ -25,7 +25,7 @@ const TRASH_ITEMS: usize = 1000;
 /// Revisions of a file, newest first.
 #[derive(Clone, Debug)]
 pub struct Revisions {
-    pub of: KnownFile,
+    pub file: KnownFile,
     pub revisions: Vec<RevisionRecord>,
     pub has_more: bool,
 }
@@ -44,21 +44,21 @@ impl DriveService {
     /// Returns at most `limit` revisions, and only those before `before_rev` if it is given.
     pub async fn revisions(&self, actor: &Actor, at: At, before_rev: Option<u64>, limit: usize) -> Result<Revisions> {
         let found = self
-            .read_within(actor, move |view, reach| {
-                if !reach.can_edit() {
+            .read_within(actor, move |view, scope| {
+                if !scope.can_edit() {
                     return Ok(Err(Refusal::RoleForbids));
                 }
-                let of = match find_file_or_trashed(view, reach, &at)? {
-                    Ok(of) => of,
+                let file = match find_file_or_trashed(view, scope, &at)? {
+                    Ok(file) => file,
                     Err(refusal) => return Ok(Err(refusal)),
                 };
-                let with_head = before_rev.is_none_or(|before| before > of.head.rev);
-                let mut revisions: Vec<RevisionRecord> = with_head.then(|| of.head.clone()).into_iter().collect();
+                let with_head = before_rev.is_none_or(|before| before > file.head.rev);
+                let mut revisions: Vec<RevisionRecord> = with_head.then(|| file.head.clone()).into_iter().collect();
                 let rest = (limit + 1).saturating_sub(revisions.len());
-                revisions.extend(tree::query::revisions(view, reach.tree, of.entry.record.id, before_rev, rest)?);
+                revisions.extend(tree::query::revisions(view, scope.tree, file.entry.record.id, before_rev, rest)?);
                 let has_more = revisions.len() > limit;
                 revisions.truncate(limit);
-                Ok(Ok(Revisions { of, revisions, has_more }))
+                Ok(Ok(Revisions { file, revisions, has_more }))
             })
             .await?;
         found.map_err(Error::Refused)
@@ -75,21 +75,21 @@ impl DriveService {
     /// Creates a revision with the content of an old one. A file in the trash is restored to its old path.
     pub async fn restore(&self, actor: &Actor, at: At, rev: u64) -> Result<Entry> {
         let found = self
-            .read_within(actor, move |view, reach| {
-                let file = match find_file_or_trashed(view, reach, &at)? {
+            .read_within(actor, move |view, scope| {
+                let file = match find_file_or_trashed(view, scope, &at)? {
                     Ok(file) => file,
                     Err(refusal) => return Ok(Err(refusal)),
                 };
                 // The revision is checked before anything is restored.
-                let is_there = tree::query::revision(view, reach.tree, &file.entry.record, rev)?.is_some();
-                Ok(if is_there { Ok(file) } else { Err(Refusal::NoSuchRevision) })
+                let exists = tree::query::revision(view, scope.tree, &file.entry.record, rev)?.is_some();
+                Ok(if exists { Ok(file) } else { Err(Refusal::NoSuchRevision) })
             })
             .await?;
         let KnownFile { entry, head, trashed } = found.map_err(Error::Refused)?;
         if let Some(trashed) = trashed {
-            let back = self.untrash(actor, trashed, None).await?;
+            let restored = self.untrash(actor, trashed, None).await?;
             if rev == head.rev {
-                return Ok(back);
+                return Ok(restored);
             }
         }
         self.change_entry(actor, TreeChange::Restore { entry: entry.record.id, rev }).await.map(Entry::from)
@@ -128,15 +128,15 @@ impl DriveService {
 /// Returns the existing file or, if `at` is a path, the one that was last deleted from there.
 pub(super) fn find_file_or_trashed(
     view: &dyn MetadataView,
-    reach: &TreeScope,
+    scope: &TreeScope,
     at: &At,
 ) -> onggi_cluster::Result<Result<KnownFile, Refusal>> {
-    let (entry, trashed) = match (reach.find(view, at)?, at) {
+    let (entry, trashed) = match (scope.find(view, at)?, at) {
         (Some(entry), _) => (entry, None),
-        (None, At::Path(path)) if reach.can_edit() => {
-            let last = as_bucket::file_at(view, reach.tree, &reach.tree_path(path))?;
+        (None, At::Path(path)) if scope.can_edit() => {
+            let last = as_bucket::file_at(view, scope.tree, &scope.tree_path(path))?;
             let Some(item) = last.and_then(|at| at.trashed) else { return Ok(Err(Refusal::NoSuchEntry)) };
-            (Entry { path: reach.visible_path(item.path), record: item.entry }, Some(item.seq))
+            (Entry { path: scope.visible_path(item.path), record: item.entry }, Some(item.seq))
         }
         (None, _) => return Ok(Err(Refusal::NoSuchEntry)),
     };
@@ -162,22 +162,22 @@ impl DriveService {
     pub async fn file(&self, actor: &Actor, at: At, rev: Option<u64>) -> Result<StoredFile> {
         let owner = actor.principal.owner_key();
         let found = self
-            .read_within(actor, move |view, reach| {
-                let file = match find_file_or_trashed(view, reach, &at)? {
+            .read_within(actor, move |view, scope| {
+                let file = match find_file_or_trashed(view, scope, &at)? {
                     // A file in the trash is only returned if the request names a revision.
                     Ok(file) if file.trashed.is_some() && rev.is_none() => return Ok(Err(Refusal::NoSuchEntry)),
                     Ok(file) => file,
                     Err(refusal) => return Ok(Err(refusal)),
                 };
                 let rev = rev.unwrap_or(file.head.rev);
-                if rev != file.head.rev && !reach.can_edit() {
+                if rev != file.head.rev && !scope.can_edit() {
                     return Ok(Err(Refusal::RoleForbids));
                 }
-                let Some(revision) = tree::query::revision(view, reach.tree, &file.entry.record, rev)? else {
+                let Some(revision) = tree::query::revision(view, scope.tree, &file.entry.record, rev)? else {
                     return Ok(Err(Refusal::NoSuchRevision));
                 };
                 let content = stored_content(view, owner, &revision)?;
-                Ok(Ok(StoredFile { entry: file.entry, revision, tree: reach.tree, content }))
+                Ok(Ok(StoredFile { entry: file.entry, revision, tree: scope.tree, content }))
             })
             .await?;
         found.map_err(Error::Refused)
@@ -189,7 +189,7 @@ impl DriveService {
         let owner = actor.principal.owner_key();
         let found = self
             .read(actor, move |view, space| {
-                let Some((record, place)) = tree::query::wherever(view, space, entry)? else { return Ok(None) };
+                let Some((record, place)) = tree::query::find_anywhere(view, space, entry)? else { return Ok(None) };
                 let name = match place {
                     PlaceRecord::Live { name, .. } => Some(name),
                     PlaceRecord::Trashed { seq } => tree::query::trash_item(view, space, seq)?.map(|item| item.name),

@@ -41,11 +41,11 @@ pub struct RewindPosition {
 
 impl RewindPosition {
     /// Returns the counts that `step` adds, and the position from which the rewind continues.
-    fn advance(self, step: Rewound, overlong: u64) -> RewindProgress {
+    fn advance(self, step: Rewound, too_long_paths: u64) -> RewindProgress {
         // Entries that are lost permanently are only counted once.
         let mut counts = if self.passes == 0 { step.counts } else { RewindCounts { lost: 0, ..step.counts } };
         let has_changed = self.has_changed || counts.changes() > 0;
-        let leaving = self.leaving.saturating_add(overlong);
+        let leaving = self.leaving.saturating_add(too_long_paths);
         let passes = self.passes.saturating_add(1);
         let next = match step.next {
             Some(cursor) => Some(Self { has_changed, cursor: Some(cursor), leaving, ..self }),
@@ -80,42 +80,42 @@ impl DriveService {
     ) -> Result<RewindProgress> {
         let folder = self.folder(actor, folder).await?;
         let deadline = Instant::now() + CALL_TIME;
-        let mut at = from;
+        let mut position = from;
         let mut counts = RewindCounts::default();
         while Instant::now() < deadline {
-            let rewind = Rewind { folder, to_ms, cursor: at.cursor, limit: STEP_ENTRIES };
+            let rewind = Rewind { folder, to_ms, cursor: position.cursor, limit: STEP_ENTRIES };
             let step = self.read(actor, move |view, tree| tree::query::preview(view, tree, &rewind)).await?;
-            let Preview { counts: mut more, leaving, next } = step.map_err(Error::Refused)?;
-            at.leaving = at.leaving.saturating_add(leaving);
-            let left = at.leaving.min(more.removed);
-            more.removed -= left;
-            at.leaving -= left;
-            counts.add(more);
-            at.cursor = next;
+            let Preview { counts: mut step_counts, leaving, next } = step.map_err(Error::Refused)?;
+            position.leaving = position.leaving.saturating_add(leaving);
+            let left = position.leaving.min(step_counts.removed);
+            step_counts.removed -= left;
+            position.leaving -= left;
+            counts.add(step_counts);
+            position.cursor = next;
             if next.is_none() {
                 return Ok(RewindProgress { counts, next: None });
             }
         }
-        Ok(RewindProgress { counts, next: Some(at) })
+        Ok(RewindProgress { counts, next: Some(position) })
     }
 
     pub async fn rewind(&self, actor: &Actor, folder: At, to_ms: u64, from: RewindPosition) -> Result<RewindProgress> {
         let folder = self.folder(actor, folder).await?;
         let deadline = Instant::now() + CALL_TIME;
-        let mut at = from;
+        let mut position = from;
         let mut counts = RewindCounts::default();
         while Instant::now() < deadline {
-            let rewind = Rewind { folder, to_ms, cursor: at.cursor, limit: STEP_ENTRIES };
+            let rewind = Rewind { folder, to_ms, cursor: position.cursor, limit: STEP_ENTRIES };
             let step = match self.change(actor, TreeChange::Rewind(rewind)).await? {
-                Outcome::Rewound(step) => at.advance(step, 0),
-                Outcome::RewoundPartly { step, overlong } => at.advance(step, overlong),
+                Outcome::Rewound(step) => position.advance(step, 0),
+                Outcome::RewoundPartly { step, overlong: too_long_paths } => position.advance(step, too_long_paths),
                 outcome => return Err(Error::unexpected(outcome)),
             };
             counts.add(step.counts);
             let Some(next) = step.next else { return Ok(RewindProgress { counts, next: None }) };
-            at = next;
+            position = next;
         }
-        Ok(RewindProgress { counts, next: Some(at) })
+        Ok(RewindProgress { counts, next: Some(position) })
     }
 
     async fn folder(&self, actor: &Actor, at: At) -> Result<EntryId> {

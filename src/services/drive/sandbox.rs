@@ -50,7 +50,9 @@ const READABLE_SYSTEM_PATHS: [&str; 14] = [
 ];
 
 pub(super) fn find_program(program: &str) -> Option<PathBuf> {
-    let can_run = |path: &PathBuf| path.metadata().is_ok_and(|of| of.is_file() && of.permissions().mode() & 0o111 != 0);
+    let can_run = |path: &PathBuf| {
+        path.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.permissions().mode() & 0o111 != 0)
+    };
     let folders = std::env::var_os("PATH")?;
     let absolute = std::env::split_paths(&folders).filter(|folder| folder.is_absolute());
     absolute.map(|folder| folder.join(program)).find(can_run)
@@ -123,8 +125,8 @@ pub(super) fn exec_confined(program: &Path, arguments: &str) -> Result<ExitCode>
 }
 
 fn limit_resources() -> io::Result<()> {
-    let given = std::env::var(MEMORY_VARIABLE).ok().and_then(|bytes| bytes.parse::<u64>().ok());
-    let memory = given.unwrap_or(u64::MAX).min(MEMORY_BYTES_MAX);
+    let configured = std::env::var(MEMORY_VARIABLE).ok().and_then(|bytes| bytes.parse::<u64>().ok());
+    let memory = configured.unwrap_or(u64::MAX).min(MEMORY_BYTES_MAX);
     for (resource, soft, hard) in [
         (Resource::Data, memory, memory),
         // The soft limit sends a signal that distinguishes a timeout from a lack of memory.

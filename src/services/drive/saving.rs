@@ -69,18 +69,18 @@ impl DriveService {
     pub async fn has_draft_of(&self, user: &Actor, file: &str) -> Result<bool> {
         let page = ActivityPage { before: None, files_only: true, limit: RECENT };
         let (recent, _) = self.activity(user, At::Entry(EntryId::ROOT), page).await?;
-        let is_draft = |happened: &ActivityItem| {
-            let Item::Entry(entry) = &happened.item else { return false };
+        let is_draft = |event: &ActivityItem| {
+            let Item::Entry(entry) = &event.item else { return false };
             let mut names = entry.path.rsplit('/');
             let name = names.next().unwrap_or("");
             let folder = names.next().unwrap_or("");
             // These files exist beside a file whenever it is open, so they are not drafts.
-            let is_bystander = ["._", ".DS_Store", "~$", ".~lock."].iter().any(|begin| name.starts_with(begin));
+            let is_companion_file = ["._", ".DS_Store", "~$", ".~lock."].iter().any(|prefix| name.starts_with(prefix));
             let is_in_helper = is_helper(folder) && !folder.starts_with(SAVING_FOLDER);
             (is_draft_of(name, file) || is_in_helper || folder.starts_with(SAVING_FOLDER) && is_random(name, file))
-                && !is_bystander
-                && happened.by == Some(user.author())
-                && happened.time_ms + PAUSE_MS_MAX >= fresh::unix_ms()
+                && !is_companion_file
+                && event.author == Some(user.author())
+                && event.time_ms + PAUSE_MS_MAX >= fresh::unix_ms()
         };
         Ok(recent.iter().any(is_draft))
     }
@@ -93,8 +93,8 @@ impl DriveService {
             let (marks, others): (Vec<_>, Vec<_>) = record.properties.into_iter().partition(is_hidden_mark);
             record.properties = others;
             let new = DavProperty { namespace: HIDDEN.0.into(), name: HIDDEN.1.into(), content: content.clone() };
-            let standing = marks.into_iter().filter(|mark| hidden_state(mark).is_some());
-            record.properties.extend([new].into_iter().chain(standing).take(HIDDEN_MAX));
+            let unexpired = marks.into_iter().filter(|mark| hidden_state(mark).is_some());
+            record.properties.extend([new].into_iter().chain(unexpired).take(HIDDEN_MAX));
             if self.set_dav(user, EntryId::ROOT, record).await? {
                 return Ok(());
             }
@@ -109,7 +109,7 @@ impl DriveService {
         }
         let record = self.dav(user, EntryId::ROOT).await?;
         let hidden: Vec<&str> =
-            record.properties.iter().filter(|one| is_hidden_mark(one)).filter_map(hidden_state).collect();
+            record.properties.iter().filter(|property| is_hidden_mark(property)).filter_map(hidden_state).collect();
         Ok(shares.iter().map(|shared| hidden.contains(&share_state(user, shared).as_str())).collect())
     }
 

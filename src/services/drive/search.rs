@@ -44,13 +44,13 @@ impl DriveService {
         self.search_where(actor, folder, search, |_, _| true).await
     }
 
-    /// Like `search`, with `fits` as an additional filter on the name and the record.
+    /// Like `search`, with `filter` as an additional filter on the name and the record.
     pub async fn search_where(
         &self,
         actor: &Actor,
         folder: At,
         search: Search,
-        fits: impl Fn(&str, &EntryRecord) -> bool,
+        filter: impl Fn(&str, &EntryRecord) -> bool,
     ) -> Result<Matches> {
         QUERY.check(&search.words)?;
         QUERY_WORDS.check(&search.words)?;
@@ -60,11 +60,11 @@ impl DriveService {
         let extension = |extension: &String| format!(".{}", name::folded(extension.trim_start_matches('.')));
         let extensions: Vec<String> = search.extensions.iter().map(extension).collect();
         let words: Vec<String> = search.words.split_whitespace().map(name::folded).collect();
-        let is_named = Arc::new(move |name: &str, record: &EntryRecord| {
+        let name_matches = Arc::new(move |name: &str, record: &EntryRecord| {
             let key = name::folded(name);
-            let is_of_kind = extensions.is_empty()
+            let has_extension = extensions.is_empty()
                 || (!record.is_folder() && extensions.iter().any(|extension| key.ends_with(extension)));
-            is_of_kind && words.iter().all(|word| key.contains(word))
+            has_extension && words.iter().all(|word| key.contains(word))
         });
         let top = self.entry(actor, folder).await?;
         let mut matches = Matches { entries: Vec::new(), next: search.after };
@@ -79,19 +79,19 @@ impl DriveService {
                 unchanged_since: None,
                 limit: PAGE,
             };
-            let is_named = is_named.clone();
+            let name_matches = name_matches.clone();
             // Paths are built only for matches, because building them for all entries would be quadratic in the depth.
             let page = self
-                .read_within(actor, move |view, reach| {
-                    if reach.contains(view, walk.folder)? {
-                        tree::query::walk_where(view, reach.tree, &walk, &*is_named)
+                .read_within(actor, move |view, scope| {
+                    if scope.contains(view, walk.folder)? {
+                        tree::query::walk_where(view, scope.tree, &walk, &*name_matches)
                     } else {
                         Ok(WalkPage::default())
                     }
                 })
                 .await?;
             for walked in page.entries {
-                if !fits(walked.path.rsplit('/').next().unwrap_or(&walked.path), &walked.record) {
+                if !filter(walked.path.rsplit('/').next().unwrap_or(&walked.path), &walked.record) {
                     continue;
                 }
                 if matches.entries.len() == search.limit || path_bytes >= PAGE_PATH_BYTES {

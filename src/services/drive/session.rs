@@ -71,12 +71,12 @@ pub struct Piece {
     pub bytes: Option<u64>,
     pub pieces: Pieces,
     /// Whether everything must be stored or nothing.
-    pub whole: bool,
+    pub is_atomic: bool,
 }
 
 impl Piece {
     pub fn new(offset: u64, bytes: Option<u64>, pieces: Pieces) -> Self {
-        Self { offset, bytes, pieces, whole: false }
+        Self { offset, bytes, pieces, is_atomic: false }
     }
 }
 
@@ -88,7 +88,7 @@ pub struct Appended {
     /// Position in the file at which the body ended.
     pub end: u64,
     /// Why the body ended early.
-    pub broke_off: Option<Error>,
+    pub body_error: Option<Error>,
 }
 
 impl DriveService {
@@ -101,7 +101,8 @@ impl DriveService {
     pub async fn create_session_with_id(&self, actor: &Actor, session: UploadId, new: NewSession) -> Result<UploadId> {
         check_media_type(new.details.media_type.as_deref())?;
         self.data.check_space()?;
-        let details = SessionDetails { begun_in: actor.member.as_ref().map(SharedPlace::from_member), ..new.details };
+        let details =
+            SessionDetails { started_by_member: actor.member.as_ref().map(SharedPlace::from_member), ..new.details };
         let create = CreateSession {
             session,
             kind: new.kind,
@@ -117,9 +118,9 @@ impl DriveService {
 
     pub async fn session(&self, actor: &Actor, session: UploadId) -> Result<Session> {
         let record = self
-            .read_within(actor, move |view, reach| {
-                if reach.can_edit() {
-                    tree::query::session(view, reach.tree, session).map(Ok)
+            .read_within(actor, move |view, scope| {
+                if scope.can_edit() {
+                    tree::query::session(view, scope.tree, session).map(Ok)
                 } else {
                     Ok(Err(Refusal::RoleForbids))
                 }
@@ -130,7 +131,7 @@ impl DriveService {
             .ok_or(Error::Refused(Refusal::NoSuchSession))?;
         let details = SessionDetails::from_bytes(&record.details).map_err(onggi_cluster::Error::from)?;
         // A session of another user or another folder is treated as missing.
-        if details.begun_in != actor.member.as_ref().map(SharedPlace::from_member) {
+        if details.started_by_member != actor.member.as_ref().map(SharedPlace::from_member) {
             return Err(Error::Refused(Refusal::NoSuchSession));
         }
         Ok(Session { record, details })
@@ -180,25 +181,25 @@ impl DriveService {
 
     async fn append_sequential(&self, actor: &Actor, record: SessionRecord, piece: Piece) -> Result<Appended> {
         let offset = piece.offset;
-        let whole = piece.whole;
+        let is_atomic = piece.is_atomic;
         // A client sends stored data again if a response was lost.
-        let Some(mut stored_before) = record.received.checked_sub(offset) else {
+        let Some(mut bytes_to_skip) = record.received.checked_sub(offset) else {
             return Err(Error::Refused(Refusal::IncorrectOffset { expected: record.received }));
         };
         let mut pieces = LimitedBody::new(piece, record.bytes);
-        while stored_before > 0 {
-            let broke_off = match pieces.next(stored_before).await? {
+        while bytes_to_skip > 0 {
+            let body_error = match pieces.next(bytes_to_skip).await? {
                 Next::Piece(piece) => {
-                    stored_before -= piece.len() as u64;
+                    bytes_to_skip -= piece.len() as u64;
                     continue;
                 }
-                Next::BrokenOff(error) => Some(error),
+                Next::Interrupted(error) => Some(error),
                 Next::End => None,
             };
-            return Ok(Appended { received: record.received, end: offset + pieces.taken, broke_off });
+            return Ok(Appended { received: record.received, end: offset + pieces.bytes_read, body_error });
         }
         let owner = actor.principal.owner_key();
-        let part_bytes = if whole { u64::MAX } else { part_bytes(record.bytes, record.parts) };
+        let part_bytes = if is_atomic { u64::MAX } else { part_bytes(record.bytes, record.parts) };
         let mut hash = running_hash(&record)?;
         let mut received = record.received;
         loop {
@@ -208,23 +209,23 @@ impl DriveService {
             let mut end = None;
             // The last part is stored after the end of the body, because a body that continues is not what was
             // announced.
-            while filled < part_bytes || pieces.room == 0 {
+            while filled < part_bytes || pieces.remaining_bytes == 0 {
                 match pieces.next(part_bytes - filled).await? {
                     Next::Piece(piece) => {
                         filled += piece.len() as u64;
                         running.update(piece.clone()).await?;
                         writer.push(piece).await?;
                     }
-                    Next::BrokenOff(error) => end = Some(Some(error)),
+                    Next::Interrupted(error) => end = Some(Some(error)),
                     Next::End => end = Some(None),
                 }
                 if end.is_some() {
                     break;
                 }
             }
-            let reached = offset + pieces.taken;
-            if let (true, Some(Some(_))) = (whole, &end) {
-                return Ok(Appended { received, end: reached, broke_off: end.flatten() });
+            let reached = offset + pieces.bytes_read;
+            if let (true, Some(Some(_))) = (is_atomic, &end) {
+                return Ok(Appended { received, end: reached, body_error: end.flatten() });
             }
             if filled > 0 {
                 let (hashed, content) = futures::join!(running.finish(), writer.finish());
@@ -233,8 +234,8 @@ impl DriveService {
                 let append = append_command(&record, received, part, hash.to_bytes(), self.metadata.latest_time());
                 received = self.append_part(actor, append).await?;
             }
-            if let Some(broke_off) = end {
-                return Ok(Appended { received, end: reached, broke_off });
+            if let Some(body_error) = end {
+                return Ok(Appended { received, end: reached, body_error });
             }
         }
     }
@@ -257,23 +258,23 @@ impl DriveService {
                     writer.push(piece).await?;
                 }
                 // In a concurrent session, half a piece is useless: the client sends the whole piece again.
-                Next::BrokenOff(error) => return Err(error),
+                Next::Interrupted(error) => return Err(error),
                 Next::End => break,
             }
         }
-        let received = pieces.taken;
-        let end = offset + pieces.taken;
+        let received = pieces.bytes_read;
+        let end = offset + pieces.bytes_read;
         if let Some(expected) = expected.filter(|&expected| expected != received) {
             return Err(Error::BodyIncomplete { expected, received });
         }
         if received == 0 {
-            return Ok(Appended { received: record.received, end, broke_off: None });
+            return Ok(Appended { received: record.received, end, body_error: None });
         }
         let (hashed, content) = futures::join!(running.finish(), writer.finish());
         let digests = hashed?.finish();
         let part = NewPart { content: content?, md5: digests.md5, ..empty_part() };
         let append = append_command(&record, offset, part, digests.to_bytes(), self.metadata.latest_time());
-        Ok(Appended { received: self.append_part(actor, append).await?, end, broke_off: None })
+        Ok(Appended { received: self.append_part(actor, append).await?, end, body_error: None })
     }
 
     pub(super) async fn append_part(&self, actor: &Actor, append: AppendSession) -> Result<u64> {
@@ -346,7 +347,7 @@ impl DriveService {
     /// Returns the pieces of a concurrent session by part number.
     async fn pieces(&self, actor: &Actor, session: UploadId) -> Result<Vec<(u16, PieceDigests)>> {
         let parts =
-            self.read_within(actor, move |view, reach| tree::query::session_parts(view, reach.tree, session)).await?;
+            self.read_within(actor, move |view, scope| tree::query::session_parts(view, scope.tree, session)).await?;
         let digests = |(number, part): (u16, SessionPartRecord)| Ok((number, PieceDigests::from_bytes(&part.state)?));
         let pieces: Result<Vec<_>, onggi_types::error::Error> = parts.into_iter().map(digests).collect();
         Ok(pieces.map_err(onggi_cluster::Error::from)?)
@@ -393,16 +394,16 @@ fn part_bytes(declared: Option<u64>, parts: u16) -> u64 {
 struct LimitedBody {
     pieces: Pieces,
     rest: Bytes,
-    taken: u64,
+    bytes_read: u64,
     /// Number of bytes that may still follow.
-    room: u64,
+    remaining_bytes: u64,
 }
 
 #[derive(Debug)]
 enum Next {
     /// The next bytes, which are never empty.
     Piece(Bytes),
-    BrokenOff(Error),
+    Interrupted(Error),
     End,
 }
 
@@ -410,8 +411,8 @@ impl LimitedBody {
     /// Limits the body of `piece`. `declared` is the length of the whole file.
     fn new(piece: Piece, declared: Option<u64>) -> Self {
         let missing = declared.map_or(u64::MAX, |bytes| bytes.saturating_sub(piece.offset));
-        let room = piece.bytes.unwrap_or(u64::MAX).min(missing);
-        Self { pieces: piece.pieces, rest: Bytes::new(), taken: 0, room }
+        let remaining_bytes = piece.bytes.unwrap_or(u64::MAX).min(missing);
+        Self { pieces: piece.pieces, rest: Bytes::new(), bytes_read: 0, remaining_bytes }
     }
 
     /// Returns up to `bytes_max` bytes. Fails with `SizeMismatch` if the body continues after its expected end.
@@ -419,16 +420,16 @@ impl LimitedBody {
         while self.rest.is_empty() {
             match self.pieces.next().await {
                 Some(Ok(piece)) => self.rest = piece,
-                Some(Err(error)) => return Ok(Next::BrokenOff(Error::Body(error))),
+                Some(Err(error)) => return Ok(Next::Interrupted(Error::Body(error))),
                 None => return Ok(Next::End),
             }
         }
-        if self.room == 0 {
+        if self.remaining_bytes == 0 {
             return Err(Error::Refused(Refusal::SizeMismatch));
         }
-        let take = usize::try_from(bytes_max.min(self.room)).unwrap_or(usize::MAX).min(self.rest.len());
-        self.taken += take as u64;
-        self.room -= take as u64;
+        let take = usize::try_from(bytes_max.min(self.remaining_bytes)).unwrap_or(usize::MAX).min(self.rest.len());
+        self.bytes_read += take as u64;
+        self.remaining_bytes -= take as u64;
         Ok(Next::Piece(self.rest.split_to(take)))
     }
 }
@@ -456,7 +457,7 @@ mod tests {
     async fn taken(cut: &mut LimitedBody, bytes_max: u64) -> String {
         match cut.next(bytes_max).await {
             Ok(Next::Piece(piece)) => String::from_utf8(piece.to_vec()).unwrap(),
-            Ok(Next::BrokenOff(_)) => "broken off".into(),
+            Ok(Next::Interrupted(_)) => "broken off".into(),
             Ok(Next::End) => "end".into(),
             Err(error) => error.to_string(),
         }
@@ -468,7 +469,7 @@ mod tests {
         for (bytes_max, expected) in [(2, "ab"), (9, "cde"), (9, "f"), (9, "broken off"), (9, "end")] {
             assert_eq!(taken(&mut body, bytes_max).await, expected);
         }
-        assert_eq!(body.taken, 6);
+        assert_eq!(body.bytes_read, 6);
     }
 
     #[tokio::test]

@@ -29,7 +29,7 @@ pub struct SessionDetails {
     pub revises: Option<Revised>,
     /// The member who began the upload, and their shared folder. `path` is relative to that folder. Nobody else can
     /// continue the upload.
-    pub begun_in: Option<SharedPlace>,
+    pub started_by_member: Option<SharedPlace>,
     /// Metadata that tus clients get back unchanged.
     pub upload_metadata: Option<String>,
     pub attributes: Attributes,
@@ -102,11 +102,11 @@ impl SessionDetails {
     /// Returns the path of the finished file as known to the user who began the upload. A member does not know the path
     /// of the shared folder.
     pub fn visible_path(&self, path: String) -> String {
-        if self.begun_in.is_none() {
+        if self.started_by_member.is_none() {
             return path;
         }
-        let Some(asked) = self.path.as_ref() else { return path };
-        let (folder, _) = asked.trim_start_matches('/').rsplit_once('/').unwrap_or_default();
+        let Some(requested_path) = self.path.as_ref() else { return path };
+        let (folder, _) = requested_path.trim_start_matches('/').rsplit_once('/').unwrap_or_default();
         let slash = if folder.is_empty() { "" } else { "/" };
         format!("{slash}{folder}/{}", path.rsplit('/').next().unwrap_or_default())
     }
@@ -170,7 +170,7 @@ impl Record for SessionDetails {
         encoder.option(self.revises.as_ref(), |encoder, revised| {
             encoder.varint(revised.entry.0).str(&revised.path);
         });
-        encoder.option(self.begun_in, |encoder, place| {
+        encoder.option(self.started_by_member, |encoder, place| {
             encoder.varint(place.folder.0).varint(place.user.0);
         });
         if encoder.level() >= Level(2) {
@@ -205,7 +205,7 @@ impl Record for SessionDetails {
             concatenation: decode_concatenation(decoder)?,
             visitor: decoder.option(decode_link_destination)?,
             revises: decoder.option(decode_revised)?,
-            begun_in: decoder.option(decode_shared_place)?,
+            started_by_member: decoder.option(decode_shared_place)?,
             upload_metadata: if version < 8 {
                 None
             } else {
@@ -263,7 +263,7 @@ mod tests {
             concatenation: Some(Concatenation::Final { text: "final;/a".into() }),
             visitor: Some(LinkDestination { link: LinkId([7; 16]), path: "/c".into() }),
             revises: Some(Revised { entry: EntryId(300), path: "/d".into() }),
-            begun_in: Some(SharedPlace { folder: EntryId(300), user: UserId(9) }),
+            started_by_member: Some(SharedPlace { folder: EntryId(300), user: UserId(9) }),
             upload_metadata: Some("path L0E=".into()),
             attributes: Attributes { executable: Some(true), private: None, before_1970_seconds: Some(5) },
         };

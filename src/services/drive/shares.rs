@@ -93,9 +93,9 @@ impl ShareService {
     pub async fn unlock(&self, token: &str, password: Secret, address: IpAddr) -> Result<Option<String>> {
         let OpenedLink { stored, .. } = self.open(token).await?;
         let Some(phc) = stored.link.password else { return Ok(None) };
-        let guess = format!("share link {}", hex::encode(stored.link.link.0));
+        let resource = format!("share link {}", hex::encode(stored.link.link.0));
         let hash = PasswordHash { phc: phc.clone() };
-        if !self.accounts.check_resource_password(&guess, address, password, hash).await? {
+        if !self.accounts.check_resource_password(&resource, address, password, hash).await? {
             return Err(ShareError::WrongPassword);
         }
         let expires_ms = self.metadata.latest_time().after(UNLOCKED_FOR);

@@ -26,14 +26,14 @@ pub(crate) async fn role_in(
 ) -> Result<Option<MemberRole>> {
     let teams = TeamService::new(metadata.clone());
     let owner = owner.owner_key();
-    let mut holders = teams.cached_teams_of_user(user).await?;
-    holders.push(user);
+    let mut grantees = teams.cached_teams_of_user(user).await?;
+    grantees.push(user);
     let read = metadata.read_owner(owner, move |view| {
         let mut roles: Vec<MemberRole> = Vec::new();
         for name in &names {
             let Some(found) = bucket::query::bucket(view, owner, name)? else { continue };
-            for holder in &holders {
-                let member = tree::query::member(view, space(owner, found.id), EntryId::ROOT, *holder)?;
+            for grantee in &grantees {
+                let member = tree::query::member(view, space(owner, found.id), EntryId::ROOT, *grantee)?;
                 roles.extend(member.map(|member| member.role));
             }
         }
@@ -43,26 +43,26 @@ pub(crate) async fn role_in(
 }
 
 impl DriveService {
-    /// Lets a member of a space act as its owner, if they have at least the role `least`. An actor who is the owner is
+    /// Lets a member of a space act as its owner, if they have at least the role `min_role`. An actor who is the owner is
     /// returned unchanged.
-    pub async fn as_owner(&self, actor: Actor, least: MemberRole) -> Result<Actor> {
-        let Actor { mut principal, device, member, deputy, admin } = actor;
-        let Some(member) = member else { return Ok(Actor { principal, device, member: None, deputy, admin }) };
+    pub async fn as_owner(&self, actor: Actor, min_role: MemberRole) -> Result<Actor> {
+        let Actor { mut principal, device, member, acting_as_owner, admin } = actor;
+        let Some(member) = member else { return Ok(Actor { principal, device, member: None, acting_as_owner, admin }) };
         let user = member.user;
-        self.check_role(&principal, user, least).await?;
+        self.check_role(&principal, user, min_role).await?;
         let drive = self.clone();
         let owner = principal.clone();
         principal.credential_check.recheck_before_commit(move || {
             let drive = drive.clone();
             let owner = owner.clone();
-            async move { drive.check_role(&owner, user, least).await }
+            async move { drive.check_role(&owner, user, min_role).await }
         });
-        Ok(Actor { principal, device, member: None, deputy: Some(Box::new(member)), admin })
+        Ok(Actor { principal, device, member: None, acting_as_owner: Some(Box::new(member)), admin })
     }
 
-    pub(super) async fn check_role(&self, owner: &Principal, user: UserId, least: MemberRole) -> Result<()> {
+    pub(super) async fn check_role(&self, owner: &Principal, user: UserId, min_role: MemberRole) -> Result<()> {
         match Box::pin(role_in(&self.metadata, (owner.user, bucket_names(owner)), user)).await? {
-            Some(role) if role_rank(role) >= role_rank(least) => Ok(()),
+            Some(role) if role_rank(role) >= role_rank(min_role) => Ok(()),
             Some(_) => Err(Error::Refused(Refusal::RoleForbids)),
             None => Err(Error::Refused(Refusal::NotAMember)),
         }

@@ -48,13 +48,13 @@ const SOURCE_BYTES_MAX: u64 = 128 << 20;
 const VIDEO_END_BYTES: u64 = 16 << 20;
 const HEIF_EDGE_MIN: u32 = 1440;
 /// The most requests that wait or run for the files of one owner. `WAITING_MAX` is the limit for all owners.
-const WAITING_OF_OWNER_MAX: usize = 32;
+const WAITING_PER_OWNER_MAX: usize = 32;
 const WAITING_MAX: usize = 128;
 /// The time limit for waiting, reading the file and making the thumbnail together.
 const TIME_MAX: Duration = Duration::from_secs(60);
 /// The cache's overhead for an item, besides its picture.
 const ITEM_BYTES: u64 = 256;
-const USUAL_BYTES: u64 = 30_000;
+const TYPICAL_THUMBNAIL_BYTES: u64 = 30_000;
 
 /// A cached result: a JPEG or a PNG, or the reason why the file has no thumbnail.
 type ThumbnailResult = Result<Bytes, &'static str>;
@@ -85,12 +85,12 @@ pub struct Thumbnails {
 }
 
 struct Shared {
-    kept: Cache<Key, ThumbnailResult, BySize>,
+    cache: Cache<Key, ThumbnailResult, BySize>,
     slots: Slots,
     /// A queue for each owner. Only as many of an owner's requests wait for slots as there are slots, so that one
     /// gallery does not hold up other users. Each request holds a reference to the queue, so the reference count is the
     /// number of requests.
-    owners: Mutex<HashMap<UserId, Weak<Semaphore>>>,
+    owner_queues: Mutex<HashMap<UserId, Weak<Semaphore>>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -108,8 +108,8 @@ struct Key {
 struct BySize;
 
 impl Weighter<Key, ThumbnailResult> for BySize {
-    fn weight(&self, _: &Key, kept: &ThumbnailResult) -> u64 {
-        ITEM_BYTES + kept.as_ref().map_or(0, |picture| picture.len() as u64)
+    fn weight(&self, _: &Key, cached: &ThumbnailResult) -> u64 {
+        ITEM_BYTES + cached.as_ref().map_or(0, |picture| picture.len() as u64)
     }
 }
 
@@ -144,11 +144,11 @@ impl ThumbnailSupport {
 }
 
 impl Thumbnails {
-    /// Creates the service with a memory cache of `kept_bytes`. Files that are too large for a slot get no thumbnail.
-    pub fn new(slots: Slots, kept_bytes: u64) -> Self {
-        let items = usize::try_from(kept_bytes / USUAL_BYTES).unwrap_or(usize::MAX).max(1);
-        let kept = Cache::with_weighter(items, kept_bytes, BySize);
-        Self { shared: Arc::new(Shared { kept, slots, owners: Mutex::default() }), on_disk: None }
+    /// Creates the service with a memory cache of `cache_bytes`. Files that are too large for a slot get no thumbnail.
+    pub fn new(slots: Slots, cache_bytes: u64) -> Self {
+        let items = usize::try_from(cache_bytes / TYPICAL_THUMBNAIL_BYTES).unwrap_or(usize::MAX).max(1);
+        let cache = Cache::with_weighter(items, cache_bytes, BySize);
+        Self { shared: Arc::new(Shared { cache, slots, owner_queues: Mutex::default() }), on_disk: None }
     }
 
     /// Adds a disk cache, which keeps thumbnails across restarts.
@@ -167,8 +167,8 @@ impl Thumbnails {
 
     /// Returns a thumbnail from the cache, or makes it. Concurrent requests for the same thumbnail wait for one
     /// process, which ends if the request that started it ends.
-    pub async fn get(&self, drive: &DriveService, wanted: ThumbnailRequest<'_>) -> Result<Bytes, ThumbnailError> {
-        let ThumbnailRequest { owner, file, media_type, edge } = wanted;
+    pub async fn get(&self, drive: &DriveService, request: ThumbnailRequest<'_>) -> Result<Bytes, ThumbnailError> {
+        let ThumbnailRequest { owner, file, media_type, edge } = request;
         let source =
             ThumbnailSource::from_media_type(media_type).ok_or(ThumbnailError::Impossible("its type has none"))?;
         let input_bytes =
@@ -179,56 +179,56 @@ impl Thumbnails {
         }
         let revision = &file.revision;
         let key = Key { owner, entry: file.entry.record.id, rev: revision.rev, md5: revision.etag.md5, source, edge };
-        if let Some(kept) = self.shared.kept.get(&key) {
-            return kept.map_err(ThumbnailError::Impossible);
+        if let Some(cached) = self.shared.cache.get(&key) {
+            return cached.map_err(ThumbnailError::Impossible);
         }
         if let Some(on_disk) = &self.on_disk
             && let Some(picture) = on_disk.get(drive, file, source, edge).await
         {
-            self.shared.kept.insert(key, Ok(picture.clone()));
+            self.shared.cache.insert(key, Ok(picture.clone()));
             return Ok(picture);
         }
         let missing = "the server lacks the program for its type (heif-thumbnailer, pdftoppm, ffmpeg)";
         let missing = ThumbnailError::Impossible(missing);
         let program = source.program().map(|name| find_program(name).ok_or(missing)).transpose()?;
-        let of_owner = self.queue_of(owner)?;
+        let owner_queue = self.queue_of(owner)?;
         let memory = job_bytes - input_bytes;
-        let making = async {
-            let _of_owner = of_owner.acquire().await;
+        let generate = async {
+            let _owner_permit = owner_queue.acquire().await;
             // Memory is reserved before the slot, so that an owner who waits for memory holds up no other owner.
             let _memory = ticket::reserve(self.shared.slots.charged_bytes()).await.map_err(|_| ThumbnailError::Busy)?;
-            let _turn = self.shared.slots.for_request().await;
+            let _slot = self.shared.slots.for_request().await;
             let input = copy_in_memory(drive, file, source).await?;
             if source == ThumbnailSource::Heif {
                 return make_from_heif(input, edge, program, memory).await;
             }
-            let made = run_maker(input.try_clone()?, source, edge, program, memory).await?;
+            let thumbnail = run_maker(input.try_clone()?, source, edge, program, memory).await?;
             // The `image` crate does not know all colour models of TIFF, such as YCbCr.
-            let is_other_tiff = made.is_err() && media_type == "image/tiff";
+            let is_other_tiff = thumbnail.is_err() && media_type == "image/tiff";
             if !is_other_tiff {
-                return Ok(made);
+                return Ok(thumbnail);
             }
             match ThumbnailSource::Video.program().and_then(find_program) {
                 Some(program) => run_maker(input, ThumbnailSource::Video, edge, Some(program), memory).await,
-                None => Ok(made),
+                None => Ok(thumbnail),
             }
         };
-        let making = async {
-            let made = making.await?;
-            if let (Some(on_disk), Ok(picture)) = (&self.on_disk, &made) {
+        let generate = async {
+            let thumbnail = generate.await?;
+            if let (Some(on_disk), Ok(picture)) = (&self.on_disk, &thumbnail) {
                 on_disk.put(drive, file, source, edge, picture).await;
             }
-            Ok::<_, ThumbnailError>(made)
+            Ok::<_, ThumbnailError>(thumbnail)
         };
-        let kept = timeout(TIME_MAX, self.shared.kept.get_or_insert_async(&key, making)).await;
-        kept.map_err(|_| ThumbnailError::Busy)??.map_err(ThumbnailError::Impossible)
+        let cached = timeout(TIME_MAX, self.shared.cache.get_or_insert_async(&key, generate)).await;
+        cached.map_err(|_| ThumbnailError::Busy)??.map_err(ThumbnailError::Impossible)
     }
 
     fn queue_of(&self, owner: UserId) -> Result<Arc<Semaphore>, ThumbnailError> {
-        let mut owners = self.shared.owners.lock();
+        let mut owners = self.shared.owner_queues.lock();
         owners.retain(|_, queue| queue.strong_count() > 0);
         let is_full = owners.values().map(Weak::strong_count).sum::<usize>() >= WAITING_MAX;
-        if is_full || owners.get(&owner).is_some_and(|queue| queue.strong_count() >= WAITING_OF_OWNER_MAX) {
+        if is_full || owners.get(&owner).is_some_and(|queue| queue.strong_count() >= WAITING_PER_OWNER_MAX) {
             return Err(ThumbnailError::Busy);
         }
         let queue = owners.get(&owner).and_then(Weak::upgrade);
@@ -249,13 +249,13 @@ async fn copy_in_memory(
     let ranges: [Range<u64>; 2] = [0..first, bytes.saturating_sub(VIDEO_END_BYTES).max(first)..bytes];
     let copy = file_in_memory()?;
     for range in ranges.into_iter().filter(|range| !range.is_empty()) {
-        let mut at = range.start;
+        let mut offset = range.start;
         let mut pieces = drive.read_file(file, range).await?.into_pieces();
         while let Some(piece) = pieces.next().await {
             // The file was removed in the meantime, or its disks are unavailable.
             let piece = piece.map_err(|_| Error::Vanished)?;
-            copy.write_all_at(&piece, at)?;
-            at += piece.len() as u64;
+            copy.write_all_at(&piece, offset)?;
+            offset += piece.len() as u64;
         }
     }
     Ok(copy)
@@ -271,7 +271,7 @@ async fn make_from_heif(
 ) -> Result<ThumbnailResult, ThumbnailError> {
     let png = match run_maker(input, ThumbnailSource::Heif, edge.max(HEIF_EDGE_MIN), program, memory).await? {
         Ok(png) => png,
-        Err(why) => return Ok(Err(why)),
+        Err(reason) => return Ok(Err(reason)),
     };
     let input = file_in_memory()?;
     input.write_all_at(&png, 0)?;

@@ -31,7 +31,7 @@ const DEVICE: &str = "transfer";
 /// An offer also covers data that is written in the meantime: a tenth more, and at least this many bytes.
 const GROWTH_BYTES: u64 = 100 << 20;
 /// The most attempts at a cancel, which conflicts if the job changes the record at the same moment.
-const CANCELS_MAX: u32 = 5;
+const CANCEL_ATTEMPTS_MAX: u32 = 5;
 /// How long an offer stays open, and how long a transfer that has ended is listed.
 const RETENTION_MS: u64 = 14 * 24 * 60 * 60 * 1000;
 
@@ -138,26 +138,26 @@ impl TransferService {
     }
 
     /// Returns the transfers from, to and by a user, oldest first.
-    pub async fn list(&self, who: &Principal) -> Result<Vec<Transfer>> {
+    pub async fn list(&self, caller: &Principal) -> Result<Vec<Transfer>> {
         let mut jobs = self.drive.metadata.read_system(transfer::transfers).await?;
-        jobs.retain(|job| is_party(who.user, job));
-        let mut shown = Vec::with_capacity(jobs.len());
+        jobs.retain(|job| is_party(caller.user, job));
+        let mut transfers = Vec::with_capacity(jobs.len());
         for job in jobs {
-            shown.push(self.describe(job).await?);
+            transfers.push(self.describe(job).await?);
         }
-        Ok(shown)
+        Ok(transfers)
     }
 
     /// Accepts an offer. An offer that does not fit into the quota stays open.
-    pub async fn accept(&self, who: &Actor, id: u64) -> Result<Transfer> {
-        let offer = self.offer_to(&who.principal, id).await?;
+    pub async fn accept(&self, caller: &Actor, id: u64) -> Result<Transfer> {
+        let offer = self.offer_to(&caller.principal, id).await?;
         // Check the expiry here, because the job deletes an offer only when it has expired for certain.
         if self.drive.metadata.latest_time().has_reached(offer.created_ms.saturating_add(RETENTION_MS)) {
             return Err(Error::Refused(Refusal::StaleTransfer));
         }
         self.check_giver(&offer).await?;
-        self.drive.check_space(who, Some(bytes_with_history(offer.totals))).await?;
-        self.change_state(&who.principal, "accept a folder", offer, TransferState::Copying).await
+        self.drive.check_space(caller, Some(bytes_with_history(offer.totals))).await?;
+        self.change_state(&caller.principal, "accept a folder", offer, TransferState::Copying).await
     }
 
     /// Checks that the giver is still enabled and manages the source space. An offer or a transfer out of a space is
@@ -198,36 +198,36 @@ impl TransferService {
         }
     }
 
-    pub async fn decline(&self, who: &Principal, id: u64) -> Result<Transfer> {
-        let offer = self.offer_to(who, id).await?;
-        self.change_state(who, "decline a folder", offer, TransferState::Ended(TransferEnd::Declined)).await
+    pub async fn decline(&self, caller: &Principal, id: u64) -> Result<Transfer> {
+        let offer = self.offer_to(caller, id).await?;
+        self.change_state(caller, "decline a folder", offer, TransferState::Ended(TransferEnd::Declined)).await
     }
 
     /// Cancels a transfer. Either side may do so until the source is sealed.
-    pub async fn cancel(&self, who: &Principal, id: u64) -> Result<Transfer> {
+    pub async fn cancel(&self, caller: &Principal, id: u64) -> Result<Transfer> {
         let mut attempts = 1;
         loop {
-            let job = self.job_of(who, id).await?;
+            let job = self.job_of(caller, id).await?;
             let state = match job.state {
                 TransferState::Offered => TransferState::Ended(TransferEnd::Cancelled),
                 state if state.is_copying() => TransferState::Stopping(TransferEnd::Cancelled),
                 _ => return Err(Error::Refused(Refusal::StaleTransfer)),
             };
-            match self.change_state(who, "cancel a transfer", job, state).await {
-                Err(Error::Refused(Refusal::StaleTransfer)) if attempts < CANCELS_MAX => attempts += 1,
-                answered => return answered,
+            match self.change_state(caller, "cancel a transfer", job, state).await {
+                Err(Error::Refused(Refusal::StaleTransfer)) if attempts < CANCEL_ATTEMPTS_MAX => attempts += 1,
+                result => return result,
             }
         }
     }
 
-    async fn job_of(&self, who: &Principal, id: u64) -> Result<TransferRecord> {
+    async fn job_of(&self, caller: &Principal, id: u64) -> Result<TransferRecord> {
         let job = self.drive.metadata.read_system(move |view| transfer::transfer(view, id)).await?;
-        job.filter(|job| is_party(who.user, job)).ok_or(Error::Refused(Refusal::NoSuchTransfer))
+        job.filter(|job| is_party(caller.user, job)).ok_or(Error::Refused(Refusal::NoSuchTransfer))
     }
 
-    async fn offer_to(&self, who: &Principal, id: u64) -> Result<TransferRecord> {
-        let job = self.job_of(who, id).await?;
-        match (job.to == who.user, job.state) {
+    async fn offer_to(&self, caller: &Principal, id: u64) -> Result<TransferRecord> {
+        let job = self.job_of(caller, id).await?;
+        match (job.to == caller.user, job.state) {
             (false, _) => Err(Error::AccessDenied),
             (true, TransferState::Offered) => Ok(job),
             (true, _) => Err(Error::Refused(Refusal::StaleTransfer)),
@@ -236,13 +236,13 @@ impl TransferService {
 
     async fn change_state(
         &self,
-        who: &Principal,
+        caller: &Principal,
         action: &'static str,
         job: TransferRecord,
         state: TransferState,
     ) -> Result<Transfer> {
         let job = self.replace(TransferRecord { state, ..job }).await?;
-        self.audit(Some(who), action, &job).await;
+        self.audit(Some(caller), action, &job).await;
         self.describe(job).await
     }
 
@@ -297,9 +297,9 @@ impl TransferService {
         found.folder.folder().map(|folder| folder.totals)
     }
 
-    /// Writes an entry to the audit log, even if the owners' names cannot be read. `who` is `None` if the background
+    /// Writes an entry to the audit log, even if the owners' names cannot be read. `caller` is `None` if the background
     /// job acts.
-    async fn audit(&self, who: Option<&Principal>, action: &'static str, job: &TransferRecord) {
+    async fn audit(&self, caller: Option<&Principal>, action: &'static str, job: &TransferRecord) {
         let owners = self.owners(job).await.unwrap_or_default();
         let name_of = |user: UserId| owners.get(&user).map(|owner| owner.name.as_str());
         let outcome = match job.state {
@@ -308,7 +308,7 @@ impl TransferService {
         };
         tracing::info!(
             target: "onggi::audit",
-            user = who.map(|who| who.name.as_str()),
+            user = caller.map(|caller| caller.name.as_str()),
             action,
             transfer = job.id,
             from = job.from.0,

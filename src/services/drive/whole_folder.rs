@@ -40,16 +40,16 @@ const PAGE: usize = 1000;
 /// The most folders that are read concurrently. Each needs some hundred KiB in addition to the names.
 const FOLDERS_MAX: usize = 64;
 /// The most folders of one tree that are read concurrently, by anybody, so that one tree cannot use the whole limit.
-const FOLDERS_OF_TREE_MAX: usize = 16;
+const FOLDERS_PER_TREE_MAX: usize = 16;
 /// The most members of all folders that are being read, which is some 100 MB of names.
-const MEMBERS_OF_ALL_MAX: usize = 500_000;
+const TOTAL_MEMBERS_MAX: usize = 500_000;
 
 pub struct WholeFolder {
     pub entry: Entry,
     /// Members at any depth. A folder precedes its content.
     pub members: Vec<Member>,
     /// The permit, which must be held while the folder is read.
-    pub place: FolderPermit,
+    pub permit: FolderPermit,
 }
 
 pub struct Member {
@@ -93,13 +93,13 @@ impl Members {
         Ok(())
     }
 
-    /// Adds everything below a folder. `above` is prepended to each path.
+    /// Adds everything below a folder. `prefix` is prepended to each path.
     fn add_below(
         &mut self,
         view: &dyn MetadataView,
         tree: TreeSpace,
         folder: &EntryRecord,
-        above: &str,
+        prefix: &str,
     ) -> onggi_cluster::Result<Result<(), Refusal>> {
         let Some(totals) = folder.folder().map(|folder| folder.totals) else { return Ok(Ok(())) };
         if self.all.len() as u64 + totals.files + totals.folders > MEMBERS_MAX {
@@ -116,7 +116,7 @@ impl Members {
         loop {
             let page = tree::query::walk(view, tree, &walk)?;
             for Walked { path, record } in page.entries {
-                if let Err(refusal) = self.add(Walked { path: format!("{above}{path}"), record }) {
+                if let Err(refusal) = self.add(Walked { path: format!("{prefix}{path}"), record }) {
                     return Ok(Err(refusal));
                 }
             }
@@ -144,29 +144,29 @@ impl DriveService {
     /// is listed. Fails with `TooManyEntries` if the listing is too large, or with `TooManyArchives` if too many other
     /// folders are being read.
     pub async fn whole_folder(&self, actor: &Actor, at: At, only: Vec<TreePath>) -> Result<WholeFolder> {
-        let mut place = self.places.try_acquire(actor.principal.owner_key())?;
+        let mut permit = self.folder_permits.try_acquire(actor.principal.owner_key())?;
         ticket::buffer_listing(LISTING_BYTES).await?;
         let only = Arc::new(outermost(only));
         let found = self
-            .read_within(actor, move |view, reach| {
-                let Some(top) = reach.find(view, &at)? else { return Ok(Err(Refusal::NoSuchEntry)) };
+            .read_within(actor, move |view, scope| {
+                let Some(top) = scope.find(view, &at)? else { return Ok(Err(Refusal::NoSuchEntry)) };
                 if !top.record.is_folder() {
                     return Ok(Err(Refusal::NotAFolder));
                 }
                 let mut members = Members::default();
                 if only.is_empty() {
-                    return Ok(members.add_below(view, reach.tree, &top.record, "")?.map(|()| (top, members.all)));
+                    return Ok(members.add_below(view, scope.tree, &top.record, "")?.map(|()| (top, members.all)));
                 }
-                let above: TreePath =
+                let prefix: TreePath =
                     top.path.split('/').filter(|name| !name.is_empty()).map(name::normalize_part).collect();
                 for path in only.iter() {
-                    let Some(chosen) = reach.find(view, &At::Path([&above[..], path].concat()))? else {
+                    let Some(chosen) = scope.find(view, &At::Path([&prefix[..], path].concat()))? else {
                         return Ok(Err(Refusal::NoSuchEntry));
                     };
                     // The names are spelled as they are stored, whatever their case in the request.
-                    let path = chosen.path.splitn(above.len() + 2, '/').last().unwrap_or_default();
+                    let path = chosen.path.splitn(prefix.len() + 2, '/').last().unwrap_or_default();
                     let added = match members.add(Walked { path: path.to_owned(), record: chosen.record.clone() }) {
-                        Ok(()) => members.add_below(view, reach.tree, &chosen.record, &format!("{path}/"))?,
+                        Ok(()) => members.add_below(view, scope.tree, &chosen.record, &format!("{path}/"))?,
                         refused => refused,
                     };
                     if let Err(refusal) = added {
@@ -177,11 +177,11 @@ impl DriveService {
             })
             .await?;
         let (entry, members) = found.map_err(Error::Refused)?;
-        place.reserve_members(&self.places, members.len())?;
+        permit.reserve_members(&self.folder_permits, members.len())?;
         // An archive keeps each path a second time, for its directory.
         let bytes: u64 = members.iter().map(|member| MEMBER_BYTES + 2 * member.path.len() as u64).sum();
         ticket::resize_listing_buffer(bytes).await?;
-        Ok(WholeFolder { entry, members, place })
+        Ok(WholeFolder { entry, members, permit })
     }
 
     /// Reads the file even if it was moved or is in the trash. Returns `NoSuchRevision` if it was deleted permanently.
@@ -189,10 +189,10 @@ impl DriveService {
         let owner = actor.principal.owner_key();
         for _ in 0..RESOLVE_ATTEMPTS_MAX {
             let found = self
-                .read_within(actor, move |view, reach| {
-                    let found = tree::query::wherever(view, reach.tree, file.entry)?;
+                .read_within(actor, move |view, scope| {
+                    let found = tree::query::find_anywhere(view, scope.tree, file.entry)?;
                     let Some((record, _)) = found else { return Ok(None) };
-                    let revision = tree::query::revision(view, reach.tree, &record, file.rev)?;
+                    let revision = tree::query::revision(view, scope.tree, &record, file.rev)?;
                     revision.map(|revision| stored_content(view, owner, &revision)).transpose()
                 })
                 .await?;
@@ -211,56 +211,56 @@ impl DriveService {
 pub(super) struct FolderPermits {
     folders: Arc<Semaphore>,
     members: Arc<Semaphore>,
-    of_trees: Arc<Mutex<HashMap<OwnerKey, usize>>>,
+    count_by_tree: Arc<Mutex<HashMap<OwnerKey, usize>>>,
 }
 
 impl Default for FolderPermits {
     fn default() -> Self {
         Self {
             folders: Arc::new(Semaphore::new(FOLDERS_MAX)),
-            members: Arc::new(Semaphore::new(MEMBERS_OF_ALL_MAX)),
-            of_trees: Arc::default(),
+            members: Arc::new(Semaphore::new(TOTAL_MEMBERS_MAX)),
+            count_by_tree: Arc::default(),
         }
     }
 }
 
 impl FolderPermits {
     fn try_acquire(&self, owner: OwnerKey) -> Result<FolderPermit> {
-        let mut of_trees = self.of_trees.lock();
-        let of_tree = of_trees.get(&owner).copied().unwrap_or(0);
-        if of_tree >= FOLDERS_OF_TREE_MAX {
-            return Err(Error::TooManyArchives { of_user: true });
+        let mut count_by_tree = self.count_by_tree.lock();
+        let count = count_by_tree.get(&owner).copied().unwrap_or(0);
+        if count >= FOLDERS_PER_TREE_MAX {
+            return Err(Error::TooManyArchives { is_per_drive_limit: true });
         }
         let folder = self.folders.clone().try_acquire_owned();
-        let folder = folder.map_err(|_| Error::TooManyArchives { of_user: false })?;
-        of_trees.insert(owner, of_tree + 1);
-        Ok(FolderPermit { owner, of_trees: self.of_trees.clone(), _folder: folder, _members: None })
+        let folder = folder.map_err(|_| Error::TooManyArchives { is_per_drive_limit: false })?;
+        count_by_tree.insert(owner, count + 1);
+        Ok(FolderPermit { owner, count_by_tree: self.count_by_tree.clone(), _folder: folder, _members: None })
     }
 }
 
 /// Permit to read one folder. Released when it is dropped.
 pub struct FolderPermit {
     owner: OwnerKey,
-    of_trees: Arc<Mutex<HashMap<OwnerKey, usize>>>,
+    count_by_tree: Arc<Mutex<HashMap<OwnerKey, usize>>>,
     _folder: OwnedSemaphorePermit,
     _members: Option<OwnedSemaphorePermit>,
 }
 
 impl FolderPermit {
-    fn reserve_members(&mut self, places: &FolderPermits, members: usize) -> Result<()> {
+    fn reserve_members(&mut self, permits: &FolderPermits, members: usize) -> Result<()> {
         let members = u32::try_from(members).unwrap_or(u32::MAX);
-        let permit = places.members.clone().try_acquire_many_owned(members);
-        self._members = Some(permit.map_err(|_| Error::TooManyArchives { of_user: false })?);
+        let permit = permits.members.clone().try_acquire_many_owned(members);
+        self._members = Some(permit.map_err(|_| Error::TooManyArchives { is_per_drive_limit: false })?);
         Ok(())
     }
 }
 
 impl Drop for FolderPermit {
     fn drop(&mut self) {
-        let mut of_trees = self.of_trees.lock();
-        match of_trees.get_mut(&self.owner) {
-            Some(1) | None => drop(of_trees.remove(&self.owner)),
-            Some(of_tree) => *of_tree -= 1,
+        let mut count_by_tree = self.count_by_tree.lock();
+        match count_by_tree.get_mut(&self.owner) {
+            Some(1) | None => drop(count_by_tree.remove(&self.owner)),
+            Some(count) => *count -= 1,
         }
     }
 }
@@ -285,43 +285,43 @@ mod tests {
 
     fn refused(taken: Result<FolderPermit>) -> Option<bool> {
         match taken {
-            Err(Error::TooManyArchives { of_user }) => Some(of_user),
+            Err(Error::TooManyArchives { is_per_drive_limit }) => Some(is_per_drive_limit),
             _ => None,
         }
     }
 
     #[test]
     fn one_tree_never_takes_all_places() {
-        let places = FolderPermits::default();
+        let permits = FolderPermits::default();
         let mut taken: Vec<FolderPermit> = Vec::new();
         for owner in 0.. {
-            match places.try_acquire(OwnerKey(owner)) {
-                Ok(place) => taken.push(place),
+            match permits.try_acquire(OwnerKey(owner)) {
+                Ok(permit) => taken.push(permit),
                 full => {
                     assert_eq!(refused(full), Some(false));
                     break;
                 }
             }
-            while let Ok(place) = places.try_acquire(OwnerKey(owner)) {
-                taken.push(place);
+            while let Ok(permit) = permits.try_acquire(OwnerKey(owner)) {
+                taken.push(permit);
             }
-            let of_tree = taken.iter().filter(|place| place.owner == OwnerKey(owner)).count();
-            assert!(of_tree <= FOLDERS_OF_TREE_MAX);
+            let count = taken.iter().filter(|permit| permit.owner == OwnerKey(owner)).count();
+            assert!(count <= FOLDERS_PER_TREE_MAX);
         }
         assert_eq!(taken.len(), FOLDERS_MAX);
         taken.clear();
-        assert!(places.of_trees.lock().is_empty());
-        assert!(places.try_acquire(OwnerKey(1)).is_ok());
+        assert!(permits.count_by_tree.lock().is_empty());
+        assert!(permits.try_acquire(OwnerKey(1)).is_ok());
     }
 
     #[test]
     fn folders_share_the_room_for_names() {
-        let places = FolderPermits::default();
-        let mut first = places.try_acquire(OwnerKey(1)).unwrap();
-        first.reserve_members(&places, MEMBERS_OF_ALL_MAX - 1).unwrap();
-        let mut second = places.try_acquire(OwnerKey(1)).unwrap();
-        assert!(second.reserve_members(&places, 2).is_err());
+        let permits = FolderPermits::default();
+        let mut first = permits.try_acquire(OwnerKey(1)).unwrap();
+        first.reserve_members(&permits, TOTAL_MEMBERS_MAX - 1).unwrap();
+        let mut second = permits.try_acquire(OwnerKey(1)).unwrap();
+        assert!(second.reserve_members(&permits, 2).is_err());
         drop(first);
-        second.reserve_members(&places, 2).unwrap();
+        second.reserve_members(&permits, 2).unwrap();
     }
 }

@@ -29,7 +29,7 @@ type Alarm = (u64, String);
 #[derive(Default)]
 pub struct AlarmSnapshot {
     firing: BTreeMap<Alarm, String>,
-    silent: BTreeSet<u64>,
+    unreachable_hosts: BTreeSet<u64>,
 }
 
 impl AlarmSnapshot {
@@ -40,16 +40,16 @@ impl AlarmSnapshot {
     }
 
     pub fn add_silent_host(&mut self, host: u64) {
-        self.silent.insert(host);
+        self.unreachable_hosts.insert(host);
     }
 }
 
 pub struct AlarmWatch {
     delay: Duration,
     /// For each alarm whose state differs from what was announced, the time since when it differs.
-    differing: BTreeMap<Alarm, Instant>,
+    pending_changes: BTreeMap<Alarm, Instant>,
     /// The alarms that were mailed directly, bypassing the outbox, and are not recorded yet.
-    told: BTreeSet<Alarm>,
+    mailed_directly: BTreeSet<Alarm>,
     /// The recorded alarms, as last read. They and their recipients (`admins`) are cached, because they cannot be read
     /// from a disk that has failed.
     recorded: Vec<Alarm>,
@@ -59,48 +59,59 @@ pub struct AlarmWatch {
 impl AlarmWatch {
     /// Creates a watch that announces a change once it has lasted for `delay`.
     pub fn new(delay: Duration) -> Self {
-        Self { delay, differing: BTreeMap::new(), told: BTreeSet::new(), recorded: Vec::new(), admins: Vec::new() }
+        Self {
+            delay,
+            pending_changes: BTreeMap::new(),
+            mailed_directly: BTreeSet::new(),
+            recorded: Vec::new(),
+            admins: Vec::new(),
+        }
     }
 
-    /// Compares the firing alarms with the announced ones, and announces lasting changes. `seen` is `None` while
+    /// Compares the firing alarms with the announced ones, and announces lasting changes. `snapshot` is `None` while
     /// another host does this.
-    pub async fn check(&mut self, mail: &MailService, seen: Option<AlarmSnapshot>, disk_works: bool) -> Result<()> {
+    pub async fn check(
+        &mut self,
+        mail: &MailService,
+        snapshot: Option<AlarmSnapshot>,
+        is_disk_healthy: bool,
+    ) -> Result<()> {
         self.record_direct_mails(mail).await;
-        if disk_works {
+        if is_disk_healthy {
             self.read(mail).await;
         }
-        let seen = if mail.metadata.level() >= SystemChange::MAIL_LEVEL { seen } else { None };
-        let Some(seen) = seen else {
-            self.differing.clear();
+        let snapshot = if mail.metadata.level() >= SystemChange::MAIL_LEVEL { snapshot } else { None };
+        let Some(snapshot) = snapshot else {
+            self.pending_changes.clear();
             return Ok(());
         };
-        let announced: BTreeSet<Alarm> = self.recorded.iter().chain(&self.told).cloned().collect();
-        let mut news = Vec::new();
+        let announced: BTreeSet<Alarm> = self.recorded.iter().chain(&self.mailed_directly).cloned().collect();
+        let mut changes = Vec::new();
         let mut raised = Vec::new();
         let mut notes = Vec::new();
-        for alarm in self.lasting_changes(&announced, &seen, Instant::now()) {
+        for alarm in self.lasting_changes(&announced, &snapshot, Instant::now()) {
             let host = alarm.0;
             let name = alarm.1.clone();
             let time = iso_8601(fresh::unix_ms());
-            let text = seen.firing.get(&alarm).cloned();
+            let text = snapshot.firing.get(&alarm).cloned();
             let is_raised = text.is_some();
             let note = match text {
                 Some(text) => Note::AlarmRaised { host, name, text, time },
                 None => Note::AlarmOver { host, name, time },
             };
-            news.push(AlarmNews { host, name: alarm.1.clone(), is_raised, sealed: Some(mail.seal(&note)?) });
+            changes.push(AlarmNews { host, name: alarm.1.clone(), is_raised, sealed: Some(mail.seal(&note)?) });
             if is_raised {
                 raised.push(alarm);
                 notes.push(note);
             }
         }
-        if news.is_empty() {
+        if changes.is_empty() {
             return Ok(());
         }
-        let stored = commit(&mail.metadata, MailChange::AnnounceAlarms { news }).await;
+        let stored = commit(&mail.metadata, MailChange::AnnounceAlarms { news: changes }).await;
         // The worst alarms are those during which nothing can be stored, so mail them directly.
         if stored.is_err() && !notes.is_empty() && mail_directly(mail, &self.admins, &notes).await {
-            self.told.extend(raised);
+            self.mailed_directly.extend(raised);
         }
         stored
     }
@@ -118,23 +129,24 @@ impl AlarmWatch {
 
     /// Records the alarms that were mailed directly, so that their end is announced.
     async fn record_direct_mails(&mut self, mail: &MailService) {
-        let mut news = Vec::new();
-        for (host, name) in self.told.clone() {
-            news.push(AlarmNews { host, name, is_raised: true, sealed: None });
+        let mut changes = Vec::new();
+        for (host, name) in self.mailed_directly.clone() {
+            changes.push(AlarmNews { host, name, is_raised: true, sealed: None });
         }
-        if !news.is_empty() && commit(&mail.metadata, MailChange::AnnounceAlarms { news }).await.is_ok() {
-            self.told.clear();
+        if !changes.is_empty() && commit(&mail.metadata, MailChange::AnnounceAlarms { news: changes }).await.is_ok() {
+            self.mailed_directly.clear();
         }
     }
 
-    fn lasting_changes(&mut self, announced: &BTreeSet<Alarm>, seen: &AlarmSnapshot, now: Instant) -> Vec<Alarm> {
-        let raised = seen.firing.keys().filter(|alarm| !announced.contains(*alarm));
-        let over =
-            announced.iter().filter(|alarm| !seen.firing.contains_key(*alarm) && !seen.silent.contains(&alarm.0));
-        let before = std::mem::take(&mut self.differing);
-        self.differing =
-            raised.chain(over).map(|alarm| (alarm.clone(), before.get(alarm).copied().unwrap_or(now))).collect();
-        let lasting = self.differing.iter().filter(|(_, since)| now.duration_since(**since) >= self.delay);
+    fn lasting_changes(&mut self, announced: &BTreeSet<Alarm>, snapshot: &AlarmSnapshot, now: Instant) -> Vec<Alarm> {
+        let raised = snapshot.firing.keys().filter(|alarm| !announced.contains(*alarm));
+        let resolved = announced
+            .iter()
+            .filter(|alarm| !snapshot.firing.contains_key(*alarm) && !snapshot.unreachable_hosts.contains(&alarm.0));
+        let before = std::mem::take(&mut self.pending_changes);
+        self.pending_changes =
+            raised.chain(resolved).map(|alarm| (alarm.clone(), before.get(alarm).copied().unwrap_or(now))).collect();
+        let lasting = self.pending_changes.iter().filter(|(_, since)| now.duration_since(**since) >= self.delay);
         lasting.map(|(alarm, _)| alarm.clone()).take(CHANGES_PER_CHECK).collect()
     }
 }
@@ -143,19 +155,19 @@ impl AlarmWatch {
 /// until then, because otherwise that admin would get the mail at each check.
 async fn mail_directly(mail: &MailService, admins: &[Recipient], notes: &[Note]) -> bool {
     let Some(smtp) = &mail.options.smtp else { return false };
-    let mut is_told = false;
+    let mut is_sent = false;
     for admin in admins {
         let address = admin.address_for(MailKind::Alarms).unwrap_or("");
         let id = format!("{:x}", fresh::random());
         match mail.send_notes(smtp, admin, address, notes, None, &id).await {
-            Ok(()) => is_told = true,
+            Ok(()) => is_sent = true,
             Err(Failure::Server(_)) => break,
             Err(Failure::Held(why) | Failure::Deferred(why) | Failure::Refused(why)) => {
                 tracing::warn!(why, "an alarm was not mailed")
             }
         }
     }
-    is_told
+    is_sent
 }
 
 #[cfg(test)]
@@ -171,12 +183,12 @@ mod tests {
         let start = Instant::now();
         let announced = BTreeSet::from([(2, "Full".to_owned()), (3, "Full".to_owned())]);
         let mut hosts_at = |seconds: u64, fires: bool| {
-            let mut seen = AlarmSnapshot::default();
-            seen.add_silent_host(3);
+            let mut snapshot = AlarmSnapshot::default();
+            snapshot.add_silent_host(3);
             if fires {
-                seen.add_firing(1, "Full", "the disk is full");
+                snapshot.add_firing(1, "Full", "the disk is full");
             }
-            let changes = watch.lasting_changes(&announced, &seen, start + Duration::from_secs(seconds));
+            let changes = watch.lasting_changes(&announced, &snapshot, start + Duration::from_secs(seconds));
             changes.into_iter().map(|(host, _)| host).collect::<Vec<u64>>()
         };
         assert!(hosts_at(0, true).is_empty() && hosts_at(30, false).is_empty());

@@ -83,36 +83,36 @@ impl MailService {
     pub async fn invite(&self, invitation: Invitation) -> crate::Result<(String, Option<Secret>)> {
         let Invitation { user: NewUser { name, admin, quota_bytes }, address, language } = invitation;
         let typed = name.clone();
-        let known = self.metadata.read_system(move |view| {
+        let existing = self.metadata.read_system(move |view| {
             let is_taken = user_name::exists_in_other_spelling(view, &typed)?;
             Ok((user_name::find(view, &typed)?, is_taken))
         });
-        let name = match known.await? {
-            (Some(known), _) => known.name,
+        let name = match existing.await? {
+            (Some(existing), _) => existing.name,
             (None, true) => return Err(Error::Refused(Refusal::UserExists)),
             (None, false) => name,
         };
         let (link, token) = new_link(&name);
-        let passed_on = (!self.has_server()).then(|| Secret::new(format!("{}{link}", self.options.origin)));
+        let link_to_pass_on = (!self.has_server()).then(|| Secret::new(format!("{}{link}", self.options.origin)));
         let sealed = self.has_server().then(|| self.seal(&Note::Invitation { link })).transpose()?;
         let address = address.text();
         let change =
             MailChange::InviteUser { name: name.clone(), admin, quota_bytes, address, language, token, sealed };
         commit(&self.metadata, change).await?;
-        Ok((name, passed_on))
+        Ok((name, link_to_pass_on))
     }
 
     /// Mails a link for setting a new password. It returns before looking up the user, so that neither the response nor
     /// its timing reveals whether the user exists.
-    pub fn forgot_password(&self, name: String, from: IpAddr) -> Result<()> {
+    pub fn forgot_password(&self, name: String, client_address: IpAddr) -> Result<()> {
         if !self.has_server() {
             return Err(mail_disabled());
         }
-        self.accounts.count_unauthenticated(from)?;
-        let permit = self.forgotten.clone().try_acquire_owned().map_err(|_| AccountError::Busy)?;
+        self.accounts.count_unauthenticated(client_address)?;
+        let permit = self.password_reset_permits.clone().try_acquire_owned().map_err(|_| AccountError::Busy)?;
         let service = self.clone();
         spawn(async move {
-            match service.mail_password_link(name, from).await {
+            match service.mail_password_link(name, client_address).await {
                 Ok(()) | Err(Error::Refused(_)) => {}
                 Err(error) => tracing::warn!(%error, "cannot store the mail for a forgotten password"),
             }
@@ -121,7 +121,7 @@ impl MailService {
         Ok(())
     }
 
-    async fn mail_password_link(&self, name: String, from: IpAddr) -> crate::Result<()> {
+    async fn mail_password_link(&self, name: String, client_address: IpAddr) -> crate::Result<()> {
         let found = self.metadata.read_system(move |view| match user_name::find(view, &name)? {
             Some(user) => query::recipient(view, user.id),
             None => Ok(None),
@@ -129,7 +129,7 @@ impl MailService {
         let Some(to) = found.await?.filter(|to| to.may_have_link(MailKind::Password)) else { return Ok(()) };
         let Some(address) = to.contact.address.clone() else { return Ok(()) };
         self.mail_link(&to, MailKind::Password, address).await?;
-        audit(&to.user.name, from, "ask for a link to set the password");
+        audit(&to.user.name, client_address, "ask for a link to set the password");
         Ok(())
     }
 
@@ -150,8 +150,8 @@ impl MailService {
         caller: &Caller,
         address: Option<&str>,
         password: Secret,
-        second: SecondStep,
-        from: IpAddr,
+        second_factor: SecondStep,
+        client_address: IpAddr,
     ) -> Result<()> {
         let own = self.own_mail(caller).await?.recipient;
         let address = address.map(MailAddress::parse).transpose().map_err(AccountError::Invalid)?;
@@ -164,11 +164,11 @@ impl MailService {
             return Err(mail_disabled());
         }
         if own.is_local {
-            self.accounts.check_own_password(caller, password, second, from).await?;
+            self.accounts.check_own_password(caller, password, second_factor, client_address).await?;
         }
         let Some(address) = address else {
             self.set_address(own.user.id, None).await?;
-            audit(&own.user.name, from, "remove the mail address");
+            audit(&own.user.name, client_address, "remove the mail address");
             return Ok(());
         };
         access::add_detail("address", address.text());
@@ -176,25 +176,25 @@ impl MailService {
     }
 
     /// Validates a link without using it up, because mail scanners open links too.
-    pub async fn open_link(&self, token: &Secret, from: IpAddr) -> Result<OpenedMailLink> {
+    pub async fn open_link(&self, token: &Secret, client_address: IpAddr) -> Result<OpenedMailLink> {
         let name = name_in(token.expose()).unwrap_or_default();
         let token = hash(token.expose());
         let now = self.metadata.latest_time();
         let opened = self.metadata.read_system(move |view| {
             let Some(user) = account::query::user_by_name(view, &name)? else { return Ok(None) };
-            let Some(of) = query::recipient(view, user.id)? else { return Ok(None) };
-            let Some((kind, link)) = query::usable_link(view, &of, &token, now)? else { return Ok(None) };
+            let Some(recipient) = query::recipient(view, user.id)? else { return Ok(None) };
+            let Some((kind, link)) = query::usable_link(view, &recipient, &token, now)? else { return Ok(None) };
             Ok(Some(OpenedMailLink { kind, name: user.name, address: link.address, user: user.id }))
         });
         match opened.await? {
             Some(opened) => Ok(opened),
-            None => self.accounts.count_unauthenticated(from).and(Err(link_ended())),
+            None => self.accounts.count_unauthenticated(client_address).and(Err(link_ended())),
         }
     }
 
     /// Uses a link to set the password or to confirm the address. `password` is not needed for an address.
-    pub async fn use_link(&self, token: &Secret, password: Secret, from: IpAddr) -> Result<()> {
-        let OpenedMailLink { kind, name, user, address } = self.open_link(token, from).await?;
+    pub async fn use_link(&self, token: &Secret, password: Secret, client_address: IpAddr) -> Result<()> {
+        let OpenedMailLink { kind, name, user, address } = self.open_link(token, client_address).await?;
         access::add_detail("address", address);
         let (password, action) = match kind {
             MailKind::Address => (None, "confirm the mail address"),
@@ -207,7 +207,7 @@ impl MailService {
             commit(&self.metadata, MailChange::UseMailLink { user, token: hash(token.expose()), password }).await;
         self.accounts.clear_caller_cache();
         used.map_err(map_refusal)?;
-        audit(&name, from, action);
+        audit(&name, client_address, action);
         if kind == MailKind::Password
             && let Err(error) = self.notify_of_new_password(user).await
         {

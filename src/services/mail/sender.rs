@@ -73,13 +73,13 @@ impl MailService {
     pub async fn send_test(&self, to: &MailAddress) -> Result<(), Message> {
         let missing = || Reason::NoMailServer.message("there is no mail server: set `mail.server`");
         let smtp = self.options.smtp.as_ref().ok_or_else(missing)?;
-        let reader = MailComposer { user: "", language: MailLanguage::English, origin: &self.options.origin };
+        let composer = MailComposer { user: "", language: MailLanguage::English, origin: &self.options.origin };
         let id = format!("{:x}", fresh::random());
-        match timeout(TEST_TIME_MAX, smtp.send(to, reader.compose(&[Note::Test], None), &id)).await {
+        match timeout(TEST_TIME_MAX, smtp.send(to, composer.compose(&[Note::Test], None), &id)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(Failure::Server(why) | Failure::Held(why) | Failure::Deferred(why) | Failure::Refused(why))) => {
-                Err(problem::diagnose(&why))
-            }
+            Ok(Err(
+                Failure::Server(reason) | Failure::Held(reason) | Failure::Deferred(reason) | Failure::Refused(reason),
+            )) => Err(problem::diagnose(&reason)),
             Err(_) => Err(problem::diagnose(&problem::describe(smtp.server(), &problem::no_response(TEST_TIME_MAX)))),
         }
     }
@@ -92,14 +92,14 @@ impl MailService {
 
     async fn keep_sending(&self, smtp: &Smtp, cluster: &MetadataClient) {
         let mut pause = PAUSE_MIN;
-        let mut unsettled = None;
+        let mut pending_result = None;
         loop {
             sleep(pause).await;
-            let goes_on = self.send_due(smtp, cluster, &mut unsettled).await.unwrap_or_else(|error| {
+            let is_server_accepting = self.send_due(smtp, cluster, &mut pending_result).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot read or change the outbox of mail; it is tried again");
                 false
             });
-            pause = if goes_on { PAUSE_MIN } else { PAUSE_MAX.min(2 * pause) };
+            pause = if is_server_accepting { PAUSE_MIN } else { PAUSE_MAX.min(2 * pause) };
         }
     }
 
@@ -108,9 +108,9 @@ impl MailService {
         &self,
         smtp: &Smtp,
         cluster: &MetadataClient,
-        unsettled: &mut Option<MailChange>,
+        pending_result: &mut Option<MailChange>,
     ) -> Result<bool> {
-        self.commit_result(unsettled).await?;
+        self.commit_result(pending_result).await?;
         if !cluster.leads_system() {
             *self.gauges.lock() = MailGauges::default();
             return Ok(true);
@@ -159,19 +159,19 @@ impl MailService {
             let number = mail.number;
             let notes = mail.notes.len() as u32;
             let more = mail.more;
-            *unsettled = Some(MailChange::SettleMail { to, kind, number, notes, more, result });
-            self.commit_result(unsettled).await?;
+            *pending_result = Some(MailChange::SettleMail { to, kind, number, notes, more, result });
+            self.commit_result(pending_result).await?;
         }
         Ok(true)
     }
 
     /// Commits the pending result of the last mail. Nothing else is sent until it is stored, because on a full disk the
     /// same mail would otherwise go out again and again.
-    async fn commit_result(&self, unsettled: &mut Option<MailChange>) -> Result<()> {
-        if let Some(change) = unsettled.clone() {
+    async fn commit_result(&self, pending_result: &mut Option<MailChange>) -> Result<()> {
+        if let Some(change) = pending_result.clone() {
             commit(&self.metadata, change).await?;
         }
-        *unsettled = None;
+        *pending_result = None;
         Ok(())
     }
 
@@ -192,9 +192,10 @@ impl MailService {
         unlisted: Option<(MailKind, u64)>,
         id: &str,
     ) -> Result<(), Failure> {
-        let parsed = MailAddress::parse(address).map_err(|why| Failure::Refused(why.text))?;
-        let reader = MailComposer { user: &to.user.name, language: to.contact.language, origin: &self.options.origin };
-        smtp.send(&parsed, reader.compose(notes, unlisted), id).await
+        let parsed = MailAddress::parse(address).map_err(|reason| Failure::Refused(reason.text))?;
+        let composer =
+            MailComposer { user: &to.user.name, language: to.contact.language, origin: &self.options.origin };
+        smtp.send(&parsed, composer.compose(notes, unlisted), id).await
     }
 }
 

@@ -106,7 +106,7 @@ pub struct BodyHash<H> {
 struct Shared<H> {
     work: Mutex<Work<H>>,
     /// Permits for batches that wait or are being hashed.
-    room: Semaphore,
+    batch_permits: Semaphore,
 }
 
 struct Work<H> {
@@ -118,7 +118,7 @@ struct Work<H> {
 impl<H: RunningHash> BodyHash<H> {
     pub fn new(hash: H) -> Self {
         let work = Work { hash: Some(Box::new(hash)), waiting: VecDeque::new() };
-        let shared = Shared { work: Mutex::new(work), room: Semaphore::new(BATCHES_MAX) };
+        let shared = Shared { work: Mutex::new(work), batch_permits: Semaphore::new(BATCHES_MAX) };
         Self { shared: Arc::new(shared), job: None, batch: Vec::new(), batch_bytes: 0 }
     }
 
@@ -129,7 +129,7 @@ impl<H: RunningHash> BodyHash<H> {
         if self.batch_bytes < BATCH_BYTES {
             return Ok(());
         }
-        match self.shared.room.acquire().await {
+        match self.shared.batch_permits.acquire().await {
             // The thread returns the permit when it has hashed the batch.
             Ok(permit) => permit.forget(),
             Err(_closed) => return Err(Error::Hashing),
@@ -173,7 +173,7 @@ impl<H: RunningHash> Shared<H> {
     /// Hashes the waiting batches, and then puts the hash state back for the next thread. This function blocks.
     fn hash_all(&self, mut hash: Box<H>) {
         // A panic must not leave `update` waiting for a permit.
-        let _guard = CloseOnPanic(&self.room);
+        let _guard = CloseOnPanic(&self.batch_permits);
         loop {
             let batch = {
                 let mut work = self.work.lock();
@@ -186,7 +186,7 @@ impl<H: RunningHash> Shared<H> {
                 }
             };
             hash.update_all(&batch);
-            self.room.add_permits(1);
+            self.batch_permits.add_permits(1);
         }
     }
 }
@@ -213,7 +213,7 @@ enum RunningChecksum {
     /// A checksum that is fast enough to run in the connection's task, where the bytes are still in the processor's
     /// cache.
     InPlace(Box<ChecksumHasher>),
-    Apart(BodyHash<ChecksumHasher>),
+    OnThread(BodyHash<ChecksumHasher>),
 }
 
 impl ObjectHash {
@@ -224,7 +224,7 @@ impl ObjectHash {
             Crc32 | Crc32c | Crc64Nvme | XxHash64 | XxHash3 | XxHash128 => {
                 RunningChecksum::InPlace(Box::new(ChecksumHasher::new(algorithm)))
             }
-            Sha1 | Sha256 | Sha512 => RunningChecksum::Apart(BodyHash::new(ChecksumHasher::new(algorithm))),
+            Sha1 | Sha256 | Sha512 => RunningChecksum::OnThread(BodyHash::new(ChecksumHasher::new(algorithm))),
         };
         Self { md5: Md5Stream::default(), checksum }
     }
@@ -233,7 +233,7 @@ impl ObjectHash {
         match &mut self.checksum {
             RunningChecksum::Md5 => {}
             RunningChecksum::InPlace(checksum) => checksum.update(&piece),
-            RunningChecksum::Apart(checksum) => checksum.update(piece.clone()).await?,
+            RunningChecksum::OnThread(checksum) => checksum.update(piece.clone()).await?,
         }
         self.md5.update(piece).await.map_err(|_| Error::Hashing)
     }
@@ -247,7 +247,7 @@ impl ObjectHash {
                 Checksum { algorithm, kind, value: md5.to_vec() }
             }
             RunningChecksum::InPlace(checksum) => checksum.finish(),
-            RunningChecksum::Apart(checksum) => checksum.finish().await?.finish(),
+            RunningChecksum::OnThread(checksum) => checksum.finish().await?.finish(),
         };
         Ok(Digests { md5, checksum })
     }
@@ -267,13 +267,13 @@ pub(crate) struct ReceivedBody {
 const CHECKSUM_DEFAULT: ChecksumAlgorithm = ChecksumAlgorithm::Crc64Nvme;
 
 /// Receives a body into `writer`, and verifies the client's claims. The checksum uses the algorithm that the client
-/// claims, or else `bound`, or else the default.
+/// claims, or else `upload_algorithm`, or else the default.
 pub(crate) async fn receive(
     mut body: Body,
     mut writer: BlobWriter,
-    bound: Option<ChecksumAlgorithm>,
+    upload_algorithm: Option<ChecksumAlgorithm>,
 ) -> Result<ReceivedBody> {
-    let algorithm = body.claims.checksum.algorithm().or(bound).unwrap_or(CHECKSUM_DEFAULT);
+    let algorithm = body.claims.checksum.algorithm().or(upload_algorithm).unwrap_or(CHECKSUM_DEFAULT);
     let mut hash = ObjectHash::new(algorithm);
     let mut received = 0;
     let mut trailer = None;

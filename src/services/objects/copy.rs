@@ -59,22 +59,22 @@ impl ObjectService {
         let is_drive = bucket_view::is_drive(&admitted.bucket) || bucket_view::is_drive(&source.bucket);
         let keeps_key = source.is_owned_by(principal) && !is_drive;
         let may_share = admitted.owner == source.owner && !is_drive;
-        let asked = std::mem::take(&mut options.encryption).or_bucket_default(&admitted.bucket);
+        let requested = std::mem::take(&mut options.encryption).or_bucket_default(&admitted.bucket);
         // Without the client's key, as when the web page restores a version, the bytes can only be shared as they are.
         let customer_key = if source.customer_key.is_none() { source.customer_key_check } else { None };
-        let (encryption, shares) = match customer_key {
+        let (encryption, shares_data) = match customer_key {
             Some(_) => (Encryption::Cluster, may_share),
             None => {
-                let (encryption, is_alike) = self.encryption_of_copy(source, asked, keeps_key);
-                (encryption, may_share && is_alike)
+                let (encryption, is_compatible) = self.encryption_of_copy(source, requested, keeps_key);
+                (encryption, may_share && is_compatible)
             }
         };
         // Copying an object onto itself re-encrypts it, which is how it moves off a master key that was replaced.
-        let is_renewed = encryption == Encryption::Cluster
+        let needs_reencryption = encryption == Encryption::Cluster
             && customer_key.is_none()
             && (admitted.bucket.id, &target.key) == (source.bucket.id, &source.key)
             && self.data.has_earlier_keys();
-        if !shares || is_renewed {
+        if !shares_data || needs_reencryption {
             let options = CopyOptions { encryption, ..options };
             return self.copy_bytes(principal, source, admitted, target.key, options).await;
         }
@@ -85,9 +85,11 @@ impl ObjectService {
         let InBucket { owner, bucket, found: rules } = admitted;
         let acl = options.acl;
         let storage_class = options.storage_class;
-        let mut of_version = VersionOptions { acl, storage_class, customer_key, ..VersionOptions::default() };
-        let place = TargetBucket { user: principal.user, bucket: &bucket };
-        self.encryption.key_for_shared_copy(&encryption, source.sealed_key.as_ref(), place, &mut of_version).await?;
+        let mut version_options = VersionOptions { acl, storage_class, customer_key, ..VersionOptions::default() };
+        let target_bucket = TargetBucket { user: principal.user, bucket: &bucket };
+        self.encryption
+            .key_for_shared_copy(&encryption, source.sealed_key.as_ref(), target_bucket, &mut version_options)
+            .await?;
         let tags = options.tags.as_ref().unwrap_or(&source.object.tags);
         let expiry = lifecycle::expiry_after_write(rules, target.key.as_str(), tags);
         let copy = CopyObject {
@@ -104,25 +106,25 @@ impl ObjectService {
             random: fresh::random(),
             quota_bytes: principal.quota_bytes,
         };
-        let watched = self.live.key_if_watched(&bucket, &copy.key);
-        let change = OwnerChange::CopyObject { options: self.metadata.storable_options(of_version).await?, copy };
+        let watched = self.live_events.key_if_watched(&bucket, &copy.key);
+        let change = OwnerChange::CopyObject { options: self.metadata.storable_options(version_options).await?, copy };
         let written = self.write(principal, (owner, &bucket), change).await?;
-        self.live.record_write(EventKind::Copy, (principal, &bucket), watched, &written);
+        self.live_events.record_write(EventKind::Copy, (principal, &bucket), watched, &written);
         Ok(Written { expiry: expiry(&written), object: written, encryption, alias: None })
     }
 
     /// Returns the encryption of a copy, and whether the source's bytes can be shared under it. `keeps_key` says
     /// whether the source's named key may be kept.
-    fn encryption_of_copy(&self, source: &FoundObject, asked: Encryption, keeps_key: bool) -> (Encryption, bool) {
+    fn encryption_of_copy(&self, source: &FoundObject, requested: Encryption, keeps_key: bool) -> (Encryption, bool) {
         let old = source.encryption();
-        let new = match (asked, &old) {
+        let new = match (requested, &old) {
             (Encryption::None, Encryption::None) if !self.encrypts_all() => Encryption::None,
             (Encryption::None, Encryption::Named(_)) if keeps_key => old.clone(),
             (Encryption::None, _) => Encryption::Cluster,
-            (asked, _) => asked,
+            (requested, _) => requested,
         };
-        let is_alike = old == new || (old.named_key().is_some() && new.named_key().is_some());
-        (new, is_alike)
+        let is_compatible = old == new || (old.named_key().is_some() && new.named_key().is_some());
+        (new, is_compatible)
     }
 
     /// Copies the data of an object. This is required if source and target have no records in common (two owner keys, a
@@ -139,11 +141,12 @@ impl ObjectService {
         check_lock(&admitted.bucket, options.lock, true)?;
         let bytes = source.object.bytes;
         // As on AWS, a copy in one part keeps the algorithm of a composite checksum.
-        let of_source = source.object.checksum.as_ref().map(|checksum| checksum.algorithm);
-        let checksum = options.checksum.or(of_source).map(|algorithm| match stored_checksum(source, algorithm) {
-            Some(stored) => ChecksumClaim::Value(stored),
-            None => ChecksumClaim::Algorithm(algorithm),
-        });
+        let source_algorithm = source.object.checksum.as_ref().map(|checksum| checksum.algorithm);
+        let checksum =
+            options.checksum.or(source_algorithm).map(|algorithm| match stored_checksum(source, algorithm) {
+                Some(stored) => ChecksumClaim::Value(stored),
+                None => ChecksumClaim::Algorithm(algorithm),
+            });
         let put = PutOptions {
             headers: options.headers.unwrap_or_else(|| source.object.headers.clone()),
             tags: options.tags.unwrap_or_else(|| source.object.tags.clone()),

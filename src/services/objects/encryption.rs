@@ -38,12 +38,16 @@ pub enum Encryption {
 }
 
 impl Encryption {
-    /// Returns the encryption of stored data. `is_encrypted` says whether the stored bytes are encrypted. `sent` is the
+    /// Returns the encryption of stored data. `is_encrypted` says whether the stored bytes are encrypted. `customer_key` is the
     /// client's verified key, if one is needed.
-    pub(crate) fn from_stored(is_encrypted: bool, sealed: Option<&SealedKey>, sent: Option<&CustomerKey>) -> Self {
-        match (sealed, sent) {
+    pub(crate) fn from_stored(
+        is_encrypted: bool,
+        sealed: Option<&SealedKey>,
+        customer_key: Option<&CustomerKey>,
+    ) -> Self {
+        match (sealed, customer_key) {
             (Some(sealed), _) => Self::Named(KeyChoice::from_sealed_key(sealed)),
-            (None, Some(sent)) => Self::Customer(sent.clone()),
+            (None, Some(customer_key)) => Self::Customer(customer_key.clone()),
             (None, None) if is_encrypted => Self::Cluster,
             (None, None) => Self::None,
         }
@@ -59,7 +63,7 @@ impl Encryption {
         match (self, &bucket.encryption.default_key) {
             (Self::None, DefaultKey::Cluster) => Self::Cluster,
             (Self::None, DefaultKey::Named(id)) => Self::Named(KeyChoice::new(named_key::name_from_key_id(id))),
-            (asked, _) => asked,
+            (requested, _) => requested,
         }
     }
 
@@ -106,10 +110,10 @@ impl CustomerKey {
     }
 
     /// Checks that the request contains the key that was sent when the object or upload was created.
-    pub fn check(sent: Option<&Self>, stored: Option<&CustomerKeyCheck>) -> Result<(), CustomerKeyFault> {
-        match (sent, stored) {
+    pub fn check(customer_key: Option<&Self>, stored: Option<&CustomerKeyCheck>) -> Result<(), CustomerKeyFault> {
+        match (customer_key, stored) {
             (None, None) => Ok(()),
-            (Some(sent), Some(stored)) if sent.key.matches(stored) => Ok(()),
+            (Some(customer_key), Some(stored)) if customer_key.key.matches(stored) => Ok(()),
             (Some(_), Some(_)) => Err(CustomerKeyFault::Wrong),
             (Some(_), None) => Err(CustomerKeyFault::NotNeeded),
             (None, Some(_)) => Err(CustomerKeyFault::Missing),
@@ -144,10 +148,10 @@ impl EncryptionService {
     pub(crate) async fn key_for_new_object(
         &self,
         encryption: &Encryption,
-        place: TargetBucket<'_>,
+        target_bucket: TargetBucket<'_>,
         options: &mut VersionOptions,
     ) -> Result<Option<DataKey>> {
-        self.check_bucket_accepts(encryption, place).await?;
+        self.check_bucket_accepts(encryption, target_bucket).await?;
         Ok(match encryption {
             Encryption::None | Encryption::Cluster => None,
             Encryption::Customer(key) => {
@@ -155,7 +159,7 @@ impl EncryptionService {
                 Some(key.key.clone())
             }
             Encryption::Named(choice) => {
-                let (key, sealed) = Box::pin(self.keys.generate(place.user, choice.clone())).await?;
+                let (key, sealed) = Box::pin(self.keys.generate(target_bucket.user, choice.clone())).await?;
                 options.sealed_key = Some(sealed);
                 Some(key)
             }
@@ -167,26 +171,26 @@ impl EncryptionService {
         &self,
         encryption: &Encryption,
         source: Option<&SealedKey>,
-        place: TargetBucket<'_>,
+        target_bucket: TargetBucket<'_>,
         options: &mut VersionOptions,
     ) -> Result<()> {
         let (Encryption::Named(choice), Some(source)) = (encryption, source) else {
-            return self.key_for_new_object(encryption, place, options).await.map(drop);
+            return self.key_for_new_object(encryption, target_bucket, options).await.map(drop);
         };
-        options.sealed_key = Some(self.keys.reseal(source, place.user, choice.clone()).await?);
+        options.sealed_key = Some(self.keys.reseal(source, target_bucket.user, choice.clone()).await?);
         Ok(())
     }
 
-    /// Returns the data key for stored bytes, or `None` if they have no key of their own. `sent` must have been
+    /// Returns the data key for stored bytes, or `None` if they have no key of their own. `customer_key` must have been
     /// checked.
     pub(crate) async fn key_for_stored(
         &self,
         sealed: Option<&SealedKey>,
-        sent: Option<&CustomerKey>,
+        customer_key: Option<&CustomerKey>,
     ) -> Result<Option<DataKey>> {
         match sealed {
             Some(sealed) => Ok(Some(Box::pin(self.keys.open(sealed)).await?)),
-            None => Ok(sent.map(|sent| sent.key.clone())),
+            None => Ok(customer_key.map(|customer_key| customer_key.key.clone())),
         }
     }
 
@@ -235,10 +239,10 @@ impl EncryptionService {
         key.ok_or(Error::Refused(Refusal::NoSuchNamedKey))
     }
 
-    /// Creates a named key. If `user` is set, only that user's buckets may use it. `outside` is the key in the external
+    /// Creates a named key. If `user` is set, only that user's buckets may use it. `external_key` is the key in the external
     /// key service that wraps it.
-    pub async fn create_key(&self, name: &str, user: Option<UserId>, outside: Option<String>) -> Result<()> {
-        self.change_key(name, self.keys.prepare_creation(name, user, outside).await?).await
+    pub async fn create_key(&self, name: &str, user: Option<UserId>, external_key: Option<String>) -> Result<()> {
+        self.change_key(name, self.keys.prepare_creation(name, user, external_key).await?).await
     }
 
     pub async fn rotate_key(&self, name: &str) -> Result<()> {
@@ -257,7 +261,7 @@ impl EncryptionService {
         match Box::pin(self.keys.delete(name)).await? {
             KeyDeletion::Done => Ok(()),
             KeyDeletion::Refused(refusal) => Err(Error::Refused(refusal)),
-            KeyDeletion::Needed(locked) => Err(Error::KeyNeeded(Box::new(locked))),
+            KeyDeletion::Needed(locked) => Err(Error::KeyInUseByLockedVersion(Box::new(locked))),
         }
     }
 

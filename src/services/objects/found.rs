@@ -77,9 +77,9 @@ impl FoundObject {
 
     /// Verifies the client's encryption key. This is required before the bytes are read, and before anything about them
     /// is revealed.
-    pub fn unlock(&mut self, sent: Option<CustomerKey>) -> Result<(), CustomerKeyFault> {
-        CustomerKey::check(sent.as_ref(), self.customer_key_check.as_ref())?;
-        self.customer_key = sent;
+    pub fn unlock(&mut self, customer_key: Option<CustomerKey>) -> Result<(), CustomerKeyFault> {
+        CustomerKey::check(customer_key.as_ref(), self.customer_key_check.as_ref())?;
+        self.customer_key = customer_key;
         Ok(())
     }
 
@@ -183,14 +183,14 @@ impl ContentReader {
         range: Range<u64>,
     ) -> Result<ObjectBytes> {
         let mut segments = self.segments(stored, range.clone()).await?;
-        let later = if segments.len() > 1 { &segments[..] } else { &[] };
-        let pin = self.data.pin(later.iter().map(|segment| &segment.content));
+        let segments_to_pin = if segments.len() > 1 { &segments[..] } else { &[] };
+        let pin = self.data.pin(segments_to_pin.iter().map(|segment| &segment.content));
         if pin.is_late() {
             return Err(Error::Vanished);
         }
         // A small last part is deleted with its record, so it is read now.
         let is_small = |last: &Segment| matches!(last.content, Content::Inline { .. });
-        let last = if later.last().is_some_and(is_small) { segments.pop() } else { None };
+        let last = if segments_to_pin.last().is_some_and(is_small) { segments.pop() } else { None };
         let last: Vec<_> = match last {
             Some(last) => stream(self.data.clone(), key.clone(), vec![last]).collect().await,
             None => Vec::new(),

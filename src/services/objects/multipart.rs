@@ -157,16 +157,16 @@ impl MultipartService {
             Encryption::None if self.data.encrypts_all() => Encryption::Cluster,
             encryption => encryption,
         };
-        let mut of_version = VersionOptions { acl, storage_class, origin, ..VersionOptions::default() };
-        let place = TargetBucket { user: principal.user, bucket: &in_bucket.bucket };
-        self.encryption.key_for_new_object(&encryption, place, &mut of_version).await?;
+        let mut version_options = VersionOptions { acl, storage_class, origin, ..VersionOptions::default() };
+        let target_bucket = TargetBucket { user: principal.user, bucket: &in_bucket.bucket };
+        self.encryption.key_for_new_object(&encryption, target_bucket, &mut version_options).await?;
         let is_encrypted = encryption == Encryption::Cluster;
         if is_encrypted {
             self.metadata.require_encryption(&self.data).await?;
         }
         // Nodes with format level 1 do not know initiators. The policy alone then decides who may abort the upload.
         let initiator = if self.metadata.level() >= OwnerChange::UPLOAD_INITIATOR_LEVEL { initiator } else { None };
-        let options = self.metadata.storable_options(of_version).await?;
+        let options = self.metadata.storable_options(version_options).await?;
         let change = OwnerChange::CreateUpload {
             options,
             is_encrypted,
@@ -197,24 +197,25 @@ impl MultipartService {
         let incoming = self.metadata.incoming_body(principal, Some(&target.target.bucket), body.bytes).await;
         let open = self.open(principal, target, Some((number, incoming))).await?;
         CustomerKey::check(customer_key, open.upload.options.customer_key.as_ref())?;
-        let bound = open.upload.checksum.map(|(algorithm, _)| algorithm);
+        let upload_algorithm = open.upload.checksum.map(|(algorithm, _)| algorithm);
         let claimed = body.claims.checksum.algorithm();
-        if bound.is_some() && claimed.is_some() && bound != claimed {
+        if upload_algorithm.is_some() && claimed.is_some() && upload_algorithm != claimed {
             return Err(Error::Refused(Refusal::ChecksumAlgorithmMismatch));
         }
         let sealed_key = open.upload.options.sealed_key;
         let own_key = self.encryption.key_for_stored(sealed_key.as_ref(), customer_key).await?;
         ticket::expect_upload(body.bytes);
         let writer = self.metadata.blob_writer(&self.data, open.owner, open.upload.is_encrypted, own_key).await?;
-        let mut taken = body::receive(body, writer, bound).await?;
+        let mut received = body::receive(body, writer, upload_algorithm).await?;
         let encryption =
-            Encryption::from_stored(taken.content.content.is_encrypted(), sealed_key.as_ref(), customer_key);
+            Encryption::from_stored(received.content.content.is_encrypted(), sealed_key.as_ref(), customer_key);
         if customer_key.is_some() {
-            fresh::fill(&mut taken.md5);
+            fresh::fill(&mut received.md5);
         }
-        let asked = claimed.or(bound).map(|_| taken.checksum.clone());
-        let stored = StoredPart { md5: taken.md5, checksum: asked, modified_ms: fresh::unix_ms(), encryption };
-        let part = NewPart { number, content: taken.content, md5: taken.md5, checksum: Some(taken.checksum) };
+        let returned_checksum = claimed.or(upload_algorithm).map(|_| received.checksum.clone());
+        let stored =
+            StoredPart { md5: received.md5, checksum: returned_checksum, modified_ms: fresh::unix_ms(), encryption };
+        let part = NewPart { number, content: received.content, md5: received.md5, checksum: Some(received.checksum) };
         let key = open.upload.key;
         let upload = open.upload.upload;
         let quota_bytes = principal.quota_bytes;
@@ -290,9 +291,9 @@ impl MultipartService {
             return Box::pin(self.repeated_completion(principal, &target, (owner, bucket.id), rules, object)).await;
         };
         if upload.options.origin.is_none() {
-            let live = &self.objects.live;
-            let watched = live.key_if_watched(&bucket, target.key.as_str());
-            live.record_write(EventKind::CompleteMultipartUpload, (principal, &bucket), watched, &object);
+            let live_events = &self.objects.live_events;
+            let watched = live_events.key_if_watched(&bucket, target.key.as_str());
+            live_events.record_write(EventKind::CompleteMultipartUpload, (principal, &bucket), watched, &object);
         }
         let expiry = expiry_after_write(rules, target.key.as_str(), &upload.tags)(&object);
         Ok(Written { object, expiry, encryption, alias: upload.options.alias() })
@@ -383,13 +384,13 @@ impl MultipartService {
         Ok(PartPage { upload, parts, is_truncated, expiry })
     }
 
-    /// Finds an upload in progress. `coming` is the number and the size of a new part, which is refused early if it
+    /// Finds an upload in progress. `new_part` is the number and the size of a new part, which is refused early if it
     /// exceeds the quota.
     async fn open(
         &self,
         principal: &Principal,
         target: &UploadTarget,
-        coming: Option<(u16, EarlyQuotaCheck)>,
+        new_part: Option<(u16, EarlyQuotaCheck)>,
     ) -> Result<OpenUpload> {
         let key = target.target.key.as_str().to_owned();
         let upload = target.upload;
@@ -399,7 +400,7 @@ impl MultipartService {
                 let Some(record) = upload::query::upload(view, owner, bucket.id, &key, upload)? else {
                     return Ok(Err(Refusal::NoSuchUpload));
                 };
-                let Some((number, incoming)) = coming else {
+                let Some((number, incoming)) = new_part else {
                     return Ok(Ok(record));
                 };
                 let replaced = || {

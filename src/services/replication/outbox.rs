@@ -41,7 +41,7 @@ pub struct OutboxStatus {
     pub bucket: String,
     pub rule: String,
     /// Numbers of the owner, the bucket and the rule, as used by metrics.
-    pub numbers: (UserId, BucketId, DestinationId),
+    pub ids: (UserId, BucketId, DestinationId),
     pub destination: Destination,
     pub counts: OutboxCounts,
     /// Age of the oldest change that the destination does not have, or 0 if it has all.
@@ -74,11 +74,11 @@ impl OutboxService {
         for (user, bucket) in self.metadata.read_system(replication::query::replicated_buckets).await? {
             all.extend(self.status_of(user, bucket).await?);
         }
-        let place = |status: &OutboxStatus| {
+        let sort_key = |status: &OutboxStatus| {
             let Destination { region, bucket } = status.destination.clone();
             (status.owner.clone(), status.bucket.clone(), region, bucket, status.rule.clone())
         };
-        all.sort_by_key(place);
+        all.sort_by_key(sort_key);
         Ok(all)
     }
 
@@ -107,8 +107,8 @@ impl OutboxService {
     /// With `region`, only sends to this region. Returns the number of destinations.
     pub async fn resync(&self, check: &CredentialCheck, name: &BucketName, region: Option<&str>) -> Result<usize> {
         let replicated = self.replicated(name, region).await?;
-        for known in &replicated.destinations {
-            let refill = RefillOutbox::Begin { destination: known.id, with_replicas: true };
+        for rule_destination in &replicated.destinations {
+            let refill = RefillOutbox::Begin { destination: rule_destination.id, with_replicas: true };
             self.refill(check, &replicated, refill).await?;
         }
         self.replay_to(check, &replicated).await
@@ -120,19 +120,21 @@ impl OutboxService {
     }
 
     async fn replay_to(&self, check: &CredentialCheck, replicated: &Replicated) -> Result<usize> {
-        for known in &replicated.destinations {
-            let replay = RefillOutbox::Replay { destination: known.id, rows: DEAD_LETTERS_PER_COMMAND };
+        for rule_destination in &replicated.destinations {
+            let replay = RefillOutbox::Replay { destination: rule_destination.id, rows: DEAD_LETTERS_PER_COMMAND };
             while self.refill(check, replicated, replay.clone()).await? == (Outcome::Refilled { more: true }) {}
         }
-        let destinations: HashSet<_> = replicated.destinations.iter().map(|known| &known.destination).collect();
+        let destinations: HashSet<_> =
+            replicated.destinations.iter().map(|rule_destination| &rule_destination.destination).collect();
         Ok(destinations.len())
     }
 
     /// Returns the bucket and the destination to compare with each other.
     pub async fn comparison_target(&self, name: &BucketName, destination: &Destination) -> Result<Compared> {
         let replicated = self.replicated(name, Some(&destination.region)).await?;
-        let named = replicated.destinations.into_iter().find(|known| known.destination == *destination);
-        let named = named.map(|known| (known.id, known.destination));
+        let named =
+            replicated.destinations.into_iter().find(|rule_destination| rule_destination.destination == *destination);
+        let named = named.map(|rule_destination| (rule_destination.id, rule_destination.destination));
         Ok(Compared {
             owner: replicated.owner,
             owner_name: replicated.owner_name,
@@ -148,7 +150,8 @@ impl OutboxService {
         };
         let found = self.metadata.read_bucket_of(existing.owner, name, read).await?;
         let mut destinations = found.found.map(|rules| rules.destinations).unwrap_or_default();
-        destinations.retain(|known| region.is_none_or(|region| known.destination.region == region));
+        destinations
+            .retain(|rule_destination| region.is_none_or(|region| rule_destination.destination.region == region));
         if destinations.is_empty() {
             return Err(Error::Refused(Refusal::NoSuchDestination));
         }
@@ -182,30 +185,33 @@ fn statuses(
         let alias = bucket_view::alias_of(view, owner, bucket, &letter.row.key, letter.row.version);
         alias.map(|alias| (letter, alias))
     };
-    let status = |known: &RuleDestination| -> onggi_cluster::Result<_> {
-        let number = known.id;
-        let counts = counts.iter().find(|(known, _)| *known == number).map(|(_, counts)| counts.clone());
-        let letters = replication::query::dead_letters(view, space, number, DEAD_LETTERS_SHOWN_MAX)?;
-        let oldest = replication::query::outbox(view, space, number, None, 1)?;
+    let status = |rule_destination: &RuleDestination| -> onggi_cluster::Result<_> {
+        let destination_id = rule_destination.id;
+        let counts = counts
+            .iter()
+            .find(|(rule_destination, _)| *rule_destination == destination_id)
+            .map(|(_, counts)| counts.clone());
+        let letters = replication::query::dead_letters(view, space, destination_id, DEAD_LETTERS_SHOWN_MAX)?;
+        let oldest = replication::query::outbox(view, space, destination_id, None, 1)?;
         Ok(OutboxStatus {
             owner: owner_name.to_owned(),
             bucket: record.name.clone(),
-            rule: known.rule.clone(),
-            numbers: (user, bucket, number),
-            destination: known.destination.clone(),
+            rule: rule_destination.rule.clone(),
+            ids: (user, bucket, destination_id),
+            destination: rule_destination.destination.clone(),
             counts: counts.unwrap_or_default(),
             lag_ms: oldest.first().map_or(0, |(_, row)| fresh::unix_ms().saturating_sub(row.since_ms)),
-            resync: replication::query::resync(view, space, number)?,
+            resync: replication::query::resync(view, space, destination_id)?,
             versions: counters.versions + counters.delete_markers,
             dead_letters: letters.into_iter().map(with_alias).collect::<onggi_cluster::Result<_>>()?,
         })
     };
-    let mut shown = Vec::new();
-    for known in &rules.destinations {
-        let status = status(known)?;
-        if rules.has_rule(known) || status.resync.is_some() || status.counts != OutboxCounts::default() {
-            shown.push(status);
+    let mut visible = Vec::new();
+    for rule_destination in &rules.destinations {
+        let status = status(rule_destination)?;
+        if rules.has_rule(rule_destination) || status.resync.is_some() || status.counts != OutboxCounts::default() {
+            visible.push(status);
         }
     }
-    Ok(shown)
+    Ok(visible)
 }

@@ -38,7 +38,7 @@ pub struct Regions {
 pub struct RegionAccounts {
     pub record: RegionAccountsRecord,
     /// Whether the region has received every change.
-    pub is_in_step: bool,
+    pub is_in_sync: bool,
 }
 
 impl RegionService {
@@ -87,15 +87,15 @@ impl RegionService {
             let revision = region::query::accounts_revision(view)?;
             let record = region::query::region_accounts(view, &name)?;
             // A region that does not answer may come back in an earlier state.
-            let is_in_step = |report: &AccountsReport| report.told == revision && report.refusal.is_empty();
-            Ok(record.map(|record| RegionAccounts { is_in_step: is_in_step(&record.report), record }))
+            let is_in_sync = |report: &AccountsReport| report.told == revision && report.refusal.is_empty();
+            Ok(record.map(|record| RegionAccounts { is_in_sync: is_in_sync(&record.report), record }))
         });
         read.await
     }
 
     /// Sets in which directions users are mirrored.
-    pub async fn agree_accounts(&self, name: &str, sends: bool, takes: bool) -> Result<()> {
-        let agree = SystemChange::AgreeAccounts { region: name.to_owned(), sends, takes };
+    pub async fn agree_accounts(&self, name: &str, sends: bool, receives: bool) -> Result<()> {
+        let agree = SystemChange::AgreeAccounts { region: name.to_owned(), sends, takes: receives };
         self.metadata.commit_system(agree).await.map(drop)
     }
 

@@ -19,12 +19,12 @@ impl Store {
         let mut expected: BTreeSet<ExtentId> = self.open_extents().into_iter().collect();
         expected.extend(self.index.records().into_iter().map(|(extent, _)| extent));
         let listed = self.list_extents()?;
-        let gone: Vec<ExtentId> = expected.into_iter().filter(|extent| !listed.contains(extent)).collect();
-        if gone.is_empty() {
+        let missing: Vec<ExtentId> = expected.into_iter().filter(|extent| !listed.contains(extent)).collect();
+        if missing.is_empty() {
             return Ok(());
         }
-        self.seal_lanes(|extent| gone.contains(&extent))?;
-        gone.into_iter().for_each(|extent| _ = self.note_missing(extent));
+        self.seal_lanes(|extent| missing.contains(&extent))?;
+        missing.into_iter().for_each(|extent| _ = self.note_missing(extent));
         Ok(())
     }
 

@@ -94,7 +94,7 @@ impl Background {
                 collector.punch_all();
                 punched_at = Instant::now();
             }
-            let begun = Instant::now();
+            let started_at = Instant::now();
             let (returned, step) = run_blocking_step(collector, GarbageCollector::step).await;
             collector = returned;
             let pause = async {
@@ -109,14 +109,16 @@ impl Background {
                     }
                     Ok(GarbageStep::Punched { has_more: true }) => {}
                     Ok(GarbageStep::Punched { has_more: false }) => {
-                        sleep((begun.elapsed() * (PUNCH_TIME_DIVISOR - 1)).clamp(GARBAGE_PAUSE, GARBAGE_PAUSE_MAX))
-                            .await;
+                        sleep(
+                            (started_at.elapsed() * (PUNCH_TIME_DIVISOR - 1)).clamp(GARBAGE_PAUSE, GARBAGE_PAUSE_MAX),
+                        )
+                        .await;
                     }
                     Ok(GarbageStep::Removed { extents }) => tracing::info!(extents, "removed dead extents"),
                     Ok(GarbageStep::Idle) => {
-                        let looked = begun.elapsed();
+                        let scan_time = started_at.elapsed();
                         let _ = timeout(options.garbage_interval, self.wake.garbage.notified()).await;
-                        sleep((looked * IDLE_SCAN_TIME_DIVISOR).clamp(GARBAGE_PAUSE, GARBAGE_PAUSE_MAX)).await;
+                        sleep((scan_time * IDLE_SCAN_TIME_DIVISOR).clamp(GARBAGE_PAUSE, GARBAGE_PAUSE_MAX)).await;
                     }
                     // `disk::Health` reports a full disk.
                     Err(error) if error.kind == ErrorKind::Full => sleep(RETRY_WHEN_FULL).await,
@@ -144,15 +146,15 @@ impl Background {
         };
         while !stop.is_cancelled() {
             if !scrubber.position().running {
-                let asked = timeout(SCRUB_TICK, self.wake.scrub.notified());
-                let Some(asked) = stop.run_until_cancelled(asked).await else { return };
-                if asked.is_err() && !self.scrub_is_due(&scrubber) {
+                let requested = timeout(SCRUB_TICK, self.wake.scrub.notified());
+                let Some(requested) = stop.run_until_cancelled(requested).await else { return };
+                if requested.is_err() && !self.scrub_is_due(&scrubber) {
                     continue;
                 }
                 self.wake.was_read_by_repair.store(false, Ordering::Relaxed);
-                let (returned, begun) = run_blocking_step(scrubber, Scrubber::begin).await;
+                let (returned, result) = run_blocking_step(scrubber, Scrubber::begin).await;
                 scrubber = returned;
-                if let Err(error) = begun {
+                if let Err(error) = result {
                     tracing::warn!(%error, "could not start a scrub");
                     continue;
                 }
@@ -161,9 +163,9 @@ impl Background {
             scrubber = returned;
             let next = match step {
                 Ok(ScrubStep::Read { bytes }) => {
-                    let is_in_use = self.store.options.rotates && self.store.poison.has_pending_calls();
-                    let gives_way = self.wake.was_read_by_repair.swap(false, Ordering::Relaxed) || is_in_use;
-                    limit.charge(if gives_way { bytes * SCRUB_SLOWDOWN } else { bytes }, Instant::now())
+                    let is_in_use = self.store.options.is_rotational && self.store.poison.has_pending_calls();
+                    let should_slow_down = self.wake.was_read_by_repair.swap(false, Ordering::Relaxed) || is_in_use;
+                    limit.charge(if should_slow_down { bytes * SCRUB_SLOWDOWN } else { bytes }, Instant::now())
                 }
                 Ok(ScrubStep::Finished) => {
                     tracing::info!(status = ?self.store.status().scrub, "scrub finished");
@@ -208,8 +210,8 @@ impl Background {
         while stop.run_until_cancelled(sleep(CHECKPOINT_TICK)).await.is_some() {
             let appended_bytes = self.store.counters.appended_bytes.get();
             let unflushed_bytes = appended_bytes - flushed_bytes;
-            let aged = unflushed_bytes > 0 && flushed_at.elapsed() >= CHECKPOINT_AGE_MAX;
-            if unflushed_bytes < self.store.options.checkpoint_bytes && !aged {
+            let is_overdue = unflushed_bytes > 0 && flushed_at.elapsed() >= CHECKPOINT_AGE_MAX;
+            if unflushed_bytes < self.store.options.checkpoint_bytes && !is_overdue {
                 continue;
             }
             let store = self.store.clone();

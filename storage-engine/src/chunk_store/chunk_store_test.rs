@@ -27,7 +27,7 @@ fn open(directory: &Path, rocks: Rocks) -> (ChunkStore, super::Recovery) {
 
 fn open_on(directory: &Path, rocks: Rocks, rotates: bool) -> (ChunkStore, super::Recovery) {
     let mut options = ChunkStoreOptions::new(directory.join("extents"), DISK);
-    options.rotates = rotates;
+    options.is_rotational = rotates;
     options.reserve_bytes = 0;
     options.extent_bytes_max = 8 << 20;
     options.preallocation_bytes = 1 << 20;

@@ -70,7 +70,7 @@ fn nothing_acknowledged_is_lost_in_any_crash() {
     TestRunner::new(config)
         .run(&histories, |(seed, steps)| {
             let mut bed =
-                TestBed::with_options(seed, 1 << 40, ChunkStoreOptions { rotates: seed % 2 == 0, ..options() });
+                TestBed::with_options(seed, 1 << 40, ChunkStoreOptions { is_rotational: seed % 2 == 0, ..options() });
             if seed % 3 == 0 {
                 bed.fs.refuse_holes();
             }

@@ -37,9 +37,9 @@ pub struct Extent {
     written_back: AtomicU64,
     /// Held during an fdatasync and the commit that follows. Only one sync runs at a time, so that frames are committed
     /// in file order. Also held during a run, whose error a concurrent sync would not see.
-    sync_turn: Mutex<()>,
-    /// Async waiters queue here for `sync_turn`, so that none of them holds a thread.
-    pub queue: Arc<tokio::sync::Mutex<()>>,
+    sync_lock: Mutex<()>,
+    /// Async waiters queue here for `sync_lock`, so that none of them holds a thread.
+    pub sync_queue: Arc<tokio::sync::Mutex<()>>,
 }
 
 struct Progress {
@@ -54,12 +54,12 @@ pub struct WriteBackRuns {
     bytes: u64,
     /// Allows one run at a time on the whole disk. Otherwise the kernel would interleave runs, with a seek for each
     /// piece.
-    turn: Mutex<()>,
+    run_lock: Mutex<()>,
 }
 
 impl WriteBackRuns {
     pub fn new(bytes: u64) -> Self {
-        Self { bytes, turn: Mutex::new(()) }
+        Self { bytes, run_lock: Mutex::new(()) }
     }
 }
 
@@ -83,16 +83,16 @@ impl Extent {
             last_sync_bytes: AtomicU64::new(0),
             runs,
             written_back: AtomicU64::new(0),
-            sync_turn: Mutex::new(()),
-            queue: Arc::default(),
+            sync_lock: Mutex::new(()),
+            sync_queue: Arc::default(),
         }
     }
 
     /// Records a frame that was written.
     pub fn record_write(&self, frame: DurableFrame) {
         let mut progress = lock(&self.progress);
-        assert_eq!(frame.place.offset, progress.written, "frames are written in file order, without gaps");
-        progress.written = frame.place.end();
+        assert_eq!(frame.location.offset, progress.written, "frames are written in file order, without gaps");
+        progress.written = frame.location.end();
         progress.frames.push_back(frame);
     }
 
@@ -121,7 +121,7 @@ impl Extent {
 
     /// Writes all complete runs before `end` from the page cache to the disk.
     pub fn write_back(&self, end: u64, poison: &Poison) -> Result<()> {
-        let _turn = lock(&self.sync_turn);
+        let _guard = lock(&self.sync_lock);
         self.write_runs(end, poison)
     }
 
@@ -131,7 +131,7 @@ impl Extent {
             // Runs end at aligned offsets, so that no page is written twice.
             let start = self.written_back_through();
             let run_end = (start + 1).next_multiple_of(runs.bytes);
-            let _turn = lock(&runs.turn);
+            let _guard = lock(&runs.run_lock);
             poison.check()?;
             let _pending = poison.track_write();
             self.file.write_back(start..run_end).map_err(|source| self.sync_failed(source, poison))?;
@@ -147,7 +147,7 @@ impl Extent {
     /// Returns after everything before `end` is durable and indexed. One call serves all waiters whose bytes were
     /// written before its fdatasync began. They find the work done when they get their turn.
     pub fn sync_through(&self, end: u64, context: SyncContext<'_>) -> Result<()> {
-        let _turn = lock(&self.sync_turn);
+        let _guard = lock(&self.sync_lock);
         if self.synced() < end {
             self.sync(context)?;
         }
@@ -193,7 +193,7 @@ pub struct FrameScan {
 
 pub struct ScannedFrame {
     pub header: FrameHeader,
-    pub place: ChunkLocation,
+    pub location: ChunkLocation,
     /// Bytes before this frame that do not belong to any frame. Empty in an extent without damage.
     pub gap: Range<u64>,
 }
@@ -229,9 +229,9 @@ impl FrameScan {
             let mut window = vec![0; window_bytes as usize];
             self.read_or_skip(&mut window, at);
             if let Some((offset, header)) = self.header_within(&window, at) {
-                let place = ChunkLocation { extent: self.extent, offset, payload_bytes: header.payload_bytes };
-                self.position = place.end();
-                return Some(ScannedFrame { header, place, gap: start..offset });
+                let location = ChunkLocation { extent: self.extent, offset, payload_bytes: header.payload_bytes };
+                self.position = location.end();
+                return Some(ScannedFrame { header, location, gap: start..offset });
             }
             // The next window overlaps this one, so that a header across the boundary is found.
             at += (window_bytes - FRAME_HEADER_BYTES).max(FRAME_ALIGNMENT);
@@ -241,10 +241,15 @@ impl FrameScan {
 
     /// Reads and verifies the whole payload.
     pub fn payload(&mut self, frame: &ScannedFrame) -> Verified {
-        let payload =
-            read_range(&*self.file, frame.header.chunk, frame.place, 0..frame.place.payload_bytes, Caching::Bypass);
+        let payload = read_range(
+            &*self.file,
+            frame.header.chunk,
+            frame.location,
+            0..frame.location.payload_bytes,
+            Caching::Bypass,
+        );
         if let Err(ReadFault::Unreadable(_)) = &payload {
-            self.unreadable_from.get_or_insert(frame.place.offset);
+            self.unreadable_from.get_or_insert(frame.location.offset);
         }
         payload
     }
@@ -253,8 +258,8 @@ impl FrameScan {
         let last = window.len() - FRAME_HEADER_BYTES as usize;
         (0..=last).step_by(FRAME_ALIGNMENT as usize).find_map(|at| {
             let offset = window_offset + at as u64;
-            let place = FramePosition { disk: self.disk, extent: self.extent, offset };
-            let header = FrameHeader::decode(&window[at..], &place)?;
+            let position = FramePosition { disk: self.disk, extent: self.extent, offset };
+            let header = FrameHeader::decode(&window[at..], &position)?;
             (offset + frame_bytes(header.payload_bytes) <= self.end).then_some((offset, header))
         })
     }
@@ -297,8 +302,8 @@ impl Frame {
         Ok(Self { header: FrameHeader { chunk, payload_bytes, created_ms }, payload, checksums })
     }
 
-    pub fn write(&self, file: &dyn DiskFile, place: &FramePosition) -> io::Result<()> {
-        let header = self.header.encode(place);
+    pub fn write(&self, file: &dyn DiskFile, position: &FramePosition) -> io::Result<()> {
+        let header = self.header.encode(position);
         let mut slices = Vec::with_capacity(self.payload.len() + 2 * self.checksums.len() + 2);
         slices.push(IoSlice::new(&header));
         for_each_block(&self.payload, |number, pieces| {
@@ -306,7 +311,7 @@ impl Frame {
             slices.push(IoSlice::new(&self.checksums[number as usize]));
         });
         slices.push(IoSlice::new(&PADDING[..padding_bytes(self.header.payload_bytes)]));
-        file.write_at(&slices, place.offset)
+        file.write_at(&slices, position.offset)
     }
 }
 
@@ -314,19 +319,19 @@ impl Frame {
 fn for_each_block<'a>(payload: &'a [Bytes], mut visit: impl FnMut(u32, &[&'a [u8]])) {
     let mut number = 0;
     let mut pieces: Vec<&[u8]> = Vec::new();
-    let mut room = BLOCK_BYTES as usize;
+    let mut remaining = BLOCK_BYTES as usize;
     for bytes in payload {
         let mut rest: &[u8] = bytes;
         while !rest.is_empty() {
-            let (piece, after) = rest.split_at(rest.len().min(room));
+            let (piece, after) = rest.split_at(rest.len().min(remaining));
             pieces.push(piece);
-            room -= piece.len();
+            remaining -= piece.len();
             rest = after;
-            if room == 0 {
+            if remaining == 0 {
                 visit(number, &pieces);
                 number += 1;
                 pieces.clear();
-                room = BLOCK_BYTES as usize;
+                remaining = BLOCK_BYTES as usize;
             }
         }
     }

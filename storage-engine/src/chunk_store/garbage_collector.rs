@@ -34,7 +34,7 @@ const SPARSE_DIVISOR: u64 = 8;
 
 pub struct GarbageCollector {
     store: Arc<Store>,
-    work: Option<ExtentCompaction>,
+    compaction: Option<ExtentCompaction>,
     /// Extents with chunks that cannot be copied. They are tried again after a restart.
     damaged: BTreeSet<ExtentId>,
     /// Whether to punch holes for dead frames now, however few there are. Set at startup, when they have not been
@@ -106,7 +106,7 @@ impl Totals {
 
 impl GarbageCollector {
     pub fn new(store: Arc<Store>) -> Self {
-        Self { store, work: None, damaged: BTreeSet::new(), is_punching: true, has_punched: false }
+        Self { store, compaction: None, damaged: BTreeSet::new(), is_punching: true, has_punched: false }
     }
 
     /// Makes the next steps punch holes even for few dead frames. Otherwise punching waits for more of them, so that
@@ -118,8 +118,8 @@ impl GarbageCollector {
     /// Does a limited amount of work. Blocks.
     pub fn step(&mut self) -> Result<GarbageStep> {
         self.store.poison.check()?;
-        if let Some(work) = self.work.take() {
-            return self.compact_step(work);
+        if let Some(compaction) = self.compaction.take() {
+            return self.compact_step(compaction);
         }
         let extents = self.remove_dead()?;
         if extents > 0 {
@@ -137,9 +137,9 @@ impl GarbageCollector {
             }
         }
         let Some(extent) = self.choose_extent(&totals)? else { return Ok(GarbageStep::Idle) };
-        let nothing = GarbageStep::Moved { bytes: 0, pace: totals.pace() };
+        let no_progress = GarbageStep::Moved { bytes: 0, pace: totals.pace() };
         let Some(record) = self.store.index.record(extent).filter(|record| record.live_chunks > 0) else {
-            return Ok(nothing);
+            return Ok(no_progress);
         };
         match self.store.files.get(extent) {
             Ok(file) => self.compact_step(self.begin_compaction(extent, record, file, &totals)?),
@@ -147,7 +147,7 @@ impl GarbageCollector {
             Err(error) => {
                 tracing::warn!(?extent, %error, "could not open an extent for garbage collection");
                 self.damaged.insert(extent);
-                Ok(nothing)
+                Ok(no_progress)
             }
         }
     }
@@ -177,7 +177,7 @@ impl GarbageCollector {
     fn totals(&self) -> Result<Totals> {
         let records = self.store.index.records();
         let options = &self.store.options;
-        let sum = |of: fn(&ExtentRecord) -> u64| records.iter().map(|(_, record)| of(record)).sum::<u64>();
+        let sum = |field: fn(&ExtentRecord) -> u64| records.iter().map(|(_, record)| field(record)).sum::<u64>();
         let live_bytes = sum(|record| record.live_bytes);
         let noted_bytes = sum(|record| record.noted_bytes);
         let intact = records.iter().filter(|(id, _)| !self.damaged.contains(id));
@@ -234,7 +234,7 @@ impl GarbageCollector {
                 break EXTENT_HEADER_BYTES;
             }
             match scan_from(from).next() {
-                Some(frame) => break frame.place.offset,
+                Some(frame) => break frame.location.offset,
                 // No frame begins in this tail, because the last frame is longer.
                 None => tail_bytes *= 2,
             }
@@ -243,23 +243,23 @@ impl GarbageCollector {
         Ok(ExtentCompaction { extent, start, scan, file, hole_bytes: 0, has_damage: false, pace: totals.pace() })
     }
 
-    fn compact_step(&mut self, mut work: ExtentCompaction) -> Result<GarbageStep> {
-        let begin = work.scan.position();
+    fn compact_step(&mut self, mut compaction: ExtentCompaction) -> Result<GarbageStep> {
+        let begin = compaction.scan.position();
         let moved_before = self.store.counters.garbage_moved_bytes.get();
         let mut copies = Vec::new();
         let mut ended = false;
-        while !ended && work.scan.position() - begin < STEP_BYTES_MAX {
-            let before = work.scan.position();
-            let gap = match work.scan.next() {
-                Some(frame) if self.store.index.points_at(frame.header.chunk, frame.place)? => {
+        while !ended && compaction.scan.position() - begin < STEP_BYTES_MAX {
+            let before = compaction.scan.position();
+            let gap = match compaction.scan.next() {
+                Some(frame) if self.store.index.points_at(frame.header.chunk, frame.location)? => {
                     let header = &frame.header;
-                    let payload = work.scan.payload(&frame);
-                    work.has_damage |=
-                        !self.copy(header.chunk, frame.place, header.created_ms, payload, &mut copies)?;
+                    let payload = compaction.scan.payload(&frame);
+                    compaction.has_damage |=
+                        !self.copy(header.chunk, frame.location, header.created_ms, payload, &mut copies)?;
                     frame.gap
                 }
                 Some(frame) => {
-                    work.hole_bytes += hole_bytes(frame.place);
+                    compaction.hole_bytes += hole_bytes(frame.location);
                     frame.gap
                 }
                 None => {
@@ -267,48 +267,53 @@ impl GarbageCollector {
                     before..u64::MAX
                 }
             };
-            self.copy_from_gap(&mut work, gap, &mut copies)?;
+            self.copy_from_gap(&mut compaction, gap, &mut copies)?;
         }
         self.store.sync(&copies)?;
         let bytes = self.store.counters.garbage_moved_bytes.get() - moved_before;
-        let step = GarbageStep::Moved { bytes, pace: work.pace };
+        let step = GarbageStep::Moved { bytes, pace: compaction.pace };
         if ended {
-            self.finish_compaction(&work)?
+            self.finish_compaction(&compaction)?
         } else {
-            self.work = Some(work);
+            self.compaction = Some(compaction);
         }
         Ok(step)
     }
 
     /// Cuts off a tail that was emptied. A whole extent is removed by the next step.
-    fn finish_compaction(&mut self, work: &ExtentCompaction) -> Result<()> {
-        let is_whole = work.start == EXTENT_HEADER_BYTES;
-        let has_live = self.store.index.record(work.extent).is_some_and(|record| record.live_chunks > 0);
-        if has_live && (is_whole || work.has_damage) {
-            tracing::warn!(extent = ?work.extent, "an extent is kept, because it has chunks that cannot be copied");
-            self.damaged.insert(work.extent);
+    fn finish_compaction(&mut self, compaction: &ExtentCompaction) -> Result<()> {
+        let is_whole = compaction.start == EXTENT_HEADER_BYTES;
+        let has_live = self.store.index.record(compaction.extent).is_some_and(|record| record.live_chunks > 0);
+        if has_live && (is_whole || compaction.has_damage) {
+            tracing::warn!(extent = ?compaction.extent, "an extent is kept, because it has chunks that cannot be copied");
+            self.damaged.insert(compaction.extent);
         } else if has_live {
             self.store.flush_index()?;
-            let path = self.store.files.path(work.extent);
+            let path = self.store.files.path(compaction.extent);
             let file = self.store.environment.fs.open(&path, OpenMode::ReadWrite).context("open extent")?;
-            file.truncate(work.start).context("cut the tail of an extent")?;
+            file.truncate(compaction.start).context("cut the tail of an extent")?;
             // Sync before updating the record. Otherwise a crash could leave a tail that no record counts.
             self.store.sync_size(&*file)?;
-            self.store.index.shorten(work.extent, work.start, work.hole_bytes)?;
+            self.store.index.shorten(compaction.extent, compaction.start, compaction.hole_bytes)?;
         }
         Ok(())
     }
 
     /// Copies chunks whose frame header is damaged. The index still knows their position, and their blocks have their
     /// own checksums.
-    fn copy_from_gap(&self, work: &mut ExtentCompaction, gap: Range<u64>, copies: &mut Vec<Appended>) -> Result<()> {
-        let record = self.store.index.record(work.extent);
+    fn copy_from_gap(
+        &self,
+        compaction: &mut ExtentCompaction,
+        gap: Range<u64>,
+        copies: &mut Vec<Appended>,
+    ) -> Result<()> {
+        let record = self.store.index.record(compaction.extent);
         if gap.is_empty() || record.is_none_or(|record| gap.start >= record.indexed_through) {
             return Ok(());
         }
-        for (chunk, place) in self.store.index.chunks_within(work.extent, gap)? {
-            let payload = read_range(&*work.file, chunk, place, 0..place.payload_bytes, Caching::Bypass);
-            work.has_damage |= !self.copy(chunk, place, chunk.blob().created_ms(), payload, copies)?;
+        for (chunk, location) in self.store.index.chunks_within(compaction.extent, gap)? {
+            let payload = read_range(&*compaction.file, chunk, location, 0..location.payload_bytes, Caching::Bypass);
+            compaction.has_damage |= !self.copy(chunk, location, chunk.blob().created_ms(), payload, copies)?;
         }
         Ok(())
     }
@@ -317,7 +322,7 @@ impl GarbageCollector {
     fn copy(
         &self,
         chunk: ChunkId,
-        place: ChunkLocation,
+        location: ChunkLocation,
         created_ms: u64,
         payload: Verified,
         copies: &mut Vec<Appended>,
@@ -326,7 +331,7 @@ impl GarbageCollector {
             Ok(payload) => {
                 let bytes = payload.len() as u64;
                 let frame = Frame::new(chunk, vec![payload], created_ms)?;
-                copies.push(self.store.append_moved(&frame, Origin::Moved { from: place })?);
+                copies.push(self.store.append_moved(&frame, Origin::Moved { from: location })?);
                 self.store.counters.garbage_moved_bytes.add(bytes);
                 Ok(true)
             }

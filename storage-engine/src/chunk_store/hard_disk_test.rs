@@ -10,7 +10,13 @@ use super::scrubber::Scrubber;
 use super::test_bed::{TestBed, options};
 
 fn hard_disk() -> ChunkStoreOptions {
-    ChunkStoreOptions { rotates: true, lanes: 4, extent_bytes_max: 1 << 30, preallocation_bytes: 8 << 20, ..options() }
+    ChunkStoreOptions {
+        is_rotational: true,
+        lanes: 4,
+        extent_bytes_max: 1 << 30,
+        preallocation_bytes: 8 << 20,
+        ..options()
+    }
 }
 
 #[test]
@@ -27,18 +33,18 @@ fn short_bodies_share_one_sync_and_long_ones_stay_apart() {
 
 #[test]
 fn zeros_are_written_once_for_many_short_syncs_and_not_for_long_ones() {
-    for (rotates, bytes, expected) in [(true, 5_000, 1), (true, 1_100_000, 0), (false, 5_000, 0)] {
-        let mut bed = TestBed::with_options(1, 1 << 40, ChunkStoreOptions { rotates, lanes: 1, ..hard_disk() });
+    for (is_rotational, bytes, expected) in [(true, 5_000, 1), (true, 1_100_000, 0), (false, 5_000, 0)] {
+        let mut bed = TestBed::with_options(1, 1 << 40, ChunkStoreOptions { is_rotational, lanes: 1, ..hard_disk() });
         let writes = Arc::new(AtomicU64::new(0));
         let counter = writes.clone();
-        bed.fs.witness.set_callback(move |step| {
+        bed.fs.listener.set_callback(move |step| {
             counter.fetch_add(u64::from(step == "write to a file"), Ordering::Relaxed);
         });
         for _ in 0..3 {
             bed.append(&[bytes]).and_then(|()| bed.sync()).expect("stores");
         }
         // The other four writes are the header and three frames.
-        assert_eq!(writes.load(Ordering::Relaxed) - 4, expected, "{rotates}, {bytes}");
+        assert_eq!(writes.load(Ordering::Relaxed) - 4, expected, "{is_rotational}, {bytes}");
     }
 }
 
@@ -48,7 +54,7 @@ fn a_long_body_is_written_in_runs_and_synced_once() {
     bed.append(&[120_000]).expect("appends");
     let steps = Arc::new(Mutex::new(Vec::new()));
     let seen = steps.clone();
-    bed.fs.witness.set_callback(move |step| seen.lock().expect("steps").push(step));
+    bed.fs.listener.set_callback(move |step| seen.lock().expect("steps").push(step));
     let first = bed.unsynced[0].clone();
     first.extent.write_back(first.end, &bed.store.poison).expect("writes");
     assert_eq!((first.extent.written_back_through(), first.extent.synced()), (100_000, 0));
@@ -72,14 +78,14 @@ fn nothing_is_acknowledged_after_a_run_has_failed() {
 
 #[test]
 fn only_a_new_hard_disk_puts_off_its_first_scrub() {
-    for (rotates, is_new, expected) in [(true, true, true), (true, false, false), (false, true, false)] {
-        let mut bed = TestBed::with_options(1, 1 << 40, ChunkStoreOptions { rotates, ..options() });
+    for (is_rotational, is_new, expected) in [(true, true, true), (true, false, false), (false, true, false)] {
+        let mut bed = TestBed::with_options(1, 1 << 40, ChunkStoreOptions { is_rotational, ..options() });
         if is_new {
             Scrubber::open(bed.store.clone()).expect("opens");
         }
         bed.append(&[5_000]).and_then(|()| bed.reopen()).expect("stores");
         let position = Scrubber::open(bed.store.clone()).expect("opens").position();
-        assert_eq!(position.idle_since_ms() > 0, expected, "{rotates}, {is_new}");
+        assert_eq!(position.idle_since_ms() > 0, expected, "{is_rotational}, {is_new}");
         assert_eq!(bed.store.scrub_status().started_ms, 0);
     }
 }

@@ -24,14 +24,14 @@ const HOLE_BYTES_MIN: u64 = 32 << 10;
 const STEP_NOTES_MAX: usize = 4096;
 
 /// Returns the part of a dead frame that can become a hole. It is empty for a small frame.
-pub fn punchable_range(place: ChunkLocation) -> Range<u64> {
-    let start = (place.offset + FRAME_HEADER_BYTES).next_multiple_of(PAGE_BYTES);
-    let end = place.end() / PAGE_BYTES * PAGE_BYTES;
+pub fn punchable_range(location: ChunkLocation) -> Range<u64> {
+    let start = (location.offset + FRAME_HEADER_BYTES).next_multiple_of(PAGE_BYTES);
+    let end = location.end() / PAGE_BYTES * PAGE_BYTES;
     if end >= start + HOLE_BYTES_MIN { start..end } else { 0..0 }
 }
 
-pub fn hole_bytes(place: ChunkLocation) -> u64 {
-    let hole = punchable_range(place);
+pub fn hole_bytes(location: ChunkLocation) -> u64 {
+    let hole = punchable_range(location);
     hole.end - hole.start
 }
 
@@ -45,30 +45,33 @@ impl Store {
         }
         // Each frame, and whether it is dead.
         let mut extents: BTreeMap<ExtentId, Vec<(ChunkLocation, bool)>> = BTreeMap::new();
-        for place in &notes {
-            extents.entry(place.extent).or_default().push((*place, self.is_dead(*place)?));
+        for location in &notes {
+            extents.entry(location.extent).or_default().push((*location, self.is_dead(*location)?));
         }
         self.flush_index()?;
         for (extent, frames) in extents {
             let dead: Vec<ChunkLocation> =
-                frames.iter().filter(|(_, is_dead)| *is_dead).map(|(place, _)| *place).collect();
+                frames.iter().filter(|(_, is_dead)| *is_dead).map(|(location, _)| *location).collect();
             let punched_bytes = self.punch(extent, &dead)?;
-            self.index.record_punched(extent, frames.iter().map(|(place, _)| *place), punched_bytes)?;
+            self.index.record_punched(extent, frames.iter().map(|(location, _)| *location), punched_bytes)?;
         }
         Ok((notes.len(), notes.len() == STEP_NOTES_MAX))
     }
 
     /// Verifies that a noted frame exists and is dead. A note may be older than its extent, because the number of the
     /// last extent is reused after a restart.
-    fn is_dead(&self, place: ChunkLocation) -> Result<bool> {
-        if self.index.record(place.extent).is_none_or(|record| place.end() > record.indexed_through) {
+    fn is_dead(&self, location: ChunkLocation) -> Result<bool> {
+        if self.index.record(location.extent).is_none_or(|record| location.end() > record.indexed_through) {
             return Ok(false);
         }
         let mut bytes = [0; FRAME_HEADER_BYTES as usize];
-        let is_read = self.files.get(place.extent).is_ok_and(|file| file.read_at(&mut bytes, place.offset).is_ok());
-        let at = FramePosition { disk: self.options.disk, extent: place.extent, offset: place.offset };
-        match FrameHeader::decode(&bytes, &at).filter(|header| is_read && header.payload_bytes == place.payload_bytes) {
-            Some(header) => Ok(!self.index.points_at(header.chunk, place)?),
+        let is_read =
+            self.files.get(location.extent).is_ok_and(|file| file.read_at(&mut bytes, location.offset).is_ok());
+        let position = FramePosition { disk: self.options.disk, extent: location.extent, offset: location.offset };
+        match FrameHeader::decode(&bytes, &position)
+            .filter(|header| is_read && header.payload_bytes == location.payload_bytes)
+        {
+            Some(header) => Ok(!self.index.points_at(header.chunk, location)?),
             None => Ok(false),
         }
     }
@@ -80,9 +83,9 @@ impl Store {
         }
         let Ok(file) = self.environment.fs.open(&self.files.path(extent), OpenMode::ReadWrite) else { return Ok(0) };
         let mut punched_bytes = 0;
-        for place in dead {
-            match file.punch_hole(punchable_range(*place)) {
-                Ok(()) => punched_bytes += hole_bytes(*place),
+        for location in dead {
+            match file.punch_hole(punchable_range(*location)) {
+                Ok(()) => punched_bytes += hole_bytes(*location),
                 Err(error) if error.kind() == io::ErrorKind::Unsupported => break,
                 Err(error) => {
                     tracing::warn!(?extent, %error, "could not punch a hole into an extent; it is compacted instead");

@@ -23,7 +23,7 @@ pub struct Index {
     /// Chunks that are appended but not synced yet. They are readable, but in no batch.
     pending: Mutex<HashMap<ChunkId, ChunkLocation>>,
     /// Held during every change, so that records and entries stay consistent.
-    changing: Mutex<()>,
+    change_lock: Mutex<()>,
     /// Locked only for a moment, so that readers do not wait for a write that RocksDB slows down.
     extents: Mutex<BTreeMap<ExtentId, ExtentRecord>>,
     /// Extents that have entries but no file.
@@ -34,7 +34,7 @@ pub struct Index {
 #[derive(Clone, Copy, Debug)]
 pub struct DurableFrame {
     pub chunk: ChunkId,
-    pub place: ChunkLocation,
+    pub location: ChunkLocation,
     pub origin: Origin,
 }
 
@@ -78,7 +78,7 @@ impl Index {
         Ok(Self {
             store,
             pending: Mutex::default(),
-            changing: Mutex::default(),
+            change_lock: Mutex::default(),
             extents: Mutex::new(extents),
             missing: Mutex::default(),
         })
@@ -104,8 +104,8 @@ impl Index {
     pub fn find(&self, chunk: ChunkId) -> Result<Option<ChunkLocation>> {
         // `pending` comes first. A chunk leaves it only after its entry was written, so it is always found in one of
         // the two.
-        if let Some(place) = lock(&self.pending).get(&chunk) {
-            return Ok(Some(*place));
+        if let Some(location) = lock(&self.pending).get(&chunk) {
+            return Ok(Some(*location));
         }
         self.find_durable(chunk)
     }
@@ -116,9 +116,9 @@ impl Index {
         pending.or_else(|| ChunkLocation::from_bytes(&self.store.get_in_memory(&chunk_key(chunk))?).ok())
     }
 
-    /// Whether the entry of a chunk points at `place`. A newer copy that is not durable yet does not count.
-    pub fn points_at(&self, chunk: ChunkId, place: ChunkLocation) -> Result<bool> {
-        Ok(self.find_durable(chunk)? == Some(place))
+    /// Whether the entry of a chunk points at `location`. A newer copy that is not durable yet does not count.
+    pub fn points_at(&self, chunk: ChunkId, location: ChunkLocation) -> Result<bool> {
+        Ok(self.find_durable(chunk)? == Some(location))
     }
 
     fn find_durable(&self, chunk: ChunkId) -> Result<Option<ChunkLocation>> {
@@ -126,13 +126,13 @@ impl Index {
     }
 
     /// Makes an appended chunk readable before it is durable.
-    pub fn add_pending(&self, chunk: ChunkId, place: ChunkLocation) {
-        lock(&self.pending).insert(chunk, place);
+    pub fn add_pending(&self, chunk: ChunkId, location: ChunkLocation) {
+        lock(&self.pending).insert(chunk, location);
     }
 
     /// Indexes frames of one extent. They must be durable, in file order, and end at `through`.
     pub fn commit(&self, extent: ExtentId, frames: &[DurableFrame], through: u64) -> Result<()> {
-        let _turn = lock(&self.changing);
+        let _guard = lock(&self.change_lock);
         let mut change = Change::new(&self.extents);
         change.record(extent).indexed_through = through;
         for frame in frames {
@@ -140,24 +140,24 @@ impl Index {
                 Some(changed) => changed,
                 None => self.find_durable(frame.chunk)?,
             };
-            let alive = match frame.origin {
+            let is_live = match frame.origin {
                 Origin::Appended => lock(&self.pending).contains_key(&frame.chunk),
                 Origin::Moved { from } => current == Some(from),
-                Origin::Recovered => current.is_none_or(|place| !change.has_extent(place.extent)),
+                Origin::Recovered => current.is_none_or(|location| !change.has_extent(location.extent)),
             };
-            if alive {
-                change.replace(frame.chunk, current, Some(frame.place));
+            if is_live {
+                change.replace(frame.chunk, current, Some(frame.location));
             }
             // A frame that compaction moved needs no hole, because its extent is removed as a whole.
             let replaced = if matches!(frame.origin, Origin::Appended) { current } else { None };
-            if let Some(dead) = if alive { replaced } else { Some(frame.place) } {
+            if let Some(dead) = if is_live { replaced } else { Some(frame.location) } {
                 change.note_dead(dead);
             }
         }
         change.write(&*self.store)?;
         let mut pending = lock(&self.pending);
         for frame in frames {
-            if pending.get(&frame.chunk) == Some(&frame.place) {
+            if pending.get(&frame.chunk) == Some(&frame.location) {
                 pending.remove(&frame.chunk);
             }
         }
@@ -166,14 +166,14 @@ impl Index {
 
     /// Removes all chunks of a blob. Returns the frame bytes that became dead.
     pub fn free(&self, blob: BlobId) -> Result<u64> {
-        let _turn = lock(&self.changing);
+        let _guard = lock(&self.change_lock);
         lock(&self.pending).retain(|chunk, _| chunk.blob() != blob);
         let mut change = Change::new(&self.extents);
         let mut freed_bytes = 0;
-        self.visit(blob_keys(blob), &mut |chunk, place| {
-            freed_bytes += frame_bytes(place.payload_bytes);
-            change.replace(chunk, Some(place), None);
-            change.note_dead(place);
+        self.visit(blob_keys(blob), &mut |chunk, location| {
+            freed_bytes += frame_bytes(location.payload_bytes);
+            change.replace(chunk, Some(location), None);
+            change.note_dead(location);
             ControlFlow::Continue(())
         })?;
         change.write(&*self.store)?;
@@ -182,7 +182,7 @@ impl Index {
 
     /// Seals an extent. Nothing may be appended to it after this, and all its frames must be committed.
     pub fn seal(&self, extent: ExtentId) -> Result<()> {
-        let _turn = lock(&self.changing);
+        let _guard = lock(&self.change_lock);
         let mut change = Change::new(&self.extents);
         change.record(extent).sealed = true;
         change.write(&*self.store)
@@ -205,12 +205,12 @@ impl Index {
         noted: impl Iterator<Item = ChunkLocation>,
         punched_bytes: u64,
     ) -> Result<()> {
-        let _turn = lock(&self.changing);
+        let _guard = lock(&self.change_lock);
         let mut change = Change::new(&self.extents);
         let mut noted_bytes = 0;
-        for place in noted {
-            noted_bytes += hole_bytes(place);
-            change.notes.push(IndexWrite::Delete { key: dead_key(place) });
+        for location in noted {
+            noted_bytes += hole_bytes(location);
+            change.notes.push(IndexWrite::Delete { key: dead_key(location) });
         }
         if change.has_extent(extent) {
             let record = change.record(extent);
@@ -222,7 +222,7 @@ impl Index {
 
     /// Records that a sealed extent now ends at `end`, and that the removed tail contained `hole_bytes` of holes.
     pub fn shorten(&self, extent: ExtentId, end: u64, hole_bytes: u64) -> Result<()> {
-        let _turn = lock(&self.changing);
+        let _guard = lock(&self.change_lock);
         let mut change = Change::new(&self.extents);
         let record = change.record(extent);
         (record.indexed_through, record.hole_bytes) = (end, record.hole_bytes.saturating_sub(hole_bytes));
@@ -231,7 +231,7 @@ impl Index {
 
     /// Removes the record of an extent whose file is gone, or about to be removed.
     pub fn forget(&self, extent: ExtentId) -> Result<()> {
-        let _turn = lock(&self.changing);
+        let _guard = lock(&self.change_lock);
         self.store.write([extent_key(extent), holes_key(extent)].map(|key| IndexWrite::Delete { key }).into())?;
         lock(&self.extents).remove(&extent);
         lock(&self.missing).remove(&extent);
@@ -264,8 +264,8 @@ impl Index {
     pub fn blobs(&self, after: Option<BlobId>, limit: usize) -> Result<Vec<(BlobId, u64)>> {
         let from = after.map_or(chunk_keys().start, |blob| blob_keys(blob).end);
         let mut blobs: Vec<(BlobId, u64)> = Vec::new();
-        self.visit(from..chunk_keys().end, &mut |chunk, place| {
-            let payload_bytes = u64::from(place.payload_bytes);
+        self.visit(from..chunk_keys().end, &mut |chunk, location| {
+            let payload_bytes = u64::from(location.payload_bytes);
             let count = blobs.len();
             match blobs.last_mut() {
                 Some((blob, bytes)) if *blob == chunk.blob() => *bytes += payload_bytes,
@@ -282,9 +282,9 @@ impl Index {
     pub fn chunks_of(&self, blob: BlobId) -> Result<Vec<(u32, u32)>> {
         let mut chunks = Vec::new();
         let missing = lock(&self.missing).clone();
-        self.visit(blob_keys(blob), &mut |chunk, place| {
-            if !missing.contains(&place.extent) {
-                chunks.push((chunk.number(), place.payload_bytes));
+        self.visit(blob_keys(blob), &mut |chunk, location| {
+            if !missing.contains(&location.extent) {
+                chunks.push((chunk.number(), location.payload_bytes));
             }
             ControlFlow::Continue(())
         })?;
@@ -295,9 +295,9 @@ impl Index {
     /// damage.
     pub fn chunks_within(&self, extent: ExtentId, range: Range<u64>) -> Result<Vec<(ChunkId, ChunkLocation)>> {
         let mut found = Vec::new();
-        self.visit(chunk_keys(), &mut |chunk, place| {
-            if place.extent == extent && range.contains(&place.offset) {
-                found.push((chunk, place));
+        self.visit(chunk_keys(), &mut |chunk, location| {
+            if location.extent == extent && range.contains(&location.offset) {
+                found.push((chunk, location));
             }
             ControlFlow::Continue(())
         })?;
@@ -329,7 +329,7 @@ impl Index {
         self.store.scan(&keys.start, &keys.end, &mut |key, value| match parse_chunk_key(key)
             .and_then(|chunk| Ok((chunk, ChunkLocation::from_bytes(value)?)))
         {
-            Ok((chunk, place)) => visit(chunk, place),
+            Ok((chunk, location)) => visit(chunk, location),
             Err(error) => {
                 damage = Err(error);
                 ControlFlow::Break(())
@@ -360,8 +360,8 @@ impl<'a> Change<'a> {
 
     /// Returns the record as this change leaves it. An extent that is not known yet gets a new record.
     pub fn record(&mut self, extent: ExtentId) -> &mut ExtentRecord {
-        let begun = || lock(self.extents).get(&extent).copied().unwrap_or(ExtentRecord::new());
-        self.records.entry(extent).or_insert_with(begun)
+        let initial = || lock(self.extents).get(&extent).copied().unwrap_or(ExtentRecord::new());
+        self.records.entry(extent).or_insert_with(initial)
     }
 
     /// Returns the new entry of a chunk, if this change affects it.
@@ -386,10 +386,10 @@ impl<'a> Change<'a> {
     }
 
     /// Notes a frame that the index does not point at any more, if it is large enough for a hole.
-    pub fn note_dead(&mut self, place: ChunkLocation) {
-        if hole_bytes(place) > 0 && self.has_extent(place.extent) {
-            self.record(place.extent).noted_bytes += hole_bytes(place);
-            self.notes.push(IndexWrite::Put { key: dead_key(place), value: bytes::Bytes::new() });
+    pub fn note_dead(&mut self, location: ChunkLocation) {
+        if hole_bytes(location) > 0 && self.has_extent(location.extent) {
+            self.record(location.extent).noted_bytes += hole_bytes(location);
+            self.notes.push(IndexWrite::Put { key: dead_key(location), value: bytes::Bytes::new() });
         }
     }
 
@@ -403,8 +403,8 @@ impl<'a> Change<'a> {
                 self.notes.push(IndexWrite::Put { key: holes_key(*id), value });
             }
         }
-        let entries = self.entries.iter().map(|(chunk, place)| match place {
-            Some(place) => IndexWrite::Put { key: chunk_key(*chunk), value: place.to_bytes() },
+        let entries = self.entries.iter().map(|(chunk, location)| match location {
+            Some(location) => IndexWrite::Put { key: chunk_key(*chunk), value: location.to_bytes() },
             None => IndexWrite::Delete { key: chunk_key(*chunk) },
         });
         let records = self.records.iter();
@@ -563,8 +563,8 @@ fn holes_key(extent: ExtentId) -> Vec<u8> {
     [&[TABLE_HOLES], extent.0.to_be_bytes().as_slice()].concat()
 }
 
-fn dead_key(place: ChunkLocation) -> Vec<u8> {
-    let numbers = [place.extent.0, place.offset, place.payload_bytes.into()].map(u64::to_be_bytes);
+fn dead_key(location: ChunkLocation) -> Vec<u8> {
+    let numbers = [location.extent.0, location.offset, location.payload_bytes.into()].map(u64::to_be_bytes);
     [&[TABLE_DEAD], numbers.as_flattened()].concat()
 }
 

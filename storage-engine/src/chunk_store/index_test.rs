@@ -38,9 +38,9 @@ impl Bench {
         self.commit(place, Origin::Appended);
     }
 
-    fn commit(&self, place: ChunkLocation, origin: Origin) {
-        let frame = DurableFrame { chunk: self.chunk, place, origin };
-        self.index.commit(place.extent, &[frame], place.end()).expect("commit");
+    fn commit(&self, location: ChunkLocation, origin: Origin) {
+        let frame = DurableFrame { chunk: self.chunk, location, origin };
+        self.index.commit(location.extent, &[frame], location.end()).expect("commit");
     }
 
     fn check(&self, expected: Expect) {

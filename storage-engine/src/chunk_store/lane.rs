@@ -126,7 +126,7 @@ impl OpenExtent {
         let header = ExtentHeader { disk: store.options.disk, extent: id, created_ms }.encode();
         let fs = &store.environment.fs;
         let file = fs.open(&store.files.path(id), OpenMode::CreateNew).context("create extent")?;
-        if store.options.rotates {
+        if store.options.is_rotational {
             // Direct writes of concurrent bodies would cost a seek each. They are written in runs instead.
             file.cache_writes();
         }
@@ -145,8 +145,12 @@ impl OpenExtent {
             return Err(store.poison.set(failed.with_source(source)));
         }
         store.files.insert(id, file.clone());
-        let zeroed = (store.options.rotates && !fs.copies_on_write(&store.options.directory)).then_some(0);
-        Ok(Self { extent: Arc::new(Extent::new(id, file, store.runs.clone())), allocated: EXTENT_HEADER_BYTES, zeroed })
+        let zeroed = (store.options.is_rotational && !fs.copies_on_write(&store.options.directory)).then_some(0);
+        Ok(Self {
+            extent: Arc::new(Extent::new(id, file, store.write_back.clone())),
+            allocated: EXTENT_HEADER_BYTES,
+            zeroed,
+        })
     }
 
     fn is_too_full_for(&self, frame_bytes: u64, extent_bytes_max: u64) -> bool {
@@ -162,12 +166,12 @@ impl OpenExtent {
         if needed <= self.allocated {
             return Ok(());
         }
-        let most = store.options.preallocation_bytes;
+        let max_step = store.options.preallocation_bytes;
         let available = store.free_bytes()?.saturating_sub(reserve_bytes);
         // On a hard disk, each preallocated range may begin with a seek, for readers too.
-        let least = if store.options.rotates { most } else { most / 8 };
+        let min_step = if store.options.is_rotational { max_step } else { max_step / 8 };
         let ahead = (store.index.live_bytes() / PREALLOCATION_DIVISOR)
-            .clamp(least, most)
+            .clamp(min_step, max_step)
             .min(available / PREALLOCATION_DIVISOR);
         // One extra page lets a large frame be written with direct I/O up to its end.
         let step = (self.allocated + ahead).max(needed + ahead.min(4096));
@@ -187,15 +191,15 @@ impl OpenExtent {
         let payload_bytes = frame.header.payload_bytes;
         let extent = self.extent.id;
         let offset = self.extent.written();
-        let frame_place = FramePosition { disk: store.options.disk, extent, offset };
+        let position = FramePosition { disk: store.options.disk, extent, offset };
         self.write_zeros_after(offset + frame_bytes(payload_bytes)).context("write zeros into extent")?;
-        frame.write(&*self.extent.file, &frame_place).context("write chunk")?;
-        let place = ChunkLocation { extent, offset, payload_bytes };
+        frame.write(&*self.extent.file, &position).context("write chunk")?;
+        let location = ChunkLocation { extent, offset, payload_bytes };
         if matches!(origin, Origin::Appended) {
-            store.index.add_pending(chunk, place);
+            store.index.add_pending(chunk, location);
         }
-        self.extent.record_write(DurableFrame { chunk, place, origin });
-        Ok(Appended { extent: self.extent.clone(), end: place.end(), chunk })
+        self.extent.record_write(DurableFrame { chunk, location, origin });
+        Ok(Appended { extent: self.extent.clone(), end: location.end(), chunk })
     }
 
     /// Writes zeros ahead of `end` while syncs are short. The first write to preallocated space makes a sync also

@@ -96,7 +96,7 @@ pub struct FrameHeader {
 }
 
 impl FrameHeader {
-    pub fn encode(&self, place: &FramePosition) -> [u8; FRAME_HEADER_BYTES as usize] {
+    pub fn encode(&self, position: &FramePosition) -> [u8; FRAME_HEADER_BYTES as usize] {
         let mut bytes = [0; FRAME_HEADER_BYTES as usize];
         bytes[..4].copy_from_slice(&FRAME_MAGIC);
         bytes[4] = FRAME_VERSION;
@@ -104,17 +104,17 @@ impl FrameHeader {
         bytes[8..34].copy_from_slice(self.chunk.as_bytes());
         bytes[36..40].copy_from_slice(&self.payload_bytes.to_le_bytes());
         bytes[40..48].copy_from_slice(&self.created_ms.to_le_bytes());
-        let checksum = frame_header_checksum(&bytes[..60], place);
+        let checksum = frame_header_checksum(&bytes[..60], position);
         bytes[60..].copy_from_slice(&checksum.to_le_bytes());
         bytes
     }
 
     /// Returns `None` unless `bytes` begin with a complete, undamaged header for this position.
-    pub fn decode(bytes: &[u8], place: &FramePosition) -> Option<Self> {
+    pub fn decode(bytes: &[u8], position: &FramePosition) -> Option<Self> {
         if bytes.len() < FRAME_HEADER_BYTES as usize || bytes[..4] != FRAME_MAGIC {
             return None;
         }
-        let intact = frame_header_checksum(&bytes[..60], place) == u32_at(bytes, 60);
+        let intact = frame_header_checksum(&bytes[..60], position) == u32_at(bytes, 60);
         let known = bytes[4] == FRAME_VERSION && bytes[5] == FRAME_KIND_CHUNK;
         let payload_bytes = u32_at(bytes, 36);
         if !intact || !known || !(1..=PAYLOAD_BYTES_MAX).contains(&payload_bytes) {
@@ -126,11 +126,11 @@ impl FrameHeader {
     }
 }
 
-fn frame_header_checksum(fields: &[u8], place: &FramePosition) -> u32 {
+fn frame_header_checksum(fields: &[u8], position: &FramePosition) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&place.disk);
-    hasher.update(&place.extent.0.to_le_bytes());
-    hasher.update(&place.offset.to_le_bytes());
+    hasher.update(&position.disk);
+    hasher.update(&position.extent.0.to_le_bytes());
+    hasher.update(&position.offset.to_le_bytes());
     hasher.update(fields);
     hasher.finalize()
 }

@@ -30,13 +30,13 @@ const HINT_BYTES_MIN: usize = 128 << 10;
 /// The prefetch queue of one disk. Clones are cheap and share the queue.
 #[derive(Clone)]
 pub struct PrefetchQueue {
-    runs: Arc<Semaphore>,
-    turn: Arc<Mutex<()>>,
+    permits: Arc<Semaphore>,
+    run_lock: Arc<Mutex<()>>,
 }
 
 impl Default for PrefetchQueue {
     fn default() -> Self {
-        Self { runs: Arc::new(Semaphore::new(RUNS_MAX)), turn: Arc::default() }
+        Self { permits: Arc::new(Semaphore::new(RUNS_MAX)), run_lock: Arc::default() }
     }
 }
 
@@ -52,13 +52,13 @@ impl ChunkStore {
         if uncached.is_empty() {
             return;
         }
-        let Ok(run) = self.prefetches.runs.clone().try_acquire_owned() else { return };
-        let turn = self.prefetches.turn.clone().lock_owned().await;
+        let Ok(permit) = self.prefetches.permits.clone().try_acquire_owned() else { return };
+        let guard = self.prefetches.run_lock.clone().lock_owned().await;
         let store = self.store.clone();
         // The thread holds the lock until it ends, so that a hung disk ties up only one thread.
         on_blocking_thread(move || {
             store.prefetch(&uncached);
-            drop((turn, run));
+            drop((guard, permit));
         })
         .await;
     }
@@ -68,18 +68,19 @@ impl Store {
     /// Returns whether a chunk is probably in the page cache, without blocking. Probes a byte in the middle, because
     /// neighbouring chunks share the first and the last page.
     pub fn seems_cached(&self, chunk: ChunkId) -> bool {
-        let Some(place) = self.index.find_in_memory(chunk) else { return false };
-        let Some(file) = self.files.get_if_open(place.extent) else { return false };
+        let Some(location) = self.index.find_in_memory(chunk) else { return false };
+        let Some(file) = self.files.get_if_open(location.extent) else { return false };
         let mut byte = [0_u8];
-        file.read_cached_at(&mut [IoSliceMut::new(&mut byte)], place.offset + u64::from(place.payload_bytes / 2))
+        file.read_cached_at(&mut [IoSliceMut::new(&mut byte)], location.offset + u64::from(location.payload_bytes / 2))
     }
 
     fn prefetch(&self, chunks: &[ChunkId]) {
-        let asking = self.poison.track_read();
+        let lookup_guard = self.poison.track_read();
         // An index lookup may seek, so all lookups come before the reads.
-        let places = chunks.iter().filter_map(|chunk| self.index.find(*chunk).ok().flatten());
-        let frames: Vec<(Arc<dyn DiskFile>, Range<u64>)> =
-            places.filter_map(|place| Some((self.files.get(place.extent).ok()?, place.offset..place.end()))).collect();
+        let locations = chunks.iter().filter_map(|chunk| self.index.find(*chunk).ok().flatten());
+        let frames: Vec<(Arc<dyn DiskFile>, Range<u64>)> = locations
+            .filter_map(|location| Some((self.files.get(location.extent).ok()?, location.offset..location.end())))
+            .collect();
         for (file, frame) in &frames {
             // Overlapping hints make requests as large as the device allows. A hint for bytes that are already being
             // read does nothing.
@@ -88,7 +89,7 @@ impl Store {
                 file.prefetch(start, (end.min(frame.end) - start) as usize);
             }
         }
-        drop(asking);
+        drop(lookup_guard);
         for (file, frame) in &frames {
             let _reading = self.poison.track_read();
             let _ = file.read_at(&mut [0], frame.end - 1);

@@ -26,11 +26,11 @@ const LOOKUPS_MAX: usize = 4;
 pub enum Caching {
     /// Reads only from the page cache, where the bytes probably are. The read fails if they are not, and so never
     /// waits.
-    Only,
+    CacheOnly,
     /// Reads through the page cache, because the bytes are likely to be read again soon.
-    Keep,
-    /// Like `Keep`, but the kernel does not read ahead.
-    KeepExactly,
+    Buffered,
+    /// Like `Buffered`, but the kernel does not read ahead.
+    BufferedNoReadAhead,
     /// Reads from the disk even if the bytes are cached, and evicts nothing from the cache.
     Bypass,
 }
@@ -65,19 +65,19 @@ struct Reads {
     /// Moving average of the time of direct reads, so that a single late one does not make the disk slow.
     direct_time: Duration,
     /// Moving average of the time of large reads through the page cache.
-    kept_time: Duration,
+    buffered_time: Duration,
     /// When the disk was last found slow, by the wall clock, which may be set back.
     slow_at_ms: Option<u64>,
     /// Whether this is a hard disk. It always counts as slow, and a direct read would miss what was prefetched.
-    rotates: bool,
+    is_rotational: bool,
 }
 
 impl RecentReads {
-    pub fn new(rotates: bool) -> Self {
+    pub fn new(is_rotational: bool) -> Self {
         let counts = vec![(0, 0); 2 * RECENT_READS_MAX];
         let direct_time = Duration::ZERO;
-        let kept_time = Duration::ZERO;
-        Self(Mutex::new(Reads { counts, direct_time, kept_time, slow_at_ms: None, rotates }))
+        let buffered_time = Duration::ZERO;
+        Self(Mutex::new(Reads { counts, direct_time, buffered_time, slow_at_ms: None, is_rotational }))
     }
 
     /// Counts a read and returns how it should use the page cache. Small ranges, the first chunk of a body, and
@@ -85,31 +85,31 @@ impl RecentReads {
     pub fn record_and_choose_caching(&self, chunk: ChunkId, range: &Range<u32>, now_ms: u64) -> Caching {
         let (slot, tag) = slot_and_tag(chunk, range.start);
         let mut reads = lock(&self.0);
-        let is_slow = reads.rotates || reads.slow_at_ms.is_some_and(|at_ms| now_ms.abs_diff(at_ms) < SLOW_FOR_MS);
-        let is_kept = chunk.number() == 0 || range.len() < DIRECT_READ_BYTES_MIN || is_slow;
-        let least = if is_kept { DIRECT_READS_MAX } else { 0 };
+        let is_slow = reads.is_rotational || reads.slow_at_ms.is_some_and(|at_ms| now_ms.abs_diff(at_ms) < SLOW_FOR_MS);
+        let caches_at_once = chunk.number() == 0 || range.len() < DIRECT_READ_BYTES_MIN || is_slow;
+        let min_count = if caches_at_once { DIRECT_READS_MAX } else { 0 };
         let slot = &mut reads.counts[slot];
-        let before = if slot.0 == tag { slot.1.max(least) } else { least };
-        *slot = (tag, before.saturating_add(1));
-        match before {
+        let previous_count = if slot.0 == tag { slot.1.max(min_count) } else { min_count };
+        *slot = (tag, previous_count.saturating_add(1));
+        match previous_count {
             ..DIRECT_READS_MAX => Caching::Bypass,
-            DIRECT_READS_MAX => Caching::Keep,
-            _ => Caching::Only,
+            DIRECT_READS_MAX => Caching::Buffered,
+            _ => Caching::CacheOnly,
         }
     }
 
     fn is_busy(&self) -> bool {
-        lock(&self.0).kept_time >= BUSY_READ
+        lock(&self.0).buffered_time >= BUSY_READ
     }
 
-    fn record_buffered_read(&self, took: Duration) {
+    fn record_buffered_read(&self, elapsed: Duration) {
         let mut reads = lock(&self.0);
-        reads.kept_time = (reads.kept_time * 7 + took) / 8;
+        reads.buffered_time = (reads.buffered_time * 7 + elapsed) / 8;
     }
 
-    fn record_direct_read(&self, took: Duration, now_ms: u64) {
+    fn record_direct_read(&self, elapsed: Duration, now_ms: u64) {
         let mut reads = lock(&self.0);
-        reads.direct_time = (reads.direct_time * 7 + took) / 8;
+        reads.direct_time = (reads.direct_time * 7 + elapsed) / 8;
         if reads.direct_time >= SLOW_READ {
             (reads.direct_time, reads.slow_at_ms) = (SLOW_READ / 2, Some(now_ms));
         }
@@ -122,37 +122,41 @@ fn slot_and_tag(chunk: ChunkId, start: u32) -> (usize, u32) {
 }
 
 impl Store {
-    /// Reads a verified range of a chunk, and records how long it took. `caching` must not be `Only`.
+    /// Reads a verified range of a chunk, and records how long it took. `caching` must not be `CacheOnly`.
     pub fn read_with(&self, chunk: ChunkId, range: Range<u32>, caching: Caching) -> Result<Bytes> {
         let clock = &self.environment.clock;
-        let begun = clock.now();
-        let keeps_much = caching == Caching::Keep && range.len() >= DIRECT_READ_BYTES_MIN;
-        let caching = if keeps_much && self.recent_reads.is_busy() { Caching::KeepExactly } else { caching };
+        let started_at = clock.now();
+        let is_large_buffered = caching == Caching::Buffered && range.len() >= DIRECT_READ_BYTES_MIN;
+        let caching =
+            if is_large_buffered && self.recent_reads.is_busy() { Caching::BufferedNoReadAhead } else { caching };
         let bytes = self.locate_and_read(chunk, caching, |_| range.clone())?;
         if caching == Caching::Bypass {
-            self.recent_reads.record_direct_read(clock.now() - begun, clock.unix_ms());
-        } else if keeps_much {
-            self.recent_reads.record_buffered_read(clock.now() - begun);
+            self.recent_reads.record_direct_read(clock.now() - started_at, clock.unix_ms());
+        } else if is_large_buffered {
+            self.recent_reads.record_buffered_read(clock.now() - started_at);
         }
         Ok(bytes)
     }
 
     #[cfg(test)]
     pub fn read(&self, chunk: ChunkId, range: Range<u32>) -> Result<Bytes> {
-        self.read_with(chunk, range, Caching::Keep)
+        self.read_with(chunk, range, Caching::Buffered)
     }
 
     /// Reads a range from memory, without blocking. Returns `None` if anything is not in memory or is damaged; the
     /// blocking read then reports the fault.
     pub fn read_cached(&self, chunk: ChunkId, range: Range<u32>) -> Option<Bytes> {
-        let place =
-            self.index.find_in_memory(chunk).filter(|place| !range.is_empty() && range.end <= place.payload_bytes)?;
-        let bytes = read_range(&*self.files.get_if_open(place.extent)?, chunk, place, range, Caching::Only).ok()?;
+        let location = self
+            .index
+            .find_in_memory(chunk)
+            .filter(|location| !range.is_empty() && range.end <= location.payload_bytes)?;
+        let bytes =
+            read_range(&*self.files.get_if_open(location.extent)?, chunk, location, range, Caching::CacheOnly).ok()?;
         Some(self.count_read(bytes))
     }
 
     pub fn read_from(&self, chunk: ChunkId, start: u32) -> Result<Bytes> {
-        self.locate_and_read(chunk, Caching::Bypass, |place| start..place.payload_bytes)
+        self.locate_and_read(chunk, Caching::Bypass, |location| start..location.payload_bytes)
     }
 
     fn locate_and_read(
@@ -163,12 +167,12 @@ impl Store {
     ) -> Result<Bytes> {
         let mut missing = None;
         for _ in 0..LOOKUPS_MAX {
-            let Some(place) = self.index.find(chunk)? else {
+            let Some(location) = self.index.find(chunk)? else {
                 return Err(Error::new(ErrorKind::NotFound, format!("read chunk {chunk:?}")));
             };
-            match self.files.get(place.extent) {
+            match self.files.get(location.extent) {
                 Ok(file) => {
-                    if let Some(bytes) = self.read_place(&*file, chunk, place, range(place), caching)? {
+                    if let Some(bytes) = self.read_location(&*file, chunk, location, range(location), caching)? {
                         return Ok(bytes);
                     }
                 }
@@ -182,26 +186,26 @@ impl Store {
         Err(missing.into_iter().fold(error, Error::with_source))
     }
 
-    /// Reads a range of the chunk at `place`. Returns `None` if the chunk was moved or freed during the read, and the
+    /// Reads a range of the chunk at `location`. Returns `None` if the chunk was moved or freed during the read, and the
     /// garbage collector reclaimed its bytes.
-    fn read_place(
+    fn read_location(
         &self,
         file: &dyn DiskFile,
         chunk: ChunkId,
-        place: ChunkLocation,
+        location: ChunkLocation,
         range: Range<u32>,
         caching: Caching,
     ) -> Result<Option<Bytes>> {
-        if range.start > range.end || range.end > place.payload_bytes {
-            let context = format!("read {range:?} of chunk {chunk:?}, which has {} bytes", place.payload_bytes);
+        if range.start > range.end || range.end > location.payload_bytes {
+            let context = format!("read {range:?} of chunk {chunk:?}, which has {} bytes", location.payload_bytes);
             return Err(Error::new(ErrorKind::Internal, context));
         }
-        match read_range(file, chunk, place, range, caching) {
+        match read_range(file, chunk, location, range, caching) {
             Ok(bytes) => Ok(Some(self.count_read(bytes))),
             Err(ReadFault::Unreadable(source)) if is_resource_exhaustion(&source) => {
                 Err(Error::io(format!("read chunk {chunk:?}"), source))
             }
-            Err(_) if self.index.find(chunk)? != Some(place) => Ok(None),
+            Err(_) if self.index.find(chunk)? != Some(location) => Ok(None),
             Err(reason) => {
                 self.counters.corrupt_reads.add(1);
                 self.quarantine.add(chunk, reason.to_string());
@@ -233,7 +237,7 @@ pub type Verified = std::result::Result<Bytes, ReadFault>;
 pub fn read_range(
     file: &dyn DiskFile,
     chunk: ChunkId,
-    place: ChunkLocation,
+    location: ChunkLocation,
     range: Range<u32>,
     caching: Caching,
 ) -> Verified {
@@ -243,11 +247,11 @@ pub fn read_range(
     let first = (u64::from(range.start) / BLOCK_BYTES) as u32;
     let last = (u64::from(range.end - 1) / BLOCK_BYTES) as u32;
     let count = (last - first + 1) as usize;
-    let bytes = (count - 1) * BLOCK_BYTES as usize + block_payload_bytes(place.payload_bytes, last);
+    let bytes = (count - 1) * BLOCK_BYTES as usize + block_payload_bytes(location.payload_bytes, last);
     let blocks = Blocks { hasher: BlockHasher::new(chunk), first, count, bytes };
-    let offset = place.offset + block_offset(first);
+    let offset = location.offset + block_offset(first);
     let stored_bytes = bytes + count * CHECKSUM_BYTES as usize;
-    if caching == Caching::KeepExactly {
+    if caching == Caching::BufferedNoReadAhead {
         file.prefetch(offset, stored_bytes);
     }
     let payload = match (caching == Caching::Bypass).then(|| file.read_direct_at(offset, stored_bytes)).flatten() {
@@ -277,9 +281,11 @@ impl Blocks {
         let mut slices: Vec<IoSliceMut<'_>> =
             blocks.flat_map(|(block, checksum)| [IoSliceMut::new(block), IoSliceMut::new(checksum)]).collect();
         match caching {
-            Caching::Only if file.read_cached_at(&mut slices, offset) => {}
-            Caching::Only => return Err(ReadFault::Unreadable(io::ErrorKind::WouldBlock.into())),
-            Caching::Keep | Caching::KeepExactly | Caching::Bypass => file.read_vectored_at(&mut slices, offset)?,
+            Caching::CacheOnly if file.read_cached_at(&mut slices, offset) => {}
+            Caching::CacheOnly => return Err(ReadFault::Unreadable(io::ErrorKind::WouldBlock.into())),
+            Caching::Buffered | Caching::BufferedNoReadAhead | Caching::Bypass => {
+                file.read_vectored_at(&mut slices, offset)?
+            }
         }
         for (number, (block, checksum)) in (self.first..).zip(payload.chunks(BLOCK_BYTES as usize).zip(checksums)) {
             self.verify(number, block, checksum)?;
@@ -358,7 +364,7 @@ mod tests {
 
     use onggi_types::id::{BlobId, ChunkId, OwnerKey};
 
-    use super::Caching::{Bypass, Keep, Only};
+    use super::Caching::{Buffered, Bypass, CacheOnly};
     use super::{BUSY_READ, DIRECT_READS_MAX, RECENT_READS_MAX, RecentReads, SLOW_FOR_MS, SLOW_READ};
 
     const PIECE: Range<u32> = 0..1 << 20;
@@ -373,25 +379,25 @@ mod tests {
         let now = 1_790_000_000_000;
         let thrice =
             |number, range: &Range<u32>| [(); 3].map(|()| reads.record_and_choose_caching(chunk(number), range, now));
-        assert_eq!(thrice(0, &PIECE), [Keep, Only, Only], "the first chunk");
-        assert_eq!(thrice(2, &(0..4096)), [Keep, Only, Only], "a small range");
+        assert_eq!(thrice(0, &PIECE), [Buffered, CacheOnly, CacheOnly], "the first chunk");
+        assert_eq!(thrice(2, &(0..4096)), [Buffered, CacheOnly, CacheOnly], "a small range");
         assert!((0..DIRECT_READS_MAX).all(|_| reads.record_and_choose_caching(chunk(1), &PIECE, now) == Bypass));
-        assert_eq!(thrice(1, &PIECE), [Keep, Only, Only]);
-        assert!((0..300).all(|_| reads.record_and_choose_caching(chunk(1), &PIECE, now) == Only));
+        assert_eq!(thrice(1, &PIECE), [Buffered, CacheOnly, CacheOnly]);
+        assert!((0..300).all(|_| reads.record_and_choose_caching(chunk(1), &PIECE, now) == CacheOnly));
         assert!((3..20 * RECENT_READS_MAX as u32).all(|number| reads.record_and_choose_caching(
             chunk(number),
             &PIECE,
             now
         ) == Bypass));
-        assert_eq!(thrice(0, &PIECE), [Only; 3], "first chunks have their own slots");
+        assert_eq!(thrice(0, &PIECE), [CacheOnly; 3], "first chunks have their own slots");
         assert_eq!(thrice(1, &PIECE), [Bypass; 3], "it was long ago");
     }
 
     #[test]
     fn a_disk_is_busy_while_most_large_reads_wait() {
         let reads = RecentReads::new(false);
-        let after = |(count, took)| {
-            (0..count).for_each(|_| reads.record_buffered_read(took));
+        let after = |(count, elapsed)| {
+            (0..count).for_each(|_| reads.record_buffered_read(elapsed));
             reads.is_busy()
         };
         let phases = [(1, 4 * BUSY_READ), (50, BUSY_READ / 2), (8, 2 * BUSY_READ), (8, BUSY_READ / 20)];
@@ -402,22 +408,22 @@ mod tests {
     fn a_slow_disk_is_read_through_the_cache_for_a_while() {
         let reads = RecentReads::new(false);
         let now = 1_790_000_000_000;
-        let time = |count, took| (0..count).for_each(|_| reads.record_direct_read(took, now));
+        let time = |count, elapsed| (0..count).for_each(|_| reads.record_direct_read(elapsed, now));
         time(100, SLOW_READ / 4);
         time(1, 4 * SLOW_READ);
         assert_eq!(reads.record_and_choose_caching(chunk(1), &PIECE, now), Bypass, "a single read was late");
         time(3, 4 * SLOW_READ);
         assert_eq!(
             [1, 2, 2].map(|number| reads.record_and_choose_caching(chunk(number), &PIECE, now + SLOW_FOR_MS / 2)),
-            [Keep, Keep, Only]
+            [Buffered, Buffered, CacheOnly]
         );
         assert_eq!(
             [2, 3].map(|number| reads.record_and_choose_caching(chunk(number), &PIECE, now + 2 * SLOW_FOR_MS)),
-            [Only, Bypass]
+            [CacheOnly, Bypass]
         );
         assert_eq!(
             RecentReads::new(true).record_and_choose_caching(chunk(1), &PIECE, now),
-            Keep,
+            Buffered,
             "a hard disk is not timed first"
         );
     }

@@ -152,10 +152,10 @@ impl Store {
             if scan.payload(&frame).is_err() {
                 continue;
             }
-            end = frame.place.end();
+            end = frame.location.end();
             recovery.chunks_found += 1;
             let chunk = frame.header.chunk;
-            frames.push(DurableFrame { chunk, place: frame.place, origin: self.origin_of_found(chunk)? });
+            frames.push(DurableFrame { chunk, location: frame.location, origin: self.origin_of_found(chunk)? });
             if frames.len() == BATCH_FRAMES_MAX {
                 self.index.commit(id, &frames, scan.known_through(end))?;
                 frames.clear();
@@ -175,9 +175,9 @@ impl Store {
         })
     }
 
-    fn is_intact(&self, chunk: ChunkId, place: ChunkLocation) -> bool {
-        let file = self.files.get(place.extent);
-        file.is_ok_and(|file| read_range(&*file, chunk, place, 0..place.payload_bytes, Caching::Bypass).is_ok())
+    fn is_intact(&self, chunk: ChunkId, location: ChunkLocation) -> bool {
+        let file = self.files.get(location.extent);
+        file.is_ok_and(|file| read_range(&*file, chunk, location, 0..location.payload_bytes, Caching::Bypass).is_ok())
     }
 }
 

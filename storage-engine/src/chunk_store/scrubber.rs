@@ -63,12 +63,12 @@ pub enum ScrubStep {
 impl Scrubber {
     /// Loads the stored position, so that an interrupted scrub continues.
     pub fn open(store: Arc<Store>) -> Result<Self> {
-        let noted = store.index.get_raw(&scrub_key())?;
-        let is_new = noted.is_none() && store.index.records().is_empty();
-        let position = noted.map(|bytes| ScrubPosition::from_bytes(&bytes)).transpose()?.unwrap_or_default();
+        let stored = store.index.get_raw(&scrub_key())?;
+        let is_new = stored.is_none() && store.index.records().is_empty();
+        let position = stored.map(|bytes| ScrubPosition::from_bytes(&bytes)).transpose()?.unwrap_or_default();
         let mut scrubber = Self { store, position, rocks: None, verification: None };
         // A scrub right away would only slow down the first uploads, or the rebuild.
-        if is_new && scrubber.store.options.rotates {
+        if is_new && scrubber.store.options.is_rotational {
             scrubber.position.started_ms = scrubber.store.environment.clock.unix_ms();
             scrubber.save()?;
         }
@@ -173,7 +173,7 @@ impl Scrubber {
                 return Ok(end - begin);
             };
             self.scrub_gap(extent, &*file, frame.gap.clone())?;
-            self.record_result(frame.header.chunk, frame.place, scan.payload(&frame))?;
+            self.record_result(frame.header.chunk, frame.location, scan.payload(&frame))?;
         }
         self.position.offset = scan.position();
         Ok(scan.position() - begin)
@@ -185,17 +185,21 @@ impl Scrubber {
         if gap.is_empty() {
             return Ok(());
         }
-        for (chunk, place) in self.store.index.chunks_within(extent, gap)? {
-            tracing::warn!(?chunk, ?place, "the frame header of a chunk is damaged");
+        for (chunk, location) in self.store.index.chunks_within(extent, gap)? {
+            tracing::warn!(?chunk, place = ?location, "the frame header of a chunk is damaged");
             self.position.errors += 1;
-            self.record_result(chunk, place, read_range(file, chunk, place, 0..place.payload_bytes, Caching::Bypass))?;
+            self.record_result(
+                chunk,
+                location,
+                read_range(file, chunk, location, 0..location.payload_bytes, Caching::Bypass),
+            )?;
         }
         Ok(())
     }
 
-    fn record_result(&mut self, chunk: ChunkId, place: ChunkLocation, verified: Verified) -> Result<()> {
+    fn record_result(&mut self, chunk: ChunkId, location: ChunkLocation, verified: Verified) -> Result<()> {
         // Damage in a dead frame does not matter.
-        if !self.store.index.points_at(chunk, place)? {
+        if !self.store.index.points_at(chunk, location)? {
             return Ok(());
         }
         match verified {

@@ -32,7 +32,7 @@ pub struct Store {
     pub quarantine: Quarantine,
     pub recent_reads: RecentReads,
     /// The write-back state of a hard disk. `None` on other disks.
-    pub runs: Option<Arc<WriteBackRuns>>,
+    pub write_back: Option<Arc<WriteBackRuns>>,
     scrub: Mutex<ScrubStatus>,
     lanes: Vec<Mutex<Lane>>,
     /// The lane for chunks that compaction moves. They are likely to live long, so they are kept apart from new chunks.
@@ -57,8 +57,10 @@ impl Store {
             next_extent: AtomicU64::new(next_extent.0),
             counters: Counters::default(),
             quarantine: Quarantine::default(),
-            recent_reads: RecentReads::new(options.rotates),
-            runs: options.rotates.then(|| Arc::new(WriteBackRuns::new(options.early_sync_bytes.div_ceil(2)))),
+            recent_reads: RecentReads::new(options.is_rotational),
+            write_back: options
+                .is_rotational
+                .then(|| Arc::new(WriteBackRuns::new(options.early_sync_bytes.div_ceil(2)))),
             scrub: Mutex::default(),
             options,
             environment,
@@ -202,7 +204,7 @@ impl Store {
         let chunk = frame.header.chunk;
         let payload_bytes = frame.header.payload_bytes;
         let lanes = match &self.lanes[..] {
-            [shared, others @ ..] if self.options.rotates && !others.is_empty() => {
+            [shared, others @ ..] if self.options.is_rotational && !others.is_empty() => {
                 if chunk.number() == 0 && payload_bytes <= SHORT_BODY_BYTES_MAX {
                     return shared;
                 }

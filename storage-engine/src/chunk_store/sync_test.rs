@@ -84,10 +84,10 @@ impl Bench {
     /// Writes a frame, and returns its end offset.
     fn write(&self, number: u32) -> u64 {
         let chunk = BlobId::new(OwnerKey(1), 1, 1).chunk(number);
-        let place = ChunkLocation { extent: ExtentId(1), offset: self.extent.written(), payload_bytes: 1000 };
-        self.index.add_pending(chunk, place);
-        self.extent.record_write(DurableFrame { chunk, place, origin: Origin::Appended });
-        place.end()
+        let location = ChunkLocation { extent: ExtentId(1), offset: self.extent.written(), payload_bytes: 1000 };
+        self.index.add_pending(chunk, location);
+        self.extent.record_write(DurableFrame { chunk, location, origin: Origin::Appended });
+        location.end()
     }
 
     fn sync(&self, end: u64) -> Receiver<Result<()>> {
@@ -175,7 +175,7 @@ fn store_on(bed: &TestBed) -> ChunkStore {
     ChunkStore {
         store: bed.store.clone(),
         wake: Arc::default(),
-        disk: Arc::new(health),
+        health: Arc::new(health),
         rocks,
         prefetches: Default::default(),
     }
@@ -231,7 +231,7 @@ async fn a_long_body_is_synced_while_it_arrives() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_body_does_not_run_far_ahead_of_a_hard_disk() {
     let mut options = options();
-    (options.early_sync_bytes, options.rotates) = (20_000, true);
+    (options.early_sync_bytes, options.is_rotational) = (20_000, true);
     let bed = TestBed::with_options(1, 1 << 40, options);
     let store = store_on(&bed);
     let append = |number| {

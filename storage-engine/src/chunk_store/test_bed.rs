@@ -207,7 +207,7 @@ impl TestBed {
     }
 
     fn options_again(&self) -> ChunkStoreOptions {
-        ChunkStoreOptions { rotates: self.store.options.rotates, ..options() }
+        ChunkStoreOptions { is_rotational: self.store.options.is_rotational, ..options() }
     }
 
     /// Reads everything back, and checks every promise and every extent record.

@@ -20,7 +20,7 @@ pub struct Activity {
     /// The duration of the longest write or sync that completed.
     pub longest_write: Duration,
     /// The number of calls that completed, except those that were answered from memory.
-    pub served: u32,
+    pub completed_calls: u32,
 }
 
 #[derive(Default)]
@@ -43,28 +43,29 @@ struct Call {
 pub struct IoGuard<'a> {
     calls: &'a InFlightCalls,
     number: u64,
-    begun: Instant,
+    started_at: Instant,
 }
 
 impl Drop for IoGuard<'_> {
     fn drop(&mut self) {
-        let took = self.begun.elapsed();
+        let elapsed = self.started_at.elapsed();
         let mut state = self.calls.0.lock();
         if state.pending.remove(&self.number).is_some_and(|call| call.is_write) {
-            state.since_sample.longest_write = state.since_sample.longest_write.max(took);
+            state.since_sample.longest_write = state.since_sample.longest_write.max(elapsed);
         }
-        state.since_sample.served = state.since_sample.served.saturating_add(u32::from(took >= ON_DISK_MIN));
+        state.since_sample.completed_calls =
+            state.since_sample.completed_calls.saturating_add(u32::from(elapsed >= ON_DISK_MIN));
     }
 }
 
 impl InFlightCalls {
     pub fn begin(&self, is_write: bool) -> IoGuard<'_> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let mut state = self.0.lock();
         let number = state.next;
         state.next += 1;
         state.pending.insert(number, Call { is_write, intervals: 0, samples: 0 });
-        IoGuard { calls: self, number, begun }
+        IoGuard { calls: self, number, started_at }
     }
 
     pub fn are_pending(&self) -> bool {
@@ -115,7 +116,7 @@ mod tests {
         assert_eq!(calls.count_interval(), 1);
         assert_eq!(calls.intervals_waited(), 1);
         drop((read, write, calls.begin(false)));
-        assert_eq!(calls.sample(), Activity { longest_write: minute, served: 2, ..Activity::default() });
+        assert_eq!(calls.sample(), Activity { longest_write: minute, completed_calls: 2, ..Activity::default() });
         assert_eq!((calls.sample(), calls.are_pending()), (Activity::default(), false));
     }
 }

@@ -68,34 +68,34 @@ fn a_full_disk_still_takes_deletes_and_recovers_by_itself() {
     let admitted = |free: u64| {
         fs.0.store(free, Ordering::Relaxed);
         health.refresh().expect("asks");
-        (health.admit(WritePurpose::Storing).is_ok(), health.admit(WritePurpose::Changing).is_ok())
+        (health.admit(WritePurpose::StoreData).is_ok(), health.admit(WritePurpose::ChangeMetadata).is_ok())
     };
     assert_eq!(admitted(1000), (true, true));
     assert_eq!(admitted(999), (false, true));
-    assert_eq!(health.admit(WritePurpose::Storing).expect_err("full").kind, ErrorKind::Full);
+    assert_eq!(health.admit(WritePurpose::StoreData).expect_err("full").kind, ErrorKind::Full);
     admitted(550);
-    assert!(health.admit(WritePurpose::Naming).is_ok());
+    assert!(health.admit(WritePurpose::AddReference).is_ok());
     assert_eq!(admitted(549), (false, true), "deletes still have space when new references have filled the disk");
-    assert_eq!(health.admit(WritePurpose::Naming).expect_err("full").kind, ErrorKind::Full);
+    assert_eq!(health.admit(WritePurpose::AddReference).expect_err("full").kind, ErrorKind::Full);
     assert_eq!(admitted(99), (false, false));
     assert_eq!(admitted(5000), (true, true));
 
     // Refused writes take no space, so free space alone would not show that the disk is full.
     admitted(1200);
-    assert!(health.status().takes_objects);
+    assert!(health.status().accepts_objects);
     health.record_refused_write(300);
-    assert!(!health.status().takes_objects && health.status().takes_changes);
+    assert!(!health.status().accepts_objects && health.status().accepts_changes);
     assert_eq!(admitted(1299), (true, true), "what is small still fits");
-    assert!(!health.status().takes_objects);
+    assert!(!health.status().accepts_objects);
     admitted(1300);
-    assert!(health.status().takes_objects);
+    assert!(health.status().accepts_objects);
     admitted(1200);
-    assert!(health.status().takes_objects, "nothing was refused since");
+    assert!(health.status().accepts_objects, "nothing was refused since");
     assert_eq!(admitted(5000), (true, true));
     health.poison().set(Error::new(ErrorKind::DiskFailed, "sync extent"));
     assert_eq!(admitted(5000), (false, false));
-    assert_eq!(health.status().failed.as_deref(), Some("sync extent"));
-    assert_eq!(health.admit(WritePurpose::Changing).expect_err("failed").kind, ErrorKind::DiskFailed);
+    assert_eq!(health.status().failure.as_deref(), Some("sync extent"));
+    assert_eq!(health.admit(WritePurpose::ChangeMetadata).expect_err("failed").kind, ErrorKind::DiskFailed);
 }
 
 #[test]
@@ -110,13 +110,13 @@ fn a_directory_that_vanishes_fails_the_disk() {
     let directory = tempfile::tempdir().expect("directory");
     let disk = open(&directory.path().join("data"), None).expect("opens");
     disk.health().check_mounted();
-    assert!(disk.admit(WritePurpose::Storing).is_ok());
+    assert!(disk.admit(WritePurpose::StoreData).is_ok());
     std::fs::rename(directory.path().join("data"), directory.path().join("elsewhere")).expect("renames");
     disk.health().check_mounted();
-    assert!(disk.health().status().failed.is_some_and(|why| why.contains("drive.json is gone")));
+    assert!(disk.health().status().failure.is_some_and(|why| why.contains("drive.json is gone")));
     std::fs::rename(directory.path().join("elsewhere"), directory.path().join("data")).expect("renames");
     disk.health().check_mounted();
-    assert!(disk.admit(WritePurpose::Changing).is_err(), "until a restart");
+    assert!(disk.admit(WritePurpose::ChangeMetadata).is_err(), "until a restart");
 }
 
 #[test]
@@ -124,8 +124,8 @@ fn a_disk_that_became_read_only_has_failed_and_is_not_full() {
     let health = Health::new(Arc::new(ReadOnlyDisk), PathBuf::from("/drive"), RESERVE).expect("opens");
     health.check_mounted();
     let status = health.status();
-    assert!(status.failed.is_some_and(|why| why.contains("/drive is read-only")));
-    assert_eq!(health.admit(WritePurpose::Storing).expect_err("failed").kind, ErrorKind::DiskFailed);
+    assert!(status.failure.is_some_and(|why| why.contains("/drive is read-only")));
+    assert_eq!(health.admit(WritePurpose::StoreData).expect_err("failed").kind, ErrorKind::DiskFailed);
 }
 
 struct ReadOnlyDisk;

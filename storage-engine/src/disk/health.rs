@@ -55,16 +55,16 @@ impl Default for Reserve {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WritePurpose {
     /// Adds user data: a PUT or a part whose bytes are stored on this disk.
-    Storing,
+    StoreData,
     /// Adds metadata that references bytes which are already stored, or are on other disks.
-    Naming,
+    AddReference,
     /// Appends log entries of any purpose for a leader that has a quorum without this disk.
-    Replicating,
+    Replicate,
     /// Deletes, settings and internal records. They must work on a full disk, or it would stay full.
-    Changing,
+    ChangeMetadata,
     /// Votes and other writes that decide who leads. A cluster whose disks are all full must still elect leaders to
     /// read from.
-    Voting,
+    Vote,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -74,13 +74,13 @@ pub struct HealthStatus {
     pub available_bytes: u64,
     /// Size of the file system.
     pub total_bytes: u64,
-    pub takes_objects: bool,
-    pub takes_changes: bool,
+    pub accepts_objects: bool,
+    pub accepts_changes: bool,
     /// Whether the disk accepts all log entries from its leaders. Otherwise its replicas fall behind.
-    pub takes_entries: bool,
+    pub accepts_entries: bool,
     pub lacks_inodes: bool,
     /// Why the disk accepts no writes, if it has failed.
-    pub failed: Option<String>,
+    pub failure: Option<String>,
 }
 
 /// The state of the journal, as far as admission needs it. The journal keeps votes and changes durable on a disk
@@ -104,8 +104,8 @@ pub struct Health {
     free_bytes: AtomicU64,
     total_bytes: AtomicU64,
     lacks_inodes: AtomicBool,
-    said_full: AtomicBool,
-    has_others: AtomicBool,
+    was_full: AtomicBool,
+    has_other_disks: AtomicBool,
     /// Size of the largest write that was refused for lack of space. Reset once there is space for it.
     refused_bytes: AtomicU64,
     /// The largest size that `check_space` has refused since `take_refused_snapshot_bytes` was last called.
@@ -123,8 +123,8 @@ impl Health {
             free_bytes: AtomicU64::new(0),
             total_bytes: AtomicU64::new(0),
             lacks_inodes: AtomicBool::new(false),
-            said_full: AtomicBool::new(false),
-            has_others: AtomicBool::new(false),
+            was_full: AtomicBool::new(false),
+            has_other_disks: AtomicBool::new(false),
             refused_bytes: AtomicU64::new(0),
             refused_snapshot_bytes: AtomicU64::new(0),
         };
@@ -150,15 +150,15 @@ impl Health {
         self.journal.get().is_some()
     }
 
-    pub fn admit(&self, write: WritePurpose) -> Result<()> {
+    pub fn admit(&self, purpose: WritePurpose) -> Result<()> {
         self.poison.check()?;
-        if !self.has_space_for(write) {
+        if !self.has_space_for(purpose) {
             let free = self.free_bytes.load(Ordering::Relaxed);
-            let reserve = self.reserve_for(write);
+            let reserve = self.reserve_for(purpose);
             let context = format!("the disk is full: {free} bytes are free, and {reserve} are reserved");
             return Err(Error::new(ErrorKind::Full, context));
         }
-        if write == WritePurpose::Storing && self.lacks_inodes.load(Ordering::Relaxed) {
+        if purpose == WritePurpose::StoreData && self.lacks_inodes.load(Ordering::Relaxed) {
             return Err(Error::new(ErrorKind::Full, "the disk is full: it has hardly any free inodes"));
         }
         Ok(())
@@ -170,7 +170,7 @@ impl Health {
         self.poison.check()?;
         self.refresh()?;
         let free = self.free_bytes.load(Ordering::Relaxed);
-        if free < self.reserve.store_bytes.saturating_add(bytes) || !self.has_space_for(WritePurpose::Storing) {
+        if free < self.reserve.store_bytes.saturating_add(bytes) || !self.has_space_for(WritePurpose::StoreData) {
             self.refused_snapshot_bytes.fetch_max(bytes, Ordering::Relaxed);
             return Err(Error::new(
                 ErrorKind::Full,
@@ -205,7 +205,7 @@ impl Health {
         let lacks_inodes = free_inodes.is_some_and(|free| free < INODES_MIN);
         self.lacks_inodes.store(lacks_inodes, Ordering::Relaxed);
         let full = full || lacks_inodes;
-        if self.said_full.swap(full, Ordering::Relaxed) != full {
+        if self.was_full.swap(full, Ordering::Relaxed) != full {
             if full {
                 tracing::warn!(free_bytes = free, free_inodes, "disk is full: no more objects are taken")
             } else {
@@ -238,7 +238,7 @@ impl Health {
 
     /// Writes a small file, syncs it and removes it, so that the caller can time the disk. Blocks.
     pub fn probe(&self) -> Result<()> {
-        self.admit(WritePurpose::Voting)?;
+        self.admit(WritePurpose::Vote)?;
         if self.free_bytes.load(Ordering::Relaxed) < self.reserve.vote_bytes {
             return Err(Error::new(ErrorKind::Full, "the disk has no space for a probe"));
         }
@@ -253,20 +253,20 @@ impl Health {
 
     /// Regularly measures the free space, and checks that the disk is mounted and responds. Never returns.
     pub async fn watch(self: Arc<Self>, clock: Arc<dyn Clock>) {
-        let mut looking: Option<Task<()>> = None;
-        let mut counted = clock.now();
+        let mut check: Option<Task<()>> = None;
+        let mut counted_at = clock.now();
         loop {
             tokio::time::sleep(REFRESH_INTERVAL).await;
-            if clock.now().saturating_duration_since(counted) >= REFRESH_INTERVAL / 2 {
-                counted = clock.now();
-                if self.has_others.load(Ordering::Relaxed) {
+            if clock.now().saturating_duration_since(counted_at) >= REFRESH_INTERVAL / 2 {
+                counted_at = clock.now();
+                if self.has_other_disks.load(Ordering::Relaxed) {
                     self.poison.count_interval();
                 }
             }
             // On a hung disk the check never ends, so start no second one.
-            if looking.as_ref().is_none_or(Task::is_finished) {
+            if check.as_ref().is_none_or(Task::is_finished) {
                 let health = self.clone();
-                looking = Some(spawn_blocking(move || {
+                check = Some(spawn_blocking(move || {
                     let _pending = health.poison.track_write();
                     health.check_mounted();
                     if let Err(error) = health.refresh() {
@@ -279,23 +279,23 @@ impl Health {
 
     /// Sets whether other disks can take over if this one is marked failed. Without others, failing a hung disk gains
     /// nothing, so its writes have no timeout.
-    pub fn set_has_other_disks(&self, has_others: bool) {
-        self.has_others.store(has_others, Ordering::Relaxed);
+    pub fn set_has_other_disks(&self, has_other_disks: bool) {
+        self.has_other_disks.store(has_other_disks, Ordering::Relaxed);
     }
 
     pub fn status(&self) -> HealthStatus {
         let free_bytes = self.free_bytes.load(Ordering::Relaxed);
-        let takes = |write| self.poison.cause().is_none() && self.has_space_for(write);
+        let accepts = |purpose| self.poison.cause().is_none() && self.has_space_for(purpose);
         let lacks_inodes = self.lacks_inodes.load(Ordering::Relaxed);
         HealthStatus {
             lacks_inodes,
             free_bytes,
             available_bytes: free_bytes.saturating_sub(self.store_bytes()),
             total_bytes: self.total_bytes.load(Ordering::Relaxed),
-            takes_objects: takes(WritePurpose::Storing) && free_bytes >= self.store_bytes() && !lacks_inodes,
-            takes_changes: takes(WritePurpose::Changing),
-            takes_entries: takes(WritePurpose::Replicating),
-            failed: self.poison.cause().map(ToString::to_string),
+            accepts_objects: accepts(WritePurpose::StoreData) && free_bytes >= self.store_bytes() && !lacks_inodes,
+            accepts_changes: accepts(WritePurpose::ChangeMetadata),
+            accepts_entries: accepts(WritePurpose::Replicate),
+            failure: self.poison.cause().map(ToString::to_string),
         }
     }
 
@@ -304,27 +304,27 @@ impl Health {
         self.reserve.store_bytes.saturating_add(self.refused_bytes.load(Ordering::Relaxed))
     }
 
-    fn has_space_for(&self, write: WritePurpose) -> bool {
-        match (self.journal.get(), write) {
-            (Some(JournalSpace::Standby), WritePurpose::Changing | WritePurpose::Voting) => true,
-            (Some(JournalSpace::InUse(left)), WritePurpose::Changing) => {
+    fn has_space_for(&self, purpose: WritePurpose) -> bool {
+        match (self.journal.get(), purpose) {
+            (Some(JournalSpace::Standby), WritePurpose::ChangeMetadata | WritePurpose::Vote) => true,
+            (Some(JournalSpace::InUse(left)), WritePurpose::ChangeMetadata) => {
                 left.load(Ordering::Relaxed) > JOURNAL_VOTE_BYTES
             }
-            (Some(JournalSpace::InUse(left)), WritePurpose::Voting) => {
+            (Some(JournalSpace::InUse(left)), WritePurpose::Vote) => {
                 left.load(Ordering::Relaxed) > JOURNAL_VOTE_BYTES / 16
             }
             (Some(JournalSpace::InUse(_)), _) => false,
-            _ => self.free_bytes.load(Ordering::Relaxed) >= self.reserve_for(write),
+            _ => self.free_bytes.load(Ordering::Relaxed) >= self.reserve_for(purpose),
         }
     }
 
-    fn reserve_for(&self, write: WritePurpose) -> u64 {
-        match write {
-            WritePurpose::Storing => self.reserve.store_bytes,
+    fn reserve_for(&self, purpose: WritePurpose) -> u64 {
+        match purpose {
+            WritePurpose::StoreData => self.reserve.store_bytes,
             // Deletes must still have space when new references have filled the disk.
-            WritePurpose::Naming => self.reserve.change_bytes.midpoint(self.reserve.store_bytes),
-            WritePurpose::Replicating | WritePurpose::Changing => self.reserve.change_bytes,
-            WritePurpose::Voting => self.reserve.vote_bytes,
+            WritePurpose::AddReference => self.reserve.change_bytes.midpoint(self.reserve.store_bytes),
+            WritePurpose::Replicate | WritePurpose::ChangeMetadata => self.reserve.change_bytes,
+            WritePurpose::Vote => self.reserve.vote_bytes,
         }
     }
 }

@@ -27,9 +27,9 @@ fn sysfs_device_path(path: &Path) -> Option<PathBuf> {
 /// Returns the source of the last and deepest mount above `path`, if it is a device. The format is that of proc(5).
 fn mounted_device<'a>(mounts: &'a str, path: &Path) -> Option<&'a str> {
     let parse = |line: &'a str| {
-        let (of_mount, of_file_system) = line.split_once(" - ")?;
-        let point = of_mount.split(' ').nth(4)?.replace("\\040", " ");
-        path.starts_with(&point).then_some((point.len(), of_file_system.split(' ').nth(1)?))
+        let (mount_fields, file_system_fields) = line.split_once(" - ")?;
+        let point = mount_fields.split(' ').nth(4)?.replace("\\040", " ");
+        path.starts_with(&point).then_some((point.len(), file_system_fields.split(' ').nth(1)?))
     };
     let (_, source) = mounts.lines().filter_map(parse).max_by_key(|(length, _)| *length)?;
     source.starts_with("/dev/").then_some(source)
@@ -43,13 +43,13 @@ fn is_device_rotational(device: &Path, layers_left: usize) -> Option<bool> {
     let disk = if read_text(&device.join("partition")).is_some() { device.parent()? } else { device.as_path() };
     // Virtio disks claim to rotate, whatever is behind them.
     let is_virtual = disk.iter().any(|name| name.to_string_lossy().starts_with("virtio"));
-    let own =
+    let own_flag =
         read_text(&disk.join("queue/rotational")).map(|flag| flag == "1").filter(|rotates| !(is_virtual && *rotates));
     // Before Linux 5.2, every loop device claims to rotate.
-    let image = if own != Some(false) { read_text(&disk.join("loop/backing_file")) } else { None };
+    let image = if own_flag != Some(false) { read_text(&disk.join("loop/backing_file")) } else { None };
     let mut below = list_directory(&disk.join("slaves"));
     below.extend(image.and_then(|file| sysfs_device_path(Path::new(&file))));
-    below.iter().filter_map(|other| is_device_rotational(other, layers_left)).max().or(own)
+    below.iter().filter_map(|other| is_device_rotational(other, layers_left)).max().or(own_flag)
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ struct PoisonState {
     has_error: AtomicBool,
     calls: InFlightCalls,
     threads: DiskThreadLimits,
-    hangs: CancellationToken,
+    hung: CancellationToken,
 }
 
 impl Poison {
@@ -50,15 +50,15 @@ impl Poison {
 
     /// Poisons the disk, and returns the error to be passed on. Only the first cause is kept and logged.
     pub fn set(&self, cause: Error) -> Error {
-        let is_curable = match cause.fault() {
+        let is_recoverable = match cause.fault() {
             Some(DiskFault::Shortage | DiskFault::NoSpace) => true,
             Some(DiskFault::DamagedDatabase) => cause.kind == ErrorKind::Corrupt,
             Some(DiskFault::Hang | DiskFault::Locked) | None => false,
         };
-        self.inner.is_fault_of_disk.fetch_or(!is_curable, Ordering::SeqCst);
-        self.inner.has_error.fetch_or(!is_curable && cause.fault() != Some(DiskFault::Hang), Ordering::SeqCst);
+        self.inner.is_fault_of_disk.fetch_or(!is_recoverable, Ordering::SeqCst);
+        self.inner.has_error.fetch_or(!is_recoverable && cause.fault() != Some(DiskFault::Hang), Ordering::SeqCst);
         if self.inner.cause.set(cause.clone()).is_ok() {
-            if is_curable {
+            if is_recoverable {
                 tracing::warn!(error = %cause, "the disk takes no writes until it is opened again")
             } else {
                 tracing::error!(error = %cause, "a disk failed and takes no more writes")
@@ -148,20 +148,20 @@ impl Poison {
                 let context = format!("the disk has not ended a write or sync for {INTERVALS_MAX} seconds");
                 self.set(Error::new(ErrorKind::DiskFailed, context).with_fault(DiskFault::Hang));
             }
-            self.inner.hangs.cancel();
+            self.inner.hung.cancel();
         }
     }
 
     /// Returns whether the disk hangs. Threads may then be blocked for ever, so nothing may wait for them.
     pub fn is_hung(&self) -> bool {
-        self.inner.hangs.is_cancelled()
+        self.inner.hung.is_cancelled()
     }
 
     /// Returns the result of `work`, or an error once the disk hangs.
     pub async fn unless_it_hangs<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             biased;
-            () = self.inner.hangs.cancelled() => {}
+            () = self.inner.hung.cancelled() => {}
             done = work => return done,
         }
         self.check()?;

@@ -21,7 +21,7 @@ async fn open(options: &EngineOptions) -> StorageEngine {
 }
 
 /// Creates a closed disk whose largest SST file contains only metadata records.
-async fn filled(directory: &Path) -> EngineOptions {
+async fn create_filled_disk(directory: &Path) -> EngineOptions {
     let options = EngineOptions::new(directory.to_owned());
     let engine = open(&options).await;
     engine.log_store().append(1, vec![(0, Bytes::from_static(b"entry"))], |result| result.expect("ok")).await;
@@ -61,7 +61,7 @@ async fn scrub(engine: &StorageEngine) -> u64 {
 async fn the_scrub_finds_a_flipped_bit_and_the_disk_still_takes_writes() {
     for name in [None, Some(".sst"), Some("MANIFEST"), Some("CURRENT")] {
         let directory = tempfile::tempdir().expect("directory");
-        let engine = open(&filled(directory.path()).await).await;
+        let engine = open(&create_filled_disk(directory.path()).await).await;
         name.iter().for_each(|name| flip(directory.path(), name));
         assert_eq!(scrub(&engine).await, u64::from(name.is_some()), "{name:?}");
         let poison = engine.disk().poison();
@@ -74,7 +74,7 @@ async fn the_scrub_finds_a_flipped_bit_and_the_disk_still_takes_writes() {
 async fn after_a_scrub_a_crash_needs_nothing_from_a_damaged_write_ahead_log() {
     let crashed = tempfile::tempdir().expect("directory");
     let directory = tempfile::tempdir().expect("directory");
-    let engine = open(&filled(directory.path()).await).await;
+    let engine = open(&create_filled_disk(directory.path()).await).await;
     let (done, synced) = tokio::sync::oneshot::channel();
     let entry = Bytes::from(vec![7; 3000]);
     engine.log_store().append(1, vec![(1, entry)], move |result| drop(done.send(result))).await;
@@ -96,7 +96,7 @@ async fn after_a_scrub_a_crash_needs_nothing_from_a_damaged_write_ahead_log() {
 async fn a_new_database_has_the_promises_and_the_chunks() {
     for name in [".sst", "MANIFEST", "CURRENT", "all"] {
         let directory = tempfile::tempdir().expect("directory");
-        let options = filled(directory.path()).await;
+        let options = create_filled_disk(directory.path()).await;
         match name {
             "all" => std::fs::remove_dir_all(directory.path().join("rocks")).expect("removes"),
             _ => flip(directory.path(), name),

@@ -44,7 +44,7 @@ impl Bench {
         let database = MemoryDatabase::default();
         let log_hangs = Arc::<AtomicBool>::default();
         let hangs = log_hangs.clone();
-        database.witness.set_callback(move |step| {
+        database.listener.set_callback(move |step| {
             while step == "sync the log" && hangs.load(Ordering::SeqCst) {
                 std::thread::sleep(Duration::from_millis(1));
             }
@@ -67,7 +67,7 @@ impl Bench {
     }
 
     fn failure(&self) -> Option<String> {
-        self.engine.disk().health().status().failed
+        self.engine.disk().health().status().failure
     }
 
     /// Unblocks the hanging threads, because the runtime waits for them.
@@ -78,7 +78,7 @@ impl Bench {
 }
 
 /// Advances the clock. Paused time does not advance by itself while a thread waits for the disk.
-async fn pass(time: Duration) {
+async fn advance_clock(time: Duration) {
     let end = Instant::now() + time;
     while Instant::now() < end {
         advance(Duration::from_millis(50)).await;
@@ -88,7 +88,7 @@ async fn pass(time: Duration) {
     }
 }
 
-fn is_of_the_disk(error: &Error) -> bool {
+fn is_disk_error(error: &Error) -> bool {
     error.kind == ErrorKind::DiskFailed && error.to_string().contains("has not ended a write or sync")
 }
 
@@ -98,16 +98,16 @@ async fn whoever_waits_for_the_log_gets_an_error() {
     bench.log_hangs.store(true, Ordering::SeqCst);
     let mut first = bench.append(0);
     let mut second = bench.append(1);
-    pass(Duration::from_secs(25)).await;
+    advance_clock(Duration::from_secs(25)).await;
     assert_eq!(bench.failure(), None, "it is only slow");
     assert!(first.try_recv().is_err() && second.try_recv().is_err());
-    pass(Duration::from_secs(10)).await;
+    advance_clock(Duration::from_secs(10)).await;
     for result in [first, second] {
-        assert!(is_of_the_disk(&result.await.expect("is told").expect_err("is not durable")));
+        assert!(is_disk_error(&result.await.expect("is told").expect_err("is not durable")));
     }
     assert!(bench.failure().is_some_and(|why| why.contains("30 seconds")));
     assert!(bench.append(2).await.expect("is told").is_err());
-    assert!(is_of_the_disk(&bench.engine.close().await.expect_err("cannot be closed")));
+    assert!(is_disk_error(&bench.engine.close().await.expect_err("cannot be closed")));
     bench.release();
 }
 
@@ -118,12 +118,12 @@ async fn a_disk_may_return_from_a_hang_unless_a_sync_fails() {
     bench.log_hangs.store(true, Ordering::SeqCst);
     let _result = bench.append(0);
     while bench.failure().is_none() {
-        pass(Duration::from_secs(1)).await;
+        advance_clock(Duration::from_secs(1)).await;
     }
     assert!(poison.has_only_hung() && poison.has_pending_calls());
     bench.release();
     while poison.has_pending_calls() {
-        pass(Duration::from_millis(50)).await;
+        advance_clock(Duration::from_millis(50)).await;
     }
     poison.set(poison.check().expect_err("has failed"));
     assert!(poison.has_only_hung(), "a write that was refused is no new error");
@@ -137,7 +137,7 @@ async fn the_only_disk_may_take_any_time() {
     bench.engine.disk().health().set_has_other_disks(false);
     bench.log_hangs.store(true, Ordering::SeqCst);
     let result = bench.append(0);
-    pass(Duration::from_secs(60)).await;
+    advance_clock(Duration::from_secs(60)).await;
     assert_eq!(bench.failure(), None);
     bench.release();
     result.await.expect("is told").expect("is durable");
@@ -157,9 +157,9 @@ async fn whoever_waits_for_a_chunk_gets_an_error() {
             tokio::spawn(async move { chunks.sync(&[appended]).await })
         })
         .collect();
-    pass(Duration::from_secs(35)).await;
+    advance_clock(Duration::from_secs(35)).await;
     for waiter in waiters {
-        assert!(is_of_the_disk(&waiter.await.expect("ends").expect_err("is not durable")));
+        assert!(is_disk_error(&waiter.await.expect("ends").expect_err("is not durable")));
     }
     assert!(bench.append(0).await.expect("is told").is_err(), "all stores on the disk have failed");
     bench.release();
@@ -192,7 +192,7 @@ async fn a_disk_that_is_only_slow_has_not_failed() {
     for index in 0..4 {
         bench.log_hangs.store(true, Ordering::SeqCst);
         let mut result = bench.append(index);
-        pass(Duration::from_secs(20)).await;
+        advance_clock(Duration::from_secs(20)).await;
         bench.log_hangs.store(false, Ordering::SeqCst);
         // Awaiting the result would also advance the paused clock.
         let durable = loop {

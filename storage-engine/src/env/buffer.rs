@@ -74,7 +74,7 @@ pub struct Buffer {
 }
 
 enum Memory {
-    Kept(&'static mut [u8]),
+    Pooled(&'static mut [u8]),
     Allocated(Vec<u8>),
 }
 
@@ -84,7 +84,7 @@ impl Buffer {
         if (256 << 10..=BUFFER_BYTES).contains(&bytes)
             && let Some(memory) = take(&mut UNUSED.lock(), sched_getcpu())
         {
-            return Self { memory: Memory::Kept(memory), range: 0..bytes };
+            return Self { memory: Memory::Pooled(memory), range: 0..bytes };
         }
         let memory = vec![0; bytes + PAGE_BYTES];
         let start = memory.as_ptr().align_offset(PAGE_BYTES);
@@ -104,7 +104,7 @@ impl Deref for Buffer {
 
     fn deref(&self) -> &[u8] {
         match &self.memory {
-            Memory::Kept(memory) => &memory[self.range.clone()],
+            Memory::Pooled(memory) => &memory[self.range.clone()],
             Memory::Allocated(memory) => &memory[self.range.clone()],
         }
     }
@@ -113,7 +113,7 @@ impl Deref for Buffer {
 impl DerefMut for Buffer {
     fn deref_mut(&mut self) -> &mut [u8] {
         match &mut self.memory {
-            Memory::Kept(memory) => &mut memory[self.range.clone()],
+            Memory::Pooled(memory) => &mut memory[self.range.clone()],
             Memory::Allocated(memory) => &mut memory[self.range.clone()],
         }
     }
@@ -127,7 +127,7 @@ impl AsRef<[u8]> for Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        if let Memory::Kept(memory) = &mut self.memory {
+        if let Memory::Pooled(memory) = &mut self.memory {
             UNUSED.lock().push(FreeBuffer { memory: std::mem::take(memory), core: Some(sched_getcpu()) });
         }
     }

@@ -31,7 +31,7 @@ pub struct DirectFile {
 #[derive(Default)]
 struct State {
     /// Direct writes are off: the file system opened the file but refused them, or the caller turned them off.
-    refused: bool,
+    is_disabled: bool,
     /// From `written` to `allocated`, the file has only zeros.
     written: u64,
     allocated: u64,
@@ -49,7 +49,7 @@ impl DirectFile {
 
     /// Sends all further writes through the page cache.
     pub fn turn_off(&self) {
-        self.state.lock().refused = true;
+        self.state.lock().is_disabled = true;
     }
 
     /// Records that the file was extended with zeros, or truncated.
@@ -82,8 +82,8 @@ impl DirectFile {
         slices.push(IoSlice::new(&[0; PAGE_BYTES][..zeros]));
         state.written = state.written.max(end);
 
-        let is_direct = bytes >= WRITE_BYTES_MIN && !state.refused;
-        let pages = if is_direct { self.write_pages(&slices, offset, &mut state.refused)? } else { 0..0 };
+        let is_direct = bytes >= WRITE_BYTES_MIN && !state.is_disabled;
+        let pages = if is_direct { self.write_pages(&slices, offset, &mut state.is_disabled)? } else { 0..0 };
         if pages.end > bytes {
             slices_in_range(&slices, pages.end - PAGE_BYTES..bytes)
                 .for_each(|piece| state.last_page.extend_from_slice(piece));
@@ -96,7 +96,7 @@ impl DirectFile {
     }
 
     /// Writes the whole pages within `slices` directly, and returns their byte range within the slices.
-    fn write_pages(&self, slices: &[IoSlice<'_>], offset: u64, refused: &mut bool) -> io::Result<Range<usize>> {
+    fn write_pages(&self, slices: &[IoSlice<'_>], offset: u64, is_disabled: &mut bool) -> io::Result<Range<usize>> {
         let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
         let start = (offset.next_multiple_of(PAGE_BYTES as u64) - offset) as usize;
         let pages = start..start + (bytes - start) / PAGE_BYTES * PAGE_BYTES;
@@ -108,7 +108,7 @@ impl DirectFile {
             copy(slices, piece.start, memory);
             match self.file.write_all_at(memory, offset + at as u64) {
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                    *refused = true;
+                    *is_disabled = true;
                     break;
                 }
                 written => written?,
@@ -140,9 +140,9 @@ pub fn read(path: &Path, offset: u64, bytes: usize) -> Option<Buffer> {
 /// Copies the bytes of `slices` from `start` on, until `target` is full.
 fn copy(slices: &[IoSlice<'_>], start: usize, mut target: &mut [u8]) {
     for piece in slices_in_range(slices, start..start + target.len()) {
-        let (now, later) = target.split_at_mut(piece.len());
-        copy_for_disk(piece, now);
-        target = later;
+        let (head, rest) = target.split_at_mut(piece.len());
+        copy_for_disk(piece, head);
+        target = rest;
     }
 }
 

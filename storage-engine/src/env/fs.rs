@@ -228,11 +228,11 @@ impl DiskFile for RealFile {
     }
 
     fn allocate(&self, bytes: u64) -> io::Result<()> {
-        let present = self.bytes()?;
-        if bytes <= present {
+        let current_bytes = self.bytes()?;
+        if bytes <= current_bytes {
             return Ok(());
         }
-        rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), present, bytes - present)?;
+        rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), current_bytes, bytes - current_bytes)?;
         self.direct.iter().for_each(|direct| direct.record_resize(bytes));
         Ok(())
     }

@@ -58,13 +58,13 @@ type Listen = dyn Fn(&'static str) + Send + Sync;
 
 impl StepListener {
     /// Sets the callback. There can be only one.
-    pub fn set_callback(&self, listen: impl Fn(&'static str) + Send + Sync + 'static) {
-        assert!(self.0.set(Box::new(listen)).is_ok(), "somebody listens already");
+    pub fn set_callback(&self, callback: impl Fn(&'static str) + Send + Sync + 'static) {
+        assert!(self.0.set(Box::new(callback)).is_ok(), "somebody listens already");
     }
 
     pub(crate) fn notify(&self, step: &'static str) {
-        if let Some(listen) = self.0.get() {
-            listen(step);
+        if let Some(callback) = self.0.get() {
+            callback(step);
         }
     }
 }
@@ -90,7 +90,7 @@ impl Crash {
 pub struct SimulatedDisk {
     state: Arc<Mutex<State>>,
     pub fuse: Fuse,
-    pub witness: StepListener,
+    pub listener: StepListener,
     /// While this is set, syncs of files do not return.
     pub hold_syncs: Arc<AtomicBool>,
 }
@@ -135,17 +135,17 @@ impl SimulatedDisk {
             has_holes: true,
             syncs_to_fail: 0,
         };
-        Self { state: Arc::new(Mutex::new(state)), fuse, witness: StepListener::default(), hold_syncs: Arc::default() }
+        Self { state: Arc::new(Mutex::new(state)), fuse, listener: StepListener::default(), hold_syncs: Arc::default() }
     }
 
     /// Returns a copy of the disk as the next process would find it after `crash`. `self` is not changed.
-    pub fn after_crash(&self, crash: Crash, dice: &mut dyn FnMut() -> u64, fuse: Fuse) -> Self {
+    pub fn after_crash(&self, crash: Crash, random: &mut dyn FnMut() -> u64, fuse: Fuse) -> Self {
         let mut state = self.state().clone();
         state.syncs_to_fail = 0;
         if crash != Crash::Kill {
-            state.lose_power(crash, dice);
+            state.lose_power(crash, random);
         }
-        Self { state: Arc::new(Mutex::new(state)), fuse, witness: StepListener::default(), hold_syncs: Arc::default() }
+        Self { state: Arc::new(Mutex::new(state)), fuse, listener: StepListener::default(), hold_syncs: Arc::default() }
     }
 
     /// Returns a hash of the names and current contents of all files.
@@ -208,7 +208,7 @@ impl SimulatedDisk {
 
     /// Begins a mutating operation: notifies the listener and counts down the fuse.
     fn begin(&self, step: &'static str) -> io::Result<()> {
-        self.witness.notify(step);
+        self.listener.notify(step);
         self.fuse.burn()
     }
 
@@ -309,16 +309,16 @@ impl DiskFile for SimulatedFile {
 
     fn write_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         let mut bytes: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
-        let begun = self.fs.begin("write to a file");
+        let fuse_result = self.fs.begin("write to a file");
         self.with(|state, inode| {
             let available = state.space_at(inode, offset);
             let fits = bytes.len() as u64 <= available;
             bytes.truncate(available as usize);
-            if begun.is_err() {
+            if fuse_result.is_err() {
                 bytes.truncate(bytes.len() / 2);
             }
             state.change(inode, Change::Write { offset, bytes });
-            begun?;
+            fuse_result?;
             if fits { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
         })
     }
@@ -444,16 +444,16 @@ impl State {
         present + self.capacity_bytes.saturating_sub(self.used_bytes())
     }
 
-    fn lose_power(&mut self, crash: Crash, dice: &mut dyn FnMut() -> u64) {
+    fn lose_power(&mut self, crash: Crash, random: &mut dyn FnMut() -> u64) {
         for inode in self.inodes.values_mut() {
-            let mut survives = std::mem::take(&mut inode.durable);
+            let mut surviving = std::mem::take(&mut inode.durable);
             for change in std::mem::take(&mut inode.unsynced) {
-                change.survive(crash, &mut survives, dice);
+                change.survive(crash, &mut surviving, random);
             }
-            let page = |at: &u64| survives.get(*at as usize..(at + PAGE_BYTES) as usize);
+            let page = |at: &u64| surviving.get(*at as usize..(at + PAGE_BYTES) as usize);
             inode.holes.retain(|at| page(at).is_some_and(|page| page == [0; PAGE_BYTES as usize]));
-            inode.durable = survives.clone();
-            inode.current = survives;
+            inode.durable = surviving.clone();
+            inode.current = surviving;
         }
         let mut names = std::mem::take(&mut self.durable_names);
         let seen = std::mem::take(&mut self.names);
@@ -462,7 +462,7 @@ impl State {
             let change_survives = match crash {
                 Crash::LoseAll => false,
                 Crash::KeepAll | Crash::Kill => true,
-                Crash::SomeWrites | Crash::SomeSectors => dice().is_multiple_of(2),
+                Crash::SomeWrites | Crash::SomeSectors => random().is_multiple_of(2),
             };
             match seen.get(&path) {
                 Some(inode) if change_survives => {
@@ -492,7 +492,7 @@ impl Change {
         }
     }
 
-    fn survive(&self, crash: Crash, content: &mut Vec<u8>, dice: &mut dyn FnMut() -> u64) {
+    fn survive(&self, crash: Crash, content: &mut Vec<u8>, random: &mut dyn FnMut() -> u64) {
         match (crash, self) {
             (Crash::LoseAll, _) => {}
             (Crash::Kill | Crash::KeepAll, _) => self.apply(content),
@@ -502,14 +502,14 @@ impl Change {
                     let position = offset + at as u64;
                     let sector_left = (SECTOR_BYTES - position % SECTOR_BYTES) as usize;
                     let end = bytes.len().min(at + sector_left);
-                    if !dice().is_multiple_of(4) {
+                    if !random().is_multiple_of(4) {
                         Self::Write { offset: position, bytes: bytes[at..end].to_vec() }.apply(content);
                     }
                     at = end;
                 }
             }
             (Crash::SomeWrites | Crash::SomeSectors, _) => {
-                if dice().is_multiple_of(2) {
+                if random().is_multiple_of(2) {
                     self.apply(content);
                 }
             }

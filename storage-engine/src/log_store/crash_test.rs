@@ -272,12 +272,12 @@ fn open(directory: &Path) -> onggi_types::error::Result<(Rocks, LogStore)> {
     open_on(directory, false)
 }
 
-fn open_on(directory: &Path, rotates: bool) -> onggi_types::error::Result<(Rocks, LogStore)> {
+fn open_on(directory: &Path, is_rotational: bool) -> onggi_types::error::Result<(Rocks, LogStore)> {
     let poison = Poison::default();
     // RocksDB reserves as much space for a log as for a memtable, which takes time on an in-memory file system.
-    let rocks_options = RocksOptions { write_buffer_bytes: 8 << 20, rotates, ..RocksOptions::default() };
+    let rocks_options = RocksOptions { write_buffer_bytes: 8 << 20, is_rotational, ..RocksOptions::default() };
     let rocks = Rocks::open(&directory.join("rocks"), &rocks_options, poison.clone())?;
-    let options = LogStoreOptions { tail_bytes_max: 4096, rotates, ..LogStoreOptions::default() };
+    let options = LogStoreOptions { tail_bytes_max: 4096, is_rotational, ..LogStoreOptions::default() };
     let store = LogStore::open(directory, rocks.clone(), poison, &Environment::real(), options)?;
     Ok((rocks, store))
 }

@@ -15,27 +15,27 @@ const WINDOW_MAX: Duration = Duration::from_millis(4);
 pub(super) struct GroupCommit {
     synced: u64,
     /// Entries that the writer has taken from the queue.
-    taken: u64,
+    dequeued: u64,
     expected: u64,
     window: Duration,
 }
 
 impl GroupCommit {
-    pub fn note_taken(&mut self, entries: usize) {
-        self.taken += entries as u64;
+    pub fn record_dequeued(&mut self, entries: usize) {
+        self.dequeued += entries as u64;
     }
 
     /// Records a completed sync. Must be called before the round's callers get their answers. `appended` includes the
     /// entries in the queue.
-    pub fn note_sync(&mut self, appended: u64, took: Duration) {
-        self.expected = appended + (self.taken - self.synced);
-        self.synced = self.taken;
-        self.window = (took / WINDOW_DIVISOR).min(WINDOW_MAX);
+    pub fn record_sync(&mut self, appended: u64, elapsed: Duration) {
+        self.expected = appended + (self.dequeued - self.synced);
+        self.synced = self.dequeued;
+        self.window = (elapsed / WINDOW_DIVISOR).min(WINDOW_MAX);
     }
 
     /// Returns how long the current round may wait in total, or `None` if it should begin.
     pub fn window(&self) -> Option<Duration> {
-        (self.synced < self.taken && self.taken < self.expected).then_some(self.window)
+        (self.synced < self.dequeued && self.dequeued < self.expected).then_some(self.window)
     }
 }
 
@@ -49,17 +49,17 @@ mod tests {
     fn a_round_waits_for_those_that_the_last_sync_released() {
         let ms = Duration::from_millis;
         let window_after = |commit: &mut GroupCommit, entries| {
-            commit.note_taken(entries);
+            commit.record_dequeued(entries);
             commit.window()
         };
         let mut commit = GroupCommit::default();
         assert_eq!(window_after(&mut commit, 1), None);
-        commit.note_sync(1, ms(8));
+        commit.record_sync(1, ms(8));
         assert_eq!(window_after(&mut commit, 1), None, "one client");
         // Five more entries arrive during this sync.
-        commit.note_sync(7, ms(8));
+        commit.record_sync(7, ms(8));
         assert_eq!([5, 1].map(|entries| window_after(&mut commit, entries)), [Some(ms(2)), None]);
-        commit.note_sync(8, ms(900));
+        commit.record_sync(8, ms(900));
         assert_eq!(commit.window(), None, "a round without entries");
         assert_eq!([1, 4, 1].map(|entries| window_after(&mut commit, entries)), [Some(ms(4)), Some(ms(4)), None]);
     }

@@ -42,10 +42,10 @@ impl GroupLog {
     }
 
     pub fn state(&self) -> LogState {
-        let present = self.first < self.next();
+        let has_entries = self.first < self.next();
         LogState {
-            first: present.then_some(self.first),
-            last: present.then(|| self.next() - 1),
+            first: has_entries.then_some(self.first),
+            last: has_entries.then(|| self.next() - 1),
             purged: self.purged.clone(),
             vote: self.vote.clone(),
             committed: self.committed.clone(),
@@ -66,14 +66,14 @@ impl GroupLog {
     pub fn append(&mut self, entries: &[(u64, Bytes)], sequence: u64) -> Result<()> {
         let Some((start, _)) = entries.first() else { return Ok(()) };
         // A log that never had an entry may begin anywhere.
-        let untouched = self.first == self.next() && self.purged.is_none();
-        let expected = if untouched { *start } else { self.next() };
+        let is_new = self.first == self.next() && self.purged.is_none();
+        let expected = if is_new { *start } else { self.next() };
         let mut indexes = entries.iter().map(|(index, _)| *index).zip(expected..);
         if let Some((index, expected)) = indexes.find(|(index, expected)| index != expected) {
             let context = format!("append to log: expected entry {expected}, but got {index}");
             return Err(Error::new(ErrorKind::Internal, context));
         }
-        if untouched {
+        if is_new {
             self.first = *start;
             self.tail = Tail::starting_at(*start);
         }
@@ -86,41 +86,41 @@ impl GroupLog {
     /// Removes the entries after `last`, and returns their indexes, if there were any.
     pub fn truncate_after(&mut self, last: Option<u64>) -> Option<Range<u64>> {
         let from = last.map_or(0, |last| last.saturating_add(1)).max(self.first);
-        let gone = from..self.next();
-        if gone.is_empty() {
+        let removed = from..self.next();
+        if removed.is_empty() {
             return None;
         }
         self.tail.truncate_from(from);
         self.deletions += 1;
-        Some(gone)
+        Some(removed)
     }
 
     /// Removes the entries up to and including `through`. Returns the removed indexes, which may be more than there
     /// were entries, or `None` if they were purged before. A log that begins at 2 and is purged through 1 loses
     /// nothing, but gets a marker.
     pub fn purge_through(&mut self, through: u64, marker: Bytes) -> Option<Range<u64>> {
-        let gone = self.first..through.saturating_add(1);
-        let marks_the_start = gone.end == self.first && self.purged.is_none();
-        if gone.is_empty() && !marks_the_start {
+        let removed = self.first..through.saturating_add(1);
+        let marks_the_start = removed.end == self.first && self.purged.is_none();
+        if removed.is_empty() && !marks_the_start {
             return None;
         }
-        self.first = gone.end;
-        self.tail.purge_before(gone.end);
+        self.first = removed.end;
+        self.tail.purge_before(removed.end);
         self.purged = Some(marker);
         self.deletions += 1;
-        Some(gone)
+        Some(removed)
     }
 
     /// Resets the log except for the vote. Returns the removed indexes, which may be none.
     pub fn forget(&mut self, promised: Option<Bytes>) -> Range<u64> {
-        let gone = self.first..self.next();
+        let removed = self.first..self.next();
         self.first = 0;
         self.tail = Tail::default();
         self.purged = None;
         self.committed = None;
         self.promised = promised;
         self.deletions += 1;
-        gone
+        removed
     }
 
     /// Records that request `sequence`, and all before it, are in the database, so that their entries may leave memory.

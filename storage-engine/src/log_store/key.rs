@@ -39,8 +39,8 @@ pub(super) fn state(group: u32, state: State) -> [u8; 5] {
 }
 
 pub(super) fn parse_state(key: &[u8]) -> Option<(u32, State)> {
-    let (group, what) = key.split_first_chunk()?;
-    let state = match what {
+    let (group, kind) = key.split_first_chunk()?;
+    let state = match kind {
         [1] => State::Vote,
         [2] => State::Committed,
         [3] => State::Purged,

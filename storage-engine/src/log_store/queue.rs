@@ -164,7 +164,7 @@ pub(crate) struct Request {
     pub change: Option<Change>,
     pub completion: Completion,
     /// The request's share of the queue capacity, released when the request is done.
-    pub _room: OwnedSemaphorePermit,
+    pub _permit: OwnedSemaphorePermit,
 }
 
 pub(crate) enum Change {

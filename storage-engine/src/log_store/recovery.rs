@@ -72,11 +72,11 @@ fn read_states(rocks: &Rocks) -> Result<(HashMap<u32, GroupState>, u64)> {
             round = u64::from_be_bytes(bytes);
             continue;
         }
-        let Some((group, what)) = key::parse_state(key) else {
+        let Some((group, kind)) = key::parse_state(key) else {
             return Err(Error::corrupt(format!("unknown key {key:02x?} in the state of logs")));
         };
         let state = states.entry(group).or_default();
-        match what {
+        match kind {
             State::Vote => state.vote = Some(Bytes::copy_from_slice(value)),
             State::Committed => state.committed = Some(Bytes::copy_from_slice(value)),
             State::Purged => state.purged = Some(PurgedRecord::from_bytes(value)?),

@@ -24,18 +24,18 @@ const BYTES: usize = 21;
 pub(super) struct SyncMark {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
-    failed: bool,
+    has_failed: bool,
 }
 
 impl SyncMark {
     /// Opens or creates the mark. Fails if the log ends before the round that the mark says was synced.
     pub fn open(fs: &dyn FileSystem, directory: &Path, recovered_round: u64) -> Result<Self> {
         let path = directory.join(NAME);
-        let present = fs.list(directory).context("list data directory")?.contains(&path);
-        let mode = if present { OpenMode::ReadWrite } else { OpenMode::CreateNew };
+        let exists = fs.list(directory).context("list data directory")?.contains(&path);
+        let mode = if exists { OpenMode::ReadWrite } else { OpenMode::CreateNew };
         let file = fs.open(&path, mode).context("open log mark")?;
-        let mut mark = Self { file, path, failed: false };
-        if present {
+        let mut mark = Self { file, path, has_failed: false };
+        if exists {
             mark.check(recovered_round)?;
         } else {
             mark.store(recovered_round);
@@ -50,11 +50,11 @@ impl SyncMark {
     pub fn store(&mut self, round: u64) {
         let result = self.file.write_at(&[IoSlice::new(&encode(round))], 0);
         if let Err(error) = &result
-            && !self.failed
+            && !self.has_failed
         {
             tracing::warn!(path = %self.path.display(), %error, "could not write the log mark, which detects lost entries");
         }
-        self.failed = result.is_err();
+        self.has_failed = result.is_err();
     }
 
     fn check(&self, recovered_round: u64) -> Result<()> {

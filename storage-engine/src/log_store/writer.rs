@@ -40,7 +40,7 @@ pub(super) struct Writer {
 
 impl Writer {
     pub fn new(shared: Arc<Shared>, mark: SyncMark, round: u64) -> Self {
-        let group_commit = shared.options.rotates.then(GroupCommit::default);
+        let group_commit = shared.options.is_rotational.then(GroupCommit::default);
         Self { shared, mark, round, group_commit }
     }
 
@@ -69,7 +69,7 @@ impl Writer {
                 Some(Message::Request(request)) => {
                     bytes += request.change.as_ref().map_or(0, Change::bytes);
                     if let (Some(commit), Some(Change::Append(entries))) = (&mut self.group_commit, &request.change) {
-                        commit.note_taken(entries.len());
+                        commit.record_dequeued(entries.len());
                     }
                     requests.push(request);
                 }
@@ -136,10 +136,10 @@ impl Writer {
 
     /// Syncs the round that was written last.
     fn sync(&mut self) -> Result<()> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         self.shared.rocks.sync_log().context("write log")?;
         if let Some(commit) = &mut self.group_commit {
-            commit.note_sync(self.shared.appended.load(Ordering::Relaxed), begun.elapsed());
+            commit.record_sync(self.shared.appended.load(Ordering::Relaxed), started_at.elapsed());
         }
         log_store::add(&self.shared.counters.syncs, 1);
         self.round += 1;

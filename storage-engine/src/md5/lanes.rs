@@ -38,14 +38,23 @@ const SINES: [u32; 64] = [
 
 #[target_feature(enable = "avx2")]
 fn compress_avx2(states: &mut [[u32; 4]; LANES], blocks: [&[[u8; BLOCK_BYTES]]; LANES]) {
-    let of_word = |word: usize| {
-        let of = |lane: usize| states[lane][word].cast_signed();
-        _mm256_set_epi32(of(7), of(6), of(5), of(4), of(3), of(2), of(1), of(0))
+    let gather_word = |word: usize| {
+        let lane_word = |lane: usize| states[lane][word].cast_signed();
+        _mm256_set_epi32(
+            lane_word(7),
+            lane_word(6),
+            lane_word(5),
+            lane_word(4),
+            lane_word(3),
+            lane_word(2),
+            lane_word(1),
+            lane_word(0),
+        )
     };
-    let mut a = of_word(0);
-    let mut b = of_word(1);
-    let mut c = of_word(2);
-    let mut d = of_word(3);
+    let mut a = gather_word(0);
+    let mut b = gather_word(1);
+    let mut c = gather_word(2);
+    let mut d = gather_word(3);
     let count = blocks.iter().map(|blocks| blocks.len()).min().unwrap_or(0);
     #[expect(clippy::needless_range_loop, reason = "each turn takes the same block of all lanes")]
     for number in 0..count {
@@ -62,8 +71,8 @@ fn compress_avx2(states: &mut [[u32; 4]; LANES], blocks: [&[[u8; BLOCK_BYTES]]; 
         c = _mm256_add_epi32(c, before.2);
         d = _mm256_add_epi32(d, before.3);
     }
-    for (word, of_lanes) in [a, b, c, d].into_iter().enumerate() {
-        states.iter_mut().zip(extract_lanes(of_lanes)).for_each(|(state, number)| state[word] = number);
+    for (word, vector) in [a, b, c, d].into_iter().enumerate() {
+        states.iter_mut().zip(extract_lanes(vector)).for_each(|(state, number)| state[word] = number);
     }
 }
 
@@ -151,16 +160,16 @@ fn load_transposed(block: [&[u8; BLOCK_BYTES]; LANES], at: usize) -> [__m256i; 8
 }
 
 #[target_feature(enable = "avx2")]
-fn extract_lanes(of_lanes: __m256i) -> [u32; LANES] {
+fn extract_lanes(vector: __m256i) -> [u32; LANES] {
     [
-        _mm256_extract_epi32::<0>(of_lanes),
-        _mm256_extract_epi32::<1>(of_lanes),
-        _mm256_extract_epi32::<2>(of_lanes),
-        _mm256_extract_epi32::<3>(of_lanes),
-        _mm256_extract_epi32::<4>(of_lanes),
-        _mm256_extract_epi32::<5>(of_lanes),
-        _mm256_extract_epi32::<6>(of_lanes),
-        _mm256_extract_epi32::<7>(of_lanes),
+        _mm256_extract_epi32::<0>(vector),
+        _mm256_extract_epi32::<1>(vector),
+        _mm256_extract_epi32::<2>(vector),
+        _mm256_extract_epi32::<3>(vector),
+        _mm256_extract_epi32::<4>(vector),
+        _mm256_extract_epi32::<5>(vector),
+        _mm256_extract_epi32::<6>(vector),
+        _mm256_extract_epi32::<7>(vector),
     ]
     .map(i32::cast_unsigned)
 }

@@ -13,15 +13,22 @@ pub struct WriteBatch {
     changes: Changes,
     /// A copy of the changes for the overlay, kept only if the database is read-only.
     for_overlay: Vec<Change>,
-    logged: bool,
-    unlogged: bool,
+    has_logged: bool,
+    has_unlogged: bool,
     pub(super) deletes: [Deletes; ColumnFamily::ALL.len()],
 }
 
 impl WriteBatch {
     pub(super) fn new(rocks: Rocks) -> Self {
         let changes = rocks.inner.database.changes();
-        Self { rocks, changes, for_overlay: Vec::new(), logged: false, unlogged: false, deletes: Default::default() }
+        Self {
+            rocks,
+            changes,
+            for_overlay: Vec::new(),
+            has_logged: false,
+            has_unlogged: false,
+            deletes: Default::default(),
+        }
     }
 
     pub fn put(&mut self, cf: ColumnFamily, key: &[u8], value: &[u8]) {
@@ -64,7 +71,7 @@ impl WriteBatch {
     pub(super) fn into_checked_changes(self, durability: Durability) -> (Changes, Vec<Change>) {
         let wants_log = durability != Durability::Unlogged;
         assert!(
-            if wants_log { !self.unlogged } else { !self.logged },
+            if wants_log { !self.has_unlogged } else { !self.has_logged },
             "{durability:?} write to a family of the other kind"
         );
         (self.changes, self.for_overlay)
@@ -77,7 +84,7 @@ impl WriteBatch {
     }
 
     fn mark(&mut self, cf: ColumnFamily) {
-        self.logged |= cf.is_logged();
-        self.unlogged |= !cf.is_logged();
+        self.has_logged |= cf.is_logged();
+        self.has_unlogged |= !cf.is_logged();
     }
 }

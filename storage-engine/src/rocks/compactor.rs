@@ -115,8 +115,8 @@ struct Round {
 }
 
 impl Round {
-    fn new(files: &Database, cf: ColumnFamily, last_blob_file: Option<u64>) -> Result<Self> {
-        let slices = files.slices(cf, SLICE_BYTES).map_err(|error| fault("list the tables of rocksdb", error))?;
+    fn new(database: &Database, cf: ColumnFamily, last_blob_file: Option<u64>) -> Result<Self> {
+        let slices = database.slices(cf, SLICE_BYTES).map_err(|error| fault("list the tables of rocksdb", error))?;
         Ok(Self { cf, slices: slices.into(), last_blob_file })
     }
 }
@@ -126,14 +126,14 @@ impl Round {
 struct Pressure {
     tolerated_bytes: u64,
     /// A lack of space has lowered `tolerated_bytes`.
-    is_short: bool,
+    is_low_on_space: bool,
     /// Nothing was written for a tick.
     is_quiet: bool,
 }
 
 pub struct Compactor {
     rocks: Rocks,
-    disk: Arc<Health>,
+    health: Arc<Health>,
     /// The deletes in each column family since its last round.
     deletes: [Deletes; FAMILIES],
     /// Column families without a round since the start, whose earlier deletes nobody has counted.
@@ -144,7 +144,7 @@ pub struct Compactor {
     is_stuck: bool,
     /// Whether the last round rewrote blob files.
     has_rewritten_blobs: bool,
-    is_short: bool,
+    is_low_on_space: bool,
     /// The last step found no round, so a tick has passed since.
     was_idle: bool,
     /// The number of records that were deleted since tombstones were last flushed, and the time of that flush.
@@ -153,7 +153,7 @@ pub struct Compactor {
 
 impl Compactor {
     /// Returns `None` for a database that is in memory or read-only.
-    pub fn new(rocks: Rocks, disk: Arc<Health>) -> Option<Self> {
+    pub fn new(rocks: Rocks, health: Arc<Health>) -> Option<Self> {
         if rocks.is_degraded() {
             return None;
         }
@@ -162,13 +162,13 @@ impl Compactor {
         let is_uncounted = [true; FAMILIES];
         Some(Self {
             rocks,
-            disk,
+            health,
             deletes,
             is_uncounted,
             round: None,
             is_stuck: false,
             has_rewritten_blobs: false,
-            is_short: false,
+            is_low_on_space: false,
             was_idle: false,
             tombstones: (0, Instant::now()),
         })
@@ -177,8 +177,8 @@ impl Compactor {
     /// Runs until stopped. A step in progress is finished first.
     pub async fn run(mut self, stop: CancellationToken) {
         let mut pause = TICK;
-        while stop.run_until_cancelled(sleep(pause)).await.is_some() && self.disk.poison().cause().is_none() {
-            let begun = Instant::now();
+        while stop.run_until_cancelled(sleep(pause)).await.is_some() && self.health.poison().cause().is_none() {
+            let started_at = Instant::now();
             let (step, compactor) = match spawn_blocking(move || (self.step(), self)).await {
                 Ok(stepped) => stepped,
                 // The supervisor starts a new compactor.
@@ -188,9 +188,9 @@ impl Compactor {
             self = compactor;
             pause = match step {
                 Ok(false) => TICK,
-                Ok(true) if self.is_short => Duration::ZERO,
+                Ok(true) if self.is_low_on_space => Duration::ZERO,
                 // Pause for as long as the step took, so that clients keep half of the disk's time.
-                Ok(true) => begun.elapsed(),
+                Ok(true) => started_at.elapsed(),
                 Err(error) => {
                     tracing::warn!(%error, "could not compact RocksDB");
                     RETRY_AFTER
@@ -202,29 +202,32 @@ impl Compactor {
     /// Does a limited amount of work, and returns whether there was any. Blocks.
     pub(super) fn step(&mut self) -> Result<bool> {
         let rocks = self.rocks.clone();
-        let Some(files) = rocks.inner.database.files() else { return Ok(false) };
+        let Some(database) = rocks.inner.database.files() else { return Ok(false) };
         let written = rocks.inner.activity.take();
         written.inspect(|deletes| add(&mut self.deletes, deletes));
-        let usages = ColumnFamily::ALL.map(|cf| files.usage(cf));
+        let usages = ColumnFamily::ALL.map(|cf| database.usage(cf));
         let records = ColumnFamily::Metadata as usize;
         self.flush_tombstones(written.map_or(0, |deletes| deletes[records].keys), &usages[records])?;
         let bytes = usages.iter().map(Usage::bytes).sum();
-        let available_bytes = self.disk.status().available_bytes;
+        let available_bytes = self.health.status().available_bytes;
         let tolerated_bytes = tolerated_garbage(bytes, GARBAGE_BYTES_MIN, available_bytes).max(FULL_GARBAGE_BYTES_MIN);
-        self.is_short = tolerated_bytes < tolerated_garbage(bytes, GARBAGE_BYTES_MIN, u64::MAX);
-        let pressure =
-            Pressure { tolerated_bytes, is_short: self.is_short, is_quiet: self.was_idle && written.is_none() };
+        self.is_low_on_space = tolerated_bytes < tolerated_garbage(bytes, GARBAGE_BYTES_MIN, u64::MAX);
+        let pressure = Pressure {
+            tolerated_bytes,
+            is_low_on_space: self.is_low_on_space,
+            is_quiet: self.was_idle && written.is_none(),
+        };
         self.was_idle = false;
         if self.round.is_none() {
-            self.round = self.next_round(files, &usages, pressure)?;
+            self.round = self.next_round(database, &usages, pressure)?;
         }
         if let Some(round) = self.round.take() {
-            return self.compact_slice(files, round);
+            return self.compact_slice(database, round);
         }
         // The Raft logs can be purged, and the write-ahead log removed, only after a flush.
         let log_bytes = usages[ColumnFamily::RaftLog as usize].memtable_bytes;
         self.was_idle = true;
-        Ok(pressure.is_short && pressure.is_quiet && log_bytes > tolerated_bytes && self.flush()?)
+        Ok(pressure.is_low_on_space && pressure.is_quiet && log_bytes > tolerated_bytes && self.flush()?)
     }
 
     /// Flushes the memtables if they hold many tombstones. RocksDB compacts a table with many deletes by itself, but it
@@ -243,9 +246,14 @@ impl Compactor {
 
     /// Chooses the next compaction. Rounds for blob files and for tables alternate, so that steady deletes starve
     /// neither.
-    fn next_round(&mut self, files: &Database, usages: &[Usage; FAMILIES], now: Pressure) -> Result<Option<Round>> {
-        if !std::mem::take(&mut self.has_rewritten_blobs) || !self.has_due_tables(usages, now) {
-            let round = self.next_blob_file_round(files, &usages[ColumnFamily::InlinePayload as usize], now)?;
+    fn next_round(
+        &mut self,
+        database: &Database,
+        usages: &[Usage; FAMILIES],
+        pressure: Pressure,
+    ) -> Result<Option<Round>> {
+        if !std::mem::take(&mut self.has_rewritten_blobs) || !self.has_due_tables(usages, pressure) {
+            let round = self.next_blob_file_round(database, &usages[ColumnFamily::InlinePayload as usize], pressure)?;
             if round.is_some() {
                 self.has_rewritten_blobs = true;
                 return Ok(round);
@@ -254,66 +262,68 @@ impl Compactor {
         // Payloads come first. Once their deletes are compacted, RocksDB knows the garbage of each blob file.
         for cf in ColumnFamily::ALL.into_iter().rev() {
             let usage = &usages[cf as usize];
-            if self.is_due(cf, usage, now) && self.has_space_for_tables(usage)? && self.flush()? {
+            if self.is_due(cf, usage, pressure) && self.has_space_for_tables(usage)? && self.flush()? {
                 (self.deletes[cf as usize], self.is_uncounted[cf as usize]) = (Deletes::default(), false);
                 self.is_stuck &= cf != ColumnFamily::InlinePayload;
-                return Round::new(files, cf, None).map(Some);
+                return Round::new(database, cf, None).map(Some);
             }
         }
         Ok(None)
     }
 
-    fn has_due_tables(&self, usages: &[Usage; FAMILIES], now: Pressure) -> bool {
-        ColumnFamily::ALL.into_iter().any(|cf| self.is_due(cf, &usages[cf as usize], now))
+    fn has_due_tables(&self, usages: &[Usage; FAMILIES], pressure: Pressure) -> bool {
+        ColumnFamily::ALL.into_iter().any(|cf| self.is_due(cf, &usages[cf as usize], pressure))
     }
 
-    fn is_due(&self, cf: ColumnFamily, usage: &Usage, now: Pressure) -> bool {
-        self.estimate_garbage_bytes(cf, usage, now) > now.tolerated_bytes.max(usage.table_bytes / MIN_GAIN_DIVISOR)
+    fn is_due(&self, cf: ColumnFamily, usage: &Usage, pressure: Pressure) -> bool {
+        self.estimate_garbage_bytes(cf, usage, pressure)
+            > pressure.tolerated_bytes.max(usage.table_bytes / MIN_GAIN_DIVISOR)
     }
 
-    fn next_blob_file_round(&self, files: &Database, usage: &Usage, now: Pressure) -> Result<Option<Round>> {
+    fn next_blob_file_round(&self, database: &Database, usage: &Usage, pressure: Pressure) -> Result<Option<Round>> {
         let cf = ColumnFamily::InlinePayload;
-        if self.is_stuck || usage.blob_garbage_bytes <= now.tolerated_bytes {
+        if self.is_stuck || usage.blob_garbage_bytes <= pressure.tolerated_bytes {
             return Ok(None);
         }
-        let blob_files = files.blob_files(cf).map_err(|error| fault("list the blob files of rocksdb", error))?;
-        let status = self.disk.status();
-        let reserve = self.disk.reserve();
+        let blob_files = database.blob_files(cf).map_err(|error| fault("list the blob files of rocksdb", error))?;
+        let status = self.health.status();
+        let reserve = self.health.reserve();
         let budget = (reserve.store_bytes / 8).max(status.available_bytes / 4).min(8 * SLICE_BYTES);
         let Some((last, live_bytes)) = oldest_to_rewrite(&blob_files, budget) else { return Ok(None) };
         let table_bytes = usage.table_bytes.min(SLICE_BYTES);
         if !self.has_space(live_bytes + table_bytes, reserve.change_bytes)? {
             return Ok(None);
         }
-        Round::new(files, cf, Some(last)).map(Some)
+        Round::new(database, cf, Some(last)).map(Some)
     }
 
     /// Returns how many bytes a round would probably free, or make known as garbage.
-    fn estimate_garbage_bytes(&self, cf: ColumnFamily, usage: &Usage, now: Pressure) -> u64 {
+    fn estimate_garbage_bytes(&self, cf: ColumnFamily, usage: &Usage, pressure: Pressure) -> u64 {
         let Deletes { keys, has_ranges } = self.deletes[cf as usize];
         // A log that is being written is purged all the time, and compacted by RocksDB.
-        if (cf == ColumnFamily::RaftLog || has_ranges) && !now.is_quiet && !now.is_short {
+        if (cf == ColumnFamily::RaftLog || has_ranges) && !pressure.is_quiet && !pressure.is_low_on_space {
             return 0;
         }
-        if has_ranges || self.is_uncounted[cf as usize] && now.is_short {
+        if has_ranges || self.is_uncounted[cf as usize] && pressure.is_low_on_space {
             return usage.bytes();
         }
         // RocksDB's estimate leaves out keys that were deleted one by one, but not those in ranges.
         let all_keys = if cf == ColumnFamily::RaftLog { usage.keys } else { usage.keys + keys };
         let average = usage.bytes() / all_keys.max(1);
-        let least = if now.is_short && cf == ColumnFamily::InlinePayload { PAYLOAD_BYTES_LARGE } else { 0 };
-        keys.saturating_mul(average.max(least)).min(usage.bytes())
+        let min_bytes =
+            if pressure.is_low_on_space && cf == ColumnFamily::InlinePayload { PAYLOAD_BYTES_LARGE } else { 0 };
+        keys.saturating_mul(average.max(min_bytes)).min(usage.bytes())
     }
 
     /// Compacts the next slice of a round. Returns `false`, and abandons the round, if the disk has no space for it.
-    fn compact_slice(&mut self, files: &Database, mut round: Round) -> Result<bool> {
+    fn compact_slice(&mut self, database: &Database, mut round: Round) -> Result<bool> {
         let cf = round.cf;
-        if !self.has_space_for_tables(&files.usage(cf))? {
+        if !self.has_space_for_tables(&database.usage(cf))? {
             self.is_uncounted[cf as usize] = true;
             return Ok(false);
         }
         let share_of = |last: u64| -> Result<Option<f64>> {
-            let all = files.blob_files(cf).map_err(|error| fault("list the blob files of rocksdb", error))?;
+            let all = database.blob_files(cf).map_err(|error| fault("list the blob files of rocksdb", error))?;
             let old = all.iter().filter(|file| file.number <= last).count();
             // RocksDB rounds down.
             Ok((old > 0).then(|| ((old as f64 + 0.5) / all.len() as f64).min(1.0)))
@@ -324,7 +334,7 @@ impl Compactor {
         if is_done {
             return Ok(true);
         }
-        files.compact(cf, &slice, blob_share).map_err(|error| fault("compact rocksdb", error))?;
+        database.compact(cf, &slice, blob_share).map_err(|error| fault("compact rocksdb", error))?;
         if !round.slices.is_empty() {
             self.round = Some(round);
         } else if let Some(last) = round.last_blob_file {
@@ -335,7 +345,7 @@ impl Compactor {
 
     /// Flushes the memtables if the disk has space for that, and returns whether it did.
     fn flush(&self) -> Result<bool> {
-        let has_space = self.has_space(self.rocks.status().memtable_bytes, self.disk.reserve().store_bytes / 8)?;
+        let has_space = self.has_space(self.rocks.status().memtable_bytes, self.health.reserve().store_bytes / 8)?;
         if has_space {
             self.rocks.flush()?;
         }
@@ -343,24 +353,24 @@ impl Compactor {
     }
 
     fn has_space_for_tables(&self, usage: &Usage) -> Result<bool> {
-        self.has_space(usage.table_bytes.min(COMPACTION_BYTES_MAX), self.disk.reserve().store_bytes / 8)
+        self.has_space(usage.table_bytes.min(COMPACTION_BYTES_MAX), self.health.reserve().store_bytes / 8)
     }
 
-    fn has_space(&self, bytes: u64, left_bytes: u64) -> Result<bool> {
-        self.disk.refresh()?;
-        Ok(self.disk.status().free_bytes >= bytes + left_bytes)
+    fn has_space(&self, bytes: u64, reserve_bytes: u64) -> Result<bool> {
+        self.health.refresh()?;
+        Ok(self.health.status().free_bytes >= bytes + reserve_bytes)
     }
 }
 
 /// Chooses the oldest blob files whose live bytes fit `budget`, at least one. Returns the number of the last of them
 /// and their live bytes, or `None` if rewriting is not worth it. RocksDB rewrites only the oldest files, so garbage in
 /// later ones is reached by rewriting all before them.
-pub(super) fn oldest_to_rewrite(files: &[BlobFile], budget: u64) -> Option<(u64, u64)> {
+pub(super) fn oldest_to_rewrite(database: &[BlobFile], budget: u64) -> Option<(u64, u64)> {
     let mut live_bytes = 0;
     let mut garbage_bytes = 0;
     let mut chosen = None;
     let mut is_worth_it = false;
-    for file in files {
+    for file in database {
         (live_bytes, garbage_bytes) = (live_bytes + file.live_bytes, garbage_bytes + file.garbage_bytes);
         is_worth_it |= garbage_bytes > live_bytes / MIN_GAIN_DIVISOR;
         if chosen.is_none() || live_bytes <= budget {

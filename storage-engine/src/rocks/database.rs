@@ -91,42 +91,42 @@ impl Database {
 
     pub fn get_at(
         &self,
-        moment: &Moment<'_>,
+        snapshot: &Moment<'_>,
         cf: ColumnFamily,
         key: &[u8],
         tier: ReadTier,
     ) -> Result<Option<Bytes>, Error> {
         let mut options = read_from(tier);
-        options.set_snapshot(moment);
+        options.set_snapshot(snapshot);
         self.get_with(cf, key, &options)
     }
 
     pub fn scan_at<'a>(
         &'a self,
-        moment: &'a Moment<'_>,
+        snapshot: &'a Moment<'_>,
         cf: ColumnFamily,
         range: &KeyRange,
         direction: Direction,
         tier: ReadTier,
     ) -> Scan<'a> {
         let mut options = read_from(tier);
-        options.set_snapshot(moment);
+        options.set_snapshot(snapshot);
         self.scan_with(cf, range, direction, options)
     }
 
     /// Like `scan_past_cache`, but reads from a snapshot.
-    pub fn scan_past_cache_at<'a>(&'a self, moment: &'a Moment<'_>, cf: ColumnFamily, range: &KeyRange) -> Scan<'a> {
+    pub fn scan_past_cache_at<'a>(&'a self, snapshot: &'a Moment<'_>, cf: ColumnFamily, range: &KeyRange) -> Scan<'a> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
-        options.set_snapshot(moment);
+        options.set_snapshot(snapshot);
         self.scan_with(cf, range, Direction::Forward, options)
     }
 
     /// Whether flushes or compactions are so far behind that RocksDB will soon delay every write. It does so from three
     /// full memtables, or 20 tables in level 0.
     pub fn is_behind(&self, cf: ColumnFamily) -> bool {
-        let of = |name: &str| self.0.property_int_value_cf(self.handle(cf), name).ok().flatten().unwrap_or(0);
-        of("rocksdb.num-immutable-mem-table") >= 2 || of("rocksdb.num-files-at-level0") >= 12
+        let property = |name: &str| self.0.property_int_value_cf(self.handle(cf), name).ok().flatten().unwrap_or(0);
+        property("rocksdb.num-immutable-mem-table") >= 2 || property("rocksdb.num-files-at-level0") >= 12
     }
 
     pub fn status(&self) -> RocksStatus {
@@ -154,13 +154,13 @@ impl Database {
 
     /// Returns the sizes of a column family, without reading from the disk.
     pub fn usage(&self, cf: ColumnFamily) -> Usage {
-        let of = |name: &str| self.0.property_int_value_cf(self.handle(cf), name).ok().flatten().unwrap_or(0);
+        let property = |name: &str| self.0.property_int_value_cf(self.handle(cf), name).ok().flatten().unwrap_or(0);
         Usage {
-            memtable_bytes: of("rocksdb.cur-size-all-mem-tables"),
-            table_bytes: of("rocksdb.live-sst-files-size"),
-            blob_bytes: of("rocksdb.live-blob-file-size"),
-            blob_garbage_bytes: of("rocksdb.live-blob-file-garbage-size"),
-            keys: of("rocksdb.estimate-num-keys"),
+            memtable_bytes: property("rocksdb.cur-size-all-mem-tables"),
+            table_bytes: property("rocksdb.live-sst-files-size"),
+            blob_bytes: property("rocksdb.live-blob-file-size"),
+            blob_garbage_bytes: property("rocksdb.live-blob-file-garbage-size"),
+            keys: property("rocksdb.estimate-num-keys"),
         }
     }
 
@@ -184,7 +184,7 @@ impl Database {
         files.retain(|file| file.column_family_name == cf.name());
         let last_level = files.iter().map(|file| file.level).max().filter(|level| *level > 0);
         files.retain(|file| Some(file.level) == last_level);
-        files.sort_by(|one, other| one.start_key.cmp(&other.start_key));
+        files.sort_by(|a, b| a.start_key.cmp(&b.start_key));
         files.pop();
         let mut slices = Vec::new();
         let mut first = None;

@@ -83,7 +83,7 @@ pub(super) fn allocate(directory: &Path, bytes: u64) -> Option<u64> {
     }
     let file = File::options().write(true).create(true).truncate(false).open(directory.join(NAME)).ok()?;
     if is_btrfs {
-        exempt_from_copying(&file).ok()?;
+        disable_copy_on_write(&file).ok()?;
     }
     // Btrfs needs free space for a write that makes the file longer.
     let flags = if is_btrfs { FallocateFlags::empty() } else { FallocateFlags::KEEP_SIZE };
@@ -96,7 +96,7 @@ pub(super) fn allocate(directory: &Path, bytes: u64) -> Option<u64> {
 }
 
 /// Does what `chattr +C` does. Btrfs ignores that for a file that is not empty.
-fn exempt_from_copying(file: &File) -> io::Result<()> {
+fn disable_copy_on_write(file: &File) -> io::Result<()> {
     let flags = ioctl_getflags(file)?;
     if !flags.contains(IFlags::NOCOW) {
         ioctl_setflags(file, flags | IFlags::NOCOW)?;

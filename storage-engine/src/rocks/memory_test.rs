@@ -116,7 +116,7 @@ fn write(both: &[Rocks; 2]) {
 
 /// Returns the keys in the log and in the metadata that survive `crash`. In the log, one key was synced, and two were
 /// written after it. In the metadata, one key was flushed, and one was not.
-fn left_by(crash: Crash, dice: u64) -> String {
+fn keys_after_crash(crash: Crash, dice: u64) -> String {
     let (database, rocks) = in_memory();
     let write = |cf, key: &str, durability| {
         let mut batch = rocks.batch();
@@ -137,9 +137,9 @@ fn left_by(crash: Crash, dice: u64) -> String {
 
 #[test]
 fn a_crash_leaves_what_was_synced_and_a_part_of_the_rest_from_its_begin() {
-    assert_eq!(left_by(Crash::Kill, 0), "1 synced, 2 logged, 3 logged, flushed");
-    assert_eq!(left_by(Crash::LoseAll, 0), "1 synced, flushed");
-    assert_eq!(left_by(Crash::SomeWrites, 0), "1 synced, flushed");
-    assert_eq!(left_by(Crash::SomeWrites, 1), "1 synced, 2 logged, flushed");
-    assert_eq!(left_by(Crash::SomeSectors, 2), "1 synced, 2 logged, 3 logged, flushed");
+    assert_eq!(keys_after_crash(Crash::Kill, 0), "1 synced, 2 logged, 3 logged, flushed");
+    assert_eq!(keys_after_crash(Crash::LoseAll, 0), "1 synced, flushed");
+    assert_eq!(keys_after_crash(Crash::SomeWrites, 0), "1 synced, flushed");
+    assert_eq!(keys_after_crash(Crash::SomeWrites, 1), "1 synced, 2 logged, flushed");
+    assert_eq!(keys_after_crash(Crash::SomeSectors, 2), "1 synced, 2 logged, 3 logged, flushed");
 }

@@ -83,7 +83,7 @@ impl Rocks {
             }
             (writable, _) => (writable.map_err(advise)?, None),
         };
-        let wants_zeros = options.rotates && degraded.is_none() && !RealDisk.copies_on_write(path);
+        let wants_zeros = options.is_rotational && degraded.is_none() && !RealDisk.copies_on_write(path);
         let state = RocksState {
             database,
             poison,

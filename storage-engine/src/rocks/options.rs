@@ -51,7 +51,7 @@ pub struct RocksOptions {
     /// Table and blob files that are kept open. RocksDB takes 20 at least.
     pub open_files_max: usize,
     /// The database is on a hard disk. `StorageEngine::open` sets this.
-    pub rotates: bool,
+    pub is_rotational: bool,
     /// Space that is allocated in advance for the journal. With 0, the database is never opened read-only.
     pub journal_bytes: u64,
     /// The database is opened read-only if the disk has less free space than this, in addition to the space for
@@ -68,7 +68,7 @@ impl Default for RocksOptions {
             wal_bytes_max: 256 * MIB as u64,
             background_jobs: 2,
             open_files_max: 1024,
-            rotates: false,
+            is_rotational: false,
             journal_bytes: 0,
             writable_free_bytes: 32 * MIB as u64,
         }

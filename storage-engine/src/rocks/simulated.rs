@@ -165,13 +165,13 @@ impl Database {
 
     pub fn get_at(
         &self,
-        moment: &Moment<'_>,
+        snapshot: &Moment<'_>,
         cf: ColumnFamily,
         key: &[u8],
         tier: ReadTier,
     ) -> Result<Option<Bytes>, Error> {
-        match (self, moment) {
-            (Self::Rocks(db), Moment::Rocks(moment)) => db.get_at(moment, cf, key, tier),
+        match (self, snapshot) {
+            (Self::Rocks(db), Moment::Rocks(snapshot)) => db.get_at(snapshot, cf, key, tier),
             (_, Moment::Memory(families)) => Ok(families.get(cf, key)),
             _ => unreachable!("a snapshot of another database"),
         }
@@ -179,23 +179,23 @@ impl Database {
 
     pub fn scan_at<'a>(
         &'a self,
-        moment: &'a Moment<'_>,
+        snapshot: &'a Moment<'_>,
         cf: ColumnFamily,
         range: &KeyRange,
         direction: Direction,
         tier: ReadTier,
     ) -> Scan<'a> {
-        Scan(match (self, moment) {
-            (Self::Rocks(db), Moment::Rocks(moment)) => Kind::Rocks(db.scan_at(moment, cf, range, direction, tier)),
+        Scan(match (self, snapshot) {
+            (Self::Rocks(db), Moment::Rocks(snapshot)) => Kind::Rocks(db.scan_at(snapshot, cf, range, direction, tier)),
             (_, Moment::Memory(families)) => Kind::Memory(families.entries(cf, range), direction),
             _ => unreachable!("a snapshot of another database"),
         })
     }
 
-    pub fn scan_past_cache_at<'a>(&'a self, moment: &'a Moment<'_>, cf: ColumnFamily, range: &KeyRange) -> Scan<'a> {
-        match (self, moment) {
-            (Self::Rocks(db), Moment::Rocks(moment)) => Scan(Kind::Rocks(db.scan_past_cache_at(moment, cf, range))),
-            _ => self.scan_at(moment, cf, range, Direction::Forward, ReadTier::All),
+    pub fn scan_past_cache_at<'a>(&'a self, snapshot: &'a Moment<'_>, cf: ColumnFamily, range: &KeyRange) -> Scan<'a> {
+        match (self, snapshot) {
+            (Self::Rocks(db), Moment::Rocks(snapshot)) => Scan(Kind::Rocks(db.scan_past_cache_at(snapshot, cf, range))),
+            _ => self.scan_at(snapshot, cf, range, Direction::Forward, ReadTier::All),
         }
     }
 

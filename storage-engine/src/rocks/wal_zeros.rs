@@ -32,7 +32,8 @@ impl WalZeros {
         // A record has a header of 7 bytes in each block of 32 KiB.
         self.ahead = self.ahead.saturating_sub(batch_bytes + 7 + batch_bytes / 4096);
         // The size changes if the records have passed the zeros, or if RocksDB has begun another log.
-        let is_unchanged = |(path, bytes): &(PathBuf, u64)| path.metadata().is_ok_and(|now| now.len() == *bytes);
+        let is_unchanged =
+            |(path, bytes): &(PathBuf, u64)| path.metadata().is_ok_and(|metadata| metadata.len() == *bytes);
         if self.ahead == 0 || !self.extended.as_ref().is_some_and(is_unchanged) {
             // An error is ignored: without zeros, syncs are only slower.
             (self.extended, self.ahead) = (self.extend().ok(), STEP_BYTES);
@@ -67,7 +68,7 @@ mod tests {
             onggi_not_tested::not_tested!("the file system does not overwrite in place");
             return;
         }
-        let options = RocksOptions { rotates: true, ..RocksOptions::default() };
+        let options = RocksOptions { is_rotational: true, ..RocksOptions::default() };
         let rocks = Rocks::open(directory.path(), &options, Poison::default()).expect("opens");
         let tenths_after_write = |key: u8| {
             let mut batch = rocks.batch();

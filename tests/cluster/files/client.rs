@@ -83,12 +83,12 @@ impl Client {
         let form = format!("grant_type=password&username={name}&password={}&device=tests", PASSWORD.replace(' ', "+"));
         let headers = vec![("content-type", "application/x-www-form-urlencoded".to_owned())];
         let sign_in = ApiRequest { method: Method::POST, path: "/oauth2/token".into(), headers, body: form.into() };
-        client.proof = format!("Bearer {}", client.answered(&sign_in).await["access_token"].as_str().unwrap());
+        client.proof = format!("Bearer {}", client.json_response(&sign_in).await["access_token"].as_str().unwrap());
         // An app password does not expire during a long run.
         let headers = vec![("content-type", "application/json".to_owned())];
         let body = json!({ "name": "faults" }).to_string().into();
         let create = ApiRequest { method: Method::POST, path: "/account/app_passwords".into(), headers, body };
-        let made = client.answered(&create).await;
+        let made = client.json_response(&create).await;
         client.proof = format!("Basic {}", STANDARD.encode(format!("{name}:{}", made["password"].as_str().unwrap())));
         client
     }
@@ -103,7 +103,7 @@ impl Client {
     }
 
     /// Sends a request once, through any node. Returns `None` if it is not known whether it took effect.
-    pub async fn ask(&self, asked: &ApiRequest) -> Option<Response<Bytes>> {
+    pub async fn send_once(&self, asked: &ApiRequest) -> Option<Response<Bytes>> {
         let endpoint = self.open_endpoint().await;
         let mut request = Request::builder()
             .method(&asked.method)
@@ -122,7 +122,7 @@ impl Client {
         };
         let answer = timeout(REPLY_MAX, exchange).await.ok().flatten();
         if answer.is_none() {
-            endpoint.gave_no_answer();
+            endpoint.mark_unresponsive();
         }
         answer.filter(|answer| answer.status() != 503)
     }
@@ -144,7 +144,7 @@ impl Client {
     pub async fn until_answered(&self, asked: &ApiRequest) -> Response<Bytes> {
         let begun = Instant::now();
         loop {
-            if let Some(answer) = self.ask(asked).await {
+            if let Some(answer) = self.send_once(asked).await {
                 return answer;
             }
             assert!(begun.elapsed() < WAIT_MAX, "no answer to {}", asked.path);
@@ -153,7 +153,7 @@ impl Client {
     }
 
     /// Returns the JSON answer of a request that must succeed.
-    async fn answered(&self, asked: &ApiRequest) -> Value {
+    async fn json_response(&self, asked: &ApiRequest) -> Value {
         ok(asked, &self.until_answered(asked).await)
     }
 
@@ -198,13 +198,13 @@ impl Client {
 
     /// Returns a cursor that is positioned after all current entries.
     pub async fn latest_cursor(&self) -> String {
-        let answer = self.answered(&ApiRequest::call("list/latest_cursor", &json!({ "recursive": true }))).await;
+        let answer = self.json_response(&ApiRequest::call("list/latest_cursor", &json!({ "recursive": true }))).await;
         answer["cursor"].as_str().unwrap().to_owned()
     }
 
     pub async fn list(&self, folder: &str) -> Replica {
         let first = json!({ "path": folder, "recursive": true, "limit": PAGE_ENTRIES });
-        let page = self.answered(&ApiRequest::call("list", &first)).await;
+        let page = self.json_response(&ApiRequest::call("list", &first)).await;
         let mut replica = Replica::default();
         page["entries"].as_array().unwrap().iter().for_each(|entry| replica.apply(entry));
         self.catch_up(page["cursor"].as_str().unwrap(), &mut replica).await;
@@ -216,7 +216,7 @@ impl Client {
         let mut cursor = cursor.to_owned();
         loop {
             let next = json!({ "cursor": cursor, "limit": PAGE_ENTRIES });
-            let page = self.answered(&ApiRequest::call("list/continue", &next)).await;
+            let page = self.json_response(&ApiRequest::call("list/continue", &next)).await;
             page["entries"].as_array().unwrap().iter().for_each(|entry| replica.apply(entry));
             cursor = page["cursor"].as_str().unwrap().to_owned();
             if page["has_more"] == false {

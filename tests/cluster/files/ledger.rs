@@ -28,14 +28,14 @@ impl Ledger {
     }
 
     /// Whether the folder has no unanswered changes.
-    pub fn is_sure_of(&self, folder: &str) -> bool {
+    pub fn is_state_known(&self, folder: &str) -> bool {
         !self
             .doubts
             .iter()
             .any(|doubt| doubt.before.keys().chain(doubt.after.keys()).any(|path| is_within(path, folder)))
     }
 
-    pub fn note(&mut self, change: Change, is_acknowledged: bool) {
+    pub fn record(&mut self, change: Change, is_acknowledged: bool) {
         self.known.retain(|path, _| !change.before.contains_key(path));
         if is_acknowledged { self.known.extend(change.after) } else { self.doubts.push(change) }
     }

@@ -91,7 +91,7 @@ impl Worker {
         let stored = ok(&asked, &answer);
         let hash = content_hash(&body);
         let after = Files::from([(path.clone(), hash.clone())]);
-        self.ledger.note(Change { before: Files::new(), after }, true);
+        self.ledger.record(Change { before: Files::new(), after }, true);
         self.learn_revision(path, &stored, hash);
     }
 
@@ -152,8 +152,8 @@ impl Worker {
 
     /// Sends a change once. It is not repeated if there is no answer.
     async fn change(&mut self, asked: &ApiRequest, change: Change) -> Option<Value> {
-        let done = self.client.ask(asked).await.map(|answer| ok(asked, &answer));
-        self.ledger.note(change, done.is_some());
+        let done = self.client.send_once(asked).await.map(|answer| ok(asked, &answer));
+        self.ledger.record(change, done.is_some());
         done
     }
 
@@ -183,7 +183,7 @@ impl Worker {
         let parents = self.ledger.known().keys().filter_map(|path| path.rsplit_once('/')).map(|(parent, _)| parent);
         let mut folders: Vec<String> = parents.filter(|parent| **parent != self.folder).map(str::to_owned).collect();
         folders.dedup();
-        folders.retain(|folder| self.ledger.is_sure_of(folder));
+        folders.retain(|folder| self.ledger.is_state_known(folder));
         folders
     }
 

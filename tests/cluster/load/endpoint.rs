@@ -12,7 +12,7 @@ const CONNECT_MAX: Duration = Duration::from_millis(500);
 /// Time for which a node that did not answer is avoided, as by a load balancer.
 const AVOIDED_FOR: Duration = Duration::from_secs(2);
 /// Probability of choosing among all nodes, including avoided ones, because their answers must be correct, too.
-const STUBBORN: f64 = 0.2;
+const ANY_NODE_PROBABILITY: f64 = 0.2;
 
 pub struct Endpoint {
     pub number: usize,
@@ -24,7 +24,7 @@ pub struct Endpoint {
 
 pub fn any_endpoint(endpoints: &[Arc<Endpoint>], random: &mut impl Rng) -> Arc<Endpoint> {
     let good: Vec<_> = endpoints.iter().filter(|endpoint| !endpoint.is_avoided()).collect();
-    if good.is_empty() || random.random_bool(STUBBORN) {
+    if good.is_empty() || random.random_bool(ANY_NODE_PROBABILITY) {
         return endpoints[random.random_range(0..endpoints.len())].clone();
     }
     good[random.random_range(0..good.len())].clone()
@@ -46,7 +46,7 @@ impl Endpoint {
         self.now_ms() < self.avoided_until_ms.load(Ordering::Relaxed)
     }
 
-    pub fn gave_no_answer(&self) {
+    pub fn mark_unresponsive(&self) {
         self.avoided_until_ms.store(self.now_ms() + AVOIDED_FOR.as_millis() as u64, Ordering::Relaxed);
     }
 

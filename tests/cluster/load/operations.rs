@@ -9,7 +9,7 @@ use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart};
 
 use super::Worker;
-use super::outcome::{Outcome, settle};
+use super::outcome::{Outcome, await_outcome};
 use crate::checker::{Action, Condition, Keeps, Listed, Listing, Reply, Value};
 use crate::recorder::Called;
 
@@ -47,11 +47,11 @@ impl Worker {
             Condition::Is(seen) => request.if_match(self.bucket.recorder.etag_of(seen)),
         };
         let called = self.bucket.recorder.call(self.number, key, Action::Put { value, condition });
-        let outcome = settle("put", request.send()).await;
+        let outcome = await_outcome("put", request.send()).await;
         if let Outcome::Done(reply) = &outcome {
-            self.learn(key, value, reply.version_id());
+            self.remember_version(key, value, reply.version_id());
         }
-        self.note(called, outcome, |_| Reply::Done)
+        self.record_outcome(called, outcome, |_| Reply::Done)
     }
 
     /// Makes a multipart upload with one part. The completion is recorded as the write.
@@ -60,11 +60,11 @@ impl Worker {
         let (value, body) = self.bucket.recorder.new_part(bytes);
         let bucket = self.bucket.name.clone();
         let begin = client.create_multipart_upload().bucket(&bucket).key(key).metadata(VALUE_HEADER, value.to_string());
-        let begun = settle("begin an upload", begin.send()).await;
+        let begun = await_outcome("begin an upload", begin.send()).await;
         let Outcome::Done(begun) = begun else { return !matches!(begun, Outcome::Unknown) };
         let id = begun.upload_id().unwrap();
         let part = client.upload_part().bucket(&bucket).key(key).upload_id(id).part_number(1);
-        let part = match settle("upload a part", part.body(ByteStream::from(body)).send()).await {
+        let part = match await_outcome("upload a part", part.body(ByteStream::from(body)).send()).await {
             Outcome::Done(part) => part,
             Outcome::DidNotHappen => return true,
             Outcome::Unknown => return false,
@@ -74,20 +74,20 @@ impl Worker {
         let parts = CompletedMultipartUpload::builder().parts(part).build();
         let complete = client.complete_multipart_upload().bucket(&bucket).key(key).upload_id(id);
         let called = self.bucket.recorder.call(self.number, key, Action::Put { value, condition: Condition::None });
-        let outcome = settle("complete an upload", complete.multipart_upload(parts).send()).await;
+        let outcome = await_outcome("complete an upload", complete.multipart_upload(parts).send()).await;
         match &outcome {
-            Outcome::Done(reply) => self.learn(key, value, reply.version_id()),
+            Outcome::Done(reply) => self.remember_version(key, value, reply.version_id()),
             Outcome::Absent | Outcome::Refused => panic!("{key}: an upload with its part is missing: {outcome:?}"),
             Outcome::DidNotHappen | Outcome::Unknown => {}
         }
-        self.note(called, outcome, |_| Reply::Done)
+        self.record_outcome(called, outcome, |_| Reply::Done)
     }
 
     pub(super) async fn read(&mut self, client: &Client, key: &str) -> bool {
         let called = self.bucket.recorder.call(self.number, key, Action::Read);
         let request = client.get_object().bucket(&self.bucket.name).key(key);
         let outcome = self.get(key, request).await;
-        self.note(called, outcome, |value| Reply::Holds(*value))
+        self.record_outcome(called, outcome, |value| Reply::Holds(*value))
     }
 
     pub(super) async fn read_version(&mut self, client: &Client) -> bool {
@@ -95,7 +95,7 @@ impl Worker {
         let called = self.bucket.recorder.call(self.number, &key, Action::ReadVersion { of: value });
         let request = client.get_object().bucket(&self.bucket.name).key(&key).version_id(&id);
         let outcome = self.get(&key, request).await;
-        self.note(called, outcome, |value| Reply::Holds(*value))
+        self.record_outcome(called, outcome, |value| Reply::Holds(*value))
     }
 
     /// Reads an object and returns the value that its body stands for.
@@ -109,7 +109,7 @@ impl Worker {
             // An incomplete body proves nothing.
             Ok(reply.body.collect().await.ok().map(|body| (body.to_vec(), id)))
         };
-        settle("get", read).await.map(|read| {
+        await_outcome("get", read).await.map(|read| {
             let Some((body, id)) = read else { return Outcome::Unknown };
             let value = self.bucket.recorder.value_of_body(key, &body);
             if let Some(id) = id
@@ -124,37 +124,37 @@ impl Worker {
     /// Returns the value, if there is one, and whether the request was answered.
     pub(super) async fn head(&mut self, client: &Client, key: &str) -> (Option<Value>, bool) {
         let called = self.bucket.recorder.call(self.number, key, Action::Read);
-        let reply = settle("head", client.head_object().bucket(&self.bucket.name).key(key).send()).await;
+        let reply = await_outcome("head", client.head_object().bucket(&self.bucket.name).key(key).send()).await;
         let mut seen = None;
         let outcome = reply.map(|reply| {
             let value = reply.metadata().and_then(|pairs| pairs.get(VALUE_HEADER)).unwrap().parse().unwrap();
             let of_etag = self.bucket.recorder.value_of_etag(key, reply.e_tag());
             assert_eq!(value, of_etag, "{key}: metadata of one write and ETag of another");
-            self.learn(key, value, reply.version_id());
+            self.remember_version(key, value, reply.version_id());
             seen = Some(value);
             Outcome::Done(value)
         });
-        (seen, self.note(called, outcome, |value| Reply::Holds(*value)))
+        (seen, self.record_outcome(called, outcome, |value| Reply::Holds(*value)))
     }
 
     pub(super) async fn delete(&mut self, client: &Client, key: &str) -> bool {
         let marker = self.bucket.recorder.new_value();
         let called = self.bucket.recorder.call(self.number, key, Action::Delete { marker });
-        let outcome = settle("delete", client.delete_object().bucket(&self.bucket.name).key(key).send()).await;
+        let outcome = await_outcome("delete", client.delete_object().bucket(&self.bucket.name).key(key).send()).await;
         if let Outcome::Done(reply) = &outcome
             && let Some(id) = reply.version_id()
         {
             self.bucket.recorder.learn_version(id, marker);
         }
-        self.note(called, outcome, |_| Reply::Done)
+        self.record_outcome(called, outcome, |_| Reply::Done)
     }
 
     pub(super) async fn delete_version(&mut self, client: &Client) -> bool {
         let Some((key, value, id)) = self.any_version() else { return true };
         let called = self.bucket.recorder.call(self.number, &key, Action::DeleteVersion { of: value });
         let request = client.delete_object().bucket(&self.bucket.name).key(&key).version_id(id);
-        let outcome = settle("delete a version", request.send()).await;
-        self.note(called, outcome, |_| Reply::Done)
+        let outcome = await_outcome("delete a version", request.send()).await;
+        self.record_outcome(called, outcome, |_| Reply::Done)
     }
 
     /// Lists all versions of a key. S3 lists versions and delete markers separately; they are merged by id, because
@@ -162,7 +162,7 @@ impl Worker {
     pub(super) async fn list_versions(&mut self, client: &Client, key: &str) -> bool {
         let called = self.bucket.recorder.call(self.number, key, Action::ReadVersions);
         let request = client.list_object_versions().bucket(&self.bucket.name).prefix(key);
-        let outcome = settle("list versions", request.send()).await.map(|page| {
+        let outcome = await_outcome("list versions", request.send()).await.map(|page| {
             assert!(page.is_truncated() != Some(true), "{key}: more versions than a page holds");
             let mut listed: BTreeMap<String, Listed> = BTreeMap::new();
             for version in page.versions() {
@@ -177,7 +177,7 @@ impl Worker {
             }
             Outcome::Done(listed.into_values().rev().collect::<Vec<_>>())
         });
-        self.note(called, outcome, |versions| Reply::Versions(versions.clone()))
+        self.record_outcome(called, outcome, |versions| Reply::Versions(versions.clone()))
     }
 
     /// Lists all pages. Each page is recorded as a separate read of the keys that it covers.
@@ -186,7 +186,7 @@ impl Worker {
         for _ in 0..PAGES_MAX {
             let called = self.bucket.recorder.now();
             let request = client.list_objects_v2().bucket(&self.bucket.name).prefix(prefix).max_keys(PAGE_KEYS);
-            let page = match settle("list", request.set_start_after(after.clone()).send()).await {
+            let page = match await_outcome("list", request.set_start_after(after.clone()).send()).await {
                 Outcome::Done(page) => page,
                 Outcome::DidNotHappen => return true,
                 Outcome::Unknown => return false,
@@ -212,7 +212,7 @@ impl Worker {
         panic!("the listing does not end");
     }
 
-    fn note<T>(&self, called: Called, outcome: Outcome<T>, done: impl Fn(&T) -> Reply) -> bool {
+    fn record_outcome<T>(&self, called: Called, outcome: Outcome<T>, done: impl Fn(&T) -> Reply) -> bool {
         let reply = match &outcome {
             Outcome::Done(value) => done(value),
             Outcome::Refused => Reply::Refused,

@@ -35,7 +35,7 @@ impl<T> Outcome<T> {
 }
 
 /// Waits for the reply. Panics on errors that no fault explains.
-pub async fn settle<T, E: Debug>(
+pub async fn await_outcome<T, E: Debug>(
     what: &str,
     request: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
 ) -> Outcome<T> {

@@ -8,7 +8,7 @@ use super::endpoint::Endpoint;
 use crate::checker::Keeps;
 use crate::fleet::Fleet;
 use crate::recorder::Recorder;
-use crate::s3_client::{client_with, patient};
+use crate::s3_client::{client_with, with_retries};
 
 #[derive(Clone)]
 pub struct TestBucket {
@@ -31,14 +31,14 @@ pub struct Counters {
 impl TestBucket {
     pub async fn prepare(fleet: &Fleet, name: &str, keeps: Keeps) -> Self {
         let key = block_in_place(|| {
-            fleet.ask(&["user", "create", name]);
-            fleet.ask(&["key", "create", name])
+            fleet.admin(&["user", "create", name]);
+            fleet.admin(&["key", "create", name])
         });
         let text = |field: &str| key[field].as_str().unwrap().to_owned();
         let access_key = text("access_key");
         let secret_key = text("secret_key");
         let bucket = Self { name: name.to_owned(), keeps, recorder: Recorder::new(keeps), access_key, secret_key };
-        let client = patient(&bucket.client(&fleet.members[0].s3));
+        let client = with_retries(&bucket.client(&fleet.members[0].s3));
         client.create_bucket().bucket(name).send().await.unwrap();
         if keeps == Keeps::Versions {
             let enabled = VersioningConfiguration::builder().status(BucketVersioningStatus::Enabled).build();
@@ -53,7 +53,7 @@ impl TestBucket {
 
     /// Returns the counters that the cluster reports.
     pub fn counters(&self, fleet: &Fleet) -> Counters {
-        let all = block_in_place(|| fleet.ask(&["bucket", "list"]));
+        let all = block_in_place(|| fleet.admin(&["bucket", "list"]));
         let found = all["buckets"].as_array().unwrap().iter().find(|found| found["name"] == *self.name).unwrap();
         let count = |name: &str| found[name].as_u64().unwrap();
         let objects = count("objects");
@@ -64,7 +64,7 @@ impl TestBucket {
 
     /// Aborts incomplete uploads, because the counters include their parts.
     pub async fn abort_uploads(&self, endpoint: &Endpoint) {
-        let client = patient(&self.client(&endpoint.address));
+        let client = with_retries(&self.client(&endpoint.address));
         loop {
             let page = client.list_multipart_uploads().bucket(&self.name).send().await.unwrap();
             if page.uploads().is_empty() {
@@ -80,7 +80,7 @@ impl TestBucket {
     /// Computes the counters from listings.
     pub async fn recount(&self, endpoint: &Endpoint) -> Counters {
         let mut counters = Counters::default();
-        let client = patient(&self.client(&endpoint.address));
+        let client = with_retries(&self.client(&endpoint.address));
         let mut pages = client.list_object_versions().bucket(&self.name);
         loop {
             let page = pages.clone().send().await.unwrap();

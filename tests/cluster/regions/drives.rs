@@ -13,7 +13,7 @@ use rand::RngExt as _;
 use serde_json::{Value, json};
 use tokio::task::{JoinHandle, block_in_place};
 
-use super::{NAMES, peer, trouble};
+use super::{NAMES, peer, run_fault_round};
 use crate::files::{Client, Replica};
 use crate::fleet::{Fleet, WAIT_MAX};
 use crate::member::{FleetOptions, Member};
@@ -34,7 +34,7 @@ async fn a_drive_in_two_regions_loses_nothing() {
     // Use a single group, whose leader reconciles the drives.
     let options = FleetOptions { groups: 1, ..FleetOptions::EQUIPPED };
     let mut home = block_in_place(|| Fleet::three_nodes(options));
-    let mut away = block_in_place(|| Fleet::beside(&home, options).grown_to_three());
+    let mut away = block_in_place(|| Fleet::bootstrap_beside(&home, options).grown_to_three());
     let at_home = Client::sign_up(&home, USER).await;
     block_in_place(|| send_users(&home, &away));
     let at_away = Client::sign_in(&away, USER).await;
@@ -52,7 +52,7 @@ async fn a_drive_in_two_regions_loses_nothing() {
         .collect();
     for round in 0..rounds(3) {
         let before = steps.load(Ordering::Relaxed);
-        let harm = block_in_place(|| trouble(&mut [&mut home, &mut away], round, &mut random));
+        let harm = block_in_place(|| run_fault_round(&mut [&mut home, &mut away], round, &mut random));
         println!("{harm}: {} steps meanwhile", steps.load(Ordering::Relaxed) - before);
         assert!(people.iter().all(|person| !person.is_finished()), "a person failed: see above");
         tokio::time::sleep(Duration::from_secs(2)).await;
@@ -82,11 +82,11 @@ async fn a_drive_in_two_regions_loses_nothing() {
 /// Sends the users of `home` to `away`, so that they can use their drives there, too.
 fn send_users(home: &Fleet, away: &Fleet) {
     peer(home, NAMES[1], away, NAMES[0]);
-    home.ask(&["region", "accounts", NAMES[1], "send"]);
-    away.ask(&["region", "accounts", NAMES[0], "take"]);
+    home.admin(&["region", "accounts", NAMES[1], "send"]);
+    away.admin(&["region", "accounts", NAMES[0], "take"]);
     let begun = Instant::now();
     loop {
-        let accounts = home.ask(&["region", "list"])["regions"][0]["accounts"].take();
+        let accounts = home.admin(&["region", "list"])["regions"][0]["accounts"].take();
         if accounts["in_step"] == true && accounts["problem"] == Value::Null {
             return;
         }
@@ -101,7 +101,7 @@ async fn wait_until_same(home: &Fleet, at_home: &Client, at_away: &Client) -> Re
     loop {
         let here = at_home.list("").await;
         let there = at_away.list("").await;
-        let drives = block_in_place(|| home.ask(&["region", "status"]))["drives"].take();
+        let drives = block_in_place(|| home.admin(&["region", "status"]))["drives"].take();
         if drives["behind"] == json!([]) && here == there {
             println!("the same after {:.1?}", begun.elapsed());
             return here;

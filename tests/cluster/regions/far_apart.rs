@@ -10,7 +10,7 @@ use aws_sdk_s3::primitives::ByteStream;
 use futures::{StreamExt, stream};
 use tokio::task::block_in_place;
 
-use super::{BUCKET, Region, assert_same, regions_of};
+use super::{BUCKET, Region, assert_same, connect_regions};
 use crate::fleet::Fleet;
 use crate::member::FleetOptions;
 use crate::network::BadLink;
@@ -36,22 +36,22 @@ const CLIENTS: usize = 32;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn regions_that_are_far_apart() {
-    let home = block_in_place(|| Fleet::founded(FleetOptions::PLAIN));
-    let away = block_in_place(|| Fleet::beside(&home, FleetOptions::PLAIN));
-    let [home, away] = <[Region; 2]>::try_from(regions_of(vec![home, away]).await).ok().unwrap();
+    let home = block_in_place(|| Fleet::bootstrap(FleetOptions::PLAIN));
+    let away = block_in_place(|| Fleet::bootstrap_beside(&home, FleetOptions::PLAIN));
+    let [home, away] = <[Region; 2]>::try_from(connect_regions(vec![home, away]).await).ok().unwrap();
     let link = BadLink { delay: ONE_WAY, bytes_per_second: BYTES_PER_SECOND, ..BadLink::GOOD };
-    if !block_in_place(|| home.worsen(link) && away.worsen(link)) {
+    if !block_in_place(|| home.degrade_links(link) && away.degrade_links(link)) {
         onggi_not_tested::not_tested!("regions that are far apart (needs network namespaces and TUN devices)");
         return;
     }
 
     for size in [LARGE_BYTES, SMALL_BYTES] {
         let count = SENT_BYTES / size * rounds(1);
-        block_in_place(|| home.fleet.ask(&["region", "pause", "away"]));
+        block_in_place(|| home.fleet.admin(&["region", "pause", "away"]));
         put_all(&home.client(0), &format!("sent-{size}"), count, size).await;
-        block_in_place(|| home.fleet.ask(&["region", "resume", "away"]));
+        block_in_place(|| home.fleet.admin(&["region", "resume", "away"]));
         let begun = Instant::now();
-        block_in_place(|| home.wait_until_in_step());
+        block_in_place(|| home.wait_until_replicated());
         let goodput = (count * size) as f64 / begun.elapsed().as_secs_f64();
         println!("{count} objects of {size} bytes: {:.2} of the link", goodput / BYTES_PER_SECOND);
     }
@@ -76,9 +76,9 @@ async fn regions_that_are_far_apart() {
     let healed = Instant::now();
     block_in_place(|| {
         home.fleet.network.as_ref().unwrap().heal();
-        assert!(home.worsen(link) && away.worsen(link));
+        assert!(home.degrade_links(link) && away.degrade_links(link));
     });
-    block_in_place(|| [&home, &away].iter().for_each(|region| region.wait_until_in_step()));
+    block_in_place(|| [&home, &away].iter().for_each(|region| region.wait_until_replicated()));
     println!("cut for {cut_for:.0?}, {} objects behind: in step after {:.1?}", BEHIND * rounds(1), healed.elapsed());
     assert_same(&home, &away).await;
 }

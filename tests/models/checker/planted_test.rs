@@ -48,20 +48,20 @@ fn listing(called: u64, replied: u64, after: Option<&str>, until: Option<&str>, 
 }
 
 #[track_caller]
-fn passes(history: &History) {
+fn assert_passes(history: &History) {
     assert_eq!(check(history).map(|_| ()), Ok(()));
 }
 
 #[track_caller]
-fn is_found(history: &History) {
+fn assert_violation(history: &History) {
     assert!(matches!(check(history), Err(Violation::NotLinearizable { .. })), "{:?}", check(history));
 }
 
 #[test]
 fn a_stale_read() {
     let steps = |seen| [(put(1), Reply::Done), (put(2), Reply::Done), (Action::Read, Reply::Holds(seen))];
-    passes(&in_order(Keeps::Latest, &steps(2)));
-    is_found(&in_order(Keeps::Latest, &steps(1)));
+    assert_passes(&in_order(Keeps::Latest, &steps(2)));
+    assert_violation(&in_order(Keeps::Latest, &steps(1)));
 }
 
 #[test]
@@ -74,20 +74,20 @@ fn a_read_that_goes_back_while_the_write_is_still_on_its_way() {
         add(&mut history, 30, 35, Action::Read, Reply::Holds(second));
         history
     };
-    passes(&history(1, 1));
-    passes(&history(1, 2));
-    passes(&history(2, 2));
-    is_found(&history(2, 1));
+    assert_passes(&history(1, 1));
+    assert_passes(&history(1, 2));
+    assert_passes(&history(2, 2));
+    assert_violation(&history(2, 1));
 }
 
 #[test]
 fn a_lost_acknowledged_write() {
     let steps = |reply| [(put(1), Reply::Done), (Action::Read, reply)];
-    passes(&in_order(Keeps::Latest, &steps(Reply::Holds(1))));
-    is_found(&in_order(Keeps::Latest, &steps(Reply::Absent)));
+    assert_passes(&in_order(Keeps::Latest, &steps(Reply::Holds(1))));
+    assert_violation(&in_order(Keeps::Latest, &steps(Reply::Absent)));
     let unknown = |reply| [(put(1), Reply::Unknown), (Action::Read, reply)];
-    passes(&in_order(Keeps::Latest, &unknown(Reply::Holds(1))));
-    passes(&in_order(Keeps::Latest, &unknown(Reply::Absent)));
+    assert_passes(&in_order(Keeps::Latest, &unknown(Reply::Holds(1))));
+    assert_passes(&in_order(Keeps::Latest, &unknown(Reply::Absent)));
 }
 
 #[test]
@@ -95,18 +95,18 @@ fn an_unknown_write_that_was_seen_is_there_for_good() {
     let steps = |last| {
         [(put(1), Reply::Unknown), (Action::Read, Reply::Absent), (Action::Read, Reply::Holds(1)), (Action::Read, last)]
     };
-    passes(&in_order(Keeps::Latest, &steps(Reply::Holds(1))));
-    is_found(&in_order(Keeps::Latest, &steps(Reply::Absent)));
+    assert_passes(&in_order(Keeps::Latest, &steps(Reply::Holds(1))));
+    assert_violation(&in_order(Keeps::Latest, &steps(Reply::Absent)));
 }
 
 #[test]
 fn a_resurrected_delete() {
     let steps =
         |last| [(put(1), Reply::Done), (DELETE, Reply::Done), (Action::Read, Reply::Absent), (Action::Read, last)];
-    passes(&in_order(Keeps::Latest, &steps(Reply::Absent)));
-    is_found(&in_order(Keeps::Latest, &steps(Reply::Holds(1))));
-    passes(&in_order(Keeps::Versions, &steps(Reply::Absent)));
-    is_found(&in_order(Keeps::Versions, &steps(Reply::Holds(1))));
+    assert_passes(&in_order(Keeps::Latest, &steps(Reply::Absent)));
+    assert_violation(&in_order(Keeps::Latest, &steps(Reply::Holds(1))));
+    assert_passes(&in_order(Keeps::Versions, &steps(Reply::Absent)));
+    assert_violation(&in_order(Keeps::Versions, &steps(Reply::Holds(1))));
 }
 
 #[test]
@@ -117,9 +117,9 @@ fn two_winners_of_a_conditional_put() {
         add(&mut history, 0, 10, create(2), second);
         history
     };
-    passes(&history(Reply::Refused));
-    passes(&history(Reply::Unknown));
-    is_found(&history(Reply::Done));
+    assert_passes(&history(Reply::Refused));
+    assert_passes(&history(Reply::Unknown));
+    assert_violation(&history(Reply::Done));
 
     let update = |second| {
         let mut history = in_order(Keeps::Latest, &[(put(1), Reply::Done)]);
@@ -127,17 +127,20 @@ fn two_winners_of_a_conditional_put() {
         add(&mut history, 10, 20, replace(3, 1), second);
         history
     };
-    passes(&update(Reply::Refused));
-    is_found(&update(Reply::Done));
-    is_found(&update(Reply::Absent));
+    assert_passes(&update(Reply::Refused));
+    assert_violation(&update(Reply::Done));
+    assert_violation(&update(Reply::Absent));
 }
 
 #[test]
 fn a_refusal_without_a_reason() {
-    is_found(&in_order(Keeps::Latest, &[(create(1), Reply::Refused)]));
-    is_found(&in_order(Keeps::Latest, &[(put(1), Reply::Done), (DELETE, Reply::Done), (create(2), Reply::Refused)]));
-    is_found(&in_order(Keeps::Latest, &[(put(1), Reply::Done), (replace(2, 1), Reply::Refused)]));
-    passes(&in_order(Keeps::Latest, &[(put(1), Reply::Unknown), (create(2), Reply::Refused)]));
+    assert_violation(&in_order(Keeps::Latest, &[(create(1), Reply::Refused)]));
+    assert_violation(&in_order(
+        Keeps::Latest,
+        &[(put(1), Reply::Done), (DELETE, Reply::Done), (create(2), Reply::Refused)],
+    ));
+    assert_violation(&in_order(Keeps::Latest, &[(put(1), Reply::Done), (replace(2, 1), Reply::Refused)]));
+    assert_passes(&in_order(Keeps::Latest, &[(put(1), Reply::Unknown), (create(2), Reply::Refused)]));
 }
 
 #[test]
@@ -145,14 +148,14 @@ fn a_write_that_is_applied_twice() {
     // The write is applied again after a later one, so that the older value comes back.
     let steps =
         |last| [(put(1), Reply::Done), (put(2), Reply::Done), (Action::Read, Reply::Holds(2)), (Action::Read, last)];
-    passes(&in_order(Keeps::Latest, &steps(Reply::Holds(2))));
-    is_found(&in_order(Keeps::Latest, &steps(Reply::Holds(1))));
+    assert_passes(&in_order(Keeps::Latest, &steps(Reply::Holds(2))));
+    assert_violation(&in_order(Keeps::Latest, &steps(Reply::Holds(1))));
     // A versioned bucket then has two versions of the write, even if the client never got a response.
     for reply in [Reply::Done, Reply::Unknown] {
         let steps =
             |versions: &[Listed]| [(put(1), reply.clone()), (Action::ReadVersions, Reply::Versions(versions.to_vec()))];
-        passes(&in_order(Keeps::Versions, &steps(&[Listed::Value(1)])));
-        is_found(&in_order(Keeps::Versions, &steps(&[Listed::Value(1), Listed::Value(1)])));
+        assert_passes(&in_order(Keeps::Versions, &steps(&[Listed::Value(1)])));
+        assert_violation(&in_order(Keeps::Versions, &steps(&[Listed::Value(1), Listed::Value(1)])));
     }
 }
 
@@ -170,11 +173,11 @@ fn versions_that_vanish_change_places_or_come_back() {
     let one = Listed::Value(1);
     let two = Listed::Value(2);
     let marker = Listed::Marker(Some(900));
-    passes(&versions(&[marker, two, one]));
-    passes(&versions(&[Listed::Marker(None), two, one]));
-    is_found(&versions(&[marker, one, two]));
-    is_found(&versions(&[two, one]));
-    is_found(&versions(&[marker, two]));
+    assert_passes(&versions(&[marker, two, one]));
+    assert_passes(&versions(&[Listed::Marker(None), two, one]));
+    assert_violation(&versions(&[marker, one, two]));
+    assert_violation(&versions(&[two, one]));
+    assert_violation(&versions(&[marker, two]));
 
     let deleted = |last| {
         [
@@ -185,8 +188,8 @@ fn versions_that_vanish_change_places_or_come_back() {
             (Action::ReadVersion { of: 2 }, last),
         ]
     };
-    passes(&in_order(Keeps::Versions, &deleted(Reply::Absent)));
-    is_found(&in_order(Keeps::Versions, &deleted(Reply::Holds(2))));
+    assert_passes(&in_order(Keeps::Versions, &deleted(Reply::Absent)));
+    assert_violation(&in_order(Keeps::Versions, &deleted(Reply::Holds(2))));
 }
 
 #[test]
@@ -196,17 +199,17 @@ fn a_key_missing_in_a_listing_and_one_too_many() {
         history.listings.push(listing);
         history
     };
-    passes(&history(listing(10, 15, None, None, &[(KEY, 1)])));
-    is_found(&history(listing(10, 15, None, None, &[])));
-    is_found(&history(listing(10, 15, None, Some("kez"), &[])));
-    passes(&history(listing(3, 15, None, None, &[])));
-    passes(&history(listing(10, 15, None, Some("kex"), &[])));
-    passes(&history(listing(10, 15, Some(KEY), None, &[])));
+    assert_passes(&history(listing(10, 15, None, None, &[(KEY, 1)])));
+    assert_violation(&history(listing(10, 15, None, None, &[])));
+    assert_violation(&history(listing(10, 15, None, Some("kez"), &[])));
+    assert_passes(&history(listing(3, 15, None, None, &[])));
+    assert_passes(&history(listing(10, 15, None, Some("kex"), &[])));
+    assert_passes(&history(listing(10, 15, Some(KEY), None, &[])));
     let phantom = history(listing(10, 15, None, None, &[(KEY, 1), ("other", 7)]));
     assert_eq!(check(&phantom), Err(Violation::Phantom { key: "other".to_owned() }));
     let mut deleted = in_order(Keeps::Latest, &[(put(1), Reply::Done), (DELETE, Reply::Done)]);
     deleted.listings.push(listing(20, 25, None, None, &[(KEY, 1)]));
-    is_found(&deleted);
+    assert_violation(&deleted);
 }
 
 #[test]

@@ -148,13 +148,13 @@ impl Search {
                 Reply::Unknown => without == *before && with != *after,
                 told => agrees(&reply_with, told) && !agrees(&reply_without, told),
             };
-            enables || self.may_come_off(action)
+            enables || self.may_be_removed(action)
         })
     }
 
     /// Whether the version of this write may be deleted later, so that older ones become visible, or may be one of the
     /// markers of unknown deletes.
-    fn may_come_off(&self, action: &Action) -> bool {
+    fn may_be_removed(&self, action: &Action) -> bool {
         match action {
             Action::Put { value, .. } | Action::Delete { marker: value } => {
                 self.keeps == Keeps::Versions && (self.sees_strange_markers || self.deleted.contains(value))

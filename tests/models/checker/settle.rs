@@ -14,11 +14,11 @@ pub fn settle(mut operations: Vec<Operation>) -> Vec<Operation> {
     let mut seen: BTreeMap<Value, u64> = BTreeMap::new();
     let mut named: Vec<Value> = Vec::new();
     for operation in &operations {
-        for value in sights(operation) {
+        for value in observed_values(operation) {
             let first = seen.entry(value).or_insert(u64::MAX);
             *first = operation.replied.min(*first);
         }
-        named.extend(name(&operation.action));
+        named.extend(named_value(&operation.action));
     }
     for operation in operations.iter_mut().filter(|operation| !operation.is_answered()) {
         let (Action::Put { value, .. } | Action::Delete { marker: value }) = &mut operation.action else { continue };
@@ -37,7 +37,7 @@ pub fn is_unseen(action: &Action) -> bool {
 }
 
 /// Returns the values that certainly existed when the operation took effect.
-fn sights(operation: &Operation) -> Vec<Value> {
+fn observed_values(operation: &Operation) -> Vec<Value> {
     match (&operation.reply, &operation.action) {
         (Reply::Holds(value), _) => vec![*value],
         (Reply::Done, Action::Put { condition: Condition::Is(value), .. }) => vec![*value],
@@ -53,7 +53,7 @@ fn sights(operation: &Operation) -> Vec<Value> {
 }
 
 /// Returns the value that the operation names in its condition or as a version.
-fn name(action: &Action) -> Option<Value> {
+fn named_value(action: &Action) -> Option<Value> {
     match action {
         Action::Put { condition: Condition::Is(value), .. } => Some(*value),
         Action::DeleteVersion { of } | Action::ReadVersion { of } => Some(*of),

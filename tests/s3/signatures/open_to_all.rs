@@ -88,7 +88,7 @@ async fn a_wrong_proof_is_refused_where_none_is_needed() {
     let rows = rows.into_iter().filter(|(row, _)| {
         matches!(row.operation, Operation::GetObject | Operation::ListObjectsV2 | Operation::PutObject)
     });
-    let requests: Vec<(String, Wire)> = rows.flat_map(|(row, proof)| world.changed(row, proof)).collect();
+    let requests: Vec<(String, Wire)> = rows.flat_map(|(row, proof)| world.modified_requests(row, proof)).collect();
     let (claiming, nameless): (Vec<_>, Vec<_>) = requests.into_iter().partition(|(_, wire)| claims_identity(wire));
     assert!(claiming.len() > 400 && !nameless.is_empty(), "{} and {}", claiming.len(), nameless.len());
     let before = world.state();

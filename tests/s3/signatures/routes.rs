@@ -26,7 +26,7 @@ pub const OTHER_BUCKET: &str = "bucket-two";
 const EMPTY_BUCKET: &str = "bucket-empty";
 /// A bucket with replication, which prevents its versioning from being suspended. The versioning of `BUCKET` is
 /// suspended.
-const FOLLOWED_BUCKET: &str = "bucket-followed";
+const REPLICATED_BUCKET: &str = "bucket-followed";
 /// A bucket with Object Lock, which also prevents its versioning from being suspended.
 const LOCKED_BUCKET: &str = "bucket-locked";
 const ROLE: &str = "arn:aws:iam::0:role/any";
@@ -48,18 +48,18 @@ impl Fixture {
     /// Creates the buckets and objects. Call it again after a request has deleted something that the next request
     /// needs.
     pub async fn prepare(client: &Client) -> Self {
-        for bucket in [BUCKET, OTHER_BUCKET, EMPTY_BUCKET, FOLLOWED_BUCKET] {
+        for bucket in [BUCKET, OTHER_BUCKET, EMPTY_BUCKET, REPLICATED_BUCKET] {
             let _ = client.create_bucket().bucket(bucket).send().await;
         }
         let default = ServerSideEncryptionByDefault::builder().sse_algorithm(ServerSideEncryption::Aes256).build();
         let rule =
             ServerSideEncryptionRule::builder().apply_server_side_encryption_by_default(default.unwrap()).build();
         let rules = ServerSideEncryptionConfiguration::builder().rules(rule).build().unwrap();
-        for bucket in [BUCKET, FOLLOWED_BUCKET] {
+        for bucket in [BUCKET, REPLICATED_BUCKET] {
             let put = client.put_bucket_encryption().bucket(bucket).server_side_encryption_configuration(rules.clone());
             put.send().await.unwrap();
         }
-        for bucket in [BUCKET, FOLLOWED_BUCKET] {
+        for bucket in [BUCKET, REPLICATED_BUCKET] {
             let enabled = VersioningConfiguration::builder().status(BucketVersioningStatus::Enabled).build();
             client.put_bucket_versioning().bucket(bucket).versioning_configuration(enabled).send().await.unwrap();
         }
@@ -71,7 +71,7 @@ impl Fixture {
             .delete_marker_replication(markers)
             .destination(Destination::builder().bucket(format!("arn:aws:s3:::{BUCKET}")).build().unwrap());
         let rules = ReplicationConfiguration::builder().role(ROLE).rules(rule.build().unwrap()).build().unwrap();
-        let put = client.put_bucket_replication().bucket(FOLLOWED_BUCKET).replication_configuration(rules);
+        let put = client.put_bucket_replication().bucket(REPLICATED_BUCKET).replication_configuration(rules);
         put.send().await.unwrap();
         let _ = client.create_bucket().bucket(LOCKED_BUCKET).object_lock_enabled_for_bucket(true).send().await;
         let locked = client.put_object().bucket(LOCKED_BUCKET).key(KEY).body(ByteStream::from_static(b"locked"));
@@ -116,14 +116,14 @@ impl Fixture {
     /// Returns the unsigned request of a row. Returns `None` for requests with another kind of authentication (forms
     /// and preflight requests), and for requests that are never sent to this endpoint.
     pub fn request(&self, row: &Row, host: &str) -> Option<Wire> {
-        if matches!(row.marker, Marker::Form | Marker::ElsewhereOnly) || row.operation == Operation::Preflight {
+        if matches!(row.marker, Marker::Form | Marker::OtherEndpoint) || row.operation == Operation::Preflight {
             return None;
         }
         let bucket = match row.operation {
             Operation::CreateBucket => unique("new-bucket"),
             Operation::DeleteBucket => EMPTY_BUCKET.to_owned(),
             Operation::PutBucketReplication | Operation::GetBucketReplication | Operation::DeleteBucketReplication => {
-                FOLLOWED_BUCKET.to_owned()
+                REPLICATED_BUCKET.to_owned()
             }
             Operation::GetObjectLockConfiguration
             | Operation::PutObjectLockConfiguration
@@ -156,7 +156,7 @@ impl Fixture {
                 wire.path = format!("/v20180820/tags/arn%3Aaws%3As3%3A%3A%3A{bucket}");
                 wire.set_header("x-amz-account-id", "000000000000");
             }
-            Marker::Plain | Marker::CopySource(None) | Marker::Form | Marker::ElsewhereOnly => {}
+            Marker::Plain | Marker::CopySource(None) | Marker::Form | Marker::OtherEndpoint => {}
         }
         if matches!(row.marker, Marker::CopySource(_)) {
             wire.set_header("x-amz-copy-source", format!("/{BUCKET}/{KEY}"));

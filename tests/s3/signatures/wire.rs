@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 pub fn encode(text: &str) -> String {
@@ -125,7 +125,7 @@ impl Connection {
     }
 
     async fn read(&self, stream: &mut TcpStream, into: &mut Vec<u8>) -> Option<()> {
-        let read = timeout(PATIENCE, stream.read_buf(into)).await.expect("a response");
+        let read = timeout(RESPONSE_TIMEOUT, stream.read_buf(into)).await.expect("a response");
         matches!(read, Ok(1..)).then_some(())
     }
 }

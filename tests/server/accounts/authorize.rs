@@ -5,7 +5,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{Method, StatusCode};
 use sha2::{Digest, Sha256};
 
-use super::web::{PASSWORD, Proof, call, create_user, form, get, is_in, refresh};
+use super::web::{PASSWORD, Proof, call, create_user, form, get, is_authenticated, refresh};
 use crate::answer::Answer;
 use crate::node::Node;
 
@@ -63,13 +63,13 @@ async fn a_code_is_good_once_for_who_asked_for_it() {
     let tokens = redeem(&node, &code, &[]).await;
     assert_eq!(tokens.status, StatusCode::OK, "{}", tokens.text());
     let access = tokens.text_of("access_token");
-    assert!(is_in(&node, Proof::Bearer(&access)).await);
+    assert!(is_authenticated(&node, Proof::Bearer(&access)).await);
     assert!(
         refresh(&node, &tokens.text_of("refresh_token")).await.json()["refresh_token"].is_string(),
         "the refresh token rotates"
     );
     assert_eq!(redeem(&node, &code, &[]).await.status, StatusCode::BAD_REQUEST);
-    assert!(!is_in(&node, Proof::Bearer(&access)).await, "a code that is used twice ends its session");
+    assert!(!is_authenticated(&node, Proof::Bearer(&access)).await, "a code that is used twice ends its session");
 }
 
 #[tokio::test]
@@ -139,13 +139,13 @@ async fn a_client_that_asks_offline_keeps_its_refresh_token() {
         assert_eq!(renewed.status, StatusCode::OK, "{}", renewed.text());
         assert!(
             renewed.json()["refresh_token"].is_null()
-                && is_in(&node, Proof::Bearer(&renewed.text_of("access_token"))).await
+                && is_authenticated(&node, Proof::Bearer(&renewed.text_of("access_token"))).await
         );
     }
     let online = code(&node, "ana", &[("token_access_type", "online")]).await;
     let tokens = redeem(&node, &online, &[]).await;
     assert!(tokens.json()["refresh_token"].is_null());
-    assert!(is_in(&node, Proof::Bearer(&tokens.text_of("access_token"))).await);
+    assert!(is_authenticated(&node, Proof::Bearer(&tokens.text_of("access_token"))).await);
     let sessions =
         call(&node, Proof::Bearer(&tokens.text_of("access_token")), Method::GET, "/account/sessions", None).await;
     assert_eq!(sessions.json()["sessions"].as_array().unwrap().len(), 2, "{}", sessions.text());

@@ -75,7 +75,7 @@ pub async fn get(node: &Node, proof: Proof<'_>, path: &str) -> Answer {
 }
 
 /// Whether credentials are accepted.
-pub async fn is_in(node: &Node, proof: Proof<'_>) -> bool {
+pub async fn is_authenticated(node: &Node, proof: Proof<'_>) -> bool {
     match get(node, proof, "/account/sessions").await.status {
         // 403 means that an app password is valid, but may not use this route.
         StatusCode::OK | StatusCode::FORBIDDEN => true,

@@ -22,7 +22,7 @@ async fn s3_as(node: &Node, key: &(String, String), method: Method, path: &str, 
     send(&[], request).await.unwrap().status()
 }
 
-fn refused(node: &Node, command: &[&str], reason: &str) {
+fn assert_refused(node: &Node, command: &[&str], reason: &str) {
     let output = node.admin(command);
     assert!(!output.status.success(), "{command:?}");
     assert!(error_of(&output).contains(reason), "{command:?}: {}", error_of(&output));
@@ -37,9 +37,9 @@ async fn a_user_goes_with_all_files_and_the_name_is_free() {
     assert_eq!(s3_as(&node, &key, Method::PUT, "/anas", b"").await, StatusCode::OK);
     assert_eq!(s3_as(&node, &key, Method::PUT, "/anas/big", &vec![7; 1 << 20]).await, StatusCode::OK);
 
-    refused(&node, &["user", "delete", "ana"], "owns buckets or has files");
-    refused(&node, &["bucket", "delete", "anas"], "not empty");
-    refused(&node, &["bucket", "delete", "ana--drive"], "with all files in it");
+    assert_refused(&node, &["user", "delete", "ana"], "owns buckets or has files");
+    assert_refused(&node, &["bucket", "delete", "anas"], "not empty");
+    assert_refused(&node, &["bucket", "delete", "ana--drive"], "with all files in it");
     assert_eq!(ana.get("/a.txt").await.status, 200, "nothing has changed");
 
     node.admin_ok(&["user", "delete", "ana", "--with-files"]);
@@ -105,11 +105,11 @@ async fn what_cannot_be_given_away_stays() {
     ana.put("/a.txt", "", b"a file").await.ok();
     node.admin_ok(&["user", "create", "ben", "--quota", "3"]);
     let give = |to| ["user", "delete", "ana", "--give-files-to", to];
-    refused(&node, &give("ana"), "another user");
-    refused(&node, &give("nobody"), "no such user");
-    refused(&node, &give("ben"), "quota");
+    assert_refused(&node, &give("ana"), "another user");
+    assert_refused(&node, &give("nobody"), "no such user");
+    assert_refused(&node, &give("ben"), "quota");
     node.admin_ok(&["bucket", "create", "anas", "--owner", "ana"]);
-    refused(&node, &give("root"), "`anas`");
+    assert_refused(&node, &give("root"), "`anas`");
     assert_eq!(ana.get("/a.txt").await.status, 200, "nothing has changed");
 }
 
@@ -118,12 +118,12 @@ async fn operators_make_and_delete_buckets_of_users() {
     let node = Node::start(&[]);
     node.admin_ok(&["user", "create", "ana"]);
     let key = key_of(&node, "ana");
-    refused(&node, &["bucket", "create", "photos", "--owner", "nobody"], "no such user");
-    refused(&node, &["bucket", "create", "Photos", "--owner", "ana"], "lower-case");
+    assert_refused(&node, &["bucket", "create", "photos", "--owner", "nobody"], "no such user");
+    assert_refused(&node, &["bucket", "create", "Photos", "--owner", "ana"], "lower-case");
     let long = "x".repeat(129);
-    refused(&node, &["bucket", "create", "photos", "--owner", "ana", "--location", &long], "the limit is 128");
+    assert_refused(&node, &["bucket", "create", "photos", "--owner", "ana", "--location", &long], "the limit is 128");
     node.admin_ok(&["bucket", "create", "photos", "--owner", "ana"]);
-    refused(&node, &["bucket", "create", "photos", "--owner", "root"], "taken");
+    assert_refused(&node, &["bucket", "create", "photos", "--owner", "root"], "taken");
     assert_eq!(s3_as(&node, &key, Method::PUT, "/photos/a", b"1").await, StatusCode::OK);
     let limited = node.admin_json(&["bucket", "quota", "photos", "4KiB"]);
     assert_eq!(limited["buckets"][0]["quota_bytes"], 4096);
@@ -132,12 +132,12 @@ async fn operators_make_and_delete_buckets_of_users() {
     assert_eq!(put("/photos/b", 4095).await, StatusCode::OK);
     assert_eq!(put("/photos/b", 4095).await, StatusCode::OK, "it replaces as many bytes");
     assert_eq!(put("/photos/a", 2).await, StatusCode::FORBIDDEN);
-    refused(&node, &["bucket", "quota", "ana--drive", "1GiB"], "no such bucket");
+    assert_refused(&node, &["bucket", "quota", "ana--drive", "1GiB"], "no such bucket");
     node.admin_ok(&["bucket", "quota", "photos", "none"]);
     assert_eq!(put("/photos/a", 2).await, StatusCode::OK);
     node.admin_ok(&["bucket", "delete", "photos", "--with-objects"]);
     assert_eq!(s3_as(&node, &key, Method::GET, "/photos/a", b"").await, StatusCode::NOT_FOUND);
-    refused(&node, &["bucket", "delete", "photos"], "no such bucket");
+    assert_refused(&node, &["bucket", "delete", "photos"], "no such bucket");
     node.admin_ok(&["bucket", "create", "photos", "--owner", "root"]);
     assert_eq!(s3(&node, Method::GET, "/photos?list-type=2", b"").await.status(), StatusCode::OK);
     node.admin_ok(&["bucket", "delete", "photos"]);

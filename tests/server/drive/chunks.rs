@@ -12,18 +12,18 @@ use crate::node::Node;
 
 const FILE: &str = "/remote.php/dav/files/ana/file";
 
-async fn ask(ana: &Client<'_>, method: &str, name: &str, total: usize, body: &[u8]) -> Answer {
+async fn send_request(ana: &Client<'_>, method: &str, name: &str, total: usize, body: &[u8]) -> Answer {
     let method = Method::from_bytes(method.as_bytes()).unwrap();
     let total = total.to_string();
     let headers = [("destination", FILE), ("oc-total-length", total.as_str())];
     ana.send(method, &format!("/remote.php/dav/uploads/ana/t/{name}"), &headers, Bytes::copy_from_slice(body)).await
 }
 
-async fn finishes_as(ana: &Client<'_>, whole: &[u8]) {
-    assert_eq!(ask(ana, "MOVE", ".file", whole.len() + 1, b"").await.status, 400);
+async fn assert_assembles_to(ana: &Client<'_>, whole: &[u8]) {
+    assert_eq!(send_request(ana, "MOVE", ".file", whole.len() + 1, b"").await.status, 400);
     // A client repeats the request if it did not get the response.
     for _ in 0..2 {
-        let moved = ask(ana, "MOVE", ".file", whole.len(), b"").await;
+        let moved = send_request(ana, "MOVE", ".file", whole.len(), b"").await;
         assert!(moved.status.is_success(), "{}", moved.text());
     }
     let file = ana.send(Method::GET, FILE, &[], Bytes::new()).await;
@@ -42,12 +42,12 @@ async fn chunks_count_as_last_sent_in_the_order_of_their_names() {
         ("10=c 9=b 0=z", "zbc"),
         ("0000000000000002-0000000000000003=cd 0000000000000000-0000000000000001=ab", "abcd"),
     ] {
-        assert_eq!(ask(&ana, "MKCOL", "", whole.len(), b"").await.status, 201);
+        assert_eq!(send_request(&ana, "MKCOL", "", whole.len(), b"").await.status, 201);
         for (name, bytes) in sent.split(' ').map(|chunk| chunk.split_once('=').unwrap()) {
-            assert_eq!(ask(&ana, "PUT", name, whole.len(), bytes.as_bytes()).await.status, 201, "{sent}");
-            assert!(ask(&ana, "PROPFIND", "", 0, b"").await.text().contains(&format!("/t/{name}</d:href>")));
+            assert_eq!(send_request(&ana, "PUT", name, whole.len(), bytes.as_bytes()).await.status, 201, "{sent}");
+            assert!(send_request(&ana, "PROPFIND", "", 0, b"").await.text().contains(&format!("/t/{name}</d:href>")));
         }
-        finishes_as(&ana, whole.as_bytes()).await;
+        assert_assembles_to(&ana, whole.as_bytes()).await;
     }
 }
 
@@ -59,10 +59,11 @@ async fn chunks_that_come_at_once_need_the_quota_once() {
     let chunks: Vec<(String, Vec<u8>)> =
         (1..=8).map(|number: u8| (number.to_string(), vec![number; 300_000])).collect();
     let whole: Vec<u8> = chunks.iter().flat_map(|(_, bytes)| bytes.clone()).collect();
-    assert_eq!(ask(&ana, "MKCOL", "", whole.len(), b"").await.status, 201);
-    let sent = join_all(chunks.iter().rev().map(|(name, bytes)| ask(&ana, "PUT", name, whole.len(), bytes))).await;
+    assert_eq!(send_request(&ana, "MKCOL", "", whole.len(), b"").await.status, 201);
+    let sent =
+        join_all(chunks.iter().rev().map(|(name, bytes)| send_request(&ana, "PUT", name, whole.len(), bytes))).await;
     assert!(sent.iter().all(|answer| answer.status == 201));
-    finishes_as(&ana, &whole).await;
+    assert_assembles_to(&ana, &whole).await;
 }
 
 #[tokio::test]
@@ -81,14 +82,14 @@ async fn a_client_that_resumes_gets_rid_of_stale_chunks() {
         ("PUT", "4", "", 201),
         ("PUT", "5", "", 201),
     ] {
-        assert_eq!(ask(&ana, method, name, 3, body.as_bytes()).await.status, status, "{method} {name}");
+        assert_eq!(send_request(&ana, method, name, 3, body.as_bytes()).await.status, status, "{method} {name}");
     }
-    finishes_as(&ana, b"abc").await;
+    assert_assembles_to(&ana, b"abc").await;
 
-    assert_eq!(ask(&ana, "MKCOL", "", 3, b"").await.status, 201);
-    assert_eq!(ask(&ana, "PUT", "0", 3, b"x").await.status, 201);
+    assert_eq!(send_request(&ana, "MKCOL", "", 3, b"").await.status, 201);
+    assert_eq!(send_request(&ana, "PUT", "0", 3, b"x").await.status, 201);
     let first = "/remote.php/dav/uploads/ana/t/1";
     let from_the_start = [("oc-chunk-offset", "0")];
     assert_eq!(ana.send(Method::PUT, first, &from_the_start, Bytes::from_static(b"xyz")).await.status, 201);
-    finishes_as(&ana, b"xyz").await;
+    assert_assembles_to(&ana, b"xyz").await;
 }

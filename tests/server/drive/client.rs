@@ -122,6 +122,6 @@ pub fn path_of(entry: &Value) -> String {
 }
 
 /// Extracts the path of an upload session from the URL that a node returned. The path is valid on every node.
-pub fn at_any_node(session: &str) -> String {
+pub fn session_path(session: &str) -> String {
     format!("/files/upload/{}", session.rsplit_once('/').unwrap().1)
 }

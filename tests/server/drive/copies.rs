@@ -26,7 +26,7 @@ async fn big_folder(client: &Client<'_>) {
 }
 
 /// All paths below a folder, relative to it.
-async fn below(client: &Client<'_>, folder: &str) -> Vec<String> {
+async fn paths_below(client: &Client<'_>, folder: &str) -> Vec<String> {
     let mut page = client.call("/files/list", json!({ "path": folder, "recursive": true })).await.ok();
     let mut entries = Vec::new();
     loop {
@@ -39,23 +39,23 @@ async fn below(client: &Client<'_>, folder: &str) -> Vec<String> {
     }
 }
 
-async fn is_there(client: &Client<'_>, path: &str) -> bool {
+async fn exists(client: &Client<'_>, path: &str) -> bool {
     client.call("/files/metadata", json!({ "path": path })).await.status == 200
 }
 
-async fn used(client: &Client<'_>) -> u64 {
+async fn used_bytes(client: &Client<'_>) -> u64 {
     let account = client.send(Method::GET, "/account", &[], Bytes::new()).await.ok();
     account["quota"]["used"].as_u64().unwrap()
 }
 
 /// Requests a copy, and disconnects as soon as the used space shows that the copy has begun. Returns the path of the
 /// copy.
-async fn ask_and_leave(client: &Client<'_>, name: &str) -> String {
+async fn start_copy_and_disconnect(client: &Client<'_>, name: &str) -> String {
     // A copy may be complete before this test sees that it began. Then try again.
     for number in 0..100 {
         let to = format!("/{name} {number}");
-        let before = used(client).await;
-        let under_way = async { while used(client).await == before {} };
+        let before = used_bytes(client).await;
+        let under_way = async { while used_bytes(client).await == before {} };
         tokio::select! {
             answer = client.call("/files/copy", json!({ "from": "/big", "to": to })) => drop(answer.ok()),
             () = under_way => return to,
@@ -69,13 +69,13 @@ async fn a_folder_of_any_size_is_copied() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     big_folder(&ana).await;
-    let big = below(&ana, "/big").await;
+    let big = paths_below(&ana, "/big").await;
     assert_eq!(big.len(), ENTRIES);
 
     let top = ana.call("/files/list", json!({ "path": "" })).await.ok();
     let copied = ana.call("/files/copy", json!({ "from": "/big", "to": "/copy" })).await.ok();
     assert_eq!((&copied["path"], copied["files"].as_u64()), (&json!("/copy"), Some(FILES as u64)));
-    assert_eq!(below(&ana, "/copy").await, big);
+    assert_eq!(paths_below(&ana, "/copy").await, big);
     assert_eq!(&ana.get("/copy/5/11/3/7.txt").await.body[..], b"7");
     let changes = ana.call("/files/list/continue", json!({ "cursor": top["cursor"] })).await.ok();
     let changes: Vec<String> = changes["entries"].as_array().unwrap().iter().map(path_of).collect();
@@ -90,7 +90,7 @@ async fn a_folder_of_any_size_is_copied() {
     let batch = json!({ "entries": [{ "from_path": "/big", "to_path": "/batch" }] });
     assert_eq!(ana.call("/2/files/copy_batch_v2", batch).await.ok()["entries"][0][".tag"], "success");
     for copy in ["/copy (1)", "/batch"] {
-        assert_eq!(below(&ana, copy).await, big, "{copy}");
+        assert_eq!(paths_below(&ana, copy).await, big, "{copy}");
     }
 }
 
@@ -100,17 +100,17 @@ async fn a_copy_is_whole_or_not_there() {
     let node = Node::start_in(directory.path(), &[]);
     let mut ana = Client::for_user(&node, "ana").await;
     big_folder(&ana).await;
-    let left = ask_and_leave(&ana, "left").await;
-    until("the copy is complete", async || is_there(&ana, &left).await).await;
-    assert_eq!(below(&ana, &left).await.len(), ENTRIES, "an incomplete copy is not visible");
+    let left = start_copy_and_disconnect(&ana, "left").await;
+    until("the copy is complete", async || exists(&ana, &left).await).await;
+    assert_eq!(paths_below(&ana, &left).await.len(), ENTRIES, "an incomplete copy is not visible");
 
-    let killed = ask_and_leave(&ana, "killed").await;
+    let killed = start_copy_and_disconnect(&ana, "killed").await;
     let token = std::mem::take(&mut ana.token);
     node.kill();
     let node = Node::start_in(directory.path(), &[]);
     let ana = Client { node: &node, token };
-    if !is_there(&ana, &killed).await {
+    if !exists(&ana, &killed).await {
         ana.call("/files/copy", json!({ "from": "/big", "to": killed })).await.ok();
     }
-    assert_eq!(below(&ana, &killed).await.len(), ENTRIES);
+    assert_eq!(paths_below(&ana, &killed).await.len(), ENTRIES);
 }

@@ -92,7 +92,7 @@ fn base64(text: &str) -> String {
 
 impl Upload {
     /// Sends a part of the body and ends it; then reads the response.
-    async fn break_off(&self, ana: &Client<'_>, how: Truncation) {
+    async fn send_truncated(&self, ana: &Client<'_>, how: Truncation) {
         let part = [self.before.as_bytes(), HALF].concat();
         if let Truncation::Reset = how {
             return self.reset(ana, &part).await;
@@ -161,7 +161,7 @@ async fn what_ends_early_replaces_nothing() {
     let truncations = [("length", Truncation::Length), ("chunks", Truncation::Chunks), ("reset", Truncation::Reset)];
     for (folder, how) in truncations {
         for upload in uploads(&ana, folder).await {
-            upload.break_off(&ana, how).await;
+            upload.send_truncated(&ana, how).await;
         }
     }
     let before = ana.paths("").await;

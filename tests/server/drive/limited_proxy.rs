@@ -41,11 +41,11 @@ impl LimitedProxy {
     }
 
     pub fn open(&self) {
-        self.let_through(usize::MAX);
+        self.allow_bytes(usize::MAX);
     }
 
     /// Forwards this many more bytes, in both directions and over all connections together.
-    pub fn let_through(&self, bytes: usize) {
+    pub fn allow_bytes(&self, bytes: usize) {
         *self.flow.bytes_left.lock().unwrap() = bytes;
         self.flow.more.notify_all();
     }

@@ -38,7 +38,7 @@ impl Member<'_, '_> {
     }
 }
 
-async fn let_in(owner: &Client<'_>, path: &str, user: &str, role: &str) {
+async fn add_member(owner: &Client<'_>, path: &str, user: &str, role: &str) {
     let member = owner.call("/members/set", json!({ "path": path, "user": user, "role": role })).await.ok();
     assert_eq!((&member["user"], &member["role"]), (&json!(user), &json!(role)));
 }
@@ -47,13 +47,13 @@ async fn shared(client: &Client<'_>) -> Vec<Value> {
     client.call("/shared/list", json!({})).await.ok()["folders"].as_array().unwrap().clone()
 }
 
-async fn enter<'c, 'n>(client: &'c Client<'n>, name: &str) -> Member<'c, 'n> {
+async fn open_share<'c, 'n>(client: &'c Client<'n>, name: &str) -> Member<'c, 'n> {
     let folders = shared(client).await;
     let folder = folders.iter().find(|folder| folder["name"] == name).unwrap_or_else(|| panic!("{folders:?}"));
     Member { client, root: folder["root"].as_str().unwrap().to_owned() }
 }
 
-fn because(status: u16, code: &str) -> (u16, String) {
+fn expected_error(status: u16, code: &str) -> (u16, String) {
     (status, code.to_owned())
 }
 
@@ -66,25 +66,25 @@ async fn a_shared_folder_has_what_roles_allow() {
         ana.put(path, "", body.as_bytes()).await.ok();
     }
     assert_eq!(shared(&ben).await, Vec::<Value>::new());
-    let_in(&ana, "/desk/plans", "ben", "viewer").await;
-    let member = enter(&ben, "plans").await;
+    add_member(&ana, "/desk/plans", "ben", "viewer").await;
+    let member = open_share(&ben, "plans").await;
 
     let counts = json!({ "paths": ["/desk", "/desk/plans", "/missing", "/b.txt"] });
     assert_eq!(ana.call("/members/count", counts.clone()).await.ok()["counts"], json!([0, 1, 0, 0]));
     assert_eq!(ben.call("/members/count", counts).await.ok()["counts"], json!([0, 0, 0, 0]));
     let too_many = vec!["/desk"; 101];
-    assert_eq!(ana.call("/members/count", json!({ "paths": too_many })).await.error(), because(400, "invalid"));
+    assert_eq!(ana.call("/members/count", json!({ "paths": too_many })).await.error(), expected_error(400, "invalid"));
 
     // The member is a viewer.
     assert_eq!(member.paths().await, ["/a.txt"]);
     assert_eq!(member.get("/a.txt").await.body, "a");
-    assert_eq!(member.put("/new.txt", "", b"new").await.error(), because(403, "denied"));
-    assert_eq!(member.call("delete", json!({ "path": "/a.txt" })).await.error(), because(403, "denied"));
+    assert_eq!(member.put("/new.txt", "", b"new").await.error(), expected_error(403, "denied"));
+    assert_eq!(member.call("delete", json!({ "path": "/a.txt" })).await.error(), expected_error(403, "denied"));
     let history = member.call("list_revisions", json!({ "path": "/a.txt" })).await;
-    assert_eq!(history.error(), because(403, "denied"));
+    assert_eq!(history.error(), expected_error(403, "denied"));
 
     // The member becomes an editor.
-    let_in(&ana, "/desk/plans", "ben", "editor").await;
+    add_member(&ana, "/desk/plans", "ben", "editor").await;
     member.put("/a.txt", "&mode=overwrite", b"by ben").await.ok();
     member.call("create_folder", json!({ "path": "/sub" })).await.ok();
     let moved = member.call("move", json!({ "from": "/a.txt", "to": "/sub/b.txt" })).await.ok();
@@ -111,13 +111,13 @@ async fn a_shared_folder_has_what_roles_allow() {
 
     // A member leaves, and is later removed by the owner.
     ben.call("/shared/leave", json!({ "root": member.root })).await.ok();
-    assert_eq!(member.get("/sub/b.txt").await.error(), because(404, "not_found"));
+    assert_eq!(member.get("/sub/b.txt").await.error(), expected_error(404, "not_found"));
     assert_eq!(shared(&ben).await, Vec::<Value>::new());
-    let_in(&ana, "/elsewhere/plans 2", "ben", "viewer").await;
+    add_member(&ana, "/elsewhere/plans 2", "ben", "viewer").await;
     assert_eq!(member.get("/sub/b.txt").await.body, "a");
     let argument = json!({ "path": "/elsewhere/plans 2", "user": "ben" });
     ana.call("/members/remove", argument).await.ok();
-    assert_eq!(member.get("/sub/b.txt").await.error(), because(404, "not_found"));
+    assert_eq!(member.get("/sub/b.txt").await.error(), expected_error(404, "not_found"));
 }
 
 /// Ids, roots, cursors and upload sessions are not secrets, so knowing them must not give access.
@@ -129,8 +129,8 @@ async fn nobody_gets_further_than_they_were_let_in() {
     let eve = Client::for_user(&node, "eve").await;
     ana.put("/in/a.txt", "", b"a").await.ok();
     ana.put("/secret.txt", "", b"secret").await.ok();
-    let_in(&ana, "/in", "ben", "editor").await;
-    let member = enter(&ben, "in").await;
+    add_member(&ana, "/in", "ben", "editor").await;
+    let member = open_share(&ben, "in").await;
     let secret = ana.call("/files/metadata", json!({ "path": "/secret.txt" })).await.ok()["id"].clone();
 
     // An editor knows the ids of entries outside the folder.
@@ -144,13 +144,13 @@ async fn nobody_gets_further_than_they_were_let_in() {
         ("list", json!({ "path": "id:0000000000000001" })),
         ("search", json!({ "path": "id:0000000000000001", "query": "secret" })),
     ] {
-        assert_eq!(member.call(operation, argument).await.error(), because(404, "not_found"), "{operation}");
+        assert_eq!(member.call(operation, argument).await.error(), expected_error(404, "not_found"), "{operation}");
     }
     for path in ["/../secret.txt", "/in/a.txt"] {
         assert_ne!(member.get(path).await.status.as_u16(), 200, "{path}");
     }
     let beside = json!({ "from": "/a.txt", "to": "", "autorename": true });
-    assert_eq!(member.call("move", beside).await.error(), because(409, "into_itself"));
+    assert_eq!(member.call("move", beside).await.error(), expected_error(409, "into_itself"));
 
     // Operations for the owner only, and operations that only work on one's own drive.
     let root = &member.root;
@@ -164,11 +164,11 @@ async fn nobody_gets_further_than_they_were_let_in() {
         ("/members/set", json!({ "path": "", "user": "eve" })),
     ] {
         let answer = ben.call(&format!("{operation}?root={root}"), argument).await;
-        assert_eq!(answer.error(), because(400, "invalid"), "{operation}");
+        assert_eq!(answer.error(), expected_error(400, "invalid"), "{operation}");
     }
     let presigned = json!({ "path": "/big", "size": 1 });
     let presigned = ben.call(&format!("/files/upload?uploadType=presigned&root={root}"), presigned).await;
-    assert_eq!(presigned.error(), because(403, "denied"), "the URLs would be signed with ana's key");
+    assert_eq!(presigned.error(), expected_error(403, "denied"), "the URLs would be signed with ana's key");
 
     // A user who was never a member knows the root, a cursor and an upload session.
     let stranger = Member { client: &eve, root: root.clone() };
@@ -179,29 +179,29 @@ async fn nobody_gets_further_than_they_were_let_in() {
     for (operation, argument) in
         [("list", json!({})), ("list/continue", json!({ "cursor": cursor })), ("wait", json!({ "cursor": cursor }))]
     {
-        assert_eq!(stranger.call(operation, argument).await.error(), because(404, "not_found"), "{operation}");
+        assert_eq!(stranger.call(operation, argument).await.error(), expected_error(404, "not_found"), "{operation}");
     }
-    assert_eq!(eve.put_piece(&session, b"eve", 0, 3).await.error(), because(404, "not_found"));
+    assert_eq!(eve.put_piece(&session, b"eve", 0, 3).await.error(), expected_error(404, "not_found"));
     // Without the root, the upload would go into the caller's own drive, or into the owner's root.
     let bare = session.split('?').next().unwrap();
     for client in [&ana, &ben] {
-        assert_eq!(client.put_piece(bare, b"ben", 0, 3).await.error(), because(404, "not_found"));
+        assert_eq!(client.put_piece(bare, b"ben", 0, 3).await.error(), expected_error(404, "not_found"));
     }
     assert_eq!(
         ben.call("/files/list/continue", json!({ "cursor": cursor })).await.error(),
-        because(410, "cursor_reset")
+        expected_error(410, "cursor_reset")
     );
 
     // An editor loses the role in the middle of an upload.
-    let_in(&ana, "/in", "eve", "editor").await;
+    add_member(&ana, "/in", "eve", "editor").await;
     assert_eq!(
         eve.put_piece(&session, b"eve", 0, 3).await.error(),
-        because(404, "not_found"),
+        expected_error(404, "not_found"),
         "the upload belongs to another member"
     );
-    let_in(&ana, "/in", "ben", "viewer").await;
-    assert_eq!(ben.put_piece(&session, b"ben", 0, 3).await.error(), because(403, "denied"));
-    let_in(&ana, "/in", "ben", "editor").await;
+    add_member(&ana, "/in", "ben", "viewer").await;
+    assert_eq!(ben.put_piece(&session, b"ben", 0, 3).await.error(), expected_error(403, "denied"));
+    add_member(&ana, "/in", "ben", "editor").await;
     let stored = ben.put_piece(&session, b"ben", 0, 3).await.ok();
     assert_eq!(stored["path"], "/up.txt");
     assert_eq!(ana.get("/in/up.txt").await.body, "ben");
@@ -219,8 +219,8 @@ async fn members_hear_of_changes_and_of_nothing_else() {
     let ana = Client::for_user(&node, "ana").await;
     let ben = Client::for_user(&node, "ben").await;
     ana.put("/in/a.txt", "", b"a").await.ok();
-    let_in(&ana, "/in", "ben", "viewer").await;
-    let member = enter(&ben, "in").await;
+    add_member(&ana, "/in", "ben", "viewer").await;
+    let member = open_share(&ben, "in").await;
     let cursor = member.call("list", json!({ "recursive": true })).await.ok()["cursor"].clone();
     ana.put("/out.txt", "", b"out").await.ok();
     let (waited, _) = futures::join!(member.call("wait", json!({ "cursor": cursor })), ana.put("/in/b.txt", "", b"b"));
@@ -238,7 +238,7 @@ async fn members_hear_of_changes_and_of_nothing_else() {
     ana.call("/files/move", json!({ "from": "/in/sub", "to": "/sub" })).await.ok();
     let waited = member.call("wait", json!({ "cursor": cursor, "timeout": 300 }));
     let waited = timeout(Duration::from_secs(60), waited).await.expect("a response at once");
-    assert_eq!(waited.error(), because(404, "not_found"));
+    assert_eq!(waited.error(), expected_error(404, "not_found"));
 }
 
 #[tokio::test]
@@ -250,7 +250,7 @@ async fn a_shared_file_opens_nothing_beside_it() {
     let secret = ana.put("/desk/secret.txt", "", b"secret").await.ok();
     ana.put("/desk/old.txt", "", b"old").await.ok();
     ana.call("/files/delete", json!({ "path": "/desk/old.txt" })).await.ok();
-    let_in(&ana, "/desk/plan.txt", "ben", "viewer").await;
+    add_member(&ana, "/desk/plan.txt", "ben", "viewer").await;
     let listed = ben.call("/shared/list", json!({})).await.ok();
     let file = &listed["files"][0];
     assert_eq!(
@@ -259,21 +259,24 @@ async fn a_shared_file_opens_nothing_beside_it() {
     );
     let member = Member { client: &ben, root: file["root"].as_str().unwrap().to_owned() };
     assert_eq!(member.get("/plan.txt").await.body, "first");
-    assert_eq!(member.put("/plan.txt", "&mode=overwrite", b"x").await.error(), because(403, "denied"));
+    assert_eq!(member.put("/plan.txt", "&mode=overwrite", b"x").await.error(), expected_error(403, "denied"));
 
-    let_in(&ana, "/desk/plan.txt", "ben", "editor").await;
+    add_member(&ana, "/desk/plan.txt", "ben", "editor").await;
     assert_eq!(member.put("/plan.txt", "&mode=overwrite", b"second").await.ok()["path"], "/plan.txt");
     member.call("restore", json!({ "path": "/plan.txt", "rev": first["rev"] })).await.ok();
     let in_pieces = async |argument| {
         let session = ben.begin_upload(&format!("resumable&root={}", member.root), 5, argument).await;
         ben.put_piece(&session, b"third", 0, 5).await
     };
-    assert_eq!(in_pieces(json!({ "path": "/plan.txt", "autorename": true })).await.error(), because(409, "exists"));
-    assert_eq!(in_pieces(json!({ "path": "/new.txt" })).await.error(), because(403, "denied"));
+    assert_eq!(
+        in_pieces(json!({ "path": "/plan.txt", "autorename": true })).await.error(),
+        expected_error(409, "exists")
+    );
+    assert_eq!(in_pieces(json!({ "path": "/new.txt" })).await.error(), expected_error(403, "denied"));
     assert_eq!(in_pieces(json!({ "path": "/plan.txt", "mode": "overwrite" })).await.ok()["path"], "/plan.txt");
-    assert_eq!(member.put("/plan.txt", "&autorename=true", b"x").await.error(), because(409, "exists"));
+    assert_eq!(member.put("/plan.txt", "&autorename=true", b"x").await.error(), expected_error(409, "exists"));
     for path in ["/secret.txt", "/new.txt", "/plan.txt/below"] {
-        assert_eq!(member.put(path, "&mode=overwrite", b"x").await.error(), because(403, "denied"), "{path}");
+        assert_eq!(member.put(path, "&mode=overwrite", b"x").await.error(), expected_error(403, "denied"), "{path}");
     }
     for (operation, argument, status) in [
         ("download", json!({ "path": "/secret.txt" }), 404),
@@ -295,7 +298,7 @@ async fn a_shared_file_opens_nothing_beside_it() {
     ana.call("/files/move", json!({ "from": "/desk/plan.txt", "to": "/done.txt" })).await.ok();
     assert_eq!(member.get("/done.txt").await.body, "third");
     ana.call("/files/delete", json!({ "path": "/done.txt" })).await.ok();
-    assert_eq!(member.get("/done.txt").await.error(), because(404, "not_found"));
+    assert_eq!(member.get("/done.txt").await.error(), expected_error(404, "not_found"));
     assert_eq!(ben.call("/shared/list", json!({})).await.ok()["files"], json!([]));
 }
 

@@ -5,7 +5,7 @@ use http::Method;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::client::{Client, at_any_node};
+use super::client::{Client, session_path};
 use crate::node::Node;
 use crate::s3_client::pattern;
 
@@ -41,7 +41,7 @@ async fn pieces_in_any_order_make_a_file_once_also_over_a_crash() {
         assert_eq!(third.status.as_u16(), 308);
         // Repeat the piece, as if the response had been lost.
         assert_eq!(ana.put_piece(&session, &bytes, 5 * BLOCK, BYTES).await.status.as_u16(), 308);
-        (at_any_node(&session), ana.token)
+        (session_path(&session), ana.token)
     };
     node.kill();
     let node = Node::start_in(&data_dir, &[]);

@@ -14,7 +14,13 @@ use crate::node::Node;
 const SPACES: &str = r#"xmlns:d="DAV:" xmlns:oc="http://owncloud.org/ns" xmlns:nc="http://nextcloud.org/ns""#;
 const PROPS: &str = "<d:prop><d:displayname/><oc:fileid/><oc:favorite/><nc:has-preview/></d:prop>";
 
-async fn ask(client: &Client<'_>, method: &str, address: &str, headers: &[(&str, &str)], body: Vec<u8>) -> Answer {
+async fn send_request(
+    client: &Client<'_>,
+    method: &str,
+    address: &str,
+    headers: &[(&str, &str)],
+    body: Vec<u8>,
+) -> Answer {
     client.send(Method::from_bytes(method.as_bytes()).unwrap(), address, headers, Bytes::from(body)).await
 }
 
@@ -22,7 +28,7 @@ async fn search(client: &Client<'_>, scope: &str, rest: &str) -> Answer {
     let from =
         format!("<d:from><d:scope><d:href>/files/{scope}</d:href><d:depth>infinity</d:depth></d:scope></d:from>");
     let search = format!("<d:basicsearch><d:select>{PROPS}</d:select>{from}{rest}</d:basicsearch>");
-    ask(
+    send_request(
         client,
         "SEARCH",
         "/remote.php/dav",
@@ -54,7 +60,10 @@ async fn ana_and_ben(node: &Node) -> (Client<'_>, Client<'_>) {
     ana.put("/trip/notes.txt", "", b"notes").await.ok();
     for (path, time) in [("trip/Sea.png", "1100000000"), ("old.png", "1000000000"), ("new.png", "1200000000")] {
         let address = format!("/remote.php/dav/files/ana/{path}");
-        assert_eq!(ask(&ana, "PUT", &address, &[("x-oc-mtime", time)], picture.get_ref().clone()).await.status, 201);
+        assert_eq!(
+            send_request(&ana, "PUT", &address, &[("x-oc-mtime", time)], picture.get_ref().clone()).await.status,
+            201
+        );
     }
     ana.call("/members/set", json!({ "path": "/trip", "user": "ben" })).await.ok();
     (ana, ben)
@@ -93,13 +102,15 @@ async fn favourites_are_the_stars() {
     let report = async |client: &Client<'_>, folder: &str, rule: &str| {
         let body =
             format!("<oc:filter-files {SPACES}>{PROPS}<oc:filter-rules>{rule}</oc:filter-rules></oc:filter-files>");
-        ask(client, "REPORT", &format!("/remote.php/dav/files/{folder}"), &[], body.into()).await
+        send_request(client, "REPORT", &format!("/remote.php/dav/files/{folder}"), &[], body.into()).await
     };
     for (path, value) in [("trip/Sea.png", 1), ("old.png", 1), ("new.png", 1), ("new.png", 0)] {
         let set = format!("<d:set><d:prop><oc:favorite>{value}</oc:favorite></d:prop></d:set>");
         let body = format!("<d:propertyupdate {SPACES}>{set}</d:propertyupdate>");
         assert_eq!(
-            ask(&ana, "PROPPATCH", &format!("/remote.php/dav/files/ana/{path}"), &[], body.into()).await.status,
+            send_request(&ana, "PROPPATCH", &format!("/remote.php/dav/files/ana/{path}"), &[], body.into())
+                .await
+                .status,
             207
         );
     }
@@ -117,7 +128,7 @@ async fn a_preview_needs_the_rights_of_its_file() {
     let node = Node::start(&[]);
     let (ana, ben) = ana_and_ben(&node).await;
     let get = async |client: &Client<'_>, rest: &str| {
-        ask(client, "GET", &format!("/index.php/{rest}"), &[], Vec::new()).await
+        send_request(client, "GET", &format!("/index.php/{rest}"), &[], Vec::new()).await
     };
     let named = async |client: &Client<'_>, user: &str, name: &str| {
         search(client, user, &clause("eq", "d:displayname", name)).await
@@ -162,7 +173,7 @@ async fn strangers_and_former_members_get_nothing() {
     assert_eq!(shared.split(',').count(), 2);
     ana.call("/files/delete", json!({ "path": "/trip/gone.png" })).await.ok();
     let by_id = async |client: &Client<'_>, route: &str, id: &str| {
-        ask(client, "GET", &format!("/index.php/{route}/preview?fileId={id}"), &[], Vec::new()).await.status
+        send_request(client, "GET", &format!("/index.php/{route}/preview?fileId={id}"), &[], Vec::new()).await.status
     };
     // The trash and the stars belong to the owner, so even a member cannot use them.
     for id in shared.split(',') {
@@ -172,7 +183,7 @@ async fn strangers_and_former_members_get_nothing() {
     let set = "<d:set><d:prop><oc:favorite>1</oc:favorite></d:prop></d:set>";
     let star = format!("<d:propertyupdate {SPACES}>{set}</d:propertyupdate>");
     let sea = "/remote.php/dav/files/ben/Shared%20with%20me/ana/trip/Sea.png";
-    let refused = ask(&ben, "PROPPATCH", sea, &[], star.into()).await;
+    let refused = send_request(&ben, "PROPPATCH", sea, &[], star.into()).await;
     assert!(refused.status == 403 && refused.text().contains("favourites"), "{}", refused.text());
 
     ana.call("/members/remove", json!({ "path": "/trip", "user": "ben" })).await.ok();
@@ -186,9 +197,9 @@ async fn strangers_and_former_members_get_nothing() {
         assert_eq!(search(client, &format!("{name}/Shared with me/ana/trip"), &everything).await.status, 404);
         assert_eq!(search(client, "ana", &everything).await.status, 403);
         let by_path = "/index.php/apps/files/api/v1/thumbnail/64/64/Shared%20with%20me/ana/trip/Sea.png";
-        assert_eq!(ask(client, "GET", by_path, &[], Vec::new()).await.status, 404);
+        assert_eq!(send_request(client, "GET", by_path, &[], Vec::new()).await.status, 404);
         let root = format!("/remote.php/dav/files/{name}");
-        let listed = ask(client, "PROPFIND", &root, &[("depth", "infinity")], Vec::new()).await;
+        let listed = send_request(client, "PROPFIND", &root, &[("depth", "infinity")], Vec::new()).await;
         assert_eq!(values(&listed, "d:href"), format!("{root}/"));
     }
 }

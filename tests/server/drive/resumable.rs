@@ -18,7 +18,7 @@ async fn status(client: &Client<'_>, session: &str) -> Answer {
 }
 
 /// Returns how many bytes of the upload are stored.
-async fn stored(client: &Client<'_>, session: &str) -> usize {
+async fn stored_bytes(client: &Client<'_>, session: &str) -> usize {
     let answer = status(client, session).await;
     answer.header("range").strip_prefix("bytes=0-").map_or(0, |last| last.parse::<usize>().unwrap() + 1)
 }
@@ -69,9 +69,9 @@ async fn bytes_before_a_break_count_and_survive_a_crash() {
     let ana = Client::for_user(&node, "ana").await;
     let bytes = pattern(BYTES, 1);
     let session = ana.begin_upload("resumable", BYTES, json!({ "path": "/big.bin" })).await;
-    break_off(&ana, &session, &bytes[..6_000_000]).await;
-    until("something is stored", async || stored(&ana, &session).await > 0).await;
-    let before = stored(&ana, &session).await;
+    send_truncated(&ana, &session, &bytes[..6_000_000]).await;
+    until("something is stored", async || stored_bytes(&ana, &session).await > 0).await;
+    let before = stored_bytes(&ana, &session).await;
     let token = ana.token.clone();
     let path = session.rsplit_once("/files/").unwrap().1.to_owned();
     node.kill();
@@ -79,14 +79,14 @@ async fn bytes_before_a_break_count_and_survive_a_crash() {
     let ana = Client { node: &node, token };
     let session = format!("/files/{path}");
     // More bytes may have arrived before the kill.
-    let after = stored(&ana, &session).await;
+    let after = stored_bytes(&ana, &session).await;
     assert!((before..=6_000_000).contains(&after), "{before} bytes were stored, and now {after}");
     ana.put_piece(&session, &bytes, after, BYTES).await.ok();
     assert_eq!(&ana.get("/big.bin").await.body[..], &bytes[..]);
 }
 
 /// Announces the whole file, sends a part of it, and closes the connection.
-async fn break_off(client: &Client<'_>, session: &str, sent: &[u8]) {
+async fn send_truncated(client: &Client<'_>, session: &str, sent: &[u8]) {
     let host = client.node.web.strip_prefix("https://").unwrap();
     let mut socket = client.socket(b"http/1.1").await;
     let path = session.strip_prefix(&client.node.web).unwrap();

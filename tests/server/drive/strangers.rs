@@ -18,7 +18,7 @@ const GOOGLE: &str = include_str!("../../../src/api/drive/compat/google.rs");
 /// The routes that need no token, because their responses are public or because the URL or cursor is the credential.
 const OPEN: [&str; 3] = ["/discovery/v1/apis/drive/v3/rest", "/t/{link}", "/2/files/list_folder/longpoll"];
 /// The operations that cannot refer to anything of another user.
-const OF_ONESELF: [(Method, &str); 10] = [
+const SELF_ONLY_OPERATIONS: [(Method, &str); 10] = [
     (Method::GET, "/account"),
     (Method::POST, "/files/create_folder"),
     (Method::POST, "/files/list_copies"),
@@ -38,7 +38,7 @@ const SECRET: &[u8] = b"of ana alone";
 type Route = (Method, String);
 
 /// Extracts the routes from source text like `.route("/drive/v3/files", get(files::list).post(files::create))`.
-fn door(source: &str) -> Vec<Route> {
+fn parse_routes(source: &str) -> Vec<Route> {
     let methods = [("get(", Method::GET), ("post(", Method::POST), ("put(", Method::PUT), ("patch(", Method::PATCH)];
     let methods = methods.into_iter().chain([("delete(", Method::DELETE)]);
     let mut routes = Vec::new();
@@ -52,7 +52,7 @@ fn door(source: &str) -> Vec<Route> {
 }
 
 /// Everything that ana has, with all its ids that another user could know.
-struct Things {
+struct OwnedResources {
     file: Value,
     trashed: Value,
     session: String,
@@ -64,7 +64,7 @@ struct Things {
     root: String,
 }
 
-impl Things {
+impl OwnedResources {
     async fn for_owner(ana: &Client<'_>) -> Self {
         let file = ana.put("/secret.txt", "", SECRET).await.ok();
         ana.call("/files/create_folder", json!({ "path": "/folder" })).await.ok();
@@ -92,7 +92,7 @@ impl Things {
     }
 
     /// Replaces the placeholders of a path with ids.
-    fn named(&self, path: &str) -> String {
+    fn fill_placeholders(&self, path: &str) -> String {
         let text = |value: &Value| value.as_str().unwrap().to_owned();
         path.replace("{session}", &self.session)
             .replace("{upload}", &text(&self.presigned))
@@ -109,7 +109,7 @@ impl Things {
             "path" => !has_id,
             name => field.is_required || SET_IF_OPTIONAL.contains(&name),
         });
-        let mut path = self.named(&operation.path);
+        let mut path = self.fill_placeholders(&operation.path);
         assert!(!path.contains('{'), "`Things::named` needs a value for {path}");
         for (at, field) in in_query.enumerate() {
             let value = self.value(operation, &field.name);
@@ -158,7 +158,7 @@ impl Things {
         let links = ana.call("/links/list", json!({})).await.ok();
         assert_eq!((links["links"].as_array().unwrap().len(), &links["links"][0]["id"]), (1, &self.link["id"]));
         for path in ["/files/upload/{session}", "/files/upload/presigned/{upload}/parts"] {
-            ana.send(Method::GET, &self.named(path), &[], Bytes::new()).await.ok();
+            ana.send(Method::GET, &self.fill_placeholders(path), &[], Bytes::new()).await.ok();
         }
     }
 }
@@ -169,8 +169,8 @@ async fn every_route_asks_for_a_proof() {
     let ana = Client::for_user(&node, "ana").await;
     let over = Client::sign_in(&node, "ana").await;
     form(&node, "/oauth2/revoke", &[("token", &over.token)]).await;
-    let dropbox = door(DROPBOX);
-    let google = door(GOOGLE);
+    let dropbox = parse_routes(DROPBOX);
+    let google = parse_routes(GOOGLE);
     assert!(dropbox.len() > 30 && google.len() > 10, "the format of the tables has changed: {dropbox:?} {google:?}");
     let described = operations(&node, "token", false).await;
     let mut routes: Vec<Route> = described.into_iter().map(|operation| (operation.method, operation.path)).collect();
@@ -204,11 +204,11 @@ async fn nobody_gets_at_a_tree_that_is_not_theirs() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let bob = Client::for_user(&node, "bob").await;
-    let things = Things::for_owner(&ana).await;
+    let things = OwnedResources::for_owner(&ana).await;
     let is_of_accounts = |path: &str| path.starts_with("/account/") || path.starts_with("/console/");
     let mut described = operations(&node, "token", false).await;
     described.retain(|operation| !is_of_accounts(&operation.path));
-    for (method, path) in &OF_ONESELF {
+    for (method, path) in &SELF_ONLY_OPERATIONS {
         let before = described.len();
         described.retain(|operation| (&operation.method, operation.path.as_str()) != (method, *path));
         assert_eq!(described.len(), before - 1, "`OF_ONESELF` has {method} {path}, which is not described");
@@ -245,10 +245,10 @@ async fn no_other_door_leads_to_a_tree_that_is_not_theirs() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let bob = Client::for_user(&node, "bob").await;
-    let things = Things::for_owner(&ana).await;
-    let mut routes = door(GOOGLE);
+    let things = OwnedResources::for_owner(&ana).await;
+    let mut routes = parse_routes(GOOGLE);
     // This route would end bob's session.
-    routes.extend(door(DROPBOX).into_iter().filter(|(_, path)| path != "/2/auth/token/revoke"));
+    routes.extend(parse_routes(DROPBOX).into_iter().filter(|(_, path)| path != "/2/auth/token/revoke"));
     for file in [&things.file["id"], &things.file["path"]] {
         let session = json!({ "session_id": things.session, "offset": 0 });
         let entry = json!({ "path": file, "from_path": file, "to_path": "/mine" });
@@ -259,7 +259,7 @@ async fn no_other_door_leads_to_a_tree_that_is_not_theirs() {
         });
         let text = named.to_string();
         for (method, path) in &routes {
-            let path = things.named(path);
+            let path = things.fill_placeholders(path);
             let (path, body) = match *method {
                 Method::GET => (format!("{path}?alt=media"), Bytes::new()),
                 _ => (path, text.clone().into()),

@@ -24,7 +24,7 @@ const LET_THROUGH_BYTES: usize = 3 * PIECE;
 
 /// Runs the command until `begun` returns true, and kills it. The proxy keeps it from finishing earlier.
 fn kill_once(proxy: &LimitedProxy, machine: &Machine, arguments: &[&str], begun: impl Fn() -> bool) {
-    proxy.let_through(LET_THROUGH_BYTES);
+    proxy.allow_bytes(LET_THROUGH_BYTES);
     let mut command = machine.command();
     let mut child = command.args(arguments).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let start = Instant::now();
@@ -43,27 +43,27 @@ fn run(machine: &Machine, arguments: &[&str]) {
 }
 
 /// Runs a command that must succeed, and returns its JSON output.
-fn answer(machine: &Machine, arguments: &[&str]) -> Value {
+fn run_json(machine: &Machine, arguments: &[&str]) -> Value {
     let output = machine.command().args(arguments).output().unwrap();
     assert!(output.status.success(), "{arguments:?}: {}", error_of(&output));
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
 /// The state file of an unfinished upload.
-fn memory(machine: &Machine) -> Option<PathBuf> {
-    found(&machine.home(), |name| name.starts_with("parallel-upload-") && name.ends_with(".json"))
+fn upload_state_file(machine: &Machine) -> Option<PathBuf> {
+    find_file(&machine.home(), |name| name.starts_with("parallel-upload-") && name.ends_with(".json"))
 }
 
 /// Kills the command as soon as it has saved the state of its upload. Returns the state file and the upload's URL.
 fn kill_upload(proxy: &LimitedProxy, machine: &Machine, put: &[&str]) -> (PathBuf, String) {
     let is_written = |path: PathBuf| fs::metadata(path).is_ok_and(|file| file.len() > 0);
-    kill_once(proxy, machine, put, || memory(machine).is_some_and(is_written));
-    let memory = memory(machine).expect("the upload's state is saved");
+    kill_once(proxy, machine, put, || upload_state_file(machine).is_some_and(is_written));
+    let memory = upload_state_file(machine).expect("the upload's state is saved");
     let remembered: Value = serde_json::from_slice(&fs::read(&memory).unwrap()).unwrap();
     (memory, remembered["session"].as_str().unwrap().to_owned())
 }
 
-fn found(folder: &Path, is_it: impl Fn(&str) -> bool) -> Option<PathBuf> {
+fn find_file(folder: &Path, is_it: impl Fn(&str) -> bool) -> Option<PathBuf> {
     let entries = fs::read_dir(folder).ok()?.map(|entry| entry.unwrap().path());
     entries.into_iter().find(|path| is_it(path.file_name().unwrap().to_str().unwrap()))
 }
@@ -73,7 +73,7 @@ async fn a_large_file_goes_and_comes_also_when_the_command_is_killed() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let proxy = LimitedProxy::to(node.web.trim_start_matches("https://"));
-    let machine = Machine::through(&format!("https://{}", proxy.address), &node, "ana", "laptop");
+    let machine = Machine::via_address(&format!("https://{}", proxy.address), &node, "ana", "laptop");
     let bytes = pattern(BYTES, 4);
     machine.write("big.bin", &bytes);
     let local = machine.at("big.bin");
@@ -95,7 +95,7 @@ async fn a_large_file_goes_and_comes_also_when_the_command_is_killed() {
     assert!(ana.get("/big.bin").await.body[..] == bytes[..]);
 
     let get = ["get", "/big.bin", "--to", to_text];
-    let part = || found(&to, |name| name.ends_with(".onggi-part"));
+    let part = || find_file(&to, |name| name.ends_with(".onggi-part"));
     kill_once(&proxy, &machine, &get, || {
         part().is_some_and(|path| fs::metadata(path).is_ok_and(|file| file.len() > 0))
     });
@@ -119,7 +119,7 @@ async fn a_large_file_whose_name_is_taken_is_sent_once_at_most() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let proxy = LimitedProxy::to(node.web.trim_start_matches("https://"));
-    let machine = Machine::through(&format!("https://{}", proxy.address), &node, "ana", "laptop");
+    let machine = Machine::via_address(&format!("https://{}", proxy.address), &node, "ana", "laptop");
     let bytes = pattern(BYTES, 5);
     machine.write("big.bin", &bytes);
     let local = machine.at("big.bin");
@@ -131,7 +131,7 @@ async fn a_large_file_whose_name_is_taken_is_sent_once_at_most() {
 
     ana.put("/taken/big.bin", "", b"another").await.ok();
     refused("/taken");
-    assert_eq!(memory(&machine), None, "no upload was begun");
+    assert_eq!(upload_state_file(&machine), None, "no upload was begun");
 
     // Another file takes the name during the upload.
     let (memory, session) = kill_upload(&proxy, &machine, &["put", local, "--to", "/"]);
@@ -159,7 +159,7 @@ async fn an_upload_that_ended_before_does_not_stand_for_a_file_that_is_gone() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let proxy = LimitedProxy::to(node.web.trim_start_matches("https://"));
-    let machine = Machine::through(&format!("https://{}", proxy.address), &node, "ana", "laptop");
+    let machine = Machine::via_address(&format!("https://{}", proxy.address), &node, "ana", "laptop");
     let bytes = pattern(BYTES, 6);
     machine.write("big.bin", &bytes);
     let local = machine.at("big.bin");
@@ -171,7 +171,7 @@ async fn an_upload_that_ended_before_does_not_stand_for_a_file_that_is_gone() {
     ana.call("/files/delete", json!({ "path": "/big.bin" })).await.ok();
     run(&machine, &put);
     assert!(ana.get("/big.bin").await.body[..] == bytes[..]);
-    assert_eq!(memory(&machine), None);
+    assert_eq!(upload_state_file(&machine), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -181,10 +181,10 @@ async fn into_the_trash_and_back_and_shared_with_others() {
     let machine = Machine::for_user(&node, "ana", "laptop");
     ana.put("/f/a.txt", "", b"of ana").await.ok();
 
-    let removed = answer(&machine, &["rm", "/f/a.txt"]);
+    let removed = run_json(&machine, &["rm", "/f/a.txt"]);
     assert_eq!(ana.paths("/f").await, Vec::<String>::new());
-    assert_eq!(answer(&machine, &["trash"])["items"][0]["path"], "/f/a.txt");
-    let back = answer(&machine, &["undelete", removed["trashed"].as_str().unwrap()]);
+    assert_eq!(run_json(&machine, &["trash"])["items"][0]["path"], "/f/a.txt");
+    let back = run_json(&machine, &["undelete", removed["trashed"].as_str().unwrap()]);
     assert_eq!(back["path"], "/f/a.txt");
     assert_eq!(ana.get("/f/a.txt").await.body, "of ana");
 
@@ -193,10 +193,10 @@ async fn into_the_trash_and_back_and_shared_with_others() {
         let url = format!("{}/download?path=/a.txt", link["url"].as_str().unwrap());
         visitor.send(Method::GET, &url, &[], Bytes::new()).await
     };
-    let link = answer(&machine, &["share", "/f", "--role", "edit", "--max-downloads", "1"]);
+    let link = run_json(&machine, &["share", "/f", "--role", "edit", "--max-downloads", "1"]);
     assert_eq!(download(&link).await.body, "of ana");
     assert_eq!(download(&link).await.error(), (410, "link_expired".into()));
-    let listed = answer(&machine, &["links", "/f"]);
+    let listed = run_json(&machine, &["links", "/f"]);
     assert_eq!((&listed[0]["url"], &listed[0]["role"]), (&link["url"], &json!("edit")));
 
     let mut share = machine.command();

@@ -36,7 +36,7 @@ async fn get(client: &Client<'_>, address: &str) -> Answer {
 }
 
 /// Describes a thumbnail by its size and by the colours near its first and last corners.
-fn seen(answer: &Answer) -> String {
+fn describe_thumbnail(answer: &Answer) -> String {
     assert_eq!(answer.status, 200, "{:?}", answer.body);
     let format = ImageFormat::from_mime_type(answer.header("content-type")).unwrap();
     let picture = image::load_from_memory_with_format(&answer.body, format).unwrap();
@@ -71,10 +71,10 @@ async fn pictures_are_made_small_and_upright() {
     };
     for ending in ["jpg", "png", "gif", "webp", "tiff", "bmp"] {
         let picture = flag(600, ImageFormat::from_extension(ending).unwrap());
-        assert_eq!(seen(&of(&format!("a.{ending}"), &picture).await), "480x240 red blue", "{ending}");
+        assert_eq!(describe_thumbnail(&of(&format!("a.{ending}"), &picture).await), "480x240 red blue", "{ending}");
     }
     let large = get(&ana, "/files/thumbnail?path=/a.tiff&size=large").await;
-    assert_eq!(seen(&large), "600x300 red blue", "it is not enlarged");
+    assert_eq!(describe_thumbnail(&large), "600x300 red blue", "it is not enlarged");
     assert!(!is_on_disk(directory.path(), &large.body[large.body.len() / 2..]));
     assert_eq!(get(&ana, "/files/thumbnail?path=/a.tiff&size=9999").await.error(), (400, "invalid".into()));
 
@@ -84,13 +84,13 @@ async fn pictures_are_made_small_and_upright() {
     assert_eq!(again().await.status, 304);
     let half_clear = RgbaImage::from_fn(20, 20, |x, _| Rgba([0, 0, 255, if x < 10 { 0 } else { 255 }]));
     of("a.png", &encoded(half_clear, ImageFormat::Png)).await;
-    assert_eq!(seen(&again().await), "20x20 clear blue");
+    assert_eq!(describe_thumbnail(&again().await), "20x20 clear blue");
 
     // The orientation 8 asks for a quarter turn to the left.
     let exif = b"\xff\xe1\x00\x22Exif\0\0MM\0*\0\0\0\x08\0\x01\x01\x12\0\x03\0\0\0\x01\0\x08\0\0\0\0\0\0";
     let photo = flag(600, ImageFormat::Jpeg);
     let turned = of("turned.jpg", &[&photo[..2], exif, &photo[2..]].concat()).await;
-    assert_eq!(seen(&turned), "240x480 blue red");
+    assert_eq!(describe_thumbnail(&turned), "240x480 blue red");
     assert!(!turned.body.windows(4).any(|part| part == b"Exif"));
 
     // A few bytes that claim 11,000 by 11,000 pixels.
@@ -114,14 +114,17 @@ async fn a_kept_thumbnail_needs_the_rights_of_its_file() {
     let outside = ana.put("/b.png", "", &flag(60, ImageFormat::Png)).await.ok();
     let old = format!("path=/a.png&rev={}", old["rev"].as_str().unwrap());
     let outside = format!("id={}", outside["id"].as_str().unwrap());
-    assert_eq!(seen(&get(&ana, &format!("/files/thumbnail?{}", old.replace("/a", "/in/a"))).await), "20x10 red blue");
-    assert_eq!(seen(&get(&ana, &format!("/files/thumbnail?{outside}")).await), "60x30 red blue");
+    assert_eq!(
+        describe_thumbnail(&get(&ana, &format!("/files/thumbnail?{}", old.replace("/a", "/in/a"))).await),
+        "20x10 red blue"
+    );
+    assert_eq!(describe_thumbnail(&get(&ana, &format!("/files/thumbnail?{outside}")).await), "60x30 red blue");
 
     ana.call("/members/set", json!({ "path": "/in", "user": "ben" })).await.ok();
     let root = ben.call("/shared/list", json!({})).await.ok()["folders"][0]["root"].clone();
     let within =
         async |query: &str| get(&ben, &format!("/files/thumbnail?root={}&{query}", root.as_str().unwrap())).await;
-    assert_eq!(seen(&within("path=/a.png").await), "40x20 red blue");
+    assert_eq!(describe_thumbnail(&within("path=/a.png").await), "40x20 red blue");
     assert_eq!((within(&old).await.error().0, within(&outside).await.error().0), (403, 404));
     ana.call("/members/remove", json!({ "path": "/in", "user": "ben" })).await.ok();
     assert_eq!(within("path=/a.png").await.status, 404);
@@ -164,7 +167,7 @@ async fn pdfs_and_videos_show_their_beginning() {
     if lacks_landlock(&answer) {
         return;
     }
-    assert_eq!(seen(&answer), "480x240 red blue");
+    assert_eq!(describe_thumbnail(&answer), "480x240 red blue");
 
     // The film is too long to be read whole, and has its index at the end.
     let directory = TempDir::new().unwrap();
@@ -174,12 +177,16 @@ async fn pdfs_and_videos_show_their_beginning() {
     let bytes = std::fs::read(&film).unwrap();
     assert!(bytes.len() > 33 << 20);
     ana.put("/a.mov", "", &bytes).await.ok();
-    assert_eq!(seen(&get(&ana, "/files/thumbnail?path=/a.mov").await), "480x240 red red");
+    assert_eq!(describe_thumbnail(&get(&ana, "/files/thumbnail?path=/a.mov").await), "480x240 red red");
 
     let arguments =
         "-loglevel error -f lavfi -i color=blue:64x32 -frames:v 1 -pix_fmt yuv420p -c:v tiff -f image2pipe -";
     ana.put("/a.tif", "", &Command::new("ffmpeg").args(arguments.split(' ')).output().unwrap().stdout).await.ok();
-    assert_eq!(seen(&get(&ana, "/files/thumbnail?path=/a.tif").await), "64x32 blue blue", "a TIFF in YCbCr");
+    assert_eq!(
+        describe_thumbnail(&get(&ana, "/files/thumbnail?path=/a.tif").await),
+        "64x32 blue blue",
+        "a TIFF in YCbCr"
+    );
 
     let playlist = format!("#EXTM3U\n#EXT-X-TARGETDURATION:9\n#EXTINF:9,\nfile:{}\n#EXT-X-ENDLIST\n", film.display());
     ana.put("/list.mp4", "", playlist.as_bytes()).await.ok();
@@ -206,8 +213,11 @@ async fn a_photo_of_an_iphone_becomes_a_jpeg() {
     if lacks_landlock(&answer) {
         return;
     }
-    assert_eq!((seen(&answer).as_str(), answer.header("content-type")), ("480x240 red blue", "image/jpeg"));
-    assert_eq!(seen(&get(&ana, "/files/thumbnail?path=/a.HEIC&size=large").await), "600x300 red blue");
+    assert_eq!(
+        (describe_thumbnail(&answer).as_str(), answer.header("content-type")),
+        ("480x240 red blue", "image/jpeg")
+    );
+    assert_eq!(describe_thumbnail(&get(&ana, "/files/thumbnail?path=/a.HEIC&size=large").await), "600x300 red blue");
     ana.put("/cut.heic", "", &photo[..200]).await.ok();
     assert_eq!(get(&ana, "/files/thumbnail?path=/cut.heic").await.error(), (409, "no_thumbnail".into()));
 }

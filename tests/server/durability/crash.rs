@@ -59,7 +59,7 @@ async fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
         let (node, faults) = run.round(round, &directory.path().join("data")).await;
         faults.begin();
         node.kill();
-        run.settle().await;
+        run.join_writers().await;
     }
     run.last_start(&directory.path().join("data")).await;
 }
@@ -86,7 +86,7 @@ async fn nothing_acknowledged_is_lost_when_power_is() {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         node.kill();
-        run.settle().await;
+        run.join_writers().await;
         if crash == Crash::PowerLoss {
             disk.regain_power();
         }
@@ -178,7 +178,7 @@ impl Run {
     }
 
     /// Waits until all writers have noticed that the node is gone.
-    async fn settle(&mut self) {
+    async fn join_writers(&mut self) {
         for writer in join_all(self.at_work.drain(..)).await {
             self.writers.push(writer.unwrap());
         }

@@ -13,7 +13,7 @@ use crate::http::get;
 use crate::membership::disks::Place;
 use crate::node::{Node, error_of, server};
 use crate::place::wait_until_safe;
-use crate::s3_client::patient;
+use crate::s3_client::with_retries;
 use crate::sync::machine::Machine;
 use crate::until::until;
 
@@ -78,7 +78,7 @@ async fn a_full_disk_refuses_writes_reads_on_deletes_and_recovers() {
     verify(&client, stay, 1).await;
     // A write that finds no space makes the node reopen the disk, which interrupts running requests.
     until("deletes are taken", async || delete(&client, "nothing").await == 200).await;
-    verify(&patient(&client), stay, 1).await;
+    verify(&with_retries(&client), stay, 1).await;
 
     // The node recovers without a restart.
     std::fs::remove_file(rest).unwrap();
@@ -192,7 +192,7 @@ async fn a_leader_with_free_space_spares_the_reserve_of_a_follower_that_it_needs
     let node = Node::run(command, &place.data_dirs[0]);
     wait_until_safe(&node);
     let client = node.s3_client();
-    patient(&client).create_bucket().bucket(BUCKET).send().await.unwrap();
+    with_retries(&client).create_bucket().bucket(BUCKET).send().await.unwrap();
 
     let ballast = disks[1].path().join("ballast");
     allocate(&ballast, free_bytes(&disks[1]) - (200 << 20));

@@ -43,7 +43,7 @@ impl FaultFlags {
     }
 
     /// Waits for the reply. A healthy node may refuse a request only with an error that the caller expects (412, 404).
-    pub async fn settle<T: Debug, E: ProvideErrorMetadata + Debug>(
+    pub async fn await_outcome<T: Debug, E: ProvideErrorMetadata + Debug>(
         &self,
         what: &str,
         request: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,

@@ -19,12 +19,12 @@ pub struct Race {
 pub struct Races(Arc<Mutex<BTreeMap<String, Race>>>);
 
 impl Races {
-    pub fn note(&self, key: &str, note: impl FnOnce(&mut Race)) {
+    pub fn update(&self, key: &str, note: impl FnOnce(&mut Race)) {
         note(self.0.lock().unwrap().entry(key.to_owned()).or_default());
     }
 
-    pub fn won(&self, key: &str, value: Value) {
-        self.note(key, |race| assert_eq!(race.winner.replace(value), None, "{key}: two writers created it"));
+    pub fn record_winner(&self, key: &str, value: Value) {
+        self.update(key, |race| assert_eq!(race.winner.replace(value), None, "{key}: two writers created it"));
     }
 
     pub fn keys(&self) -> Vec<String> {
@@ -33,7 +33,7 @@ impl Races {
 
     /// Checks the value that is found after a restart. That value is the winner of the race from then on.
     pub fn verify(&self, key: &str, stored: Option<&[u8]>) {
-        self.note(key, |race| {
+        self.update(key, |race| {
             let found = stored.map(|stored| {
                 let known = race.winner.iter().chain(&race.maybe).find(|value| value.is(stored));
                 known.unwrap_or_else(|| panic!("{key}: nobody wrote these bytes, {race:?}")).clone()

@@ -117,15 +117,15 @@ impl Writer {
         let key = self.any_key();
         let piece = self.piece();
         let request = self.client.put_object().bucket(PLAIN).key(&key).body(piece.content().into()).send();
-        let outcome = self.faults.settle("put", request).await;
-        self.note(&key, outcome, Some(piece.into()))
+        let outcome = self.faults.await_outcome("put", request).await;
+        self.record_outcome(&key, outcome, Some(piece.into()))
     }
 
     async fn delete(&mut self) -> Step {
         let key = self.any_key();
         let request = self.client.delete_object().bucket(PLAIN).key(&key).send();
-        let outcome = self.faults.settle("delete", request).await;
-        self.note(&key, outcome, None)
+        let outcome = self.faults.await_outcome("delete", request).await;
+        self.record_outcome(&key, outcome, None)
     }
 
     /// Copies an object, so that two keys share their stored bytes.
@@ -140,15 +140,15 @@ impl Writer {
         }
         let source = format!("{PLAIN}/{from}");
         let request = self.client.copy_object().bucket(PLAIN).key(&to).copy_source(source).send();
-        let outcome = self.faults.settle("copy", request).await;
-        self.note(&to, outcome, Some(value))
+        let outcome = self.faults.await_outcome("copy", request).await;
+        self.record_outcome(&to, outcome, Some(value))
     }
 
     async fn put_only_if_new(&mut self) -> Step {
         let key = self.any_key();
         let piece = self.piece();
         let request = self.client.put_object().bucket(PLAIN).key(&key).if_none_match("*");
-        let outcome = self.faults.settle("put if new", request.body(piece.content().into()).send()).await;
+        let outcome = self.faults.await_outcome("put if new", request.body(piece.content().into()).send()).await;
         let exists = self.objects.get(&key).is_some_and(|object| object.stored.is_some());
         match outcome {
             Outcome::Refused(412) => {
@@ -158,14 +158,14 @@ impl Writer {
             Outcome::Unknown if exists => Step::Break(()),
             outcome => {
                 assert!(!(exists && matches!(outcome, Outcome::Done(_))), "{key}: created twice");
-                self.note(&key, outcome, Some(piece.into()))
+                self.record_outcome(&key, outcome, Some(piece.into()))
             }
         }
     }
 
     async fn read(&mut self) -> Step {
         let key = self.any_key();
-        let outcome = self.faults.settle("get", self.client.get_object().bucket(PLAIN).key(&key).send()).await;
+        let outcome = self.faults.await_outcome("get", self.client.get_object().bucket(PLAIN).key(&key).send()).await;
         let stored = self.objects.get(&key).and_then(|object| object.stored.as_ref());
         match outcome {
             Outcome::Done(reply) => {
@@ -195,9 +195,9 @@ impl Writer {
             return self.delete_version_of(key).await;
         }
         let request = self.client.put_object().bucket(VERSIONED).key(&key).body(piece.content().into()).send();
-        let outcome = self.faults.settle("put a version", request).await;
+        let outcome = self.faults.await_outcome("put a version", request).await;
         let outcome = outcome.map(|reply| reply.version_id.unwrap());
-        self.note_version(key, outcome, Some(piece.into()))
+        self.record_version_outcome(key, outcome, Some(piece.into()))
     }
 
     async fn delete_with_marker(&mut self) -> Step {
@@ -206,8 +206,8 @@ impl Writer {
             return self.delete_version_of(key).await;
         }
         let request = self.client.delete_object().bucket(VERSIONED).key(&key).send();
-        let outcome = self.faults.settle("delete with a marker", request).await;
-        self.note_version(key, outcome.map(|reply| reply.version_id.unwrap()), None)
+        let outcome = self.faults.await_outcome("delete with a marker", request).await;
+        self.record_version_outcome(key, outcome.map(|reply| reply.version_id.unwrap()), None)
     }
 
     async fn delete_version(&mut self) -> Step {
@@ -223,7 +223,7 @@ impl Writer {
         let place = self.random.random_range(0..versions.stored.len());
         let id = versions.stored[place].0.clone();
         let request = self.client.delete_object().bucket(VERSIONED).key(&key).version_id(&id).send();
-        match self.faults.settle("delete a version", request).await {
+        match self.faults.await_outcome("delete a version", request).await {
             Outcome::Done(_) => {
                 versions.stored.remove(place);
                 self.acknowledged += 1;
@@ -241,12 +241,12 @@ impl Writer {
         let key = format!("race/{round:04}-{}", self.random.random_range(0..4));
         let piece = self.small_piece();
         let request = self.client.put_object().bucket(PLAIN).key(&key).if_none_match("*");
-        match self.faults.settle("create", request.body(piece.content().into()).send()).await {
-            Outcome::Done(_) => self.races.won(&key, piece.into()),
-            Outcome::Refused(412) => self.races.note(&key, |race| race.lost = true),
+        match self.faults.await_outcome("create", request.body(piece.content().into()).send()).await {
+            Outcome::Done(_) => self.races.record_winner(&key, piece.into()),
+            Outcome::Refused(412) => self.races.update(&key, |race| race.lost = true),
             Outcome::Refused(_) => return Step::Break(()),
             Outcome::Unknown => {
-                self.races.note(&key, |race| race.maybe.push(piece.into()));
+                self.races.update(&key, |race| race.maybe.push(piece.into()));
                 return Step::Break(());
             }
         }
@@ -270,7 +270,7 @@ impl Writer {
     async fn begin_upload(&mut self) -> Step {
         let key = self.any_key();
         let request = self.client.create_multipart_upload().bucket(PLAIN).key(&key).send();
-        match self.faults.settle("begin an upload", request).await {
+        match self.faults.await_outcome("begin an upload", request).await {
             Outcome::Done(reply) => {
                 let id = reply.upload_id.unwrap();
                 self.upload = Some(Upload { key, id, parts: BTreeMap::new(), maybe: None });
@@ -293,7 +293,7 @@ impl Writer {
         let Some(upload) = &mut self.upload else { return Step::Continue(()) };
         let request = self.client.upload_part().bucket(PLAIN).key(&upload.key).upload_id(&upload.id);
         let request = request.part_number(number).body(piece.content().into()).send();
-        match self.faults.settle("upload a part", request).await {
+        match self.faults.await_outcome("upload a part", request).await {
             Outcome::Done(reply) => {
                 assert_eq!(reply.e_tag.as_deref(), Some(piece.etag().as_str()));
                 upload.parts.insert(number, piece);
@@ -315,20 +315,20 @@ impl Writer {
         let parts = upload.parts.iter().map(part).collect();
         let parts = CompletedMultipartUpload::builder().set_parts(Some(parts)).build();
         let request = self.client.complete_multipart_upload().bucket(PLAIN).key(&upload.key).upload_id(&upload.id);
-        let outcome = self.faults.settle("complete an upload", request.multipart_upload(parts).send()).await;
+        let outcome = self.faults.await_outcome("complete an upload", request.multipart_upload(parts).send()).await;
         let value = Value(upload.parts.values().copied().collect());
         let key = upload.key.clone();
         if !matches!(outcome, Outcome::Done(_)) {
             upload.maybe = matches!(outcome, Outcome::Unknown).then_some(MaybeUpload::Completed);
             self.upload = Some(upload);
         }
-        self.note(&key, outcome, Some(value))
+        self.record_outcome(&key, outcome, Some(value))
     }
 
     async fn abort_upload(&mut self) -> Step {
         let Some(mut upload) = self.upload.take() else { return Step::Continue(()) };
         let request = self.client.abort_multipart_upload().bucket(PLAIN).key(&upload.key).upload_id(&upload.id).send();
-        let outcome = self.faults.settle("abort an upload", request).await;
+        let outcome = self.faults.await_outcome("abort an upload", request).await;
         if let Outcome::Done(_) = outcome {
             self.acknowledged += 1;
             return Step::Continue(());
@@ -338,7 +338,7 @@ impl Writer {
         Step::Break(())
     }
 
-    fn note<T>(&mut self, key: &str, outcome: Outcome<T>, value: Option<Value>) -> Step {
+    fn record_outcome<T>(&mut self, key: &str, outcome: Outcome<T>, value: Option<Value>) -> Step {
         let object = self.objects.entry(key.to_owned()).or_default();
         match outcome {
             Outcome::Done(_) => {
@@ -354,7 +354,7 @@ impl Writer {
         }
     }
 
-    fn note_version(&mut self, key: String, outcome: Outcome<String>, value: Option<Value>) -> Step {
+    fn record_version_outcome(&mut self, key: String, outcome: Outcome<String>, value: Option<Value>) -> Step {
         let versions = self.versions.entry(key).or_default();
         match outcome {
             Outcome::Done(id) => {

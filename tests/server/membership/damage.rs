@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::disks::{Place, hide, wait};
 use crate::node::Node;
 use crate::place::{three_nodes, wait_until_safe};
-use crate::s3_client::{patient, pattern};
+use crate::s3_client::{pattern, with_retries};
 
 /// Returns objects that are stored in RocksDB's blob files, and some that are stored in extents.
 fn objects() -> impl Iterator<Item = (String, Vec<u8>)> {
@@ -18,7 +18,7 @@ fn objects() -> impl Iterator<Item = (String, Vec<u8>)> {
 }
 
 async fn store(node: &Node) {
-    let client = patient(&node.s3_client());
+    let client = with_retries(&node.s3_client());
     client.create_bucket().bucket("bucket").send().await.unwrap();
     for (key, body) in objects() {
         client.put_object().bucket("bucket").key(key).body(body.into()).send().await.unwrap();
@@ -26,7 +26,7 @@ async fn store(node: &Node) {
 }
 
 async fn verify(node: &Node) {
-    let client = patient(&node.s3_client());
+    let client = with_retries(&node.s3_client());
     for (key, body) in objects() {
         let got = client.get_object().bucket("bucket").key(&key).send().await.unwrap();
         assert!(got.body.collect().await.unwrap().into_bytes() == body[..], "{key}");

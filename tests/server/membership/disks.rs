@@ -18,7 +18,7 @@ use crate::durability::disk::{Disk, allocate};
 use crate::http::get;
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, free_address, onggi};
 use crate::place::wait_until_safe;
-use crate::s3_client::{patient, pattern};
+use crate::s3_client::{pattern, with_retries};
 use crate::until::until;
 
 /// Joins, elections and moves of groups take seconds; a busy machine may need longer.
@@ -77,7 +77,7 @@ pub fn wait(what: &str, holds: impl Fn() -> bool) {
 
 /// Returns the number of groups on each node, without the system group. Returns `None` while a group is moving or the
 /// process is restarting itself.
-fn spread(node: &Node) -> Option<BTreeMap<u64, usize>> {
+fn groups_per_node(node: &Node) -> Option<BTreeMap<u64, usize>> {
     let said = node.admin(&["cluster", "status", "--json"]);
     if !said.status.success() {
         return None;
@@ -98,7 +98,7 @@ fn spread(node: &Node) -> Option<BTreeMap<u64, usize>> {
 
 fn wait_for_spread(node: &Node, expected: &[(u64, usize)]) {
     let expected: BTreeMap<u64, usize> = expected.iter().copied().collect();
-    wait(&format!("groups are spread as {expected:?}"), || spread(node).is_some_and(|held| held == expected));
+    wait(&format!("groups are spread as {expected:?}"), || groups_per_node(node).is_some_and(|held| held == expected));
 }
 
 async fn readyz(node: &Node) -> (u16, Value) {
@@ -133,7 +133,7 @@ async fn either_of_two_disks_may_fail() {
 
     let hidden = hide(&place.data_dirs[1]);
     users.verify(&node, "first").await;
-    wait("one disk goes on alone", || spread(&node).is_some_and(|held| held == BTreeMap::from([(1, 16)])));
+    wait("one disk goes on alone", || groups_per_node(&node).is_some_and(|held| held == BTreeMap::from([(1, 16)])));
     users.put(&node, "alone").await;
     users.verify(&node, "alone").await;
     let (status, ready) = readyz(&node).await;
@@ -215,7 +215,7 @@ async fn a_disk_that_is_added_takes_its_share() {
     let objects = 0..100;
     for number in objects.clone() {
         let body = ByteStream::from(pattern(6 << 20, number));
-        patient(&client).put_object().bucket("bucket").key(number.to_string()).body(body).send().await.unwrap();
+        with_retries(&client).put_object().bucket("bucket").key(number.to_string()).body(body).send().await.unwrap();
     }
     assert_eq!(node.terminate().code(), Some(0));
 
@@ -291,7 +291,7 @@ async fn a_disk_is_added_removed_and_added_again_under_load() {
     assert!(lost.len() as u64 * 2 < written, "{} of {written} were not acknowledged", lost.len());
     wait_until_safe(&node);
     for number in (0..written).filter(|number| !lost.contains(number)) {
-        let got = patient(&node.s3_client()).get_object().bucket("bucket").key(number.to_string()).send().await;
+        let got = with_retries(&node.s3_client()).get_object().bucket("bucket").key(number.to_string()).send().await;
         let body = got.unwrap().body.collect().await.unwrap().into_bytes();
         assert!(body == pattern(SIZES[number as usize % 2], number)[..], "{number}");
     }
@@ -306,7 +306,7 @@ async fn the_status_of_a_rebuild_does_not_count_the_failed_disk() {
     let node = Node::run(command, &place.data_dirs[0]);
     wait_for_spread(&node, &[(1, 16), (2, 16), (3, 16)]);
     wait_until_safe(&node);
-    let client = patient(&Users::create(&node).await.client(&node, 0));
+    let client = with_retries(&Users::create(&node).await.client(&node, 0));
     // Rebuilding these objects takes at least ten seconds.
     let body = pattern(1 << 20, 1);
     for number in 0..48 {
@@ -483,7 +483,7 @@ async fn three_hosts_of_two_disks_lose_one() {
     wait("its replicas are elsewhere", || {
         let nodes = first.admin_json(&["node", "list"]);
         let emptied = nodes["nodes"].as_array().unwrap().iter().any(|node| node["id"] == failed && node["groups"] == 0);
-        emptied && spread(&first).is_some_and(|held| held.values().sum::<usize>() == 48)
+        emptied && groups_per_node(&first).is_some_and(|held| held.values().sum::<usize>() == 48)
     });
     // The removal is refused until the disk's volumes have moved too.
     wait("it is removed", || first.admin(&["node", "remove", &failed.to_string()]).status.success());
@@ -529,7 +529,7 @@ async fn a_stop_delivers_access_logs_before_the_disks_lose_their_majority() {
     let place = Place::new(&directory, &["a", "b"]);
     let node = place.start();
     wait_until_safe(&node);
-    let client = patient(&node.s3_client());
+    let client = with_retries(&node.s3_client());
     for name in ["photos", "logs"] {
         client.create_bucket().bucket(name).send().await.unwrap();
     }
@@ -540,6 +540,6 @@ async fn a_stop_delivers_access_logs_before_the_disks_lose_their_majority() {
     assert!(node.terminate().success());
 
     let node = place.start();
-    let listed = patient(&node.s3_client()).list_objects_v2().bucket("logs").send().await.unwrap();
+    let listed = with_retries(&node.s3_client()).list_objects_v2().bucket("logs").send().await.unwrap();
     assert!(!listed.contents().is_empty());
 }

@@ -12,7 +12,7 @@ use super::disks::Place;
 use crate::drive::client::Client as DriveClient;
 use crate::node::{Node, error_of, onggi};
 use crate::place::wait_until_safe;
-use crate::s3_client::{patient, pattern};
+use crate::s3_client::{pattern, with_retries};
 
 /// Object sizes: inline, replicated, and erasure-coded. Among 25 objects of a size, some are on any given two of four
 /// disks, and some are not.
@@ -84,7 +84,7 @@ async fn what_is_lost_is_named_left_out_of_a_backup_and_given_up() {
     let place = Place::new(&directory, &["a", "b", "c", "d"]);
     let node = place.start();
     wait_until_safe(&node);
-    let client = patient(&node.s3_client());
+    let client = with_retries(&node.s3_client());
     let ana = DriveClient::for_user(&node, "ana").await;
     client.create_bucket().bucket("bucket").send().await.unwrap();
     for number in 0..COUNT {
@@ -129,7 +129,7 @@ async fn what_is_lost_is_named_left_out_of_a_backup_and_given_up() {
     assert!(!has_alarm(&node.admin_json(&["status"])));
     assert_eq!((unreadable(&node).await, listed(&node, "object")), (lost.clone(), lost.clone()));
     for key in &lost {
-        put(&patient(&node.s3_client()), key["key-".len()..].parse().unwrap()).await;
+        put(&with_retries(&node.s3_client()), key["key-".len()..].parse().unwrap()).await;
     }
     assert_eq!((unreadable(&node).await, listed(&node, "object")), Default::default());
 }

@@ -15,7 +15,7 @@ use super::disks::Place;
 use crate::http::signed;
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY};
 use crate::place::wait_until_safe;
-use crate::s3_client::{patient, pattern};
+use crate::s3_client::{pattern, with_retries};
 use crate::until::until;
 
 fn start_with_limits(place: &Place, soft: u32, hard: u32) -> Node {
@@ -74,7 +74,7 @@ async fn the_disks_come_back_when_there_are_descriptors_again() {
     let node = start_with_limits(&Place::new(&directory, &["a", "b"]), 1024, 1024);
     wait_until_safe(&node);
     let client = node.s3_client();
-    patient(&client).create_bucket().bucket("bucket").send().await.unwrap();
+    with_retries(&client).create_bucket().bucket("bucket").send().await.unwrap();
     assert!(put(&client, 1).await);
     let limit = |current| {
         let pid = Pid::from_raw(node.id().try_into().unwrap());
@@ -97,7 +97,7 @@ async fn the_disks_come_back_when_there_are_descriptors_again() {
         status["ready"] == true && status["failures"][0].is_null() && status["drives"][1].is_object()
     });
     for number in stored {
-        let got = patient(&client).get_object().bucket("bucket").key(number.to_string()).send().await.unwrap();
+        let got = with_retries(&client).get_object().bucket("bucket").key(number.to_string()).send().await.unwrap();
         assert!(got.body.collect().await.unwrap().into_bytes() == body(number)[..], "{number}");
     }
 }

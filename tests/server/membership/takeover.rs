@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::disks::{Place, hide};
 use crate::place::wait_until_safe;
-use crate::s3_client::{patient, pattern};
+use crate::s3_client::{pattern, with_retries};
 
 /// Opens one connection after the other, until the server has closed one that was open before.
 fn connect_until_closed(address: &str, mut open: TcpStream) {
@@ -27,7 +27,7 @@ async fn the_first_upload_after_the_restart_is_not_refused() {
     let place = Place::new(&directory, &["a", "b"]);
     let node = place.start();
     wait_until_safe(&node);
-    patient(&node.s3_client()).create_bucket().bucket("bucket").send().await.unwrap();
+    with_retries(&node.s3_client()).create_bucket().bucket("bucket").send().await.unwrap();
     let client = node.s3_client();
     let body = pattern(100_000, 1);
     let address = node.s3.trim_start_matches("http://");

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use super::disks::{Place, hide, wait};
 use super::users::Users;
 use crate::node::Node;
-use crate::s3_client::{patient, pattern};
+use crate::s3_client::{pattern, with_retries};
 
 const SIX: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const LARGE_BYTES: usize = (1 << 20) + 1;
@@ -38,7 +38,7 @@ async fn what_one_disk_stored_is_recoded_on_six_and_survives_the_loss_of_two() {
     let one = Place::new(&directory, &SIX[..1]);
     let six = Place::new(&directory, &SIX);
     let node = start(&one, |command| command);
-    let client = patient(&node.s3_client());
+    let client = with_retries(&node.s3_client());
     client.create_bucket().bucket("large").send().await.unwrap();
     for number in 0..LARGE_OBJECTS {
         let put = client.put_object().bucket("large").key(number.to_string());
@@ -66,7 +66,8 @@ async fn what_one_disk_stored_is_recoded_on_six_and_survives_the_loss_of_two() {
     let node = Node::run(command, &six.data_dirs[2]);
     users.verify(&node, "before").await;
     for number in 0..LARGE_OBJECTS {
-        let got = patient(&node.s3_client()).get_object().bucket("large").key(number.to_string()).send().await.unwrap();
+        let got =
+            with_retries(&node.s3_client()).get_object().bucket("large").key(number.to_string()).send().await.unwrap();
         assert!(got.body.collect().await.unwrap().into_bytes() == pattern(LARGE_BYTES, number)[..], "{number}");
     }
     users.put(&node, "after").await;

@@ -8,7 +8,7 @@ use aws_sdk_s3::primitives::ByteStream;
 
 use super::disks::WAIT_MAX;
 use crate::node::Node;
-use crate::s3_client::{client_with, patient, pattern};
+use crate::s3_client::{client_with, pattern, with_retries};
 
 /// There are enough users that every disk has the data of some of them.
 pub const USERS: usize = 12;
@@ -32,7 +32,7 @@ impl Users {
         }
         let users = Self { keys };
         for number in 0..USERS {
-            patient(&users.client(node, number)).create_bucket().bucket(bucket(number)).send().await.unwrap();
+            with_retries(&users.client(node, number)).create_bucket().bucket(bucket(number)).send().await.unwrap();
         }
         users
     }
@@ -45,7 +45,7 @@ impl Users {
         for number in 0..USERS {
             for (at, bytes) in SIZES.into_iter().enumerate() {
                 let body = ByteStream::from(pattern(bytes, (number * 10 + at) as u64));
-                let put = patient(&self.client(node, number))
+                let put = with_retries(&self.client(node, number))
                     .put_object()
                     .bucket(bucket(number))
                     .key(format!("{name}/{at}"))

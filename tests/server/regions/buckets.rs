@@ -8,8 +8,8 @@ use aws_sdk_s3::Client;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::mirror::{follow, introduce, versioned_bucket};
-use super::{LOCAL, cluster, refused};
+use super::mirror::{connect_regions, replicate_all, versioned_bucket};
+use super::{LOCAL, assert_refused, cluster};
 use crate::node::{Node, error_of};
 use crate::s3_client::pattern;
 use crate::secrets::list;
@@ -37,15 +37,15 @@ fn keys(compared: &Value, what: &str) -> Vec<String> {
 async fn verify_compares_both_sides() {
     let here = cluster("here");
     let there = cluster("there");
-    introduce(&here, &there);
+    connect_regions(&here, &there);
     let home = here.s3_client();
     let elsewhere = there.s3_client();
     for client in [&home, &elsewhere] {
         versioned_bucket(client, "photos").await;
     }
     put(&home, "before the rule", b"1").await;
-    refused(&here, &["region", "verify", "photos"], "no replication rule of photos matches");
-    follow(&home, "there", "photos").await;
+    assert_refused(&here, &["region", "verify", "photos"], "no replication rule of photos matches");
+    replicate_all(&home, "there", "photos").await;
     put(&home, "on both sides", b"2").await;
     let own = put(&elsewhere, "written there", b"3").await;
     until("a copy arrives", async || {
@@ -61,7 +61,11 @@ async fn verify_compares_both_sides() {
     let output = here.admin(&["region", "verify", "photos", "--region", "there"]);
     let shown = String::from_utf8(output.stdout).unwrap();
     assert!(shown.contains("2 versions compared, 1 missing there, 1 only there, 0 different"), "{shown}");
-    refused(&here, &["region", "verify", "photos", "--region", "nowhere"], "no replication rule of photos matches");
+    assert_refused(
+        &here,
+        &["region", "verify", "photos", "--region", "nowhere"],
+        "no replication rule of photos matches",
+    );
 
     here.admin_ok(&["region", "resync", "photos"]);
     elsewhere.delete_object().bucket("photos").key("written there").version_id(own).send().await.unwrap();
@@ -69,7 +73,7 @@ async fn verify_compares_both_sides() {
 }
 
 /// Returns the files of a node that contain these bytes, each with the offset.
-fn places_of(needle: &[u8], data_dir: &Path) -> Vec<(PathBuf, u64)> {
+fn find_bytes(needle: &[u8], data_dir: &Path) -> Vec<(PathBuf, u64)> {
     let mut files = Vec::new();
     list(data_dir, &mut files);
     let place = |path: PathBuf| {
@@ -97,18 +101,18 @@ async fn what_was_given_up_is_sent_when_an_operator_asks_for_it() {
     let directory = TempDir::new().unwrap();
     let here = Node::start_in(directory.path(), &[&["--cluster-name", "here"], &LOCAL[..]].concat());
     let there = cluster("there");
-    introduce(&here, &there);
+    connect_regions(&here, &there);
     let home = here.s3_client();
     let elsewhere = there.s3_client();
     for client in [&home, &elsewhere] {
         versioned_bucket(client, "photos").await;
     }
-    follow(&home, "there", "photos").await;
+    replicate_all(&home, "there", "photos").await;
     here.admin_ok(&["region", "pause", "there"]);
     // The body is too large to be stored inline.
     let body = pattern(100_000, 11);
     put(&home, "k", &body).await;
-    let places = places_of(&body[50_000..50_032], directory.path());
+    let places = find_bytes(&body[50_000..50_032], directory.path());
     assert!(!places.is_empty());
     invert(&places);
     here.admin_ok(&["region", "resume", "there"]);
@@ -124,7 +128,7 @@ async fn what_was_given_up_is_sent_when_an_operator_asks_for_it() {
     assert!(here.admin_ok(&["region", "status"]).contains("run `onggi admin region replay photos` to retry"));
 
     invert(&places);
-    refused(&here, &["region", "replay", "photos", "--region", "nowhere"], "no rule replicates the bucket");
+    assert_refused(&here, &["region", "replay", "photos", "--region", "nowhere"], "no rule replicates the bucket");
     assert!(here.admin_ok(&["region", "replay", "photos"]).contains("(destinations: 1)"));
     until("the version has arrived", async || status().await.as_deref() == Some("COMPLETED")).await;
     assert_eq!(outbox()["dead_letters"], 0);

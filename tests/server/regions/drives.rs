@@ -7,7 +7,7 @@ use http::StatusCode;
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::mirror::{introduce, wait_until_told};
+use super::mirror::{connect_regions, wait_until_users_sent};
 use super::{LOCAL, cluster};
 use crate::drive::client::Client;
 use crate::node::Node;
@@ -27,7 +27,7 @@ async fn people_go_on_elsewhere_and_come_back() {
     let directory = TempDir::new().unwrap();
     let here = home(directory.path());
     let there = cluster("there");
-    introduce(&here, &there);
+    connect_regions(&here, &there);
     let large = pattern(20 << 20, 3);
     {
         let ana = Client::for_user(&here, "ana").await;
@@ -36,7 +36,7 @@ async fn people_go_on_elsewhere_and_come_back() {
         ana.put("/old/gone.txt", "", b"two").await.ok();
         here.admin_ok(&["region", "accounts", "there", "send"]);
         there.admin_ok(&["region", "accounts", "home", "take"]);
-        wait_until_told(&here).await;
+        wait_until_users_sent(&here).await;
         let elsewhere = Client::sign_in(&there, "ana").await;
         wait_for_paths(&elsewhere, &["/film.bin", "/old/", "/old/gone.txt", "/plan.txt"]).await;
         assert!(elsewhere.get("/film.bin").await.body == large);

@@ -22,11 +22,11 @@ use crate::drive::client::Client as DriveClient;
 use crate::http;
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, server};
 use crate::s3_client::client_with;
-use crate::secrets::{holds, list};
+use crate::secrets::{find_secret, list};
 use crate::until::until;
 
 /// Connects two regions. The region `there` calls its peer "home", and the region `here` calls its peer "there".
-pub(super) fn introduce(here: &Node, there: &Node) {
+pub(super) fn connect_regions(here: &Node, there: &Node) {
     there.admin_ok(&["region", "add", "home", &here.web, "--token", &token(here), "--as", "there"]);
 }
 
@@ -40,11 +40,11 @@ pub(super) fn user_with_key(node: &Node, name: &str) -> (String, String) {
 
 /// Connects the regions, and returns a client for each of them with the key of ana, whose home region is `here`.
 pub(super) async fn replicated_owner(here: &Node, there: &Node) -> (Client, Client) {
-    introduce(here, there);
+    connect_regions(here, there);
     let (access_key, secret) = user_with_key(here, "ana");
     there.admin_ok(&["region", "accounts", "home", "take"]);
     here.admin_ok(&["region", "accounts", "there", "send"]);
-    wait_until_told(here).await;
+    wait_until_users_sent(here).await;
     (client_with(&here.s3, &access_key, &secret), client_with(&there.s3, &access_key, &secret))
 }
 
@@ -59,7 +59,7 @@ fn accounts(node: &Node) -> Value {
     regions(node)[0]["accounts"].clone()
 }
 
-pub(super) async fn wait_until_told(node: &Node) {
+pub(super) async fn wait_until_users_sent(node: &Node) {
     until("the region knows all users", async || {
         let accounts = accounts(node);
         accounts["in_step"] == true && accounts["problem"] == Value::Null
@@ -68,12 +68,12 @@ pub(super) async fn wait_until_told(node: &Node) {
 }
 
 /// Replicates all new versions to the bucket of the same name in `region`.
-pub(super) async fn follow(client: &Client, region: &str, bucket: &str) {
-    follow_by(client, region, bucket, &[("all", "")]).await;
+pub(super) async fn replicate_all(client: &Client, region: &str, bucket: &str) {
+    replicate_by_rules(client, region, bucket, &[("all", "")]).await;
 }
 
 /// Sets replication rules, each given as a name and a prefix. If two rules match, the later one applies.
-pub(super) async fn follow_by(client: &Client, region: &str, bucket: &str, rules: &[(&str, &str)]) {
+pub(super) async fn replicate_by_rules(client: &Client, region: &str, bucket: &str, rules: &[(&str, &str)]) {
     let rule = |(priority, (name, prefix)): (i32, &(&str, &str))| {
         let markers = DeleteMarkerReplication::builder().status(DeleteMarkerReplicationStatus::Enabled).build();
         let destination = Destination::builder().bucket(format!("arn:aws:s3:{region}::{bucket}")).build().unwrap();
@@ -111,7 +111,7 @@ async fn tag_of(client: &Client, bucket: &str) -> Option<String> {
 
 /// Sets a policy that lets `outsider` read every object, and lets everybody read the objects whose keys begin with
 /// `new`.
-async fn let_in(client: &Client, bucket: &str, outsider: &str) {
+async fn allow_reads(client: &Client, bucket: &str, outsider: &str) {
     let reads = |who: Value, keys: &str| {
         let resource = format!("arn:aws:s3:::{bucket}/{keys}");
         json!({"Effect": "Allow", "Principal": who, "Action": "s3:GetObject", "Resource": resource})
@@ -159,13 +159,13 @@ impl LoggedNode {
     }
 
     /// Stops the node, and checks that none of the secrets is in its log or data directory.
-    fn stop_without(self, secrets: &[&[u8]]) {
+    fn stop_and_assert_no_secrets(self, secrets: &[&[u8]]) {
         assert!(self.node.terminate().success());
         let mut files: Vec<PathBuf> = Vec::new();
         list(self.directory.path(), &mut files);
         assert!(files.len() > 5, "{files:?}");
         for path in files {
-            assert_eq!(holds(&fs::read(&path).unwrap(), secrets), None, "a secret in {}", path.display());
+            assert_eq!(find_secret(&fs::read(&path).unwrap(), secrets), None, "a secret in {}", path.display());
         }
     }
 }
@@ -187,15 +187,15 @@ async fn versions(client: &Client) -> Vec<(String, String, bool)> {
 async fn a_password_that_needs_a_second_factor_opens_no_other_region() {
     let here = LoggedNode::start("here");
     let there = LoggedNode::start("there");
-    introduce(&here.node, &there.node);
+    connect_regions(&here.node, &there.node);
     create_user(&here.node, "ana");
     there.node.admin_ok(&["region", "accounts", "home", "take"]);
     here.node.admin_ok(&["region", "accounts", "there", "send"]);
-    wait_until_told(&here.node).await;
+    wait_until_users_sent(&here.node).await;
     assert_eq!(sign_in(&there.node, "ana", PASSWORD).await.status, StatusCode::OK);
     for (command, status) in [("require", StatusCode::BAD_REQUEST), ("waive", StatusCode::OK)] {
         here.node.admin_ok(&["user", "second-factor", command, "ana"]);
-        wait_until_told(&here.node).await;
+        wait_until_users_sent(&here.node).await;
         assert_eq!(sign_in(&there.node, "ana", PASSWORD).await.status, status, "{command}");
     }
 }
@@ -204,7 +204,7 @@ async fn a_password_that_needs_a_second_factor_opens_no_other_region() {
 async fn an_application_fails_over_and_back_with_its_credentials() {
     let here = LoggedNode::start("here");
     let there = LoggedNode::start("there");
-    introduce(&here.node, &there.node);
+    connect_regions(&here.node, &there.node);
     // Make sure that the same user has a different number in each region.
     create_user(&there.node, "somebody");
     let (access_key, secret) = user_with_key(&here.node, "ana");
@@ -218,7 +218,7 @@ async fn an_application_fails_over_and_back_with_its_credentials() {
     .await;
     assert_eq!(sign_in(&there.node, "ana", PASSWORD).await.status, StatusCode::BAD_REQUEST);
     there.node.admin_ok(&["region", "accounts", "home", "take"]);
-    wait_until_told(&here.node).await;
+    wait_until_users_sent(&here.node).await;
     assert_eq!(sign_in(&there.node, "ana", PASSWORD).await.status, StatusCode::OK);
 
     let at_home = client_with(&here.node.s3, &access_key, &secret);
@@ -228,10 +228,10 @@ async fn an_application_fails_over_and_back_with_its_credentials() {
     let cors = CorsRule::builder().allowed_methods("GET").allowed_origins("https://app.example").build().unwrap();
     let cors = CorsConfiguration::builder().cors_rules(cors).build().unwrap();
     at_home.put_bucket_cors().bucket("photos").cors_configuration(cors).send().await.unwrap();
-    let_in(&at_home, "photos", &account_number(&here.node, "ben")).await;
+    allow_reads(&at_home, "photos", &account_number(&here.node, "ben")).await;
     abort_uploads(&at_home, "photos").await;
     put(&at_home, "k", "body").await;
-    follow(&at_home, "there", "photos").await;
+    replicate_all(&at_home, "there", "photos").await;
     put(&at_home, "new", "later").await;
     until("the object is there, too", async || elsewhere.get_object().bucket("photos").key("new").send().await.is_ok())
         .await;
@@ -251,7 +251,7 @@ async fn an_application_fails_over_and_back_with_its_credentials() {
     assert_eq!(tag_of(&elsewhere, "photos").await.as_deref(), Some("fail-over"));
 
     // The home region fails, and its last write may or may not have been replicated.
-    follow(&elsewhere, "home", "photos").await;
+    replicate_all(&elsewhere, "home", "photos").await;
     put(&at_home, "new", "the last at home").await;
     let directory = here.crash();
     put(&elsewhere, "new", "meanwhile").await;
@@ -266,7 +266,7 @@ async fn an_application_fails_over_and_back_with_its_credentials() {
     assert_eq!(rules.rules()[0].id(), Some("uploads"));
     let here = LoggedNode::start_in(directory, "here");
     // The node has other ports after the restart.
-    introduce(&here.node, &there.node);
+    connect_regions(&here.node, &there.node);
     here.node.admin_ok(&["region", "resync", "photos"]);
     let at_home = client_with(&here.node.s3, &access_key, &secret);
     until("both have all versions in the same order", async || {
@@ -279,22 +279,22 @@ async fn an_application_fails_over_and_back_with_its_credentials() {
         assert_eq!(latest.body.collect().await.unwrap().into_bytes(), "meanwhile");
     }
 
-    here.stop_without(&[secret.as_bytes(), PASSWORD.as_bytes()]);
-    there.stop_without(&[secret.as_bytes(), PASSWORD.as_bytes()]);
+    here.stop_and_assert_no_secrets(&[secret.as_bytes(), PASSWORD.as_bytes()]);
+    there.stop_and_assert_no_secrets(&[secret.as_bytes(), PASSWORD.as_bytes()]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_is_disabled_or_deleted_at_home_is_so_there_and_nobody_is_taken_over() {
     let here = cluster("here");
     let there = cluster("there");
-    introduce(&here, &there);
+    connect_regions(&here, &there);
     let (access_key, secret) = user_with_key(&here, "ana");
     let (bobs_key, bobs_secret) = user_with_key(&there, "bob");
     user_with_key(&here, "bob");
     user_with_key(&here, "carl");
     here.admin_ok(&["region", "accounts", "there", "both"]);
     there.admin_ok(&["region", "accounts", "home", "both"]);
-    wait_until_told(&here).await;
+    wait_until_users_sent(&here).await;
     let names = |node: &Node| -> Vec<String> {
         let users = node.admin_json(&["user", "list"]);
         let names = users["users"].as_array().unwrap().iter().map(|user| user["name"].as_str().unwrap().to_owned());
@@ -325,7 +325,7 @@ async fn who_is_disabled_or_deleted_at_home_is_so_there_and_nobody_is_taken_over
     versioned_bucket(&client_with(&there.s3, &bobs_key, &bobs_secret), "taken").await;
     let at_home = client_with(&here.s3, &access_key, &secret);
     versioned_bucket(&at_home, "taken").await;
-    follow(&at_home, "there", "taken").await;
+    replicate_all(&at_home, "there", "taken").await;
     at_home.put_object().bucket("taken").key("k").body(b"body".to_vec().into()).send().await.unwrap();
     until("the reason is shown", async || {
         here.admin_ok(&["region", "status"]).contains("the bucket name taken belongs to another user")

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::buckets::put;
 use super::cluster;
-use super::mirror::{follow_by, introduce, versioned_bucket, wait_until_told};
+use super::mirror::{connect_regions, replicate_by_rules, versioned_bucket, wait_until_users_sent};
 use crate::drive::client::Client;
 use crate::http::get;
 use crate::node::Node;
@@ -17,11 +17,11 @@ use crate::until::until;
 async fn metrics_and_status_say_how_far_each_rule_is_behind() {
     let here = cluster("here");
     let there = cluster("there");
-    introduce(&here, &there);
+    connect_regions(&here, &there);
     let home = here.s3_client();
     versioned_bucket(&home, "photos").await;
     versioned_bucket(&there.s3_client(), "photos").await;
-    follow_by(&home, "there", "photos", &[("all", ""), ("logs", "logs/")]).await;
+    replicate_by_rules(&home, "there", "photos", &[("all", ""), ("logs", "logs/")]).await;
     here.admin_ok(&["region", "pause", "there"]);
     for key in ["a", "b", "c", "logs/d"] {
         put(&home, key, &[7; 100]).await;
@@ -57,12 +57,12 @@ async fn metrics_and_status_say_how_far_each_rule_is_behind() {
 
 /// Returns a client in each region for the drive of a user whose home region is `here`. The drive has one file.
 async fn drive_in_both<'a>(here: &'a Node, there: &'a Node) -> (Client<'a>, Client<'a>) {
-    introduce(here, there);
+    connect_regions(here, there);
     let ana = Client::for_user(here, "ana").await;
     ana.put("/first", "", b"1").await.ok();
     here.admin_ok(&["region", "accounts", "there", "send"]);
     there.admin_ok(&["region", "accounts", "home", "take"]);
-    wait_until_told(here).await;
+    wait_until_users_sent(here).await;
     let elsewhere = Client::sign_in(there, "ana").await;
     until("the drive is there", async || elsewhere.paths("/").await == ["/first"]).await;
     (ana, elsewhere)

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::buckets::put;
 use super::cluster;
-use super::mirror::{follow, introduce, replicated_owner, user_with_key, versioned_bucket};
+use super::mirror::{connect_regions, replicate_all, replicated_owner, user_with_key, versioned_bucket};
 use super::rollback::wait_until_in_sync;
 use crate::s3_client::client_with;
 use crate::until::until;
@@ -34,7 +34,7 @@ async fn a_deny_arrives_as_it_is_or_else_wider() {
     let (at_home, elsewhere) = replicated_owner(&here, &there).await;
     versioned_bucket(&at_home, "photos").await;
     set_policy(&at_home, &deny_writes(&json!({"Null": {"s3:if-none-match": "true"}}))).await;
-    follow(&at_home, "there", "photos").await;
+    replicate_all(&at_home, "there", "photos").await;
     put(&at_home, "first", b"1").await;
     wait_until_in_sync(&here).await;
     until("an unconditional write is denied", async || is_denied(&elsewhere, "guarded/a", None).await).await;
@@ -56,7 +56,7 @@ async fn a_deny_arrives_as_it_is_or_else_wider() {
 async fn versions_wait_while_the_region_refuses_a_policy_with_a_deny() {
     let here = cluster("here");
     let there = cluster("there");
-    introduce(&here, &there);
+    connect_regions(&here, &there);
     // Each region has its own user named ana, so the destination accepts versions but no settings.
     let [at_home, elsewhere] = [&here, &there].map(|node| {
         let (access_key, secret) = user_with_key(node, "ana");
@@ -67,7 +67,7 @@ async fn versions_wait_while_the_region_refuses_a_policy_with_a_deny() {
     versioned_bucket(&at_home, "photos").await;
     versioned_bucket(&elsewhere, "photos").await;
     set_policy(&at_home, &deny_writes(&json!({"Bool": {"aws:SecureTransport": "false"}}))).await;
-    follow(&at_home, "there", "photos").await;
+    replicate_all(&at_home, "there", "photos").await;
     put(&at_home, "k", b"1").await;
     until("the status says why", async || here.admin_ok(&["region", "status"]).contains("versions wait until")).await;
     let has_arrived = async || elsewhere.head_object().bucket("photos").key("k").send().await.is_ok();

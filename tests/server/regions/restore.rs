@@ -6,7 +6,7 @@ use std::fs;
 use aws_sdk_s3::error::ProvideErrorMetadata;
 use tempfile::TempDir;
 
-use super::mirror::{introduce, user_with_key, wait_until_told};
+use super::mirror::{connect_regions, user_with_key, wait_until_users_sent};
 use super::{LOCAL, cluster, token};
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, server};
 use crate::s3_client::client_with;
@@ -25,7 +25,7 @@ async fn is_unknown(node: &Node, (access_key, secret): &(String, String)) -> boo
 async fn send_users(home: &Node, there: &Node, name: &str) {
     there.admin_ok(&["region", "accounts", name, "take"]);
     home.admin_ok(&["region", "accounts", "there", "send"]);
-    wait_until_told(home).await;
+    wait_until_users_sent(home).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -34,7 +34,7 @@ async fn a_restored_home_changes_its_users_once_it_has_replaced_the_original() {
     let original_dir = directory.path().join("original");
     let original = Node::start_in(&original_dir, &[&["--cluster-name", "here"], &LOCAL[..]].concat());
     let there = cluster("there");
-    introduce(&original, &there);
+    connect_regions(&original, &there);
     let [ana, ben, cleo] = ["ana", "ben", "cleo"].map(|name| user_with_key(&original, name));
     let backups = directory.path().join("backups");
     original.admin_ok(&["backup", "create", backups.to_str().unwrap()]);
@@ -63,7 +63,7 @@ async fn a_restored_home_changes_its_users_once_it_has_replaced_the_original() {
     // This user gets the number that dora had.
     let after_restore = user_with_key(&restored, "emil");
     there.admin_ok(&["region", "remove", "home"]);
-    introduce(&restored, &there);
+    connect_regions(&restored, &there);
     send_users(&restored, &there, "home").await;
     until("a key that was deleted after the restore ends", async || is_unknown(&there, &ana).await).await;
     until("a user whom the backup lacks ends", async || is_unknown(&there, &after_backup).await).await;

@@ -9,7 +9,9 @@ use aws_sdk_s3::types::{Tag, Tagging};
 use tempfile::TempDir;
 
 use super::buckets::put;
-use super::mirror::{follow, introduce, replicated_owner, user_with_key, versioned_bucket, wait_until_told};
+use super::mirror::{
+    connect_regions, replicate_all, replicated_owner, user_with_key, versioned_bucket, wait_until_users_sent,
+};
 use super::{LOCAL, cluster};
 use crate::drive::client::Client as DriveClient;
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, free_address, onggi};
@@ -76,18 +78,18 @@ async fn a_region_that_was_rolled_back_gets_what_it_lost_and_nothing_else() {
     let other = Machine::new("there");
     let here = home.start();
     let there = other.start();
-    introduce(&here, &there);
+    connect_regions(&here, &there);
     let (access_key, secret) = user_with_key(&here, "ana");
     let leaked = here.admin_json(&["key", "create", "ana"]);
     let leaked = ["access_key", "secret_key"].map(|name| leaked[name].as_str().unwrap().to_owned());
     here.admin_ok(&["region", "accounts", "there", "send"]);
     there.admin_ok(&["region", "accounts", "home", "take"]);
-    wait_until_told(&here).await;
+    wait_until_users_sent(&here).await;
     let ana = |node: &Node| client_with(&node.s3, &access_key, &secret);
     let at_home = ana(&here);
     versioned_bucket(&at_home, "photos").await;
     put(&at_home, "before the rule", b"1").await;
-    follow(&at_home, "there", "photos").await;
+    replicate_all(&at_home, "there", "photos").await;
     put(&at_home, "old", b"2").await;
     let unwanted = put(&at_home, "deleted there", b"3").await;
     wait_until_in_sync(&here).await;
@@ -103,7 +105,7 @@ async fn a_region_that_was_rolled_back_gets_what_it_lost_and_nothing_else() {
     here.admin_ok(&["key", "delete", &leaked[0]]);
     DriveClient::for_user(&here, "ben").await.put("/plan.txt", "", b"6").await.ok();
     wait_until_in_sync(&here).await;
-    wait_until_told(&here).await;
+    wait_until_users_sent(&here).await;
     wait_for_file(&here, &there).await;
 
     let there = other.roll_back(there);
@@ -132,12 +134,12 @@ async fn a_region_gets_its_own_versions_back_from_one_that_was_restarted() {
     let other = Machine::new("there");
     let here = home.start();
     let there = other.start();
-    introduce(&here, &there);
+    connect_regions(&here, &there);
     for node in [&here, &there] {
         versioned_bucket(&node.s3_client(), "photos").await;
     }
-    follow(&here.s3_client(), "there", "photos").await;
-    follow(&there.s3_client(), "home", "photos").await;
+    replicate_all(&here.s3_client(), "there", "photos").await;
+    replicate_all(&there.s3_client(), "home", "photos").await;
     let unwanted = put(&here.s3_client(), "deleted at home", b"1").await;
     put(&here.s3_client(), "old", b"2").await;
     wait_until_in_sync(&here).await;
@@ -161,7 +163,7 @@ async fn a_deleted_destination_is_filled_again_while_it_has_a_rule() {
     let there = cluster("there");
     let (at_home, elsewhere) = replicated_owner(&here, &there).await;
     versioned_bucket(&at_home, "photos").await;
-    follow(&at_home, "there", "photos").await;
+    replicate_all(&at_home, "there", "photos").await;
     let version = put(&at_home, "k", b"1").await;
     wait_until_in_sync(&here).await;
     elsewhere.delete_object().bucket("photos").key("k").version_id(version).send().await.unwrap();

@@ -15,7 +15,7 @@ fn names(machine: &Machine) -> Vec<String> {
     machine.tree().into_keys().collect()
 }
 
-fn succeeds(output: &Output) {
+fn assert_success(output: &Output) {
     assert!(output.status.success(), "{}", error_of(output));
 }
 
@@ -78,7 +78,7 @@ async fn what_was_not_chosen_is_neither_fetched_nor_deleted() {
     for path in ["Photos/2025/a.jpg", "Photos/2026/b.jpg", "Work/c.txt"] {
         ana.put(&format!("/Docs/{path}"), "", b"x").await.ok();
     }
-    let sync = |only: &str| succeeds(&one.sync_command().args(["--once", "--only", only]).output().unwrap());
+    let sync = |only: &str| assert_success(&one.sync_command().args(["--once", "--only", only]).output().unwrap());
     sync("Work");
     assert_eq!(names(&one), ["Work", "Work/c.txt"]);
     // A folder that is no longer selected can be deleted locally to free space.
@@ -102,7 +102,7 @@ async fn a_shared_folder_is_synced_as_far_as_the_role_allows() {
         async |role: &str| ana.call("/members/set", json!({ "path": "/Team", "user": "bob", "role": role })).await.ok();
     let sync = || bobs.sync_command().args(["--once", "--in", "ana/Team"]).output().unwrap();
     set_role("viewer").await;
-    succeeds(&sync());
+    assert_success(&sync());
     let is_read_only = || bobs.at("plan.txt").metadata().unwrap().permissions().readonly();
     assert!(is_read_only());
     // A viewer's edit is kept beside the owner's file, and deleted files are downloaded again.
@@ -113,24 +113,24 @@ async fn a_shared_folder_is_synced_as_far_as_the_role_allows() {
     for name in names(&bobs) {
         fs::remove_file(bobs.at(&name)).unwrap();
     }
-    succeeds(&sync());
+    assert_success(&sync());
     assert!(is_read_only());
     let mut large = random_bytes(1, 17 << 20);
     bobs.write("large", &large);
     assert!(error_of(&sync()).contains("not synced: large"));
 
     set_role("editor").await;
-    succeeds(&sync());
+    assert_success(&sync());
     assert!(!is_read_only());
     large[7] ^= 1;
     bobs.write("large", &large);
     fs::create_dir(bobs.at("F")).unwrap();
     fs::rename(bobs.at("plan.txt"), bobs.at("F/plan.txt")).unwrap();
-    succeeds(&sync());
+    assert_success(&sync());
     assert_eq!(ana.paths("/Team/Docs").await, ["/Team/Docs/F/", "/Team/Docs/F/plan.txt", "/Team/Docs/large"]);
     assert!(ana.get("/Team/Docs/large").await.body == large, "the contents differ");
     fs::remove_dir_all(bobs.at("F")).unwrap();
-    succeeds(&sync());
+    assert_success(&sync());
     assert_eq!(ana.paths("/Team/Docs").await, ["/Team/Docs/large"]);
 
     // Neither syncing with the user's own drive nor the end of the membership is mistaken for a deletion.

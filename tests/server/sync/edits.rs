@@ -76,14 +76,14 @@ impl Written {
                     self.all.insert(self.last);
                 }
                 if replaces {
-                    self.give_up(&aside);
+                    self.record_discarded(&aside);
                 }
             }
             5 => drop(fs::create_dir(machine.at(&random.path()))),
             6..8 => {
                 let Some(path) = some(random).map(|path| machine.at(&path)) else { return };
                 if rename(&path, &aside, RenameFlags::NOREPLACE).is_ok() {
-                    self.give_up(&aside);
+                    self.record_discarded(&aside);
                 }
             }
             _ => {
@@ -96,10 +96,10 @@ impl Written {
         let _ = if aside.is_dir() { fs::remove_dir_all(&aside) } else { fs::remove_file(&aside) };
     }
 
-    fn give_up(&mut self, path: &Path) {
+    fn record_discarded(&mut self, path: &Path) {
         if path.is_dir() {
             for child in fs::read_dir(path).unwrap() {
-                self.give_up(&child.unwrap().path());
+                self.record_discarded(&child.unwrap().path());
             }
         } else if let Ok(contents) = fs::read(path) {
             self.given_up.insert(number(&contents));

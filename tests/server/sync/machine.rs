@@ -23,11 +23,11 @@ pub struct Machine {
 
 impl Machine {
     pub fn for_user(node: &Node, user: &str, name: &str) -> Self {
-        Self::through(&node.web, node, user, name)
+        Self::via_address(&node.web, node, user, name)
     }
 
     /// Creates a machine that calls the node at `address` instead of the node's own address.
-    pub fn through(address: &str, node: &Node, user: &str, name: &str) -> Self {
+    pub fn via_address(address: &str, node: &Node, user: &str, name: &str) -> Self {
         let home = Rc::new(TempDir::new().unwrap());
         let dir = home.path().join("synced");
         fs::create_dir(&dir).unwrap();
@@ -42,7 +42,7 @@ impl Machine {
     }
 
     /// Returns a machine with the same folder and sync state, as after a restart.
-    pub fn with_memory_of(other: &Self) -> Self {
+    pub fn with_state_of(other: &Self) -> Self {
         Self { home: Rc::clone(&other.home), dir: other.dir.clone(), name: other.name.clone() }
     }
 

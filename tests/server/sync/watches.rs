@@ -26,7 +26,7 @@ fn watches(sync: &Running) -> usize {
     files.map(|file| fs::read_to_string(file.path()).unwrap_or_default().matches("inotify wd:").count()).sum()
 }
 
-async fn runs_out_of(what: &str, limit: usize, held: usize) {
+async fn check_exhaustion(what: &str, limit: usize, held: usize) {
     if !in_a_namespace(&set_limit(what, limit)).status().is_ok_and(|status| status.success()) {
         return onggi_not_tested::not_tested!("a sync without inotify {what} (needs user namespaces)");
     }
@@ -58,10 +58,10 @@ async fn runs_out_of(what: &str, limit: usize, held: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sync_goes_on_when_watches_run_out() {
-    runs_out_of("watches", 20, 10).await;
+    check_exhaustion("watches", 20, 10).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sync_goes_on_without_inotify() {
-    runs_out_of("instances", 0, 0).await;
+    check_exhaustion("instances", 0, 0).await;
 }

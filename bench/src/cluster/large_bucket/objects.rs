@@ -34,14 +34,14 @@ pub fn version_random(number: u64) -> u64 {
 
 /// Fails unless the headers of a HEAD or GET are those of this object.
 pub fn check_headers(number: u64, headers: &http::HeaderMap) -> anyhow::Result<()> {
-    let found = headers.get("etag").context("the answer has no ETag")?.to_str()?;
-    ensure!(found.trim_matches('"') == hex::encode(etag(number)), "{} has the ETag {found}", key(number));
+    let actual = headers.get("etag").context("the answer has no ETag")?.to_str()?;
+    ensure!(actual.trim_matches('"') == hex::encode(etag(number)), "{} has the ETag {actual}", key(number));
     Ok(())
 }
 
 /// SplitMix64, with four values for each number.
-fn random(number: u64, which: u64) -> u64 {
-    let state = (4 * number + which + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+fn random(number: u64, index: u64) -> u64 {
+    let state = (4 * number + index + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     let mixed = (state ^ (state >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
     mixed ^ (mixed >> 31)

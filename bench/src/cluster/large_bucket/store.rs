@@ -59,9 +59,9 @@ pub async fn count(data_dir: &Path) -> anyhow::Result<Counted> {
 
 async fn with_store<T>(data_dir: &Path, work: impl FnOnce(&MetadataStore) -> anyhow::Result<T>) -> anyhow::Result<T> {
     let engine = StorageEngine::open(EngineOptions::new(data_dir.to_owned()), Environment::real()).await?;
-    let done = block_in_place(|| work(engine.metadata_store()));
+    let result = block_in_place(|| work(engine.metadata_store()));
     engine.close().await?;
-    done
+    result
 }
 
 fn write_all(store: &MetadataStore, count: u64) -> anyhow::Result<()> {
@@ -158,16 +158,16 @@ impl Template {
             bytes: counters.bytes + count * self.content.bytes,
             ..counters
         };
-        let of_bucket = self.space.counters();
-        let of_owner = OwnerSpace(self.space.owner).owner();
-        let counters = add(required(state, &of_bucket)?);
-        let mut owner: OwnerRecord = required(state, &of_owner)?;
+        let bucket_key = self.space.counters();
+        let owner_record_key = OwnerSpace(self.space.owner).owner();
+        let counters = add(required(state, &bucket_key)?);
+        let mut owner: OwnerRecord = required(state, &owner_record_key)?;
         owner.totals = add(owner.totals);
         let mut reference: ReferenceRecord = required(state, &self.reference)?;
         reference.count += count;
         Ok(Rows::from([
-            (of_bucket, counters.to_bytes_at(Level::NEWEST)),
-            (of_owner, owner.to_bytes_at(Level::NEWEST)),
+            (bucket_key, counters.to_bytes_at(Level::NEWEST)),
+            (owner_record_key, owner.to_bytes_at(Level::NEWEST)),
             (self.reference.clone(), reference.to_bytes_at(Level::NEWEST)),
         ]))
     }

@@ -34,12 +34,12 @@ pub(crate) fn derive(input: &DeriveInput) -> Result<TokenStream> {
     let Data::Enum(data) = &input.data else {
         return Err(Error::new_spanned(input, "only an enum of commands has effects"));
     };
-    let for_all = EffectsAttribute::default().extended_by(&input.attrs)?;
+    let enum_defaults = EffectsAttribute::default().extended_by(&input.attrs)?;
     let mut effects_arms = Vec::new();
     let mut quota_arms = Vec::new();
     for variant in &data.variants {
         let ident = &variant.ident;
-        let stated = for_all.clone().extended_by(&variant.attrs)?;
+        let stated = enum_defaults.clone().extended_by(&variant.attrs)?;
         let EffectsAttribute { regions: Some(regions), quota: Some(quota) } = stated else {
             let advice = "say what regions and quota do with this command: `#[effects(regions = …, quota = …)]`";
             return Err(Error::new_spanned(ident, advice));

@@ -69,8 +69,8 @@ struct Part {
     member: Member,
     /// The variable that holds it in generated code.
     variable: Ident,
-    kind: Type,
-    by: Option<syn::Path>,
+    field_type: Type,
+    codec_trait: Option<syn::Path>,
 }
 
 impl Part {
@@ -78,14 +78,19 @@ impl Part {
         let part = |(at, (member, field)): (usize, (Member, &syn::Field))| {
             let by = attribute(&field.attrs, "field")
                 .map(|by| by.parse_args_with(|input: ParseStream<'_>| value(input, "by")));
-            Ok(Self { member, variable: format_ident!("part_{at}"), kind: field.ty.clone(), by: by.transpose()? })
+            Ok(Self {
+                member,
+                variable: format_ident!("part_{at}"),
+                field_type: field.ty.clone(),
+                codec_trait: by.transpose()?,
+            })
         };
         fields.members().zip(fields).enumerate().map(part).collect()
     }
 
     fn write(&self) -> TokenStream {
         let variable = &self.variable;
-        match &self.by {
+        match &self.codec_trait {
             Some(by) => quote!(#by::write_to(#variable, encoder);),
             None => quote!(__field::Field::write(#variable, encoder);),
         }
@@ -93,7 +98,7 @@ impl Part {
 
     fn read(&self) -> TokenStream {
         let member = &self.member;
-        match &self.by {
+        match &self.codec_trait {
             Some(by) => quote!(#member: #by::read_from(decoder)?,),
             None => quote!(#member: __field::Field::read(decoder)?,),
         }
@@ -102,7 +107,7 @@ impl Part {
     /// Returns a call that raises a level to the one that this field needs.
     fn raise_level(&self) -> Option<TokenStream> {
         let variable = &self.variable;
-        self.by.is_none().then(|| quote!(.max(__field::Field::needed_level(#variable))))
+        self.codec_trait.is_none().then(|| quote!(.max(__field::Field::needed_level(#variable))))
     }
 
     /// Returns the code that visits this field's texts under the name `Holder.field`. A tuple field uses the name in
@@ -116,7 +121,7 @@ impl Part {
             Member::Unnamed(_) => unnamed.clone(),
         };
         let variable = &self.variable;
-        self.by.is_none().then(|| quote!(__field::Field::visit_texts(#variable, #name, visit);))
+        self.codec_trait.is_none().then(|| quote!(__field::Field::visit_texts(#variable, #name, visit);))
     }
 }
 
@@ -138,7 +143,7 @@ fn samples(name: String, path: &TokenStream, parts: &[Part], tag: Option<&Tag>) 
     let name = if named.is_empty() { name } else { format!("{name} {{ {} }}", named.join(", ")) };
     let members = parts.iter().map(|part| &part.member);
     let values = parts.iter().map(|part| {
-        let kind = &part.kind;
+        let kind = &part.field_type;
         let all = quote!(<#kind as __field::Sample>::samples());
         match encoding(part) {
             Encoding::Written => all,
@@ -262,12 +267,12 @@ impl EnumCode {
 
     fn add_tags_of_field(&mut self, name: &Ident, ident: &Ident, parts: &[Part], field: &Ident) -> Result<()> {
         let at = tag::position(parts, field)?;
-        let Part { variable, kind, .. } = &parts[at];
+        let Part { variable, field_type, .. } = &parts[at];
         let pattern = pattern(parts);
         let (mut write, mut read): (Vec<_>, Vec<_>) = parts.iter().map(|part| (part.write(), part.read())).unzip();
         write[at] = quote!(__field::Variants::write_fields(#variable, encoder););
         read[at] = quote!(#field: __field::Variants::read_fields(tag, decoder)?,);
-        let known = quote!(<#kind as __field::Variants>::TAGS);
+        let known = quote!(<#field_type as __field::Variants>::TAGS);
         let raises = parts.iter().map(Part::raise_level);
         self.tags.push(quote!(Self::#ident { #field, .. } => __field::Variants::tag(#field),));
         self.writes.push(quote!(Self::#ident #pattern => { #(#write)* }));

@@ -88,7 +88,7 @@ impl Tag {
     }
 
     pub(crate) fn encoding(&self, part: &Part) -> Encoding {
-        let kind = &part.kind;
+        let kind = &part.field_type;
         match self.omitted.iter().find(|(field, _)| is_named(part, field)) {
             Some((_, Some(value))) => Encoding::Omitted(quote!(#value)),
             Some((_, None)) => Encoding::Omitted(quote!(<#kind as Default>::default())),
@@ -127,11 +127,11 @@ impl Tag {
     /// Returns the condition under which the tag fits a value, or `None` if it fits all values.
     fn condition(&self, parts: &[Part]) -> Option<TokenStream> {
         let conditions = parts.iter().filter_map(|part| {
-            let Part { variable, kind, .. } = part;
+            let Part { variable, field_type, .. } = part;
             match self.encoding(part) {
                 Encoding::Written => None,
                 Encoding::Unwrapped => Some(quote!(#variable.is_some())),
-                Encoding::Omitted(value) => Some(quote!(<#kind as PartialEq>::eq(#variable, &#value))),
+                Encoding::Omitted(value) => Some(quote!(<#field_type as PartialEq>::eq(#variable, &#value))),
             }
         });
         conditions.reduce(|first, second| quote!(#first && #second))

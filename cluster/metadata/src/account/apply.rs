@@ -180,8 +180,8 @@ pub(crate) fn set_password(draft: &mut Draft<'_>, change: &SetPassword) -> Decis
     if !space::is_person(draft.view(), change.user)? {
         return Err(Refusal::NoSuchUser.into());
     }
-    let standing: Option<PasswordRecord> = draft.get(&key)?;
-    let (sign_ins, app_passwords) = standing.map_or((0, 0), |record| (record.sign_ins, record.app_passwords));
+    let current: Option<PasswordRecord> = draft.get(&key)?;
+    let (sign_ins, app_passwords) = current.map_or((0, 0), |record| (record.sign_ins, record.app_passwords));
     if change.expected.is_some_and(|expected| expected != sign_ins) {
         return Err(Refusal::PasswordChanged.into());
     }
@@ -238,11 +238,11 @@ pub(crate) fn renew_grant(draft: &mut Draft<'_>, owner: OwnerKey, change: &Renew
     let was_a_sign_in = matches!(grant.kind, GrantKind::SignIn { .. });
     let time_ms = draft.time_ms;
     let is_current = grant.token == change.presented;
-    let is_forgiven = grant
+    let is_within_grace = grant
         .replaced
         .as_ref()
         .is_some_and(|replaced| replaced.token == change.presented && time_ms < replaced.until_ms);
-    if !is_current && !is_forgiven {
+    if !is_current && !is_within_grace {
         draft.delete(key);
         return Ok(Outcome::GrantReused);
     }
@@ -256,8 +256,8 @@ pub(crate) fn renew_grant(draft: &mut Draft<'_>, owner: OwnerKey, change: &Renew
     grant.kind = GrantKind::SignIn { rotates };
     grant.access.retain(|access| access.expires_ms > time_ms);
     grant.access.push(change.access.clone());
-    let too_many = grant.access.len().saturating_sub(ACCESS_TOKENS_MAX);
-    grant.access.drain(..too_many);
+    let excess = grant.access.len().saturating_sub(ACCESS_TOKENS_MAX);
+    grant.access.drain(..excess);
     grant.used_ms = grant.used_ms.max(time_ms);
     grant.expires_ms = Some(change.expires_ms);
     draft.put(key, &grant);
@@ -294,18 +294,18 @@ fn unexpired_grant(draft: &Draft<'_>, owner: OwnerKey, grant: GrantId) -> Decisi
 /// new one.
 fn evict_grants(draft: &mut Draft<'_>, owner: OwnerKey, kind: &GrantKind) -> Decision<()> {
     let class = GrantClass::from_kind(kind);
-    let (expired, standing_grant): (Vec<_>, Vec<_>) = query::grants(draft.view(), owner)?
+    let (expired, unexpired): (Vec<_>, Vec<_>) = query::grants(draft.view(), owner)?
         .into_iter()
         .partition(|grant| grant.expires_ms.is_some_and(|expires_ms| expires_ms <= draft.earliest_ms));
-    let mut alike: Vec<_> =
-        standing_grant.into_iter().filter(|grant| GrantClass::from_kind(&grant.kind) == class).collect();
-    let too_many = (alike.len() + 1).saturating_sub(class.max());
-    if too_many > 0 && class == GrantClass::AppPasswords {
+    let mut same_class: Vec<_> =
+        unexpired.into_iter().filter(|grant| GrantClass::from_kind(&grant.kind) == class).collect();
+    let excess = (same_class.len() + 1).saturating_sub(class.max());
+    if excess > 0 && class == GrantClass::AppPasswords {
         return Err(Refusal::TooManyGrants { max: class.max() as u64 }.into());
     }
-    alike.sort_by_key(|grant| (grant.used_ms, grant.grant));
-    for gone in expired.iter().chain(alike.iter().take(too_many)) {
-        draft.delete(OwnerSpace(owner).grant(gone.grant));
+    same_class.sort_by_key(|grant| (grant.used_ms, grant.grant));
+    for evicted in expired.iter().chain(same_class.iter().take(excess)) {
+        draft.delete(OwnerSpace(owner).grant(evicted.grant));
     }
     Ok(())
 }

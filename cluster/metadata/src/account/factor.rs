@@ -144,8 +144,8 @@ pub fn is_required_of_all(view: &dyn MetadataView) -> Result<bool> {
 
 /// Returns whether the user has a factor or must have one.
 pub fn needs_second_factor(view: &dyn MetadataView, user: UserId) -> Result<bool> {
-    let own = factors(view, user)?;
-    Ok(own.has_factor() || own.is_required || is_required_of_all(view)?)
+    let user_factors = factors(view, user)?;
+    Ok(user_factors.has_factor() || user_factors.is_required || is_required_of_all(view)?)
 }
 
 pub(crate) fn change(draft: &mut Draft<'_>, change: &FactorChange) -> Decision<Outcome> {
@@ -164,35 +164,35 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &FactorChange) -> Decision<O
         }
         FactorChange::UseCode { user, revision, step, step_max } => use_code(draft, *user, *revision, *step, *step_max),
         FactorChange::UseRecoveryCode { user, hash } => {
-            let mut own = factors(draft.view(), *user)?;
-            let Some(at) = own.recovery_codes.iter().position(|known| known == hash) else {
+            let mut user_factors = factors(draft.view(), *user)?;
+            let Some(at) = user_factors.recovery_codes.iter().position(|known| known == hash) else {
                 return Ok(Outcome::WrongFactor);
             };
-            own.recovery_codes.remove(at);
-            draft.put(SystemSpace.factors(*user), &own);
+            user_factors.recovery_codes.remove(at);
+            draft.put(SystemSpace.factors(*user), &user_factors);
             Ok(Outcome::Done)
         }
         FactorChange::UsePasskey { user, assertions, id, counter } => {
-            let mut own = factors(draft.view(), *user)?;
-            let is_unused = own.assertions == *assertions;
-            let Some(passkey) = own.passkeys.iter_mut().find(|passkey| is_unused && passkey.id == *id) else {
+            let mut user_factors = factors(draft.view(), *user)?;
+            let is_unused = user_factors.assertions == *assertions;
+            let Some(passkey) = user_factors.passkeys.iter_mut().find(|passkey| is_unused && passkey.id == *id) else {
                 return Ok(Outcome::WrongFactor);
             };
             passkey.counter = *counter;
-            own.assertions += 1;
-            draft.put(SystemSpace.factors(*user), &own);
+            user_factors.assertions += 1;
+            draft.put(SystemSpace.factors(*user), &user_factors);
             Ok(Outcome::Done)
         }
         FactorChange::Require { user, is_required } => {
-            let own = factors(draft.view(), *user)?;
-            let ends_sign_ins = *is_required && !own.is_required && !own.has_factor();
-            store(draft, *user, &FactorsRecord { is_required: *is_required, ..own }, ends_sign_ins)
+            let user_factors = factors(draft.view(), *user)?;
+            let ends_sign_ins = *is_required && !user_factors.is_required && !user_factors.has_factor();
+            store(draft, *user, &FactorsRecord { is_required: *is_required, ..user_factors }, ends_sign_ins)
         }
         FactorChange::RequireOfAll { is_required } => require_of_all(draft, *is_required),
         FactorChange::Reset { user } => {
             let FactorsRecord { is_required, revision, assertions, .. } = factors(draft.view(), *user)?;
-            let none = FactorsRecord { is_required, revision: revision + 1, assertions, ..FactorsRecord::default() };
-            store(draft, *user, &none, true)
+            let cleared = FactorsRecord { is_required, revision: revision + 1, assertions, ..FactorsRecord::default() };
+            store(draft, *user, &cleared, true)
         }
     }
 }
@@ -218,14 +218,14 @@ fn edited(before: &FactorsRecord, edit: &FactorEdit, recovery_codes: &[TokenHash
 
 /// Stores the user's factors. It raises the revision that other regions watch, because they get a user's password only
 /// if the user needs no factor.
-fn store(draft: &mut Draft<'_>, user: UserId, own: &FactorsRecord, ends_sign_ins: bool) -> Decision<Outcome> {
+fn store(draft: &mut Draft<'_>, user: UserId, user_factors: &FactorsRecord, ends_sign_ins: bool) -> Decision<Outcome> {
     if !super::space::is_person(draft.view(), user)? {
         return Err(Refusal::NoSuchUser.into());
     }
     if ends_sign_ins {
         end_sign_ins(draft, user)?;
     }
-    draft.put(SystemSpace.factors(user), own);
+    draft.put(SystemSpace.factors(user), user_factors);
     raise_revision(draft)?;
     Ok(Outcome::Done)
 }
@@ -233,11 +233,11 @@ fn store(draft: &mut Draft<'_>, user: UserId, own: &FactorsRecord, ends_sign_ins
 /// Records the use of an authenticator code. A right code does not refill the budget, or each sign-in of the user would
 /// give an attacker more guesses.
 fn use_code(draft: &mut Draft<'_>, user: UserId, revision: u64, step: Option<u64>, step_max: u64) -> Decision<Outcome> {
-    let mut own = factors(draft.view(), user)?;
-    if own.revision != revision {
+    let mut user_factors = factors(draft.view(), user)?;
+    if user_factors.revision != revision {
         return Err(Refusal::StaleFactors.into());
     }
-    let app = own.authenticator.as_mut().ok_or(Refusal::StaleFactors)?;
+    let app = user_factors.authenticator.as_mut().ok_or(Refusal::StaleFactors)?;
     let wait_ms = app.wait_ms(draft.time_ms);
     if wait_ms > 0 {
         return Err(Refusal::TooManyCodes { wait_ms }.into());
@@ -252,7 +252,7 @@ fn use_code(draft: &mut Draft<'_>, user: UserId, revision: u64, step: Option<u64
             Outcome::WrongFactor
         }
     };
-    draft.put(SystemSpace.factors(user), &own);
+    draft.put(SystemSpace.factors(user), &user_factors);
     Ok(outcome)
 }
 

@@ -197,12 +197,12 @@ pub(crate) fn change_iam_user(
     name: &str,
     change: &IamChange,
 ) -> Decision<Outcome> {
-    let standing = iam_user(draft.view(), account, name)?;
+    let existing = iam_user(draft.view(), account, name)?;
     if let IamChange::Create { path, id, tags, description, kind, policies } = change {
         if !space::is_person(draft.view(), account)? {
             return Err(Refusal::NoSuchUser.into());
         }
-        if standing.is_some() {
+        if existing.is_some() {
             return Err(Refusal::IamUserExists.into());
         }
         if !index::ensure(draft, account)? {
@@ -226,7 +226,7 @@ pub(crate) fn change_iam_user(
         index::store(draft, account, name, Some(&user))?;
         return Ok(Outcome::Done);
     }
-    let mut user = standing.ok_or(Refusal::NoSuchIamUser)?;
+    let mut user = existing.ok_or(Refusal::NoSuchIamUser)?;
     if !index::ensure(draft, account)? {
         return Ok(Outcome::Unfinished);
     }
@@ -235,17 +235,17 @@ pub(crate) fn change_iam_user(
         IamChange::SetTrust { trust } => user.kind = IamKind::Role { trust: trust.clone() },
         IamChange::Delete => {
             // The default version of a managed policy is deleted with the policy, so it does not prevent the deletion.
-            let own = usize::from(matches!(user.kind, IamKind::ManagedPolicy { .. }));
+            let default_versions = usize::from(matches!(user.kind, IamKind::ManagedPolicy { .. }));
             let has_keys = !find(draft.view(), account, Term::KeyOf(Some(name)), "", 1)?.is_empty();
             let is_linked = !find(draft.view(), account, Term::LinkedTo(name), "", 1)?.is_empty();
-            if has_keys || is_linked || user.policies.len() > own || !user.links.is_empty() {
+            if has_keys || is_linked || user.policies.len() > default_versions || !user.links.is_empty() {
                 return Err(Refusal::IamUserInUse.into());
             }
             index::store(draft, account, name, None)?;
             return Ok(Outcome::Done);
         }
         IamChange::PutPolicy(policy) => {
-            user.policies.retain(|standing| standing.name != policy.name);
+            user.policies.retain(|existing| existing.name != policy.name);
             user.policies.push(policy.clone());
             user.policies.sort_by(|one, other| one.name.cmp(&other.name));
             let bytes: usize = user.policies.iter().map(|policy| policy.document.len()).sum();
@@ -258,7 +258,7 @@ pub(crate) fn change_iam_user(
                 return Err(Refusal::IamUserInUse.into());
             }
             let before = user.policies.len();
-            user.policies.retain(|standing| standing.name != *policy);
+            user.policies.retain(|existing| existing.name != *policy);
             if user.policies.len() == before {
                 return Err(Refusal::NoSuchIamPolicy.into());
             }
@@ -362,9 +362,9 @@ pub(crate) fn replace_key(
     expires_ms: Option<u64>,
 ) -> Decision<Outcome> {
     let name = key.access_key.as_str();
-    let standing =
+    let existing =
         limited_key(draft.view(), name)?.map(|limited| limited.key).or(query::access_key(draft.view(), name)?);
-    if standing.is_none_or(|standing| standing.user != key.user) {
+    if existing.is_none_or(|existing| existing.user != key.user) {
         return Err(Refusal::NoSuchAccessKey.into());
     }
     if !index::ensure(draft, key.user)? {
@@ -387,22 +387,22 @@ pub(crate) fn replace_key(
 
 /// Enables or disables a limited key. Returns whether the key exists.
 pub(super) fn enable_limited_key(draft: &mut Draft<'_>, access_key: &str, enabled: bool) -> Decision<bool> {
-    let place = SystemSpace.limited_key(access_key);
-    let Some(mut limited) = draft.get::<LimitedKeyRecord>(&place)? else { return Ok(false) };
+    let record_key = SystemSpace.limited_key(access_key);
+    let Some(mut limited) = draft.get::<LimitedKeyRecord>(&record_key)? else { return Ok(false) };
     limited.key.enabled = enabled;
-    draft.put(place, &limited);
+    draft.put(record_key, &limited);
     Ok(true)
 }
 
 /// Deletes a limited key. Returns whether the key existed.
 pub(super) fn delete_limited_key(draft: &mut Draft<'_>, access_key: &str) -> Decision<bool> {
-    let place = SystemSpace.limited_key(access_key);
-    let Some(limited) = draft.get::<LimitedKeyRecord>(&place)? else { return Ok(false) };
+    let record_key = SystemSpace.limited_key(access_key);
+    let Some(limited) = draft.get::<LimitedKeyRecord>(&record_key)? else { return Ok(false) };
     draft.delete(SystemSpace.user_limited_key(limited.key.user, access_key));
     draft.delete(SystemSpace.key_maker(access_key));
     draft.delete(SystemSpace.key_rate(access_key));
     index::remove_key(draft, &limited)?;
-    draft.delete(place);
+    draft.delete(record_key);
     Ok(true)
 }
 

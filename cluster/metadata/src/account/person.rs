@@ -113,10 +113,18 @@ pub enum Word {
 pub(crate) fn change(draft: &mut Draft<'_>, change: &PersonChange) -> Decision<Outcome> {
     let now_ms = draft.time_ms;
     match change {
-        PersonChange::Vouched { subject, name, quota_bytes, adopts, admin, sealed_token, issued_ms } => {
+        PersonChange::Vouched {
+            subject,
+            name,
+            quota_bytes,
+            adopts: adopts_existing,
+            admin,
+            sealed_token,
+            issued_ms,
+        } => {
             let mut person = match draft.get::<UserId>(&SystemSpace.subject(subject))? {
                 Some(user) => draft.get(&SystemSpace.person(user))?.ok_or(Refusal::NoSuchUser)?,
-                None => add(draft, subject, name, *quota_bytes, *adopts)?,
+                None => add(draft, subject, name, *quota_bytes, *adopts_existing)?,
             };
             // A token that was issued before the provider's last verdict may still be valid, and must not override the
             // verdict.
@@ -135,11 +143,11 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &PersonChange) -> Decision<O
             draft.put(SystemSpace.person(*user), &person);
             Ok(Outcome::Done)
         }
-        PersonChange::EndCheck { user, step, sealed_token, word } => {
+        PersonChange::EndCheck { user, step, sealed_token, word: verdict } => {
             let mut person = at_step(draft, *user, *step)?;
             person.sealed_token = sealed_token.clone().or(person.sealed_token);
-            let said_ms = draft.latest.unix_ms;
-            apply_verdict(draft, &mut person, *word, said_ms)?;
+            let verdict_ms = draft.latest.unix_ms;
+            apply_verdict(draft, &mut person, *verdict, verdict_ms)?;
             draft.put(SystemSpace.person(*user), &person);
             Ok(Outcome::Done)
         }
@@ -186,10 +194,16 @@ fn link(draft: &mut Draft<'_>, user: UserId, subject: &str) -> Decision<Outcome>
     Ok(Outcome::Done)
 }
 
-fn add(draft: &mut Draft<'_>, subject: &str, name: &str, quota: Option<u64>, adopts: bool) -> Decision<PersonRecord> {
+fn add(
+    draft: &mut Draft<'_>,
+    subject: &str,
+    name: &str,
+    quota: Option<u64>,
+    adopts_existing: bool,
+) -> Decision<PersonRecord> {
     let user = match draft.get::<UserId>(&SystemSpace.user_name(name))? {
         Some(user) if super::space::is_space(draft.view(), user)? => return Err(Refusal::UserExists.into()),
-        Some(user) if adopts && user != UserId::ROOT && !draft.exists(&SystemSpace.person(user))? => user,
+        Some(user) if adopts_existing && user != UserId::ROOT && !draft.exists(&SystemSpace.person(user))? => user,
         _ => apply::add_user(draft, name, false, quota)?,
     };
     attach(draft, user, subject)
@@ -221,11 +235,11 @@ fn at_step(draft: &Draft<'_>, user: UserId, step: u64) -> Decision<PersonRecord>
     Ok(person.filter(|person| person.step == step).ok_or(Refusal::StalePerson)?)
 }
 
-/// Changes the user according to the verdict that the provider gave at `said_ms`.
-fn apply_verdict(draft: &mut Draft<'_>, person: &mut PersonRecord, word: Word, said_ms: u64) -> Decision<()> {
+/// Changes the user according to the verdict that the provider gave at `verdict_ms`.
+fn apply_verdict(draft: &mut Draft<'_>, person: &mut PersonRecord, verdict: Word, verdict_ms: u64) -> Decision<()> {
     let before: UserRecord = draft.get(&SystemSpace.user(person.user))?.ok_or(Refusal::NoSuchUser)?;
     let mut user = before.clone();
-    match word {
+    match verdict {
         Word::Unknown => return Ok(()),
         Word::In { admin } => {
             user.enabled |= std::mem::take(&mut person.is_out);
@@ -241,7 +255,7 @@ fn apply_verdict(draft: &mut Draft<'_>, person: &mut PersonRecord, word: Word, s
             end_sign_ins(draft, person.user)?;
         }
     }
-    person.heard_ms = said_ms;
+    person.heard_ms = verdict_ms;
     if user != before {
         draft.put(SystemSpace.user(user.id), &user);
         raise_revision(draft)?;
@@ -342,12 +356,19 @@ mod tests {
         group
     }
 
-    fn vouch(group: &mut TestGroup, subject: &str, name: &str, adopts: bool, issued_ms: u64) -> Outcome {
+    fn vouch(group: &mut TestGroup, subject: &str, name: &str, adopts_existing: bool, issued_ms: u64) -> Outcome {
         let subject = subject.to_owned();
         let name = name.to_owned();
         let sealed_token = None;
-        let change =
-            PersonChange::Vouched { subject, name, quota_bytes: None, adopts, admin: None, sealed_token, issued_ms };
+        let change = PersonChange::Vouched {
+            subject,
+            name,
+            quota_bytes: None,
+            adopts: adopts_existing,
+            admin: None,
+            sealed_token,
+            issued_ms,
+        };
         group.commit_system(SystemChange::ChangePerson(change))
     }
 

@@ -49,8 +49,8 @@ pub fn access_key(view: &dyn MetadataView, access_key: &str) -> Result<Option<Ac
 }
 
 /// Returns whether an unrestricted or a limited access key has this ID.
-pub(crate) fn is_key_taken(view: &dyn MetadataView, text: &str) -> Result<bool> {
-    Ok(access_key(view, text)?.is_some() || iam::limited_key(view, text)?.is_some())
+pub(crate) fn is_key_taken(view: &dyn MetadataView, key_id: &str) -> Result<bool> {
+    Ok(access_key(view, key_id)?.is_some() || iam::limited_key(view, key_id)?.is_some())
 }
 
 /// Returns the unrestricted access keys of a user, ordered by ID.

@@ -91,7 +91,7 @@ mod tests {
         assert_eq!(group.commit_system(SystemChange::ChangePerson(adoption)), Outcome::Refused(Refusal::UserExists));
 
         let record = spaces(&group.records).unwrap().remove(0);
-        assert!(!region::query::follows(&group.records, &record).unwrap());
+        assert!(!region::query::is_mirrored(&group.records, &record).unwrap());
         assert!(mail::query::recipient(&group.records, user).unwrap().is_none());
         assert!(backup::is_backed_up(&SystemSpace.team_space(user)).unwrap());
         assert_eq!(people(&group.records).unwrap().len(), 1);

@@ -25,9 +25,9 @@ use crate::view::{MetadataView, first_keys, record};
 const TEAMS_MAX: usize = 10_000;
 const MEMBERS_MAX: u64 = 10_000;
 /// The most teams of one user. A request for a shared folder reads all teams of its user.
-const TEAMS_OF_USER_MAX: usize = 200;
+const TEAMS_PER_USER_MAX: usize = 200;
 /// The most entries that one user may share with one team, so that nobody can flood the team's list.
-const SHARED_BY_ONE_MAX: usize = 1_000;
+const SHARES_PER_USER_MAX: usize = 1_000;
 /// The most unused teams that the first command of a restore deletes.
 const UNUSED_MAX: u64 = 1_000;
 
@@ -165,7 +165,7 @@ pub fn plan(view: &dyn MetadataView, user: UserId, groups: &[TeamName]) -> Resul
         }
     }
     let mut plan = Plan::default();
-    let mut free = TEAMS_OF_USER_MAX;
+    let mut free = TEAMS_PER_USER_MAX;
     for (team, member) in teams_of(view, user)? {
         if found.remove(&team).is_none() && member.is_from_group {
             plan.leave.push(team)
@@ -215,8 +215,8 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &TeamChange) -> Decision<Out
         TeamChange::AddToTeam { team, user } => {
             check_user(draft, *user)?;
             let current = teams_of(draft.view(), *user)?;
-            if current.len() >= TEAMS_OF_USER_MAX && current.iter().all(|(other, _)| other != team) {
-                return Err(Refusal::InTooManyTeams { max: TEAMS_OF_USER_MAX as u64 }.into());
+            if current.len() >= TEAMS_PER_USER_MAX && current.iter().all(|(other, _)| other != team) {
+                return Err(Refusal::InTooManyTeams { max: TEAMS_PER_USER_MAX as u64 }.into());
             }
             join(draft, *team, *user, false)?;
         }
@@ -292,11 +292,11 @@ fn create(draft: &mut Draft<'_>, name: &TeamName, is_from_group: bool) -> Decisi
 /// Deletes a team in batches. The members are removed first, so that access ends before the share notes are deleted.
 fn delete(draft: &mut Draft<'_>, id: UserId) -> Decision<Outcome> {
     let key = existing(draft, id)?.key;
-    let some = members(draft.view(), id, draft.batch_size())?;
-    for user in &some {
+    let batch = members(draft.view(), id, draft.batch_size())?;
+    for user in &batch {
         leave(draft, id, *user)?;
     }
-    if some.len() == draft.batch_size() || !draft.delete_batch(&SystemSpace.team_shares(id))? {
+    if batch.len() == draft.batch_size() || !draft.delete_batch(&SystemSpace.team_shares(id))? {
         return Ok(Outcome::Unfinished);
     }
     draft.delete(SystemSpace.team_name(&key));
@@ -348,8 +348,8 @@ fn note_share(draft: &mut Draft<'_>, team: UserId, by: UserId, folder: EntryId) 
     existing(draft, team)?;
     let key = SystemSpace.team_share(team, by, folder);
     let others = SystemSpace.team_shares_by(team, by);
-    if !draft.exists(&key)? && first_keys(draft.view(), &others, SHARED_BY_ONE_MAX)?.len() == SHARED_BY_ONE_MAX {
-        return Err(Refusal::TooManyEntries { limit: SHARED_BY_ONE_MAX as u64 }.into());
+    if !draft.exists(&key)? && first_keys(draft.view(), &others, SHARES_PER_USER_MAX)?.len() == SHARES_PER_USER_MAX {
+        return Err(Refusal::TooManyEntries { limit: SHARES_PER_USER_MAX as u64 }.into());
     }
     let note = SharedRecord { noted_ms: draft.time_ms };
     draft.put(key, &note);

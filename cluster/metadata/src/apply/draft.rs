@@ -98,9 +98,9 @@ impl<'a> Draft<'a> {
     /// Deletes one batch of the rows in a range. Returns true if none is left.
     pub(crate) fn delete_batch(&mut self, range: &KeyRange) -> Result<bool> {
         let keys = first_keys(self.view(), range, self.batch_size())?;
-        let is_all = keys.len() < self.batch_size();
+        let is_complete = keys.len() < self.batch_size();
         keys.into_iter().for_each(|key| self.delete(key));
-        Ok(is_all)
+        Ok(is_complete)
     }
 
     pub(crate) fn get<R: Record>(&self, key: &[u8]) -> Result<Option<R>> {

@@ -97,13 +97,13 @@ impl RequestRing {
         decisions: &mut DecisionsRecord,
     ) -> Result<(Vec<u8>, RequestRecord)> {
         let slot = (decisions.requests % u64::from(SLOTS)) as u32;
-        let place = self.space.request(slot);
-        if let Some(forgotten) = view::record::<RequestRecord>(view, &place)? {
+        let slot_key = self.space.request(slot);
+        if let Some(forgotten) = view::record::<RequestRecord>(view, &slot_key)? {
             decisions.forgotten_ms = decisions.forgotten_ms.max(forgotten.time_ms);
             self.slot_of.remove(&forgotten.request);
         }
         decisions.requests += 1;
         self.slot_of.insert(command.request, slot);
-        Ok((place, RequestRecord { request: command.request, time_ms: command.time_ms, outcome: outcome.clone() }))
+        Ok((slot_key, RequestRecord { request: command.request, time_ms: command.time_ms, outcome: outcome.clone() }))
     }
 }

@@ -32,8 +32,8 @@ pub(crate) fn create(
     versioning: Versioning,
 ) -> Decision<Outcome> {
     let owner_space = OwnerSpace(owner);
-    if let Some(standing) = query::bucket(draft.view(), owner, name)? {
-        return Ok(Outcome::BucketCreated { bucket: standing.id });
+    if let Some(existing) = query::bucket(draft.view(), owner, name)? {
+        return Ok(Outcome::BucketCreated { bucket: existing.id });
     }
     let mut owner_record: OwnerRecord = draft.get(&owner_space.owner())?.unwrap_or_default();
     owner_record.last_bucket += 1;
@@ -67,14 +67,14 @@ pub(crate) fn create_spread(
     object_lock: bool,
 ) -> Decision<Outcome> {
     let owner = space.owner;
-    let place = OwnerSpace(space.owner).owner();
+    let record_key = OwnerSpace(space.owner).owner();
     if query::bucket(draft.view(), owner, name)?.is_none() {
-        if !space.bucket.is_spread() || draft.exists(&place)? || draft.exists(&space.dropped())? {
+        if !space.bucket.is_spread() || draft.exists(&record_key)? || draft.exists(&space.dropped())? {
             return Err(Refusal::StaleReservation.into());
         }
         quota::cache_total_if_many_keys(draft, space)?;
         // The bucket gets the next number.
-        draft.put(place, &OwnerRecord { last_bucket: space.bucket.0 - 1, ..OwnerRecord::default() });
+        draft.put(record_key, &OwnerRecord { last_bucket: space.bucket.0 - 1, ..OwnerRecord::default() });
     }
     if object_lock {
         create_locked(draft, owner, name, location)
@@ -148,11 +148,11 @@ fn abort_uploads(bucket: &mut BucketDraft<'_, '_>) -> Decision<()> {
         return Err(Refusal::BucketNotEmpty.into());
     }
     let mut parts_left = ABORTED_PARTS_MAX;
-    for standing in page.uploads {
-        let parts = upload::query::parts(bucket.draft.view(), owner, id, standing.upload, 0, parts_left + 1)?;
+    for pending_upload in page.uploads {
+        let parts = upload::query::parts(bucket.draft.view(), owner, id, pending_upload.upload, 0, parts_left + 1)?;
         parts_left = parts_left.checked_sub(parts.len()).ok_or(Refusal::BucketNotEmpty)?;
-        upload::apply::remove_parts(bucket, standing.upload, &parts)?;
-        upload::apply::remove_upload(bucket, &standing);
+        upload::apply::remove_parts(bucket, pending_upload.upload, &parts)?;
+        upload::apply::remove_upload(bucket, &pending_upload);
     }
     Ok(())
 }
@@ -161,9 +161,9 @@ fn abort_uploads(bucket: &mut BucketDraft<'_, '_>) -> Decision<()> {
 fn forget_completed_uploads(bucket: &mut BucketDraft<'_, '_>) -> Decision<bool> {
     let limit = if bucket.draft.level >= Level(3) { COMPLETED_UPLOADS_MAX } else { usize::MAX };
     let keys = first_keys(bucket.draft.view(), &bucket.space.completed_uploads(), limit)?;
-    let is_all = keys.len() < limit;
+    let is_complete = keys.len() < limit;
     keys.into_iter().for_each(|key| bucket.draft.delete(key));
-    Ok(is_all)
+    Ok(is_complete)
 }
 
 /// Sets and removes single tags. Refused if the bucket would have more than `TAGS_MAX` tags.
@@ -177,8 +177,8 @@ pub(crate) fn change_tags(
     let BucketDraft { draft, space, mut record, .. } = BucketDraft::open(draft, owner, bucket)?;
     record.tags.retain(|(name, _)| !remove.contains(name));
     for (name, value) in set {
-        match record.tags.iter_mut().find(|(standing, _)| standing == name) {
-            Some((_, standing)) => standing.clone_from(value),
+        match record.tags.iter_mut().find(|(existing, _)| existing == name) {
+            Some((_, existing)) => existing.clone_from(value),
             None => record.tags.push((name.clone(), value.clone())),
         }
     }

@@ -93,10 +93,10 @@ impl<'d, 'a> BucketDraft<'d, 'a> {
 
 impl CountersChange {
     fn added_to(&self, counters: Counters) -> Result<Counters> {
-        let add = |count: u64, change: i64, what: &str| {
+        let add = |count: u64, change: i64, counter_name: &str| {
             count
                 .checked_add_signed(change)
-                .ok_or_else(|| Error::new(ErrorKind::Corrupt, format!("counter of {what}: {count} {change:+}")))
+                .ok_or_else(|| Error::new(ErrorKind::Corrupt, format!("counter of {counter_name}: {count} {change:+}")))
         };
         Ok(Counters {
             objects: add(counters.objects, self.objects, "objects")?,

@@ -76,11 +76,11 @@ impl BucketDraft<'_, '_> {
         let level = self.draft.level;
         let now_ms = self.draft.earliest_ms;
         if level < Level(3) || self.record.object_lock.is_none() {
-            let refusal = query::keeps_bucket(self.draft.view(), self.space.owner, &self.record, now_ms, level)?;
+            let refusal = query::drop_refusal(self.draft.view(), self.space.owner, &self.record, now_ms, level)?;
             return refusal.map_or(Ok(true), |refusal| Err(refusal.into()));
         }
-        let known: LockCheckRecord = self.draft.get(&self.space.lock_check())?.unwrap_or_default();
-        match check(self.draft.view(), self.space, &known.from, STEP_VERSIONS, now_ms)? {
+        let progress: LockCheckRecord = self.draft.get(&self.space.lock_check())?.unwrap_or_default();
+        match check(self.draft.view(), self.space, &progress.from, STEP_VERSIONS, now_ms)? {
             LockCheckResult::Locked => Err(Refusal::VersionLocked.into()),
             LockCheckResult::UpTo(from) => {
                 self.draft.put(self.space.lock_check(), &LockCheckRecord { from });
@@ -97,8 +97,8 @@ impl BucketDraft<'_, '_> {
     /// is rewound to it.
     pub(crate) fn put_version(&mut self, row: Vec<u8>, record: &VersionRecord) -> Result<()> {
         if check_removal(&record.lock, false, self.draft.earliest_ms).is_err()
-            && let Some(known) = self.draft.get::<LockCheckRecord>(&self.space.lock_check())?
-            && row[..] < known.from[..]
+            && let Some(progress) = self.draft.get::<LockCheckRecord>(&self.space.lock_check())?
+            && row[..] < progress.from[..]
         {
             self.draft.put(self.space.lock_check(), &LockCheckRecord { from: Bytes::copy_from_slice(&row) });
         }

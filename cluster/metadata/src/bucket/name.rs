@@ -23,19 +23,19 @@ pub(crate) fn reserve(
     owner: UserId,
     location: &str,
     object_lock: bool,
-    spreads: bool,
+    is_spread: bool,
 ) -> Decision<Outcome> {
     backup::check_not_restoring(draft)?;
     if !draft.exists(&SystemSpace.user(owner))? {
         return Err(Refusal::NoSuchUser.into());
     }
     match draft.get::<BucketNameRecord>(&SystemSpace.bucket_name(name))? {
-        Some(standing) if standing.owner != owner => return Err(Refusal::BucketNameTaken.into()),
-        Some(standing) if standing.pending && standing.object_lock != object_lock => {
+        Some(existing) if existing.owner != owner => return Err(Refusal::BucketNameTaken.into()),
+        Some(existing) if existing.pending && existing.object_lock != object_lock => {
             return Err(Refusal::StaleReservation.into());
         }
-        Some(standing) if standing.pending => {
-            return Ok(Outcome::BucketReserved { reservation: standing.reservation });
+        Some(existing) if existing.pending => {
+            return Ok(Outcome::BucketReserved { reservation: existing.reservation });
         }
         Some(_) => return Err(Refusal::BucketOwnedByYou.into()),
         None => {}
@@ -45,7 +45,7 @@ pub(crate) fn reserve(
     if is_limited && account::query::bucket_names_of(draft.view(), owner, BUCKETS_PER_USER)?.len() == BUCKETS_PER_USER {
         return Err(Refusal::TooManyBuckets { max: BUCKETS_PER_USER as u64 }.into());
     }
-    let spread = if spreads && !name.ends_with(DRIVE_SUFFIX) { spread::assign(draft, owner)? } else { None };
+    let spread = if is_spread && !name.ends_with(DRIVE_SUFFIX) { spread::assign(draft, owner)? } else { None };
     let record = BucketNameRecord {
         owner,
         reservation: draft.request,
@@ -61,15 +61,15 @@ pub(crate) fn reserve(
 }
 
 pub(crate) fn confirm(draft: &mut Draft<'_>, name: &str, reservation: RequestId) -> Decision<Outcome> {
-    let standing = reserved_name(draft, name, reservation)?;
-    draft.put(SystemSpace.bucket_name(name), &BucketNameRecord { pending: false, ..standing });
+    let existing = reserved_name(draft, name, reservation)?;
+    draft.put(SystemSpace.bucket_name(name), &BucketNameRecord { pending: false, ..existing });
     Ok(Outcome::Done)
 }
 
 pub(crate) fn release(draft: &mut Draft<'_>, name: &str, reservation: RequestId) -> Decision<Outcome> {
-    let standing = reserved_name(draft, name, reservation)?;
+    let existing = reserved_name(draft, name, reservation)?;
     draft.delete(SystemSpace.bucket_name(name));
-    draft.delete(SystemSpace.user_bucket(standing.owner, name));
+    draft.delete(SystemSpace.user_bucket(existing.owner, name));
     draft.delete(SystemSpace.bucket_rate(name));
     Ok(Outcome::Done)
 }
@@ -77,7 +77,7 @@ pub(crate) fn release(draft: &mut Draft<'_>, name: &str, reservation: RequestId)
 /// Returns the record of the name. Refused unless it has this reservation.
 fn reserved_name(draft: &Draft<'_>, name: &str, reservation: RequestId) -> Decision<BucketNameRecord> {
     match draft.get::<BucketNameRecord>(&SystemSpace.bucket_name(name))? {
-        Some(standing) if standing.reservation == reservation => Ok(standing),
+        Some(existing) if existing.reservation == reservation => Ok(existing),
         _ => Err(Refusal::StaleReservation.into()),
     }
 }

@@ -1,5 +1,5 @@
 //! Queries for buckets and their names.
-//! Cost: `dropped_buckets` is linear in what it returns. With Object Lock, `keeps_bucket` reads all versions and delete
+//! Cost: `dropped_buckets` is linear in what it returns. With Object Lock, `drop_refusal` reads all versions and delete
 //! markers.
 
 use std::ops::ControlFlow;
@@ -26,8 +26,8 @@ pub fn bucket_name(view: &dyn MetadataView, name: &str) -> Result<Option<BucketN
 /// Returns the owner key under which the user's bucket of this name is stored, or the user's own key if there is no
 /// such bucket. Read from the system group.
 pub fn key_of_name(view: &dyn MetadataView, user: UserId, name: &str) -> Result<OwnerKey> {
-    let named = bucket_name(view, name)?.filter(|named| named.owner == user && !named.pending);
-    Ok(named.map_or(user.owner_key(), |named| named.key()))
+    let name_record = bucket_name(view, name)?.filter(|name_record| name_record.owner == user && !name_record.pending);
+    Ok(name_record.map_or(user.owner_key(), |name_record| name_record.key()))
 }
 
 /// Returns the bucket names after `after`, in order, with their owners. Read from the system group.
@@ -47,7 +47,7 @@ pub fn bucket_names(
             return ControlFlow::Break(());
         }
         match parse_name_row(key, value) {
-            Ok(named) => names.push(named),
+            Ok(name_record) => names.push(name_record),
             Err(error) => failed = Some(error),
         }
         if failed.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -103,7 +103,7 @@ pub fn dropped_buckets(view: &dyn MetadataView) -> Result<Vec<(UserId, BucketId)
 
 /// Returns the reason why the bucket cannot be dropped, if any: a version is under retention or a legal hold, or there
 /// are too many versions to check.
-pub fn keeps_bucket(
+pub fn drop_refusal(
     view: &dyn MetadataView,
     owner: OwnerKey,
     bucket: &BucketRecord,

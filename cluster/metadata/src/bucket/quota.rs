@@ -52,15 +52,15 @@ pub(crate) fn used(draft: &Draft<'_>, space: BucketSpace) -> Result<u64> {
 pub(crate) fn count(draft: &mut Draft<'_>, space: BucketSpace, added: i64, quota_bytes: Option<u64>) -> Decision<()> {
     let keys = user_keys_in_group(draft, space);
     let quota_bytes = if added > 0 { quota_bytes } else { None };
-    let place = OwnerSpace(keys.first).total();
-    if draft.level < Level(3) || (quota_bytes.is_none() && !draft.exists(&place)?) {
+    let total_key = OwnerSpace(keys.first).total();
+    if draft.level < Level(3) || (quota_bytes.is_none() && !draft.exists(&total_key)?) {
         return Ok(());
     }
     let bytes = used(draft, space)?.saturating_add_signed(added);
     if quota_bytes.is_some_and(|quota_bytes| bytes > quota_bytes) {
         return Err(Refusal::QuotaExceeded.into());
     }
-    draft.put(place, &TotalRecord { last: keys.last, bytes });
+    draft.put(total_key, &TotalRecord { last: keys.last, bytes });
     Ok(())
 }
 

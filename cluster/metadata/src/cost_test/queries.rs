@@ -30,7 +30,7 @@ macro_rules! measure {
         $bed.disk.read.set(0);
         let $view: &dyn MetadataView = &$bed.disk;
         let _ = $query.unwrap();
-        $bed.note(stringify!($query).to_owned(), $growth_max);
+        $bed.record_cost(stringify!($query).to_owned(), $growth_max);
     )*};
 }
 
@@ -134,7 +134,7 @@ fn measure_cluster(bed: &mut Bed) {
         membership::query::splits(view);
         volume::volume(view, VolumeId(1));
         volume::failures_to_tolerate(view);
-        master_keys::on_record(view);
+        master_keys::stored_record(view);
         named_key::named_key(view, "key");
         named_key::named_keys(view);
         notification::query::notification_targets(view);
@@ -145,9 +145,9 @@ fn measure_cluster(bed: &mut Bed) {
         region::query::region_tokens(view);
         region::query::accounts_revision(view);
         region::query::region_accounts(view, "eu");
-        region::query::taken_home(view, "eu");
-        region::query::told_regions(view);
-        region::query::follows(view, &ann);
+        region::query::accepted_home(view, "eu");
+        region::query::mirror_targets(view);
+        region::query::is_mirrored(view, &ann);
         region::query::home_of(view, ANN);
         region::query::mirrored_users(view, &id(1), 1..=5);
         region::query::users_between(view, 1..=5);
@@ -242,7 +242,7 @@ fn measure_buckets(bed: &mut Bed) {
         source::parts(view, owner, &Content::Empty);
     }
     measure! { bed, view, LINEAR:
-        bucket::query::keeps_bucket(view, owner, &locked, now_ms, Level::NEWEST);
+        bucket::query::drop_refusal(view, owner, &locked, now_ms, Level::NEWEST);
         usage::history(view, owner, now_ms, usage::DAYS);
     }
 }
@@ -266,7 +266,7 @@ fn measure_trees(bed: &mut Bed) {
         tree::tree(view, owner(), TREE);
         tree::find(view, space, &at("nested/001/file"));
         tree::find_below(view, space, top, &path("001/file"));
-        tree::wherever(view, space, file);
+        tree::find_anywhere(view, space, file);
         tree::route_of(view, space, nested);
         tree::whereabouts(view, space, file);
         tree::occupant(view, space, wide, "001");

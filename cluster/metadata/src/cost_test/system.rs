@@ -36,7 +36,7 @@ fn key_of(name: &str) -> SystemChange {
     SystemChange::CreateLimitedKey { key: LimitedKeyRecord { key, rights, expires_ms: None } }
 }
 
-fn vouch(name: &str) -> SystemChange {
+fn sign_in_externally(name: &str) -> SystemChange {
     SystemChange::ChangePerson(PersonChange::Vouched {
         subject: name.to_owned(),
         name: name.to_owned(),
@@ -67,13 +67,13 @@ pub(super) fn fill(bed: &mut Bed) {
     bed.flat(SystemChange::Restore(RestoreCluster::BeginRestore { backup_ms: 1 }));
     bed.flat(SystemChange::Restore(RestoreCluster::FinishRestore { backup_ms: 1 }));
     bed.flat(SystemChange::RegisterFounder { founder: new_node(NodeId(1)) });
-    bed.commit(vouch("ann"));
+    bed.commit(sign_in_externally("ann"));
     bed.commit(("group/all", create("all", IamKind::Group)));
     bed.commit(("policy/all", create("policy", IamKind::ManagedPolicy { version: "v1".to_owned() })));
     for number in 0..bed.size {
         let name = format!("u{number:03}");
         let bucket = BucketId(number as u64);
-        bed.commit(vouch(&name));
+        bed.commit(sign_in_externally(&name));
         bed.commit((&*name, create(&name, IamKind::User)));
         bed.commit((&*name, link("group/all")));
         bed.commit((&*name, link("policy/all")));
@@ -176,7 +176,7 @@ fn accounts(bed: &mut Bed) {
     bed.flat(SystemChange::SetPassword(SetPassword { user: ANN, expected: None, ..any() }));
     bed.flat(SystemChange::ChangeFactors(FactorChange::Require { user: ANN, is_required: true }));
     bed.linear(SystemChange::ChangeFactors(FactorChange::RequireOfAll { is_required: true }));
-    bed.flat(vouch("ben"));
+    bed.flat(sign_in_externally("ben"));
     bed.flat(SystemChange::ChangePerson(PersonChange::SetIamGroups { user: ANN, groups: any() }));
     bed.flat(SystemChange::ChangePerson(PersonChange::LeaveIamGroups { user: ANN, groups: any() }));
     bed.flat(SystemChange::ChangePerson(PersonChange::LinkSubject { user: ANN, subject: any() }));

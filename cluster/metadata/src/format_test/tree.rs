@@ -95,7 +95,7 @@ fn link(role: LinkRole) -> LinkRecord {
     }
 }
 
-fn stood(place: FormerPlace) -> FormerPlaceRecord {
+fn former_place_record(place: FormerPlace) -> FormerPlaceRecord {
     FormerPlaceRecord { until_ms: 1_790_000_000_000, place }
 }
 
@@ -204,8 +204,11 @@ pub(super) fn records() -> Vec<Sample> {
         Sample::from_record("session part", &SessionPartRecord { state: Bytes::from_static(b"digests") }),
         Sample::from_record("link: view", &link(LinkRole::View)),
         Sample::from_record("link: edit", &LinkRecord { password: None, expires_ms: None, ..link(LinkRole::Edit) }),
-        Sample::from_record("stood: folder", &stood(FormerPlace::Folder { parent: EntryId(300), name: name("Ä") })),
-        Sample::from_record("stood: trash", &stood(FormerPlace::Trash)),
+        Sample::from_record(
+            "stood: folder",
+            &former_place_record(FormerPlace::Folder { parent: EntryId(300), name: name("Ä") }),
+        ),
+        Sample::from_record("stood: trash", &former_place_record(FormerPlace::Trash)),
         Sample::from_record(
             "brake",
             &BrakeRecord { devices: vec![device_deletes(Some(1_790_000_060_000)), device_deletes(None)] },

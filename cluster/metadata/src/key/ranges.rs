@@ -40,8 +40,8 @@ impl BucketSpace {
     /// the last reference to them.
     pub fn clearable(self) -> [KeyRange; 2] {
         let before_parts = KeyRange { from: self.objects("").from, to: self.uploads("").to };
-        let behind_parts = KeyRange { from: self.completed_uploads().from, to: self.all().to };
-        [before_parts, behind_parts]
+        let after_parts = KeyRange { from: self.completed_uploads().from, to: self.all().to };
+        [before_parts, after_parts]
     }
 
     /// The versions of all keys that begin with `prefix`: by key, then newest first.
@@ -72,9 +72,9 @@ impl TreeSpace {
     /// Returns a scan position before all entries of `parent` whose name, with the slash of a folder, is at least
     /// `name`.
     pub fn entries_from(self, parent: EntryId, name: &[u8]) -> Vec<u8> {
-        let mut place = self.entries_of(parent).from;
-        place.extend_from_slice(name);
-        place
+        let mut position = self.entries_of(parent).from;
+        position.extend_from_slice(name);
+        position
     }
 }
 

@@ -30,10 +30,10 @@ pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetLifecyc
 /// Marks a bucket as having lifecycle rules. If the rules changed (`has_changed`), the mark gets a new clock, which
 /// makes the leader of the owner's group scan the bucket again.
 pub(crate) fn mark(draft: &mut Draft<'_>, user: UserId, bucket: BucketId, has_changed: bool) -> Decision<Outcome> {
-    let place = SystemSpace.lifecycle_bucket(user, bucket);
-    if has_changed || !draft.exists(&place)? {
+    let mark_key = SystemSpace.lifecycle_bucket(user, bucket);
+    if has_changed || !draft.exists(&mark_key)? {
         let clock = draft.next_clock();
-        draft.put(place, &LifecycleMarkRecord { clock });
+        draft.put(mark_key, &LifecycleMarkRecord { clock });
     }
     Ok(Outcome::Done)
 }
@@ -62,13 +62,13 @@ fn expire_version(
     version: VersionId,
 ) -> Result<Result<ObjectDeleted, Refusal>> {
     let found = query::version_with_position(bucket.draft.view(), bucket.space, key, version, lifecycle.kept_max())?;
-    let Some((record, place)) = found else {
+    let Some((record, position)) = found else {
         return Ok(Err(Refusal::NoSuchVersion));
     };
-    if !lifecycle.may_delete(key, &record, place, bucket.draft.earliest_ms) {
+    if !lifecycle.may_delete(key, &record, position, bucket.draft.earliest_ms) {
         return Ok(Err(Refusal::PreconditionFailed));
     }
-    let is_latest_object = matches!((place, &record.kind), (VersionPosition::Latest { .. }, VersionKind::Object(_)));
+    let is_latest_object = matches!((position, &record.kind), (VersionPosition::Latest { .. }, VersionKind::Object(_)));
     let delete = DeleteObject {
         key: key.to_owned(),
         // With versioning, the object stays behind a delete marker.

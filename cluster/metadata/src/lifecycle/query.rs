@@ -68,23 +68,25 @@ pub fn expired_versions(
     let page = list_versions(view, space.owner, space.bucket, list)?;
     let mut expired = Vec::new();
     let mut newer: Option<(&str, u64, VersionPosition)> = None;
-    for (at, listed) in page.versions.iter().enumerate() {
+    for (index, listed) in page.versions.iter().enumerate() {
         let key = listed.key.as_str();
         let record = &listed.record;
-        let place = match newer {
+        let position = match newer {
             _ if listed.is_latest => {
                 // At the end of a page this is a guess, which `apply` checks.
-                let is_alone = page.versions.get(at + 1).is_none_or(|next| next.key != listed.key);
+                let is_alone = page.versions.get(index + 1).is_none_or(|next| next.key != listed.key);
                 Some(VersionPosition::Latest { is_alone })
             }
-            Some((of, written_ms, place)) if of == key => Some(place.next_older(written_ms)),
-            _ => version_with_position(view, space, key, record.version, rules.kept_max())?.map(|(_, place)| place),
+            Some((newer_key, written_ms, position)) if newer_key == key => Some(position.next_older(written_ms)),
+            _ => {
+                version_with_position(view, space, key, record.version, rules.kept_max())?.map(|(_, position)| position)
+            }
         };
-        let Some(place) = place else { continue };
-        if rules.may_delete(key, record, place, now_ms) {
+        let Some(position) = position else { continue };
+        if rules.may_delete(key, record, position, now_ms) {
             expired.push((listed.key.clone(), record.version));
         }
-        newer = Some((key, record.modified_ms, place));
+        newer = Some((key, record.modified_ms, position));
     }
     Ok(ExpiredPage { versions: expired, next: page.next })
 }
@@ -104,16 +106,16 @@ pub(crate) fn version_with_position(
     let others = other_versions(view, space, key)?;
     if is_latest {
         // A delete marker is itself among `others`.
-        let itself = usize::from(found.kind == VersionKind::DeleteMarker);
-        let is_alone = oldest_modified_times(view, &others, itself + 1)?.len() == itself;
+        let own_rows = usize::from(found.kind == VersionKind::DeleteMarker);
+        let is_alone = oldest_modified_times(view, &others, own_rows + 1)?.len() == own_rows;
         return Ok(Some((found, VersionPosition::Latest { is_alone })));
     }
     // Newer versions have lesser keys.
     let newer = KeyRange { from: others.from, to: space.version(key, id) };
     let object: Option<VersionRecord> = record(view, &space.object(key))?;
     let latest_among_them = usize::from(object.is_none());
-    let behind = oldest_modified_times(view, &newer, 1)?.pop().or(object.map(|object| object.modified_ms));
-    let since_ms = behind.unwrap_or(found.modified_ms);
+    let successor_ms = oldest_modified_times(view, &newer, 1)?.pop().or(object.map(|object| object.modified_ms));
+    let since_ms = successor_ms.unwrap_or(found.modified_ms);
     // Count from the newest end, which has the kept versions and no tombstones of expired ones.
     let newer = match newer_max {
         0 => 0,

@@ -44,8 +44,8 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &MailChange) -> Decision<Out
         }
         MailChange::SendMailLink { user, kind, address, sign_ins, token, sealed } => {
             let to = existing_recipient(draft, *user)?;
-            let fits = *kind == MailKind::Address || to.contact.address.as_ref() == Some(address);
-            if !fits || !to.may_have_link(*kind) || to.sign_ins != *sign_ins {
+            let is_right_address = *kind == MailKind::Address || to.contact.address.as_ref() == Some(address);
+            if !is_right_address || !to.may_have_link(*kind) || to.sign_ins != *sign_ins {
                 return Err(Refusal::NoSuchMailLink.into());
             }
             let wait_ms = outbox::spend_budget(draft, *user, *kind)?;
@@ -72,7 +72,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &MailChange) -> Decision<Out
             state.problem = Some(problem.clone());
             draft.put(SystemSpace.mail_state(), &state);
         }
-        MailChange::AnnounceAlarms { news } => outbox::announce(draft, news)?,
+        MailChange::AnnounceAlarms { news: alarm_changes } => outbox::announce(draft, alarm_changes)?,
     }
     Ok(Outcome::Done)
 }
@@ -130,11 +130,12 @@ fn revoke_link(draft: &mut Draft<'_>, user: UserId, kind: MailKind) -> Decision<
 }
 
 fn use_link(draft: &mut Draft<'_>, user: UserId, token: &TokenHash, password: Option<PasswordHash>) -> Decision<()> {
-    let of = query::recipient(draft.view(), user)?.ok_or(Refusal::NoSuchMailLink)?;
-    let (kind, link) = query::usable_link(draft.view(), &of, token, draft.latest)?.ok_or(Refusal::NoSuchMailLink)?;
+    let recipient = query::recipient(draft.view(), user)?.ok_or(Refusal::NoSuchMailLink)?;
+    let (kind, link) =
+        query::usable_link(draft.view(), &recipient, token, draft.latest)?.ok_or(Refusal::NoSuchMailLink)?;
     revoke_link(draft, user, kind)?;
     if kind == MailKind::Address {
-        return set_address(draft, user, of.contact, Some(link.address));
+        return set_address(draft, user, recipient.contact, Some(link.address));
     }
     let hash = password.ok_or(Refusal::NoSuchMailLink)?;
     // Somebody else may know the old password and may have created app passwords with it, so those are revoked too.

@@ -14,13 +14,13 @@ const HOUR_MS: u64 = 60 * MINUTE_MS;
 /// No budget takes so long to refill, and no mail waits so long. A time further ahead is from a wrong clock.
 pub(super) const AHEAD_MAX_MS: u64 = 3 * HOUR_MS;
 
-/// The most events that one mail lists. `NOTES_BY_ONE_MAX` limits those that one person has caused.
+/// The most events that one mail lists. `NOTES_PER_AUTHOR_MAX` limits those that one person has caused.
 const NOTES_MAX: usize = 50;
-const NOTES_BY_ONE_MAX: usize = 10;
+const NOTES_PER_AUTHOR_MAX: usize = 10;
 
 /// Mails of one kind that a user gets without a pause.
 const BURST: u64 = 3;
-const BURST_OF_ALARMS: u64 = 10;
+const ALARM_BURST: u64 = 10;
 
 /// How often a mail may be deferred. The pause doubles up to an hour, so a mail is given up after four days (RFC 5321
 /// §4.5.4.1).
@@ -42,11 +42,11 @@ pub(super) fn spend_budget(draft: &mut Draft<'_>, to: UserId, kind: MailKind) ->
     let is_misdated = budget.full_at_ms > draft.time_ms + AHEAD_MAX_MS;
     let full_at_ms = if is_misdated { draft.time_ms } else { budget.full_at_ms.max(draft.time_ms) } + refill_ms;
     draft.put(key, &MailBudgetRecord { full_at_ms });
-    let burst = if kind == MailKind::Alarms { BURST_OF_ALARMS } else { BURST };
+    let burst = if kind == MailKind::Alarms { ALARM_BURST } else { BURST };
     Ok(full_at_ms.saturating_sub(draft.time_ms + burst * refill_ms))
 }
 
-pub(super) fn life_ms(kind: MailKind) -> u64 {
+pub(super) fn lifetime_ms(kind: MailKind) -> u64 {
     let hours = match kind {
         MailKind::Invitation => 7 * 24,
         MailKind::Address => 24,
@@ -57,7 +57,7 @@ pub(super) fn life_ms(kind: MailKind) -> u64 {
 
 /// Stores the link with its full lifetime, counted from now.
 pub(super) fn store_with_full_lifetime(draft: &mut Draft<'_>, user: UserId, kind: MailKind, link: MailLinkRecord) {
-    let expires_ms = draft.latest.unix_ms + life_ms(kind);
+    let expires_ms = draft.latest.unix_ms + lifetime_ms(kind);
     draft.put(SystemSpace.mail_link(user, kind.number()), &MailLinkRecord { expires_ms, ..link });
 }
 
@@ -84,8 +84,8 @@ pub(super) fn add(draft: &mut Draft<'_>, to: UserId, kind: MailKind, note: MailN
         enqueue(draft, to, kind, vec![note], 0, wait_ms);
         return Ok(());
     };
-    let by_same = mail.notes.iter().filter(|other| !note.by.is_empty() && other.by == note.by).count();
-    if mail.notes.len() < NOTES_MAX && by_same < NOTES_BY_ONE_MAX {
+    let same_author_notes = mail.notes.iter().filter(|other| !note.by.is_empty() && other.by == note.by).count();
+    if mail.notes.len() < NOTES_MAX && same_author_notes < NOTES_PER_AUTHOR_MAX {
         mail.notes.push(note);
     } else {
         mail.more += 1;
@@ -156,10 +156,10 @@ fn record_result(draft: &mut Draft<'_>, mail: &QueuedMailRecord, result: &MailRe
     Ok(())
 }
 
-pub(super) fn announce(draft: &mut Draft<'_>, news: &[AlarmNews]) -> Decision<()> {
+pub(super) fn announce(draft: &mut Draft<'_>, alarm_changes: &[AlarmNews]) -> Decision<()> {
     let mut state = query::mail_state(draft.view())?;
     let admins = query::alarm_recipients(draft.view())?;
-    for AlarmNews { host, name, is_raised, sealed } in news {
+    for AlarmNews { host, name, is_raised, sealed } in alarm_changes {
         let alarm = (*host, name.clone());
         match (*is_raised, state.alarms.contains(&alarm)) {
             (true, false) if state.alarms.len() < ALARMS_MAX => state.alarms.push(alarm),

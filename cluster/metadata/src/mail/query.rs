@@ -10,7 +10,7 @@ use crate::error::Result;
 use crate::expiry::LatestTime;
 use crate::id::UserId;
 use crate::key::SystemSpace;
-use crate::mail::outbox::{AHEAD_MAX_MS, life_ms};
+use crate::mail::outbox::{AHEAD_MAX_MS, lifetime_ms};
 use crate::mail::{ContactRecord, MailKind, MailLinkRecord, MailStateRecord, QueuedMailRecord};
 use crate::view::{MetadataView, record};
 
@@ -34,7 +34,7 @@ impl Recipient {
     }
 
     pub fn may_have_link(&self, kind: MailKind) -> bool {
-        let fits = match kind {
+        let is_eligible = match kind {
             MailKind::Invitation => self.is_local && self.contact.is_invited && self.sign_ins.is_none(),
             // A user who has only access keys must not get a password this way. Nor must an admin, whose address gets
             // the alarms and so is often a list or a pager.
@@ -44,7 +44,7 @@ impl Recipient {
                 false
             }
         };
-        fits && self.user.enabled
+        is_eligible && self.user.enabled
     }
 }
 
@@ -68,15 +68,15 @@ pub fn alarm_recipients(view: &dyn MetadataView) -> Result<Vec<Recipient>> {
 }
 
 /// Returns the user's link of this kind, even if it has expired, unless it was revoked or no longer applies.
-pub fn mail_link(view: &dyn MetadataView, of: &Recipient, kind: MailKind) -> Result<Option<MailLinkRecord>> {
-    let link = record::<MailLinkRecord>(view, &SystemSpace.mail_link(of.user.id, kind.number()))?;
-    Ok(link.filter(|link| of.may_have_link(kind) && link.sign_ins == of.sign_ins))
+pub fn mail_link(view: &dyn MetadataView, recipient: &Recipient, kind: MailKind) -> Result<Option<MailLinkRecord>> {
+    let link = record::<MailLinkRecord>(view, &SystemSpace.mail_link(recipient.user.id, kind.number()))?;
+    Ok(link.filter(|link| recipient.may_have_link(kind) && link.sign_ins == recipient.sign_ins))
 }
 
 /// Returns the link with this token, if it can be used now.
 pub fn usable_link(
     view: &dyn MetadataView,
-    of: &Recipient,
+    recipient: &Recipient,
     token: &TokenHash,
     now: LatestTime,
 ) -> Result<Option<(MailKind, MailLinkRecord)>> {
@@ -84,8 +84,8 @@ pub fn usable_link(
         // If far more than the link's lifetime is left, this clock or the one that dated the link is wrong, and its age
         // is unknown.
         let is_live =
-            |link: &MailLinkRecord| (1..=2 * life_ms(kind)).contains(&link.expires_ms.saturating_sub(now.unix_ms));
-        if let Some(link) = mail_link(view, of, kind)?.filter(|link| link.token == *token && is_live(link)) {
+            |link: &MailLinkRecord| (1..=2 * lifetime_ms(kind)).contains(&link.expires_ms.saturating_sub(now.unix_ms));
+        if let Some(link) = mail_link(view, recipient, kind)?.filter(|link| link.token == *token && is_live(link)) {
             return Ok(Some((kind, link)));
         }
     }
@@ -112,7 +112,7 @@ pub struct Backlog {
 
 /// Summarizes the outbox, and lists up to `limit` mails that are due.
 pub fn backlog(view: &dyn MetadataView, now_ms: u64, limit: usize) -> Result<Backlog> {
-    let mut all = Backlog::default();
+    let mut backlog = Backlog::default();
     let mut due = Vec::new();
     let mut unreadable = None;
     view.scan(SystemSpace.queued_mails().bounds(), &mut |_, value| {
@@ -123,13 +123,13 @@ pub fn backlog(view: &dyn MetadataView, now_ms: u64, limit: usize) -> Result<Bac
                 return ControlFlow::Break(());
             }
         };
-        all.waiting += 1;
+        backlog.waiting += 1;
         if mail.due_ms <= now_ms || mail.due_ms - now_ms > AHEAD_MAX_MS {
             due.push((!mail.kind.is_link(), mail.due_ms, mail.to, mail.kind));
         }
         let late_ms = now_ms.saturating_sub(mail.first_due_ms);
-        if late_ms > all.late_ms {
-            (all.late_ms, all.problem) = (late_ms, mail.problem);
+        if late_ms > backlog.late_ms {
+            (backlog.late_ms, backlog.problem) = (late_ms, mail.problem);
         }
         ControlFlow::Continue(())
     })?;
@@ -137,6 +137,6 @@ pub fn backlog(view: &dyn MetadataView, now_ms: u64, limit: usize) -> Result<Bac
         return Err(error.into());
     }
     due.sort_unstable();
-    all.due = due.into_iter().take(limit).map(|(_, _, to, kind)| (to, kind)).collect();
-    Ok(all)
+    backlog.due = due.into_iter().take(limit).map(|(_, _, to, kind)| (to, kind)).collect();
+    Ok(backlog)
 }

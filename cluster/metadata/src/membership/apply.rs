@@ -68,11 +68,11 @@ pub(crate) fn admit_disk(draft: &mut Draft<'_>, beside: NodeId, new: &NewNode) -
     Ok(Outcome::NodeAdmitted { node })
 }
 
-pub(crate) fn update_node(draft: &mut Draft<'_>, node: NodeId, update_node: &NodeUpdate) -> Decision<Outcome> {
+pub(crate) fn update_node(draft: &mut Draft<'_>, node: NodeId, update: &NodeUpdate) -> Decision<Outcome> {
     let record = member(draft, node)?;
     let host = record.host;
-    update_all(draft, vec![record], update_node)?;
-    if let Some(zone) = &update_node.zone {
+    update_all(draft, vec![record], update)?;
+    if let Some(zone) = &update.zone {
         let others = query::nodes(draft.view())?.into_iter().filter(|other| other.host == host && other.node != node);
         for other in others {
             draft.put(SystemSpace.node(other.node), &NodeRecord { zone: zone.clone(), ..other });
@@ -81,35 +81,35 @@ pub(crate) fn update_node(draft: &mut Draft<'_>, node: NodeId, update_node: &Nod
     Ok(Outcome::Done)
 }
 
-pub(crate) fn update_host(draft: &mut Draft<'_>, host: HostId, update_node: &NodeUpdate) -> Decision<Outcome> {
+pub(crate) fn update_host(draft: &mut Draft<'_>, host: HostId, update: &NodeUpdate) -> Decision<Outcome> {
     let nodes = query::nodes(draft.view())?;
-    let here: Vec<NodeRecord> =
+    let host_nodes: Vec<NodeRecord> =
         nodes.into_iter().filter(|record| record.host == host && record.state != NodeState::Removed).collect();
-    if here.is_empty() {
+    if host_nodes.is_empty() {
         return Err(Refusal::NoSuchNode.into());
     }
-    update_all(draft, here, update_node)?;
+    update_all(draft, host_nodes, update)?;
     Ok(Outcome::Done)
 }
 
-fn update_all(draft: &mut Draft<'_>, records: Vec<NodeRecord>, update_node: &NodeUpdate) -> Decision<()> {
+fn update_all(draft: &mut Draft<'_>, records: Vec<NodeRecord>, update: &NodeUpdate) -> Decision<()> {
     if records.iter().any(|record| record.state == NodeState::Removed) {
         return Err(Refusal::NodeRemoved.into());
     }
-    if let Some(state) = update_node.state {
+    if let Some(state) = update.state {
         check_leaving(draft, &records, state)?;
     }
     for mut record in records {
-        if let Some(NodeAddresses { peer, web, s3 }) = update_node.addresses.clone() {
+        if let Some(NodeAddresses { peer, web, s3 }) = update.addresses.clone() {
             (record.peer_address, record.web_address, record.s3_address) = (peer, web, s3);
         }
-        record.state = update_node.state.unwrap_or(record.state);
-        record.zone = update_node.zone.clone().unwrap_or(record.zone);
-        record.weight = update_node.weight.unwrap_or(record.weight);
-        record.release = update_node.release.clone().unwrap_or(record.release);
+        record.state = update.state.unwrap_or(record.state);
+        record.zone = update.zone.clone().unwrap_or(record.zone);
+        record.weight = update.weight.unwrap_or(record.weight);
+        record.release = update.release.clone().unwrap_or(record.release);
         draft.put(SystemSpace.node(record.node), &record);
     }
-    if update_node.state == Some(NodeState::Removed) { update_level_after_removal(draft) } else { Ok(()) }
+    if update.state == Some(NodeState::Removed) { update_level_after_removal(draft) } else { Ok(()) }
 }
 
 /// Checks that nodes may be drained or removed. Refused if the remaining hosts, or disks, could not hold all replicas.
@@ -118,26 +118,26 @@ fn check_leaving(draft: &Draft<'_>, leaving: &[NodeRecord], state: NodeState) ->
     if state == NodeState::Active || leaving.iter().all(|record| record.state == state) {
         return Ok(());
     }
-    let leaves = |node: &NodeId| leaving.iter().any(|record| record.node == *node);
+    let is_leaving = |node: &NodeId| leaving.iter().any(|record| record.node == *node);
     let groups = query::groups(draft.view())?;
     if leaving.iter().any(|record| record.state == NodeState::Active) {
         let nodes = query::nodes(draft.view())?;
         let takes_replicas = |node: &NodeRecord| node.state == NodeState::Active && node.weight > 0;
         let others: Vec<&NodeRecord> =
-            nodes.iter().filter(|other| takes_replicas(other) && !leaves(&other.node)).collect();
+            nodes.iter().filter(|other| takes_replicas(other) && !is_leaving(&other.node)).collect();
         let all: Vec<&NodeRecord> = nodes.iter().collect();
         let kinds = disk_kinds(draft.view())?;
         let takes_volumes =
-            |other: &&NodeRecord| !kinds.iter().any(|of| of.node == other.node && of.kind == DiskKind::Metadata);
+            |other: &&NodeRecord| !kinds.iter().any(|disk| disk.node == other.node && disk.kind == DiskKind::Metadata);
         let for_volumes: Vec<&NodeRecord> = others.iter().copied().filter(takes_volumes).collect();
         // The system group adapts its number of voters to the number of hosts.
-        let of_owners = groups.iter().filter(|group| group.group != GroupId::SYSTEM);
-        let copies = of_owners.map(|group| group.voters.len().max(group.target.len())).max().unwrap_or(0);
+        let owner_groups = groups.iter().filter(|group| group.group != GroupId::SYSTEM);
+        let copies = owner_groups.map(|group| group.voters.len().max(group.target.len())).max().unwrap_or(0);
         // The groups of a machine with two disks can go back to one voter, and those with four or five to three.
         let copies = if copies <= 2 { 1 } else { 3 };
-        let of_volumes = volume::domains_needed(&volume::volumes(draft.view())?);
-        for (left, needed) in [(&others, of_volumes.max(copies)), (&for_volumes, of_volumes.max(1))] {
-            if replica_capacity(&all, left) < needed {
+        let volume_domains = volume::domains_needed(&volume::volumes(draft.view())?);
+        for (remaining, needed) in [(&others, volume_domains.max(copies)), (&for_volumes, volume_domains.max(1))] {
+            if replica_capacity(&all, remaining) < needed {
                 return Err(Refusal::TooFewNodes { needed: u32::try_from(needed).unwrap_or(u32::MAX) }.into());
             }
         }
@@ -145,7 +145,7 @@ fn check_leaving(draft: &Draft<'_>, leaving: &[NodeRecord], state: NodeState) ->
     if state != NodeState::Removed {
         return Ok(());
     }
-    let held = groups.iter().filter(|group| group.nodes().iter().any(leaves));
+    let held = groups.iter().filter(|group| group.nodes().iter().any(is_leaving));
     match u32::try_from(held.count()).unwrap_or(u32::MAX) {
         0 => {}
         groups => return Err(Refusal::NodeHoldsGroups { groups }.into()),
@@ -186,9 +186,9 @@ struct NodeLocation {
     zone: String,
 }
 
-fn put_new(draft: &mut Draft<'_>, node: NodeId, place: NodeLocation, new: &NewNode) {
+fn put_new(draft: &mut Draft<'_>, node: NodeId, location: NodeLocation, new: &NewNode) {
     let NodeAddresses { peer, web, s3 } = new.addresses.clone();
-    let NodeLocation { host, zone } = place;
+    let NodeLocation { host, zone } = location;
     let record = NodeRecord {
         node,
         host,

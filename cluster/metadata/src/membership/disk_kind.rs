@@ -10,7 +10,7 @@ use crate::membership::{NodeRecord, NodeState, query};
 use crate::outcome::{Outcome, Refusal};
 use crate::view::MetadataView;
 
-const USUAL_WEIGHT: u32 = 100;
+const DEFAULT_WEIGHT: u32 = 100;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
 pub enum DiskKind {
@@ -60,7 +60,7 @@ pub(crate) fn report(draft: &mut Draft<'_>, record: &DiskKindRecord) -> Decision
     }
     let key = SystemSpace.disk_kind(record.node);
     if record.kind == DiskKind::Metadata && member.weight == 0 && !draft.exists(&key)? {
-        draft.put(SystemSpace.node(record.node), &NodeRecord { weight: USUAL_WEIGHT, ..member });
+        draft.put(SystemSpace.node(record.node), &NodeRecord { weight: DEFAULT_WEIGHT, ..member });
     }
     draft.put(key, record);
     Ok(Outcome::Done)

@@ -24,8 +24,8 @@ use crate::view::MetadataView;
 
 pub(crate) fn set_group(draft: &mut Draft<'_>, record: &GroupRecord, expected_step: u64) -> Decision<Outcome> {
     let key = SystemSpace.group_nodes(record.group);
-    let standing: Option<GroupRecord> = draft.get(&key)?;
-    if standing.as_ref().map_or(0, |standing| standing.step) != expected_step {
+    let current: Option<GroupRecord> = draft.get(&key)?;
+    if current.as_ref().map_or(0, |current| current.step) != expected_step {
         return Err(Refusal::StaleGroup.into());
     }
     check_nodes(draft, &record.voters)?;
@@ -36,20 +36,20 @@ pub(crate) fn set_group(draft: &mut Draft<'_>, record: &GroupRecord, expected_st
     if !is_on_one_host && hosts.windows(2).any(|pair| pair[0] == pair[1]) {
         return Err(Refusal::InvalidGroup.into());
     }
-    let former_targets = standing.map_or_else(Vec::new, |standing| former_targets(&standing, record));
+    let former_targets = current.map_or_else(Vec::new, |current| former_targets(&current, record));
     draft.put(key, &GroupRecord { step: expected_step + 1, former_targets, ..record.clone() });
     Ok(Outcome::Done)
 }
 
 /// Returns the nodes that may have become voters during a move to a target that this change, or an earlier one,
 /// abandons. The list is empty if the change comes from the group's leader, which reports the actual voters.
-fn former_targets(standing: &GroupRecord, record: &GroupRecord) -> Vec<NodeId> {
-    let is_there = record.voters != standing.voters || record.target == standing.target;
-    if is_there {
+fn former_targets(current: &GroupRecord, record: &GroupRecord) -> Vec<NodeId> {
+    let is_from_leader = record.voters != current.voters || record.target == current.target;
+    if is_from_leader {
         return Vec::new();
     }
     let is_named = |node: &NodeId| record.voters.contains(node) || record.target.contains(node);
-    standing.nodes().into_iter().filter(|node| !is_named(node)).collect()
+    current.nodes().into_iter().filter(|node| !is_named(node)).collect()
 }
 
 /// Checks that the nodes are members, and returns their hosts.
@@ -67,9 +67,9 @@ fn check_nodes(draft: &Draft<'_>, nodes: &[NodeId]) -> Decision<Vec<HostId>> {
 
 pub(crate) fn begin_split(draft: &mut Draft<'_>, parent: GroupId, boundary: OwnerKey, epoch: u64) -> Decision<Outcome> {
     let splits = query::splits(draft.view())?;
-    if let Some(standing) = splits.iter().find(|split| split.is_under_way()) {
-        let is_the_same = standing.parent == parent && standing.boundary == boundary;
-        let child = standing.child;
+    if let Some(current) = splits.iter().find(|split| split.is_under_way()) {
+        let is_the_same = current.parent == parent && current.boundary == boundary;
+        let child = current.child;
         return if is_the_same {
             Ok(Outcome::SplitBegun { child })
         } else {
@@ -119,8 +119,8 @@ fn unused_group(map: &PartitionMap, splits: &[SplitRecord]) -> GroupId {
 }
 
 pub(crate) fn set_partition_map(draft: &mut Draft<'_>, map: &PartitionMap) -> Decision<Outcome> {
-    let standing: Option<PartitionMap> = draft.get(&SystemSpace.partition_map())?;
-    if standing.is_some_and(|standing| standing.epoch() + 1 != map.epoch()) {
+    let current: Option<PartitionMap> = draft.get(&SystemSpace.partition_map())?;
+    if current.is_some_and(|current| current.epoch() + 1 != map.epoch()) {
         return Err(Refusal::StalePartitionMap.into());
     }
     draft.put(SystemSpace.partition_map(), map);
@@ -146,30 +146,30 @@ pub(crate) fn divide(
     split: &Split,
 ) -> Result<std::result::Result<Divided, Refusal>> {
     let Split { child, range: expected, boundary } = split;
-    let stands = range.is_none_or(|range| range == *expected);
-    if !stands || space.0 == GroupId::SYSTEM || *child <= space.0 {
+    let is_expected_range = range.is_none_or(|range| range == *expected);
+    if !is_expected_range || space.0 == GroupId::SYSTEM || *child <= space.0 {
         return Ok(Err(Refusal::StaleSplit));
     }
     // `boundary.0 - 1` is the last owner that stays, so there must be one.
     if *boundary <= expected.first || *boundary > expected.last {
         return Ok(Err(Refusal::InvalidBoundary));
     }
-    let stays = RangeRecord { first: expected.first, last: OwnerKey(boundary.0 - 1) };
-    let goes = RangeRecord { first: *boundary, last: expected.last };
-    let new = GroupSpace(*child);
+    let parent_range = RangeRecord { first: expected.first, last: OwnerKey(boundary.0 - 1) };
+    let child_range = RangeRecord { first: *boundary, last: expected.last };
+    let child_space = GroupSpace(*child);
     let level = decisions.level;
     let mut writes = vec![
-        put(space.range(), stays.to_bytes_at(level)),
-        put(new.range(), goes.to_bytes_at(level)),
-        put(new.decisions(), decisions.to_bytes_at(level)),
+        put(space.range(), parent_range.to_bytes_at(level)),
+        put(child_space.range(), child_range.to_bytes_at(level)),
+        put(child_space.decisions(), decisions.to_bytes_at(level)),
     ];
-    writes.extend(requests_for(view, space, new)?);
+    writes.extend(requests_for(view, space, child_space)?);
     if level >= Level(3) {
         let totals = quota::divide(view, *expected, *boundary)?;
-        writes.extend(totals.into_iter().map(|(place, total)| put(place, total.to_bytes_at(level))));
+        writes.extend(totals.into_iter().map(|(total_key, total)| put(total_key, total.to_bytes_at(level))));
     }
-    writes.push(Write::FoundGroup { group: *child });
-    Ok(Ok(Divided { writes, range: stays }))
+    writes.push(Write::CreateGroup { group: *child });
+    Ok(Ok(Divided { writes, range: parent_range }))
 }
 
 /// Copies this group's remembered requests, slot by slot.
@@ -202,8 +202,8 @@ impl VoterSets {
         Self(sets.into_iter().collect())
     }
 
-    pub fn have_majority(&self, is_one: impl Fn(NodeId) -> bool) -> bool {
-        self.0.iter().all(|voters| voters.iter().filter(|voter| is_one(**voter)).count() >= majority(voters.len()))
+    pub fn have_majority(&self, is_counted: impl Fn(NodeId) -> bool) -> bool {
+        self.0.iter().all(|voters| voters.iter().filter(|voter| is_counted(**voter)).count() >= majority(voters.len()))
     }
 }
 

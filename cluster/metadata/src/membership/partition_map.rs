@@ -81,8 +81,8 @@ impl PartitionMap {
     pub fn split(&self, parent: GroupId, boundary: OwnerKey, child: GroupId) -> Option<Self> {
         let after = self.partitions.partition_point(|partition| partition.start < boundary);
         let split = self.partitions.get(after.checked_sub(1)?)?;
-        let stands_there = self.partitions.get(after).is_some_and(|next| next.start == boundary);
-        if split.group != parent || stands_there {
+        let is_existing_boundary = self.partitions.get(after).is_some_and(|next| next.start == boundary);
+        if split.group != parent || is_existing_boundary {
             return None;
         }
         let mut partitions = self.partitions.clone();

@@ -100,7 +100,7 @@ impl Bench {
             match write {
                 Write::Put { key, value } => records.put(key, value),
                 Write::Delete { key } => records.delete(&key),
-                Write::FoundGroup { group } => writeln!(notes, "founds group {}", group.0).unwrap(),
+                Write::CreateGroup { group } => writeln!(notes, "founds group {}", group.0).unwrap(),
                 other => panic!("{other:?}"),
             }
         }

@@ -32,12 +32,12 @@ pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetNotific
 
 pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleEvents) -> Decision<Outcome> {
     let space = OwnerSpace(owner);
-    let place = space.event_counts(&settle.target);
+    let counts_key = space.event_counts(&settle.target);
     // The events may have been moved to another key (`move_events_to_first_key`), and then nothing would ever delete a stored problem.
-    if draft.level >= Level(3) && !draft.exists(&place)? {
+    if draft.level >= Level(3) && !draft.exists(&counts_key)? {
         return Ok(Outcome::Done);
     }
-    let mut counts: EventCounts = draft.get(&place)?.unwrap_or_default();
+    let mut counts: EventCounts = draft.get(&counts_key)?.unwrap_or_default();
     for clock in &settle.clocks {
         let event = space.event(&settle.target, *clock);
         // Two senders may have delivered it.
@@ -48,9 +48,9 @@ pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleEven
     }
     counts.problem.clone_from(&settle.problem);
     if counts == EventCounts::default() {
-        draft.delete(place)
+        draft.delete(counts_key)
     } else {
-        draft.put(place, &counts)
+        draft.put(counts_key, &counts)
     }
     Ok(Outcome::Done)
 }
@@ -72,10 +72,10 @@ pub(crate) fn move_events_to_first_key(draft: &mut Draft<'_>, space: BucketSpace
         sum.dropped += counts.dropped;
         for (clock, event) in query::events(draft.view(), space.owner, &target, usize::MAX)? {
             draft.delete(from.event(&target, clock));
-            let place = to.event(&target, clock);
+            let event_key = to.event(&target, clock);
             // Events that a restore has brought from two groups may have the same clock.
-            if sum.waiting < WAITING_MAX && !draft.exists(&place)? {
-                draft.put(place, &event);
+            if sum.waiting < WAITING_MAX && !draft.exists(&event_key)? {
+                draft.put(event_key, &event);
                 sum.waiting += 1;
             } else {
                 sum.dropped += 1;
@@ -90,11 +90,11 @@ pub(crate) fn move_events_to_first_key(draft: &mut Draft<'_>, space: BucketSpace
 }
 
 pub(crate) fn remove_target(draft: &mut Draft<'_>, name: &str) -> Decision<Outcome> {
-    let place = SystemSpace.notification_target(name);
-    if !draft.exists(&place)? {
+    let target_key = SystemSpace.notification_target(name);
+    if !draft.exists(&target_key)? {
         return Err(Refusal::NoSuchNotificationTarget.into());
     }
-    draft.delete(place);
+    draft.delete(target_key);
     Ok(Outcome::Done)
 }
 
@@ -123,8 +123,8 @@ impl BucketDraft<'_, '_> {
             return Ok(());
         };
         let space = OwnerSpace(self.space.owner);
-        let place = space.event_counts(target);
-        let mut counts: EventCounts = self.draft.get(&place)?.unwrap_or_default();
+        let counts_key = space.event_counts(target);
+        let mut counts: EventCounts = self.draft.get(&counts_key)?.unwrap_or_default();
         if counts.waiting < WAITING_MAX {
             counts.waiting += 1;
             let object = record.and_then(|record| match &record.kind {
@@ -148,7 +148,7 @@ impl BucketDraft<'_, '_> {
         } else {
             counts.dropped += 1;
         }
-        self.draft.put(place, &counts);
+        self.draft.put(counts_key, &counts);
         Ok(())
     }
 }

@@ -70,10 +70,10 @@ impl VersionRecord {
 }
 
 impl ObjectDeleted {
-    /// Returns the id that clients see of the deleted version. `asked` is the selector of the delete: a version with an
+    /// Returns the id that clients see of the deleted version. `selector` is the selector of the delete: a version with an
     /// alias can only be removed by that alias.
-    pub fn id_text(&self, asked: VersionSelector) -> Option<String> {
-        let alias = if let VersionSelector::Alias(alias) = asked { Some(alias) } else { None };
+    pub fn id_text(&self, selector: VersionSelector) -> Option<String> {
+        let alias = if let VersionSelector::Alias(alias) = selector { Some(alias) } else { None };
         self.version.map(|version| id_text(version, self.is_null, alias))
     }
 }
@@ -88,15 +88,15 @@ pub(crate) fn set_replica_alias(
     (version, alias): (VersionId, VersionAlias),
 ) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open_objects(draft, owner, bucket)?;
-    let place = bucket.space.alias(key, alias);
+    let alias_key = bucket.space.alias(key, alias);
     let found = query::version(bucket.draft.view(), owner, bucket.space.bucket, key, VersionSelector::Id(version))?;
     if let Some((mut record, _)) = found
         && matches!(record.replication.state, ReplicationState::Replica { .. })
         && record.options.alias().is_none()
-        && !bucket.draft.exists(&place)?
+        && !bucket.draft.exists(&alias_key)?
     {
         record.options.origin = Some(Origin { version, modified_ms: record.modified_ms, id: OriginId::Alias(alias) });
-        bucket.draft.put(place, &version);
+        bucket.draft.put(alias_key, &version);
         bucket.replace_in_place(key, &record)?;
     }
     Ok(Outcome::ReplicaStands)

@@ -32,8 +32,8 @@ pub(crate) fn put_object(
         headers: put.headers.clone(),
         tags: put.tags.clone(),
     };
-    let access = NewVersionAttributes { lock, options: options.clone() };
-    let written = bucket.write(event, &put.key, object, access, put.random)?;
+    let attributes = NewVersionAttributes { lock, options: options.clone() };
+    let written = bucket.write(event, &put.key, object, attributes, put.random)?;
     bucket.close(put.quota_bytes)?;
     Ok(Outcome::ObjectWritten(written))
 }
@@ -64,8 +64,8 @@ pub(crate) fn copy_object(
         headers: copy.headers.clone().unwrap_or(source.headers),
         tags: copy.tags.clone().unwrap_or(source.tags),
     };
-    let access = NewVersionAttributes { lock, options: options.clone() };
-    let written = bucket.write(EventKind::Copy, &copy.key, object, access, copy.random)?;
+    let attributes = NewVersionAttributes { lock, options: options.clone() };
+    let written = bucket.write(EventKind::Copy, &copy.key, object, attributes, copy.random)?;
     bucket.close(copy.quota_bytes)?;
     Ok(Outcome::ObjectWritten(written))
 }
@@ -137,13 +137,13 @@ pub(crate) fn set_object_tags(
     tags: &Pairs,
 ) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open_objects(draft, owner, bucket)?;
-    let is_latest_asked = selector == VersionSelector::Latest;
+    let is_latest_requested = selector == VersionSelector::Latest;
     let found = query::version(bucket.draft.view(), owner, bucket.space.bucket, key, selector)?;
-    let missing = if is_latest_asked { Refusal::NoSuchKey } else { Refusal::NoSuchVersion };
+    let missing = if is_latest_requested { Refusal::NoSuchKey } else { Refusal::NoSuchVersion };
     let (mut record, _) = found.ok_or(missing)?;
     let old = match &mut record.kind {
         VersionKind::Object(object) => std::mem::replace(&mut object.tags, tags.clone()),
-        VersionKind::DeleteMarker if is_latest_asked => return Err(Refusal::NoSuchKey.into()),
+        VersionKind::DeleteMarker if is_latest_requested => return Err(Refusal::NoSuchKey.into()),
         VersionKind::DeleteMarker => return Err(Refusal::DeleteMarker.into()),
     };
     bucket.enqueue_tags(key, &mut record, &old, tags)?;

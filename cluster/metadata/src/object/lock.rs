@@ -12,7 +12,6 @@ use crate::object::command::VersionSelector;
 use crate::object::{VersionKind, query};
 use crate::outcome::{Outcome, Refusal};
 
-
 /// The lock of a version. Nothing else protects it from deletion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ObjectLock {
@@ -96,14 +95,14 @@ const DAY_S: u64 = 24 * 60 * 60;
 /// A year has 365 days, also in leap years, as in Amazon S3.
 const YEAR_DAYS: u64 = 365;
 
-/// Returns the lock of a new version: the requested lock `asked`, with the bucket's default retention if it has none.
-pub fn for_new_version(bucket: &BucketRecord, asked: ObjectLock, now_ms: u64) -> Result<ObjectLock, Refusal> {
+/// Returns the lock of a new version: the requested lock `requested`, with the bucket's default retention if it has none.
+pub fn for_new_version(bucket: &BucketRecord, requested: ObjectLock, now_ms: u64) -> Result<ObjectLock, Refusal> {
     match bucket.object_lock {
-        None if asked == ObjectLock::NONE => Ok(asked),
+        None if requested == ObjectLock::NONE => Ok(requested),
         None => Err(Refusal::NoObjectLock),
         Some(BucketLock { default_retention }) => {
-            let retention = asked.retention.or(default_retention.map(|default| default.starting_at(now_ms)));
-            Ok(ObjectLock { retention, ..asked })
+            let retention = requested.retention.or(default_retention.map(|default| default.starting_at(now_ms)));
+            Ok(ObjectLock { retention, ..requested })
         }
     }
 }
@@ -123,16 +122,16 @@ pub(crate) struct LockTarget<'c> {
 pub(crate) fn set_retention(
     draft: &mut Draft<'_>,
     owner: OwnerKey,
-    at: &LockTarget<'_>,
+    target: &LockTarget<'_>,
     new: Option<Retention>,
     bypass_governance: bool,
 ) -> Decision<Outcome> {
     let now_ms = draft.earliest_ms;
-    change(draft, owner, at, |lock| {
-        let standing = lock.retention.filter(|standing| standing.is_in_force(bypass_governance, now_ms));
+    change(draft, owner, target, |lock| {
+        let current = lock.retention.filter(|current| current.is_in_force(bypass_governance, now_ms));
         let is_weaker =
-            |standing: Retention| new.is_none_or(|new| new.mode != standing.mode || new.until_s < standing.until_s);
-        if standing.is_some_and(is_weaker) {
+            |current: Retention| new.is_none_or(|new| new.mode != current.mode || new.until_s < current.until_s);
+        if current.is_some_and(is_weaker) {
             return Err(Refusal::VersionLocked);
         }
         lock.retention = new;
@@ -143,10 +142,10 @@ pub(crate) fn set_retention(
 pub(crate) fn set_legal_hold(
     draft: &mut Draft<'_>,
     owner: OwnerKey,
-    at: &LockTarget<'_>,
+    target: &LockTarget<'_>,
     is_on: bool,
 ) -> Decision<Outcome> {
-    change(draft, owner, at, |lock| {
+    change(draft, owner, target, |lock| {
         lock.legal_hold = Some(is_on);
         Ok(())
     })
@@ -155,24 +154,25 @@ pub(crate) fn set_legal_hold(
 fn change(
     draft: &mut Draft<'_>,
     owner: OwnerKey,
-    at: &LockTarget<'_>,
+    target: &LockTarget<'_>,
     change: impl FnOnce(&mut ObjectLock) -> Result<(), Refusal>,
 ) -> Decision<Outcome> {
-    let mut bucket = BucketDraft::open_objects(draft, owner, at.bucket)?;
+    let mut bucket = BucketDraft::open_objects(draft, owner, target.bucket)?;
     if bucket.record.object_lock.is_none() {
         return Err(Refusal::NoObjectLock.into());
     }
-    let found = query::version(bucket.draft.view(), owner, at.bucket, at.key, VersionSelector::Id(at.version))?;
+    let found =
+        query::version(bucket.draft.view(), owner, target.bucket, target.key, VersionSelector::Id(target.version))?;
     let object = found.map(|(version, _)| version).filter(|version| version.kind != VersionKind::DeleteMarker);
     let mut record = object.ok_or(Refusal::NoSuchVersion)?;
     change(&mut record.lock)?;
-    bucket.replace_in_place(at.key, &record)?;
+    bucket.replace_in_place(target.key, &record)?;
     Ok(Outcome::Done)
 }
 
 impl BucketDraft<'_, '_> {
-    pub(crate) fn new_lock(&self, asked: ObjectLock) -> Result<ObjectLock, Refusal> {
-        for_new_version(&self.record, asked, self.draft.time_ms)
+    pub(crate) fn new_lock(&self, requested: ObjectLock) -> Result<ObjectLock, Refusal> {
+        for_new_version(&self.record, requested, self.draft.time_ms)
     }
 }
 

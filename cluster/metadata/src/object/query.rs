@@ -244,7 +244,7 @@ pub fn list_versions(
 
     let mut page = VersionPage::default();
     let mut last = None;
-    let mut key_before: Option<String> = None;
+    let mut previous_key: Option<String> = None;
     while let Some((key, record, from_objects)) = peek_merged(&mut objects, &mut others)? {
         if page.versions.len() + page.common_prefixes.len() == list.limit {
             page.next = last;
@@ -257,9 +257,9 @@ pub fn list_versions(
             others.skip_prefix(space.versions(common).from);
             continue;
         }
-        let is_first_of_key = key_before.as_ref() != Some(&key);
-        let was_begun_before = list.after.as_ref().is_some_and(|after| after.key == key);
-        let is_latest = match (from_objects, is_first_of_key, was_begun_before) {
+        let is_first_of_key = previous_key.as_ref() != Some(&key);
+        let began_on_previous_page = list.after.as_ref().is_some_and(|after| after.key == key);
+        let is_latest = match (from_objects, is_first_of_key, began_on_previous_page) {
             (true, ..) => true,
             (false, true, false) => true,
             (false, true, true) => is_latest_of_key(view, space, &key, &record)?,
@@ -271,7 +271,7 @@ pub fn list_versions(
             others.advance()
         }
         last = Some(VersionsAfter { key: key.clone(), version: Some(record.version) });
-        key_before = Some(key.clone());
+        previous_key = Some(key.clone());
         page.versions.push(ListedVersion { key, record, is_latest });
     }
     Ok(page)

@@ -106,7 +106,8 @@ fn missing_count_error(referent: &Referent) -> Error {
 
 fn release_manifest(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId, upload: UploadId) -> Result<()> {
     let space = BucketSpace::new(owner, bucket);
-    let missing = |what| Error::new(ErrorKind::Corrupt, format!("upload {upload}: its {what} is missing"));
+    let missing =
+        |record_name| Error::new(ErrorKind::Corrupt, format!("upload {upload}: its {record_name} is missing"));
     let manifest: ManifestRecord = draft.get(&space.manifest(upload))?.ok_or_else(|| missing("manifest"))?;
     draft.delete(space.manifest(upload));
     for (number, _) in manifest.parts {

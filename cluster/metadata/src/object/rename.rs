@@ -59,8 +59,8 @@ pub(crate) fn rename_object(
 
     let lock = bucket.new_lock(ObjectLock::NONE)?;
     references::add_reference(bucket.draft, owner, &object.content)?;
-    let access = NewVersionAttributes { lock, options: VersionOptions { origin: None, ..source.options } };
-    let written = bucket.write(EventKind::Copy, rename.target, object, access, rename.random)?;
+    let attributes = NewVersionAttributes { lock, options: VersionOptions { origin: None, ..source.options } };
+    let written = bucket.write(EventKind::Copy, rename.target, object, attributes, rename.random)?;
     bucket.delete_latest(rename.source, rename.random)?;
     bucket.close(None)?;
     Ok(Outcome::ObjectWritten(written))
@@ -76,20 +76,20 @@ pub(crate) fn rename_once(
     rename: &Rename<'_>,
 ) -> Decision<Outcome> {
     let space = BucketSpace::new(owner, bucket);
-    let place = space.rename(token);
-    let asked = rename.digest();
-    if let Some(done) = draft.get::<RenameRecord>(&place)? {
-        return if done.asked == asked {
-            Ok(Outcome::ObjectWritten(done.written))
+    let token_key = space.rename(token);
+    let request_digest = rename.digest();
+    if let Some(previous) = draft.get::<RenameRecord>(&token_key)? {
+        return if previous.asked == request_digest {
+            Ok(Outcome::ObjectWritten(previous.written))
         } else {
             Err(Refusal::TokenReused.into())
         };
     }
     let outcome = rename_object(draft, owner, bucket, rename)?;
     if let Outcome::ObjectWritten(written) = &outcome {
-        forget_old(draft, space, &place)?;
-        let record = RenameRecord { renamed_ms: draft.time_ms, asked, written: written.clone() };
-        draft.put(place, &record);
+        forget_old(draft, space, &token_key)?;
+        let record = RenameRecord { renamed_ms: draft.time_ms, asked: request_digest, written: written.clone() };
+        draft.put(token_key, &record);
     }
     Ok(outcome)
 }
@@ -106,38 +106,38 @@ impl Rename<'_> {
 
 /// Deletes expired records. Tokens are random, so the records after a new one are as old as any others. Those before it
 /// are checked last, for clients whose tokens only grow.
-fn forget_old(draft: &mut Draft<'_>, space: BucketSpace, place: &[u8]) -> Result<()> {
+fn forget_old(draft: &mut Draft<'_>, space: BucketSpace, token_key: &[u8]) -> Result<()> {
     let all = space.renames();
-    let behind = all.clone().starting_at(place.to_vec());
-    let before = KeyRange { from: all.from, to: place.to_vec() };
+    let after = all.clone().starting_at(token_key.to_vec());
+    let before = KeyRange { from: all.from, to: token_key.to_vec() };
     let now_ms = draft.earliest_ms;
-    let mut looked_at = 0;
-    let mut old = Vec::new();
+    let mut checked = 0;
+    let mut expired = Vec::new();
     let mut unreadable = None;
-    for range in [behind, before] {
+    for range in [after, before] {
         draft.view().scan(range.bounds(), &mut |key, value| {
-            if looked_at == EXPIRY_CHECKS {
+            if checked == EXPIRY_CHECKS {
                 return ControlFlow::Break(());
             }
-            looked_at += 1;
+            checked += 1;
             match RenameRecord::from_bytes(value) {
-                Ok(done) if done.renamed_ms + REPEAT_MS_MAX < now_ms => old.push(key.to_vec()),
+                Ok(previous) if previous.renamed_ms + REPEAT_MS_MAX < now_ms => expired.push(key.to_vec()),
                 Ok(_) => {}
                 Err(error) => unreadable = Some(error),
             }
             ControlFlow::Continue(())
         })?;
     }
-    old.into_iter().for_each(|key| draft.delete(key));
+    expired.into_iter().for_each(|key| draft.delete(key));
     unreadable.map_or(Ok(()), |error| Err(error.into()))
 }
 
 /// Deletes the remembered renames of a bucket that is being deleted. Returns false if more are left.
 pub(crate) fn forget_all(bucket: &mut BucketDraft<'_, '_>) -> Result<bool> {
     let keys = first_keys(bucket.draft.view(), &bucket.space.renames(), DELETED_MAX + 1)?;
-    let is_all = keys.len() <= DELETED_MAX;
+    let is_complete = keys.len() <= DELETED_MAX;
     keys.into_iter().for_each(|key| bucket.draft.delete(key));
-    Ok(is_all)
+    Ok(is_complete)
 }
 
 #[cfg(test)]

@@ -45,12 +45,15 @@ impl BucketDraft<'_, '_> {
         event: EventKind,
         key: &str,
         object: ObjectRecord,
-        mut access: NewVersionAttributes,
+        mut attributes: NewVersionAttributes,
         random: u64,
     ) -> Decision<ObjectWritten> {
         let is_versioned = self.record.versioning != Versioning::Never;
-        if let Some(origin) = access.options.origin.take() {
-            return Ok(written(&self.import(key, VersionKind::Object(object), access.options, origin)?, is_versioned)?);
+        if let Some(origin) = attributes.options.origin.take() {
+            return Ok(written(
+                &self.import(key, VersionKind::Object(object), attributes.options, origin)?,
+                is_versioned,
+            )?);
         }
         let is_null = self.record.versioning != Versioning::Enabled;
         self.demote_latest(key, is_null)?;
@@ -60,8 +63,8 @@ impl BucketDraft<'_, '_> {
             modified_ms: self.draft.time_ms,
             kind: VersionKind::Object(object),
             replication: Replication::default(),
-            lock: access.lock,
-            options: access.options,
+            lock: attributes.lock,
+            options: attributes.options,
         };
         self.enqueue_new_version(key, &mut record)?;
         self.count(&record, 1);
@@ -133,8 +136,8 @@ impl BucketDraft<'_, '_> {
         if let Err(refusal) = lock::check_removal(&record.lock, bypass_governance, self.draft.earliest_ms) {
             return Ok(Err(refusal));
         }
-        let stands_in_object = self.object(key)?.is_some_and(|object| object.version == record.version);
-        if stands_in_object {
+        let is_in_object_table = self.object(key)?.is_some_and(|object| object.version == record.version);
+        if is_in_object_table {
             self.draft.delete(self.space.object(key));
             self.change.objects -= 1;
         } else {
@@ -158,9 +161,9 @@ impl BucketDraft<'_, '_> {
 
     /// Replaces the record of an existing version in place.
     pub(crate) fn replace_in_place(&mut self, key: &str, record: &VersionRecord) -> Result<()> {
-        let stands_in_object = self.object(key)?.is_some_and(|object| object.version == record.version);
-        let place = if stands_in_object { self.space.object(key) } else { self.space.version(key, record.version) };
-        self.put_version(place, record)
+        let is_in_object_table = self.object(key)?.is_some_and(|object| object.version == record.version);
+        let row_key = if is_in_object_table { self.space.object(key) } else { self.space.version(key, record.version) };
+        self.put_version(row_key, record)
     }
 
     /// Moves the latest object from `object` to `version`. A new null version replaces the old one: there is at most

@@ -23,14 +23,14 @@ use crate::system_change::SystemChange;
 /// Raises the revision of the accounts if other regions may need what a command has written. Before format level 4,
 /// only commands that are `Announced`, or that call `raise_revision` themselves, raise it.
 pub(crate) fn note_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decision<()> {
-    let must_tell = match change.effects().regions {
+    let must_announce = match change.effects().regions {
         effects::Regions::Announced => true,
         effects::Regions::Received => false,
         effects::Regions::Sent | effects::Regions::Local => {
             draft.level >= Level(4) && draft.changed_keys().any(concerns_accounts)
         }
     };
-    if must_tell { raise_revision(draft) } else { Ok(()) }
+    if must_announce { raise_revision(draft) } else { Ok(()) }
 }
 
 /// Returns whether other regions get the record under this key with an account, or it decides what they get.
@@ -69,15 +69,15 @@ pub(crate) fn report(
     report: &AccountsReport,
 ) -> Decision<Outcome> {
     let key = SystemSpace.region_accounts(region);
-    let standing: Option<RegionAccountsRecord> = draft.get(&key)?;
-    if let Some(standing) = standing.filter(|standing| standing.agreement == agreement) {
-        draft.put(key, &RegionAccountsRecord { report: report.clone(), ..standing });
+    let existing: Option<RegionAccountsRecord> = draft.get(&key)?;
+    if let Some(existing) = existing.filter(|existing| existing.agreement == agreement) {
+        draft.put(key, &RegionAccountsRecord { report: report.clone(), ..existing });
     }
     Ok(Outcome::Done)
 }
 
 /// Returns the name of the region that is this cluster, and the agreement. Refused unless its users are accepted here.
-pub(super) fn taken_region(draft: &Draft<'_>, home: &ClusterId) -> Decision<(String, RegionAccountsRecord)> {
+pub(super) fn accepted_region(draft: &Draft<'_>, home: &ClusterId) -> Decision<(String, RegionAccountsRecord)> {
     let regions = query::regions(draft.view())?;
     let known = regions.into_iter().find(|known| known.region.cluster == *home).ok_or(Refusal::AccountsNotTaken)?;
     let accounts: Option<RegionAccountsRecord> = draft.get(&SystemSpace.region_accounts(known.name()))?;
@@ -86,57 +86,62 @@ pub(super) fn taken_region(draft: &Draft<'_>, home: &ClusterId) -> Decision<(Str
 }
 
 pub(crate) fn accept_revision(draft: &mut Draft<'_>, from: HomeRevision) -> Decision<Outcome> {
-    let (region, standing) = taken_region(draft, &from.home)?;
+    let (region, existing) = accepted_region(draft, &from.home)?;
     let key = SystemSpace.region_accounts(&region);
-    if from.revision < standing.heard {
+    if from.revision < existing.heard {
         return Err(Refusal::StaleAccounts.into());
     }
-    if from.revision > standing.heard {
-        draft.put(key, &RegionAccountsRecord { heard: from.revision, ..standing });
+    if from.revision > existing.heard {
+        draft.put(key, &RegionAccountsRecord { heard: from.revision, ..existing });
     }
     Ok(Outcome::Done)
 }
 
 pub(crate) fn mirror_user(draft: &mut Draft<'_>, change: &MirrorUser) -> Decision<Outcome> {
-    let MirrorUser { from, user: told } = change;
+    let MirrorUser { from, user: remote } = change;
     accept_revision(draft, *from)?;
-    let place = SystemSpace.mirrored_user(&from.home, told.number);
-    let before: Option<MirroredUserRecord> = draft.get(&place)?;
-    let is_news = before.as_ref().is_none_or(|before| before.digest != told.digest);
-    let standing: Option<UserRecord> = match &before {
+    let mirror_key = SystemSpace.mirrored_user(&from.home, remote.number);
+    let before: Option<MirroredUserRecord> = draft.get(&mirror_key)?;
+    let has_changed = before.as_ref().is_none_or(|before| before.digest != remote.digest);
+    let existing: Option<UserRecord> = match &before {
         Some(before) => draft.get(&SystemSpace.user(before.user))?,
         None => None,
     };
-    let user = match standing {
+    let user = match existing {
         // A home region that was restored from a backup gives out user numbers again.
-        Some(standing) if standing.name != told.name || standing.admin => return Err(Refusal::UserExists.into()),
-        Some(standing) => standing.id,
+        Some(existing) if existing.name != remote.name || existing.admin => return Err(Refusal::UserExists.into()),
+        Some(existing) => existing.id,
         // Deleted here, and not changed at home since.
-        None if !is_news => return Ok(Outcome::UserMirrored { keys_taken: Vec::new() }),
+        None if !has_changed => return Ok(Outcome::UserMirrored { keys_taken: Vec::new() }),
         None => {
-            let user = account::apply::add_user(draft, &told.name, false, told.quota_bytes)?;
+            let user = account::apply::add_user(draft, &remote.name, false, remote.quota_bytes)?;
             draft.put(SystemSpace.user_home(user), &UserHomeRecord { cluster: from.home });
             user
         }
     };
     let (keys, keys_taken) = before.map(|before| (before.keys, before.keys_taken)).unwrap_or_default();
-    let after = if is_news {
-        let stays_out = told.enabled && account::person::is_disabled_by_provider(draft, user)?;
-        account::apply::update_user(draft, user, (!stays_out).then_some(told.enabled), Some(told.quota_bytes))?;
-        set_password(draft, user, told)?;
-        let is_gone = |key: &&String| told.keys.iter().all(|told| told.access_key != **key);
+    let after = if has_changed {
+        let stays_disabled = remote.enabled && account::person::is_disabled_by_provider(draft, user)?;
+        account::apply::update_user(
+            draft,
+            user,
+            (!stays_disabled).then_some(remote.enabled),
+            Some(remote.quota_bytes),
+        )?;
+        set_password(draft, user, remote)?;
+        let is_gone = |key: &&String| remote.keys.iter().all(|remote| remote.access_key != **key);
         for key in keys.iter().filter(is_gone) {
             remove_key(draft, user, key)?;
         }
-        put_keys(draft, user, told.keys.iter())?
+        put_keys(draft, user, remote.keys.iter())?
     } else {
         // Nothing changed at home. Only keys that belonged to somebody else before are tried again.
-        let missing = told.keys.iter().filter(|key| keys_taken.contains(&key.access_key));
+        let missing = remote.keys.iter().filter(|key| keys_taken.contains(&key.access_key));
         let (added, keys_taken) = put_keys(draft, user, missing)?;
         ([keys, added].concat(), keys_taken)
     };
     let (keys, keys_taken) = after;
-    draft.put(place, &MirroredUserRecord { user, digest: told.digest, keys, keys_taken: keys_taken.clone() });
+    draft.put(mirror_key, &MirroredUserRecord { user, digest: remote.digest, keys, keys_taken: keys_taken.clone() });
     Ok(Outcome::UserMirrored { keys_taken })
 }
 
@@ -144,25 +149,26 @@ pub(crate) fn mirror_user(draft: &mut Draft<'_>, change: &MirrorUser) -> Decisio
 /// counts as that region's, and is not sent back.
 pub(crate) fn forget_user(draft: &mut Draft<'_>, from: HomeRevision, number: UserId) -> Decision<Outcome> {
     accept_revision(draft, from)?;
-    let place = SystemSpace.mirrored_user(&from.home, number);
-    let Some(known) = draft.get::<MirroredUserRecord>(&place)? else {
+    let mirror_key = SystemSpace.mirrored_user(&from.home, number);
+    let Some(mirrored) = draft.get::<MirroredUserRecord>(&mirror_key)? else {
         return Ok(Outcome::Done);
     };
-    let outcome = if draft.exists(&SystemSpace.user(known.user))? { retire(draft, &known)? } else { Outcome::Done };
+    let outcome =
+        if draft.exists(&SystemSpace.user(mirrored.user))? { retire(draft, &mirrored)? } else { Outcome::Done };
     if outcome != Outcome::Unfinished {
-        draft.delete(place);
+        draft.delete(mirror_key);
     }
     Ok(outcome)
 }
 
-pub(super) fn retire(draft: &mut Draft<'_>, known: &MirroredUserRecord) -> Decision<Outcome> {
-    for key in &known.keys {
-        remove_key(draft, known.user, key)?;
+pub(super) fn retire(draft: &mut Draft<'_>, mirrored: &MirroredUserRecord) -> Decision<Outcome> {
+    for key in &mirrored.keys {
+        remove_key(draft, mirrored.user, key)?;
     }
-    if account::query::owns_bucket_name(draft.view(), known.user)? {
-        account::apply::update_user(draft, known.user, Some(false), None)
+    if account::query::owns_bucket_name(draft.view(), mirrored.user)? {
+        account::apply::update_user(draft, mirrored.user, Some(false), None)
     } else {
-        account::apply::delete_user(draft, known.user)
+        account::apply::delete_user(draft, mirrored.user)
     }
 }
 
@@ -175,8 +181,8 @@ pub(crate) fn mirror_bucket(
     policy_level: Level,
 ) -> Decision<Outcome> {
     let BucketDraft { draft, space, mut record, .. } = BucketDraft::open_objects(draft, owner, change.bucket)?;
-    let told: Option<MirroredBucketRecord> = draft.get(&space.mirrored())?;
-    if told.is_none_or(|told| told.digest != change.digest) {
+    let mirrored: Option<MirroredBucketRecord> = draft.get(&space.mirrored())?;
+    if mirrored.is_none_or(|mirrored| mirrored.digest != change.digest) {
         let MirroredSettings { tags, cors, policy, lifecycle } = change.settings.clone();
         record.versioning = Versioning::Enabled;
         (record.tags, record.cors) = (tags, cors);
@@ -190,9 +196,9 @@ pub(crate) fn mirror_bucket(
 
 /// Stores the mirrored password. A changed password also revokes the user's app passwords, because the old one may have
 /// leaked.
-fn set_password(draft: &mut Draft<'_>, user: UserId, told: &MirroredUser) -> Decision<()> {
-    let standing: Option<PasswordRecord> = draft.get(&SystemSpace.password(user))?;
-    if let Some(hash) = told.password.clone().filter(|hash| standing.is_none_or(|standing| standing.hash != *hash)) {
+fn set_password(draft: &mut Draft<'_>, user: UserId, remote: &MirroredUser) -> Decision<()> {
+    let existing: Option<PasswordRecord> = draft.get(&SystemSpace.password(user))?;
+    if let Some(hash) = remote.password.clone().filter(|hash| existing.is_none_or(|existing| existing.hash != *hash)) {
         account::apply::set_password(draft, &SetPassword { user, hash, ends_app_passwords: true, expected: None })?;
     }
     Ok(())
@@ -207,10 +213,10 @@ fn put_keys<'k>(
     let mut put = Vec::new();
     let mut taken = Vec::new();
     for key in keys {
-        let standing: Option<AccessKeyRecord> = draft.get(&SystemSpace.access_key(&key.access_key))?;
+        let existing: Option<AccessKeyRecord> = draft.get(&SystemSpace.access_key(&key.access_key))?;
         // Machines that know only level 3 overlook limited keys here, and all replicas must decide alike.
         let is_limited = draft.level >= Level(4) && draft.exists(&SystemSpace.limited_key(&key.access_key))?;
-        if is_limited || standing.is_some_and(|standing| standing.user != user) {
+        if is_limited || existing.is_some_and(|existing| existing.user != user) {
             taken.push(key.access_key.clone());
         } else {
             account::apply::put_key(draft, &AccessKeyRecord { user, ..key.clone() });
@@ -221,9 +227,9 @@ fn put_keys<'k>(
 }
 
 fn remove_key(draft: &mut Draft<'_>, user: UserId, access_key: &str) -> Decision<()> {
-    let standing: Option<AccessKeyRecord> = draft.get(&SystemSpace.access_key(access_key))?;
-    if let Some(standing) = standing.filter(|standing| standing.user == user) {
-        account::apply::remove_key(draft, &standing);
+    let existing: Option<AccessKeyRecord> = draft.get(&SystemSpace.access_key(access_key))?;
+    if let Some(existing) = existing.filter(|existing| existing.user == user) {
+        account::apply::remove_key(draft, &existing);
     }
     Ok(())
 }

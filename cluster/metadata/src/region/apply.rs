@@ -8,13 +8,13 @@ use crate::outcome::{Outcome, Refusal};
 use crate::region::{NewRegion, RegionRecord, RegionTokenRecord, RegionUpdate, query};
 
 /// How long an expired token is remembered, so that whoever presents it is told why it is refused.
-const KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
+const EXPIRED_TOKEN_KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 
 pub(crate) fn create_token(draft: &mut Draft<'_>, token: TokenId, expires_ms: u64) -> Decision<Outcome> {
     if draft.exists(&SystemSpace.region_token(token))? {
         return Err(Refusal::TokenExists.into());
     }
-    let forgotten_before = draft.earliest_ms.saturating_sub(KEPT_MS);
+    let forgotten_before = draft.earliest_ms.saturating_sub(EXPIRED_TOKEN_KEPT_MS);
     for old in query::region_tokens(draft.view())? {
         if old.expires_ms < forgotten_before {
             draft.delete(SystemSpace.region_token(old.token));
@@ -32,8 +32,8 @@ pub(crate) fn admit(draft: &mut Draft<'_>, token: TokenId, region: &NewRegion) -
     let token: RegionTokenRecord = draft.get(&key)?.ok_or(Refusal::NoSuchRegionToken)?;
     if token.used_by.is_some() {
         // A repeated call changes nothing, and does not restore a region that was removed meanwhile.
-        let standing = query::region(draft.view(), &region.name)?;
-        let is_done = standing.is_some_and(|known| known.region.cluster == region.cluster);
+        let existing = query::region(draft.view(), &region.name)?;
+        let is_done = existing.is_some_and(|known| known.region.cluster == region.cluster);
         return if is_done { Ok(Outcome::Done) } else { Err(Refusal::RegionTokenUsed.into()) };
     }
     if !draft.is_between(token.created_ms, token.expires_ms) {

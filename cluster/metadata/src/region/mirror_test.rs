@@ -27,7 +27,7 @@ fn check(clusters: &str, script: &str, expected: Expect) {
     let mut world = World { clusters: clusters.chars().map(|name| (name, initialized())).collect() };
     for here in clusters.chars() {
         for there in clusters.chars().filter(|there| *there != here) {
-            world.know(here, there);
+            world.connect_region(here, there);
         }
     }
     script::check(script, expected, |line| world.run(line));
@@ -48,7 +48,7 @@ impl World {
         self.clusters.get_mut(&name).unwrap()
     }
 
-    fn know(&mut self, here: char, there: char) -> String {
+    fn connect_region(&mut self, here: char, there: char) -> String {
         let region = NewRegion {
             name: there.to_string(),
             cluster: cluster(there),
@@ -73,8 +73,8 @@ impl World {
         let user = || account::query::user_by_name(&self.clusters[&here].records, words[2]).unwrap().unwrap().id;
         let change = match words[1] {
             "lists" => return self.list(here),
-            "tells" => return self.tell(here, words[2].chars().next().unwrap()),
-            "knows" => return self.know(here, words[2].chars().next().unwrap()),
+            "tells" => return self.send_users(here, words[2].chars().next().unwrap()),
+            "knows" => return self.connect_region(here, words[2].chars().next().unwrap()),
             "user" => SystemChange::CreateUser { name: name(), admin: false, quota_bytes: None },
             "admin" => SystemChange::CreateUser { name: name(), admin: true, quota_bytes: None },
             "quota" => {
@@ -108,11 +108,11 @@ impl World {
 
     /// Sends the existing and the deleted users of one cluster to another, like the real sender and receiver. Returns
     /// the refusals.
-    fn tell(&mut self, here: char, there: char) -> String {
+    fn send_users(&mut self, here: char, there: char) -> String {
         let records = &self.clusters[&here].records;
         let from = HomeRevision { home: cluster(here), revision: query::accounts_revision(records).unwrap() };
         let standing = query::users_between(records, 0..=99).unwrap();
-        let follows = |user: &&UserRecord| query::follows(records, user).unwrap();
+        let follows = |user: &&UserRecord| query::is_mirrored(records, user).unwrap();
         let told: Vec<MirroredUser> = standing.iter().filter(follows).map(|user| mirrored(records, user)).collect();
         let known = query::mirrored_users(&self.clusters[&there].records, &cluster(here), 0..=99).unwrap();
         let gone = known.iter().filter(|(number, _)| standing.iter().all(|user| user.id != *number));
@@ -263,7 +263,7 @@ fn what_was_changed_there_stays_until_the_home_changes_the_user() {
 #[test]
 fn a_new_password_at_home_ends_app_passwords_there() {
     let mut world = World { clusters: [('a', initialized()), ('b', initialized())].into() };
-    world.know('b', 'a');
+    world.connect_region('b', 'a');
     for line in ["a user ann", "a tells b"] {
         world.run(line);
     }
@@ -510,7 +510,7 @@ fn only_who_may_is_heard() {
 #[test]
 fn an_older_word_changes_nothing_after_a_newer_one() {
     let mut world = World { clusters: [('a', initialized()), ('b', initialized())].into() };
-    world.know('b', 'a');
+    world.connect_region('b', 'a');
     let user = |enabled| MirroredUser {
         number: UserId(2),
         name: "ann".to_owned(),

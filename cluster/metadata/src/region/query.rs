@@ -1,5 +1,5 @@
 //! Queries for other regions, their tokens, and the users that are mirrored between regions.
-//! Cost: lists are linear in what they return, and `follows` is linear in the regions.
+//! Cost: lists are linear in what they return, and `is_mirrored` is linear in the regions.
 
 use std::ops::{ControlFlow, RangeInclusive};
 
@@ -44,13 +44,13 @@ pub fn region_accounts(view: &dyn MetadataView, region: &str) -> Result<Option<R
 }
 
 /// Returns the region of this name with its agreement, if its users are accepted here.
-pub fn taken_home(view: &dyn MetadataView, name: &str) -> Result<Option<(RegionRecord, RegionAccountsRecord)>> {
+pub fn accepted_home(view: &dyn MetadataView, name: &str) -> Result<Option<(RegionRecord, RegionAccountsRecord)>> {
     let accounts = region_accounts(view, name)?.filter(|accounts| accounts.takes);
     Ok(region(view, name)?.zip(accounts))
 }
 
 /// Returns the regions to which this cluster's users are mirrored, except paused ones.
-pub fn told_regions(view: &dyn MetadataView) -> Result<Vec<(String, RegionAccountsRecord)>> {
+pub fn mirror_targets(view: &dyn MetadataView) -> Result<Vec<(String, RegionAccountsRecord)>> {
     let mut told = Vec::new();
     for region in regions(view)?.into_iter().filter(|region| !region.paused) {
         let accounts = region_accounts(view, region.name())?.filter(|accounts| accounts.sends);
@@ -61,7 +61,7 @@ pub fn told_regions(view: &dyn MetadataView) -> Result<Vec<(String, RegionAccoun
 
 /// Returns whether the user is mirrored to other regions. Admins are not, nor are users whose home is a region on
 /// record, nor team spaces, whose members would stay behind.
-pub fn follows(view: &dyn MetadataView, user: &UserRecord) -> Result<bool> {
+pub fn is_mirrored(view: &dyn MetadataView, user: &UserRecord) -> Result<bool> {
     if user.admin || space::is_space(view, user.id)? {
         return Ok(false);
     }

@@ -7,11 +7,11 @@ use crate::apply::{Decision, Draft};
 use crate::id::{ClusterId, UserId};
 use crate::key::SystemSpace;
 use crate::outcome::Outcome;
-use crate::region::accounts::{retire, taken_region};
+use crate::region::accounts::{accepted_region, retire};
 use crate::region::{HomeLineageRecord, MirroredUserRecord, UserHomeRecord, query};
 
 pub(crate) fn identify_home(draft: &mut Draft<'_>, home: &ClusterId, founded_ms: u64) -> Decision<Outcome> {
-    let (region, _) = taken_region(draft, home)?;
+    let (region, _) = accepted_region(draft, home)?;
     let lineage = HomeLineageRecord { cluster: *home, region, founded_ms };
     let predecessor = query::predecessor(draft.view(), &lineage)?;
     draft.put(SystemSpace.home_lineage(home), &lineage);
@@ -22,8 +22,8 @@ pub(crate) fn identify_home(draft: &mut Draft<'_>, home: &ClusterId, founded_ms:
     if users.is_empty() {
         draft.delete(SystemSpace.home_lineage(&predecessor));
     }
-    for (number, known) in users {
-        if draft.is_full() || move_user(draft, home, number, &known)? == Outcome::Unfinished {
+    for (number, mirrored) in users {
+        if draft.is_full() || move_user(draft, home, number, &mirrored)? == Outcome::Unfinished {
             break;
         }
         draft.delete(SystemSpace.mirrored_user(&predecessor, number));
@@ -32,17 +32,22 @@ pub(crate) fn identify_home(draft: &mut Draft<'_>, home: &ClusterId, founded_ms:
 }
 
 /// Moves a mirrored user to the new home. The user keeps its digest, so the next comparison finds what differs there.
-fn move_user(draft: &mut Draft<'_>, home: &ClusterId, number: UserId, known: &MirroredUserRecord) -> Decision<Outcome> {
-    let user_exists = draft.exists(&SystemSpace.user(known.user))?;
+fn move_user(
+    draft: &mut Draft<'_>,
+    home: &ClusterId,
+    number: UserId,
+    mirrored: &MirroredUserRecord,
+) -> Decision<Outcome> {
+    let user_exists = draft.exists(&SystemSpace.user(mirrored.user))?;
     if user_exists {
-        draft.put(SystemSpace.user_home(known.user), &UserHomeRecord { cluster: *home });
+        draft.put(SystemSpace.user_home(mirrored.user), &UserHomeRecord { cluster: *home });
     }
     let key = SystemSpace.mirrored_user(home, number);
     if !draft.exists(&key)? {
-        draft.put(key, known);
+        draft.put(key, mirrored);
     } else if user_exists {
         // The new home has given the number to somebody else, so it does not have this user.
-        return retire(draft, known);
+        return retire(draft, mirrored);
     }
     Ok(Outcome::Done)
 }

@@ -30,13 +30,13 @@ const LEFT_BEHIND_MAX: usize = 100_000;
 /// too many outbox rows, until the sender has deleted those whose versions are gone.
 pub(crate) fn forget_bucket(bucket: &mut BucketDraft<'_, '_>) -> Decision<bool> {
     let all = bucket.space.all_of_replication();
-    let memories = bucket.space.absent_versions();
+    let absent_versions = bucket.space.absent_versions();
     let view = bucket.draft.view();
     let mut keys = first_keys(view, &all, LEFT_BEHIND_MAX + 1)?;
-    let is_all = keys.len() <= LEFT_BEHIND_MAX;
-    if !is_all {
-        let are_too_many_rows = keys.last().is_some_and(|last| *last < memories.from);
-        keys = if are_too_many_rows { Vec::new() } else { first_keys(view, &memories, LEFT_BEHIND_MAX)? };
+    let is_complete = keys.len() <= LEFT_BEHIND_MAX;
+    if !is_complete {
+        let are_too_many_rows = keys.last().is_some_and(|last| *last < absent_versions.from);
+        keys = if are_too_many_rows { Vec::new() } else { first_keys(view, &absent_versions, LEFT_BEHIND_MAX)? };
         if keys.is_empty() {
             return Err(Refusal::BucketNotEmpty.into());
         }
@@ -44,5 +44,5 @@ pub(crate) fn forget_bucket(bucket: &mut BucketDraft<'_, '_>) -> Decision<bool> 
     for key in keys {
         bucket.draft.delete(key);
     }
-    Ok(is_all)
+    Ok(is_complete)
 }

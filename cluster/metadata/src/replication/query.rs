@@ -16,8 +16,8 @@ use crate::view::{KeyRange, MetadataView, record};
 
 /// Returns the bucket's replication rules, or `None` if it has none.
 pub fn replication(view: &dyn MetadataView, owner: OwnerKey, bucket: BucketId) -> Result<Option<ReplicationRecord>> {
-    let standing: Option<ReplicationRecord> = record(view, &BucketSpace::new(owner, bucket).replication())?;
-    Ok(standing.filter(|standing| !standing.rules.is_empty()))
+    let stored: Option<ReplicationRecord> = record(view, &BucketSpace::new(owner, bucket).replication())?;
+    Ok(stored.filter(|stored| !stored.rules.is_empty()))
 }
 
 /// Returns the buckets that have or had rules. Read from the system group.

@@ -44,8 +44,8 @@ pub(crate) struct Change<'c> {
 }
 
 pub(crate) fn create(draft: &mut Draft<'_>, owner: OwnerKey, name: &str) -> Decision<Outcome> {
-    let standing = bucket::query::bucket(draft.view(), owner, name)?;
-    if standing.is_some_and(|bucket| bucket.versioning != Versioning::Revisions) {
+    let existing = bucket::query::bucket(draft.view(), owner, name)?;
+    if existing.is_some_and(|bucket| bucket.versioning != Versioning::Revisions) {
         return Err(Refusal::WrongBucketKind.into());
     }
     let created = bucket::apply::create(draft, owner, name, "", Versioning::Revisions)?;
@@ -67,8 +67,8 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &Change<'_>
                 let copy = below::with_root_paths(&tree, below.folder, &below::kept_revision_copy(kept))?;
                 decide(&mut tree, &copy)?;
             }
-            let placed = below::with_root_paths(&tree, below.folder, change.change)?;
-            decide(&mut tree, &placed)?
+            let rooted = below::with_root_paths(&tree, below.folder, change.change)?;
+            decide(&mut tree, &rooted)?
         }
         PathOrigin::Shared { team, folder } => {
             let holder = team.unwrap_or(change.author.user);

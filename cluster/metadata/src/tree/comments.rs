@@ -174,8 +174,8 @@ fn post(tree: &mut TreeDraft<'_, '_>, file: EntryId, token: &[u8; 16], text: &st
     if count >= PER_FILE_MAX {
         return Err(Refusal::TooManyComments { max: PER_FILE_MAX }.into());
     }
-    let of_author = first_keys(tree.bucket.draft.view(), &tree.space.comment_tokens(file, author), PER_AUTHOR_MAX)?;
-    if of_author.len() >= PER_AUTHOR_MAX {
+    let own_comments = first_keys(tree.bucket.draft.view(), &tree.space.comment_tokens(file, author), PER_AUTHOR_MAX)?;
+    if own_comments.len() >= PER_AUTHOR_MAX {
         return Err(Refusal::TooManyOwnComments { max: PER_AUTHOR_MAX as u64 }.into());
     }
     let new = CommentRecord {

@@ -80,8 +80,8 @@ pub fn entries_with(
 /// Replaces an entry's WebDAV record. Refused unless the `step` of `next` is one more than the stored one.
 pub(crate) fn set(tree: &mut TreeDraft<'_, '_>, entry: EntryId, next: &DavRecord) -> Decision<Outcome> {
     tree.find(&At::Entry(entry))?;
-    let standing = dav(tree.bucket.draft.view(), tree.space, entry)?;
-    if next.step != standing.step + 1 {
+    let stored = dav(tree.bucket.draft.view(), tree.space, entry)?;
+    if next.step != stored.step + 1 {
         return Err(Refusal::PreconditionFailed.into());
     }
     tree.bucket.draft.put(tree.space.dav(entry), next);
@@ -98,7 +98,10 @@ pub(crate) fn carry_over(tree: &mut TreeDraft<'_, '_>, from: EntryId, to: EntryI
     }
     record.properties.retain(|old| added.iter().all(|new| (&new.namespace, &new.name) != (&old.namespace, &old.name)));
     record.properties.extend(added);
-    let bytes = record.properties.iter().map(|one| one.namespace.len() + one.name.len() + one.content.len());
+    let bytes = record
+        .properties
+        .iter()
+        .map(|property| property.namespace.len() + property.name.len() + property.content.len());
     if bytes.sum::<usize>() <= DAV_PROPERTIES_BYTES {
         record.step += 1;
         tree.bucket.draft.put(tree.space.dav(to), &record);

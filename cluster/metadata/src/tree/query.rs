@@ -18,7 +18,7 @@ pub use crate::tree::twins::{
 };
 pub use activity::{Action, Activity, ActivityEvent, activity};
 pub use changes::{ChangesAfter, ChangesPage, TreeEvent, changes};
-pub use find::{DEPTH_MAX, LocatedEntry, Route, RouteFolder, find, find_below, route_of, tree, wherever};
+pub use find::{DEPTH_MAX, LocatedEntry, Route, RouteFolder, find, find_anywhere, find_below, route_of, tree};
 pub use list::{
     FolderPage, all_members, all_revisions, brake, link, links, list_folder, member, members, revision, revisions,
     session, session_parts, sessions, trash, trash_item,

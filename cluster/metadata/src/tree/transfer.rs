@@ -85,8 +85,8 @@ pub fn names_below(
     if entry == folder {
         return Ok(Some(Vec::new()));
     }
-    let spots = found.route.folders();
-    let Some(top) = spots.iter().position(|spot| spot.id == folder) else { return Ok(None) };
-    let above = spots[top + 1..].iter().map(|spot| spot.name.clone());
+    let ancestors = found.route.folders();
+    let Some(top) = ancestors.iter().position(|ancestor| ancestor.id == folder) else { return Ok(None) };
+    let above = ancestors[top + 1..].iter().map(|ancestor| ancestor.name.clone());
     Ok(Some(above.chain([found.name.name.clone()]).collect()))
 }

@@ -32,7 +32,7 @@ pub(crate) struct TreeRecords {
     copies: BTreeMap<EntryId, CopyRecord>,
     sessions: Vec<SessionRecord>,
     upload_reserves: BTreeMap<UploadId, UploadReserveRecord>,
-    stood: BTreeSet<(EntryId, u64)>,
+    former_places: BTreeSet<(EntryId, u64)>,
     comments: BTreeMap<(EntryId, u64), CommentRecord>,
     comment_tokens: BTreeMap<(EntryId, UserId, [u8; 16]), u64>,
     comment_counts: BTreeMap<EntryId, CommentCountRecord>,
@@ -105,7 +105,7 @@ impl TreeRecords {
             TreeKey::CommentBytes(author) => {
                 self.comment_bytes.insert(author, CommentBytesRecord::from_bytes(value).unwrap().bytes);
             }
-            TreeKey::Stood { entry, seq } => drop(self.stood.insert((entry, seq))),
+            TreeKey::Stood { entry, seq } => drop(self.former_places.insert((entry, seq))),
             TreeKey::Twin { entry, other } => {
                 let record = TwinRecord::from_bytes(value).unwrap();
                 self.twins.insert((other, entry, record.there));
@@ -135,8 +135,8 @@ impl TreeRecords {
 
     /// Returns the contents that revisions refer to, once for each reference.
     pub(crate) fn contents(&self) -> impl Iterator<Item = &Content> {
-        let of_entries = self.entries.values().chain(self.trash.values().map(|item| &item.entry));
-        let heads = of_entries.filter_map(|entry| Some(&entry.file()?.head.content));
+        let all_entries = self.entries.values().chain(self.trash.values().map(|item| &item.entry));
+        let heads = all_entries.filter_map(|entry| Some(&entry.file()?.head.content));
         heads.chain(self.revisions.values().map(|revision| &revision.content))
     }
 
@@ -163,17 +163,17 @@ impl TreeRecords {
         self.check_feed(tree);
         self.check_comments();
         self.check_path_bounds();
-        let of_sessions: u64 = self.sessions.iter().map(|session| session.reserved).sum();
-        let of_copies: u64 = self.copies.values().map(|copy| copy.reserved).sum();
-        let of_uploads: u64 = self.upload_reserves.values().map(|reserve| reserve.reserved()).sum();
-        assert_eq!(tree.reserved_bytes, of_sessions + of_copies + of_uploads, "reserved bytes");
+        let session_bytes: u64 = self.sessions.iter().map(|session| session.reserved).sum();
+        let copy_bytes: u64 = self.copies.values().map(|copy| copy.reserved).sum();
+        let upload_bytes: u64 = self.upload_reserves.values().map(|reserve| reserve.reserved()).sum();
+        assert_eq!(tree.reserved_bytes, session_bytes + copy_bytes + upload_bytes, "reserved bytes");
     }
 
     fn check_places(&self, tree: &TreeRecord) {
         let mut places = BTreeMap::new();
-        for ((parent, standing), entry) in &self.entries {
-            assert_eq!(standing.ends_with('/'), entry.is_folder(), "{standing}: only folders end in a slash");
-            let name = standing.trim_end_matches('/').to_owned();
+        for ((parent, stored_name), entry) in &self.entries {
+            assert_eq!(stored_name.ends_with('/'), entry.is_folder(), "{stored_name}: only folders end in a slash");
+            let name = stored_name.trim_end_matches('/').to_owned();
             if entry.id == EntryId::ROOT {
                 continue;
             }
@@ -208,7 +208,7 @@ impl TreeRecords {
             let is_arriving = self.copies.get(folder).is_some_and(|copy| copy.arrival.is_some());
             assert!(is_arriving || self.places.contains_key(folder), "members of a folder that is gone");
         }
-        for (entry, seq) in &self.stood {
+        for (entry, seq) in &self.former_places {
             assert!(self.places.contains_key(entry), "a former place of an entry that is gone");
             assert!(*seq <= tree.seq);
         }
@@ -269,10 +269,10 @@ impl TreeRecords {
             assert!(*seq <= tree.seq);
             match change {
                 ChangeRecord::Entry(entry) => {
-                    let standing = self.entries.values().find(|standing| standing.id == *entry);
-                    assert_eq!(standing.map(|standing| standing.changed_seq), Some(*seq), "row {seq} of the feed");
+                    let stored = self.entries.values().find(|stored| stored.id == *entry);
+                    assert_eq!(stored.map(|stored| stored.changed_seq), Some(*seq), "row {seq} of the feed");
                     let is_copied = self.file_changes.range(..=*seq).next().is_some()
-                        && standing.is_some_and(|standing| !standing.is_folder());
+                        && stored.is_some_and(|stored| !stored.is_folder());
                     assert_eq!(self.file_changes.contains_key(seq), is_copied, "the copy of row {seq} of the feed");
                 }
                 ChangeRecord::Vacated { parent, key } => {

@@ -330,7 +330,7 @@ impl Run {
                 assert_eq!(refusal(&outcome).is_none(), expected, "{step:?} {outcome:?}");
             }
             Step::BeginCopy { from, to, rename } => self.begin_copy(PATHS[*from], PATHS[*to], *rename),
-            Step::GoOnCopying { pick, limit } => self.go_on_copying(*pick, *limit),
+            Step::GoOnCopying { pick, limit } => self.continue_copy(*pick, *limit),
             Step::DropCopy { pick, limit } => self.drop_copy(*pick, *limit),
             Step::Trash { at } => {
                 let outcome = bed.change(TreeChange::Trash { at: At::Path(path(PATHS[*at])), expected_rev: None });

@@ -14,7 +14,6 @@ use crate::tree::query::list::page;
 use crate::tree::{EntryName, query};
 use crate::view::{self, MetadataView};
 
-
 /// Identifies a drive in another region: its cluster (16 bytes), and the time when it was created there (8 bytes),
 /// which differs for each drive of a user.
 pub type OtherDriveId = [u8; 24];
@@ -143,8 +142,8 @@ impl MarkRecord {
 }
 
 impl ComparisonRecord {
-    pub fn all(deep: bool, keeps: bool) -> Self {
-        Self { after: String::new(), deep, keeps }
+    pub fn all(deep: bool, keeps_missing: bool) -> Self {
+        Self { after: String::new(), deep, keeps: keeps_missing }
     }
 
     /// Merges two comparisons. The result begins where this one begins, and has the flags of both.
@@ -189,15 +188,15 @@ impl SideEntry {
 
 pub(crate) fn note(tree: &mut TreeDraft<'_, '_>, note: &NoteTwins) -> Decision<Outcome> {
     let other = &note.other;
-    let place = tree.space.region_drive(other);
-    let known: RegionDriveRecord = tree.bucket.draft.get(&place)?.unwrap_or_default();
+    let drive_key = tree.space.region_drive(other);
+    let known: RegionDriveRecord = tree.bucket.draft.get(&drive_key)?.unwrap_or_default();
     if known.step != note.step {
         return Err(Refusal::StaleTwins.into());
     }
     let (here, there) = note.reached.unwrap_or((known.here, known.there));
     let is_set_back = note.is_set_back.unwrap_or(known.is_set_back);
     let record = RegionDriveRecord { step: known.step + 1, here, there, mark: note.mark, is_set_back };
-    tree.bucket.draft.put(place, &record);
+    tree.bucket.draft.put(drive_key, &record);
     for (entry, twin) in &note.twins {
         tree.forget_twin(other, *entry)?;
         if let Some(twin) = twin {
@@ -227,11 +226,11 @@ pub(crate) fn note(tree: &mut TreeDraft<'_, '_>, note: &NoteTwins) -> Decision<O
 }
 
 pub(crate) fn leave_mark(tree: &mut TreeDraft<'_, '_>, by: &OtherDriveId, mark: u64) -> Decision<Outcome> {
-    let place = tree.space.region_mark(by);
-    let known: MarkRecord = tree.bucket.draft.get(&place)?.unwrap_or_default();
+    let mark_key = tree.space.region_mark(by);
+    let known: MarkRecord = tree.bucket.draft.get(&mark_key)?.unwrap_or_default();
     // A mark that arrives late must not make it look as if the drive had been restored from a backup.
     if mark > known.mark {
-        tree.bucket.draft.put(place, &MarkRecord { mark, last_entry: tree.record.last_entry });
+        tree.bucket.draft.put(mark_key, &MarkRecord { mark, last_entry: tree.record.last_entry });
     }
     Ok(Outcome::Done)
 }
@@ -242,12 +241,12 @@ impl TreeDraft<'_, '_> {
         if !self.bucket.draft.exists(&self.space.place(entry))? {
             return Ok(());
         }
-        let back = self.space.twin_there(other, twin.there);
-        if let Some(before) = self.bucket.draft.get::<EntryId>(&back)? {
+        let reverse_key = self.space.twin_there(other, twin.there);
+        if let Some(before) = self.bucket.draft.get::<EntryId>(&reverse_key)? {
             self.bucket.draft.delete(self.space.twin(before, other));
         }
         self.bucket.draft.put(self.space.twin(entry, other), twin);
-        self.bucket.draft.put(back, &entry);
+        self.bucket.draft.put(reverse_key, &entry);
         Ok(())
     }
 

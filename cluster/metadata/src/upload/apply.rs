@@ -87,27 +87,27 @@ pub(crate) fn put_part(
     draft: &mut Draft<'_>,
     owner: OwnerKey,
     bucket: BucketId,
-    at: UploadLocator<'_>,
+    locator: UploadLocator<'_>,
     new: &NewPart,
     sealed_key: Option<&SealedKey>,
     quota_bytes: Option<u64>,
 ) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open(draft, owner, bucket)?;
-    let upload = existing_upload(&bucket, at)?;
+    let upload = existing_upload(&bucket, locator)?;
     // The upload of a replica may have been begun again, with the same id and another key, while the part arrived.
     if upload.options.sealed_key.as_ref() != sealed_key {
         return Err(Refusal::NoSuchUpload.into());
     }
     if let Some((bound, _)) = upload.checksum {
         // Completion relies on every part having the checksum from which the object's is computed.
-        let is_bound_one = new.checksum.as_ref().is_some_and(|given| given.algorithm == bound);
-        if !is_bound_one {
+        let has_bound_algorithm = new.checksum.as_ref().is_some_and(|given| given.algorithm == bound);
+        if !has_bound_algorithm {
             return Err(Refusal::ChecksumAlgorithmMismatch.into());
         }
     }
 
-    let place = bucket.space.part(at.upload, new.number);
-    let replaced: Option<PartRecord> = bucket.draft.get(&place)?;
+    let part_key = bucket.space.part(locator.upload, new.number);
+    let replaced: Option<PartRecord> = bucket.draft.get(&part_key)?;
     object::references::add_first_reference(bucket.draft, owner, &new.content)?;
     let record = PartRecord {
         number: new.number,
@@ -117,13 +117,13 @@ pub(crate) fn put_part(
         content: new.content.content.clone(),
         checksum: new.checksum.clone(),
     };
-    bucket.draft.put(place, &record);
+    bucket.draft.put(part_key, &record);
     bucket.change.bytes += signed(record.bytes);
     if let Some(replaced) = replaced {
         bucket.change.bytes -= signed(replaced.bytes);
         object::references::release(bucket.draft, owner, &replaced.content)?;
     }
-    let reserved_bytes = settle_reserve(&mut bucket, at.upload)?;
+    let reserved_bytes = settle_reserve(&mut bucket, locator.upload)?;
     bucket.close(quota_bytes.map(|quota_bytes| quota_bytes.saturating_sub(reserved_bytes)))?;
     Ok(Outcome::Done)
 }
@@ -132,20 +132,20 @@ pub(crate) fn abort_upload(
     draft: &mut Draft<'_>,
     owner: OwnerKey,
     bucket: BucketId,
-    at: UploadLocator<'_>,
+    locator: UploadLocator<'_>,
 ) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open(draft, owner, bucket)?;
-    let upload = existing_upload(&bucket, at)?;
-    let parts = query::parts(bucket.draft.view(), owner, bucket.space.bucket, at.upload, 0, PARTS_MAX)?;
-    remove_parts(&mut bucket, at.upload, &parts)?;
+    let upload = existing_upload(&bucket, locator)?;
+    let parts = query::parts(bucket.draft.view(), owner, bucket.space.bucket, locator.upload, 0, PARTS_MAX)?;
+    remove_parts(&mut bucket, locator.upload, &parts)?;
     remove_upload(&mut bucket, &upload);
-    release_reserve(&mut bucket, at.upload)?;
+    release_reserve(&mut bucket, locator.upload)?;
     bucket.close(None)?;
     Ok(Outcome::Done)
 }
 
-pub(crate) fn existing_upload(bucket: &BucketDraft<'_, '_>, at: UploadLocator<'_>) -> Decision<UploadRecord> {
-    Ok(bucket.draft.get(&bucket.space.upload(at.key, at.upload))?.ok_or(Refusal::NoSuchUpload)?)
+pub(crate) fn existing_upload(bucket: &BucketDraft<'_, '_>, locator: UploadLocator<'_>) -> Decision<UploadRecord> {
+    Ok(bucket.draft.get(&bucket.space.upload(locator.key, locator.upload))?.ok_or(Refusal::NoSuchUpload)?)
 }
 
 /// Deletes the parts and releases their bytes.

@@ -28,7 +28,7 @@ const PART_BYTES_MIN: u64 = 5 << 20;
 /// 10,000 parts of 5 GiB: what Amazon S3 calls 50 TB ("Amazon S3 multipart upload limits").
 pub const OBJECT_BYTES_MAX: u64 = PARTS_MAX as u64 * (5 << 30);
 /// The largest object at the first format level.
-const OBJECT_BYTES_MAX_BEFORE: u64 = 5 << 40;
+const OBJECT_BYTES_MAX_LEVEL_1: u64 = 5 << 40;
 
 /// How long a repeated completion is answered. A client retries within minutes.
 const REPLAY_MS_MAX: u64 = 24 * 60 * 60 * 1000;
@@ -60,9 +60,10 @@ pub(crate) fn complete_upload(draft: &mut Draft<'_>, owner: OwnerKey, complete: 
     };
     object::apply::check_condition(&complete.condition, bucket.current_etag(&complete.key)?.as_ref())?;
     let lock = bucket.new_lock(upload.lock)?;
-    let access = NewVersionAttributes { lock, options: upload.options.clone() };
+    let attributes = NewVersionAttributes { lock, options: upload.options.clone() };
     let object = assemble(&mut bucket, upload, &completion)?;
-    let written = bucket.write(EventKind::CompleteMultipartUpload, &complete.key, object, access, complete.random)?;
+    let written =
+        bucket.write(EventKind::CompleteMultipartUpload, &complete.key, object, attributes, complete.random)?;
     remember(&mut bucket, &completion, &written)?;
     bucket.close(None)?;
     Ok(Outcome::ObjectWritten(written))
@@ -144,7 +145,7 @@ fn checked_bytes(parts: &[PartRecord], expected_bytes: Option<u64>, level: Level
         return Err(Refusal::PartTooSmall { number: small.number, bytes: small.bytes });
     }
     let bytes = parts.iter().map(|part| part.bytes).sum();
-    let bytes_max = if level < Level(2) { OBJECT_BYTES_MAX_BEFORE } else { OBJECT_BYTES_MAX };
+    let bytes_max = if level < Level(2) { OBJECT_BYTES_MAX_LEVEL_1 } else { OBJECT_BYTES_MAX };
     if bytes > bytes_max {
         return Err(Refusal::ObjectTooLarge);
     }
@@ -165,16 +166,17 @@ pub(crate) fn etag_of_parts(parts: &[PartRecord]) -> ETag {
 
 /// Gives a repeated completion its first answer, whatever happened to the key since.
 pub(crate) fn replay(bucket: &BucketDraft<'_, '_>, completion: &Completion<'_>) -> Decision<Outcome> {
-    let done: Option<CompletedUploadRecord> = bucket.draft.get(&bucket.space.completed_upload(completion.upload))?;
-    let done = done.filter(|done| done.key == completion.key).ok_or(Refusal::NoSuchUpload)?;
+    let completed: Option<CompletedUploadRecord> =
+        bucket.draft.get(&bucket.space.completed_upload(completion.upload))?;
+    let completed = completed.filter(|completed| completed.key == completion.key).ok_or(Refusal::NoSuchUpload)?;
     Ok(Outcome::ObjectWritten(ObjectWritten {
-        version: done.version,
-        is_null: done.is_null,
-        versioned: done.versioned,
-        etag: done.etag,
-        modified_ms: done.completed_ms,
-        checksum: done.checksum,
-        bytes: done.bytes,
+        version: completed.version,
+        is_null: completed.is_null,
+        versioned: completed.versioned,
+        etag: completed.etag,
+        modified_ms: completed.completed_ms,
+        checksum: completed.checksum,
+        bytes: completed.bytes,
     }))
 }
 
@@ -186,7 +188,7 @@ pub(crate) fn remember(
     for key in replays_to_clear(bucket)? {
         bucket.draft.delete(key);
     }
-    let done = CompletedUploadRecord {
+    let completed = CompletedUploadRecord {
         key: completion.key.to_owned(),
         completed_ms: written.modified_ms,
         version: written.version,
@@ -196,7 +198,7 @@ pub(crate) fn remember(
         bytes: written.bytes,
         checksum: written.checksum.clone(),
     };
-    bucket.draft.put(bucket.space.completed_upload(completion.upload), &done);
+    bucket.draft.put(bucket.space.completed_upload(completion.upload), &completed);
     Ok(())
 }
 
@@ -207,7 +209,7 @@ fn replays_to_clear(bucket: &BucketDraft<'_, '_>) -> Result<Vec<Vec<u8>>> {
     let mut unreadable = None;
     bucket.draft.view().scan(bucket.space.completed_uploads().bounds(), &mut |key, value| {
         match CompletedUploadRecord::from_bytes(value) {
-            Ok(done) if old.len() < REPLAYS_CLEARED_MAX && done.completed_ms + REPLAY_MS_MAX < now_ms => {
+            Ok(completed) if old.len() < REPLAYS_CLEARED_MAX && completed.completed_ms + REPLAY_MS_MAX < now_ms => {
                 old.push(key.to_vec());
                 return ControlFlow::Continue(());
             }

@@ -20,16 +20,16 @@ pub(crate) fn compute_and_verify(
     parts: &[PartRecord],
 ) -> Result<Option<Checksum>, Refusal> {
     let given = complete.checksum;
-    let asked_kind = complete.checksum_type.or(given.map(|given| given.kind));
-    let of_parts = common_algorithm(parts);
-    let (algorithm, kind) = match (upload.checksum, given.map(|given| given.algorithm).or(of_parts)) {
+    let requested_kind = complete.checksum_type.or(given.map(|given| given.kind));
+    let parts_algorithm = common_algorithm(parts);
+    let (algorithm, kind) = match (upload.checksum, given.map(|given| given.algorithm).or(parts_algorithm)) {
         (Some(bound), _) => bound,
-        (None, Some(algorithm)) => (algorithm, asked_kind.unwrap_or(default_type(algorithm))),
+        (None, Some(algorithm)) => (algorithm, requested_kind.unwrap_or(default_type(algorithm))),
         (None, None) => return Ok(None),
     };
-    let is_asked_one =
-        given.is_none_or(|given| given.algorithm == algorithm) && asked_kind.is_none_or(|asked| asked == kind);
-    if !is_asked_one || of_parts != Some(algorithm) {
+    let matches_request = given.is_none_or(|given| given.algorithm == algorithm)
+        && requested_kind.is_none_or(|requested| requested == kind);
+    if !matches_request || parts_algorithm != Some(algorithm) {
         return Err(Refusal::ChecksumAlgorithmMismatch);
     }
     let values = parts.iter().filter_map(|part| Some((part.checksum.as_ref()?.value.as_slice(), part.bytes)));

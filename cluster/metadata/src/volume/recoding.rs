@@ -80,11 +80,11 @@ pub(crate) fn begin(
     (data_shards, parity_shards): (u16, u16),
     expected_step: u64,
 ) -> Decision<Outcome> {
-    let mut standing = volume_at_step(draft, volume, expected_step)?;
-    let is_code = data_shards >= 2 && (1..=PARITY_SHARDS_MAX).contains(&parity_shards.into());
+    let mut current = volume_at_step(draft, volume, expected_step)?;
+    let is_valid_code = data_shards >= 2 && (1..=PARITY_SHARDS_MAX).contains(&parity_shards.into());
     let shards = data_shards.saturating_add(parity_shards);
-    let first_shard = if is_code { standing.first_unused_shard(shards) } else { None };
-    standing.recoding.get_or_insert_default().next = Some(NextCode {
+    let first_shard = if is_valid_code { current.first_unused_shard(shards) } else { None };
+    current.recoding.get_or_insert_default().next = Some(NextCode {
         data_shards,
         parity_shards,
         first_shard: first_shard.ok_or(Refusal::InvalidVolume)?,
@@ -92,7 +92,7 @@ pub(crate) fn begin(
         target_step: expected_step,
         finished: Vec::new(),
     });
-    put(draft, standing);
+    put(draft, current);
     Ok(Outcome::Done)
 }
 
@@ -103,8 +103,8 @@ pub(crate) fn set_target(
     target: &[NodeId],
     expected_step: u64,
 ) -> Decision<Outcome> {
-    let mut standing = volume_at_step(draft, volume, expected_step)?;
-    let Some(Recoding { is_sealed, next: Some(next), .. }) = &mut standing.recoding else {
+    let mut current = volume_at_step(draft, volume, expected_step)?;
+    let Some(Recoding { is_sealed, next: Some(next), .. }) = &mut current.recoding else {
         return Err(Refusal::InvalidVolume.into());
     };
     if !target.is_empty() {
@@ -117,29 +117,29 @@ pub(crate) fn set_target(
     let kept = next.target.iter().zip(target).filter(|(before, now)| before == now).map(|(_, node)| *node);
     next.finished = kept.filter(|node| next.finished.contains(node)).collect();
     (next.target, next.target_step) = (target.to_vec(), expected_step);
-    put(draft, standing);
+    put(draft, current);
     Ok(Outcome::Done)
 }
 
 /// Records that `node` has finished its new shards. The command names the target's step instead of the volume's,
 /// because all nodes of the target report at about the same time.
 pub(crate) fn finish(draft: &mut Draft<'_>, volume: VolumeId, node: NodeId, target_step: u64) -> Decision<Outcome> {
-    let mut standing: VolumeRecord = draft.get(&SystemSpace.volume(volume))?.ok_or(Refusal::StaleVolume)?;
-    let next = standing.recoding.as_mut().and_then(|recoding| recoding.next.as_mut());
+    let mut current: VolumeRecord = draft.get(&SystemSpace.volume(volume))?.ok_or(Refusal::StaleVolume)?;
+    let next = current.recoding.as_mut().and_then(|recoding| recoding.next.as_mut());
     let next = next.filter(|next| next.target_step == target_step && next.target.contains(&node));
     let next = next.ok_or(Refusal::StaleVolume)?;
     if !next.finished.contains(&node) {
         next.finished.push(node);
-        put(draft, standing);
+        put(draft, current);
     }
     Ok(Outcome::Done)
 }
 
 pub(crate) fn switch(draft: &mut Draft<'_>, volume: VolumeId, expected_step: u64) -> Decision<Outcome> {
-    let standing = volume_at_step(draft, volume, expected_step)?;
-    let next = standing.next_code().filter(|next| next.is_finished()).ok_or(Refusal::InvalidVolume)?.clone();
-    let recoding = standing.recoding.as_ref().and_then(|recoding| recoding.switched(standing.data_shards));
+    let current = volume_at_step(draft, volume, expected_step)?;
+    let next = current.next_code().filter(|next| next.is_finished()).ok_or(Refusal::InvalidVolume)?.clone();
+    let recoding = current.recoding.as_ref().and_then(|recoding| recoding.switched(current.data_shards));
     let NextCode { target, data_shards, .. } = next;
-    put(draft, VolumeRecord { holders: target.clone(), target, data_shards, recoding, ..standing });
+    put(draft, VolumeRecord { holders: target.clone(), target, data_shards, recoding, ..current });
     Ok(Outcome::Done)
 }

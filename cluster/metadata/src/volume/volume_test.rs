@@ -31,7 +31,7 @@ fn cluster() -> TestGroup {
 }
 
 /// Returns the placement and the target of each volume.
-fn shown(group: &TestGroup) -> Vec<(Vec<u64>, Vec<u64>)> {
+fn placements_and_targets(group: &TestGroup) -> Vec<(Vec<u64>, Vec<u64>)> {
     let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
     let volumes = volume::volumes(&group.records).expect("reads");
     volumes.iter().map(|volume| (numbers(&volume.holders), numbers(&volume.target))).collect()
@@ -60,12 +60,16 @@ fn a_volume_moves_when_all_its_new_nodes_have_everything() {
 
     assert_eq!(group.commit_system(set_target(1, &[3, 4], 1)), Outcome::Done);
     assert_eq!(group.commit_system(set_target(1, &[1, 4], 1)), refused(Refusal::StaleVolume));
-    assert_eq!(shown(&group)[0], (vec![1, 2], vec![3, 4]), "the old nodes stay until the new ones have the bytes");
+    assert_eq!(
+        placements_and_targets(&group)[0],
+        (vec![1, 2], vec![3, 4]),
+        "the old nodes stay until the new ones have the bytes"
+    );
     assert_eq!(group.commit_system(join_placement(1, 1, 2)), refused(Refusal::StaleVolume), "it has one already");
     assert_eq!(group.commit_system(join_placement(1, 4, 2)), Outcome::Done);
-    assert_eq!(shown(&group)[0], (vec![1, 2, 4], vec![3, 4]));
+    assert_eq!(placements_and_targets(&group)[0], (vec![1, 2, 4], vec![3, 4]));
     assert_eq!(group.commit_system(join_placement(1, 3, 3)), Outcome::Done);
-    assert_eq!(shown(&group)[0], (vec![3, 4], vec![3, 4]));
+    assert_eq!(placements_and_targets(&group)[0], (vec![3, 4], vec![3, 4]));
 
     let remove = |node| SystemChange::UpdateNode {
         node: NodeId(node),
@@ -96,12 +100,16 @@ fn a_node_takes_a_second_shard_where_there_are_few_nodes() {
     assert_eq!(group.commit_system(set_target(1, &[1, 2, 1, 1], 1)), refused(Refusal::InvalidVolume), "too many");
     assert_eq!(group.commit_system(set_target(1, &[1, 2, 1], 1)), refused(Refusal::InvalidVolume), "too few");
     assert_eq!(group.commit_system(set_target(1, &[1, 2, 2, 1], 1)), Outcome::Done);
-    assert_eq!(shown(&group)[0], (vec![1, 2, 3, 4], vec![1, 2, 2, 1]), "nothing moves before the bytes");
+    assert_eq!(
+        placements_and_targets(&group)[0],
+        (vec![1, 2, 3, 4], vec![1, 2, 2, 1]),
+        "nothing moves before the bytes"
+    );
     assert_eq!(group.commit_system(join_placement(1, 1, 2)), Outcome::Done);
-    assert_eq!(shown(&group)[0], (vec![1, 2, 3, 1], vec![1, 2, 2, 1]));
+    assert_eq!(placements_and_targets(&group)[0], (vec![1, 2, 3, 1], vec![1, 2, 2, 1]));
     assert_eq!(group.commit_system(join_placement(1, 1, 3)), refused(Refusal::StaleVolume), "it has both");
     assert_eq!(group.commit_system(join_placement(1, 2, 3)), Outcome::Done);
-    assert_eq!(shown(&group)[0], (vec![1, 2, 2, 1], vec![1, 2, 2, 1]));
+    assert_eq!(placements_and_targets(&group)[0], (vec![1, 2, 2, 1], vec![1, 2, 2, 1]));
 
     let missing = |down: &[u64]| {
         let nodes = membership::query::nodes(&group.records).expect("reads");

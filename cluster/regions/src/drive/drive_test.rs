@@ -223,7 +223,7 @@ async fn a_region_that_was_set_back_to_a_backup_gets_everything_again() {
         regions.away.put(&format!("own/{number}"), "7", false).await;
     }
     for number in 1..20 {
-        regions.away.remove_for_good(&format!("own/{number}")).await;
+        regions.away.delete_permanently(&format!("own/{number}")).await;
     }
     let expected = expect![[r#"
         a/
@@ -265,10 +265,10 @@ async fn what_is_deleted_for_good_does_not_come_back() {
         home.put(at, text, false).await;
     }
     regions.settle().await;
-    home.remove_for_good("a").await;
-    home.remove_for_good("f").await;
-    away.remove_for_good("g").await;
-    away.remove_for_good("i").await;
+    home.delete_permanently("a").await;
+    home.delete_permanently("f").await;
+    away.delete_permanently("g").await;
+    away.delete_permanently("i").await;
     regions.check(expect!["stays: 6\n"]).await;
     regions.stop().await;
 }

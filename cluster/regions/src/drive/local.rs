@@ -93,8 +93,8 @@ impl LocalDrive {
         names: NameRules,
     ) -> Result<Self> {
         let owner = user.id.owner_key();
-        let sought = user.clone();
-        let find = move |view: &dyn MetadataView| find_drive(view, &sought);
+        let owner_record = user.clone();
+        let find = move |view: &dyn MetadataView| find_drive(view, &owner_record);
         let bucket = match metadata.read(Route::Owner(owner), find).await? {
             Some((bucket, _)) => bucket,
             None => make_drive(&metadata, &user).await?,
@@ -129,7 +129,7 @@ impl LocalDrive {
         match self.try_to_change(change).await {
             Ok(changed) => Ok(changed),
             Err(DriveChangeError::Outdated) => Ok(DriveChanged::Outdated),
-            Err(DriveChangeError::Refused(why)) => Ok(DriveChanged::Refused(why)),
+            Err(DriveChangeError::Refused(reason)) => Ok(DriveChanged::Refused(reason)),
             // The error concerns only this change, and others may succeed.
             Err(DriveChangeError::Failed(error)) if is_file_specific(&error) => {
                 Ok(DriveChanged::Refused(error.to_string()))
@@ -204,9 +204,9 @@ impl LocalDrive {
     }
 
     /// Returns where a file goes, and which file it replaces.
-    fn target(&self, at: Place, over: Option<ReplacedFile>) -> Planned<(Below, EntryName, WriteMode)> {
+    fn target(&self, at: Place, replaced: Option<ReplacedFile>) -> Planned<(Below, EntryName, WriteMode)> {
         let name = self.name(&at.name)?;
-        let Some(ReplacedFile { seen, rev, rival }) = over else {
+        let Some(ReplacedFile { seen, rev, rival }) = replaced else {
             return Ok((Below { folder: at.folder, seen: None, kept: None }, name, WriteMode::Add));
         };
         let kept = rival.map(|rival| KeptRevision {
@@ -270,8 +270,8 @@ impl DriveAccess for LocalDrive {
         Box::pin(self.begin_or_resume(source))
     }
 
-    fn put_piece(&self, at: DriveUpload, bytes: u64, pieces: ContentStream) -> BoxFuture<'_, Result<DriveUpload>> {
-        Box::pin(self.append(at, bytes, pieces))
+    fn put_piece(&self, upload: DriveUpload, bytes: u64, pieces: ContentStream) -> BoxFuture<'_, Result<DriveUpload>> {
+        Box::pin(self.append(upload, bytes, pieces))
     }
 
     fn read(&self, entry: EntryId, rev: u64, range: std::ops::Range<u64>) -> BoxFuture<'_, Result<ContentStream>> {
@@ -322,7 +322,7 @@ pub(crate) fn unexpected(outcome: &Outcome) -> Error {
 // Transfers large files to and from a drive in this cluster, piece by piece.
 
 /// Lifetime of an unfinished upload, the same as for uploads by users.
-const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+const UPLOAD_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
 impl LocalDrive {
     /// Begins an upload, or resumes an interrupted one. An entry of the other side has at most one upload here, so an
@@ -331,8 +331,8 @@ impl LocalDrive {
         let session = self.session_id_for(source.entry);
         let known = self.read_state(move |view, space| tree::query::session(view, space, session)).await?;
         if let Some(known) = known {
-            let is_it = known.details == source.to_bytes() && known.finished.is_none();
-            if is_it && known.expires_ms > self.metadata.now_ms() {
+            let is_same_upload = known.details == source.to_bytes() && known.finished.is_none();
+            if is_same_upload && known.expires_ms > self.metadata.now_ms() {
                 return Ok(DriveUpload::new(session, known.received));
             }
             self.commit(None, TreeChange::AbortSession { session }).await?;
@@ -359,28 +359,28 @@ impl LocalDrive {
         match self.commit(None, TreeChange::CreateSession(create)).await? {
             Outcome::UploadCreated { upload } => Ok(DriveUpload::new(upload, 0)),
             Outcome::Refused(refusal) => Err(match refused(&refusal) {
-                DriveChanged::Refused(why) => Error::new(ErrorKind::Conflict, why),
+                DriveChanged::Refused(reason) => Error::new(ErrorKind::Conflict, reason),
                 _ => Error::new(ErrorKind::Unavailable, format!("cannot start the upload: {refusal:?}")),
             }),
             outcome => Err(unexpected(&outcome)),
         }
     }
 
-    pub(crate) async fn append(&self, at: DriveUpload, bytes: u64, pieces: ContentStream) -> Result<DriveUpload> {
+    pub(crate) async fn append(&self, upload: DriveUpload, bytes: u64, pieces: ContentStream) -> Result<DriveUpload> {
         let content = self.store(pieces).await?;
         if content.bytes != bytes {
             return Err(Error::new(ErrorKind::Unavailable, "a piece of a file is incomplete"));
         }
         let append = AppendSession {
-            session: at.upload,
-            offset: at.received,
+            session: upload.upload,
+            offset: upload.received,
             part: NewPart { number: 0, content, md5: [0; 16], checksum: None },
             state: Bytes::new(),
             expires_ms: self.expires_ms(),
             close: false,
         };
         match self.commit(None, TreeChange::AppendSession(append)).await? {
-            Outcome::SessionAppended { received } => Ok(DriveUpload::new(at.upload, received)),
+            Outcome::SessionAppended { received } => Ok(DriveUpload::new(upload.upload, received)),
             Outcome::Refused(refusal) => {
                 Err(Error::new(ErrorKind::Unavailable, format!("the state of the upload has changed: {refusal:?}")))
             }
@@ -389,12 +389,12 @@ impl LocalDrive {
     }
 
     fn expires_ms(&self) -> u64 {
-        self.metadata.clock().range().latest_ms + AGE_MAX.as_millis() as u64
+        self.metadata.clock().range().latest_ms + UPLOAD_LIFETIME.as_millis() as u64
     }
 
     pub(crate) async fn content(&self, entry: EntryId, rev: u64, range: Range<u64>) -> Result<ContentStream> {
         let read = move |view: &dyn MetadataView, space: onggi_metadata::key::TreeSpace| {
-            let Some((found, _)) = tree::query::wherever(view, space, entry)? else { return Ok(None) };
+            let Some((found, _)) = tree::query::find_anywhere(view, space, entry)? else { return Ok(None) };
             let Some(revision) = tree::query::revision(view, space, &found, rev)? else { return Ok(None) };
             let parts = parts(view, space.0.owner, &revision.content)?;
             Ok(Some((revision, parts)))

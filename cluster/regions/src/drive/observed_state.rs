@@ -20,9 +20,9 @@ pub struct ReconcileState {
     /// Maps the number of an entry there to its number here.
     pub twins_there: HashMap<EntryId, EntryId>,
     /// The entry that has a folded name in a folder.
-    pub at: HashMap<(SideEntry, String), Option<EntryId>>,
+    pub occupants: HashMap<(SideEntry, String), Option<EntryId>>,
     /// Whether one of the feeds has changes that were not processed yet.
-    pub has_news: bool,
+    pub has_unread_changes: bool,
 }
 
 /// The numbers of an entry and its twin. At least one of them is set.
@@ -60,7 +60,7 @@ impl ReconcileState {
     ) -> Result<Self> {
         let mut observed = Self::default();
         if let Some(after) = query.after {
-            observed.has_news = !tree::query::news(view, space, after, 1)?.0.is_empty();
+            observed.has_unread_changes = !tree::query::news(view, space, after, 1)?.0.is_empty();
         }
         let mut entries: BTreeSet<EntryId> = query.entries.iter().copied().collect();
         for there in &query.twins_of {
@@ -71,7 +71,7 @@ impl ReconcileState {
         for (folder, key) in &query.places {
             let Some(folder) = observed.note_twin_of(view, space, other, *folder)? else { continue };
             let occupant = tree::query::occupant(view, space, folder, key)?;
-            observed.at.insert((SideEntry::here(folder), key.clone()), occupant);
+            observed.occupants.insert((SideEntry::here(folder), key.clone()), occupant);
             entries.extend(occupant);
         }
         for entry in entries {
@@ -135,12 +135,12 @@ impl ReconcileState {
         Some((self.counterpart(SideEntry::here(live.parent))?, live.name.key.clone()))
     }
 
-    pub fn add_there(&mut self, query: &DriveQuery, seen: DriveSnapshot) {
-        self.has_news |= !seen.news.is_empty();
-        for ((folder, key), occupant) in query.places.iter().zip(seen.at) {
-            self.at.insert((SideEntry::there(*folder), key.clone()), occupant);
+    pub fn add_there(&mut self, query: &DriveQuery, snapshot: DriveSnapshot) {
+        self.has_unread_changes |= !snapshot.news.is_empty();
+        for ((folder, key), occupant) in query.places.iter().zip(snapshot.at) {
+            self.occupants.insert((SideEntry::there(*folder), key.clone()), occupant);
         }
-        let whereabouts = seen.whereabouts.into_iter();
+        let whereabouts = snapshot.whereabouts.into_iter();
         self.whereabouts.extend(whereabouts.map(|(entry, whereabouts)| (SideEntry::there(entry), whereabouts)));
     }
 
@@ -158,8 +158,8 @@ impl ReconcileState {
         self.whereabouts.extend(more.whereabouts);
         self.twins.extend(more.twins);
         self.twins_there.extend(more.twins_there);
-        self.at.extend(more.at);
-        self.has_news |= more.has_news;
+        self.occupants.extend(more.occupants);
+        self.has_unread_changes |= more.has_unread_changes;
     }
 
     fn live_on(&self, side: Side) -> impl Iterator<Item = &LiveEntry> {
@@ -214,7 +214,7 @@ impl ReconcileState {
     /// Returns the entry that has the name at this place, if the place was looked at.
     pub fn occupant(&self, side: Side, at: &Place) -> Option<&LiveEntry> {
         let folder = SideEntry { side, entry: at.folder };
-        let occupant = self.at.get(&(folder, at.name.key.clone())).copied().flatten()?;
+        let occupant = self.occupants.get(&(folder, at.name.key.clone())).copied().flatten()?;
         self.live(side, Some(occupant))
     }
 }
@@ -233,18 +233,18 @@ pub fn read_snapshot(view: &dyn MetadataView, space: TreeSpace, query: &DriveQue
         Some(after) => tree::query::news(view, space, after, PAGE)?,
         None => Default::default(),
     };
-    let at = |(folder, key): &(EntryId, String)| tree::query::occupant(view, space, *folder, key);
-    let at: Vec<Option<EntryId>> = query.places.iter().map(at).collect::<Result<_>>()?;
-    let mut room = PAGE;
+    let occupants = |(folder, key): &(EntryId, String)| tree::query::occupant(view, space, *folder, key);
+    let occupants: Vec<Option<EntryId>> = query.places.iter().map(occupants).collect::<Result<_>>()?;
+    let mut limit = PAGE;
     let mut folders = Vec::with_capacity(query.folders.len());
     for (folder, after) in &query.folders {
-        let seen = read_folder(view, space, *folder, after, room)?;
-        room -= seen.children.len();
-        folders.push(seen);
+        let page = read_folder(view, space, *folder, after, limit)?;
+        limit -= page.children.len();
+        folders.push(page);
     }
     let children = folders.iter().flat_map(|folder| &folder.children).copied();
     let wanted: BTreeSet<EntryId> =
-        query.entries.iter().copied().chain(at.iter().copied().flatten()).chain(children).collect();
+        query.entries.iter().copied().chain(occupants.iter().copied().flatten()).chain(children).collect();
     let whereabouts = wanted.into_iter().map(|entry| Ok((entry, tree::query::whereabouts(view, space, entry)?)));
     Ok(DriveSnapshot {
         created_ms: tree.created_ms,
@@ -253,7 +253,7 @@ pub fn read_snapshot(view: &dyn MetadataView, space: TreeSpace, query: &DriveQue
         news,
         news_end: cut_at.unwrap_or(tree.seq),
         whereabouts: whereabouts.collect::<Result<_>>()?,
-        at,
+        at: occupants,
         folders,
     })
 }
@@ -263,12 +263,12 @@ fn read_folder(
     space: TreeSpace,
     folder: EntryId,
     after: &str,
-    room: usize,
+    limit: usize,
 ) -> Result<FolderPage> {
-    if room == 0 {
+    if limit == 0 {
         return Ok(FolderPage { children: Vec::new(), next: Some(after.to_owned()) });
     }
-    let behind = Some(after).filter(|after| !after.is_empty());
-    let page = tree::query::list_folder(view, space, folder, behind, room)?;
+    let start_after = Some(after).filter(|after| !after.is_empty());
+    let page = tree::query::list_folder(view, space, folder, start_after, limit)?;
     Ok(FolderPage { children: page.entries.into_iter().map(|(_, child)| child.id).collect(), next: page.next })
 }

@@ -14,20 +14,20 @@ use crate::message::Place;
 pub enum Step {
     Settled,
     /// Record this twin of an entry here.
-    Note {
+    RecordTwin {
         entry: EntryId,
         twin: TwinRecord,
         then: FollowUp,
     },
-    Do(PlannedChange),
+    Apply(PlannedChange),
     /// This entry must exist on both sides first.
-    After(SideEntry),
+    WaitFor(SideEntry),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FollowUp {
     Settled,
-    LookAgain,
+    Recheck,
     /// The entries are equal, and two folders were merged whose contents were never compared.
     CompareChildren,
     /// A folder returned with everything below it, some of which may never have been on the other side.
@@ -38,7 +38,7 @@ pub enum FollowUp {
 #[expect(clippy::large_enum_variant, reason = "it lives for one round")]
 pub enum PlannedChange {
     /// Create an entry that exists only on the other side.
-    Make {
+    Create {
         on: Side,
         at: Place,
         from: LiveEntry,
@@ -47,23 +47,23 @@ pub enum PlannedChange {
     /// file.
     Write {
         on: Side,
-        over: LiveEntry,
+        replaced: LiveEntry,
         from: LiveEntry,
-        has_rival: bool,
+        has_conflict: bool,
     },
     Move {
         on: Side,
         entry: LiveEntry,
         to: Place,
     },
-    Revive {
+    Untrash {
         on: Side,
         trashed: u64,
         at: Place,
     },
     /// Free the entry's name for another one. `is_leaving`: the entry will not stay here, because the other side moved
     /// or deleted it.
-    StepAside {
+    FreeName {
         on: Side,
         entry: LiveEntry,
         is_leaving: bool,
@@ -77,11 +77,11 @@ pub enum PlannedChange {
 impl PlannedChange {
     pub fn on(&self) -> Side {
         match self {
-            Self::Make { on, .. }
+            Self::Create { on, .. }
             | Self::Write { on, .. }
             | Self::Move { on, .. }
-            | Self::Revive { on, .. }
-            | Self::StepAside { on, .. }
+            | Self::Untrash { on, .. }
+            | Self::FreeName { on, .. }
             | Self::Remove { on, .. } => *on,
         }
     }
@@ -91,18 +91,18 @@ impl PlannedChange {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Requirements {
     /// The entry must exist on both sides, even if one side deleted it.
-    pub is_wanted: bool,
+    pub must_exist: bool,
     /// The place in the home region wins, because both sides moved folders into each other.
-    pub is_at_home: bool,
+    pub prefers_home_place: bool,
     /// One side was restored from a backup, so the recorded twin does not show what has changed.
-    pub is_set_back: bool,
+    pub is_rolled_back: bool,
 }
 
 impl Requirements {
     pub fn add(&mut self, more: Self) {
-        self.is_wanted |= more.is_wanted;
-        self.is_at_home |= more.is_at_home;
-        self.is_set_back |= more.is_set_back;
+        self.must_exist |= more.must_exist;
+        self.prefers_home_place |= more.prefers_home_place;
+        self.is_rolled_back |= more.is_rolled_back;
     }
 }
 
@@ -113,15 +113,15 @@ impl ReconcileState {
         let twin = pair.here.and_then(|here| self.twins.get(&here));
         // This is recorded, so that it still applies when the entry is processed later.
         if let Some((entry, known)) =
-            pair.here.zip(twin).filter(|(_, known)| required.is_set_back && known.has_base_state())
+            pair.here.zip(twin).filter(|(_, known)| required.is_rolled_back && known.has_base_state())
         {
             match (here, there) {
                 (Some(here), Some(there)) => {
                     let twin = known.without_base_state(here.changed_seq, there.changed_seq);
-                    return Step::Note { entry, twin, then: FollowUp::LookAgain };
+                    return Step::RecordTwin { entry, twin, then: FollowUp::Recheck };
                 }
                 _ if !known.is_dormant() => {
-                    return Step::Note { entry, twin: known.dormant(), then: FollowUp::LookAgain };
+                    return Step::RecordTwin { entry, twin: known.dormant(), then: FollowUp::Recheck };
                 }
                 _ => {}
             }
@@ -137,12 +137,12 @@ impl ReconcileState {
     /// Plans for a pair that is live on neither side. An entry that returns later counts as new. Entries below a folder
     /// in the trash return with the folder.
     fn plan_neither_live(&self, pair: Pair, twin: Option<&TwinRecord>) -> Step {
-        let went =
+        let is_deleted =
             |entry| matches!(self.whereabouts.get(&entry), Some(Whereabouts::Trashed { .. } | Whereabouts::Gone));
-        let went = pair.entries().any(went);
+        let is_deleted = pair.entries().any(is_deleted);
         match pair.here.zip(twin) {
-            Some((entry, twin)) if went && !twin.is_dormant() => {
-                Step::Note { entry, twin: twin.dormant(), then: FollowUp::Settled }
+            Some((entry, twin)) if is_deleted && !twin.is_dormant() => {
+                Step::RecordTwin { entry, twin: twin.dormant(), then: FollowUp::Settled }
             }
             _ => Step::Settled,
         }
@@ -164,26 +164,26 @@ impl ReconcileState {
         let absent = absent.and_then(|entry| self.whereabouts.get(&SideEntry { side: on, entry }));
         if let Some((entry, twin)) = pair.here.zip(twin).filter(|(_, twin)| !self.is_changed(side, live, twin)) {
             return match absent {
-                _ if required.is_wanted => Step::Note { entry, twin: twin.dormant(), then: FollowUp::LookAgain },
+                _ if required.must_exist => Step::RecordTwin { entry, twin: twin.dormant(), then: FollowUp::Recheck },
                 // The folder that contains both decides about them.
                 Some(Whereabouts::Buried { parent }) if self.is_twin(on, *parent, live.parent) => Step::Settled,
-                _ => Step::Do(PlannedChange::Remove { on: side, entry: live.clone() }),
+                _ => Step::Apply(PlannedChange::Remove { on: side, entry: live.clone() }),
             };
         }
         let Some(at) = self.place_on(on, side, live) else {
-            return Step::After(SideEntry { side, entry: live.parent });
+            return Step::WaitFor(SideEntry { side, entry: live.parent });
         };
         // This is recorded before the folder is created again, so that its contents are compared in any case.
         if let Some((entry, twin)) = pair.here.zip(twin).filter(|(_, twin)| live.is_folder() && !twin.is_dormant()) {
-            return Step::Note { entry, twin: twin.dormant(), then: FollowUp::LookAgain };
+            return Step::RecordTwin { entry, twin: twin.dormant(), then: FollowUp::Recheck };
         }
         match absent {
             Some(Whereabouts::Trashed { seq }) => self
                 .resolve_name_conflict(on, &at, live, false)
-                .unwrap_or(Step::Do(PlannedChange::Revive { on, trashed: *seq, at })),
+                .unwrap_or(Step::Apply(PlannedChange::Untrash { on, trashed: *seq, at })),
             _ => self
                 .resolve_name_conflict(on, &at, live, true)
-                .unwrap_or_else(|| Step::Do(PlannedChange::Make { on, at, from: live.clone() })),
+                .unwrap_or_else(|| Step::Apply(PlannedChange::Create { on, at, from: live.clone() })),
         }
     }
 
@@ -197,36 +197,43 @@ impl ReconcileState {
         let place = (here.parent, &here.name);
         if self.place_at_home(Side::There, there) != Some(place) {
             let stayed_here = twin.is_some_and(|twin| (twin.parent, &twin.name) == place);
-            let (side, moved, entry) = if stayed_here && !required.is_at_home {
+            let (side, moved, entry) = if stayed_here && !required.prefers_home_place {
                 (Side::There, there, here)
             } else {
                 (Side::Here, here, there)
             };
             let on = side.other();
             let Some(to) = self.place_on(on, side, moved) else {
-                return Step::After(SideEntry { side, entry: moved.parent });
+                return Step::WaitFor(SideEntry { side, entry: moved.parent });
             };
             return self
                 .resolve_name_conflict(on, &to, moved, false)
-                .unwrap_or_else(|| Step::Do(PlannedChange::Move { on, entry: entry.clone(), to }));
+                .unwrap_or_else(|| Step::Apply(PlannedChange::Move { on, entry: entry.clone(), to }));
         }
         if !here.has_same_contents(there) {
             let is_new_here = twin.is_none_or(|twin| twin.rev_here != here.rev());
             let is_new_there = twin.is_none_or(|twin| twin.rev_there != there.rev());
-            let (on, over, from) = match (is_new_here, is_new_there) {
+            let (on, replaced, from) = match (is_new_here, is_new_there) {
                 (false, true) => (Side::Here, here, there),
                 _ => (Side::There, there, here),
             };
-            let has_rival = is_new_here == is_new_there;
-            return Step::Do(PlannedChange::Write { on, over: over.clone(), from: from.clone(), has_rival });
+            let has_conflict = is_new_here == is_new_there;
+            return Step::Apply(PlannedChange::Write {
+                on,
+                replaced: replaced.clone(),
+                from: from.clone(),
+                has_conflict,
+            });
         }
-        let now = new_twin_record(here, there);
+        let current_twin = new_twin_record(here, there);
         let then = match twin {
-            Some(twin) if *twin == now => return Step::Settled,
-            Some(twin) if twin.is_dormant() && here.is_folder() && !required.is_set_back => FollowUp::CompareAllBelow,
+            Some(twin) if *twin == current_twin => return Step::Settled,
+            Some(twin) if twin.is_dormant() && here.is_folder() && !required.is_rolled_back => {
+                FollowUp::CompareAllBelow
+            }
             _ => FollowUp::Settled,
         };
-        Step::Note { entry: here.entry, twin: now, then }
+        Step::RecordTwin { entry: here.entry, twin: current_twin, then }
     }
 
     /// Returns whether an entry has changed since both sides were equal. An entry that returned from the trash counts
@@ -249,24 +256,24 @@ impl ReconcileState {
         self.is_live(on, folder).then(|| Place { folder, name: live.name.clone() })
     }
 
-    /// Returns the step that must come first if another entry has the name that `mover`, from the other side, needs.
-    fn resolve_name_conflict(&self, on: Side, at: &Place, mover: &LiveEntry, is_new: bool) -> Option<Step> {
+    /// Returns the step that must come first if another entry has the name that `incoming`, from the other side, needs.
+    fn resolve_name_conflict(&self, on: Side, at: &Place, incoming: &LiveEntry, is_new: bool) -> Option<Step> {
         let occupant = self.occupant(on, at)?;
         let twin_of_occupant = self.counterpart(SideEntry { side: on, entry: occupant.entry });
-        if twin_of_occupant == Some(mover.entry) {
+        if twin_of_occupant == Some(incoming.entry) {
             return None;
         }
-        if is_new && twin_of_occupant.is_none() && occupant.has_same_contents(mover) {
-            let (here, there) = if on == Side::Here { (occupant, mover) } else { (mover, occupant) };
-            let then = if here.is_folder() { FollowUp::CompareChildren } else { FollowUp::LookAgain };
-            return Some(Step::Note { entry: here.entry, twin: new_twin_record(here, there), then });
+        if is_new && twin_of_occupant.is_none() && occupant.has_same_contents(incoming) {
+            let (here, there) = if on == Side::Here { (occupant, incoming) } else { (incoming, occupant) };
+            let then = if here.is_folder() { FollowUp::CompareChildren } else { FollowUp::Recheck };
+            return Some(Step::RecordTwin { entry: here.entry, twin: new_twin_record(here, there), then });
         }
-        Some(Step::Do(match (self.is_leaving(on, occupant), on) {
-            (true, _) => PlannedChange::StepAside { on, entry: occupant.clone(), is_leaving: true },
+        Some(Step::Apply(match (self.is_leaving(on, occupant), on) {
+            (true, _) => PlannedChange::FreeName { on, entry: occupant.clone(), is_leaving: true },
             // Both sides used the name for an entry, and the entry in the home region keeps it.
-            (false, Side::There) => PlannedChange::StepAside { on, entry: occupant.clone(), is_leaving: false },
+            (false, Side::There) => PlannedChange::FreeName { on, entry: occupant.clone(), is_leaving: false },
             (false, Side::Here) => {
-                PlannedChange::StepAside { on: Side::There, entry: mover.clone(), is_leaving: false }
+                PlannedChange::FreeName { on: Side::There, entry: incoming.clone(), is_leaving: false }
             }
         }))
     }

@@ -43,7 +43,7 @@ pub struct Job {
     /// The state of the comparisons at the end of the job.
     pub comparisons: Comparisons,
     /// Folders may be deleted if neither feed has changes after these positions.
-    pub quiet: Option<RegionDriveRecord>,
+    pub quiet_since: Option<RegionDriveRecord>,
     /// Feed positions that are reached with this job, if it processes the feeds.
     pub reached: Option<(u64, u64)>,
 }
@@ -54,7 +54,7 @@ pub type Unsettled = BTreeMap<SideEntry, Option<UnsettledRecord>>;
 #[derive(Default)]
 pub struct ProgressUpdate {
     pub reached: Option<(u64, u64)>,
-    pub is_set_back: Option<bool>,
+    pub is_rolled_back: Option<bool>,
     pub twins: Vec<(EntryId, Option<TwinRecord>)>,
     pub comparisons: Comparisons,
     pub unsettled: Unsettled,
@@ -88,8 +88,8 @@ pub type FolderComparison = (SideEntry, ComparisonRecord);
 
 /// Returns the request for the next page of the folders on `side`.
 pub fn folder_query(folders: &[FolderComparison], side: Side) -> DriveQuery {
-    let of_side = folders.iter().filter(|(folder, _)| folder.side == side);
-    let folders = of_side.map(|(folder, comparison)| (folder.entry, comparison.after.clone())).collect();
+    let on_side = folders.iter().filter(|(folder, _)| folder.side == side);
+    let folders = on_side.map(|(folder, comparison)| (folder.entry, comparison.after.clone())).collect();
     DriveQuery { folders, ..DriveQuery::default() }
 }
 
@@ -104,7 +104,7 @@ pub fn compare_pages(
     let mut wanted = Wanted::new();
     let mut comparisons = Comparisons::new();
     for (folder, comparison) in folders {
-        let (seen, page) = match folder.side {
+        let (snapshot, page) = match folder.side {
             Side::Here => (here, pages_here.next()),
             Side::There => (there, pages_there.next()),
         };
@@ -113,11 +113,14 @@ pub fn compare_pages(
         // A folder that was also found inside another one is compared from its start, with the options of that one.
         comparisons.entry(*folder).or_insert(rest);
         // A deep comparison keeps missing entries on first contact, and after one side has lost data.
-        let is_set_back = comparison.deep && comparison.keeps;
+        let is_rolled_back = comparison.deep && comparison.keeps;
         for child in &page.children {
             let entry = SideEntry { side: folder.side, entry: *child };
-            wanted.insert(entry, Requirements { is_wanted: comparison.keeps, is_set_back, ..Requirements::default() });
-            let is_folder = seen.whereabouts.iter().any(|(id, whereabouts)| {
+            wanted.insert(
+                entry,
+                Requirements { must_exist: comparison.keeps, is_rolled_back, ..Requirements::default() },
+            );
+            let is_folder = snapshot.whereabouts.iter().any(|(id, whereabouts)| {
                 id == child && matches!(whereabouts, Whereabouts::Live(live) if live.is_folder())
             });
             if comparison.deep && is_folder {

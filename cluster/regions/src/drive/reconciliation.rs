@@ -36,7 +36,7 @@ use crate::message::{DriveQuery, DriveSnapshot};
 const UNSETTLED_MAX: usize = 1_000;
 /// Maximum number of entries, and of places, in one request. Their state, and that of the entries at the places, fits
 /// into one answer even with the longest headers and tags.
-const ASKED_MAX: usize = 120;
+const QUERY_ENTRIES_MAX: usize = 120;
 const QUERIES_AT_ONCE_MAX: usize = 8;
 /// The most rounds of one job. Each level of nested new folders takes one round.
 const ROUNDS_MAX: usize = 300;
@@ -66,9 +66,9 @@ pub struct Reconciled {
 }
 
 impl Reconciliation<'_> {
-    /// Reconciles the drive until nothing is left to do or its turn is over. With `retries`, it also tries again what
+    /// Reconciles the drive until nothing is left to do or its turn is over. With `should_retry`, it also tries again what
     /// could not be settled before.
-    pub async fn run(&self, mut retries: bool) -> Result<Reconciled> {
+    pub async fn run(&self, mut should_retry: bool) -> Result<Reconciled> {
         let created_ms = self.there.query(DriveQuery::default()).await?.created_ms;
         let turn = Turn::new(TURN);
         let other = other_drive_id(&self.cluster, created_ms);
@@ -80,36 +80,37 @@ impl Reconciliation<'_> {
                 self.begin(&state, RegionDriveRecord::default(), true).await?;
                 continue;
             };
-            let heard = self.read_changes(&record).await?;
+            let received = self.read_changes(&record).await?;
             state.mark.store(record.mark + 1, Ordering::Relaxed);
-            if heard.shows_rollback(&record) || heard.is_feed_trimmed_past(&record) {
-                self.begin(&state, record, heard.shows_rollback(&record)).await?;
+            if received.shows_rollback(&record) || received.is_feed_trimmed_past(&record) {
+                self.begin(&state, record, received.shows_rollback(&record)).await?;
             } else if record.is_set_back {
                 // Until everything was compared, the recorded twins do not show what has changed, and the feeds would
                 // be misinterpreted.
                 if state.comparisons.is_empty() {
                     self.record_progress(
                         &state,
-                        ProgressUpdate { is_set_back: Some(false), ..ProgressUpdate::default() },
+                        ProgressUpdate { is_rolled_back: Some(false), ..ProgressUpdate::default() },
                     )
                     .await?
                 } else {
                     self.compare_folders(&state).await?
                 }
-            } else if heard.here.news_end > record.here || heard.there.news_end > record.there {
-                self.process_changes(&state, &heard).await?;
+            } else if received.here.news_end > record.here || received.there.news_end > record.there {
+                self.process_changes(&state, &received).await?;
             } else if !state.comparisons.is_empty() {
                 self.compare_folders(&state).await?;
             } else if state.unsettled.iter().any(|(_, row)| *row == UnsettledRecord::Begun) {
                 self.continue_transfers(&state).await?;
-            } else if !state.unsettled.is_empty() && (retries || state.has_only_last()) {
+            } else if !state.unsettled.is_empty() && (should_retry || state.has_only_last()) {
                 // If there are more rows than these, a folder may contain entries that are not known here.
-                let is_all = retried.is_none() && (state.has_only_last() || state.unsettled.len() < UNSETTLED_MAX);
-                self.retry_unsettled(&state, &record, is_all).await?;
-                retries &= state.unsettled.len() == UNSETTLED_MAX;
-                retried = if retries { state.unsettled.last().cloned() } else { None };
+                let has_all_rows =
+                    retried.is_none() && (state.has_only_last() || state.unsettled.len() < UNSETTLED_MAX);
+                self.retry_unsettled(&state, &record, has_all_rows).await?;
+                should_retry &= state.unsettled.len() == UNSETTLED_MAX;
+                retried = if should_retry { state.unsettled.last().cloned() } else { None };
             } else if retried.take().is_some() {
-                retries = false;
+                should_retry = false;
             } else {
                 if has_done_something {
                     // This records the last mark, so that a later restore from a backup is recognized.
@@ -152,22 +153,25 @@ impl Reconciliation<'_> {
     }
 
     /// Starts to compare everything from the root down. Later changes are found in the feeds.
-    async fn begin(&self, state: &State<'_>, known: RegionDriveRecord, keeps: bool) -> Result<()> {
+    async fn begin(&self, state: &State<'_>, known: RegionDriveRecord, keeps_missing: bool) -> Result<()> {
         let (here, there) =
             futures::try_join!(self.here.query(DriveQuery::default()), self.there.query(DriveQuery::default()))?;
         let mark = self.there.leave_mark(here.created_ms, known.mark).await?;
-        if keeps {
+        if keeps_missing {
             // The known mark is kept at first, so that an interrupted run starts from here again.
             state.mark.store(known.mark, Ordering::Relaxed);
             self.forget_twins_beyond(state, mark.last_entry).await?;
         }
         state.mark.store(mark.mark, Ordering::Relaxed);
-        let root = |side| (SideEntry { side, entry: EntryId::ROOT }, Some(ComparisonRecord::all(true, keeps)));
+        let root = |side| (SideEntry { side, entry: EntryId::ROOT }, Some(ComparisonRecord::all(true, keeps_missing)));
         let reached = Some((here.seq, there.seq));
         let comparisons = [Side::Here, Side::There].map(root).into();
-        let is_set_back = Some(keeps && state.record.is_some());
-        self.record_progress(state, ProgressUpdate { reached, is_set_back, comparisons, ..ProgressUpdate::default() })
-            .await
+        let is_rolled_back = Some(keeps_missing && state.record.is_some());
+        self.record_progress(
+            state,
+            ProgressUpdate { reached, is_rolled_back, comparisons, ..ProgressUpdate::default() },
+        )
+        .await
     }
 
     /// Deletes the twins whose numbers in the other region are above `last_entry`, because a region that was restored
@@ -186,11 +190,11 @@ impl Reconciliation<'_> {
         }
     }
 
-    async fn process_changes(&self, state: &State<'_>, heard: &ReceivedChanges) -> Result<()> {
-        let ReceivedChanges { here, there, .. } = heard;
+    async fn process_changes(&self, state: &State<'_>, received: &ReceivedChanges) -> Result<()> {
+        let ReceivedChanges { here, there, .. } = received;
         let mut wanted = Wanted::new();
-        for (side, seen) in [(Side::Here, here), (Side::There, there)] {
-            for news in &seen.news {
+        for (side, snapshot) in [(Side::Here, here), (Side::There, there)] {
+            for news in &snapshot.news {
                 let (News::Changed(entry) | News::Left { entry, .. }) = *news;
                 wanted.insert(SideEntry { side, entry }, Requirements::default());
             }
@@ -204,10 +208,10 @@ impl Reconciliation<'_> {
         let read = move |view: &dyn onggi_metadata::view::MetadataView, space| {
             tree::query::waiting_last(view, space, &other, &entries)
         };
-        let came_back = self.here.read_state(read).await?.into_iter();
-        let came_back = came_back.map(|entry| (entry, Some(ComparisonRecord::all(true, false)))).collect();
+        let restored = self.here.read_state(read).await?.into_iter();
+        let restored = restored.map(|entry| (entry, Some(ComparisonRecord::all(true, false)))).collect();
         let reached = Some((here.news_end, there.news_end));
-        self.settle(state, Job { wanted, comparisons: came_back, quiet: None, reached }).await
+        self.settle(state, Job { wanted, comparisons: restored, quiet_since: None, reached }).await
     }
 
     /// Returns the entries on the other side at the places that entries have left. If several entries left a place one
@@ -230,9 +234,9 @@ impl Reconciliation<'_> {
             ..HomeQuery::default()
         };
         let observed = self.read_home(state, folders).await?;
-        let ask_there = counterpart_query(&observed, Side::Here, left_here);
-        let ask_here = counterpart_query(&observed, Side::There, left_there);
-        let (there, here) = futures::try_join!(self.there.query(ask_there), self.here.query(ask_here))?;
+        let remote_query = counterpart_query(&observed, Side::Here, left_here);
+        let local_query = counterpart_query(&observed, Side::There, left_there);
+        let (there, here) = futures::try_join!(self.there.query(remote_query), self.here.query(local_query))?;
         let there = there.at.into_iter().flatten().map(SideEntry::there);
         Ok(there.chain(here.at.into_iter().flatten().map(SideEntry::here)).collect())
     }
@@ -256,30 +260,30 @@ impl Reconciliation<'_> {
 
     /// Tries the unsettled entries again, when nothing else is left to do. Folders are deleted in this step, if they
     /// have not changed.
-    async fn retry_unsettled(&self, state: &State<'_>, record: &RegionDriveRecord, is_all: bool) -> Result<()> {
+    async fn retry_unsettled(&self, state: &State<'_>, record: &RegionDriveRecord, has_all_rows: bool) -> Result<()> {
         let wanted = state.unsettled.iter().map(|(entry, _)| (*entry, Requirements::default())).collect();
-        let quiet = is_all.then_some(*record);
-        self.settle(state, Job { wanted, quiet, ..Job::default() }).await
+        let quiet_since = has_all_rows.then_some(*record);
+        self.settle(state, Job { wanted, quiet_since, ..Job::default() }).await
     }
 
     /// Works in rounds until no entry needs a change, and then records that the job is done.
     async fn settle(&self, state: &State<'_>, job: Job) -> Result<()> {
-        let Job { mut wanted, mut comparisons, quiet, reached } = job;
-        let asked: BTreeSet<SideEntry> = wanted.keys().copied().collect();
-        let mut left = UnsettledEntries::new();
+        let Job { mut wanted, mut comparisons, quiet_since, reached } = job;
+        let requested: BTreeSet<SideEntry> = wanted.keys().copied().collect();
+        let mut still_unsettled = UnsettledEntries::new();
         for _ in 0..ROUNDS_MAX {
-            left.retain(|entry, _| !wanted.contains_key(entry));
+            still_unsettled.retain(|entry, _| !wanted.contains_key(entry));
             if wanted.is_empty() {
                 break;
             }
-            let observed = self.read_both(state, &wanted, quiet.as_ref()).await?;
-            let mut round = Round::plan(&observed, &wanted, quiet.is_some());
+            let observed = self.read_both(state, &wanted, quiet_since.as_ref()).await?;
+            let mut round = Round::plan(&observed, &wanted, quiet_since.is_some());
             let transfer = Transfer { here: self.here, there: self.there, region: self.region, turn: state.turn };
             for done in transfer.carry_out(std::mem::take(&mut round.actions)).await? {
                 round.record_result(&observed, done);
             }
-            round.end(&left);
-            let Round { next, left: left_now, twins, comparisons: found, .. } = round;
+            round.end(&still_unsettled);
+            let Round { next, unsettled: round_unsettled, twins, comparisons: found, .. } = round;
             if !twins.is_empty() || !found.is_empty() {
                 // A folder that was found again is compared from its start, and at least as far as planned before.
                 let joined = found.into_iter().map(|(folder, found)| {
@@ -289,14 +293,15 @@ impl Reconciliation<'_> {
                 let comparisons = joined.collect();
                 self.record_progress(state, ProgressUpdate { twins, comparisons, ..ProgressUpdate::default() }).await?;
             }
-            left.extend(left_now);
+            still_unsettled.extend(round_unsettled);
             wanted = next;
         }
         let problem = "it keeps changing".to_owned();
-        left.extend(wanted.into_keys().map(|entry| (entry, UnsettledRecord::Refused { problem: problem.clone() })));
-        let known = state.unsettled.iter().map(|(entry, _)| *entry).filter(|entry| asked.contains(entry));
+        still_unsettled
+            .extend(wanted.into_keys().map(|entry| (entry, UnsettledRecord::Refused { problem: problem.clone() })));
+        let known = state.unsettled.iter().map(|(entry, _)| *entry).filter(|entry| requested.contains(entry));
         let mut unsettled: Unsettled = known.map(|entry| (entry, None)).collect();
-        unsettled.extend(left.into_iter().map(|(entry, why)| (entry, Some(why))));
+        unsettled.extend(still_unsettled.into_iter().map(|(entry, reason)| (entry, Some(reason))));
         self.record_progress(state, ProgressUpdate { reached, comparisons, unsettled, ..ProgressUpdate::default() })
             .await
     }
@@ -307,17 +312,17 @@ impl Reconciliation<'_> {
         wanted: &Wanted,
         quiet: Option<&RegionDriveRecord>,
     ) -> Result<ReconcileState> {
-        let of_side = |side: Side| wanted.keys().filter(move |entry| entry.side == side).map(|entry| entry.entry);
+        let on_side = |side: Side| wanted.keys().filter(move |entry| entry.side == side).map(|entry| entry.entry);
         let first = HomeQuery {
             after: quiet.map(|record| record.here),
-            entries: of_side(Side::Here).collect(),
-            twins_of: of_side(Side::There).collect(),
+            entries: on_side(Side::Here).collect(),
+            twins_of: on_side(Side::There).collect(),
             ..HomeQuery::default()
         };
         let mut observed = self.read_home(state, first).await?;
-        let query = observed.query_there(of_side(Side::There), quiet.map(|record| record.there));
-        for (query, seen) in self.read_there(query).await? {
-            observed.add_there(&query, seen);
+        let query = observed.query_there(on_side(Side::There), quiet.map(|record| record.there));
+        for (query, snapshot) in self.read_there(query).await? {
+            observed.add_there(&query, snapshot);
         }
         let second = observed.query_home_again(quiet.map(|record| record.here));
         let more = self.read_home(state, second).await?;
@@ -332,8 +337,8 @@ impl Reconciliation<'_> {
 
     /// Splits the request into as many calls as necessary.
     async fn read_there(&self, query: DriveQuery) -> Result<Vec<(DriveQuery, DriveSnapshot)>> {
-        let mut entries = query.entries.chunks(ASKED_MAX);
-        let mut places = query.places.chunks(ASKED_MAX);
+        let mut entries = query.entries.chunks(QUERY_ENTRIES_MAX);
+        let mut places = query.places.chunks(QUERY_ENTRIES_MAX);
         let mut queries = Vec::new();
         loop {
             let entries = entries.next();
@@ -345,23 +350,32 @@ impl Reconciliation<'_> {
             let places = places.unwrap_or_default().to_vec();
             queries.push(DriveQuery { after: query.after, entries, places, folders: Vec::new() });
         }
-        let seen: Vec<BoxFuture<'_, Result<(DriveQuery, DriveSnapshot)>>> =
+        let snapshots: Vec<BoxFuture<'_, Result<(DriveQuery, DriveSnapshot)>>> =
             queries.into_iter().map(|query| self.read_page_there(query).boxed()).collect();
-        stream::iter(seen).buffered(QUERIES_AT_ONCE_MAX).try_collect().await
+        stream::iter(snapshots).buffered(QUERIES_AT_ONCE_MAX).try_collect().await
     }
 
     async fn read_page_there(&self, query: DriveQuery) -> Result<(DriveQuery, DriveSnapshot)> {
-        let seen = self.there.query(query.clone()).await?;
-        Ok((query, seen))
+        let snapshot = self.there.query(query.clone()).await?;
+        Ok((query, snapshot))
     }
 
-    async fn record_progress(&self, state: &State<'_>, notes: ProgressUpdate) -> Result<()> {
+    async fn record_progress(&self, state: &State<'_>, update: ProgressUpdate) -> Result<()> {
         let step = state.step.load(Ordering::Relaxed);
-        let ProgressUpdate { reached, is_set_back, twins, comparisons, unsettled } = notes;
+        let ProgressUpdate { reached, is_rolled_back, twins, comparisons, unsettled } = update;
         let comparisons = comparisons.into_iter().collect();
         let unsettled = unsettled.into_iter().collect();
         let mark = state.mark.load(Ordering::Relaxed);
-        let note = NoteTwins { other: state.other, step, reached, mark, is_set_back, twins, comparisons, unsettled };
+        let note = NoteTwins {
+            other: state.other,
+            step,
+            reached,
+            mark,
+            is_set_back: is_rolled_back,
+            twins,
+            comparisons,
+            unsettled,
+        };
         match self.here.commit(None, TreeChange::NoteTwins(note)).await? {
             Outcome::Done => {
                 state.step.store(step + 1, Ordering::Relaxed);
@@ -376,8 +390,8 @@ impl Reconciliation<'_> {
 }
 
 /// Returns the places that entries have left.
-fn left_places(seen: &DriveSnapshot) -> Vec<(EntryId, String)> {
-    let left = seen.news.iter().filter_map(|news| match news {
+fn left_places(snapshot: &DriveSnapshot) -> Vec<(EntryId, String)> {
+    let left = snapshot.news.iter().filter_map(|news| match news {
         News::Left { parent, key, .. } => Some((*parent, key.clone())),
         News::Changed(_) => None,
     });

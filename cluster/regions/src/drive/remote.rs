@@ -39,7 +39,12 @@ pub struct RemoteDrive {
 }
 
 impl RemoteDrive {
-    async fn ask<R: Record>(&self, method: RegionMethod, message: &impl Record, body: Option<RegionBody>) -> Result<R> {
+    async fn request<R: Record>(
+        &self,
+        method: RegionMethod,
+        message: &impl Record,
+        body: Option<RegionBody>,
+    ) -> Result<R> {
         Ok(R::from_bytes(&self.call(method, message, body).await?)?)
     }
 
@@ -56,31 +61,31 @@ impl RemoteDrive {
 impl DriveAccess for RemoteDrive {
     fn query(&self, query: DriveQuery) -> BoxFuture<'_, Result<DriveSnapshot>> {
         let query = LookAtDrive { user: self.user.clone(), query };
-        Box::pin(async move { self.ask(RegionMethod::LookAtDrive, &query, None).await })
+        Box::pin(async move { self.request(RegionMethod::LookAtDrive, &query, None).await })
     }
 
     fn leave_mark(&self, home_created_ms: u64, mark: u64) -> BoxFuture<'_, Result<MarkRecord>> {
         let mark = MarkDrive { user: self.user.clone(), home_created_ms, mark };
-        Box::pin(async move { self.ask(RegionMethod::MarkDrive, &mark, None).await })
+        Box::pin(async move { self.request(RegionMethod::MarkDrive, &mark, None).await })
     }
 
     fn change(&self, changes: Vec<DriveChange>) -> BoxFuture<'_, Result<Vec<DriveChanged>>> {
         Box::pin(async move {
             let change = ChangeDrive { user: self.user.clone(), changes };
-            let answer: DriveChangeResults = self.ask(RegionMethod::ChangeDrive, &change, None).await?;
+            let answer: DriveChangeResults = self.request(RegionMethod::ChangeDrive, &change, None).await?;
             Ok(answer.results)
         })
     }
 
     fn open_upload(&self, source: UploadSource) -> BoxFuture<'_, Result<DriveUpload>> {
         let open = OpenDriveUpload { user: self.user.clone(), source };
-        Box::pin(async move { self.ask(RegionMethod::OpenDriveUpload, &open, None).await })
+        Box::pin(async move { self.request(RegionMethod::OpenDriveUpload, &open, None).await })
     }
 
-    fn put_piece(&self, at: DriveUpload, bytes: u64, pieces: ContentStream) -> BoxFuture<'_, Result<DriveUpload>> {
-        let put = PutDrivePiece { user: self.user.clone(), upload: at.upload, offset: at.received, bytes };
+    fn put_piece(&self, upload: DriveUpload, bytes: u64, pieces: ContentStream) -> BoxFuture<'_, Result<DriveUpload>> {
+        let put = PutDrivePiece { user: self.user.clone(), upload: upload.upload, offset: upload.received, bytes };
         let body = RegionBody { bytes, pieces };
-        Box::pin(async move { self.ask(RegionMethod::PutDrivePiece, &put, Some(body)).await })
+        Box::pin(async move { self.request(RegionMethod::PutDrivePiece, &put, Some(body)).await })
     }
 
     fn read(&self, entry: EntryId, rev: u64, range: Range<u64>) -> BoxFuture<'_, Result<ContentStream>> {
@@ -110,7 +115,7 @@ const USERS_MAX: u64 = 512;
 const LOOKED_UP_AT_ONCE: usize = 16;
 
 /// Maximum number of entries, places and folders in one request. It is more than any home region asks for.
-const LOOKED_AT_MAX: usize = 1_000;
+const QUERY_ITEMS_MAX: usize = 1_000;
 
 /// Serves the calls with which another region accesses the drives of its users. Cheap to clone.
 #[derive(Clone)]
@@ -131,7 +136,7 @@ impl DriveReceiver {
         let numbers = list.first..=list.last.min(list.first.saturating_add(USERS_MAX - 1));
         let read = move |view: &dyn MetadataView| {
             let mirrored = region::query::mirrored_users(view, &home, numbers.clone())?;
-            let user = |(number, record): (UserId, _)| Ok(Some(number).zip(user_here(view, &record)?));
+            let user = |(number, record): (UserId, _)| Ok(Some(number).zip(local_user(view, &record)?));
             mirrored.into_iter().filter_map(|mirrored| user(mirrored).transpose()).collect::<Result<Vec<_>>>()
         };
         let users = self.metadata.read(Route::System, read).await?;
@@ -146,7 +151,7 @@ impl DriveReceiver {
 
     pub async fn query(&self, region: &str, query: LookAtDrive) -> Result<DriveSnapshot> {
         let LookAtDrive { user, query } = query;
-        if query.entries.len() + query.places.len() + query.folders.len() > LOOKED_AT_MAX {
+        if query.entries.len() + query.places.len() + query.folders.len() > QUERY_ITEMS_MAX {
             return Err(Error::new(ErrorKind::Conflict, "the request asks for more than fits into one answer"));
         }
         self.drive(region, &user).await?.query(query).await
@@ -165,8 +170,8 @@ impl DriveReceiver {
     }
 
     pub async fn put_piece(&self, region: &str, put: PutDrivePiece, body: ContentStream) -> Result<DriveUpload> {
-        let at = DriveUpload::new(put.upload, put.offset);
-        self.drive(region, &put.user).await?.put_piece(at, put.bytes, body).await
+        let upload = DriveUpload::new(put.upload, put.offset);
+        self.drive(region, &put.user).await?.put_piece(upload, put.bytes, body).await
     }
 
     pub async fn read(&self, region: &str, read: ReadDrive) -> Result<Bytes> {
@@ -188,7 +193,7 @@ impl DriveReceiver {
         let number = user.number;
         let read = move |view: &dyn MetadataView| {
             let mirrored = region::query::mirrored_users(view, &cluster, number.0..=number.0)?.pop();
-            mirrored.map_or(Ok(None), |(_, record)| user_here(view, &record))
+            mirrored.map_or(Ok(None), |(_, record)| local_user(view, &record))
         };
         let found = self.metadata.read(Route::System, read).await?.filter(|found| found.name == user.name);
         let found = found.ok_or_else(|| Error::new(ErrorKind::NotFound, "the user does not exist in this region"))?;
@@ -198,14 +203,14 @@ impl DriveReceiver {
 
     async fn home(&self, region: &str) -> Result<ClusterId> {
         let name = region.to_owned();
-        let home = self.metadata.read(Route::System, move |view| region::query::taken_home(view, &name)).await?;
+        let home = self.metadata.read(Route::System, move |view| region::query::accepted_home(view, &name)).await?;
         let home = home.ok_or_else(|| Error::new(ErrorKind::Conflict, "accounts of this region are not accepted"))?;
         Ok(home.0.region.cluster)
     }
 }
 
 /// Returns the local record of a mirrored user, or `None` if the user was deleted here.
-fn user_here(
+fn local_user(
     view: &dyn MetadataView,
     mirrored: &onggi_metadata::region::MirroredUserRecord,
 ) -> Result<Option<UserRecord>> {

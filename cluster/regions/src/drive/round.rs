@@ -23,7 +23,7 @@ pub struct Round {
     pub actions: Vec<(Pair, PlannedChange)>,
     /// Entries for the next round.
     pub next: Wanted,
-    pub left: UnsettledEntries,
+    pub unsettled: UnsettledEntries,
     /// Twins to record.
     pub twins: Vec<(EntryId, Option<TwinRecord>)>,
     pub comparisons: Comparisons,
@@ -40,10 +40,10 @@ impl Round {
         for (pair, required) in round.requirements.clone() {
             match observed.step(pair, required) {
                 Step::Settled => {}
-                Step::Note { entry, twin, then } => {
+                Step::RecordTwin { entry, twin, then } => {
                     match then {
                         FollowUp::Settled => {}
-                        FollowUp::LookAgain => round.requeue(pair),
+                        FollowUp::Recheck => round.requeue(pair),
                         FollowUp::CompareChildren => {
                             let children = Some(ComparisonRecord::all(false, true));
                             let folders = [SideEntry::here(entry), SideEntry::there(twin.there)];
@@ -57,12 +57,12 @@ impl Round {
                     }
                     round.twins.push((entry, Some(twin)));
                 }
-                Step::Do(planned) if is_folder_removal(&planned) => removals.push((pair, planned)),
-                Step::Do(planned) => round.actions.push((pair, planned)),
-                Step::After(folder) => round.waiting.push((pair, folder)),
+                Step::Apply(planned) if is_folder_removal(&planned) => removals.push((pair, planned)),
+                Step::Apply(planned) => round.actions.push((pair, planned)),
+                Step::WaitFor(folder) => round.waiting.push((pair, folder)),
             }
         }
-        let is_quiet = is_last && !observed.has_news;
+        let is_quiet = is_last && !observed.has_unread_changes;
         if is_quiet && round.actions.is_empty() && round.next.is_empty() && round.waiting.is_empty() {
             round.actions = removals;
             return round;
@@ -79,15 +79,18 @@ impl Round {
     }
 
     /// Processes the result of a change.
-    pub fn record_result(&mut self, observed: &ReconcileState, (pair, planned, became): StepResult) {
-        let changed = match became {
+    pub fn record_result(&mut self, observed: &ReconcileState, (pair, planned, result): StepResult) {
+        let changed = match result {
             Ok(changed) => changed,
-            Err(left) => return self.mark_unsettled(pair, &left),
+            Err(reason) => return self.mark_unsettled(pair, &reason),
         };
         match (planned, changed) {
             (_, DriveChanged::Refused(problem)) => self.mark_unsettled(pair, &UnsettledRecord::Refused { problem }),
-            (PlannedChange::Make { on, from, .. }, DriveChanged::Done { whereabouts: Whereabouts::Live(made), .. }) => {
-                self.twins.push(twins(on, &made, &from));
+            (
+                PlannedChange::Create { on, from, .. },
+                DriveChanged::Done { whereabouts: Whereabouts::Live(written), .. },
+            ) => {
+                self.twins.push(twins(on, &written, &from));
                 if from.is_folder() {
                     // Everything in the folder belongs on both sides.
                     let folder = SideEntry { side: on.other(), entry: from.entry };
@@ -96,23 +99,23 @@ impl Round {
             }
             (
                 PlannedChange::Write { on, from, .. },
-                DriveChanged::Done { whereabouts: Whereabouts::Live(made), .. },
+                DriveChanged::Done { whereabouts: Whereabouts::Live(written), .. },
             ) => {
-                self.twins.push(twins(on, &made, &from));
+                self.twins.push(twins(on, &written, &from));
             }
             // This is recorded immediately: if the entry returns before the next look, that counts as new.
             (PlannedChange::Remove { .. }, DriveChanged::Done { whereabouts: Whereabouts::Trashed { .. }, .. }) => {
                 self.twins.extend(known_twin(observed, pair).map(|(entry, twin)| (entry, Some(twin.dormant()))));
             }
             (
-                PlannedChange::StepAside { on, entry, is_leaving },
-                DriveChanged::Done { whereabouts: Whereabouts::Live(now), .. },
+                PlannedChange::FreeName { on, entry, is_leaving },
+                DriveChanged::Done { whereabouts: Whereabouts::Live(renamed), .. },
             ) => {
                 // The other side's change of this entry is still to be made here, so the new name must not count as a
                 // change.
                 let aside = observed.pair(SideEntry { side: on, entry: entry.entry });
                 let known = if is_leaving { known_twin(observed, aside) } else { None };
-                self.twins.extend(known.map(|(id, twin)| (id, Some(stepped_aside(twin, &entry, on, now)))));
+                self.twins.extend(known.map(|(id, twin)| (id, Some(stepped_aside(twin, &entry, on, renamed)))));
                 self.requeue(pair);
             }
             (PlannedChange::Move { on, .. }, DriveChanged::Circle) => {
@@ -121,32 +124,32 @@ impl Round {
                 // moved it.
                 let here = observed.live(Side::Here, pair.here);
                 if let Some(here) = here.map(|here| if on == Side::Here { here.entry } else { here.parent }) {
-                    self.next.entry(SideEntry::here(here)).or_default().is_at_home = true;
+                    self.next.entry(SideEntry::here(here)).or_default().prefers_home_place = true;
                 }
             }
             _ => self.requeue(pair),
         }
     }
 
-    /// Finishes the round after all changes. A pair whose folder cannot be created cannot be created either. `left` has
+    /// Finishes the round after all changes. A pair whose folder cannot be created cannot be created either. `earlier_unsettled` has
     /// the entries that earlier rounds could not settle.
-    pub fn end(&mut self, left: &UnsettledEntries) {
+    pub fn end(&mut self, earlier_unsettled: &UnsettledEntries) {
         for (pair, folder) in std::mem::take(&mut self.waiting) {
-            match self.left.get(&folder).or_else(|| left.get(&folder)) {
+            match self.unsettled.get(&folder).or_else(|| earlier_unsettled.get(&folder)) {
                 Some(UnsettledRecord::Refused { .. }) => {
                     let problem = "its folder cannot be created there".to_owned();
                     self.mark_unsettled(pair, &UnsettledRecord::Refused { problem });
                 }
                 _ => {
                     self.requeue(pair);
-                    self.next.entry(folder).or_default().is_wanted = true;
+                    self.next.entry(folder).or_default().must_exist = true;
                 }
             }
         }
     }
 
-    fn mark_unsettled(&mut self, pair: Pair, why: &UnsettledRecord) {
-        self.left.extend(pair.entries().map(|entry| (entry, why.clone())));
+    fn mark_unsettled(&mut self, pair: Pair, reason: &UnsettledRecord) {
+        self.unsettled.extend(pair.entries().map(|entry| (entry, reason.clone())));
     }
 
     fn requeue(&mut self, pair: Pair) {
@@ -168,20 +171,20 @@ fn known_twin(observed: &ReconcileState, pair: Pair) -> Option<(EntryId, &TwinRe
 
 /// Returns the twin record after an entry was renamed to free its name. An entry that had changed before still counts
 /// as changed.
-fn stepped_aside(twin: &TwinRecord, entry: &LiveEntry, on: Side, now: LiveEntry) -> TwinRecord {
-    let mut twin = TwinRecord { name: now.name, ..twin.clone() };
+fn stepped_aside(twin: &TwinRecord, entry: &LiveEntry, on: Side, renamed: LiveEntry) -> TwinRecord {
+    let mut twin = TwinRecord { name: renamed.name, ..twin.clone() };
     let seq = match on {
         Side::Here => &mut twin.seq_here,
         Side::There => &mut twin.seq_there,
     };
     if *seq == entry.changed_seq {
-        *seq = now.changed_seq;
+        *seq = renamed.changed_seq;
     }
     twin
 }
 
-fn twins(on: Side, made: &LiveEntry, from: &LiveEntry) -> (EntryId, Option<TwinRecord>) {
-    let (here, there) = if on == Side::Here { (made, from) } else { (from, made) };
+fn twins(on: Side, written: &LiveEntry, from: &LiveEntry) -> (EntryId, Option<TwinRecord>) {
+    let (here, there) = if on == Side::Here { (written, from) } else { (from, written) };
     (here.entry, Some(new_twin_record(here, there)))
 }
 

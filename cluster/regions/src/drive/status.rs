@@ -20,11 +20,11 @@ pub struct DriveInRegion {
     pub user: UserId,
     pub region: String,
     /// Whether all changes made here have reached the other region.
-    pub is_in_step: bool,
+    pub is_in_sync: bool,
     /// The sequence number that the drive in the other region is known to have reached.
-    pub sequence_there: u64,
+    pub remote_sequence: u64,
     /// The region has answered that it has no drive of this user (`verify_drives`).
-    pub is_missing_there: bool,
+    pub is_missing_remotely: bool,
     /// The unsettled entries, each as its path in this region and the reason. The path is empty if the entry exists
     /// only in the other region.
     pub problems: Vec<(String, String)>,
@@ -36,14 +36,14 @@ pub type NamedRegion = (String, ClusterId);
 /// Returns the regions that receive accounts of this cluster, and the users concerned.
 pub fn mirrored_regions_and_users(view: &dyn MetadataView) -> Result<(Vec<NamedRegion>, Vec<UserRecord>)> {
     let mut regions = Vec::new();
-    for (name, _) in region::query::told_regions(view)? {
+    for (name, _) in region::query::mirror_targets(view)? {
         let record = region::query::region(view, &name)?;
         regions.extend(record.map(|record| (name, record.region.cluster)));
     }
     let mut users = Vec::new();
     if !regions.is_empty() {
         for user in account::query::users(view)? {
-            if region::query::follows(view, &user)? {
+            if region::query::is_mirrored(view, &user)? {
                 users.push(user);
             }
         }
@@ -63,17 +63,17 @@ pub fn drive_in_regions(
     let in_region = |(region, cluster): &NamedRegion| {
         // The user may have had several drives there. The last one counts.
         let last = known.iter().rfind(|(other, _)| other.starts_with(cluster));
-        let (is_in_step, problems) = match last {
+        let (is_in_sync, problems) = match last {
             Some((other, record)) => status(view, space, other, record, seq)?,
             None => (false, Vec::new()),
         };
-        let sequence_there = last.map_or(0, |(_, record)| record.there);
+        let remote_sequence = last.map_or(0, |(_, record)| record.there);
         Ok(DriveInRegion {
             user: user.id,
             region: region.clone(),
-            is_in_step,
-            sequence_there,
-            is_missing_there: false,
+            is_in_sync,
+            remote_sequence,
+            is_missing_remotely: false,
             problems,
         })
     };
@@ -90,12 +90,12 @@ fn status(
 ) -> Result<(bool, Vec<(String, String)>)> {
     let unsettled = tree::query::unsettled(view, space, other, None, UNSETTLED_MAX)?;
     let is_compared = tree::query::comparisons(view, space, other, 1)?.is_empty();
-    let is_in_step = record.here == seq && is_compared && unsettled.is_empty();
+    let is_in_sync = record.here == seq && is_compared && unsettled.is_empty();
     let mut problems = Vec::new();
     for (entry, row) in unsettled {
         problems.extend(problem(view, space, entry, row)?);
     }
-    Ok((is_in_step, problems))
+    Ok((is_in_sync, problems))
 }
 
 fn problem(

@@ -69,15 +69,15 @@ enum Prepared {
     Change(DriveChange),
     /// The file has changed since it was looked at.
     Outdated,
-    Left(UnsettledRecord),
+    Unsettled(UnsettledRecord),
 }
 
 impl Transfer<'_> {
     /// Carries out the steps in any order.
     pub async fn carry_out(&self, actions: Vec<(Pair, PlannedChange)>) -> Result<Vec<StepResult>> {
         let batches = stream::iter(batches(actions)).map(|batch| self.carry_out_batch(batch));
-        let done: Vec<Vec<StepResult>> = batches.buffer_unordered(BATCHES_AT_ONCE_MAX).try_collect().await?;
-        Ok(done.into_iter().flatten().collect())
+        let results: Vec<Vec<StepResult>> = batches.buffer_unordered(BATCHES_AT_ONCE_MAX).try_collect().await?;
+        Ok(results.into_iter().flatten().collect())
     }
 
     /// Carries out a batch of steps, which must all be for the same side.
@@ -87,36 +87,36 @@ impl Transfer<'_> {
             actions.iter().map(|(_, planned)| self.prepare(planned).boxed()).collect();
         let prepared: Vec<Prepared> = stream::iter(preparing).buffered(READS_AT_ONCE_MAX).try_collect().await?;
         let mut changes = Vec::new();
-        let mut done = Vec::new();
+        let mut results = Vec::new();
         for ((pair, planned), prepared) in actions.into_iter().zip(prepared) {
             match prepared {
                 Prepared::Change(change) => changes.push(((pair, planned), change)),
-                Prepared::Outdated => done.push((pair, planned, Ok(DriveChanged::Outdated))),
-                Prepared::Left(why) => done.push((pair, planned, Err(why))),
+                Prepared::Outdated => results.push((pair, planned, Ok(DriveChanged::Outdated))),
+                Prepared::Unsettled(reason) => results.push((pair, planned, Err(reason))),
             }
         }
         if !changes.is_empty() {
             let (actions, changes): (Vec<_>, Vec<_>) = changes.into_iter().unzip();
             let mut changed = self.side(on).change(changes).await?.into_iter();
             let with_results = |(pair, planned)| (pair, planned, Ok(changed.next().unwrap_or(DriveChanged::Outdated)));
-            done.extend(actions.into_iter().map(with_results));
+            results.extend(actions.into_iter().map(with_results));
         }
-        Ok(done)
+        Ok(results)
     }
 
     async fn prepare(&self, planned: &PlannedChange) -> Result<Prepared> {
         Ok(Prepared::Change(match planned.clone() {
-            PlannedChange::Make { at, from, .. } if from.is_folder() => DriveChange::MakeFolder { at },
-            PlannedChange::Make { on, at, from } => return self.prepare_file(on, at, None, from).await,
-            PlannedChange::Write { on, over, from, has_rival } => {
-                let rival = has_rival.then(|| self.region.to_owned());
-                let at = Place { folder: over.parent, name: over.name.clone() };
-                let over = ReplacedFile { seen: over.seen(), rev: over.rev(), rival };
-                return self.prepare_file(on, at, Some(over), from).await;
+            PlannedChange::Create { at, from, .. } if from.is_folder() => DriveChange::MakeFolder { at },
+            PlannedChange::Create { on, at, from } => return self.prepare_file(on, at, None, from).await,
+            PlannedChange::Write { on, replaced, from, has_conflict } => {
+                let rival = has_conflict.then(|| self.region.to_owned());
+                let at = Place { folder: replaced.parent, name: replaced.name.clone() };
+                let replaced = ReplacedFile { seen: replaced.seen(), rev: replaced.rev(), rival };
+                return self.prepare_file(on, at, Some(replaced), from).await;
             }
             PlannedChange::Move { entry, to, .. } => DriveChange::Move { seen: entry.seen(), to },
-            PlannedChange::Revive { trashed, at, .. } => DriveChange::Revive { trashed, at },
-            PlannedChange::StepAside { entry, is_leaving, .. } => {
+            PlannedChange::Untrash { trashed, at, .. } => DriveChange::Revive { trashed, at },
+            PlannedChange::FreeName { entry, is_leaving, .. } => {
                 DriveChange::StepAside { seen: entry.seen(), rival: (!is_leaving).then(|| self.region.to_owned()) }
             }
             PlannedChange::Remove { entry, .. } => {
@@ -129,21 +129,28 @@ impl Transfer<'_> {
         }))
     }
 
-    async fn prepare_file(&self, on: Side, at: Place, over: Option<ReplacedFile>, from: LiveEntry) -> Result<Prepared> {
+    async fn prepare_file(
+        &self,
+        on: Side,
+        at: Place,
+        replaced: Option<ReplacedFile>,
+        from: LiveEntry,
+    ) -> Result<Prepared> {
         let LiveItem::File { bytes, file, .. } = from.item.clone() else { return Ok(Prepared::Outdated) };
         let sent = if bytes <= SMALL_BYTES_MAX {
             let payload = self.read_whole(on, &from, bytes).await;
-            payload.map(|payload| Some(DriveChange::PutFile { at, over, file, payload }))
+            payload.map(|payload| Some(DriveChange::PutFile { at, over: replaced, file, payload }))
         } else {
             let upload = self.send_pieces(on, &from, bytes, file.etag).await;
-            upload.map(|upload| upload.map(|upload| DriveChange::FinishFile { at, over, file, bytes, upload }))
+            upload
+                .map(|upload| upload.map(|upload| DriveChange::FinishFile { at, over: replaced, file, bytes, upload }))
         };
         match sent {
             Ok(Some(change)) => Ok(Prepared::Change(change)),
-            Ok(None) => Ok(Prepared::Left(UnsettledRecord::Begun)),
+            Ok(None) => Ok(Prepared::Unsettled(UnsettledRecord::Begun)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Prepared::Outdated),
             Err(error) if is_file_specific(&error) => {
-                Ok(Prepared::Left(UnsettledRecord::Refused { problem: error.to_string() }))
+                Ok(Prepared::Unsettled(UnsettledRecord::Refused { problem: error.to_string() }))
             }
             Err(error) => Err(error),
         }
@@ -162,18 +169,18 @@ impl Transfer<'_> {
         if !self.turn.may_send_piece() {
             return Ok(None);
         }
-        let mut at = target.open_upload(UploadSource { entry: from.entry, rev: from.rev(), bytes, etag }).await?;
+        let mut upload = target.open_upload(UploadSource { entry: from.entry, rev: from.rev(), bytes, etag }).await?;
         let piece_bytes = PIECE_BYTES.max(bytes / PIECES_WANTED_MAX);
-        while at.received < bytes {
+        while upload.received < bytes {
             if !self.turn.may_send_piece() {
                 return Ok(None);
             }
             self.turn.has_sent.store(true, Ordering::Relaxed);
-            let end = bytes.min(at.received + piece_bytes);
-            let pieces = source.read(from.entry, from.rev(), at.received..end).await?;
-            at = target.put_piece(at, end - at.received, pieces).await?;
+            let end = bytes.min(upload.received + piece_bytes);
+            let pieces = source.read(from.entry, from.rev(), upload.received..end).await?;
+            upload = target.put_piece(upload, end - upload.received, pieces).await?;
         }
-        Ok(Some(at.upload))
+        Ok(Some(upload.upload))
     }
 
     fn side(&self, side: Side) -> &dyn DriveAccess {
@@ -190,7 +197,7 @@ fn batches(actions: Vec<(Pair, PlannedChange)>) -> Vec<Vec<(Pair, PlannedChange)
     let mut there = Batcher::default();
     for (pair, planned) in actions {
         let bytes = match &planned {
-            PlannedChange::Make { from: LiveEntry { item: LiveItem::File { bytes, .. }, .. }, .. }
+            PlannedChange::Create { from: LiveEntry { item: LiveItem::File { bytes, .. }, .. }, .. }
             | PlannedChange::Write { from: LiveEntry { item: LiveItem::File { bytes, .. }, .. }, .. } => *bytes,
             _ => 0,
         };

@@ -30,15 +30,15 @@ impl Account {
 
     /// Returns `None` if the user is not replicated.
     pub fn read(view: &dyn MetadataView, user: UserRecord) -> Result<Option<Self>> {
-        if !region::query::follows(view, &user)? {
+        if !region::query::is_mirrored(view, &user)? {
             return Ok(None);
         }
         let mut password = account::query::password(view, user.id)?.map(|password| password.hash);
         // A user whom the directory has adopted still has the hash of an earlier password, which no longer signs in
         // here.
         let person = account::person::find_by_user(view, user.id)?;
-        let is_of_directory = person.is_some_and(|person| person.directory_id().is_some());
-        if is_of_directory || account::factor::needs_second_factor(view, user.id)? {
+        let is_directory_user = person.is_some_and(|person| person.directory_id().is_some());
+        if is_directory_user || account::factor::needs_second_factor(view, user.id)? {
             password = password.as_ref().map(unmatchable);
         }
         let keys = account::query::access_keys(view, user.id)?;
@@ -100,9 +100,9 @@ impl Account {
 /// Returns a hash that no password has. The other region knows nothing of second factors or the directory, and without
 /// a hash it would keep the one that it has. The salt stays, so that a new password still ends sign-ins there.
 fn unmatchable(hash: &PasswordHash) -> PasswordHash {
-    let terms = hash.phc.rsplit_once('$').map_or("", |(terms, _)| terms);
+    let parameters_and_salt = hash.phc.rsplit_once('$').map_or("", |(parameters_and_salt, _)| parameters_and_salt);
     // 32 bytes of zeros.
-    PasswordHash { phc: format!("{terms}${}", "A".repeat(43)) }
+    PasswordHash { phc: format!("{parameters_and_salt}${}", "A".repeat(43)) }
 }
 
 // The settings of a bucket that are replicated to another region: their digest, by which both sides detect a change,
@@ -152,7 +152,7 @@ pub fn digest(settings: &MirroredSettings) -> MirrorDigest {
 }
 
 /// Returns the number here of the user `number` of `home`.
-pub fn user_here(view: &dyn MetadataView, home: &ClusterId, number: UserId) -> Result<UserId> {
+pub fn local_user_id(view: &dyn MetadataView, home: &ClusterId, number: UserId) -> Result<UserId> {
     if let [(_, known)] = &region::query::mirrored_users(view, home, number.0..=number.0)?[..]
         && account::query::user(view, known.user)?.is_some()
     {

@@ -71,7 +71,7 @@ impl Region {
         outcome
     }
 
-    async fn know(&self, name: &str, other: &Self, sends: bool, takes: bool) {
+    async fn connect_region(&self, name: &str, other: &Self, sends: bool, takes: bool) {
         let region = NewRegion {
             name: name.to_owned(),
             cluster: other.id(),
@@ -140,7 +140,7 @@ impl Region {
         }
     }
 
-    async fn wait_until_told(&self, region: &'static str) {
+    async fn wait_until_users_sent(&self, region: &'static str) {
         self.wait_until(region, |revision, accounts| {
             accounts.report.told == revision && accounts.report.refusal.is_empty()
         })
@@ -225,11 +225,11 @@ async fn users_arrive_once_and_then_it_is_quiet() {
     stream::iter(0..1_100).for_each_concurrent(64, create).await;
     let ann = here.create_user("ann").await;
     here.create_key(ann, "OGANN").await;
-    here.know("there", &there, true, false).await;
-    there.know("here", &here, false, true).await;
+    here.connect_region("there", &there, true, false).await;
+    there.connect_region("here", &here, false, true).await;
     let wire = Wire::to(&there, "here", true);
     here.send(&wire);
-    here.wait_until_told("there").await;
+    here.wait_until_users_sent("there").await;
     let mut at_home = user_names(&here.cluster).await;
     let mut elsewhere = user_names(&there.cluster).await;
     at_home.sort();
@@ -255,15 +255,15 @@ async fn users_arrive_once_and_then_it_is_quiet() {
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(wire.calls(), calls, "calls were made although no account had changed");
     here.change(SystemChange::UpdateUser { user: ann, enabled: Some(false), quota_bytes: None }).await;
-    here.wait_until_told("there").await;
+    here.wait_until_users_sent("there").await;
     assert!(!there.user("ann").await.unwrap().enabled);
     assert!(wire.calls() - calls <= 6, "one page and one user: {} calls", wire.calls() - calls);
     here.change(SystemChange::DeleteUser { user: ann }).await;
-    here.wait_until_told("there").await;
+    here.wait_until_users_sent("there").await;
     assert_eq!(there.user("ann").await, None);
 
     for engine in [here.stop().await, there.stop().await] {
-        assert!(!holds(engine.path(), SECRET), "the plain secret is in {}", engine.path().display());
+        assert!(!any_file_contains(engine.path(), SECRET), "the plain secret is in {}", engine.path().display());
     }
 }
 
@@ -271,8 +271,8 @@ async fn users_arrive_once_and_then_it_is_quiet() {
 async fn what_is_in_the_way_is_reported_and_tried_again() {
     let here = Region::new(1).await;
     let there = Region::new(2).await;
-    here.know("there", &there, true, false).await;
-    there.know("here", &here, false, false).await;
+    here.connect_region("there", &there, true, false).await;
+    there.connect_region("here", &here, false, false).await;
     here.create_user("ann").await;
     let wire = Wire::to(&there, "here", false);
     wire.is_old.store(true, Ordering::Relaxed);
@@ -285,14 +285,14 @@ async fn what_is_in_the_way_is_reported_and_tried_again() {
     there.create_user("bob").await;
     here.create_user("bob").await;
     there.change(SystemChange::AgreeAccounts { region: "here".to_owned(), sends: false, takes: true }).await;
-    here.wait_until_told("there").await;
+    here.wait_until_users_sent("there").await;
     assert!(there.user("ann").await.is_some());
     let (_, accounts) = here.accounts("there").await;
     assert_eq!(accounts.report.left_out, [("bob".to_owned(), "the name belongs to another user".to_owned())]);
     // Other users do not have to wait for the retry of bob.
     here.create_user("carl").await;
     let begun = Instant::now();
-    here.wait_until_told("there").await;
+    here.wait_until_users_sent("there").await;
     assert!(there.user("carl").await.is_some() && begun.elapsed() < PATIENCE / 2);
     assert_eq!(here.accounts("there").await.1.report.left_out_count, 1, "bob is missing in the report");
     here.stop().await;
@@ -303,8 +303,8 @@ async fn what_is_in_the_way_is_reported_and_tried_again() {
 async fn an_older_release_gets_users_but_is_not_compared_at_the_usual_interval() {
     let here = Region::new(1).await;
     let there = Region::new(2).await;
-    here.know("there", &there, true, false).await;
-    there.know("here", &here, false, true).await;
+    here.connect_region("there", &there, true, false).await;
+    there.connect_region("here", &here, false, true).await;
     here.create_user("ann").await;
     let wire = Wire::to(&there, "here", false);
     wire.is_of_level_3.store(true, Ordering::Relaxed);
@@ -326,11 +326,11 @@ async fn an_older_release_gets_users_but_is_not_compared_at_the_usual_interval()
 async fn users_are_compared_again_without_a_change() {
     let here = Region::new(1).await;
     let there = Region::new(2).await;
-    here.know("there", &there, true, false).await;
-    there.know("here", &here, false, true).await;
+    here.connect_region("there", &there, true, false).await;
+    there.connect_region("here", &here, false, true).await;
     let number = here.create_user("ann").await;
     here.send_and_compare(&Wire::to(&there, "here", false), Duration::ZERO);
-    here.wait_until_told("there").await;
+    here.wait_until_users_sent("there").await;
     let from = HomeRevision { home: here.id(), revision: here.accounts("there").await.0 };
     there.change(SystemChange::ForgetUser { from, number }).await;
     let deadline = Instant::now() + PATIENCE;
@@ -346,8 +346,8 @@ async fn users_are_compared_again_without_a_change() {
 async fn a_home_that_was_rolled_back_waits_for_an_operator_even_when_its_revision_catches_up() {
     let here = Region::new(1).await;
     let there = Region::new(2).await;
-    here.know("there", &there, true, false).await;
-    there.know("here", &here, false, true).await;
+    here.connect_region("there", &there, true, false).await;
+    there.connect_region("here", &here, false, true).await;
     let from = HomeRevision { home: here.id(), revision: here.accounts("there").await.0 + 1 };
     there.change(SystemChange::HearAccounts { from }).await;
     let wire = Wire::to(&there, "here", false);
@@ -360,7 +360,7 @@ async fn a_home_that_was_rolled_back_waits_for_an_operator_even_when_its_revisio
     here.wait_until("there", |_, _| wire.calls() >= calls + 2).await;
     assert_eq!(there.user("ann").await, None);
     there.change(SystemChange::AgreeAccounts { region: "here".to_owned(), sends: false, takes: true }).await;
-    here.wait_until_told("there").await;
+    here.wait_until_users_sent("there").await;
     assert!(there.user("ann").await.is_some());
     here.stop().await;
     there.stop().await;
@@ -370,8 +370,8 @@ async fn a_home_that_was_rolled_back_waits_for_an_operator_even_when_its_revisio
 async fn a_user_who_no_longer_follows_has_no_access_until_it_follows_again() {
     let here = Region::new(1).await;
     let there = Region::new(2).await;
-    here.know("there", &there, true, false).await;
-    there.know("here", &here, false, true).await;
+    here.connect_region("there", &there, true, false).await;
+    there.connect_region("here", &here, false, true).await;
     let vouch = |admin, issued_ms| {
         SystemChange::ChangePerson(PersonChange::Vouched {
             subject: "https://provider.example ann".to_owned(),
@@ -386,10 +386,10 @@ async fn a_user_who_no_longer_follows_has_no_access_until_it_follows_again() {
     let ann = here.create_user("ann").await;
     here.create_key(ann, "OGANN").await;
     here.send(&Wire::to(&there, "here", false));
-    here.wait_until_told("there").await;
+    here.wait_until_users_sent("there").await;
     for (is_admin, issued_ms) in [(true, 1), (false, 2)] {
         here.change(vouch(is_admin, issued_ms)).await;
-        here.wait_until_told("there").await;
+        here.wait_until_users_sent("there").await;
         let metadata = there.cluster.metadata();
         let key = metadata.read(Route::System, |view| account::query::access_key(view, "OGANN")).await.unwrap();
         assert_eq!(key.is_none(), is_admin);
@@ -403,15 +403,15 @@ async fn a_user_who_no_longer_follows_has_no_access_until_it_follows_again() {
 async fn a_password_that_the_directory_has_replaced_opens_no_other_region() {
     let here = Region::new(1).await;
     let there = Region::new(2).await;
-    here.know("there", &there, true, false).await;
-    there.know("here", &here, false, true).await;
+    here.connect_region("there", &there, true, false).await;
+    there.connect_region("here", &here, false, true).await;
     let user = here.create_user("ann").await;
     let hash = PasswordHash { phc: "$argon2id$v=19$m=19456,t=2,p=1$c2FsdHNhbHQ$aGFzaA".to_owned() };
     let set = SetPassword { user, hash: hash.clone(), ends_app_passwords: false, expected: None };
     here.change(SystemChange::SetPassword(set)).await;
     here.send(&Wire::to(&there, "here", false));
     let hash_there = async || {
-        here.wait_until_told("there").await;
+        here.wait_until_users_sent("there").await;
         let user = there.user("ann").await.unwrap().id;
         let metadata = there.cluster.metadata();
         metadata.read(Route::System, move |view| account::query::password(view, user)).await.unwrap().unwrap().hash
@@ -437,8 +437,8 @@ async fn a_password_that_the_directory_has_replaced_opens_no_other_region() {
 async fn an_administrator_is_never_told_of() {
     let here = Region::new(1).await;
     let there = Region::new(2).await;
-    here.know("there", &there, true, false).await;
-    there.know("here", &here, false, true).await;
+    here.connect_region("there", &there, true, false).await;
+    there.connect_region("here", &here, false, true).await;
     let ann = here.create_user("ann").await;
     let boss = SystemChange::CreateUser { name: "boss".to_owned(), admin: true, quota_bytes: None };
     let Outcome::UserCreated { user: boss } = here.change(boss).await else { panic!() };
@@ -446,7 +446,7 @@ async fn an_administrator_is_never_told_of() {
     let wire = Wire::to(&there, "here", false);
     *wire.wish.lock().unwrap() = Some(vec![UserId::ROOT, boss, ann, UserId(u64::MAX)]);
     here.send(&wire);
-    here.wait_until_told("there").await;
+    here.wait_until_users_sent("there").await;
     assert_eq!(user_names(&there.cluster).await, ["ann"]);
     here.stop().await;
     there.stop().await;
@@ -456,7 +456,7 @@ async fn an_administrator_is_never_told_of() {
 async fn a_page_without_bounds_is_refused() {
     let here = Region::new(1).await;
     let there = Region::new(2).await;
-    there.know("here", &here, false, true).await;
+    there.connect_region("here", &here, false, true).await;
     let wire = Wire::to(&there, "here", false);
     for (first, last) in [(0, u64::MAX), (5, 4)] {
         let head = CompareUsers { revision: 1, first, last, users: Vec::new() }.to_bytes();
@@ -474,11 +474,11 @@ async fn a_policy_follows_when_all_whom_it_names_are_there_and_rules_are_kept_in
     let there = Region::new(2).await;
     there.create_user("somebody").await;
     let ann = here.create_user("ann").await;
-    here.know("there", &there, true, false).await;
-    there.know("here", &here, false, true).await;
+    here.connect_region("there", &there, true, false).await;
+    there.connect_region("here", &here, false, true).await;
     let wire = Wire::to(&there, "here", false);
     here.send(&wire);
-    here.wait_until_told("there").await;
+    here.wait_until_users_sent("there").await;
 
     let rule = LifecycleRule {
         id: "uploads".to_owned(),
@@ -528,7 +528,7 @@ async fn a_policy_follows_when_all_whom_it_names_are_there_and_rules_are_kept_in
     assert_ne!(marked[0], first_mark, "the mark does not show that the rules have changed");
     assert_eq!(marked[0], marked[1], "a call without effect changed the mark");
     assert_eq!(here.create_user("bob").await, bob);
-    here.wait_until_told("there").await;
+    here.wait_until_users_sent("there").await;
     match_bucket(names_bob).await.unwrap();
     let bob_there = there.user("bob").await.unwrap().id;
     assert_eq!(standing().await.0, Some(format!("{} {}", ann_there.0, bob_there.0)));
@@ -537,11 +537,11 @@ async fn a_policy_follows_when_all_whom_it_names_are_there_and_rules_are_kept_in
 }
 
 /// Returns whether a file below the directory contains these bytes.
-fn holds(directory: &std::path::Path, secret: &[u8]) -> bool {
+fn any_file_contains(directory: &std::path::Path, secret: &[u8]) -> bool {
     let entries = std::fs::read_dir(directory).unwrap();
     entries.map(|entry| entry.unwrap().path()).any(|path| {
         if path.is_dir() {
-            holds(&path, secret)
+            any_file_contains(&path, secret)
         } else {
             std::fs::read(&path).unwrap().windows(secret.len()).any(|window| window == secret)
         }

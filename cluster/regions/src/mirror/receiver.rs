@@ -92,9 +92,9 @@ impl MirrorReceiver {
             .metadata
             .read(Route::System, move |view| region::query::mirrored_users(view, &from.home, first..=last));
         let known: BTreeMap<_, _> = read.await?.into_iter().collect();
-        let standing: BTreeSet<UserId> = users.iter().map(|(number, _)| *number).collect();
-        let gone = known.keys().filter(|number| !standing.contains(number)).copied();
-        let forgotten = stream::iter(gone.collect::<Vec<_>>())
+        let listed: BTreeSet<UserId> = users.iter().map(|(number, _)| *number).collect();
+        let deleted = known.keys().filter(|number| !listed.contains(number)).copied();
+        let forgotten = stream::iter(deleted.collect::<Vec<_>>())
             .map(|number| self.commit_system_change(SystemChange::ForgetUser { from, number }))
             .buffered(AT_ONCE_MAX);
         forgotten.try_for_each(|_| std::future::ready(Ok(()))).await?;
@@ -105,7 +105,9 @@ impl MirrorReceiver {
         }
         let is_wanted = |(number, digest): &(UserId, Option<_>)| {
             let known = known.get(number);
-            digest.is_some_and(|digest| known.is_none_or(|it| it.digest != digest || !it.keys_taken.is_empty()))
+            digest.is_some_and(|digest| {
+                known.is_none_or(|mirrored| mirrored.digest != digest || !mirrored.keys_taken.is_empty())
+            })
         };
         Ok(ComparedUsers { wanted: users.iter().filter(|user| is_wanted(user)).map(|(number, _)| *number).collect() })
     }
@@ -195,12 +197,12 @@ impl MirrorReceiver {
 
     /// Creates the bucket if it is missing. If the policy cannot be translated, the bucket gets the other settings and
     /// what the policy denies, and the call fails, so that it is made again.
-    pub async fn match_bucket(&self, region: &str, matched: MatchBucket) -> Result<()> {
-        check_bucket(&matched).map_err(conflict)?;
+    pub async fn match_bucket(&self, region: &str, request: MatchBucket) -> Result<()> {
+        check_bucket(&request).map_err(conflict)?;
         let home = self.home(region).await?;
-        let MatchBucket { target, location, settings } = matched;
+        let MatchBucket { target, location, settings } = request;
         let user = self.owner(home, &target).await?;
-        let bucket = self.bucket(user, target.bucket.clone(), location).await?;
+        let bucket = self.find_or_create_bucket(user, target.bucket.clone(), location).await?;
         let (policy, problem) = match self.policy(home, user, target.bucket, settings.policy).await {
             Ok(policy) => {
                 let problem = policy.problem.clone().map(policy_replaced);
@@ -209,7 +211,8 @@ impl MirrorReceiver {
             Err(error) if error.kind() == ErrorKind::Conflict => (TranslatedPolicy::none(), Some(error)),
             Err(error) => return Err(error),
         };
-        self.set(user, bucket, MirroredSettings { policy: policy.document, ..settings }, policy.level).await?;
+        self.apply_settings(user, bucket, MirroredSettings { policy: policy.document, ..settings }, policy.level)
+            .await?;
         problem.map_or(Ok(()), Err)
     }
 
@@ -225,11 +228,11 @@ impl MirrorReceiver {
         let name = target.owner.clone();
         let read = self.metadata.read(Route::System, move |view| {
             let Some(user) = account::query::user_by_name(view, &name)? else { return Ok(None) };
-            let its_home = region::query::home_of(view, user.id)?;
-            Ok(Some((user.id, its_home)))
+            let user_home = region::query::home_of(view, user.id)?;
+            Ok(Some((user.id, user_home)))
         });
         match read.await? {
-            Some((user, Some(its_home))) if its_home == home => Ok(user),
+            Some((user, Some(user_home))) if user_home == home => Ok(user),
             Some(_) => Err(conflict(format!("user {} is not an account of the calling region", target.owner))),
             None => Err(conflict(format!("there is no user {} here", target.owner))),
         }
@@ -251,12 +254,18 @@ impl MirrorReceiver {
         let sent = SentPolicy { document, bucket, owner, level_max };
         let translate = self.translate_policy;
         let read = self.metadata.read(Route::System, move |view| {
-            translate(&sent, &|number| crate::mirror::account::user_here(view, &home, number))
+            translate(&sent, &|number| crate::mirror::account::local_user_id(view, &home, number))
         });
         read.await
     }
 
-    async fn set(&self, user: UserId, bucket: BucketId, settings: MirroredSettings, policy_level: Level) -> Result<()> {
+    async fn apply_settings(
+        &self,
+        user: UserId,
+        bucket: BucketId,
+        settings: MirroredSettings,
+        policy_level: Level,
+    ) -> Result<()> {
         let owner = user.key_of(bucket);
         let digest = crate::mirror::account::digest(&settings);
         let read = move |view: &dyn MetadataView| record(view, &BucketSpace::new(owner, bucket).mirrored());
@@ -279,7 +288,7 @@ impl MirrorReceiver {
         }
     }
 
-    async fn bucket(&self, user: UserId, name: String, location: String) -> Result<BucketId> {
+    async fn find_or_create_bucket(&self, user: UserId, name: String, location: String) -> Result<BucketId> {
         if let Some((_, standing)) = self.metadata.find_bucket(user, &name).await? {
             return Ok(standing.id);
         }
@@ -300,7 +309,7 @@ impl MirrorReceiver {
 
     async fn agreement(&self, region: &str) -> Result<(ClusterId, RegionAccountsRecord)> {
         let name = region.to_owned();
-        let home = self.metadata.read(Route::System, move |view| region::query::taken_home(view, &name)).await?;
+        let home = self.metadata.read(Route::System, move |view| region::query::accepted_home(view, &name)).await?;
         let (home, accounts) = home.ok_or_else(|| refused(&Outcome::Refused(Refusal::AccountsNotTaken)))?;
         Ok((home.region.cluster, accounts))
     }

@@ -61,7 +61,7 @@ impl MirrorSender {
     pub async fn run(self, stop: CancellationToken) {
         let mut running = JoinSet::new();
         let mut syncs = RegionSyncs::new();
-        let mut seen = None;
+        let mut seen_index = None;
         loop {
             tokio::select! {
                 biased;
@@ -77,10 +77,10 @@ impl MirrorSender {
                         }
                     }
                     // More may have changed in the meantime.
-                    seen = None;
+                    seen_index = None;
                 }
-                applied = self.wait_for_change(seen, due(&syncs)) => {
-                    seen = applied;
+                applied = self.wait_for_change(seen_index, due(&syncs)) => {
+                    seen_index = applied;
                     self.start_due_syncs(&mut syncs, &mut running).await;
                 }
             }
@@ -89,7 +89,7 @@ impl MirrorSender {
     }
 
     /// Waits for a change of the system group, or until `due`. Returns the log position up to which changes were seen.
-    async fn wait_for_change(&self, seen: Option<u64>, due: Option<Instant>) -> Option<u64> {
+    async fn wait_for_change(&self, seen_index: Option<u64>, due: Option<Instant>) -> Option<u64> {
         tokio::time::sleep(PAUSE).await;
         let is_due = async {
             match due {
@@ -99,8 +99,8 @@ impl MirrorSender {
         };
         tokio::select! {
             biased;
-            applied = self.metadata.wait_for_system_index_after(seen) => Some(applied),
-            () = is_due => seen,
+            applied = self.metadata.wait_for_system_index_after(seen_index) => Some(applied),
+            () = is_due => seen_index,
         }
     }
 
@@ -111,7 +111,7 @@ impl MirrorSender {
             return;
         }
         let read = |view: &dyn onggi_metadata::view::MetadataView| {
-            Ok((region::query::accounts_revision(view)?, region::query::told_regions(view)?))
+            Ok((region::query::accounts_revision(view)?, region::query::mirror_targets(view)?))
         };
         let (revision, regions) = match self.metadata.read(Route::System, read).await {
             Ok(read) => read,
@@ -175,10 +175,10 @@ pub struct AccountSync {
     /// Pages that the region has, by number: their digest, and the users that it left out.
     confirmed: HashMap<u64, (MirrorDigest, LeftOut)>,
     /// Nothing is sent before this time.
-    rests_until: Instant,
+    backoff_until: Instant,
     /// When all pages are compared again, and users who were left out are sent again. `None`: this is in progress.
     compares_at: Option<Instant>,
-    pause: Duration,
+    backoff: Duration,
     /// When to check again if nothing changes before.
     due: Option<Instant>,
     /// When the region last answered `IdentifyHome`. `None`: it has not since the last failure.
@@ -199,7 +199,7 @@ struct Progress {
     /// Revision of the first page, so that later changes do not count as sent.
     revision: Option<u64>,
     left_out: LeftOut,
-    reading: Duration,
+    read_time: Duration,
 }
 
 /// Users and reasons. Only the first users are listed by name.
@@ -216,9 +216,9 @@ impl AccountSync {
         Self {
             agreement,
             confirmed,
-            rests_until: now,
+            backoff_until: now,
             compares_at: None,
-            pause: PAUSE_MIN,
+            backoff: PAUSE_MIN,
             due: None,
             identified_at: None,
             is_older_release: false,
@@ -233,8 +233,8 @@ impl AccountSync {
         }
         let is_behind = report.told != revision || !report.refusal.is_empty();
         self.due = match self.compares_at {
-            Some(compares_at) if !is_behind => Some(compares_at.max(self.rests_until)),
-            _ => Some(self.rests_until),
+            Some(compares_at) if !is_behind => Some(compares_at.max(self.backoff_until)),
+            _ => Some(self.backoff_until),
         };
         self.due.is_some_and(|due| due <= Instant::now())
     }
@@ -248,8 +248,8 @@ impl AccountSync {
             self = Self::new(accounts.agreement);
         }
         let mut progress = Progress::default();
-        let begun = Instant::now();
-        if self.compares_at.take_if(|at| *at <= begun).is_some() {
+        let started_at = Instant::now();
+        if self.compares_at.take_if(|at| *at <= started_at).is_some() {
             self.confirmed.clear();
         }
         // The names may belong to users of a cluster that this one has just been restored from.
@@ -265,17 +265,17 @@ impl AccountSync {
         let now = Instant::now();
         let report = match sent {
             Ok(()) => {
-                self.rests_until = now + progress.reading * READING_SHARE;
+                self.backoff_until = now + progress.read_time * READING_SHARE;
                 let interval_min = if self.is_older_release { OLDER_RELEASE_INTERVAL } else { Duration::ZERO };
                 let interval = sender.compare_interval.max(interval_min);
-                self.compares_at.get_or_insert(now + interval.max(begun.elapsed() * READING_SHARE));
-                self.pause = PAUSE_MIN;
+                self.compares_at.get_or_insert(now + interval.max(started_at.elapsed() * READING_SHARE));
+                self.backoff = PAUSE_MIN;
                 progress.into_report()
             }
             Err(error) => {
                 self.identified_at = None;
-                self.rests_until = now + self.pause;
-                self.pause = (self.pause * 2).min(PAUSE_MAX);
+                self.backoff_until = now + self.backoff;
+                self.backoff = (self.backoff * 2).min(PAUSE_MAX);
                 if is_rolled_back(sender, &error, progress.revision).await {
                     AccountsReport { told: HELD_BACK, refusal: HELD_BACK_TEXT.to_owned(), ..accounts.report.clone() }
                 } else {
@@ -314,16 +314,17 @@ impl AccountSync {
     async fn send_pages(&mut self, sender: &MirrorSender, region: &str, progress: &mut Progress) -> Result<()> {
         self.identify(sender, region).await?;
         for number in 0.. {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             let page = sender.metadata.read(Route::System, move |view| Page::read(view, number)).await?;
-            progress.reading += begun.elapsed();
+            progress.read_time += started_at.elapsed();
             progress.revision.get_or_insert(page.revision);
             let digest = page.digest();
             let is_last = page.is_last;
-            let left_out = match self.confirmed.remove(&number).filter(|(told, _)| *told == digest) {
-                Some((_, left_out)) => left_out,
-                None => send_page(sender, region, number, page).await?,
-            };
+            let left_out =
+                match self.confirmed.remove(&number).filter(|(confirmed_digest, _)| *confirmed_digest == digest) {
+                    Some((_, left_out)) => left_out,
+                    None => send_page(sender, region, number, page).await?,
+                };
             progress.left_out.extend(&left_out);
             self.confirmed.insert(number, (digest, left_out));
             if is_last {
@@ -363,10 +364,10 @@ async fn send_page(sender: &MirrorSender, region: &str, number: u64, page: Page)
     wanted.retain(|wanted| (first..=last).contains(&wanted.0));
     wanted.truncate(PAGE_NUMBERS as usize);
     while !wanted.is_empty() {
-        let asked = wanted.clone();
-        let (revision, seen, accounts) =
-            sender.metadata.read(Route::System, move |view| next_accounts(view, &asked)).await?;
-        wanted.drain(..seen);
+        let remaining = wanted.clone();
+        let (revision, processed, accounts) =
+            sender.metadata.read(Route::System, move |view| next_accounts(view, &remaining)).await?;
+        wanted.drain(..processed);
         let mut names = Vec::new();
         let mut users = Vec::new();
         for account in accounts {
@@ -399,7 +400,7 @@ async fn send_page(sender: &MirrorSender, region: &str, number: u64, page: Page)
 /// Returns the first of the wanted accounts: their revision, how many numbers were processed, and the accounts. Users
 /// who were deleted or are not replicated are omitted, whatever the region asks for.
 fn next_accounts(view: &dyn MetadataView, wanted: &[UserId]) -> Result<(u64, usize, Vec<Account>)> {
-    let mut seen = 0;
+    let mut processed = 0;
     let mut bytes = 0;
     let mut accounts = Vec::new();
     for number in wanted.iter().take(PUT_USERS_MAX) {
@@ -409,10 +410,10 @@ fn next_accounts(view: &dyn MetadataView, wanted: &[UserId]) -> Result<(u64, usi
             break;
         }
         bytes += more;
-        seen += 1;
+        processed += 1;
         accounts.extend(account);
     }
-    Ok((region::query::accounts_revision(view)?, seen, accounts))
+    Ok((region::query::accounts_revision(view)?, processed, accounts))
 }
 
 async fn call<R: Record>(
@@ -462,8 +463,8 @@ impl LeftOut {
     }
 
     fn extend(&mut self, more: &Self) {
-        let room = REPORTED_MAX - self.named.len();
-        self.named.extend(more.named.iter().take(room).cloned());
+        let free_slots = REPORTED_MAX - self.named.len();
+        self.named.extend(more.named.iter().take(free_slots).cloned());
         self.count += more.count;
     }
 }

@@ -18,7 +18,7 @@ async fn an_alias_follows_its_version() {
         assert!(Instant::now() < deadline, "the level is not raised");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    here.replicate(there(), Wire::to(&there_region, false)).await;
+    here.replicate(remote_destination(), Wire::to(&there_region, false)).await;
     let alias = VersionAlias([1; 16]);
     let origin = Origin { version: VersionId::new(1, 1), modified_ms: 1, id: OriginId::Alias(alias) };
     here.change(OwnerChange::ImportMarker { bucket: BUCKET, key: "k".to_owned(), origin }).await;

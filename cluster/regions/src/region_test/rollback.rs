@@ -20,7 +20,7 @@ struct Switch {
 }
 
 impl Switch {
-    fn turn_to(&self, region: &Region) {
+    fn route_to(&self, region: &Region) {
         *self.current.lock() = Some(Wire::to(region, false));
     }
 }
@@ -51,7 +51,7 @@ async fn regions() -> ([Region; 3], Arc<Switch>) {
         async || regions.iter().all(|region| region.cluster.metadata().level() >= OwnerChange::MARKS_LEVEL);
     until("the level is not raised", have_marks).await;
     let switch = Arc::new(Switch::default());
-    switch.turn_to(&regions[1]);
+    switch.route_to(&regions[1]);
     (regions, switch)
 }
 
@@ -59,7 +59,7 @@ async fn marks(region: &Region) -> SentMarks {
     let metadata = region.cluster.metadata();
     let read =
         metadata.read(Route::Owner(owner()), |view| replication::query::marks(view, BucketSpace::new(owner(), BUCKET)));
-    read.await.expect("reads").sent_to(&there())
+    read.await.expect("reads").sent_to(&remote_destination())
 }
 
 async fn verdicts(region: &Region, switch: &Arc<Switch>) -> Vec<Verdict> {
@@ -77,7 +77,7 @@ async fn stop(regions: [Region; 3]) {
 async fn a_version_that_is_lost_before_its_mark_is_sent_again() {
     let (regions, switch) = regions().await;
     let [here, destination, lost] = &regions;
-    here.replicate(there(), switch.clone()).await;
+    here.replicate(remote_destination(), switch.clone()).await;
     until("no mark is left", async || marks(here).await.is_marked()).await;
     *switch.diverts_to.lock() = Some(Wire::to(lost, false));
     here.put("key", 100).await;
@@ -93,7 +93,7 @@ async fn a_version_that_is_lost_before_its_mark_is_sent_again() {
 async fn a_version_that_was_deleted_before_the_snapshot_is_not_sent_again() {
     let (regions, switch) = regions().await;
     let [here, _, snapshot] = &regions;
-    here.replicate(there(), switch.clone()).await;
+    here.replicate(remote_destination(), switch.clone()).await;
     here.put("deleted there", 100).await;
     here.wait_until_sent().await;
     let name = Destination { region: "here".to_owned(), bucket: "b".to_owned() };
@@ -103,7 +103,7 @@ async fn a_version_that_was_deleted_before_the_snapshot_is_not_sent_again() {
     here.put("lost", 100).await;
     here.wait_until_sent().await;
 
-    switch.turn_to(snapshot);
+    switch.route_to(snapshot);
     until("nothing is sent again", async || !snapshot.versions(BUCKET).await.is_empty()).await;
     here.wait_until_sent().await;
     let keys: Vec<String> = snapshot.versions(BUCKET).await.into_iter().map(|listed| listed.key).collect();
@@ -115,7 +115,7 @@ async fn a_version_that_was_deleted_before_the_snapshot_is_not_sent_again() {
 async fn a_rollback_is_repaired_while_the_rule_is_disabled() {
     let (regions, switch) = regions().await;
     let [here, _, rolled_back] = &regions;
-    here.replicate(there(), switch.clone()).await;
+    here.replicate(remote_destination(), switch.clone()).await;
     until("no mark is left", async || marks(here).await.is_marked()).await;
     here.put("sent", 100).await;
     here.wait_until_sent().await;
@@ -126,7 +126,7 @@ async fn a_rollback_is_repaired_while_the_rule_is_disabled() {
     here.change(OwnerChange::SetReplication(SetReplication { bucket: BUCKET, role: String::new(), rules })).await;
     here.put("stays here", 100).await;
 
-    switch.turn_to(rolled_back);
+    switch.route_to(rolled_back);
     until("nothing is sent again", async || !rolled_back.versions(BUCKET).await.is_empty()).await;
     let keys: Vec<String> = rolled_back.versions(BUCKET).await.into_iter().map(|listed| listed.key).collect();
     assert_eq!(keys, ["sent"]);
@@ -139,18 +139,18 @@ async fn what_a_resync_has_sent_is_repaired_too() {
     let (regions, switch) = regions().await;
     let [here, before_resync, after_resync] = &regions;
     here.put("before the rule", 100).await;
-    here.replicate(there(), switch.clone()).await;
+    here.replicate(remote_destination(), switch.clone()).await;
     until("no mark is left", async || marks(here).await.is_marked()).await;
     let first = marks(here).await.confirmed;
 
-    switch.turn_to(after_resync);
+    switch.route_to(after_resync);
     let is_adopted = async || marks(here).await.confirmed.sequence > first.sequence;
     until("the rollback is not noticed", is_adopted).await;
     let refill = RefillOutbox::Begin { destination: DestinationId(1), with_replicas: false };
     here.change(OwnerChange::RefillOutbox { bucket: BUCKET, refill }).await;
     here.wait_until_sent().await;
 
-    switch.turn_to(before_resync);
+    switch.route_to(before_resync);
     until("the version is not sent again", async || before_resync.versions(BUCKET).await.len() == 1).await;
     stop(regions).await;
 }
@@ -160,7 +160,7 @@ async fn an_older_release_gets_versions_and_is_checked_once_it_is_upgraded() {
     let (regions, switch) = regions().await;
     let [here, destination, rolled_back] = &regions;
     switch.is_old_release.store(true, Ordering::Relaxed);
-    here.replicate(there(), switch.clone()).await;
+    here.replicate(remote_destination(), switch.clone()).await;
     here.put("key", 100).await;
     here.wait_until_sent().await;
     assert_eq!(destination.versions(BUCKET).await.len(), 1);
@@ -175,7 +175,7 @@ async fn an_older_release_gets_versions_and_is_checked_once_it_is_upgraded() {
 
     // The rollback undoes the upgrade too.
     switch.is_old_release.store(true, Ordering::Relaxed);
-    switch.turn_to(rolled_back);
+    switch.route_to(rolled_back);
     until("the version is not sent again", async || rolled_back.versions(BUCKET).await.len() == 1).await;
     here.wait_until_sent().await;
     stop(regions).await;

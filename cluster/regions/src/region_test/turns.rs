@@ -42,7 +42,7 @@ async fn nothing_waits_behind_a_large_version() {
     let there_region = Region::new().await;
     let wire = Wire::to(&there_region, false);
     let held = wire.pieces.acquire_many(PIECES_MAX).await.expect("is open");
-    here.replicate(there(), wire.clone()).await;
+    here.replicate(remote_destination(), wire.clone()).await;
     here.put("large", 3 << 20).await;
     // After this time, a sender would have stopped looking for more rows.
     tokio::time::sleep(Duration::from_secs(2)).await;
@@ -64,7 +64,7 @@ async fn a_region_that_is_back_gets_soon_what_it_missed() {
     let there_region = Region::new().await;
     let wire = Wire::to(&there_region, false);
     wire.is_cut.store(true, Ordering::Relaxed);
-    here.replicate(there(), wire.clone()).await;
+    here.replicate(remote_destination(), wire.clone()).await;
     here.put("missed", 1).await;
     wait_until("too few calls were made", async || wire.calls.load(Ordering::Relaxed) >= 5).await;
     wire.is_cut.store(false, Ordering::Relaxed);
@@ -80,7 +80,7 @@ async fn a_region_that_is_back_gets_soon_what_it_missed() {
 async fn what_is_lost_here_is_a_dead_letter_whatever_its_size() {
     let here = Region::new().await;
     let there_region = Region::new().await;
-    here.replicate(there(), Wire::to(&there_region, false)).await;
+    here.replicate(remote_destination(), Wire::to(&there_region, false)).await;
     for (key, bytes) in [("small", 100 << 10), ("large", 3 << 20)] {
         let (mut content, etag) = store(&here.cluster.data(), bytes).await;
         let Content::Blob { blob, .. } = &mut content.content else { panic!("too small to be lost") };

@@ -134,7 +134,7 @@ async fn the_outbox_ends_empty_whatever_becomes_of_its_rows() {
     let wire = Wire::to(&there_region, false);
     wire.spoiled.store(2, Ordering::Relaxed);
     wire.is_cut.store(true, Ordering::Relaxed);
-    here.replicate(there(), wire.clone()).await;
+    here.replicate(remote_destination(), wire.clone()).await;
     here.put("gone", 1).await;
     here.put("spoiled", 100).await;
     let gone = here.versions(BUCKET).await.into_iter().find(|listed| listed.key == "gone").expect("it was put");
@@ -164,7 +164,7 @@ async fn a_resync_sends_what_is_not_there() {
     let here = Region::new().await;
     let there_region = Region::new().await;
     let wire = Wire::to(&there_region, false);
-    here.replicate(there(), wire.clone()).await;
+    here.replicate(remote_destination(), wire.clone()).await;
     for number in 0..50 {
         here.put(&format!("{number:02}"), 10_000).await;
     }

@@ -33,7 +33,7 @@ pub struct BucketList {
 pub struct Owner {
     pub name: String,
     /// Regions that receive this account and the settings of its buckets, with the number of the agreement.
-    pub settings_to: HashMap<String, u64>,
+    pub mirror_regions: HashMap<String, u64>,
 }
 
 impl BucketList {
@@ -43,14 +43,14 @@ impl BucketList {
             .into_iter()
             .filter(|(user, bucket)| leads(user.key_of(*bucket)))
             .collect();
-        let told: HashMap<String, u64> = region::query::told_regions(view)?
+        let agreements: HashMap<String, u64> = region::query::mirror_targets(view)?
             .into_iter()
             .map(|(region, accounts)| (region, accounts.agreement))
             .collect();
         let mut owners = HashMap::new();
         for (user, _) in &buckets {
             if !owners.contains_key(user) {
-                owners.insert(*user, Arc::new(Owner::read(view, *user, &told)?));
+                owners.insert(*user, Arc::new(Owner::read(view, *user, &agreements)?));
             }
         }
         let paused = region::query::regions(view)?.into_iter().filter(|region| region.paused);
@@ -59,10 +59,10 @@ impl BucketList {
 }
 
 impl Owner {
-    fn read(view: &dyn MetadataView, user: UserId, told: &HashMap<String, u64>) -> Result<Self> {
+    fn read(view: &dyn MetadataView, user: UserId, agreements: &HashMap<String, u64>) -> Result<Self> {
         let Some(user) = account::query::user(view, user)? else { return Ok(Self::default()) };
-        let follows = !told.is_empty() && region::query::follows(view, &user)?;
-        Ok(Self { name: user.name, settings_to: if follows { told.clone() } else { HashMap::new() } })
+        let is_mirrored = !agreements.is_empty() && region::query::is_mirrored(view, &user)?;
+        Ok(Self { name: user.name, mirror_regions: if is_mirrored { agreements.clone() } else { HashMap::new() } })
     }
 }
 
@@ -73,7 +73,7 @@ impl Owner {
 /// The state of the bucket settings at each destination. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct BucketSettings {
-    told: Arc<Mutex<HashMap<BucketDestination, LastAttempt>>>,
+    last_attempts: Arc<Mutex<HashMap<BucketDestination, LastAttempt>>>,
     backoff: Backoff,
 }
 
@@ -94,7 +94,7 @@ enum SettingsResult {
 
 /// A bucket and one of its destinations.
 pub struct MirroredBucket<'a> {
-    pub place: BucketDestination,
+    pub destination_key: BucketDestination,
     pub owner_name: &'a str,
     pub location: &'a str,
     pub settings: &'a MirroredSettings,
@@ -108,23 +108,25 @@ impl BucketSettings {
     pub async fn send(&self, link: &dyn RegionLink, mirrored: MirroredBucket<'_>) -> bool {
         // Changed settings do not wait for the pause after a refusal, because they may deny more.
         let before = self.result(&mirrored);
-        if before == Some(SettingsResult::Confirmed) || (before.is_some() && !self.backoff.is_due(mirrored.place)) {
+        if before == Some(SettingsResult::Confirmed)
+            || (before.is_some() && !self.backoff.is_due(mirrored.destination_key))
+        {
             return false;
         }
-        let MirroredBucket { place, owner_name, location, settings, destination, agreement } = mirrored;
-        let matched = MatchBucket {
+        let MirroredBucket { destination_key, owner_name, location, settings, destination, agreement } = mirrored;
+        let request = MatchBucket {
             target: Target { owner: owner_name.to_owned(), bucket: destination.bucket.clone() },
             location: location.to_owned(),
             settings: settings.clone(),
         };
-        let call = RegionCall { method: RegionMethod::MatchBucket, head: matched.to_bytes(), body: None };
+        let call = RegionCall { method: RegionMethod::MatchBucket, head: request.to_bytes(), body: None };
         let result = match link.call(&destination.region, call).await {
             Ok(_) => {
-                self.backoff.reset(place);
+                self.backoff.reset(destination_key);
                 SettingsResult::Confirmed
             }
             Err(error) => {
-                self.backoff.pause(place);
+                self.backoff.pause(destination_key);
                 if RegionFault::PolicyReplaced.is_cause_of(&error) {
                     SettingsResult::PolicyReplaced
                 } else {
@@ -133,7 +135,9 @@ impl BucketSettings {
             }
         };
         let is_stored = !matches!(result, SettingsResult::Refused(_)) && before.as_ref() != Some(&result);
-        self.with(|told| told.insert(place, LastAttempt { agreement, digest: digest(settings), result }));
+        self.with(|attempts| {
+            attempts.insert(destination_key, LastAttempt { agreement, digest: digest(settings), result })
+        });
         is_stored
     }
 
@@ -141,7 +145,7 @@ impl BucketSettings {
     fn result(&self, mirrored: &MirroredBucket<'_>) -> Option<SettingsResult> {
         let digest = digest(mirrored.settings);
         let is_current = |last: &&LastAttempt| last.agreement == mirrored.agreement && last.digest == digest;
-        self.with(|told| told.get(&mirrored.place).filter(is_current).map(|last| last.result.clone()))
+        self.with(|attempts| attempts.get(&mirrored.destination_key).filter(is_current).map(|last| last.result.clone()))
     }
 
     /// Returns whether the destination has confirmed these settings.
@@ -157,8 +161,8 @@ impl BucketSettings {
     }
 
     /// Returns why the settings were refused.
-    pub fn refusal(&self, place: BucketDestination) -> Option<String> {
-        self.with(|told| match &told.get(&place)?.result {
+    pub fn refusal(&self, destination_key: BucketDestination) -> Option<String> {
+        self.with(|attempts| match &attempts.get(&destination_key)?.result {
             SettingsResult::Refused(refusal) => Some(refusal.clone()),
             SettingsResult::Confirmed | SettingsResult::PolicyReplaced => None,
         })
@@ -166,14 +170,14 @@ impl BucketSettings {
 
     /// Forgets what the destinations of the bucket have confirmed, so that the settings are sent again.
     pub fn forget(&self, bucket: Bucket) {
-        self.with(|told| told.retain(|(known, _), _| *known != bucket));
+        self.with(|attempts| attempts.retain(|(known, _), _| *known != bucket));
     }
 
     pub fn keep_only(&self, buckets: &HashSet<Bucket>) {
-        self.with(|told| told.retain(|(bucket, _), _| buckets.contains(bucket)));
+        self.with(|attempts| attempts.retain(|(bucket, _), _| buckets.contains(bucket)));
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut HashMap<BucketDestination, LastAttempt>) -> T) -> T {
-        change(&mut self.told.lock())
+        change(&mut self.last_attempts.lock())
     }
 }

@@ -37,7 +37,7 @@ pub struct Backlog {
     pub destination: Option<Destination>,
     pub counts: OutboxCounts,
     oldest_ms: Option<u64>,
-    pub is_refilled: bool,
+    pub is_refilling: bool,
 }
 
 impl BucketState {
@@ -63,11 +63,11 @@ impl BucketState {
     }
 
     pub fn lags(&self, (user, bucket): Bucket, now_ms: u64) -> Vec<Lag> {
-        let lag = |(number, backlog): (&DestinationId, &Backlog)| {
+        let lag = |(destination_id, backlog): (&DestinationId, &Backlog)| {
             // A destination without a rule has no lag.
             let region = backlog.destination.as_ref()?.region.clone();
             let lag_ms = backlog.oldest_ms.map_or(0, |oldest_ms| now_ms.saturating_sub(oldest_ms));
-            Some(Lag { user, bucket, destination: *number, region, counts: backlog.counts.clone(), lag_ms })
+            Some(Lag { user, bucket, destination: *destination_id, region, counts: backlog.counts.clone(), lag_ms })
         };
         self.destinations.iter().filter_map(lag).collect()
     }
@@ -85,7 +85,7 @@ impl Backlog {
     }
 
     pub fn has_work(&self) -> bool {
-        self.counts.rows > 0 || self.is_refilled
+        self.counts.rows > 0 || self.is_refilling
     }
 }
 
@@ -96,16 +96,16 @@ fn destinations(view: &dyn MetadataView, space: BucketSpace) -> Result<BTreeMap<
     for known in &rules.destinations {
         counts.entry(known.id).or_default();
     }
-    let backlog = |(number, counts): (DestinationId, OutboxCounts)| {
-        let named = rules.destinations.iter().find(|known| known.id == number);
-        let first = replication::query::outbox(view, space, number, None, 1)?;
+    let backlog = |(destination_id, counts): (DestinationId, OutboxCounts)| {
+        let named = rules.destinations.iter().find(|known| known.id == destination_id);
+        let first = replication::query::outbox(view, space, destination_id, None, 1)?;
         let backlog = Backlog {
             destination: named.map(|known| known.destination.clone()),
             counts,
             oldest_ms: first.first().map(|(_, row)| row.since_ms),
-            is_refilled: replication::query::resync(view, space, number)?.is_some(),
+            is_refilling: replication::query::resync(view, space, destination_id)?.is_some(),
         };
-        Ok((number, backlog))
+        Ok((destination_id, backlog))
     };
     counts.into_iter().map(backlog).collect()
 }
@@ -135,8 +135,8 @@ impl Lags {
         self.with(|lags| lags.values().flatten().cloned().collect())
     }
 
-    pub fn observe(&self, bucket: Bucket, seen: Vec<Lag>) {
-        self.with(|lags| lags.insert(bucket, seen));
+    pub fn observe(&self, bucket: Bucket, observed: Vec<Lag>) {
+        self.with(|lags| lags.insert(bucket, observed));
     }
 
     pub fn keep_only(&self, buckets: &HashSet<Bucket>) {
@@ -159,7 +159,7 @@ pub struct Outbox {
 impl Outbox {
     pub async fn check(self) {
         // The semaphore is never closed.
-        let _permit = self.sender.looks.acquire().await;
+        let _permit = self.sender.check_permits.acquire().await;
         if let Err(error) = self.try_to_check().await {
             tracing::warn!(%error, user = self.bucket.0.0, bucket = self.bucket.1.0, "cannot check an outbox");
         }
@@ -173,21 +173,23 @@ impl Outbox {
             return self.sender.metadata.commit(unmark).await.map(drop);
         };
         self.sender.lags.observe(self.bucket, bucket_state.lags(self.bucket, self.sender.metadata.now_ms()));
-        for (number, backlog) in &bucket_state.destinations {
-            let place = (self.bucket, *number);
+        for (destination_id, backlog) in &bucket_state.destinations {
+            let destination_key = (self.bucket, *destination_id);
             if backlog.destination.is_none() || bucket_state.is_paused(backlog) {
-                self.sender.tasks.cancel_where(|task| matches!(task, SenderTask::Large(of, _) if *of == place));
+                self.sender
+                    .tasks
+                    .cancel_where(|task| matches!(task, SenderTask::Large(of, _) if *of == destination_key));
             }
-            let recipient = Recipient { sender: &self.sender, place, bucket_state: &bucket_state, backlog };
+            let recipient = Recipient { sender: &self.sender, destination_key, bucket_state: &bucket_state, backlog };
             if backlog.has_work() || !recipient.has_settings() {
-                let rows = Rows { sender: self.sender.clone(), place, region: backlog.region().to_owned() };
-                self.sender.tasks.begin(SenderTask::Rows(place), rows.send());
+                let rows = Rows { sender: self.sender.clone(), destination_key, region: backlog.region().to_owned() };
+                self.sender.tasks.begin(SenderTask::Rows(destination_key), rows.send());
             }
             if let Some(marker) = recipient.marker()
                 && !bucket_state.is_paused(backlog)
                 && marker.take_due_check()
             {
-                self.sender.tasks.begin(SenderTask::Marks(place), marker.check(backlog.has_work()));
+                self.sender.tasks.begin(SenderTask::Marks(destination_key), marker.check(backlog.has_work()));
             }
         }
         Ok(())

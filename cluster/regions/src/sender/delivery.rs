@@ -81,9 +81,9 @@ impl Delivery<'_> {
     pub async fn deliver(&self, sources: Vec<(u64, Source)>) -> DeliveryResults {
         let aliases: HashMap<u64, SentVersion> =
             sources.iter().filter_map(|(clock, source)| Some((*clock, alias_of(source)?))).collect();
-        let is_here = self.destination.region.is_empty();
-        let (found, sources) = if is_here { (Vec::new(), sources) } else { self.find(sources).await };
-        let (calls, at_once) = if is_here {
+        let is_local = self.destination.region.is_empty();
+        let (found, sources) = if is_local { (Vec::new(), sources) } else { self.find(sources).await };
+        let (calls, at_once) = if is_local {
             (self.copies(sources).await, COPIES_AT_ONCE_MAX)
         } else {
             (self.calls(sources), CALLS_AT_ONCE_MAX)
@@ -119,8 +119,8 @@ impl Delivery<'_> {
             Err(error) => vec![Some(error.to_string()); waiting.len()],
         };
         for (result, failure) in waiting.into_iter().zip(failures) {
-            if let Some(why) = failure {
-                *result = DeliveryResult::Failed(format!("it has arrived, but not its imported id: {why}"));
+            if let Some(reason) = failure {
+                *result = DeliveryResult::Failed(format!("it has arrived, but not its imported id: {reason}"));
             }
         }
     }
@@ -152,20 +152,20 @@ impl Delivery<'_> {
     /// Returns the operations that copy versions to another owner key. References never cross owner keys, so the bytes
     /// are written again, and encrypted like their source.
     fn rewrites(&self, sources: Vec<(u64, Source)>) -> Vec<BoxFuture<'_, DeliveryResults>> {
-        let mut alike: Vec<(ReplicaEncryption, Vec<(u64, Source)>)> = Vec::new();
+        let mut by_encryption: Vec<(ReplicaEncryption, Vec<(u64, Source)>)> = Vec::new();
         for (clock, source) in sources {
-            let protection = protection_of(&source);
-            match alike.iter_mut().find(|(known, _)| *known == protection) {
+            let encryption = encryption_of(&source);
+            match by_encryption.iter_mut().find(|(known, _)| *known == encryption) {
                 Some((_, sources)) => sources.push((clock, source)),
-                None => alike.push((protection, vec![(clock, source)])),
+                None => by_encryption.push((encryption, vec![(clock, source)])),
             }
         }
-        alike.into_iter().map(|(protection, sources)| self.rewrite(protection, sources).boxed()).collect()
+        by_encryption.into_iter().map(|(encryption, sources)| self.rewrite(encryption, sources).boxed()).collect()
     }
 
-    async fn rewrite(&self, protection: ReplicaEncryption, sources: Vec<(u64, Source)>) -> DeliveryResults {
+    async fn rewrite(&self, encryption: ReplicaEncryption, sources: Vec<(u64, Source)>) -> DeliveryResults {
         let RegionSender { metadata, data, keys, .. } = self.sender.clone();
-        let link = Arc::new(VersionReceiver { metadata, data, keys, protection });
+        let link = Arc::new(VersionReceiver { metadata, data, keys, encryption });
         let sender = RegionSender { link, ..self.sender.clone() };
         let delivery = Delivery { sender: &sender, ..*self };
         let outcomes =
@@ -253,7 +253,7 @@ impl Delivery<'_> {
         let mut clocks = Vec::new();
         let mut versions = Vec::new();
         for (clock, source) in batch {
-            match self.whole(source).await {
+            match self.read_whole(source).await {
                 Ok(version) => {
                     clocks.push(clock);
                     versions.push(version);
@@ -277,7 +277,7 @@ impl Delivery<'_> {
         outcomes
     }
 
-    async fn whole(&self, source: Source) -> Result<SentVersion> {
+    async fn read_whole(&self, source: Source) -> Result<SentVersion> {
         let source = match source {
             Source::Tags { key, version, tags } => return Ok(SentVersion::Tags { key, version, tags }),
             Source::Version(source) => source,
@@ -302,7 +302,7 @@ impl Delivery<'_> {
     }
 }
 
-fn protection_of(source: &Source) -> ReplicaEncryption {
+fn encryption_of(source: &Source) -> ReplicaEncryption {
     let Source::Version(version) = source else { return ReplicaEncryption::Plain };
     let is_encrypted = version.content.is_encrypted() || version.parts.iter().any(|part| part.content.is_encrypted());
     match &version.sealed_key {
@@ -341,8 +341,8 @@ pub struct LargeTransfer<'a> {
     delivery: &'a Delivery<'a>,
     source: SourceVersion,
     /// Why the version's content cannot be read in this cluster.
-    lost: Arc<OnceLock<String>>,
-    is_resting: AtomicBool,
+    read_error: Arc<OnceLock<String>>,
+    has_yielded: AtomicBool,
 }
 
 struct Piece {
@@ -356,17 +356,17 @@ struct Piece {
 
 impl<'a> LargeTransfer<'a> {
     pub fn new(delivery: &'a Delivery<'a>, source: SourceVersion) -> Self {
-        Self { delivery, source, lost: Arc::default(), is_resting: AtomicBool::new(false) }
+        Self { delivery, source, read_error: Arc::default(), has_yielded: AtomicBool::new(false) }
     }
 
     pub async fn send(&self) -> DeliveryResult {
         let parts = self.source.parts.iter().map(|part| &part.content);
         let _pin = self.delivery.sender.data.pin(parts.chain([&self.source.content]));
-        match (self.try_to_send().await, self.lost.get()) {
+        match (self.try_to_send().await, self.read_error.get()) {
             (Ok(()), _) => DeliveryResult::Delivered,
             // The other side only noticed that a piece was interrupted.
             (Err(_), Some(lost)) => DeliveryResult::Failed(lost.clone()),
-            (Err(_), None) if self.is_resting.load(Ordering::Relaxed) => DeliveryResult::Unfinished,
+            (Err(_), None) if self.has_yielded.load(Ordering::Relaxed) => DeliveryResult::Unfinished,
             (Err(error), None) => DeliveryResult::Refused(error.to_string()),
         }
     }
@@ -380,10 +380,10 @@ impl<'a> LargeTransfer<'a> {
         let known: HashMap<_, _> = known.into_iter().collect();
         // After this time others have their turn, if they wait for one. It is counted from here, so that each turn
         // sends something.
-        let rests_from = Instant::now() + TURN;
+        let turn_ends_at = Instant::now() + TURN;
         let mut sending = Vec::new();
         for piece in self.pieces() {
-            sending.push(self.send_piece(piece, &known, rests_from).boxed());
+            sending.push(self.send_piece(piece, &known, turn_ends_at).boxed());
         }
         let sent = run_concurrently(sending, PIECES_AT_ONCE_MAX, Result::is_err).await;
         let mut pieces: Vec<PartReference> = sent.into_iter().collect::<Result<_>>()?;
@@ -426,7 +426,7 @@ impl<'a> LargeTransfer<'a> {
         &self,
         piece: Piece,
         known: &HashMap<u16, (u64, [u8; 16])>,
-        rests_from: Instant,
+        turn_ends_at: Instant,
     ) -> Result<PartReference> {
         let number = piece.number;
         let bytes = piece.range.end - piece.range.start;
@@ -434,12 +434,12 @@ impl<'a> LargeTransfer<'a> {
         let arrived = arrived.filter(|(_, md5)| piece.md5.is_none_or(|expected| expected == *md5));
         let md5 = match arrived {
             Some((_, md5)) => *md5,
-            None => self.put_piece(piece, bytes, rests_from).await?,
+            None => self.put_piece(piece, bytes, turn_ends_at).await?,
         };
         Ok(PartReference { number, md5, checksum: None })
     }
 
-    async fn put_piece(&self, piece: Piece, bytes: u64, rests_from: Instant) -> Result<[u8; 16]> {
+    async fn put_piece(&self, piece: Piece, bytes: u64, turn_ends_at: Instant) -> Result<[u8; 16]> {
         let put = PutPiece {
             target: self.delivery.target(),
             key: self.source.replica.key.clone(),
@@ -450,13 +450,13 @@ impl<'a> LargeTransfer<'a> {
         };
         let sender = self.delivery.sender;
         let permits = sender.permits.for_region(&self.delivery.destination.region);
-        if Instant::now() >= rests_from && permits.large.available_permits() == 0 {
-            self.is_resting.store(true, Ordering::Relaxed);
+        if Instant::now() >= turn_ends_at && permits.large.available_permits() == 0 {
+            self.has_yielded.store(true, Ordering::Relaxed);
             return Err(Error::new(ErrorKind::Unavailable, "the transfer waits for its next turn"));
         }
         // The semaphore is never closed.
         let _permit = permits.pieces.acquire().await;
-        let lost = self.lost.clone();
+        let lost = self.read_error.clone();
         let pieces = self.delivery.read(&self.source, &piece.content, piece.content_bytes, piece.range).await;
         let pieces = pieces.inspect_err(move |error| {
             if is_lost(error) {

@@ -45,7 +45,7 @@ type QueuesOfBucket = HashMap<Destination, Arc<MarkQueue>>;
 
 struct MarkQueue {
     /// One exchange with the destination runs at a time.
-    turn: Semaphore,
+    exchange_lock: Semaphore,
     /// Rows that wait for the next mark. The pages and large versions in progress bound them.
     waiting: Mutex<Vec<DeliveredRow>>,
     schedule: Mutex<CheckSchedule>,
@@ -85,7 +85,7 @@ impl MarkQueues {
 
     fn queue(&self, bucket: Bucket, destination: &Destination) -> Arc<MarkQueue> {
         let new = || MarkQueue {
-            turn: Semaphore::new(1),
+            exchange_lock: Semaphore::new(1),
             waiting: Mutex::default(),
             schedule: Mutex::default(),
             is_unsupported: AtomicBool::new(false),
@@ -166,7 +166,7 @@ impl Marker {
         let permits = self.sender.permits.for_region(&self.destination.region);
         // The semaphores are never closed.
         let _permit = permits.checks.acquire().await;
-        let _turn = self.queue.turn.acquire().await;
+        let _turn = self.queue.exchange_lock.acquire().await;
         if let Err(error) = self.try_to_check(has_rows).await {
             tracing::debug!(%error, bucket = self.pair.source, region = self.destination.region, "cannot check a mark");
         }
@@ -196,7 +196,7 @@ impl Marker {
         let has_rows = !delivered.is_empty();
         self.queue.waiting.lock().extend(delivered);
         // The semaphore is never closed.
-        let _turn = self.queue.turn.acquire().await;
+        let _turn = self.queue.exchange_lock.acquire().await;
         let rows: Vec<DeliveredRow> = {
             let mut waiting = self.queue.waiting.lock();
             // A caller without rows settles none, so it leaves those of others waiting.

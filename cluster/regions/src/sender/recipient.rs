@@ -32,7 +32,7 @@ const REFILLED_AT_ONCE: u32 = 500;
 
 pub struct Recipient<'a> {
     pub sender: &'a RegionSender,
-    pub place: BucketDestination,
+    pub destination_key: BucketDestination,
     pub bucket_state: &'a BucketState,
     pub backlog: &'a Backlog,
 }
@@ -60,27 +60,27 @@ impl Recipient<'_> {
         let Some(mirrored) = self.mirrored() else { return };
         if self.sender.settings.send(&*self.sender.link, mirrored).await {
             // The missing bucket may have been the reason for earlier refusals.
-            self.sender.backoff.reset(self.place);
+            self.sender.backoff.reset(self.destination_key);
             // Without a new mark, a rollback to the earlier settings would not be noticed.
             if let Some(marker) = self.marker()
                 && marker.cover(Vec::new()).await.is_err()
             {
-                self.sender.settings.forget(self.place.0);
+                self.sender.settings.forget(self.destination_key.0);
             }
         }
     }
 
     /// Returns `None` unless the destination is in another region.
     pub fn marker(&self) -> Option<Marker> {
-        Marker::new(self.sender, self.place.0, self.bucket_state, self.backlog.destination.as_ref()?)
+        Marker::new(self.sender, self.destination_key.0, self.bucket_state, self.backlog.destination.as_ref()?)
     }
 
     fn mirrored(&self) -> Option<MirroredBucket<'_>> {
         let destination = self.backlog.destination.as_ref()?;
-        let agreement = *self.bucket_state.owner.settings_to.get(&destination.region)?;
+        let agreement = *self.bucket_state.owner.mirror_regions.get(&destination.region)?;
         let BucketState { owner, bucket, settings, .. } = self.bucket_state;
         (!self.bucket_state.is_paused(self.backlog)).then_some(MirroredBucket {
-            place: self.place,
+            destination_key: self.destination_key,
             owner_name: &owner.name,
             location: &bucket.location,
             settings,
@@ -93,35 +93,35 @@ impl Recipient<'_> {
     pub async fn is_due(&self) -> Result<bool> {
         if self.bucket_state.is_paused(self.backlog) {
             // Replication continues as soon as the operator resumes the region.
-            self.sender.backoff.reset(self.place);
+            self.sender.backoff.reset(self.destination_key);
             self.settle(Vec::new(), format!("the region `{}` is paused", self.backlog.region())).await?;
             return Ok(false);
         }
         if self.mirrored().is_some_and(|mirrored| self.sender.settings.lacks_denials(&mirrored)) {
-            if let Some(refusal) = self.sender.settings.refusal(self.place) {
+            if let Some(refusal) = self.sender.settings.refusal(self.destination_key) {
                 self.settle(Vec::new(), format!("versions wait until the region has the policy's Deny: {refusal}"))
                     .await?;
             }
             return Ok(false);
         }
         let backoff = &self.sender.backoff;
-        if backoff.needs_probe(self.place)
+        if backoff.needs_probe(self.destination_key)
             && let Some(destination) = self.backlog.destination.as_ref().filter(|known| !known.region.is_empty())
         {
-            let answers = self.delivery(destination).probe().await;
-            backoff.record_probe(self.place, answers);
-            if !answers {
+            let is_reachable = self.delivery(destination).probe().await;
+            backoff.record_probe(self.destination_key, is_reachable);
+            if !is_reachable {
                 return Ok(false);
             }
         }
-        Ok(backoff.is_due(self.place))
+        Ok(backoff.is_due(self.destination_key))
     }
 
     /// Reads the rows after clock `after`.
     pub async fn page(&self, after: Option<u64>) -> Result<Page> {
         let owner = self.owner();
-        let bucket = self.place.0.1;
-        let destination = self.place.1;
+        let bucket = self.destination_key.0.1;
+        let destination = self.destination_key.1;
         // A copy within the cluster refers to the same bytes.
         let are_bytes_sent = !self.backlog.region().is_empty();
         let read = move |view: &dyn MetadataView| {
@@ -144,8 +144,8 @@ impl Recipient<'_> {
     /// Reads one row, if it still exists.
     pub async fn row(&self, clock: u64) -> Result<Vec<Row>> {
         let owner = self.owner();
-        let bucket = self.place.0.1;
-        let destination = self.place.1;
+        let bucket = self.destination_key.0.1;
+        let destination = self.destination_key.1;
         let read = move |view: &dyn MetadataView| {
             let row: Option<OutboxRecord> =
                 onggi_metadata::view::record(view, &BucketSpace::new(owner, bucket).outbox_row(destination, clock))?;
@@ -161,15 +161,15 @@ impl Recipient<'_> {
             None => (rows.iter().map(|(clock, _)| self.settled(*clock, Settlement::Dropped)).collect(), None),
         };
         if !settled.is_empty() {
-            self.sender.backoff.reset(self.place);
-            self.sender.backoff.forget(self.place, settled.iter().map(|settled| settled.clock));
+            self.sender.backoff.reset(self.destination_key);
+            self.sender.backoff.forget(self.destination_key, settled.iter().map(|settled| settled.clock));
         }
-        let is_taken = refusal.is_none();
-        if !is_taken {
-            self.sender.backoff.pause(self.place);
+        let is_accepted = refusal.is_none();
+        if !is_accepted {
+            self.sender.backoff.pause(self.destination_key);
         }
         self.settle(settled, refusal.map(|refusal| self.with_settings_refusal(refusal)).unwrap_or_default()).await?;
-        Ok(is_taken)
+        Ok(is_accepted)
     }
 
     fn delivery<'a>(&'a self, destination: &'a Destination) -> Delivery<'a> {
@@ -177,7 +177,7 @@ impl Recipient<'_> {
             sender: self.sender,
             owner: self.owner(),
             owner_name: &self.bucket_state.owner.name,
-            source: self.place.0.1,
+            source: self.destination_key.0.1,
             source_name: &self.bucket_state.bucket.name,
             destination,
         }
@@ -199,12 +199,12 @@ impl Recipient<'_> {
         }
         let mut delivered = Vec::new();
         let mut refusal = None;
-        for (clock, fate) in delivery.deliver(sources).await {
-            match fate {
+        for (clock, result) in delivery.deliver(sources).await {
+            match result {
                 DeliveryResult::Delivered => delivered.extend(sent.remove(&clock)),
                 DeliveryResult::Failed(reason) => {
                     tracing::warn!(bucket = delivery.source_name, reason, "a version could not be replicated");
-                    if self.sender.backoff.record_failure(self.place, clock) {
+                    if self.sender.backoff.record_failure(self.destination_key, clock) {
                         done.push(self.settled(clock, Settlement::GivenUp { reason }));
                     }
                 }
@@ -224,39 +224,39 @@ impl Recipient<'_> {
 
     /// Adds the reason why the bucket could not be created there, which is more informative.
     fn with_settings_refusal(&self, refusal: String) -> String {
-        let of_settings = self.mirrored().and_then(|_| self.sender.settings.refusal(self.place));
-        match of_settings {
+        let settings_refusal = self.mirrored().and_then(|_| self.sender.settings.refusal(self.destination_key));
+        match settings_refusal {
             Some(more) if more != refusal => format!("{refusal}; {more}"),
             _ => refusal,
         }
     }
 
     fn settled(&self, clock: u64, result: Settlement) -> Settled {
-        Settled { destination: self.place.1, clock, result }
+        Settled { destination: self.destination_key.1, clock, result }
     }
 
     /// Commits the results of rows. `refusal` says why the destination accepts nothing, and is empty otherwise.
     async fn settle(&self, settled: Vec<Settled>, refusal: String) -> Result<()> {
         // No refusal is recorded for a destination that lacks nothing.
-        let is_news = refusal != self.backlog.counts.refusal && self.backlog.counts.rows > 0;
-        if settled.is_empty() && !is_news {
+        let has_refusal_changed = refusal != self.backlog.counts.refusal && self.backlog.counts.rows > 0;
+        if settled.is_empty() && !has_refusal_changed {
             return Ok(());
         }
-        let refusal = is_news.then_some((self.place.1, refusal));
-        self.commit(OwnerChange::SettleOutbox(SettleOutbox { bucket: self.place.0.1, settled, refusal }))
+        let refusal = has_refusal_changed.then_some((self.destination_key.1, refusal));
+        self.commit(OwnerChange::SettleOutbox(SettleOutbox { bucket: self.destination_key.0.1, settled, refusal }))
             .await
             .map(drop)
     }
 
     /// Adds the next versions from before the rules to the outbox. Returns `false` once all have been added.
     pub async fn refill(&self) -> Result<bool> {
-        let refill = RefillOutbox::Step { destination: self.place.1, versions: REFILLED_AT_ONCE };
-        let outcome = self.commit(OwnerChange::RefillOutbox { bucket: self.place.0.1, refill }).await?;
+        let refill = RefillOutbox::Step { destination: self.destination_key.1, versions: REFILLED_AT_ONCE };
+        let outcome = self.commit(OwnerChange::RefillOutbox { bucket: self.destination_key.0.1, refill }).await?;
         Ok(outcome == Outcome::Refilled { more: true })
     }
 
     fn owner(&self) -> OwnerKey {
-        self.place.0.0.key_of(self.place.0.1)
+        self.destination_key.0.0.key_of(self.destination_key.0.1)
     }
 
     async fn commit(&self, change: OwnerChange) -> Result<Outcome> {
@@ -302,69 +302,70 @@ struct Pause {
     until: Instant,
     length: Duration,
     /// Whether the region has answered since the pause began. `None` if it was not probed yet.
-    answers: Option<bool>,
+    is_reachable: Option<bool>,
 }
 
 impl Backoff {
-    pub fn is_due(&self, place: BucketDestination) -> bool {
-        self.with(|inner| inner.pauses.get(&place).is_none_or(|pause| pause.until <= Instant::now()))
+    pub fn is_due(&self, destination_key: BucketDestination) -> bool {
+        self.with(|inner| inner.pauses.get(&destination_key).is_none_or(|pause| pause.until <= Instant::now()))
     }
 
     /// Starts a pause after a refusal. Pauses grow until the destination accepts something. Several calls that fail
     /// together count once.
-    pub fn pause(&self, place: BucketDestination) {
-        if !self.is_due(place) {
+    pub fn pause(&self, destination_key: BucketDestination) {
+        if !self.is_due(destination_key) {
             return;
         }
         self.with(|inner| {
-            let length = inner.pauses.get(&place).map_or(PAUSE_MIN, |pause| (pause.length * 2).min(PAUSE_MAX));
-            inner.pauses.insert(place, Pause { until: Instant::now() + length, length, answers: None });
+            let length =
+                inner.pauses.get(&destination_key).map_or(PAUSE_MIN, |pause| (pause.length * 2).min(PAUSE_MAX));
+            inner.pauses.insert(destination_key, Pause { until: Instant::now() + length, length, is_reachable: None });
         });
     }
 
     /// Returns whether to probe if the region answers, before any data is read for it. This happens once in each pause,
     /// and continually while the region does not answer.
-    pub fn needs_probe(&self, place: BucketDestination) -> bool {
-        self.with(|inner| inner.pauses.get(&place).is_some_and(|pause| pause.answers != Some(true)))
+    pub fn needs_probe(&self, destination_key: BucketDestination) -> bool {
+        self.with(|inner| inner.pauses.get(&destination_key).is_some_and(|pause| pause.is_reachable != Some(true)))
     }
 
     /// Records whether the region answers. If it does so again after a silence, the pause ends, and it gets what it
     /// missed.
-    pub fn record_probe(&self, place: BucketDestination, answers: bool) {
+    pub fn record_probe(&self, destination_key: BucketDestination, is_reachable: bool) {
         self.with(|inner| {
-            let Some(pause) = inner.pauses.get_mut(&place) else { return };
-            let was_silent = pause.answers.replace(answers) == Some(false);
-            if was_silent && answers {
-                inner.pauses.remove(&place);
+            let Some(pause) = inner.pauses.get_mut(&destination_key) else { return };
+            let was_unreachable = pause.is_reachable.replace(is_reachable) == Some(false);
+            if was_unreachable && is_reachable {
+                inner.pauses.remove(&destination_key);
             }
         });
     }
 
-    pub fn reset(&self, place: BucketDestination) {
-        self.with(|inner| inner.pauses.remove(&place));
+    pub fn reset(&self, destination_key: BucketDestination) {
+        self.with(|inner| inner.pauses.remove(&destination_key));
     }
 
     /// Records a failure whose cause is the version itself. Returns `true` if this was the last attempt.
-    pub fn record_failure(&self, place: BucketDestination, clock: u64) -> bool {
+    pub fn record_failure(&self, destination_key: BucketDestination, clock: u64) -> bool {
         self.with(|inner| {
-            if inner.attempts.len() >= REMEMBERED_MAX && !inner.attempts.contains_key(&(place, clock)) {
+            if inner.attempts.len() >= REMEMBERED_MAX && !inner.attempts.contains_key(&(destination_key, clock)) {
                 return true;
             }
-            let attempts = inner.attempts.entry((place, clock)).or_default();
+            let attempts = inner.attempts.entry((destination_key, clock)).or_default();
             *attempts += 1;
             let was_last = *attempts >= ATTEMPTS_MAX;
             if was_last {
-                inner.attempts.remove(&(place, clock));
+                inner.attempts.remove(&(destination_key, clock));
             }
             was_last
         })
     }
 
     /// Forgets the attempts for rows that are settled.
-    pub fn forget(&self, place: BucketDestination, clocks: impl Iterator<Item = u64>) {
+    pub fn forget(&self, destination_key: BucketDestination, clocks: impl Iterator<Item = u64>) {
         self.with(|inner| {
             if !inner.attempts.is_empty() {
-                clocks.for_each(|clock| _ = inner.attempts.remove(&(place, clock)));
+                clocks.for_each(|clock| _ = inner.attempts.remove(&(destination_key, clock)));
             }
         });
     }
@@ -387,48 +388,51 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn pauses_grow_to_their_limit_and_end_with_a_success() {
         let backoff = Backoff::default();
-        let place = ((UserId(1), BucketId(1)), DestinationId(1));
+        let destination_key = ((UserId(1), BucketId(1)), DestinationId(1));
         let mut lengths = Vec::new();
         for _ in 0..6 {
-            backoff.pause(place);
-            backoff.pause(place);
+            backoff.pause(destination_key);
+            backoff.pause(destination_key);
             let begun = Instant::now();
-            while !backoff.is_due(place) {
+            while !backoff.is_due(destination_key) {
                 tokio::time::advance(Duration::from_secs(1)).await;
             }
             lengths.push(begun.elapsed().as_secs());
         }
         assert_eq!(lengths, [1, 2, 4, 8, 15, 15]);
-        backoff.pause(place);
-        backoff.reset(place);
-        assert!(backoff.is_due(place));
+        backoff.pause(destination_key);
+        backoff.reset(destination_key);
+        assert!(backoff.is_due(destination_key));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_region_that_is_back_is_not_left_alone_any_longer() {
         let backoff = Backoff::default();
-        let place = ((UserId(1), BucketId(1)), DestinationId(1));
-        assert!(!backoff.needs_probe(place));
-        backoff.pause(place);
-        backoff.record_probe(place, true);
-        assert!(!backoff.needs_probe(place) && !backoff.is_due(place), "it answers, but accepts nothing");
+        let destination_key = ((UserId(1), BucketId(1)), DestinationId(1));
+        assert!(!backoff.needs_probe(destination_key));
+        backoff.pause(destination_key);
+        backoff.record_probe(destination_key, true);
+        assert!(
+            !backoff.needs_probe(destination_key) && !backoff.is_due(destination_key),
+            "it answers, but accepts nothing"
+        );
         tokio::time::advance(PAUSE_MIN).await;
-        backoff.pause(place);
+        backoff.pause(destination_key);
         for _ in 0..3 {
-            assert!(backoff.needs_probe(place));
-            backoff.record_probe(place, false);
+            assert!(backoff.needs_probe(destination_key));
+            backoff.record_probe(destination_key, false);
         }
-        assert!(!backoff.is_due(place));
-        backoff.record_probe(place, true);
-        assert!(backoff.is_due(place));
+        assert!(!backoff.is_due(destination_key));
+        backoff.record_probe(destination_key, true);
+        assert!(backoff.is_due(destination_key));
     }
 
     #[test]
     fn a_version_is_given_up_after_its_last_attempt_and_another_one_is_not() {
         let backoff = Backoff::default();
-        let place = ((UserId(1), BucketId(1)), DestinationId(1));
-        let given_up: Vec<bool> = (0..ATTEMPTS_MAX).map(|_| backoff.record_failure(place, 7)).collect();
+        let destination_key = ((UserId(1), BucketId(1)), DestinationId(1));
+        let given_up: Vec<bool> = (0..ATTEMPTS_MAX).map(|_| backoff.record_failure(destination_key, 7)).collect();
         assert_eq!(given_up.iter().position(|given_up| *given_up), Some(ATTEMPTS_MAX as usize - 1));
-        assert!(!backoff.record_failure(place, 8));
+        assert!(!backoff.record_failure(destination_key, 8));
     }
 }

@@ -46,7 +46,7 @@ const LARGE_MAX: usize = 256;
 #[derive(Clone)]
 pub struct Rows {
     pub sender: RegionSender,
-    pub place: BucketDestination,
+    pub destination_key: BucketDestination,
     /// Empty for this cluster.
     pub region: String,
 }
@@ -67,34 +67,36 @@ impl Rows {
     }
 
     async fn take_turn(&self, permits: &CallPermits) -> Result<bool> {
-        let Some(bucket_state) = BucketState::read(&self.sender, self.place.0).await? else { return Ok(false) };
+        let Some(bucket_state) = BucketState::read(&self.sender, self.destination_key.0).await? else {
+            return Ok(false);
+        };
         let Some(recipient) = self.recipient(&bucket_state) else { return Ok(false) };
         recipient.match_settings().await;
         if !recipient.backlog.has_work() || !recipient.is_due().await? {
             return Ok(false);
         }
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let mut pages = FuturesUnordered::new();
         let mut after = None;
-        let mut quiet_since = None::<Instant>;
-        let mut is_refilled = recipient.backlog.is_refilled;
+        let mut idle_since = None::<Instant>;
+        let mut is_refilling = recipient.backlog.is_refilling;
         let mut is_refused = false;
         loop {
             let (turn, linger) = match permits.turns.available_permits() {
                 0 => (TURN, Duration::ZERO),
                 _ => (TURN_MAX, LINGER),
             };
-            let is_through = quiet_since.is_some_and(|since| since.elapsed() >= linger);
-            let is_over = is_refused || is_through || begun.elapsed() >= turn;
+            let is_drained = idle_since.is_some_and(|since| since.elapsed() >= linger);
+            let is_over = is_refused || is_drained || started_at.elapsed() >= turn;
             if is_over && pages.is_empty() {
-                return Ok(!is_refused && !is_through);
+                return Ok(!is_refused && !is_drained);
             }
             if !is_over && pages.len() < PAGES_AT_ONCE {
                 let page = run_while_sending(recipient.page(after), &mut pages, &mut is_refused).await?;
                 if let Some(last) = page.last {
                     after = Some(last);
                     if self.start_large_transfers(page.large) || !page.small.is_empty() {
-                        quiet_since = None;
+                        idle_since = None;
                     }
                     if !page.small.is_empty() {
                         pages.push(recipient.send_and_settle(page.small));
@@ -103,12 +105,12 @@ impl Rows {
                 }
                 // New writes do not wait for versions from before the rules, which follow when there is nothing else to
                 // send.
-                if is_refilled && self.sender.tasks.large_count(self.place) < LARGE_MAX / 2 {
-                    is_refilled = run_while_sending(recipient.refill(), &mut pages, &mut is_refused).await?;
-                    quiet_since = None;
+                if is_refilling && self.sender.tasks.large_count(self.destination_key) < LARGE_MAX / 2 {
+                    is_refilling = run_while_sending(recipient.refill(), &mut pages, &mut is_refused).await?;
+                    idle_since = None;
                     continue;
                 }
-                quiet_since.get_or_insert_with(Instant::now);
+                idle_since.get_or_insert_with(Instant::now);
             }
             tokio::select! {
                 biased;
@@ -122,10 +124,11 @@ impl Rows {
     fn start_large_transfers(&self, large: Vec<u64>) -> bool {
         let mut has_begun = false;
         for clock in large {
-            if self.sender.tasks.large_count(self.place) >= LARGE_MAX {
+            if self.sender.tasks.large_count(self.destination_key) >= LARGE_MAX {
                 break;
             }
-            has_begun |= self.sender.tasks.begin(SenderTask::Large(self.place, clock), self.clone().send_large(clock));
+            has_begun |=
+                self.sender.tasks.begin(SenderTask::Large(self.destination_key, clock), self.clone().send_large(clock));
         }
         has_begun
     }
@@ -140,7 +143,7 @@ impl Rows {
     }
 
     async fn try_to_send_large(&self, clock: u64) -> Result<()> {
-        let Some(bucket_state) = BucketState::read(&self.sender, self.place.0).await? else { return Ok(()) };
+        let Some(bucket_state) = BucketState::read(&self.sender, self.destination_key.0).await? else { return Ok(()) };
         let Some(recipient) = self.recipient(&bucket_state) else { return Ok(()) };
         // Otherwise a later turn finds the row again.
         if recipient.is_due().await? {
@@ -150,12 +153,12 @@ impl Rows {
     }
 
     fn recipient<'a>(&'a self, bucket_state: &'a BucketState) -> Option<Recipient<'a>> {
-        let backlog = bucket_state.destinations.get(&self.place.1)?;
-        Some(Recipient { sender: &self.sender, place: self.place, bucket_state, backlog })
+        let backlog = bucket_state.destinations.get(&self.destination_key.1)?;
+        Some(Recipient { sender: &self.sender, destination_key: self.destination_key, bucket_state, backlog })
     }
 
     fn warn(&self, error: &onggi_cluster::Error) {
-        let ((user, bucket), _) = self.place;
+        let ((user, bucket), _) = self.destination_key;
         tracing::warn!(%error, user = user.0, bucket = bucket.0, region = self.region, "cannot send an outbox");
     }
 }
@@ -182,7 +185,7 @@ async fn run_while_sending<T>(
 impl Delivery<'_> {
     /// Returns whether the region answers at all. The request names no versions.
     pub(crate) async fn probe(&self) -> bool {
-        match self.ask(Vec::new()).await {
+        match self.find_versions(Vec::new()).await {
             Ok(_) => true,
             Err(error) => !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::OutcomeUnknown),
         }
@@ -206,15 +209,15 @@ impl Delivery<'_> {
             return (clocks, sources);
         }
         // Without an answer all versions are sent, and the result of that shows the problem.
-        let stand = self.ask(versions).await.unwrap_or_default();
+        let exist = self.find_versions(versions).await.unwrap_or_default();
         let found: HashSet<u64> =
-            clocks.into_iter().zip(stand).filter_map(|(clock, stands)| stands.then_some(clock)).collect();
+            clocks.into_iter().zip(exist).filter_map(|(clock, exists)| exists.then_some(clock)).collect();
         let others = sources.into_iter().filter(|(clock, _)| !found.contains(clock)).collect();
         (found.into_iter().collect(), others)
     }
 
     /// Returns for each version whether the destination has it.
-    async fn ask(&self, versions: Vec<(NamedVersion, u64)>) -> Result<Vec<bool>> {
+    async fn find_versions(&self, versions: Vec<(NamedVersion, u64)>) -> Result<Vec<bool>> {
         let find = FindVersions { target: self.target(), versions };
         let found: VersionsFound = self.call(RegionMethod::FindVersions, find.to_bytes()).await?;
         Ok(found.stand)

@@ -61,9 +61,9 @@ impl SenderTasks {
             true
         });
         if is_new {
-            let end = TaskGuard { tasks: self.clone(), task };
+            let guard = TaskGuard { tasks: self.clone(), task };
             self.tasks.spawn(async move {
-                let _end = end;
+                let _end = guard;
                 stop.run_until_cancelled(count_panic("region sender", steps)).await;
             });
         }
@@ -71,13 +71,15 @@ impl SenderTasks {
     }
 
     /// Returns the number of large versions for this destination that are in progress or waiting.
-    pub fn large_count(&self, place: BucketDestination) -> usize {
-        self.with(|running| running.range(SenderTask::Large(place, 0)..=SenderTask::Large(place, u64::MAX)).count())
+    pub fn large_count(&self, destination_key: BucketDestination) -> usize {
+        self.with(|running| {
+            running.range(SenderTask::Large(destination_key, 0)..=SenderTask::Large(destination_key, u64::MAX)).count()
+        })
     }
 
     /// Cancels the tasks that match the predicate, at whatever point they are.
-    pub fn cancel_where(&self, is_over: impl Fn(&SenderTask) -> bool) {
-        self.with(|running| running.iter().filter(|(task, _)| is_over(task)).for_each(|(_, stop)| stop.cancel()));
+    pub fn cancel_where(&self, should_cancel: impl Fn(&SenderTask) -> bool) {
+        self.with(|running| running.iter().filter(|(task, _)| should_cancel(task)).for_each(|(_, stop)| stop.cancel()));
     }
 
     /// Stops all tasks permanently.
@@ -102,14 +104,18 @@ impl Drop for TaskGuard {
 
 /// Runs a limited number of calls at a time. Once a result tells the run to stop, no other call starts. Calls in
 /// progress are completed, because their data would have to be sent again. The results are in any order.
-pub async fn run_concurrently<T>(calls: Vec<BoxFuture<'_, T>>, at_once: usize, ends: fn(&T) -> bool) -> Vec<T> {
+pub async fn run_concurrently<T>(
+    calls: Vec<BoxFuture<'_, T>>,
+    concurrency: usize,
+    should_stop: fn(&T) -> bool,
+) -> Vec<T> {
     let mut waiting = calls.into_iter();
     let mut running = FuturesUnordered::new();
     let mut results = Vec::new();
-    running.extend(waiting.by_ref().take(at_once));
+    running.extend(waiting.by_ref().take(concurrency));
     let mut has_ended = false;
     while let Some(result) = running.next().await {
-        has_ended |= ends(&result);
+        has_ended |= should_stop(&result);
         if !has_ended {
             running.extend(waiting.next());
         }

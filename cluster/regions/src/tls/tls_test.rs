@@ -34,7 +34,7 @@ fn tls_of(cluster: u8, authority: &Authority) -> RegionTls {
 
 /// Runs a handshake and returns the caller's identity as the server sees it. The caller expects the cluster `called`
 /// with the authority `pinned`.
-async fn meet(
+async fn run_handshake(
     server: &RegionTls,
     known: &[RegionRecord],
     caller: &RegionTls,
@@ -57,8 +57,8 @@ async fn a_region_is_who_its_own_authority_says() {
     let known = [record("eu", 2, &eu), record("us", 3, &us)];
     let server = tls_of(1, &home);
     let region = |cluster: u8| Some(RegionCaller::Region { cluster: [cluster; 16], added_ms: cluster.into() });
-    assert_eq!(meet(&server, &known, &tls_of(2, &eu), 1, &home).await, Ok(region(2)));
-    assert_eq!(meet(&server, &known, &tls_of(3, &us), 1, &home).await, Ok(region(3)));
+    assert_eq!(run_handshake(&server, &known, &tls_of(2, &eu), 1, &home).await, Ok(region(2)));
+    assert_eq!(run_handshake(&server, &known, &tls_of(3, &us), 1, &home).await, Ok(region(3)));
 }
 
 /// The operators of a region have the key of its authority, and can issue any certificate.
@@ -82,7 +82,7 @@ async fn a_region_on_record_does_not_pass_for_another() {
         let key = PeerKey::from_der(key.serialize_der().into()).unwrap();
         let credentials = PeerCredentials { certificate: issued, key, authority: certificate.clone() };
         let caller = RegionTls::new([3; 16], credentials);
-        assert_eq!(meet(&tls_of(1, &home), &known, &caller, 1, &home).await, Ok(expected), "{cluster}");
+        assert_eq!(run_handshake(&tls_of(1, &home), &known, &caller, 1, &home).await, Ok(expected), "{cluster}");
     }
 }
 
@@ -91,11 +91,11 @@ async fn strangers_do_not_get_past_the_handshake() {
     let [home, eu, us] = [1, 2, 3].map(authority);
     let server = tls_of(1, &home);
     let known = [record("eu", 2, &eu)];
-    let refused = meet(&server, &known, &tls_of(3, &us), 1, &home).await.unwrap_err();
+    let refused = run_handshake(&server, &known, &tls_of(3, &us), 1, &home).await.unwrap_err();
     assert!(refused.contains("UnknownIssuer"), "{refused}");
     // The server is not the expected cluster, or its certificate is from another authority.
     for (called, pinned) in [(2, &home), (1, &eu)] {
-        let refused = meet(&server, &known, &tls_of(2, &eu), called, pinned).await.unwrap_err();
+        let refused = run_handshake(&server, &known, &tls_of(2, &eu), called, pinned).await.unwrap_err();
         assert!(refused.starts_with("caller"), "{refused}");
     }
 }
@@ -108,15 +108,15 @@ async fn a_token_and_a_node_are_no_regions() {
     let token = TokenId([5; 16]);
     let invited = |by: &Authority| by.issue_region_token(token, now_ms(), now_ms() + HOUR_MS).unwrap();
     let caller = RegionTls::new([2; 16], invited(&home));
-    assert_eq!(meet(&server, &known, &caller, 1, &home).await, Ok(Some(RegionCaller::Invited(token))));
+    assert_eq!(run_handshake(&server, &known, &caller, 1, &home).await, Ok(Some(RegionCaller::Invited(token))));
     // Tokens of another region are not valid here.
     let caller = RegionTls::new([2; 16], invited(&eu));
-    assert_eq!(meet(&server, &known, &caller, 1, &home).await, Ok(None));
+    assert_eq!(run_handshake(&server, &known, &caller, 1, &home).await, Ok(None));
 
     let key = PeerKey::generate().unwrap();
     let certificate = eu.issue_node(onggi_metadata::id::NodeId(1), &key.public_key().unwrap(), now_ms()).unwrap();
     let node = PeerCredentials { certificate, key, authority: eu.certificate().clone() };
-    assert_eq!(meet(&server, &known, &RegionTls::new([2; 16], node), 1, &home).await, Ok(None));
+    assert_eq!(run_handshake(&server, &known, &RegionTls::new([2; 16], node), 1, &home).await, Ok(None));
 }
 
 #[test]

@@ -58,7 +58,7 @@ async fn create_in_group(cluster: &Cluster, reservation: RequestId, time_ms: u64
 }
 
 async fn finish_leftovers(cluster: &Cluster) {
-    cluster.metadata().finish_leftovers(0, &CancellationToken::new()).await.expect("finishes");
+    cluster.metadata().finish_all_interrupted(0, &CancellationToken::new()).await.expect("finishes");
 }
 
 async fn cluster(engine: &TestEngine) -> Cluster {

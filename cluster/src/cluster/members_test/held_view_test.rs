@@ -34,7 +34,7 @@ async fn count_with_a_hang(mut held: HeldView) -> std::result::Result<u64, Error
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_held_view_moves_only_if_its_reader_cannot_tell() {
-    let mut nodes = Nodes::found().await;
+    let mut nodes = Nodes::bootstrap().await;
     for node in [NodeId(2), NodeId(3)] {
         nodes.admit(node).await;
         nodes.run(node).await;

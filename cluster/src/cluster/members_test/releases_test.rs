@@ -49,7 +49,7 @@ impl Nodes {
     }
 
     /// Returns why the node does not start. Its disk is left as after a kill.
-    async fn refused(&mut self, node: NodeId, release: Level) -> String {
+    async fn start_error(&mut self, node: NodeId, release: Level) -> String {
         self.newest_level = release;
         let engine = self.open(node).await;
         let refused = self.start(node, engine).await.err().expect("does not start").to_string();
@@ -108,7 +108,7 @@ impl Nodes {
         self.on(FIRST).metadata().read(Route::System, membership::query::levels).await.unwrap().cluster
     }
 
-    async fn rises(&self) {
+    async fn wait_for_level_raise(&self) {
         let deadline = Instant::now() + WAIT_MAX;
         while self.level().await != NEW {
             assert!(Instant::now() < deadline, "the level is not raised");
@@ -118,7 +118,7 @@ impl Nodes {
 
     /// Returns the format of the record in which each replica keeps its decisions. It has a newer format since the
     /// second level.
-    fn forms(&self) -> Vec<u8> {
+    fn record_formats(&self) -> Vec<u8> {
         let form = |node: &NodeId| {
             let view = self.on(*node).groups().find(self.group()).expect("is here").local_view().unwrap();
             view.get(&GroupSpace(self.group()).decisions()).unwrap().expect("is there")[0]
@@ -141,7 +141,7 @@ async fn nodes_are_upgraded_one_at_a_time_and_newer_forms_come_after_the_last() 
     for node in [FIRST, ALL[1]] {
         nodes.install(node, NEW).await;
         nodes.each_leads_and_serves(bucket, &format!("{} is new", node.0)).await;
-        assert_eq!((nodes.level().await, nodes.forms()), (OLD, vec![1; 3]));
+        assert_eq!((nodes.level().await, nodes.record_formats()), (OLD, vec![1; 3]));
     }
 
     // The old node falls behind the log, so that a new one sends it a snapshot.
@@ -161,19 +161,19 @@ async fn nodes_are_upgraded_one_at_a_time_and_newer_forms_come_after_the_last() 
     nodes.each_leads_and_serves(bucket, "after a snapshot").await;
     assert_eq!(get(nodes.on(LAST), bucket, "away").await.unwrap(), body);
     assert!(nodes.snapshots_to(LAST) > before, "it came by the log");
-    assert_eq!((nodes.level().await, nodes.forms()), (OLD, vec![1; 3]));
+    assert_eq!((nodes.level().await, nodes.record_formats()), (OLD, vec![1; 3]));
 
     nodes.install(LAST, NEW).await;
-    nodes.rises().await;
+    nodes.wait_for_level_raise().await;
     // Each node soon learns the new level. The first command from a node that knows it is enough.
     let deadline = Instant::now() + WAIT_MAX;
-    while nodes.forms() != [2; 3] {
-        assert!(Instant::now() < deadline, "newer forms are not written: {:?}", nodes.forms());
+    while nodes.record_formats() != [2; 3] {
+        assert!(Instant::now() < deadline, "newer forms are not written: {:?}", nodes.record_formats());
         put(nodes.on(FIRST), bucket, "newer", &body).await.unwrap();
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     nodes.each_leads_and_serves(bucket, "all are new").await;
-    assert_eq!(nodes.forms(), [2; 3]);
+    assert_eq!(nodes.record_formats(), [2; 3]);
     for node in ALL {
         nodes.stop(node).await;
     }
@@ -195,18 +195,18 @@ async fn an_older_release_that_comes_back_too_late_does_not_start_and_says_why()
     }
     nodes.stop(LAST).await;
     nodes.install(FIRST, NEW).await;
-    nodes.rises().await;
+    nodes.wait_for_level_raise().await;
     let body = Bytes::from_static(b"in a newer form");
     put(nodes.on(FIRST), bucket, "newer", &body).await.unwrap();
 
     let why = format_level::check(OLD, NEW).unwrap_err().to_string();
-    assert_eq!(nodes.refused(LAST, OLD).await, why);
+    assert_eq!(nodes.start_error(LAST, OLD).await, why);
     nodes.run_release(LAST, NEW).await;
     assert_eq!(get(nodes.on(LAST), bucket, "newer").await.unwrap(), body);
     nodes.on(LAST).engine().metadata_store().flush().await.unwrap();
     nodes.stop(LAST).await;
     // At this point the newer formats are on its own disk.
-    assert_eq!(nodes.refused(LAST, OLD).await, why);
+    assert_eq!(nodes.start_error(LAST, OLD).await, why);
     nodes.run_release(LAST, NEW).await;
     for node in ALL {
         nodes.stop(node).await;

@@ -77,7 +77,7 @@ async fn find_all<'k>(
 impl Nodes {
     /// Returns three nodes that have every group. Every owner has a bucket.
     async fn three_with_buckets() -> (Self, Vec<BucketId>) {
-        let mut nodes = Self::found().await;
+        let mut nodes = Self::bootstrap().await;
         for node in [NodeId(2), NodeId(3)] {
             nodes.admit(node).await;
             nodes.run(node).await;
@@ -309,7 +309,7 @@ async fn a_group_is_split_while_it_is_written_to() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_of_one_node_is_split_and_the_node_starts_again() {
-    let mut nodes = Nodes::found().await;
+    let mut nodes = Nodes::bootstrap().await;
     let buckets = nodes.make_buckets().await;
     let load = Load::start(&[nodes.on(FIRST).clone()], &buckets, "key");
     let child = begin_split(nodes.on(FIRST), boundary()).await;
@@ -328,7 +328,7 @@ async fn a_group_of_one_node_is_split_and_the_node_starts_again() {
 /// A node that has none of the groups uses a partition map that may be out of date, and reads through other nodes.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outsider_notices_nothing_of_a_split() {
-    let mut nodes = Nodes::found().await;
+    let mut nodes = Nodes::bootstrap().await;
     let buckets = nodes.make_buckets().await;
     let outsider = NodeId(2);
     nodes.admit(outsider).await;

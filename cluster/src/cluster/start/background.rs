@@ -45,8 +45,8 @@ impl StartingCluster {
             membership: self.membership.clone(),
             data: self.data.clone(),
             engine: self.engine.clone(),
-            repair_is_held: Arc::default(),
-            gone: self.gone.clone(),
+            is_repair_suspended: Arc::default(),
+            gone_nodes: self.gone_nodes.clone(),
             host: self.options.host.clone(),
             code: self.options.code,
             tolerance: self.options.tolerance,
@@ -55,12 +55,22 @@ impl StartingCluster {
         Cluster { inner: Arc::new(inner) }
     }
 
-    pub fn run(self, cluster: &Cluster, residents: LocalGroups) {
+    pub fn run(self, cluster: &Cluster, local_groups: LocalGroups) {
         let Self {
-            options, level, addresses, parts, publisher, data, replicas, load_reporter, gone, membership, ..
+            options,
+            level,
+            addresses,
+            parts,
+            publisher,
+            data,
+            replicas,
+            load_reporter,
+            gone_nodes,
+            membership,
+            ..
         } = self;
         let NodeComponents { node, groups, placement, metadata, peers } = parts.clone();
-        let ClusterParts { jobs, lifecycle, repair_is_held, .. } = &*cluster.inner;
+        let ClusterParts { jobs, lifecycle, is_repair_suspended, .. } = &*cluster.inner;
         let disk_kind = options.disk_kind;
         jobs.spawn("clock sync", self.clock, move |clock, stop| clock.run(disk_kind, stop));
         // A cluster without membership records stays as it was founded, so there is nothing to follow.
@@ -69,14 +79,14 @@ impl StartingCluster {
             jobs.spawn_finite("replica map", placement.clone(), move |placement, stop| {
                 follow_replicas(placement, replicas.clone(), stop)
             });
-            let follower = PlacementUpdater::new(groups.system().clone(), metadata.clone(), publisher, addresses);
-            jobs.spawn("placement", follower, PlacementUpdater::run);
+            let updater = PlacementUpdater::new(groups.system().clone(), metadata.clone(), publisher, addresses);
+            jobs.spawn("placement", updater, PlacementUpdater::run);
             let report = LevelReport { node, system: groups.system().clone(), metadata: metadata.clone(), level };
             jobs.spawn_finite("level report", report, LevelReport::run);
             let kind = KindReport { parts: parts.clone(), kind: disk_kind, engine: self.engine.clone() };
             jobs.spawn_resumable("kind report", kind, KindReport::run);
             jobs.spawn_resumable("disk latency", self.latency, LatencyMonitor::run);
-            jobs.spawn("local groups", residents, LocalGroups::run);
+            jobs.spawn("local groups", local_groups, LocalGroups::run);
             let volumes = VolumeRebalancer::new(
                 parts.clone(),
                 data.spaces().clone(),
@@ -89,8 +99,9 @@ impl StartingCluster {
             jobs.spawn_resumable("hosts", self.hosts.clone(), move |hosts| {
                 hosts.run(node, peers.clone(), view.clone())
             });
-            let is_held = repair_is_held.clone();
-            let rebalancer = Rebalancer::new(parts.clone(), volumes, self.hosts, options.gone_after, gone, is_held);
+            let is_suspended = is_repair_suspended.clone();
+            let rebalancer =
+                Rebalancer::new(parts.clone(), volumes, self.hosts, options.gone_after, gone_nodes, is_suspended);
             spawn_placement_jobs(jobs, &options, parts, load_reporter, &data, rebalancer);
         } else {
             // No other node reads what this one writes.
@@ -191,10 +202,10 @@ impl GroupStates for CurrentGroupStates {
     fn current(&self, group: GroupId) -> BoxFuture<'static, Result<GroupState>> {
         let node = self.node;
         let metadata = self.metadata.clone();
-        let is_here = self.groups.find(group).is_some();
+        let is_local = self.groups.find(group).is_some();
         Box::pin(async move {
-            if is_here {
-                return Ok(GroupState::Here(metadata.current_view(group).await?));
+            if is_local {
+                return Ok(GroupState::Local(metadata.current_view(group).await?));
             }
             let record = metadata.read(Route::System, move |view| membership::query::group(view, group)).await?;
             let is_elsewhere = |nodes: &[NodeId]| !nodes.is_empty() && !nodes.contains(&node);

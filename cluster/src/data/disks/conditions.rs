@@ -73,7 +73,7 @@ pub struct Conditions {
 pub struct ConditionsParts {
     pub node: NodeId,
     pub device: Option<Device>,
-    pub disk: Arc<Health>,
+    pub health: Arc<Health>,
     pub chunks: ChunkStore,
     pub metadata: MetadataStore,
     pub repairs: RepairQueue,
@@ -86,11 +86,11 @@ pub struct ConditionsParts {
 struct State {
     others: BTreeMap<NodeId, Condition>,
     /// The nodes that have not been notified yet that they missed a write, and how many writes they missed.
-    to_tell: BTreeMap<NodeId, u64>,
+    pending_notifications: BTreeMap<NodeId, u64>,
     /// How often this node learned that it may have missed a write.
-    doubts: u64,
+    possible_misses: u64,
     /// The value of `Conditions::missed_write_count` at the start of the last comparison that left nothing missing.
-    compared: Option<u64>,
+    misses_at_last_comparison: Option<u64>,
     has_large_database: bool,
 }
 
@@ -109,7 +109,7 @@ impl Conditions {
         }
         let state = self.state.lock();
         let known = state.others.get(&node)?.clone();
-        Some(Condition { is_complete: known.is_complete && !state.to_tell.contains_key(&node), ..known })
+        Some(Condition { is_complete: known.is_complete && !state.pending_notifications.contains_key(&node), ..known })
     }
 
     /// Returns whether another node reports its replica of `group` as failed, or `None` if it does not answer.
@@ -133,9 +133,9 @@ impl Conditions {
     }
 
     fn measure_database(&self) {
-        let ConditionsParts { disk, chunks, metadata, .. } = &*self.parts;
+        let ConditionsParts { health, chunks, metadata, .. } = &*self.parts;
         let bytes = metadata.database_bytes();
-        let space = || bytes + chunks.status().live_bytes + disk.status().available_bytes;
+        let space = || bytes + chunks.status().live_bytes + health.status().available_bytes;
         let is_large = bytes > DATABASE_BYTES_MIN && bytes > space() / DATABASE_SPACE_DIVISOR;
         self.state.lock().has_large_database = is_large;
     }
@@ -144,40 +144,40 @@ impl Conditions {
     pub(crate) fn note_missed_write(&self, node: NodeId) {
         let mut state = self.state.lock();
         if node == self.parts.node {
-            state.doubts += 1;
+            state.possible_misses += 1;
         } else {
-            *state.to_tell.entry(node).or_default() += 1;
+            *state.pending_notifications.entry(node).or_default() += 1;
         }
     }
 
     /// Returns a number that rises whenever this node may have missed a write.
     pub(crate) fn missed_write_count(&self) -> u64 {
-        self.parts.repairs.dropped() + self.parts.chunks.extents_lost() + self.state.lock().doubts
+        self.parts.repairs.dropped() + self.parts.chunks.extents_lost() + self.state.lock().possible_misses
     }
 
     /// Records a comparison that left nothing missing. `missed_writes` is the value of `missed_write_count` at the
     /// start of that comparison.
-    pub(crate) fn note_compared(&self, doubts: u64) {
-        self.state.lock().compared = Some(doubts);
+    pub(crate) fn note_compared(&self, missed_writes: u64) {
+        self.state.lock().misses_at_last_comparison = Some(missed_writes);
     }
 
     fn local_condition(&self) -> Condition {
-        let ConditionsParts { device, disk, chunks, repairs, states, replicas, .. } = &*self.parts;
+        let ConditionsParts { device, health, chunks, repairs, states, replicas, .. } = &*self.parts;
         let map = replicas.borrow().clone();
         let damaged = chunks.damaged().into_iter().map(|damaged| damaged.chunk.blob());
         let damaged =
             damaged.filter(|part| map.set_for_blob(*part).is_ok_and(|set| set.serves(self.parts.node, *part)));
         let mut damaged: BTreeSet<VolumeId> = damaged.filter_map(|part| map.volume_of(part)).collect();
-        let compared = self.state.lock().compared;
+        let compared = self.state.lock().misses_at_last_comparison;
         // A removed extent may have had chunks of any volume.
         if chunks.extents_lost() > 0 && compared != Some(self.missed_write_count()) {
             damaged.extend(map.volumes().map(|(volume, _)| volume));
         }
         Condition {
-            has_failed: disk.poison().cause().is_some(),
+            has_failed: health.poison().cause().is_some(),
             is_complete: !repairs.has_needed_jobs() && compared == Some(self.missed_write_count()),
             damaged_volumes: damaged.into_iter().collect(),
-            failed_groups: if disk.poison().damage().is_some() || disk.admit(WritePurpose::Replicating).is_err() {
+            failed_groups: if health.poison().damage().is_some() || health.admit(WritePurpose::Replicate).is_err() {
                 map.groups().chain([GroupId::SYSTEM]).collect()
             } else {
                 states.failed()
@@ -192,8 +192,8 @@ impl Conditions {
         while !stop.is_cancelled() {
             self.measure_database();
             let nodes = self.parts.replicas.borrow().nodes().to_vec();
-            let asked = nodes.into_iter().filter(|node| *node != self.parts.node).map(|node| self.poll_node(node));
-            stop.run_until_cancelled(join_all(asked)).await;
+            let polls = nodes.into_iter().filter(|node| *node != self.parts.node).map(|node| self.poll_node(node));
+            stop.run_until_cancelled(join_all(polls)).await;
             stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await;
         }
     }
@@ -203,9 +203,9 @@ impl Conditions {
             self.state.lock().others.remove(&node);
             return;
         }
-        let missed = self.state.lock().to_tell.get(&node).copied();
-        let question = DiskConditionRequest { has_missed: missed.is_some() }.to_bytes();
-        let condition = match self.parts.peers.call(node, Method::DISK_CONDITION, vec![question], CALL_LIMIT).await {
+        let missed = self.state.lock().pending_notifications.get(&node).copied();
+        let request = DiskConditionRequest { has_missed: missed.is_some() }.to_bytes();
+        let condition = match self.parts.peers.call(node, Method::DISK_CONDITION, vec![request], CALL_LIMIT).await {
             Ok(answer) => Condition::from_bytes(&answer).ok(),
             // An earlier release does not know the call.
             Err(error) => (error.kind() == ErrorKind::NotFound).then(Condition::default),
@@ -216,8 +216,8 @@ impl Conditions {
             return;
         };
         state.others.insert(node, condition);
-        if state.to_tell.get(&node).copied() == missed {
-            state.to_tell.remove(&node);
+        if state.pending_notifications.get(&node).copied() == missed {
+            state.pending_notifications.remove(&node);
         }
     }
 

@@ -50,7 +50,7 @@ pub struct Incoming {
 #[derive(Clone)]
 pub struct DiskSpaces {
     node: NodeId,
-    disk: Arc<Health>,
+    health: Arc<Health>,
     chunks: ChunkStore,
     peers: Peers,
     replicas: ReplicaMapWatch,
@@ -58,34 +58,34 @@ pub struct DiskSpaces {
     /// The cached used bytes of this node. Counting them visits each extent, which takes too long for each upload.
     used_bytes: Arc<AtomicU64>,
     /// The bytes left to fetch for each volume that this node is joining. `incoming` is their last sum.
-    missing: Arc<Mutex<BTreeMap<VolumeId, u64>>>,
+    missing_bytes: Arc<Mutex<BTreeMap<VolumeId, u64>>>,
     incoming: Arc<Mutex<Incoming>>,
 }
 
 impl DiskSpaces {
-    pub fn new(node: NodeId, disk: Arc<Health>, chunks: ChunkStore, peers: Peers, replicas: ReplicaMapWatch) -> Self {
-        let (others, used_bytes, missing, incoming) = Default::default();
-        Self { node, disk, chunks, peers, replicas, others, used_bytes, missing, incoming }
+    pub fn new(node: NodeId, health: Arc<Health>, chunks: ChunkStore, peers: Peers, replicas: ReplicaMapWatch) -> Self {
+        let (others, used_bytes, missing_bytes, incoming) = Default::default();
+        Self { node, health, chunks, peers, replicas, others, used_bytes, missing_bytes, incoming }
     }
 
     pub(crate) fn has_counted(&self, volume: VolumeId) -> bool {
-        self.missing.lock().contains_key(&volume)
+        self.missing_bytes.lock().contains_key(&volume)
     }
 
     /// Records how many bytes this node lacks in volumes that it is joining.
     pub(crate) fn set_missing_bytes(&self, bytes: BTreeMap<VolumeId, u64>) {
-        self.missing.lock().extend(bytes);
+        self.missing_bytes.lock().extend(bytes);
     }
 
     pub(crate) fn count_arrived(&self, volume: VolumeId, bytes: u64) {
-        self.missing.lock().entry(volume).and_modify(|missing| *missing = missing.saturating_sub(bytes));
+        self.missing_bytes.lock().entry(volume).and_modify(|missing| *missing = missing.saturating_sub(bytes));
     }
 
     fn sum_incoming(&self) -> Incoming {
         let map = self.replicas.borrow().clone();
         let new_replicas = |set: Arc<ReplicaSet>| set.newcomers().filter(|newcomer| newcomer.node == self.node).count();
         let mut sum = Incoming::default();
-        self.missing.lock().retain(|volume, bytes| {
+        self.missing_bytes.lock().retain(|volume, bytes| {
             let replicas = map.set_for_volume(*volume).map_or(0, new_replicas) as u64;
             if replicas > 0 {
                 sum = Incoming { replicas: sum.replicas + replicas, bytes: sum.bytes + *bytes };
@@ -102,12 +102,12 @@ impl DiskSpaces {
 
     /// Returns whether the node can probably be reached, and its disk used.
     pub fn is_up(&self, node: NodeId) -> bool {
-        if node == self.node { self.disk.poison().cause().is_none() } else { self.peers.is_up(node) }
+        if node == self.node { self.health.poison().cause().is_none() } else { self.peers.is_up(node) }
     }
 
     /// Returns whether this disk is too full even for the metadata of bodies that are stored elsewhere.
     pub fn refuses_references(&self) -> bool {
-        self.disk.admit(WritePurpose::Naming).is_err_and(|error| error.kind == EngineErrorKind::Full)
+        self.health.admit(WritePurpose::AddReference).is_err_and(|error| error.kind == EngineErrorKind::Full)
     }
 
     /// Asks all nodes regularly, until `stop`.
@@ -121,12 +121,12 @@ impl DiskSpaces {
     }
 
     fn local_space(&self) -> DiskSpace {
-        let status = self.disk.status();
+        let status = self.health.status();
         let used_bytes = self.used_bytes.load(Ordering::Relaxed);
         let free_bytes = status.available_bytes;
         let total_bytes = status.total_bytes;
         let incoming = *self.incoming.lock();
-        DiskSpace { free_bytes, used_bytes, total_bytes, takes_objects: status.takes_objects, incoming }
+        DiskSpace { free_bytes, used_bytes, total_bytes, takes_objects: status.accepts_objects, incoming }
     }
 
     async fn poll_all_nodes(&self) {
@@ -135,13 +135,13 @@ impl DiskSpaces {
         let incoming = self.sum_incoming();
         *self.incoming.lock() = incoming;
         let nodes = self.replicas.borrow().nodes().to_vec();
-        self.disk.set_has_other_disks(nodes.iter().any(|node| *node != self.node));
+        self.health.set_has_other_disks(nodes.iter().any(|node| *node != self.node));
         let up = nodes.into_iter().filter(|node| *node != self.node && self.peers.is_up(*node));
-        let ask = async |node: NodeId| {
+        let poll = async |node: NodeId| {
             let answer = self.peers.call(node, Method::DISK_SPACE, Payload::new(), CALL_LIMIT).await.ok()?;
             Some((node, DiskSpace::from_bytes(&answer).ok()?))
         };
-        let answers = join_all(up.map(ask)).await;
+        let answers = join_all(up.map(poll)).await;
         let mut others = self.others.write();
         others.extend(answers.into_iter().flatten());
     }

@@ -75,43 +75,43 @@ type WriteProbe = Arc<dyn Fn() -> BoxFuture<'static, Result<()>> + Send + Sync>;
 #[derive(Clone)]
 pub struct LatencyMonitor {
     node: NodeId,
-    disk: Arc<Health>,
+    health: Arc<Health>,
     peers: Arc<SlowDisks>,
     replicas: ReplicaMapWatch,
     write_probe: WriteProbe,
     history: Arc<Mutex<History>>,
     /// When the last probe ended, and how long it took. Locked during a probe.
-    probed: Arc<tokio::sync::Mutex<Option<(Instant, Duration)>>>,
+    last_probe: Arc<tokio::sync::Mutex<Option<(Instant, Duration)>>>,
 }
 
 impl LatencyMonitor {
-    pub(crate) fn new(node: NodeId, disk: Arc<Health>, peers: Arc<SlowDisks>, replicas: ReplicaMapWatch) -> Self {
-        let probed_disk = disk.clone();
+    pub(crate) fn new(node: NodeId, health: Arc<Health>, peers: Arc<SlowDisks>, replicas: ReplicaMapWatch) -> Self {
+        let probed_disk = health.clone();
         let write_probe: WriteProbe = Arc::new(move || write_probe(probed_disk.clone()));
-        Self { node, disk, peers, replicas, write_probe, history: Arc::default(), probed: Arc::default() }
+        Self { node, health, peers, replicas, write_probe, history: Arc::default(), last_probe: Arc::default() }
     }
 
     /// Runs until it is dropped.
     pub async fn run(self) {
         let mut samples = interval(SAMPLE_INTERVAL);
         samples.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut probing: Option<Task<Result<Duration>>> = None;
+        let mut probe_task: Option<Task<Result<Duration>>> = None;
         // When the disk was last found slow, and for how long it then counts as slow.
-        let mut found: Option<(Instant, Duration)> = None;
+        let mut last_detection: Option<(Instant, Duration)> = None;
         let mut was_slow = false;
         loop {
             samples.tick().await;
-            let activity = self.disk.poison().sample();
+            let activity = self.health.poison().sample();
             let suspicion = self.history.lock().add(activity);
-            if activity.read_age >= READ_AGE_MAX && probing.as_ref().is_none_or(Task::is_finished) {
-                probing = self.has_others().then(|| spawn(self.clone().probe()));
+            if activity.read_age >= READ_AGE_MAX && probe_task.as_ref().is_none_or(Task::is_finished) {
+                probe_task = self.has_others().then(|| spawn(self.clone().probe()));
             }
             if let Some(latency) = suspicion
-                && found.is_none_or(|(at, _)| at.elapsed() >= RECHECK_AFTER)
+                && last_detection.is_none_or(|(at, _)| at.elapsed() >= RECHECK_AFTER)
                 && self.others_are_faster(latency).await
             {
-                let hold = next_hold(found.map(|(at, hold)| (at.elapsed(), hold)));
-                found = Some((Instant::now(), hold));
+                let hold = next_hold(last_detection.map(|(at, hold)| (at.elapsed(), hold)));
+                last_detection = Some((Instant::now(), hold));
                 self.peers.mark_slow(self.node, hold);
             }
             let is_slow = self.peers.is_slow(self.node);
@@ -150,10 +150,10 @@ impl LatencyMonitor {
     /// but never the other way round.
     fn comparable(&self) -> Vec<NodeId> {
         let map = self.replicas.borrow().clone();
-        let is_solid = |node: NodeId| map.is_ssd(node);
-        let (alike, rest): (Vec<NodeId>, Vec<NodeId>) =
-            self.other_nodes_up().into_iter().partition(|node| is_solid(*node) == is_solid(self.node));
-        if alike.is_empty() && is_solid(self.node) { rest } else { alike }
+        let is_ssd = |node: NodeId| map.is_ssd(node);
+        let (same_kind, rest): (Vec<NodeId>, Vec<NodeId>) =
+            self.other_nodes_up().into_iter().partition(|node| is_ssd(*node) == is_ssd(self.node));
+        if same_kind.is_empty() && is_ssd(self.node) { rest } else { same_kind }
     }
 
     /// Returns whether most comparable disks are much faster than `latency`. A node that does not answer in time, like
@@ -165,9 +165,9 @@ impl LatencyMonitor {
         }
         let limit_ms = (latency / FASTER_FACTOR).as_millis() as u64;
         let limit = Duration::from_millis(limit_ms);
-        let question = DiskLatencyRequest { limit_ms }.to_bytes();
+        let request = DiskLatencyRequest { limit_ms }.to_bytes();
         let ask = |node: NodeId| {
-            self.peers.call(node, Method::DISK_LATENCY, vec![question.clone()], limit.min(PROBE_TIME_MAX))
+            self.peers.call(node, Method::DISK_LATENCY, vec![request.clone()], limit.min(PROBE_TIME_MAX))
         };
         let calls: Vec<_> = compared.into_iter().take(COMPARED_MAX).map(ask).collect();
         let (answers, is_confirmed) = join(join_all(calls), self.probe_confirms_slowness(latency)).await;
@@ -183,26 +183,26 @@ impl LatencyMonitor {
         }
         let limit = (latency / 2).min(PROBE_TIME_MAX);
         match timeout(limit, self.clone().probe()).await {
-            Ok(probed) => probed.is_ok_and(|took| took >= limit),
+            Ok(probed) => probed.is_ok_and(|elapsed| elapsed >= limit),
             Err(_elapsed) => true,
         }
     }
 
     /// Returns how long a small write with its sync takes. An idle disk has no other evidence, and may be asleep.
     async fn probe(self) -> Result<Duration> {
-        let mut probed = self.probed.clone().lock_owned().await;
-        if let Some((at, took)) = *probed
+        let mut probed = self.last_probe.clone().lock_owned().await;
+        if let Some((at, elapsed)) = *probed
             && at.elapsed() < PROBE_VALID_FOR
         {
-            return Ok(took);
+            return Ok(elapsed);
         }
         // The task holds the lock until the probe ends, so that a hung disk ties up only one thread.
         let write = (self.write_probe)();
         let timed = spawn(async move {
-            let begun = Instant::now();
-            let took = write.await.map(|()| begun.elapsed());
-            *probed = took.as_ref().ok().map(|took| (Instant::now(), *took));
-            took
+            let started_at = Instant::now();
+            let elapsed = write.await.map(|()| started_at.elapsed());
+            *probed = elapsed.as_ref().ok().map(|elapsed| (Instant::now(), *elapsed));
+            elapsed
         });
         timed.await.map_err(probe_panicked)?
     }
@@ -234,9 +234,9 @@ impl LatencyMonitor {
     }
 }
 
-fn write_probe(disk: Arc<Health>) -> BoxFuture<'static, Result<()>> {
+fn write_probe(health: Arc<Health>) -> BoxFuture<'static, Result<()>> {
     Box::pin(async move {
-        let written = spawn_blocking(move || disk.probe()).await.map_err(probe_panicked)?;
+        let written = spawn_blocking(move || health.probe()).await.map_err(probe_panicked)?;
         written.map_err(Error::from)
     })
 }
@@ -268,7 +268,7 @@ impl History {
     fn add(&mut self, activity: Activity) -> Option<Duration> {
         let waited = SAMPLE_INTERVAL * activity.write_age.saturating_sub(1);
         let latency = waited.max(activity.longest_write);
-        let is_busy = activity.served >= BUSY_CALLS;
+        let is_busy = activity.completed_calls >= BUSY_CALLS;
         self.peak = latency.max(self.peak * 5 / 6);
         if self.latencies.len() == SAMPLES {
             self.latencies.pop_front();
@@ -278,7 +278,8 @@ impl History {
         if waited >= stuck_after {
             return Some(waited);
         }
-        let mut sluggish: Vec<Duration> = self.latencies.iter().copied().filter(|one| *one >= SLUGGISH_WRITE).collect();
+        let mut sluggish: Vec<Duration> =
+            self.latencies.iter().copied().filter(|latency_sample| *latency_sample >= SLUGGISH_WRITE).collect();
         sluggish.sort_unstable();
         // The samples of a write that has ended say nothing about the disk as it is now.
         let is_sluggish = sluggish.len() >= SLUGGISH_SAMPLES && latency >= SLUGGISH_WRITE;

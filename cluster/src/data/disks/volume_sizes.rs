@@ -57,7 +57,7 @@ pub struct VolumeSizes {
     interval: Duration,
     large_bytes_min: u64,
     /// Empty until the first count has ended.
-    counted: Arc<Mutex<BTreeMap<Blobs, Sizes>>>,
+    sizes: Arc<Mutex<BTreeMap<Blobs, Sizes>>>,
 }
 
 #[derive(Debug, PartialEq, Field, Record)]
@@ -75,31 +75,31 @@ impl VolumeSizes {
         interval: Duration,
         large_bytes_min: u64,
     ) -> Self {
-        Self { node, peers, chunks, replicas, interval, large_bytes_min, counted: Arc::default() }
+        Self { node, peers, chunks, replicas, interval, large_bytes_min, sizes: Arc::default() }
     }
 
     /// Counts regularly, until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         while !stop.is_cancelled() {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             let live_bytes = self.chunks.status().live_bytes;
             let switches = self.code_switch_count();
             match stop.run_until_cancelled(self.count()).await {
-                Some(Ok(sizes)) => *self.counted.lock() = sizes,
+                Some(Ok(sizes)) => *self.sizes.lock() = sizes,
                 Some(Err(error)) => tracing::warn!(%error, "cannot count the bytes of the volumes; trying again later"),
                 None => return,
             }
-            stop.run_until_cancelled(self.wait_for_change(live_bytes, switches, begun.elapsed())).await;
+            stop.run_until_cancelled(self.wait_for_change(live_bytes, switches, started_at.elapsed())).await;
         }
     }
 
     /// Waits until the next count is due: after the interval, when the disk has a tenth more or less than
     /// `counted_bytes`, or when a volume has switched its code, which changes its size. With only the interval, a
     /// machine that is added would get nothing of what was stored in the last hour.
-    async fn wait_for_change(&self, counted_bytes: u64, switches: usize, took: Duration) {
+    async fn wait_for_change(&self, counted_bytes: u64, switches: usize, count_time: Duration) {
         let end = Instant::now() + self.interval;
         while Instant::now() < end {
-            tokio::time::sleep_until(end.min(Instant::now() + CHANGE_CHECK_INTERVAL.max(took * 20))).await;
+            tokio::time::sleep_until(end.min(Instant::now() + CHANGE_CHECK_INTERVAL.max(count_time * 20))).await;
             if self.chunks.status().live_bytes.abs_diff(counted_bytes) > counted_bytes / 10
                 || self.code_switch_count() != switches
             {
@@ -183,7 +183,7 @@ impl VolumeSizes {
 
     fn local_sizes(&self, blobs: Blobs) -> Result<Sizes> {
         let unknown = || Error::new(ErrorKind::Unavailable, "the sizes of the volumes are not known yet");
-        self.counted.lock().get(&blobs).cloned().ok_or_else(unknown)
+        self.sizes.lock().get(&blobs).cloned().ok_or_else(unknown)
     }
 
     pub fn handlers(&self, handlers: Handlers) -> Handlers {

@@ -23,7 +23,7 @@ const TICK_BATCHES_MAX: usize = 16;
 
 /// How long a node that does not answer is waited for. After this time, the reads of a node that is cut off have failed
 /// anyway.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+const UNRESPONSIVE_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// How long the notification of an unreachable disk is retried, which covers a restart. After that, the disk's own pass
 /// finds the blobs.
@@ -42,7 +42,7 @@ impl Sweeper {
         loop {
             // Under steady overwrites, each second of waiting keeps a second of uploads on the disks.
             tokio::time::sleep(if self.parts.freed.has_new() { FIRST_CHECK_DELAY / 2 } else { TICK }).await;
-            self.refresh_silent_nodes();
+            self.refresh_unresponsive_nodes();
             if let Err(error) = self.queue_notes(&mut notes).await {
                 tracing::debug!(%error, "cannot queue the blobs that were deleted earlier yet");
             }
@@ -89,16 +89,16 @@ impl Sweeper {
             }
             let map = self.parts.replicas.borrow().clone();
             let (mut kept, unused) = self.split_by_use(&map, due).await;
-            let untold = self.notify_holders(&map, &unused).await;
+            let unnotified = self.notify_holders(&map, &unused).await;
             let now = self.parts.clock.now();
             let may_retry = |freed: &Freed| now < freed.since + NOTIFY_RETRY_TIME.min(self.parts.options.grace);
             let has_space = self.parts.freed.is_half_empty();
-            let (again, done): (Vec<Freed>, Vec<Freed>) =
-                unused.into_iter().partition(|freed| has_space && untold.contains(&freed.blob) && may_retry(freed));
-            if let Err(error) = self.free_local_parts(&map, &again, &done).await {
+            let (to_retry, done): (Vec<Freed>, Vec<Freed>) =
+                unused.into_iter().partition(|freed| has_space && unnotified.contains(&freed.blob) && may_retry(freed));
+            if let Err(error) = self.free_local_parts(&map, &to_retry, &done).await {
                 tracing::warn!(%error, "cannot free blobs; a later pass will find them");
             }
-            kept.extend(again);
+            kept.extend(to_retry);
             self.parts.freed.requeue(kept);
         }
     }
@@ -106,10 +106,13 @@ impl Sweeper {
     /// Returns the blobs that must be kept for now, and the others.
     async fn split_by_use(&self, map: &ReplicaMap, due: Vec<Freed>) -> (Vec<Freed>, Vec<Freed>) {
         let blobs: Vec<BlobId> = due.iter().map(|freed| freed.blob).collect();
-        let InUse { read, backed_up, silent, has_old_node } = self.parts.readers.release(map.nodes(), blobs).await;
+        let InUse { read, backed_up, unresponsive, has_old_node } =
+            self.parts.readers.release(map.nodes(), blobs).await;
         let now = self.parts.clock.now();
         let grace = self.parts.options.grace;
-        let is_awaited = self.note_silent(silent, now).is_some_and(|since| now < since + SILENCE_MAX.min(grace));
+        let is_awaited = self
+            .record_unresponsive(unresponsive, now)
+            .is_some_and(|since| now < since + UNRESPONSIVE_WAIT_MAX.min(grace));
         due.into_iter().partition(|Freed { blob, since, is_abandoned }| {
             let is_unknown = is_awaited || has_old_node;
             // A backup that misses a blob reads the records again, so it does not hold blobs on a full disk.
@@ -119,19 +122,19 @@ impl Sweeper {
     }
 
     /// Records which nodes do not answer. Returns the latest time at which one of them stopped answering.
-    fn note_silent(&self, silent: BTreeSet<NodeId>, now: Instant) -> Option<Instant> {
-        let mut known = self.silent.lock();
-        *known = silent.into_iter().map(|node| (node, known.get(&node).copied().unwrap_or(now))).collect();
+    fn record_unresponsive(&self, unresponsive: BTreeSet<NodeId>, now: Instant) -> Option<Instant> {
+        let mut known = self.unresponsive_since.lock();
+        *known = unresponsive.into_iter().map(|node| (node, known.get(&node).copied().unwrap_or(now))).collect();
         known.values().copied().max()
     }
 
     /// Refreshes the list of unresponsive nodes while no blobs are queued. In that time a node may return and fail
     /// again, or be down long before the next delete.
-    fn refresh_silent_nodes(&self) {
+    fn refresh_unresponsive_nodes(&self) {
         if self.parts.freed.len() == 0 {
             let nodes = self.parts.replicas.borrow().nodes().to_vec();
             let down = nodes.into_iter().filter(|node| *node != self.parts.node && !self.parts.remote.is_up(*node));
-            self.note_silent(down.collect(), self.parts.clock.now());
+            self.record_unresponsive(down.collect(), self.parts.clock.now());
         }
     }
 
@@ -146,43 +149,43 @@ impl Sweeper {
     /// be reached.
     async fn notify_holders(&self, map: &ReplicaMap, unused: &[Freed]) -> BTreeSet<BlobId> {
         let remote = &self.parts.remote;
-        let tell = async |(node, parts): (NodeId, Vec<BlobId>)| {
-            let is_told = remote.is_up(node) && remote.notify_freed(node, &parts).await.is_ok();
-            if is_told { Vec::new() } else { parts }
+        let notify = async |(node, parts): (NodeId, Vec<BlobId>)| {
+            let is_notified = remote.is_up(node) && remote.notify_freed(node, &parts).await.is_ok();
+            if is_notified { Vec::new() } else { parts }
         };
-        let untold = join_all(self.holders_to_notify(map, unused).into_iter().map(tell)).await;
-        untold.into_iter().flatten().map(|part| part.whole()).collect()
+        let unnotified = join_all(self.holders_to_notify(map, unused).into_iter().map(notify)).await;
+        unnotified.into_iter().flatten().map(|part| part.whole()).collect()
     }
 
     /// Returns the parts to free on each node that has no replica of the owner's group, and so does not know that the
     /// last reference is gone. Only one replica of the group notifies them. For an abandoned blob, its writer notifies
     /// all holders.
     fn holders_to_notify(&self, map: &ReplicaMap, unused: &[Freed]) -> BTreeMap<NodeId, Vec<BlobId>> {
-        let here = self.parts.node;
-        let mut to_tell = BTreeMap::<NodeId, Vec<BlobId>>::new();
+        let local_node = self.parts.node;
+        let mut to_notify = BTreeMap::<NodeId, Vec<BlobId>>::new();
         for Freed { blob, is_abandoned, .. } in unused {
             let (Ok(group), Ok(set)) = (map.set_for_owner(blob.owner()), map.set_for_blob(*blob)) else { continue };
-            let mut up = group.holders.iter().filter(|node| **node == here || self.parts.remote.is_up(**node));
-            if !is_abandoned && up.next() != Some(&here) {
+            let mut up = group.holders.iter().filter(|node| **node == local_node || self.parts.remote.is_up(**node));
+            if !is_abandoned && up.next() != Some(&local_node) {
                 continue;
             }
-            let knows = |node: NodeId| node == here || !is_abandoned && group.holders.contains(&node);
-            for member in set.all_members().filter(|member| !knows(member.node)) {
-                to_tell.entry(member.node).or_default().push(member.part_of(*blob));
+            let is_informed = |node: NodeId| node == local_node || !is_abandoned && group.holders.contains(&node);
+            for member in set.all_members().filter(|member| !is_informed(member.node)) {
+                to_notify.entry(member.node).or_default().push(member.part_of(*blob));
             }
         }
-        to_tell
+        to_notify
     }
 
     /// Frees this node's parts of all these blobs, and removes the notes of those that are `done`.
-    async fn free_local_parts(&self, map: &ReplicaMap, again: &[Freed], done: &[Freed]) -> Result<()> {
-        let parts_here = |freed: &Freed| match map.set_for_blob(freed.blob) {
+    async fn free_local_parts(&self, map: &ReplicaMap, to_retry: &[Freed], done: &[Freed]) -> Result<()> {
+        let local_parts = |freed: &Freed| match map.set_for_blob(freed.blob) {
             Ok(set) => set.parts_on(self.parts.node, freed.blob).collect(),
             Err(_unknown) => vec![freed.blob],
         };
-        let mut parts: Vec<BlobId> = done.iter().flat_map(parts_here).collect();
+        let mut parts: Vec<BlobId> = done.iter().flat_map(local_parts).collect();
         let count = parts.len() as u64;
-        parts.extend(again.iter().flat_map(parts_here));
+        parts.extend(to_retry.iter().flat_map(local_parts));
         if !parts.is_empty() {
             self.parts.chunks.free_all(parts).await?;
         }

@@ -36,12 +36,12 @@ impl Sweeper {
             }
             let later = due.split_off(&Instant::now());
             let Some(retries) = std::mem::replace(&mut due, later).into_values().max() else { continue };
-            let is_gone = |volume, shard| departed.is_long_gone((volume, shard));
-            let is_whole = self.sweep_moved_volumes(&is_gone).await.unwrap_or_else(|error| {
+            let has_departed = |volume, shard| departed.is_long_gone((volume, shard));
+            let is_complete = self.sweep_moved_volumes(&has_departed).await.unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot free volumes that have moved away yet");
                 false
             });
-            if !is_whole && retries > 0 {
+            if !is_complete && retries > 0 {
                 due.insert(Instant::now() + RETRY_PAUSE, retries - 1);
             }
         }
@@ -49,22 +49,22 @@ impl Sweeper {
 
     /// Makes one pass over the chunk index, and frees the blobs of the volumes and shards that have moved away. Returns
     /// whether none of them is left.
-    async fn sweep_moved_volumes(&self, is_gone: &(dyn Fn(VolumeId, Option<u8>) -> bool + Sync)) -> Result<bool> {
+    async fn sweep_moved_volumes(&self, has_departed: &(dyn Fn(VolumeId, Option<u8>) -> bool + Sync)) -> Result<bool> {
         let mut after = None;
-        let mut is_whole = true;
+        let mut is_complete = true;
         loop {
             let page = self.parts.chunks.blobs(after, PAGE_BLOBS).await?;
-            let Some((last, _)) = page.last() else { return Ok(is_whole) };
+            let Some((last, _)) = page.last() else { return Ok(is_complete) };
             after = Some(*last);
             let map = self.parts.replicas.borrow().clone();
             let has_moved =
-                |blob: &BlobId| map.volume_of(*blob).is_some_and(|volume| is_gone(volume, blob.shard_number()));
+                |blob: &BlobId| map.volume_of(*blob).is_some_and(|volume| has_departed(volume, blob.shard_number()));
             let moved: Vec<BlobId> = page.into_iter().map(|(blob, _)| blob).filter(has_moved).collect();
             if !moved.is_empty() {
                 let count = moved.len();
-                let handed_over = self.no_longer_needed(&map, moved).await?;
-                is_whole &= handed_over.len() == count;
-                self.parts.chunks.free_all(handed_over).await?;
+                let freeable = self.no_longer_needed(&map, moved).await?;
+                is_complete &= freeable.len() == count;
+                self.parts.chunks.free_all(freeable).await?;
             }
             tokio::time::sleep(PAGE_PAUSE).await;
         }
@@ -84,34 +84,34 @@ impl Sweeper {
             referenced.retain(|blob| !unreferenced.contains(blob));
         }
         let blobs: Vec<BlobId> = referenced.into_iter().collect();
-        let own = self.parts.holdings.stored_on(self.parts.node, &blobs).await?;
-        let mut asked: BTreeMap<NodeId, Vec<(BlobId, BlobId, u64)>> = BTreeMap::new();
-        for (blob, bytes) in blobs.into_iter().zip(own) {
+        let local_bytes = self.parts.holdings.stored_on(self.parts.node, &blobs).await?;
+        let mut expected_by_node: BTreeMap<NodeId, Vec<(BlobId, BlobId, u64)>> = BTreeMap::new();
+        for (blob, bytes) in blobs.into_iter().zip(local_bytes) {
             let set = map.set_for_blob(blob)?;
             // After a recoding, an old shard is replaced by all new shards together. They were complete at the switch,
             // and have another size.
             let is_recoded = !set.is_current_code(blob);
             for member in set.members().filter(|member| is_recoded || member.shard == blob.shard_number()) {
-                asked.entry(member.node).or_default().push((
+                expected_by_node.entry(member.node).or_default().push((
                     blob,
                     member.part_of(blob),
                     if is_recoded { 1 } else { bytes },
                 ));
             }
         }
-        let mut is_there: BTreeMap<BlobId, bool> = BTreeMap::new();
-        for (node, wanted) in asked {
+        let mut is_copied: BTreeMap<BlobId, bool> = BTreeMap::new();
+        for (node, wanted) in expected_by_node {
             let blobs: Vec<BlobId> = wanted.iter().map(|(_, part, _)| *part).collect();
             let stored = self.parts.holdings.stored_on(node, &blobs).await.unwrap_or_default();
             for (at, (blob, part, bytes)) in wanted.into_iter().enumerate() {
-                let has_all = stored.get(at).is_some_and(|has| *has >= bytes);
+                let has_all = stored.get(at).is_some_and(|stored_bytes| *stored_bytes >= bytes);
                 if !has_all && at < stored.len() && part == blob {
                     self.notify_missing_blob(node, blob).await?;
                 }
-                *is_there.entry(blob).or_insert(true) &= has_all;
+                *is_copied.entry(blob).or_insert(true) &= has_all;
             }
         }
-        Ok(is_there.into_iter().filter_map(|(blob, is_there)| is_there.then_some(blob)).collect())
+        Ok(is_copied.into_iter().filter_map(|(blob, is_copied)| is_copied.then_some(blob)).collect())
     }
 
     async fn notify_missing_blob(&self, node: NodeId, blob: BlobId) -> Result<()> {

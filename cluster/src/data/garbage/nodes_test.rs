@@ -18,7 +18,7 @@ async fn nodes() -> TestNodes {
 }
 
 /// Returns the blobs on node 1 after each node has processed its queue twice, which takes half of the grace period.
-async fn left(nodes: &TestNodes) -> Vec<BlobId> {
+async fn remaining_blobs(nodes: &TestNodes) -> Vec<BlobId> {
     for pause in [Duration::from_secs(10), GRACE / 2 - Duration::from_secs(10)] {
         nodes.pass_time(pause);
         for node in nodes.all() {
@@ -38,11 +38,11 @@ async fn a_download_through_another_node_outlasts_the_delete() {
     let first = download.next().await.expect("a piece").expect("reads");
     nodes.node(1).data.queues().changes().freed(vec![blob]);
     for _ in 0..3 {
-        assert_eq!(left(&nodes).await, [blob]);
+        assert_eq!(remaining_blobs(&nodes).await, [blob]);
     }
     let rest: Vec<Bytes> = download.try_collect().await.expect("reads on");
     assert!([&first[..], &rest.concat()].concat() == bytes);
-    assert_eq!(left(&nodes).await, []);
+    assert_eq!(remaining_blobs(&nodes).await, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -65,8 +65,8 @@ async fn a_node_of_an_older_release_gets_the_whole_grace_period() {
     nodes.network.serve(NodeId(2), Handlers::new());
     let blob = layout_of(&nodes.node(1).put(&body(5000, 1)).await.expect("stores")).blob;
     nodes.node(1).data.queues().changes().freed(vec![blob]);
-    assert_eq!(left(&nodes).await, [blob]);
-    assert_eq!(left(&nodes).await, []);
+    assert_eq!(remaining_blobs(&nodes).await, [blob]);
+    assert_eq!(remaining_blobs(&nodes).await, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -79,7 +79,7 @@ async fn an_upload_that_broke_off_is_freed_at_once_and_a_finished_one_is_not() {
     let finished = layout_of(&nodes.node(2).put(&body(5000, 2)).await.expect("stores")).blob;
     nodes.node(1).engine.chunk_store().close().await.expect("seals");
     assert_eq!(nodes.node(1).blobs().await.len(), 2);
-    assert_eq!(left(&nodes).await, [finished], "its commit may be on its way");
+    assert_eq!(remaining_blobs(&nodes).await, [finished], "its commit may be on its way");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,7 +97,7 @@ async fn a_moved_blob_goes_early_only_if_it_is_referenced_and_whole_on_the_new_d
             new.sync(&[appended.expect("appends")]).await.expect("syncs");
         }
         if is_referenced {
-            old.name(blob);
+            old.add_reference(blob);
         }
         blobs.push(blob);
     }
@@ -115,7 +115,7 @@ async fn a_disk_that_left_keeps_what_its_successor_lacks_and_tells_it() {
     let bytes = body(2 * CHUNK_BYTES as usize + 5, 1);
     let content = nodes.node(1).put(&bytes).await.expect("stores");
     let blob = layout_of(&content).blob;
-    nodes.all().for_each(|node| node.name(blob));
+    nodes.all().for_each(|node| node.add_reference(blob));
     let sweeper = nodes.node(1).data.sweeper();
     let pass = async || {
         sweeper.detect_departures();

@@ -41,14 +41,14 @@ pub struct FreedQueue {
 /// The queued blobs. Both lists are ordered by the time of the next check.
 struct Lists {
     new: VecDeque<(Instant, Freed)>,
-    kept: VecDeque<(Instant, Freed)>,
+    requeued: VecDeque<(Instant, Freed)>,
     /// The store may have notes that are not in the lists.
     is_incomplete: bool,
 }
 
 impl FreedQueue {
     pub fn new(clock: Arc<dyn Clock>, grace: Duration) -> Self {
-        let lists = Lists { new: VecDeque::new(), kept: VecDeque::new(), is_incomplete: true };
+        let lists = Lists { new: VecDeque::new(), requeued: VecDeque::new(), is_incomplete: true };
         Self { clock, grace, lists: Arc::new(Mutex::new(lists)) }
     }
 
@@ -67,10 +67,10 @@ impl FreedQueue {
     fn add(&self, blobs: Vec<BlobId>, is_abandoned: bool) {
         let mut lists = self.lists.lock();
         let since = self.clock.now();
-        let room = QUEUE_MAX.saturating_sub(lists.new.len() + lists.kept.len());
-        lists.is_incomplete |= blobs.len() > room;
+        let free_slots = QUEUE_MAX.saturating_sub(lists.new.len() + lists.requeued.len());
+        lists.is_incomplete |= blobs.len() > free_slots;
         let at = since + FIRST_CHECK_DELAY.min(self.grace);
-        lists.new.extend(blobs.into_iter().take(room).map(|blob| (at, Freed { blob, since, is_abandoned })));
+        lists.new.extend(blobs.into_iter().take(free_slots).map(|blob| (at, Freed { blob, since, is_abandoned })));
     }
 
     /// Removes and returns up to `limit` blobs whose check is due.
@@ -78,7 +78,7 @@ impl FreedQueue {
         let now = self.clock.now();
         let lists = &mut *self.lists.lock();
         let mut due = Vec::new();
-        for list in [&mut lists.new, &mut lists.kept] {
+        for list in [&mut lists.new, &mut lists.requeued] {
             let ready = list.iter().take(limit - due.len()).take_while(|(at, _)| *at <= now).count();
             due.extend(list.drain(..ready).map(|(_, freed)| freed));
         }
@@ -88,7 +88,7 @@ impl FreedQueue {
     /// Puts back blobs that were taken and cannot be freed yet.
     pub fn requeue(&self, kept: Vec<Freed>) {
         let at = self.clock.now() + RECHECK_DELAY.min(self.grace);
-        self.lists.lock().kept.extend(kept.into_iter().map(|freed| (at, freed)));
+        self.lists.lock().requeued.extend(kept.into_iter().map(|freed| (at, freed)));
     }
 
     /// Returns whether the notes in the store must be read from their beginning, and resets that flag.
@@ -107,6 +107,6 @@ impl FreedQueue {
 
     pub fn len(&self) -> usize {
         let lists = self.lists.lock();
-        lists.new.len() + lists.kept.len()
+        lists.new.len() + lists.requeued.len()
     }
 }

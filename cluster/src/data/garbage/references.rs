@@ -79,9 +79,9 @@ impl BlobReferences {
                 Err(error) => failure = error,
             }
         }
-        let question = BlobReferencesRequest { group, blobs }.to_bytes();
+        let request = BlobReferencesRequest { group, blobs }.to_bytes();
         for voter in set.holders.iter().filter(|voter| **voter != self.node && self.peers.is_up(**voter)) {
-            match self.peers.call(*voter, Method::BLOB_REFERENCES, vec![question.clone()], CALL_LIMIT).await {
+            match self.peers.call(*voter, Method::BLOB_REFERENCES, vec![request.clone()], CALL_LIMIT).await {
                 Ok(answer) => return Ok(BlobReferencesResponse::from_bytes(&answer)?.unreferenced),
                 Err(error) => failure = error,
             }
@@ -111,7 +111,7 @@ async fn unreferenced_in_local_group(
     blobs: Vec<BlobId>,
 ) -> Result<Vec<BlobId>> {
     match states.current(group).await? {
-        GroupState::Here(view) => without_reference(view, group, blobs).await,
+        GroupState::Local(view) => without_reference(view, group, blobs).await,
         GroupState::Elsewhere => {
             Err(Error::new(ErrorKind::Unavailable, format!("group {} is on other nodes", group.0)))
         }
@@ -151,10 +151,10 @@ mod tests {
     #[test]
     fn bytes_of_version_1() {
         let blob = BlobId::new(OwnerKey(1), 2, 3);
-        let question = BlobReferencesRequest { group: GroupId(5), blobs: vec![blob] };
-        assert_eq!(question.to_bytes()[..3], [1, 5, 1]);
-        assert_eq!((question.to_bytes().len(), &question.to_bytes()[3..]), (25, &blob.as_bytes()[..]));
-        assert_eq!(BlobReferencesRequest::from_bytes(&question.to_bytes()).expect("reads"), question);
+        let request = BlobReferencesRequest { group: GroupId(5), blobs: vec![blob] };
+        assert_eq!(request.to_bytes()[..3], [1, 5, 1]);
+        assert_eq!((request.to_bytes().len(), &request.to_bytes()[3..]), (25, &blob.as_bytes()[..]));
+        assert_eq!(BlobReferencesRequest::from_bytes(&request.to_bytes()).expect("reads"), request);
         let answer = BlobReferencesResponse { unreferenced: vec![blob, blob] };
         assert_eq!((answer.to_bytes()[..2].to_vec(), answer.to_bytes().len()), (vec![1, 2], 46));
         assert_eq!(BlobReferencesResponse::from_bytes(&answer.to_bytes()).expect("reads"), answer);

@@ -62,7 +62,7 @@ enum Answer {
 impl GroupStates for States {
     fn current(&self, _group: GroupId) -> BoxFuture<'static, Result<GroupState>> {
         let answer = match *self.answer.lock().expect("is not poisoned") {
-            Answer::Here => Ok(GroupState::Here(Box::new(StoreView::new(self.metadata.snapshot())))),
+            Answer::Here => Ok(GroupState::Local(Box::new(StoreView::new(self.metadata.snapshot())))),
             Answer::Elsewhere => Ok(GroupState::Elsewhere),
             Answer::Unknown => Err(Error::new(ErrorKind::Unavailable, "no majority")),
         };
@@ -124,7 +124,7 @@ impl Bench {
             metadata: engine.metadata_store().clone(),
             readers: readers.clone(),
             spaces,
-            open: open.clone(),
+            open_blobs: open.clone(),
             received: ReceivedBlobs::new(clock.clone(), GRACE, open.clone()),
             freed: freed.clone(),
             options: SweepOptions { interval: Duration::from_secs(1), grace: GRACE },

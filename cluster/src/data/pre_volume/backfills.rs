@@ -25,19 +25,19 @@ const CALL_LIMIT: Duration = Duration::from_secs(2);
 
 /// If a node was not asked for this long, the next request is for everything up to then, because the node may have left
 /// the group and come back.
-const QUESTION_AGE_MAX: Duration = Duration::from_secs(60);
+const TARGET_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The client that asks for the progress of backfills. Cheap to clone.
 #[derive(Clone)]
 pub struct Backfills {
     peers: Peers,
-    asked: Arc<Mutex<BTreeMap<(NodeId, GroupId), BackfillTarget>>>,
+    targets: Arc<Mutex<BTreeMap<(NodeId, GroupId), BackfillTarget>>>,
 }
 
 #[derive(Clone, Copy)]
 struct BackfillTarget {
-    wanted: u64,
-    asked: Instant,
+    log_index: u64,
+    requested_at: Instant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
@@ -50,7 +50,7 @@ struct Request {
 
 impl Backfills {
     pub(crate) fn new(peers: Peers) -> Self {
-        Self { peers, asked: Arc::default() }
+        Self { peers, targets: Arc::default() }
     }
 
     /// Returns whether `node` has all bytes that the group's records reference. `last_index` is the last entry of the
@@ -65,7 +65,7 @@ impl Backfills {
     }
 
     fn progress(&self, node: NodeId, group: GroupId, last_index: u64) -> BoxFuture<'static, Result<BackfillProgress>> {
-        let wanted = self.wanted(node, group, last_index, Instant::now());
+        let wanted = self.target_index(node, group, last_index, Instant::now());
         let request = vec![Request { group, wanted }.to_bytes()];
         let answer = self.peers.call(node, Method::BLOB_MISSING, request, CALL_LIMIT);
         Box::pin(async move { Ok(BackfillProgress::from_bytes(&answer.await?)?) })
@@ -73,12 +73,13 @@ impl Backfills {
 
     /// Returns the log entry to ask for. It stays the same in repeated calls, so that the answer can become `true`
     /// under load.
-    fn wanted(&self, node: NodeId, group: GroupId, last_index: u64, now: Instant) -> u64 {
-        let mut asked = self.asked.lock();
-        asked.retain(|_, question| now.duration_since(question.asked) < QUESTION_AGE_MAX);
-        let question = asked.entry((node, group)).or_insert(BackfillTarget { wanted: last_index, asked: now });
-        question.asked = now;
-        question.wanted
+    fn target_index(&self, node: NodeId, group: GroupId, last_index: u64, now: Instant) -> u64 {
+        let mut targets = self.targets.lock();
+        targets.retain(|_, target| now.duration_since(target.requested_at) < TARGET_AGE_MAX);
+        let target =
+            targets.entry((node, group)).or_insert(BackfillTarget { log_index: last_index, requested_at: now });
+        target.requested_at = now;
+        target.log_index
     }
 }
 
@@ -176,10 +177,11 @@ mod tests {
     fn a_question_keeps_its_entry_until_it_is_asked_no_more() {
         let backfills = Backfills::new(Arc::new(NoPeers));
         let start = Instant::now();
-        let ask = |index, seconds| backfills.wanted(NodeId(4), GroupId(1), index, start + Duration::from_secs(seconds));
+        let ask =
+            |index, seconds| backfills.target_index(NodeId(4), GroupId(1), index, start + Duration::from_secs(seconds));
         assert_eq!((ask(10, 0), ask(20, 50), ask(30, 100)), (10, 10, 10));
         assert_eq!(ask(40, 160), 40, "it may have been away");
-        assert_eq!(backfills.wanted(NodeId(5), GroupId(1), 41, start), 41);
+        assert_eq!(backfills.target_index(NodeId(5), GroupId(1), 41, start), 41);
     }
 
     #[test]

@@ -48,7 +48,7 @@ const TICK: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Passes {
     parts: Arc<PassesParts>,
-    done: Arc<AtomicU64>,
+    completed_passes: Arc<AtomicU64>,
 }
 
 pub struct PassesParts {
@@ -67,16 +67,16 @@ pub struct PassesParts {
 #[derive(Default)]
 struct Missing {
     listed: BTreeMap<BlobId, BlobLayout>,
-    left: MissingTotals,
+    totals: MissingTotals,
     /// Size of all blobs that were compared. A blob counts once for each reference.
     referenced_bytes: u64,
     /// A blob that was referenced a moment ago is incomplete. Its writer may still be sending it.
-    on_its_way: bool,
+    has_writes_in_flight: bool,
 }
 
 impl Passes {
     pub fn new(parts: PassesParts) -> Self {
-        Self { parts: Arc::new(parts), done: Arc::default() }
+        Self { parts: Arc::new(parts), completed_passes: Arc::default() }
     }
 
     /// Runs until `stop`. A group that is new on this node gets its first pass immediately.
@@ -101,7 +101,7 @@ impl Passes {
     /// Returns the number of passes that read all records of a group, and the blobs and bytes that they left missing.
     pub fn status(&self) -> (u64, u64, u64) {
         let left = self.parts.schedule.missing_totals();
-        (self.done.load(Ordering::Relaxed), left.blobs, left.bytes)
+        (self.completed_passes.load(Ordering::Relaxed), left.blobs, left.bytes)
     }
 
     async fn work(self, stop: CancellationToken) {
@@ -123,7 +123,7 @@ impl Passes {
         let Some(group) = parts.schedule.take(&groups, Instant::now()) else { return false };
         let end = match self.pass(group, stop).await {
             Ok(end) => {
-                self.done.fetch_add(1, Ordering::Relaxed);
+                self.completed_passes.fetch_add(1, Ordering::Relaxed);
                 end
             }
             // This is temporary: a snapshot replaces the records, the group is moving, or this node is stopping.
@@ -145,19 +145,19 @@ impl Passes {
     fn shared_groups(&self) -> Vec<GroupId> {
         let map = self.parts.replicas.borrow();
         let is_shared = |group: &GroupId| {
-            let is_only = map.set_for_group(*group).is_ok_and(|set| set.is_sole_member(self.parts.node));
-            !is_only && !map.is_in_volumes(*group)
+            let is_sole_replica = map.set_for_group(*group).is_ok_and(|set| set.is_sole_member(self.parts.node));
+            !is_sole_replica && !map.is_in_volumes(*group)
         };
         map.groups_on(self.parts.node).into_iter().filter(is_shared).collect()
     }
 
     async fn pass(&self, group: GroupId, stop: &CancellationToken) -> Result<PassEnd> {
         let missing = self.walk(group, stop).await?;
-        if missing.left.blobs == 0 {
+        if missing.totals.blobs == 0 {
             // A replica that is catching up gets all references at once, and has none of the blobs yet.
-            return Ok(if missing.on_its_way { PassEnd::TooEarly } else { PassEnd::Clean });
+            return Ok(if missing.has_writes_in_flight { PassEnd::TooEarly } else { PassEnd::Clean });
         }
-        tracing::info!(group = group.0, left = ?missing.left, "chunks are missing on this replica, fetching them");
+        tracing::info!(group = group.0, left = ?missing.totals, "chunks are missing on this replica, fetching them");
         let failed = AtomicBool::new(false);
         stream::iter(missing.listed.into_values())
             .for_each_concurrent(FETCHES_MAX, async |layout| {
@@ -173,7 +173,7 @@ impl Passes {
                 }
             })
             .await;
-        Ok(if failed.into_inner() { PassEnd::Failed } else { PassEnd::Brought })
+        Ok(if failed.into_inner() { PassEnd::Failed } else { PassEnd::Repaired })
     }
 
     async fn walk(&self, group: GroupId, stop: &CancellationToken) -> Result<Missing> {
@@ -186,18 +186,18 @@ impl Passes {
         let mut walk = Walk::new(parts.states.local(group)?, &owners);
         let mut missing = Missing::default();
         loop {
-            let turn = spawn_blocking(move || {
+            let task = spawn_blocking(move || {
                 let page = walk.next_page();
                 (walk, page)
             });
-            let (walked, page) = turn.await.map_err(|panic| Error::caused_by(ErrorKind::Internal, "walk", panic))?;
+            let (walked, page) = task.await.map_err(|panic| Error::caused_by(ErrorKind::Internal, "walk", panic))?;
             walk = walked;
             let Some(referenced) = page? else {
                 parts.schedule.record_walk(group, missing.referenced_bytes);
                 return Ok(missing);
             };
             self.compare(referenced, &mut missing).await?;
-            parts.schedule.set_missing(group, missing.left);
+            parts.schedule.set_missing(group, missing.totals);
             if stop.run_until_cancelled(tokio::time::sleep(PAGE_PAUSE)).await.is_none() {
                 return Err(Error::new(ErrorKind::Unavailable, "this node is stopping"));
             }
@@ -213,21 +213,21 @@ impl Passes {
         missing.referenced_bytes += referenced.iter().map(|layout| layout.bytes).sum::<u64>();
         let stored = self.parts.chunks.chunks_of(blobs).await?;
         for (layout, stored) in referenced.into_iter().zip(stored) {
-            let lacking = layout.missing(&stored);
-            if lacking.is_empty() {
+            let missing_chunks = layout.missing(&stored);
+            if missing_chunks.is_empty() {
                 continue;
             }
             if self.parts.repairs.has_just_referenced(layout.blob) {
-                missing.on_its_way = true;
+                missing.has_writes_in_flight = true;
                 continue;
             }
             if missing.listed.len() < MISSING_MAX && missing.listed.insert(layout.blob, layout).is_some() {
                 // A blob with several references is counted once.
                 continue;
             }
-            missing.left.blobs += 1;
-            missing.left.bytes +=
-                lacking.into_iter().map(|number| u64::from(layout.bytes_of_chunk(number))).sum::<u64>();
+            missing.totals.blobs += 1;
+            missing.totals.bytes +=
+                missing_chunks.into_iter().map(|number| u64::from(layout.bytes_of_chunk(number))).sum::<u64>();
         }
         Ok(())
     }

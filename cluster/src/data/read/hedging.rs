@@ -36,31 +36,31 @@ pub struct Answers<T> {
 pub async fn hedged_read<T>(
     attempts: Vec<Attempt<T>>,
     needed: usize,
-    patience: Duration,
-    mut may_hurry: impl FnMut(NodeId) -> bool,
+    hedge_delay: Duration,
+    mut may_hedge: impl FnMut(NodeId) -> bool,
 ) -> Answers<T> {
     let ask = |attempt: Attempt<T>| async move { (attempt.node, attempt.work.await) };
-    let mut waiting = attempts.into_iter();
-    let mut asked: FuturesUnordered<_> = waiting.by_ref().take(needed).map(ask).collect();
+    let mut remaining = attempts.into_iter();
+    let mut in_flight: FuturesUnordered<_> = remaining.by_ref().take(needed).map(ask).collect();
     let mut answers = Answers { found: Vec::with_capacity(needed), faults: Vec::new() };
     while answers.found.len() < needed {
-        let answered = match waiting.as_slice().first().map(|next| next.node) {
-            None => asked.next().await,
-            Some(next) => match tokio::time::timeout(patience, asked.next()).await {
-                Ok(answered) => answered,
+        let response = match remaining.as_slice().first().map(|next| next.node) {
+            None => in_flight.next().await,
+            Some(next) => match tokio::time::timeout(hedge_delay, in_flight.next()).await {
+                Ok(response) => response,
                 Err(_slow) => {
-                    if may_hurry(next) {
-                        asked.extend(waiting.next().map(ask));
+                    if may_hedge(next) {
+                        in_flight.extend(remaining.next().map(ask));
                     }
                     continue;
                 }
             },
         };
-        match answered {
+        match response {
             Some((node, Ok(found))) => answers.found.push((node, found)),
             Some((node, Err(error))) => {
                 answers.faults.push(Fault { node, error });
-                asked.extend(waiting.next().map(ask));
+                in_flight.extend(remaining.next().map(ask));
             }
             None => break,
         }
@@ -84,7 +84,7 @@ mod tests {
     async fn ask_for(
         needed: usize,
         sources: &[(u64, u64, bool)],
-        may_hurry: impl FnMut(NodeId) -> bool,
+        may_hedge: impl FnMut(NodeId) -> bool,
     ) -> (u64, Result<Vec<u64>, Vec<u64>>) {
         let attempts = sources.iter().copied().map(|(node, ms, good)| Attempt {
             node: NodeId(node),
@@ -94,7 +94,7 @@ mod tests {
             }),
         });
         let start = Instant::now();
-        let Answers { found, faults } = hedged_read(attempts.collect(), needed, PATIENCE, may_hurry).await;
+        let Answers { found, faults } = hedged_read(attempts.collect(), needed, PATIENCE, may_hedge).await;
         assert!(found.iter().all(|(node, found)| node.0 == *found));
         let found = if found.len() == needed {
             Ok(found.into_iter().map(|(_, found)| found).collect())
@@ -104,8 +104,8 @@ mod tests {
         (start.elapsed().as_millis() as u64, found)
     }
 
-    async fn ask(sources: &[(u64, u64, bool)], mut may_hurry: impl FnMut() -> bool) -> (u64, Result<u64, Vec<u64>>) {
-        let (time, found) = ask_for(1, sources, |_| may_hurry()).await;
+    async fn ask(sources: &[(u64, u64, bool)], mut may_hedge: impl FnMut() -> bool) -> (u64, Result<u64, Vec<u64>>) {
+        let (time, found) = ask_for(1, sources, |_| may_hedge()).await;
         (time, found.map(|found| found[0]))
     }
 

@@ -111,7 +111,7 @@ pub struct InUse {
     /// Blobs that a running backup may still copy.
     pub backed_up: BTreeSet<BlobId>,
     /// Nodes that are down, or gave no answer.
-    pub silent: BTreeSet<NodeId>,
+    pub unresponsive: BTreeSet<NodeId>,
     /// A node runs a release that does not track its readers.
     pub has_old_node: bool,
 }
@@ -166,9 +166,9 @@ impl Readers {
         self.ask(nodes, BlobReadersRequest { blobs: deleted, are_deleted: true }).await
     }
 
-    async fn ask(&self, nodes: &[NodeId], question: BlobReadersRequest) -> InUse {
-        let State { node: here, peers, .. } = &*self.0;
-        let request = question.to_bytes();
+    async fn ask(&self, nodes: &[NodeId], query: BlobReadersRequest) -> InUse {
+        let State { node: local_node, peers, .. } = &*self.0;
+        let request = query.to_bytes();
         let ask = async |node: NodeId| -> Result<Option<BlobReadersResponse>> {
             if !peers.is_up(node) {
                 return Ok(None);
@@ -176,17 +176,18 @@ impl Readers {
             let answer = peers.call(node, Method::BLOB_READERS, vec![request.clone()], CALL_LIMIT).await?;
             Ok(Some(BlobReadersResponse::from_bytes(&answer)?))
         };
-        let others: Vec<NodeId> = nodes.iter().copied().filter(|node| node != here).collect();
+        let others: Vec<NodeId> = nodes.iter().copied().filter(|node| node != local_node).collect();
         let answers = join_all(others.iter().map(|node| ask(*node))).await;
         let mut all = InUse::default();
-        for (node, answer) in others.into_iter().zip(answers).chain([(*here, Ok(Some(self.local_usage(&question))))]) {
+        for (node, answer) in others.into_iter().zip(answers).chain([(*local_node, Ok(Some(self.local_usage(&query))))])
+        {
             match answer {
                 Ok(Some(BlobReadersResponse { read, backed_up })) => {
                     all.read.extend(read);
                     all.backed_up.extend(backed_up);
                 }
                 Err(error) if error.kind() == ErrorKind::NotFound => all.has_old_node = true,
-                Ok(None) | Err(_) => drop(all.silent.insert(node)),
+                Ok(None) | Err(_) => drop(all.unresponsive.insert(node)),
             }
         }
         all
@@ -210,8 +211,8 @@ impl Readers {
     pub fn handler(&self) -> impl Handler {
         let readers = self.clone();
         move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-            let answer = BlobReadersRequest::from_bytes(&request)
-                .map(|question| vec![readers.local_usage(&question).to_bytes()]);
+            let answer =
+                BlobReadersRequest::from_bytes(&request).map(|query| vec![readers.local_usage(&query).to_bytes()]);
             Box::pin(ready(answer.map_err(Into::into)))
         }
     }

@@ -58,7 +58,7 @@ struct Sources {
     level: FormatLevel,
     repairs: RepairQueue,
     counters: Arc<Counters>,
-    hedges: Semaphore,
+    hedge_permits: Semaphore,
     loads: Loads,
     recent: RecentShards,
 }
@@ -77,11 +77,22 @@ pub struct ReplicaReadsOptions {
 impl ReplicaReads {
     pub fn new(options: ReplicaReadsOptions) -> Self {
         let ReplicaReadsOptions { node, chunks, metadata, remote, replicas, level, repairs, counters } = options;
-        let hedges = Semaphore::new(HEDGES_MAX);
+        let hedge_permits = Semaphore::new(HEDGES_MAX);
         let loads = Loads::default();
         let recent = RecentShards::default();
-        let sources =
-            Sources { node, chunks, metadata, remote, replicas, level, repairs, counters, hedges, loads, recent };
+        let sources = Sources {
+            node,
+            chunks,
+            metadata,
+            remote,
+            replicas,
+            level,
+            repairs,
+            counters,
+            hedge_permits,
+            loads,
+            recent,
+        };
         Self { inner: Arc::new(sources) }
     }
 
@@ -90,7 +101,7 @@ impl ReplicaReads {
     pub async fn chunk(&self, chunk: ChunkId, chunk_bytes: u32, range: Range<u32>) -> Result<Bytes> {
         let set = self.inner.replicas.borrow().set_for_blob(chunk.blob())?;
         if set.data_shards > 0 && range.end == chunk_bytes {
-            self.inner.recent.note(chunk, ShardSet::new(0..set.data_shards));
+            self.inner.recent.record(chunk, ShardSet::new(0..set.data_shards));
         }
         let part_bytes = set.part_bytes(chunk_bytes);
         self.chunk_in(set, chunk, part_bytes, range).await
@@ -156,16 +167,16 @@ impl ReplicaReads {
         if let Some(payload) = set.contains(inner.node).then(|| inner.metadata.cached_inline_payload(blob)).flatten() {
             return Ok(payload);
         }
-        let seeks = inner.chunks.is_rotational() || inner.is_on_hard_disks(&set);
+        let is_seek_bound = inner.chunks.is_rotational() || inner.is_on_hard_disks(&set);
         let mut attempts = inner.attempts(&set, |node| {
             let read = inner.inline_at(node, blob);
             // Time the reads. Otherwise a disk would count as idle, and get a hedge for every read that queues at
             // another disk.
-            if seeks { inner.loads.timed(node, read) } else { read }
+            if is_seek_bound { inner.loads.timed(node, read) } else { read }
         });
         // A payload never changes, so any replica that has it will do. Asking another disk of this process pays only if
         // it saves a seek.
-        if seeks {
+        if is_seek_bound {
             inner.balance_local_disks(&mut attempts, blob, true);
         }
         match inner.read_from_any(&set, inner.slow_last(attempts)).await {
@@ -178,10 +189,10 @@ impl ReplicaReads {
 impl Sources {
     /// Returns one attempt for each replica: this node first, then the others by how soon they are likely to answer.
     fn attempts<T>(&self, set: &ReplicaSet, work: impl Fn(NodeId) -> BoxFuture<'static, Result<T>>) -> Vec<Attempt<T>> {
-        let here = set.contains(self.node).then_some(self.node);
+        let local = set.contains(self.node).then_some(self.node);
         let others = set.members().map(|member| member.node).filter(|node| *node != self.node);
         let others = self.remote.by_distance(others);
-        here.into_iter().chain(others).map(|node| Attempt { node, work: work(node) }).collect()
+        local.into_iter().chain(others).map(|node| Attempt { node, work: work(node) }).collect()
     }
 
     fn slow_last<T>(&self, mut attempts: Vec<Attempt<T>>) -> Vec<Attempt<T>> {
@@ -192,10 +203,13 @@ impl Sources {
     /// Spreads reads over the disks of this process by reordering the leading attempts that go to them. With `by_load`,
     /// a shorter queue wins over the disk that may have the blob in its cache.
     fn balance_local_disks<T>(&self, attempts: &mut [Attempt<T>], blob: BlobId, by_load: bool) {
-        let is_here = |attempt: &&Attempt<T>| attempt.node == self.node || self.remote.is_in_same_process(attempt.node);
-        let here = attempts.iter().take_while(is_here).count();
-        share_among_disks(&mut attempts[..here], blob);
-        if by_load && let Some(at) = self.loads.shorter_queue(attempts[..here].iter().map(|attempt| attempt.node)) {
+        let is_local =
+            |attempt: &&Attempt<T>| attempt.node == self.node || self.remote.is_in_same_process(attempt.node);
+        let local_count = attempts.iter().take_while(is_local).count();
+        share_among_disks(&mut attempts[..local_count], blob);
+        if by_load
+            && let Some(at) = self.loads.shorter_queue(attempts[..local_count].iter().map(|attempt| attempt.node))
+        {
             attempts.swap(0, at);
         }
     }
@@ -213,12 +227,12 @@ impl Sources {
         attempts: Vec<Attempt<T>>,
     ) -> std::result::Result<(T, NodeId, Vec<Fault>), Vec<Fault>> {
         let first = attempts.first().map(|attempt| attempt.node);
-        let helps = |_, waited| {
+        let is_worth_hedging = |_, waited| {
             let others = set.members().map(|member| member.node);
             let others: Vec<NodeId> = others.filter(|node| Some(*node) != first && self.is_fast(*node)).collect();
             self.loads.are_faster(&others, set.data_shards.max(1).into(), waited)
         };
-        let Answers { mut found, faults } = self.hedged(attempts, 1, helps).await;
+        let Answers { mut found, faults } = self.hedged(attempts, 1, is_worth_hedging).await;
         match found.pop() {
             Some((node, found)) => Ok((found, node, faults)),
             None => Err(faults),
@@ -231,19 +245,20 @@ impl Sources {
         &self,
         attempts: Vec<Attempt<T>>,
         needed: usize,
-        helps: impl Fn(NodeId, Duration) -> bool,
+        is_worth_hedging: impl Fn(NodeId, Duration) -> bool,
     ) -> Answers<T> {
         let nearest = attempts.iter().filter_map(|attempt| self.remote.round_trip(attempt.node)).min();
-        let patience = HEDGE_DELAY_MIN.max(nearest.unwrap_or_default() * HEDGE_DELAY_ROUND_TRIPS);
-        let begun = Instant::now();
+        let hedge_delay = HEDGE_DELAY_MIN.max(nearest.unwrap_or_default() * HEDGE_DELAY_ROUND_TRIPS);
+        let started_at = Instant::now();
         let mut permits = Vec::new();
-        let may_hurry = |next| {
-            let permit = helps(next, begun.elapsed()).then(|| self.hedges.try_acquire().ok()).flatten();
+        let may_hedge = |next| {
+            let permit =
+                is_worth_hedging(next, started_at.elapsed()).then(|| self.hedge_permits.try_acquire().ok()).flatten();
             let has_permit = permit.is_some();
             permits.extend(permit);
             has_permit
         };
-        hedged_read(attempts, needed, patience, may_hurry).await
+        hedged_read(attempts, needed, hedge_delay, may_hedge).await
     }
 
     /// Queues a repair if this node's copy was missing or damaged. `faults` are from a read that other nodes could
@@ -288,27 +303,29 @@ fn share_among_disks<T>(disks: &mut [T], blob: BlobId) {
 }
 
 async fn read_local_inline(metadata: MetadataStore, blob: BlobId) -> Result<Bytes> {
-    let gone = || Error::new(ErrorKind::NotFound, format!("inline payload {blob:?} is not on this node"));
-    metadata.inline_payload(blob).await?.ok_or_else(gone)
+    let not_found = || Error::new(ErrorKind::NotFound, format!("inline payload {blob:?} is not on this node"));
+    metadata.inline_payload(blob).await?.ok_or_else(not_found)
 }
 
 /// Derives the error from the answers, if no replica returned the data.
-fn failure(set: &ReplicaSet, faults: Vec<Fault>, what: impl Fn() -> String) -> Error {
+fn failure(set: &ReplicaSet, faults: Vec<Fault>, describe: impl Fn() -> String) -> Error {
     let kinds: Vec<(NodeId, ErrorKind)> = faults.iter().map(|fault| (fault.node, fault.error.kind())).collect();
     let kind = failure_kind(set, &kinds);
     match faults.into_iter().next() {
-        Some(first) => {
-            Error::caused_by(kind, format!("{}: no replica returned it; node {}", what(), first.node.0), first.error)
-        }
-        None => Error::new(kind, format!("{}: it has no replica", what())),
+        Some(first) => Error::caused_by(
+            kind,
+            format!("{}: no replica returned it; node {}", describe(), first.node.0),
+            first.error,
+        ),
+        None => Error::new(kind, format!("{}: it has no replica", describe())),
     }
 }
 
 /// Chooses the kind of error for a read that no replica answered. Returns `NotFound` only if so many holders lack the
 /// data that it must have been deleted.
 fn failure_kind(set: &ReplicaSet, faults: &[(NodeId, ErrorKind)]) -> ErrorKind {
-    let has_not = |holder: &&NodeId| faults.contains(&(**holder, ErrorKind::NotFound));
-    if set.holders.iter().filter(has_not).count() >= set.absence_quorum() {
+    let lacks_data = |holder: &&NodeId| faults.contains(&(**holder, ErrorKind::NotFound));
+    if set.holders.iter().filter(lacks_data).count() >= set.absence_quorum() {
         return ErrorKind::NotFound;
     }
     match faults.split_first() {

@@ -43,7 +43,7 @@ pub(super) struct PrefetchRuns {
 
 struct Run {
     chunks: Range<u32>,
-    begun: Instant,
+    started_at: Instant,
     /// Signals the end of the prefetch. `None` once it is known to have ended.
     prefetch: Option<oneshot::Receiver<()>>,
     _permit: OwnedSemaphorePermit,
@@ -74,7 +74,7 @@ impl PrefetchRuns {
     /// Advances to the chunk that is read next, and starts further runs. Returns `false` if its run is still being
     /// prefetched and the caller may not wait.
     pub async fn advance_to(&mut self, chunk: u32, may_wait: bool) -> bool {
-        if self.started.front().is_some_and(|run| run.begun.elapsed() > RUN_TIME_MAX) {
+        if self.started.front().is_some_and(|run| run.started_at.elapsed() > RUN_TIME_MAX) {
             self.started.clear();
             self.rest.start = self.rest.end;
         }
@@ -105,13 +105,13 @@ impl PrefetchRuns {
         let shares_with_parity = self.budget.has_spare_pieces(0);
         let replicas = self.replicas.clone();
         let blob = self.blob;
-        let asked = chunks.clone();
+        let requested = chunks.clone();
         let (sender, prefetch) = oneshot::channel();
         super::poll_or_spawn(async move {
-            replicas.prefetch(blob, asked, shares_with_parity).await;
+            replicas.prefetch(blob, requested, shares_with_parity).await;
             let _ = sender.send(());
         });
-        self.started.push_back(Run { chunks, begun: Instant::now(), prefetch: Some(prefetch), _permit: permit });
+        self.started.push_back(Run { chunks, started_at: Instant::now(), prefetch: Some(prefetch), _permit: permit });
         true
     }
 }

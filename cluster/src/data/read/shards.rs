@@ -27,9 +27,9 @@ pub async fn restore(
     nodes: Vec<NodeId>,
     read: impl Fn(NodeId, u8) -> BoxFuture<'static, Result<Bytes>>,
 ) -> Result<Bytes> {
-    let mut places = places(set, &nodes);
-    places.retain(|(_, shard)| *shard != wanted);
-    let answers = hedged_read(attempts(&places, read), set.data_shards.into(), Duration::MAX, |_| false).await;
+    let mut sources = shard_sources(set, &nodes);
+    sources.retain(|(_, shard)| *shard != wanted);
+    let answers = hedged_read(attempts(&sources, read), set.data_shards.into(), Duration::MAX, |_| false).await;
     reconstruct_shard(require_enough_shards(set, answers)?, set.data_shards, wanted).await
 }
 
@@ -47,12 +47,12 @@ pub async fn row(set: &ReplicaSet, answers: Answers<Shard>) -> Result<Vec<Bytes>
 }
 
 pub fn attempts(
-    places: &[(NodeId, u8)],
+    sources: &[(NodeId, u8)],
     read: impl Fn(NodeId, u8) -> BoxFuture<'static, Result<Bytes>>,
 ) -> Vec<Attempt<Shard>> {
     let attempt =
         |(node, shard)| Attempt { node, work: Box::pin(read(node, shard).map_ok(move |bytes| (shard, bytes))) };
-    places.iter().copied().map(attempt).collect()
+    sources.iter().copied().map(attempt).collect()
 }
 
 fn require_enough_shards(set: &ReplicaSet, Answers { found, faults }: Answers<Shard>) -> Result<Vec<Shard>> {
@@ -77,7 +77,7 @@ async fn reconstruct_shard(found: Vec<Shard>, data_shards: u8, wanted: u8) -> Re
 }
 
 /// Returns the shards in the order of their nodes.
-fn places(set: &ReplicaSet, nodes: &[NodeId]) -> Vec<(NodeId, u8)> {
+fn shard_sources(set: &ReplicaSet, nodes: &[NodeId]) -> Vec<(NodeId, u8)> {
     let rank = |node: &NodeId| nodes.iter().position(|other| other == node);
     let ranked = (0..).zip(&set.holders).filter_map(|(shard, node)| Some((rank(node)?, *node, shard)));
     let mut places: Vec<_> = ranked.collect();
@@ -87,8 +87,8 @@ fn places(set: &ReplicaSet, nodes: &[NodeId]) -> Vec<(NodeId, u8)> {
 
 /// Combines the errors of two shard reads. The result is `Unavailable` if a node did not answer, because it may have
 /// the shard.
-fn combine_error_kinds(before: Option<ErrorKind>, kind: ErrorKind) -> ErrorKind {
-    match (before, kind) {
+fn combine_error_kinds(previous: Option<ErrorKind>, kind: ErrorKind) -> ErrorKind {
+    match (previous, kind) {
         (None | Some(ErrorKind::NotFound), ErrorKind::NotFound) => ErrorKind::NotFound,
         (None | Some(ErrorKind::NotFound | ErrorKind::Corrupt), ErrorKind::NotFound | ErrorKind::Corrupt) => {
             ErrorKind::Corrupt

@@ -88,8 +88,8 @@ impl Holdings {
         }
         let mut bytes = Vec::new();
         for page in blobs.chunks(PAGE_BLOBS) {
-            let question = StoredBytesRequest { blobs: page.to_vec() }.to_bytes();
-            let answer = self.peers.call(node, Method::BLOB_STORED, vec![question], CALL_LIMIT).await?;
+            let request = StoredBytesRequest { blobs: page.to_vec() }.to_bytes();
+            let answer = self.peers.call(node, Method::BLOB_STORED, vec![request], CALL_LIMIT).await?;
             bytes.extend(StoredBytesResponse::from_bytes(&answer)?.bytes);
         }
         Ok(bytes)
@@ -101,7 +101,7 @@ impl Holdings {
         let sets = layouts.iter().map(|layout| Ok((layout.blob, ReplicaSet::clone(&*map.set_for_blob(layout.blob)?))));
         let sets: Vec<(BlobId, ReplicaSet)> = sets.collect::<Result<_>>()?;
         let parts = self.parts(&sets, &|node| self.is_up(node)).await?;
-        let judge = |((layout, (_, set)), parts): ((&BlobLayout, &(BlobId, ReplicaSet)), Parts)| {
+        let classify = |((layout, (_, set)), parts): ((&BlobLayout, &(BlobId, ReplicaSet)), Parts)| {
             let whole =
                 parts.iter().filter(|(shard, bytes)| **bytes >= layout.for_shard(**shard, set.data_shards).bytes);
             match usize::from(set.data_shards.max(1)) {
@@ -110,24 +110,28 @@ impl Holdings {
                 _ => BlobAvailability::TooLittle,
             }
         };
-        Ok(layouts.iter().zip(&sets).zip(parts).map(judge).collect())
+        Ok(layouts.iter().zip(&sets).zip(parts).map(classify).collect())
     }
 
     /// Returns the parts of each blob of which one of the asked disks has anything.
-    async fn parts(&self, sets: &[(BlobId, ReplicaSet)], asks: &(dyn Fn(NodeId) -> bool + Sync)) -> Result<Vec<Parts>> {
-        let mut questions: BTreeMap<NodeId, Vec<(usize, BlobId)>> = BTreeMap::new();
+    async fn parts(
+        &self,
+        sets: &[(BlobId, ReplicaSet)],
+        should_query: &(dyn Fn(NodeId) -> bool + Sync),
+    ) -> Result<Vec<Parts>> {
+        let mut requests: BTreeMap<NodeId, Vec<(usize, BlobId)>> = BTreeMap::new();
         for (at, (blob, set)) in sets.iter().enumerate() {
-            for member in set.members().filter(|member| asks(member.node)) {
-                questions.entry(member.node).or_default().push((at, member.part_of(*blob)));
+            for member in set.members().filter(|member| should_query(member.node)) {
+                requests.entry(member.node).or_default().push((at, member.part_of(*blob)));
             }
         }
         let mut parts = vec![Parts::new(); sets.len()];
-        for (node, asked) in questions {
-            let blobs: Vec<BlobId> = asked.iter().map(|(_, part)| *part).collect();
-            let stored = asked.into_iter().zip(self.stored_on(node, &blobs).await?);
+        for (node, requested) in requests {
+            let blobs: Vec<BlobId> = requested.iter().map(|(_, part)| *part).collect();
+            let stored = requested.into_iter().zip(self.stored_on(node, &blobs).await?);
             for ((at, part), bytes) in stored.filter(|(_, bytes)| *bytes > 0) {
-                let most = parts[at].entry(part.shard_number()).or_default();
-                *most = bytes.max(*most);
+                let max_bytes = parts[at].entry(part.shard_number()).or_default();
+                *max_bytes = bytes.max(*max_bytes);
             }
         }
         Ok(parts)
@@ -144,13 +148,13 @@ impl Holdings {
         let page = self.chunks.blobs(after, PAGE_BLOBS).await?;
         let map = self.replicas.borrow().clone();
         // A volume with no more disks left than data shards accepts no uploads, so no blob is still being written.
-        let is_short = |set: &ReplicaSet| {
+        let has_no_redundancy = |set: &ReplicaSet| {
             let left = set.holders.iter().filter(|holder| !lost.contains(holder)).count();
             set.data_shards > 0 && left <= usize::from(set.data_shards)
         };
         let sets =
             page.iter().filter_map(|(blob, _)| Some((*blob, ReplicaSet::clone(&*map.set_for_blob(*blob).ok()?))));
-        let sets: Vec<(BlobId, ReplicaSet)> = sets.filter(|(_, set)| is_short(set)).collect();
+        let sets: Vec<(BlobId, ReplicaSet)> = sets.filter(|(_, set)| has_no_redundancy(set)).collect();
         let parts = self.parts(&sets, &|node| !lost.contains(&node)).await?;
         let remnants = sets.iter().zip(parts).filter(|((_, set), parts)| parts.len() < usize::from(set.data_shards));
         let remnants: Vec<BlobId> = remnants.map(|((blob, _), _)| *blob).collect();
@@ -159,20 +163,20 @@ impl Holdings {
     }
 
     pub fn handlers(&self, handlers: Handlers) -> Handlers {
-        let asked = self.clone();
-        let dropping = self.clone();
+        let for_stored = self.clone();
+        let for_drop = self.clone();
         let stored = move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-            let here = asked.clone();
+            let holdings = for_stored.clone();
             Box::pin(async move {
-                let bytes = here.stored_on(here.node, &StoredBytesRequest::from_bytes(&request)?.blobs).await?;
+                let bytes = holdings.stored_on(holdings.node, &StoredBytesRequest::from_bytes(&request)?.blobs).await?;
                 Ok(vec![StoredBytesResponse { bytes }.to_bytes()])
             })
         };
         let drop_remnants = move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-            let here = dropping.clone();
+            let holdings = for_drop.clone();
             Box::pin(async move {
                 let DropRequest { lost, after } = DropRequest::from_bytes(&request)?;
-                Ok(vec![Dropped { next: here.drop_remnants(here.node, &lost, after).await? }.to_bytes()])
+                Ok(vec![Dropped { next: holdings.drop_remnants(holdings.node, &lost, after).await? }.to_bytes()])
             })
         };
         handlers.with(Method::BLOB_STORED, stored).with(Method::DROP_REMNANTS, drop_remnants)

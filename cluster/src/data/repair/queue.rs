@@ -25,7 +25,7 @@ const REFERENCED_AGE_MAX: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// After this many attempts, a blob is left to the next pass over the records.
-const TRIES_MAX: u32 = 12;
+const ATTEMPTS_MAX: u32 = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repair {
@@ -39,7 +39,7 @@ pub enum Repair {
 #[derive(Debug)]
 pub struct Job {
     pub repair: Repair,
-    tries: u32,
+    attempts: u32,
 }
 
 /// The queue of repairs. Cheap to clone.
@@ -60,8 +60,8 @@ struct Jobs {
     unreferenced: HashSet<(BlobId, Option<u32>)>,
     /// The number of jobs that were given up or did not fit, although their blob may have a reference.
     dropped: u64,
-    numbered: u64,
-    overflowed: bool,
+    last_sequence: u64,
+    has_overflowed: bool,
 }
 
 impl Repair {
@@ -91,7 +91,7 @@ impl RepairQueue {
         let at = self.clock.now() + REFERENCED_DELAY;
         let mut jobs = self.jobs.lock();
         for layout in blobs {
-            jobs.add(at, at + REFERENCED_AGE_MAX, Job { repair: Repair::Blob(layout), tries: 0 });
+            jobs.add(at, at + REFERENCED_AGE_MAX, Job { repair: Repair::Blob(layout), attempts: 0 });
         }
         self.added.notify_one();
     }
@@ -99,12 +99,12 @@ impl RepairQueue {
     #[cfg(test)]
     pub fn add_missing(&self, layout: BlobLayout) {
         let now = self.clock.now();
-        self.jobs.lock().add(now, now, Job { repair: Repair::Blob(layout), tries: 0 });
+        self.jobs.lock().add(now, now, Job { repair: Repair::Blob(layout), attempts: 0 });
     }
 
     pub fn add_damaged(&self, chunk: ChunkId) {
         let now = self.clock.now();
-        self.jobs.lock().add(now, now, Job { repair: Repair::Chunk(chunk), tries: 0 });
+        self.jobs.lock().add(now, now, Job { repair: Repair::Chunk(chunk), attempts: 0 });
         self.added.notify_one();
     }
 
@@ -147,7 +147,7 @@ impl RepairQueue {
         jobs.known.retain(|key, _| waiting.contains(key));
         jobs.unreferenced.retain(|key| waiting.contains(key));
         jobs.dropped += taken as u64;
-        jobs.overflowed = true;
+        jobs.has_overflowed = true;
     }
 
     pub fn done(&self, job: &Job) {
@@ -167,13 +167,13 @@ impl RepairQueue {
     fn retry(&self, mut job: Job, is_unreferenced: bool) -> bool {
         let mut jobs = self.jobs.lock();
         jobs.forget(&job);
-        if job.tries >= TRIES_MAX {
+        if job.attempts >= ATTEMPTS_MAX {
             jobs.dropped += u64::from(!is_unreferenced);
             return false;
         }
         let key = job.repair.key();
-        let pause = (RETRY_PAUSE * 2u32.saturating_pow(job.tries)).min(RETRY_PAUSE_MAX);
-        job.tries += 1;
+        let pause = (RETRY_PAUSE * 2u32.saturating_pow(job.attempts)).min(RETRY_PAUSE_MAX);
+        job.attempts += 1;
         let now = self.clock.now();
         jobs.add(now + pause, now, job);
         if is_unreferenced && jobs.known.contains_key(&key) {
@@ -207,7 +207,7 @@ impl RepairQueue {
 
     /// Returns whether a job did not fit since the last call. Then only a pass over the records can find it.
     pub fn take_overflow(&self) -> bool {
-        std::mem::take(&mut self.jobs.lock().overflowed)
+        std::mem::take(&mut self.jobs.lock().has_overflowed)
     }
 }
 
@@ -219,11 +219,11 @@ impl Jobs {
 
     fn add(&mut self, at: Instant, new_until: Instant, job: Job) {
         if self.known.len() >= JOBS_MAX {
-            (self.overflowed, self.dropped) = (true, self.dropped + 1);
+            (self.has_overflowed, self.dropped) = (true, self.dropped + 1);
         } else if let Entry::Vacant(entry) = self.known.entry(job.repair.key()) {
             entry.insert(new_until);
-            self.numbered += 1;
-            self.due.insert((at, self.numbered), job);
+            self.last_sequence += 1;
+            self.due.insert((at, self.last_sequence), job);
         }
     }
 }

@@ -53,7 +53,7 @@ struct Job {
     old: Arc<ReplicaSet>,
     next: NextCode,
     /// The index of this node's shard in the new code.
-    place: u16,
+    position: u16,
 }
 
 type Jobs = BTreeMap<VolumeId, Job>;
@@ -69,12 +69,12 @@ struct Missing {
 impl Job {
     fn for_node(old: &Arc<ReplicaSet>, node: NodeId) -> Option<Self> {
         let next = old.recoding.next.as_ref().filter(|next| !next.finished.contains(&node))?;
-        let place = next.target.iter().position(|other| *other == node)? as u16;
-        Some(Self { old: old.clone(), next: next.clone(), place })
+        let position = next.target.iter().position(|other| *other == node)? as u16;
+        Some(Self { old: old.clone(), next: next.clone(), position })
     }
 
     fn part_of(&self, blob: BlobId) -> BlobId {
-        blob.shard((self.next.first_shard + self.place) as u8)
+        blob.shard((self.next.first_shard + self.position) as u8)
     }
 
     /// Returns the size of a chunk with the padding of the old code, and that of a new shard.
@@ -88,7 +88,7 @@ impl Recoder {
     /// Runs until `stop`.
     pub async fn run(self, finish: FinishRecoding, stop: CancellationToken) {
         let mut pause = TICK;
-        let mut tried = Vec::new();
+        let mut last_failed = Vec::new();
         while stop.run_until_cancelled(tokio::time::sleep(TICK)).await.is_some() {
             let jobs = self.jobs();
             if jobs.is_empty() {
@@ -100,9 +100,13 @@ impl Recoder {
                     tracing::debug!(volume = volume.0, %error, "cannot report the recoding of a volume yet");
                 }
             }
-            pause = if failed.iter().eq(&tried) && !tried.is_empty() { RETRY_PAUSE_MAX.min(2 * pause) } else { TICK };
-            tried = failed.into_iter().collect();
-            stop.run_until_cancelled(self.wait_for_other_jobs(&jobs, &tried, pause)).await;
+            pause = if failed.iter().eq(&last_failed) && !last_failed.is_empty() {
+                RETRY_PAUSE_MAX.min(2 * pause)
+            } else {
+                TICK
+            };
+            last_failed = failed.into_iter().collect();
+            stop.run_until_cancelled(self.wait_for_other_jobs(&jobs, &last_failed, pause)).await;
         }
     }
 
@@ -207,7 +211,7 @@ impl Recoder {
 
     async fn missing(&self, listed: Vec<ListedBlob>, jobs: &Jobs) -> Result<Vec<Missing>> {
         let map = self.replicas.borrow().clone();
-        let of_old_code = |ListedBlob { blob, chunks, is_open }| {
+        let to_missing = |ListedBlob { blob, chunks, is_open }| {
             let volume = map.volume_of(blob)?;
             jobs.get(&volume)?.old.is_current_code(blob).then(|| Missing {
                 volume,
@@ -216,7 +220,7 @@ impl Recoder {
                 chunks,
             })
         };
-        let mut missing: Vec<Missing> = listed.into_iter().filter_map(of_old_code).collect();
+        let mut missing: Vec<Missing> = listed.into_iter().filter_map(to_missing).collect();
         let parts = missing.iter().map(|missing| jobs[&missing.volume].part_of(missing.blob)).collect();
         let stored = self.chunks.chunks_of(parts).await?;
         for (Missing { volume, chunks, .. }, stored) in missing.iter_mut().zip(stored) {
@@ -239,8 +243,8 @@ impl Recoder {
             self.check_may_continue(stop)?;
             let (padded, shard_bytes) = job.sizes(old_part_bytes);
             // A data shard is a range of the chunk, and parity needs all of it.
-            let start = u32::from(job.place) * shard_bytes;
-            let is_data = job.place < job.next.data_shards;
+            let start = u32::from(job.position) * shard_bytes;
+            let is_data = job.position < job.next.data_shards;
             let range = if is_data { start.min(padded)..padded.min(start + shard_bytes) } else { 0..padded };
             let chunk = missing.blob.chunk(number);
             let wanted_bytes = range.len();
@@ -258,8 +262,8 @@ impl Recoder {
             } else {
                 let data = job.next.data_shards as u8;
                 let parity = job.next.parity_shards;
-                let place = job.place;
-                let encode = move || Ok(erasure::encode(&[read], data, parity.into()).swap_remove(place.into()));
+                let position = job.position;
+                let encode = move || Ok(erasure::encode(&[read], data, parity.into()).swap_remove(position.into()));
                 blocking::run("compute a parity shard", encode).await?
             };
             shard.retain(|piece| !piece.is_empty());

@@ -30,7 +30,7 @@ async fn a_referenced_blob_is_fetched_after_a_while() {
     let nodes = TestNodes::start(3, 3).await;
     let (layout, body) = stored_on_two(&nodes).await;
     let node = nodes.node(3);
-    node.name(layout.blob);
+    node.add_reference(layout.blob);
     node.data.queues().repairs.add_referenced([layout]);
     node.repair().await;
     assert_eq!(node.stored(layout.blob).await, "", "its writer may still be bringing it");
@@ -51,7 +51,7 @@ async fn what_has_no_reference_and_what_belongs_elsewhere_is_not_fetched() {
         let nodes = TestNodes::start(4, 3).await;
         let (layout, _) = stored_on_two(&nodes).await;
         if is_referenced {
-            nodes.all().for_each(|node| node.name(layout.blob));
+            nodes.all().for_each(|node| node.add_reference(layout.blob));
         }
         let node = nodes.node(id);
         node.data.queues().repairs.add_missing(layout);
@@ -71,8 +71,8 @@ async fn a_blob_of_the_first_release_is_fetched_only_by_a_replica_of_its_group_t
     let body = body(BODY_BYTES, 1);
     let layout = layout_of(&nodes.node(1).put_like_first_release(&body).await.expect("is stored"));
     nodes.set_replicas(&[1, 2], &[3, 4]);
-    nodes.node(3).name(layout.blob);
-    nodes.node(5).name(layout.blob);
+    nodes.node(3).add_reference(layout.blob);
+    nodes.node(5).add_reference(layout.blob);
     for (id, expected) in [(3, body), (4, Bytes::new()), (5, Bytes::new())] {
         let node = nodes.node(id);
         node.data.queues().changes().referenced(vec![layout]);
@@ -94,7 +94,7 @@ async fn chunks_of_a_writer_that_vanished_before_the_sync_are_not_fetched_again(
     nodes.network.cut(NodeId(1), NodeId(3));
     let content = writer.finish().await.expect("is stored");
     let node = nodes.node(3);
-    node.name(layout_of(&content).blob);
+    node.add_reference(layout_of(&content).blob);
     node.data.queues().repairs.add_missing(layout_of(&content));
     node.repair().await;
     assert_eq!(node.stored(layout_of(&content).blob).await, body);
@@ -108,7 +108,7 @@ async fn a_node_that_left_the_group_is_asked_last() {
     let (layout, body) = stored_on_two(&nodes).await;
     nodes.set_replicas(&[3, 4], &[]);
     let node = nodes.node(4);
-    node.name(layout.blob);
+    node.add_reference(layout.blob);
     node.data.queues().repairs.add_missing(layout);
     node.repair().await;
     assert_eq!(node.stored(layout.blob).await, body);
@@ -119,7 +119,7 @@ async fn a_disk_without_space_or_sources_that_are_down_are_tried_again() {
     let nodes = TestNodes::start(3, 3).await;
     let (layout, body) = stored_on_two(&nodes).await;
     let node = nodes.node(3);
-    node.name(layout.blob);
+    node.add_reference(layout.blob);
     node.data.queues().repairs.add_missing(layout);
     node.faults.full.store(true, Ordering::Relaxed);
     node.repair().await;
@@ -149,7 +149,7 @@ async fn what_no_node_has_is_counted_for_a_human() {
     nodes.node(1).engine.chunk_store().free(layout.blob).await.expect("frees");
     nodes.node(2).engine.chunk_store().free(layout.blob).await.expect("frees");
     let node = nodes.node(3);
-    node.name(layout.blob);
+    node.add_reference(layout.blob);
     node.data.queues().repairs.add_missing(layout);
     node.repair().await;
     assert_eq!(node.data.replication_status().repair.unrepairable, 1);
@@ -160,7 +160,7 @@ async fn what_scrub_finds_is_repaired() {
     let nodes = TestNodes::start(3, 3).await;
     let (layout, body) = stored_on_two(&nodes).await;
     let node = nodes.node(2);
-    node.name(layout.blob);
+    node.add_reference(layout.blob);
     let piece = &body[..100];
     node.damage(piece, |file, at| {
         std::os::unix::fs::FileExt::write_all_at(file, &[!piece[0]], at).expect("writes");
@@ -177,7 +177,7 @@ async fn a_blob_whose_repair_was_ended_by_a_panic_is_repaired_after_the_restart(
     let nodes = TestNodes::start(3, 3).await;
     let (layout, body) = stored_on_two(&nodes).await;
     let node = nodes.node(3);
-    node.name(layout.blob);
+    node.add_reference(layout.blob);
     let queue = &node.data.queues().repairs;
     queue.add_missing(layout);
     assert_eq!(queue.take_due(1).len(), 1);

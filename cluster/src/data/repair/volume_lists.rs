@@ -29,7 +29,7 @@ pub struct VolumeLists {
     pub peers: Peers,
     pub chunks: ChunkStore,
     pub replicas: ReplicaMapWatch,
-    pub open: OpenBlobs,
+    pub open_blobs: OpenBlobs,
     pub repairs: RepairQueue,
 }
 
@@ -119,17 +119,17 @@ impl VolumeLists {
             return Err(Error::new(ErrorKind::Unavailable, "this node is still fetching a blob of these volumes"));
         }
         let mut after = request.after;
-        let mut looks = 0;
+        let mut scanned = 0;
         let mut chunks = 0;
         let mut listed = Vec::new();
-        while listed.len() < PAGE_BLOBS && looks < PAGE_SCANNED_MAX && chunks < PAGE_CHUNKS {
+        while listed.len() < PAGE_BLOBS && scanned < PAGE_SCANNED_MAX && chunks < PAGE_CHUNKS {
             let page = self.chunks.blobs(after, PAGE_BLOBS).await?;
             let Some((last, _)) = page.last() else { return Ok(List { blobs: listed, next: None }) };
-            (after, looks) = (Some(*last), looks + page.len());
+            (after, scanned) = (Some(*last), scanned + page.len());
             let blobs: Vec<BlobId> = page.into_iter().map(|(blob, _)| blob).filter(is_wanted).collect();
             for (blob, stored) in blobs.iter().zip(self.chunks.chunks_of(blobs.clone()).await?) {
                 chunks += stored.len();
-                listed.push(ListedBlob { blob: *blob, chunks: stored, is_open: self.open.protects(*blob) });
+                listed.push(ListedBlob { blob: *blob, chunks: stored, is_open: self.open_blobs.protects(*blob) });
             }
         }
         Ok(List { blobs: listed, next: after })

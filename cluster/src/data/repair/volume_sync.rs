@@ -67,7 +67,7 @@ enum ComparisonResult {
     /// Nothing is missing here.
     Complete,
     /// Nothing was found missing, but too many of the other replicas are down to be sure.
-    Partly,
+    Inconclusive,
     /// Something could not be fetched or asked.
     Failed,
 }
@@ -82,36 +82,36 @@ impl VolumeSync {
         let VolumeSyncParts { node, conditions, replicas, interval, .. } = &*self.parts;
         let tolerance = || replicas.borrow().failures_to_tolerate();
         let mut due = Instant::now();
-        let mut away = BTreeSet::new();
+        let mut unreachable_before = BTreeSet::new();
         let mut failures = tolerance();
-        let mut doubts = 0;
+        let mut missed_writes = 0;
         while !stop.is_cancelled() {
             // A node that was down could not report who missed its last writes, and writes under a lower tolerance
             // waited for fewer replicas.
-            let still_away = self.unreachable_holders();
+            let unreachable_now = self.unreachable_holders();
             let failures_now = tolerance();
-            if away.difference(&still_away).next().is_some() || failures_now > failures {
+            if unreachable_before.difference(&unreachable_now).next().is_some() || failures_now > failures {
                 conditions.note_missed_write(*node);
             }
-            (away, failures) = (still_away, failures_now);
-            if conditions.missed_write_count() != doubts {
+            (unreachable_before, failures) = (unreachable_now, failures_now);
+            if conditions.missed_write_count() != missed_writes {
                 due = due.min(Instant::now() + TICK);
             }
             let is_due = Instant::now() >= due;
-            doubts = conditions.missed_write_count();
+            missed_writes = conditions.missed_write_count();
             let volumes = self.volumes(is_due);
-            let mut compared = ComparisonResult::Complete;
+            let mut result = ComparisonResult::Complete;
             if !volumes.is_empty() {
                 stop.run_until_cancelled(self.count_missing(&volumes)).await;
-                compared = self.round(volumes, &stop).await;
+                result = self.round(volumes, &stop).await;
                 if is_due {
-                    due = Instant::now() + if compared == ComparisonResult::Failed { RETRY_PAUSE } else { *interval };
-                } else if compared == ComparisonResult::Failed {
+                    due = Instant::now() + if result == ComparisonResult::Failed { RETRY_PAUSE } else { *interval };
+                } else if result == ComparisonResult::Failed {
                     stop.run_until_cancelled(tokio::time::sleep(RETRY_PAUSE)).await;
                 }
             }
-            if is_due && compared == ComparisonResult::Complete {
-                conditions.note_compared(doubts);
+            if is_due && result == ComparisonResult::Complete {
+                conditions.note_compared(missed_writes);
                 self.unfetchable.lock().clear();
             }
             stop.run_until_cancelled(tokio::time::sleep(TICK)).await;
@@ -190,20 +190,20 @@ impl VolumeSync {
         }
         // A node with two shards is listed twice, and its list counts for both.
         let mut seen: BTreeMap<VolumeId, usize> = BTreeMap::new();
-        let mut whole: bool = true;
+        let mut is_complete: bool = true;
         for (source, shared) in sources {
             if !self.parts.peers.is_up(source) {
                 continue;
             }
             match self.compare_with(source, &shared, stop).await {
                 Ok(failed) => {
-                    whole &= failed.is_empty();
+                    is_complete &= failed.is_empty();
                     let complete = shared.into_iter().filter(|volume| !failed.contains(volume));
                     complete.for_each(|volume| *seen.entry(volume).or_default() += 1);
                 }
                 Err(error) => {
                     tracing::debug!(source = source.0, %error, "cannot compare volumes with another node yet");
-                    whole = false;
+                    is_complete = false;
                 }
             }
             if stop.is_cancelled() {
@@ -221,12 +221,12 @@ impl VolumeSync {
                 && let Err(error) = (self.parts.join_placement)(volume, set).await
             {
                 tracing::debug!(volume = volume.0, %error, "cannot join the placement of a volume yet");
-                whole = false;
+                is_complete = false;
             }
         }
-        match (whole, has_seen_enough) {
+        match (is_complete, has_seen_enough) {
             (true, true) => ComparisonResult::Complete,
-            (true, false) => ComparisonResult::Partly,
+            (true, false) => ComparisonResult::Inconclusive,
             (false, _) => ComparisonResult::Failed,
         }
     }
@@ -276,16 +276,16 @@ impl VolumeSync {
                 .parts_on(self.parts.node, blob)
                 .filter(|part| set.is_current_code(blob) && set.is_current_code(*part))
             {
-                let (may_get_name, of_part) = wanted.entry(part).or_default();
-                *may_get_name |= is_open;
-                of_part.extend(&chunks);
+                let (is_any_open, part_chunks) = wanted.entry(part).or_default();
+                *is_any_open |= is_open;
+                part_chunks.extend(&chunks);
             }
         }
         let stored = self.parts.chunks.chunks_of(wanted.keys().copied().collect()).await?;
         let mut missing = Vec::new();
         for ((blob, (is_open, chunks)), stored) in wanted.into_iter().zip(stored) {
-            let lacks = |chunk: &StoredChunk| stored.binary_search(chunk).is_err();
-            let chunks: Vec<StoredChunk> = chunks.into_iter().filter(lacks).collect();
+            let is_missing = |chunk: &StoredChunk| stored.binary_search(chunk).is_err();
+            let chunks: Vec<StoredChunk> = chunks.into_iter().filter(is_missing).collect();
             if !chunks.is_empty() {
                 missing.push((blob, is_open, chunks));
             }

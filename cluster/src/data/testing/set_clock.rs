@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 use onggi_storage_engine::env::Clock;
 
 pub struct SetClock {
-    begun: Instant,
-    passed_ms: AtomicU64,
+    started_at: Instant,
+    elapsed_ms: AtomicU64,
     wall_ms: AtomicU64,
 }
 
 impl SetClock {
     pub fn new() -> Arc<Self> {
-        Arc::new(Self { begun: Instant::now(), passed_ms: AtomicU64::new(0), wall_ms: AtomicU64::new(1_000_000) })
+        Arc::new(Self { started_at: Instant::now(), elapsed_ms: AtomicU64::new(0), wall_ms: AtomicU64::new(1_000_000) })
     }
 
     pub fn advance(&self, time: Duration) {
-        self.passed_ms.fetch_add(time.as_millis() as u64, Ordering::Relaxed);
+        self.elapsed_ms.fetch_add(time.as_millis() as u64, Ordering::Relaxed);
         self.jump(time);
     }
 
@@ -28,7 +28,7 @@ impl SetClock {
     }
 
     pub fn elapsed(&self) -> Duration {
-        Duration::from_millis(self.passed_ms.load(Ordering::Relaxed))
+        Duration::from_millis(self.elapsed_ms.load(Ordering::Relaxed))
     }
 }
 
@@ -38,6 +38,6 @@ impl Clock for SetClock {
     }
 
     fn now(&self) -> Instant {
-        self.begun + self.elapsed()
+        self.started_at + self.elapsed()
     }
 }

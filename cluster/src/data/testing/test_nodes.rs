@@ -153,7 +153,7 @@ impl TestNodes {
         self.clock.advance(time);
     }
 
-    pub fn passed(&self) -> Duration {
+    pub fn elapsed(&self) -> Duration {
         self.clock.elapsed()
     }
 
@@ -189,7 +189,7 @@ impl TestNodes {
         let data = DataNode::new(DataNodeOptions {
             node: id,
             device: None,
-            disk: engine.disk().health().clone(),
+            health: engine.disk().health().clone(),
             chunks: engine.chunk_store().clone(),
             metadata: engine.metadata_store().clone(),
             environment,
@@ -257,7 +257,7 @@ impl TestNode {
     }
 
     /// Adds a reference to the blob to the records of this node.
-    pub fn name(&self, blob: BlobId) {
+    pub fn add_reference(&self, blob: BlobId) {
         let key = OwnerSpace(blob.owner()).reference(&Referent::Blob(blob));
         let mut batch = self.engine.metadata_store().batch();
         batch.put(&key, &ReferenceRecord { count: 1 }.to_bytes());

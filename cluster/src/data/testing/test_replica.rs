@@ -85,7 +85,7 @@ impl TestReplica {
                         referenced.push(BlobLayout::for_body(blob, bytes, chunk_bytes))
                     }
                     Write::FreeBlob { blob } => freed.push(blob),
-                    Write::FoundGroup { group } => panic!("group {} was created by a split", group.0),
+                    Write::CreateGroup { group } => panic!("group {} was created by a split", group.0),
                 }
             }
         }
@@ -110,7 +110,7 @@ impl GroupStates for TestReplica {
                 return Err(Error::new(ErrorKind::Unavailable, "no majority can be reached"));
             }
             replica.apply(usize::MAX);
-            Ok(GroupState::Here(Box::new(StoreView::new(replica.metadata.snapshot()))))
+            Ok(GroupState::Local(Box::new(StoreView::new(replica.metadata.snapshot()))))
         })
     }
 

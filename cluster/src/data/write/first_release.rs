@@ -22,7 +22,7 @@ impl DataClient {
         if body.len() <= inner.options.inline_bytes_max as usize {
             return Ok(NewContent::inline(blob, body));
         }
-        let _protection = inner.open.register(blob);
+        let _protection = inner.open_blobs.register(blob);
         let layout = BlobLayout::for_body(blob, body.len() as u64, inner.options.chunk_bytes);
         let set = inner.destination.replicas.borrow().set_for_blob(blob)?;
         let nodes: Vec<NodeId> = set.members().map(|member| member.node).collect();

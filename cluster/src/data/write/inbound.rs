@@ -38,11 +38,11 @@ struct InboundParts {
     metadata: MetadataStore,
     received: ReceivedBlobs,
     repairs: RepairQueue,
-    intakes: DiskWriteRates,
+    write_rates: DiskWriteRates,
     replicas: ReplicaMapWatch,
     counters: Arc<Counters>,
-    appends: Semaphore,
-    reads: Semaphore,
+    append_permits: Semaphore,
+    read_permits: Semaphore,
 }
 
 impl Inbound {
@@ -51,13 +51,23 @@ impl Inbound {
         metadata: MetadataStore,
         received: ReceivedBlobs,
         repairs: RepairQueue,
-        intakes: DiskWriteRates,
+        write_rates: DiskWriteRates,
         replicas: ReplicaMapWatch,
         counters: Arc<Counters>,
     ) -> Self {
-        let appends = Semaphore::new(APPENDS_MAX);
-        let reads = Semaphore::new(READS_MAX);
-        let parts = InboundParts { chunks, metadata, received, repairs, intakes, replicas, counters, appends, reads };
+        let append_permits = Semaphore::new(APPENDS_MAX);
+        let read_permits = Semaphore::new(READS_MAX);
+        let parts = InboundParts {
+            chunks,
+            metadata,
+            received,
+            repairs,
+            write_rates,
+            replicas,
+            counters,
+            append_permits,
+            read_permits,
+        };
         Self { inner: Arc::new(parts) }
     }
 
@@ -65,11 +75,11 @@ impl Inbound {
         handlers
             .with(
                 Method::CHUNK_APPEND,
-                self.serve_in_pieces(|inner, way, request| Box::pin(inner.append(way, request))),
+                self.serve_in_pieces(|inner, path, request| Box::pin(inner.append(path, request))),
             )
-            .with(Method::DISK_INTAKE, self.inner.intakes.handler())
+            .with(Method::DISK_INTAKE, self.inner.write_rates.handler())
             .with(Method::CHUNK_SYNC, self.serve(|inner, request| Box::pin(inner.sync(request))))
-            .with(Method::CHUNK_READ, self.serve_in_pieces(|inner, way, request| Box::pin(inner.read(way, request))))
+            .with(Method::CHUNK_READ, self.serve_in_pieces(|inner, path, request| Box::pin(inner.read(path, request))))
             .with(Method::CHUNK_PREFETCH, self.serve(|inner, request| Box::pin(inner.prefetch(request))))
             .with(Method::INLINE_READ, self.serve(|inner, request| Box::pin(inner.read_inline(request))))
             .with(Method::BLOB_LACKS, self.serve(|inner, request| Box::pin(inner.handle_missing_notice(request))))
@@ -81,7 +91,7 @@ impl Inbound {
         work: fn(Arc<InboundParts>, CallPath, Payload) -> BoxFuture<'static, Result<Payload>>,
     ) -> impl Handler {
         let inner = self.inner.clone();
-        InPieces(move |way: CallPath, request: Payload| work(inner.clone(), way, request))
+        InPieces(move |path: CallPath, request: Payload| work(inner.clone(), path, request))
     }
 
     fn serve(&self, work: fn(Arc<InboundParts>, Bytes) -> BoxFuture<'static, Result<Payload>>) -> impl Handler {
@@ -92,11 +102,11 @@ impl Inbound {
 
 impl InboundParts {
     /// Stores a chunk. This is idempotent: a chunk that is here with its full length is not written again.
-    async fn append(self: Arc<Self>, way: CallPath, request: Payload) -> Result<Payload> {
-        let Ok(_permit) = self.appends.try_acquire() else {
+    async fn append(self: Arc<Self>, path: CallPath, request: Payload) -> Result<Payload> {
+        let Ok(_permit) = self.append_permits.try_acquire() else {
             return Err(Error::new(ErrorKind::Overloaded, "too many chunks are being received"));
         };
-        let (chunk, payload) = message::decode_append_request(request, way)?;
+        let (chunk, payload) = message::decode_append_request(request, path)?;
         self.received.touch(chunk.blob())?;
         let bytes = payload_bytes(&payload);
         if self.received.has(chunk) || self.is_durable(chunk, bytes).await? {
@@ -104,7 +114,7 @@ impl InboundParts {
         }
         let appended = self.chunks.append(chunk, payload).await?;
         self.received.appended(appended);
-        self.intakes.note_received(bytes);
+        self.write_rates.note_received(bytes);
         // Restart the grace period again, because the disk may have been slow.
         self.received.touch(chunk.blob())?;
         self.counters.count_received_chunk(bytes as u64);
@@ -156,14 +166,14 @@ impl InboundParts {
         Ok(Vec::new())
     }
 
-    async fn read(self: Arc<Self>, way: CallPath, request: Payload) -> Result<Payload> {
+    async fn read(self: Arc<Self>, path: CallPath, request: Payload) -> Result<Payload> {
         let piece = message::decode_read_request(&concatenate(request))?;
-        let _permit = self.reads.acquire().await.map_err(closed)?;
+        let _permit = self.read_permits.acquire().await.map_err(closed)?;
         let bytes = match piece.end {
             Some(end) => self.chunks.read(piece.chunk, piece.start..end).await?,
             None => self.chunks.read_from(piece.chunk, piece.start).await?,
         };
-        Ok(message::read_answer(&piece, bytes, way))
+        Ok(message::read_answer(&piece, bytes, path))
     }
 
     async fn prefetch(self: Arc<Self>, request: Bytes) -> Result<Payload> {
@@ -174,9 +184,9 @@ impl InboundParts {
 
     async fn read_inline(self: Arc<Self>, request: Bytes) -> Result<Payload> {
         let blob = message::decode_inline_request(&request)?;
-        let _permit = self.reads.acquire().await.map_err(closed)?;
-        let gone = || Error::new(ErrorKind::NotFound, format!("inline payload {blob:?} is not on this node"));
-        let payload = self.metadata.inline_payload(blob).await?.ok_or_else(gone)?;
+        let _permit = self.read_permits.acquire().await.map_err(closed)?;
+        let not_found = || Error::new(ErrorKind::NotFound, format!("inline payload {blob:?} is not on this node"));
+        let payload = self.metadata.inline_payload(blob).await?.ok_or_else(not_found)?;
         Ok(message::inline_answer(blob, payload))
     }
 }

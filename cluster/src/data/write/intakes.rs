@@ -26,14 +26,14 @@ const BUSY_BYTES_PER_SECOND: f64 = (16 << 20) as f64;
 const BUSY_FOR_MAX: Duration = Duration::from_secs(1);
 
 /// A disk is asked when it has less than this left of being busy. This is also the timeout of the call.
-const ASK_AHEAD: Duration = Duration::from_millis(250);
+const POLL_AHEAD: Duration = Duration::from_millis(250);
 
 /// The least time between two requests to a disk. It is short, because a disk that has just become busy must be known
 /// as such before a body stops waiting for it.
-const ASK_PAUSE: Duration = Duration::from_millis(20);
+const POLL_PAUSE: Duration = Duration::from_millis(20);
 
 /// A disk that did not answer counts as unresponsive for this long. If it hangs, its host has marked it failed by then.
-const SILENT_FOR: Duration = Duration::from_secs(30);
+const UNRESPONSIVE_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("intake of a disk")]
@@ -52,8 +52,8 @@ pub struct DiskWriteRates {
 #[derive(Default)]
 struct DiskWriteRate {
     busy_until: Option<Instant>,
-    asked_at: Option<Instant>,
-    silent_at: Option<Instant>,
+    polled_at: Option<Instant>,
+    unresponsive_at: Option<Instant>,
 }
 
 impl DiskWriteRates {
@@ -72,12 +72,16 @@ impl DiskWriteRates {
     }
 
     /// Notes that a disk has not answered an append or a sync of this node.
-    pub fn note_silent(&self, node: NodeId) {
-        self.disks.lock().entry(node).or_default().silent_at = Some(Instant::now());
+    pub fn mark_unresponsive(&self, node: NodeId) {
+        self.disks.lock().entry(node).or_default().unresponsive_at = Some(Instant::now());
     }
 
-    pub fn is_silent(&self, node: NodeId) -> bool {
-        self.disks.lock().get(&node).and_then(|disk| disk.silent_at).is_some_and(|at| at.elapsed() < SILENT_FOR)
+    pub fn is_unresponsive(&self, node: NodeId) -> bool {
+        self.disks
+            .lock()
+            .get(&node)
+            .and_then(|disk| disk.unresponsive_at)
+            .is_some_and(|at| at.elapsed() < UNRESPONSIVE_FOR)
     }
 
     /// Returns how much longer the disk counts as busy if it stores nothing more.
@@ -88,22 +92,22 @@ impl DiskWriteRates {
     /// Asks the disk for its throughput in the background, if that is due. Without an answer, as from an older release,
     /// only the bytes of this node count.
     pub fn refresh(&self, node: NodeId) {
-        if node == self.node || !self.disks.lock().entry(node).or_default().begin_asking(Instant::now()) {
+        if node == self.node || !self.disks.lock().entry(node).or_default().begin_poll(Instant::now()) {
             return;
         }
-        let intakes = self.clone();
-        let call = self.peers.call(node, Method::DISK_INTAKE, Payload::new(), ASK_AHEAD);
+        let rates = self.clone();
+        let call = self.peers.call(node, Method::DISK_INTAKE, Payload::new(), POLL_AHEAD);
         spawn(async move {
             if let Some(answer) = call.await.ok().and_then(|bytes| DiskIntakeResponse::from_bytes(&bytes).ok()) {
-                intakes.change(node, |busy_for| busy_for.max(Duration::from_millis(answer.busy_for_ms)));
+                rates.change(node, |busy_for| busy_for.max(Duration::from_millis(answer.busy_for_ms)));
             }
         });
     }
 
     pub fn handler(&self) -> impl Handler {
-        let intakes = self.clone();
+        let rates = self.clone();
         move |_from: Caller, _request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-            let answer = DiskIntakeResponse { busy_for_ms: intakes.busy_for(intakes.node).as_millis() as u64 };
+            let answer = DiskIntakeResponse { busy_for_ms: rates.busy_for(rates.node).as_millis() as u64 };
             Box::pin(ready(Ok(vec![answer.to_bytes()])))
         }
     }
@@ -123,10 +127,10 @@ impl DiskWriteRate {
 
     /// Returns whether the disk should be asked now, and records that it is. Returns `false` if it was asked recently,
     /// or is known to be busy for a while.
-    fn begin_asking(&mut self, now: Instant) -> bool {
-        let is_due = self.busy_for(now) < ASK_AHEAD && self.asked_at.is_none_or(|at| now >= at + ASK_PAUSE);
+    fn begin_poll(&mut self, now: Instant) -> bool {
+        let is_due = self.busy_for(now) < POLL_AHEAD && self.polled_at.is_none_or(|at| now >= at + POLL_PAUSE);
         if is_due {
-            self.asked_at = Some(now);
+            self.polled_at = Some(now);
         }
         is_due
     }
@@ -142,20 +146,20 @@ mod tests {
     const DISK: NodeId = NodeId(2);
 
     fn start(network: &Network, node: NodeId) -> DiskWriteRates {
-        let intakes = DiskWriteRates::new(node, network.peers(node));
-        network.serve(node, Handlers::new().with(Method::DISK_INTAKE, intakes.handler()));
-        intakes
+        let rates = DiskWriteRates::new(node, network.peers(node));
+        network.serve(node, Handlers::new().with(Method::DISK_INTAKE, rates.handler()));
+        rates
     }
 
     #[tokio::test(start_paused = true)]
     async fn stored_bytes_count_for_a_limited_time() {
-        let intakes = start(&Network::new(NetworkOptions::default()), WRITER);
+        let rates = start(&Network::new(NetworkOptions::default()), WRITER);
         let ms_after = |mib: usize| {
-            intakes.note_stored(DISK, mib << 20);
-            intakes.busy_for(DISK).as_millis()
+            rates.note_stored(DISK, mib << 20);
+            rates.busy_for(DISK).as_millis()
         };
         assert_eq!([2, 2, 1000].map(ms_after), [125, 250, 1000]);
-        assert_eq!(intakes.busy_for(NodeId(3)), Duration::ZERO);
+        assert_eq!(rates.busy_for(NodeId(3)), Duration::ZERO);
         tokio::time::sleep(60 * BUSY_FOR_MAX).await;
         assert_eq!(ms_after(2), 125, "a pause is no debt");
     }

@@ -87,8 +87,8 @@ impl OpenBlobs {
 
     /// Returns whether a commit may still reference `blob`.
     pub fn protects(&self, blob: BlobId) -> bool {
-        let young = self.inner.clock.unix_ms() < blob.created_ms().saturating_add(self.grace_ms());
-        young
+        let is_young = self.inner.clock.unix_ms() < blob.created_ms().saturating_add(self.grace_ms());
+        is_young
             || match self.inner.protected.lock().get(&blob.whole()) {
                 Some(Protection::Open(_)) => true,
                 Some(Protection::Until(end)) => self.inner.clock.now() < *end,
@@ -107,12 +107,12 @@ impl OpenBlobs {
 
     fn close(&self, blob: BlobId) {
         // A blob younger than half the grace period has at least that half left for its commit.
-        let slow = self.inner.clock.unix_ms() >= blob.created_ms().saturating_add(self.grace_ms() / 2);
-        let left = if slow { self.inner.grace } else { self.inner.grace.min(COMMIT_TIME_MAX) };
+        let was_slow = self.inner.clock.unix_ms() >= blob.created_ms().saturating_add(self.grace_ms() / 2);
+        let protection_time = if was_slow { self.inner.grace } else { self.inner.grace.min(COMMIT_TIME_MAX) };
         let mut protected = self.inner.protected.lock();
         match protected.get_mut(&blob.whole()) {
             Some(Protection::Open(openers @ 2..)) => *openers -= 1,
-            _ => drop(protected.insert(blob.whole(), Protection::Until(self.inner.clock.now() + left))),
+            _ => drop(protected.insert(blob.whole(), Protection::Until(self.inner.clock.now() + protection_time))),
         }
     }
 
@@ -170,7 +170,7 @@ struct Received {
     /// Protects the blob while this entry exists, and afterwards for as long as a commit may take.
     _protection: OpenBlob,
     appended: BTreeMap<u32, Appended>,
-    touched: Instant,
+    touched_at: Instant,
 }
 
 impl ReceivedBlobs {
@@ -183,14 +183,14 @@ impl ReceivedBlobs {
         let now = self.inner.clock.now();
         let mut blobs = self.inner.blobs.lock();
         if let Some(received) = blobs.get_mut(&blob) {
-            received.touched = now;
+            received.touched_at = now;
             return Ok(());
         }
         if blobs.len() >= BLOBS_MAX {
             return Err(Error::new(ErrorKind::Overloaded, "too many bodies are being received"));
         }
         let protection = self.inner.open.receive(blob);
-        blobs.insert(blob, Received { _protection: protection, appended: BTreeMap::new(), touched: now });
+        blobs.insert(blob, Received { _protection: protection, appended: BTreeMap::new(), touched_at: now });
         Ok(())
     }
 
@@ -227,18 +227,18 @@ impl ReceivedBlobs {
     }
 
     /// Closes bodies whose writers have been silent for the grace period, and are therefore gone.
-    pub fn close_silent(&self) {
+    pub fn close_idle(&self) {
         let now = self.inner.clock.now();
-        let silent: Vec<Received> = {
+        let idle: Vec<Received> = {
             let mut blobs = self.inner.blobs.lock();
             let ids: Vec<BlobId> = blobs
                 .iter()
-                .filter(|(_, received)| now.saturating_duration_since(received.touched) >= self.inner.grace)
+                .filter(|(_, received)| now.saturating_duration_since(received.touched_at) >= self.inner.grace)
                 .map(|(blob, _)| *blob)
                 .collect();
             ids.iter().filter_map(|blob| blobs.remove(blob)).collect()
         };
-        drop(silent);
+        drop(idle);
     }
 
     pub fn count(&self) -> usize {
@@ -268,9 +268,9 @@ mod tests {
         let (clock, blobs) = blobs();
         let blob = |number| BlobId::new(OwnerKey(1), clock.unix_ms(), number);
         let quick = blob(1);
-        let slow = blob(2);
+        let was_slow = blob(2);
         let quick_open = blobs.register(quick);
-        let slow_open = blobs.receive(slow);
+        let slow_open = blobs.receive(was_slow);
         assert_eq!(blobs.writers(), 1, "what is received is not written here");
         clock.advance(Duration::from_millis(20));
         drop(quick_open);
@@ -278,13 +278,13 @@ mod tests {
         assert!(blobs.protects(quick), "young");
         clock.advance(Duration::from_millis(480));
         assert!(!blobs.protects(quick));
-        assert!(blobs.protects(slow), "still written");
+        assert!(blobs.protects(was_slow), "still written");
         drop(slow_open);
         clock.advance(Duration::from_millis(99));
         blobs.forget_expired();
-        assert!(blobs.protects(slow), "its commit may be on its way");
+        assert!(blobs.protects(was_slow), "its commit may be on its way");
         clock.advance(Duration::from_millis(1));
-        assert!(!blobs.protects(slow));
+        assert!(!blobs.protects(was_slow));
         blobs.forget_expired();
         assert!(blobs.inner.protected.lock().is_empty());
     }

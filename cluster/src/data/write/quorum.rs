@@ -23,7 +23,7 @@ struct Replica {
     node: NodeId,
     /// How many of the sent chunks it has stored. They may arrive in any order.
     stored: u32,
-    fate: ReplicaWriteState,
+    state: ReplicaWriteState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ enum ReplicaWriteState {
 impl Quorum {
     pub fn new(holders: Vec<NodeId>, needed: usize, newcomers: impl IntoIterator<Item = NodeId>) -> Self {
         let nodes = holders.iter().copied().chain(newcomers);
-        let replicas = nodes.map(|node| Replica { node, stored: 0, fate: ReplicaWriteState::Writing }).collect();
+        let replicas = nodes.map(|node| Replica { node, stored: 0, state: ReplicaWriteState::Writing }).collect();
         Self { replicas, holders, needed, sent: 0 }
     }
 
@@ -50,18 +50,18 @@ impl Quorum {
 
     pub fn record_synced(&mut self, replica: usize) {
         if self.is_writing(replica) {
-            self.replicas[replica].fate = ReplicaWriteState::Synced;
+            self.replicas[replica].state = ReplicaWriteState::Synced;
         }
     }
 
     pub fn mark_lost(&mut self, replica: usize, kind: ErrorKind) {
         if self.is_writing(replica) {
-            self.replicas[replica].fate = ReplicaWriteState::Lost(kind);
+            self.replicas[replica].state = ReplicaWriteState::Lost(kind);
         }
     }
 
     pub fn is_writing(&self, replica: usize) -> bool {
-        self.replicas[replica].fate == ReplicaWriteState::Writing
+        self.replicas[replica].state == ReplicaWriteState::Writing
     }
 
     /// Returns the replicas that have neither synced nor are lost.
@@ -94,7 +94,7 @@ impl Quorum {
     }
 
     fn synced_count(&self, holders: &[NodeId]) -> usize {
-        self.live_replicas(holders).filter(|replica| replica.fate == ReplicaWriteState::Synced).count()
+        self.live_replicas(holders).filter(|replica| replica.state == ReplicaWriteState::Synced).count()
     }
 
     /// Returns whether the body is not durable on these holders yet, but can become so.
@@ -103,7 +103,7 @@ impl Quorum {
     }
 
     pub fn synced_on(&self) -> Vec<NodeId> {
-        let synced = self.replicas.iter().filter(|replica| replica.fate == ReplicaWriteState::Synced);
+        let synced = self.replicas.iter().filter(|replica| replica.state == ReplicaWriteState::Synced);
         synced.map(|replica| replica.node).collect()
     }
 
@@ -147,14 +147,14 @@ impl Quorum {
 
     /// Returns the replicas of `holders` that are not lost. A holder that was added later did not get any chunks.
     fn live_replicas<'a>(&'a self, holders: &'a [NodeId]) -> impl Iterator<Item = &'a Replica> {
-        let is_lost = |replica: &Replica| matches!(replica.fate, ReplicaWriteState::Lost(_));
+        let is_lost = |replica: &Replica| matches!(replica.state, ReplicaWriteState::Lost(_));
         self.replicas.iter().filter(move |replica| holders.contains(&replica.node) && !is_lost(replica))
     }
 
     /// Returns the error of each holder that is lost.
     fn losses(&self) -> impl Iterator<Item = ErrorKind> {
         let holders = self.replicas.iter().filter(|replica| self.holders.contains(&replica.node));
-        holders.filter_map(|replica| match replica.fate {
+        holders.filter_map(|replica| match replica.state {
             ReplicaWriteState::Lost(kind) => Some(kind),
             ReplicaWriteState::Writing | ReplicaWriteState::Synced => None,
         })

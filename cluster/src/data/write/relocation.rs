@@ -46,7 +46,7 @@ pub(super) struct Backlog {
     copied: u32,
     /// When the copy last paused for the client, and how many chunks the body had then.
     paused_at: Instant,
-    paused_with: u32,
+    chunks_at_pause: u32,
 }
 
 // The futures are boxed, because they are rare, and would enlarge that of every upload.
@@ -54,7 +54,7 @@ impl BlobWriter {
     /// Switches the body to the volume `to`, which gets all further chunks. `copy_backlog` copies the earlier ones.
     pub(super) fn relocate(&mut self, to: Arc<ReplicaSet>) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let Some(WriteTarget::Replicated(mut old)) = self.way.take() else {
+            let Some(WriteTarget::Replicated(mut old)) = self.target.take() else {
                 return Err(Error::new(ErrorKind::Internal, "only a replicated body can move"));
             };
             // Encryption depends only on the part of the ID that stays, so the stored bytes remain valid.
@@ -65,12 +65,12 @@ impl BlobWriter {
             let (sent, from) = old.prepare_relocation(self.blob.id(), self.options.chunk_bytes).await;
             let second = self.blob.protect_alias(moved);
             // From here on, both IDs are freed if the move fails or is cancelled.
-            let first = FirstId { blob: std::mem::replace(&mut self.blob, second), queue: self.abandoned.clone() };
+            let first = FirstId { blob: std::mem::replace(&mut self.blob, second), queue: self.free_on_drop.clone() };
             let paused_at = Instant::now();
-            let paused_with = self.next_chunk;
-            self.backlog = Some(Box::new(Backlog { first, sent, from, copied: 0, paused_at, paused_with }));
+            let chunks_at_pause = self.next_chunk;
+            self.backlog = Some(Box::new(Backlog { first, sent, from, copied: 0, paused_at, chunks_at_pause }));
             let new = ReplicatedBlob::begin(self.destination.clone(), to, false)?;
-            self.way = Some(WriteTarget::Replicated(Box::new(new)));
+            self.target = Some(WriteTarget::Replicated(Box::new(new)));
             Ok(())
         })
     }
@@ -79,21 +79,21 @@ impl BlobWriter {
     /// wait for whatever is left to copy at the end of the body.
     pub(super) fn is_copy_due(&self) -> bool {
         self.backlog.as_ref().is_some_and(|backlog| {
-            self.next_chunk > backlog.paused_with || backlog.paused_at.elapsed() >= COPY_TIME_SLICE
+            self.next_chunk > backlog.chunks_at_pause || backlog.paused_at.elapsed() >= COPY_TIME_SLICE
         })
     }
 
     /// Copies one chunk after the other, until all have been sent or `time` is over.
     pub(super) fn copy_backlog(&mut self, time: Duration) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let (Some(backlog), Some(WriteTarget::Replicated(new))) = (&mut self.backlog, &mut self.way) else {
+            let (Some(backlog), Some(WriteTarget::Replicated(new))) = (&mut self.backlog, &mut self.target) else {
                 return Err(Error::new(ErrorKind::Internal, "only a body that has moved has chunks to copy"));
             };
-            let begun = Instant::now();
+            let started_at = Instant::now();
             while backlog.copied < backlog.sent.chunks() {
-                if begun.elapsed() >= time {
+                if started_at.elapsed() >= time {
                     backlog.paused_at = Instant::now();
-                    backlog.paused_with = self.next_chunk;
+                    backlog.chunks_at_pause = self.next_chunk;
                     return Ok(());
                 }
                 // Wait before the read, so that this body holds no more chunks in memory than any other.
@@ -118,12 +118,12 @@ impl Destination {
     pub(super) fn alternative_volume(&self, set: &ReplicaSet, lost: &[NodeId]) -> Option<Arc<ReplicaSet>> {
         let map = ReplicaMap::clone(&self.replicas.borrow());
         let others = map.with_new_blobs_in(|volume| ReplicaSetId::Volume(volume) != set.id);
-        let without = |avoided: &[NodeId]| {
-            let look =
+        let choose_without = |avoided: &[NodeId]| {
+            let disk_status =
                 |node: NodeId| if avoided.contains(&node) { (false, None) } else { self.disk_status_unless_slow(node) };
-            volume_choice::choose(&others, set.data_shards.into(), &look, || self.random.next_u64()).ok()
+            volume_choice::choose(&others, set.data_shards.into(), &disk_status, || self.random.next_u64()).ok()
         };
-        without(lost).or_else(|| without(&[]))
+        choose_without(lost).or_else(|| choose_without(&[]))
     }
 }
 

@@ -29,10 +29,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A replica that is slower than the majority may delay the body by 1/N of the time so far. This absorbs variations,
 /// but not a permanently slow replica.
-const LAGGARD_WAIT_DIVISOR: u32 = 4;
+const STRAGGLER_WAIT_DIVISOR: u32 = 4;
 
 /// The least time that slower replicas are granted, so that a body can also wait at its start.
-const LAGGARD_WAIT_MIN: Duration = Duration::from_millis(100);
+const STRAGGLER_WAIT_MIN: Duration = Duration::from_millis(100);
 
 /// Maximum time of one wait for slower replicas.
 const STALL_MAX: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ const BUSY_STALL_MAX: Duration = Duration::from_secs(5);
 
 /// Maximum time of one wait for a replica without which the body would survive fewer failures than the cluster promises.
 /// After it, the replica counts as one of these failures.
-const WANTED_STALL_MAX: Duration = Duration::from_secs(5);
+const PREFERRED_QUORUM_STALL_MAX: Duration = Duration::from_secs(5);
 
 /// A body waits for a slow disk as long as it takes to copy it to another volume at this rate.
 const COPY_BYTES_PER_SECOND: f64 = (200 << 20) as f64;
@@ -58,19 +58,19 @@ pub struct ReplicatedBlob {
     set: Arc<ReplicaSet>,
     quorum: Quorum,
     /// How many holders should have the body before the reply, as long as they are healthy.
-    wanted: usize,
+    preferred_quorum: usize,
     /// The state of each replica, in the order of the quorum's replicas.
     parts: Vec<Part>,
     steps: JoinSet<(usize, Result<Step>)>,
-    begun: Instant,
+    started_at: Instant,
     /// Total time that was spent waiting for slow replicas.
-    waited: Duration,
+    straggler_wait: Duration,
     /// A step panicked. It is not known which replica it was for, so the state of all of them is unreliable.
-    broken: bool,
+    has_panicked: bool,
     may_move: bool,
     sent_bytes: u64,
     /// Since when the body has needed a slow disk.
-    held_since: Option<Instant>,
+    blocked_since: Option<Instant>,
 }
 
 /// How the wait for the replicas ended.
@@ -84,8 +84,8 @@ struct Part {
     replica: Replica,
     member: Member,
     appended: Vec<Appended>,
-    on_their_way: Vec<AbortHandle>,
-    syncing: bool,
+    in_flight: Vec<AbortHandle>,
+    is_syncing: bool,
 }
 
 enum Step {
@@ -100,26 +100,26 @@ impl ReplicatedBlob {
         let quorum = Quorum::new(set.holders.clone(), set.write_quorum(), set.newcomers().map(|member| member.node));
         let part = |member: Member| {
             let replica = destination.replica(member.node);
-            Part { replica, member, appended: Vec::new(), on_their_way: Vec::new(), syncing: false }
+            Part { replica, member, appended: Vec::new(), in_flight: Vec::new(), is_syncing: false }
         };
         let parts = set.members().map(part).collect();
         let steps = JoinSet::new();
-        let begun = Instant::now();
-        let waited = Duration::ZERO;
-        let wanted = destination.preferred_write_quorum(&set);
+        let started_at = Instant::now();
+        let straggler_wait = Duration::ZERO;
+        let preferred_quorum = destination.preferred_write_quorum(&set);
         let mut blob = Self {
             destination,
             set,
             quorum,
-            wanted,
+            preferred_quorum,
             parts,
             steps,
-            begun,
-            waited,
-            broken: false,
+            started_at,
+            straggler_wait,
+            has_panicked: false,
             may_move,
             sent_bytes: 0,
-            held_since: None,
+            blocked_since: None,
         };
         blob.drop_unavailable_replicas();
         blob.check()?;
@@ -132,8 +132,8 @@ impl ReplicatedBlob {
         let chunks = match self.set.data_shards {
             0 => vec![Chunk::new(chunk, payload)],
             data_shards => {
-                let of_shard = |(number, shard)| Chunk::new(chunk.blob().shard(number).chunk(chunk.number()), shard);
-                (0..).zip(erasure::encode(&payload, data_shards, self.set.parity_shards())).map(of_shard).collect()
+                let shard_chunk = |(number, shard)| Chunk::new(chunk.blob().shard(number).chunk(chunk.number()), shard);
+                (0..).zip(erasure::encode(&payload, data_shards, self.set.parity_shards())).map(shard_chunk).collect()
             }
         };
         self.quorum.record_sent();
@@ -145,7 +145,7 @@ impl ReplicatedBlob {
             let node = part.member.node;
             let bytes = payload_bytes(&chunk.payload);
             let step = async move {
-                let appended = to.append(chunk).await.inspect(|_| destination.intakes.note_stored(node, bytes));
+                let appended = to.append(chunk).await.inspect(|_| destination.write_rates.note_stored(node, bytes));
                 (replica, appended.map(Step::Appended))
             };
             self.start(replica, step);
@@ -170,7 +170,7 @@ impl ReplicatedBlob {
                 continue;
             }
             let set = self.destination.set_by_id(self.set.id)?;
-            if self.wait_for_wanted(&self.quorum.writing(), &mut stalled).await {
+            if self.wait_for_preferred_quorum(&self.quorum.writing(), &mut stalled).await {
                 continue;
             }
             // Bodies of few chunks never wait in `wait_for_capacity`, and would pile up behind a busy disk.
@@ -179,11 +179,11 @@ impl ReplicatedBlob {
             }
             // The holders after a move may already count before this node learns of it, so these nodes get some time,
             // too.
-            let patience = self.laggard_wait_budget().min(STALL_MAX.saturating_sub(stalled));
-            if patience.is_zero() || !self.quorum.may_become_durable_on(&set.target) {
+            let budget = self.straggler_wait_budget().min(STALL_MAX.saturating_sub(stalled));
+            if budget.is_zero() || !self.quorum.may_become_durable_on(&set.target) {
                 return Ok(ReplicaWaitOutcome::Done);
             }
-            stalled += self.wait_for_laggards(patience).await;
+            stalled += self.wait_for_stragglers(budget).await;
         }
     }
 
@@ -197,11 +197,12 @@ impl ReplicatedBlob {
     /// Returns another volume, if the body has waited long enough for a slow disk that it needs.
     fn relocation_target_if_due(&mut self) -> Option<Arc<ReplicaSet>> {
         if !self.may_move || self.slow_replicas().is_empty() {
-            self.held_since = None;
+            self.blocked_since = None;
             return None;
         }
-        let held = self.held_since.get_or_insert_with(Instant::now).elapsed();
-        let is_due = held >= SLOW_DISK_WAIT_MAX || held.as_secs_f64() >= self.sent_bytes as f64 / COPY_BYTES_PER_SECOND;
+        let blocked_for = self.blocked_since.get_or_insert_with(Instant::now).elapsed();
+        let is_due = blocked_for >= SLOW_DISK_WAIT_MAX
+            || blocked_for.as_secs_f64() >= self.sent_bytes as f64 / COPY_BYTES_PER_SECOND;
         if is_due { self.other_volume() } else { None }
     }
 
@@ -211,18 +212,18 @@ impl ReplicatedBlob {
         let Err(error) = self.check() else { return Ok(None) };
         let has_slow = self.set.holders.iter().any(|node| self.destination.remote.is_slow(*node));
         // Disks fill evenly, so the others seldom have space for the body twice.
-        let lacks_only_space = !has_slow && self.quorum.refusal(self.wanted) == Some(ErrorKind::Full);
-        if lacks_only_space || !self.may_move || self.broken {
+        let lacks_only_space = !has_slow && self.quorum.refusal(self.preferred_quorum) == Some(ErrorKind::Full);
+        if lacks_only_space || !self.may_move || self.has_panicked {
             return Err(error);
         }
         self.other_volume().map(Some).ok_or(error)
     }
 
     fn other_volume(&self) -> Option<Arc<ReplicaSet>> {
-        let mut kept = self.quorum.synced_on();
-        kept.extend(self.quorum.writing().into_iter().map(|replica| self.parts[replica].member.node));
+        let mut remaining = self.quorum.synced_on();
+        remaining.extend(self.quorum.writing().into_iter().map(|replica| self.parts[replica].member.node));
         let (sources, lost): (Vec<NodeId>, Vec<NodeId>) =
-            self.set.holders.iter().copied().partition(|node| kept.contains(node));
+            self.set.holders.iter().copied().partition(|node| remaining.contains(node));
         // What was sent must be readable without the slow disks.
         let fast = sources.iter().filter(|node| !self.destination.remote.is_slow(**node)).count();
         if self.has_sent() && fast < usize::from(self.set.data_shards.max(1)) {
@@ -249,9 +250,9 @@ impl ReplicatedBlob {
     /// readable. Returns the layout of those chunks and their volume. At least one chunk must have been sent.
     pub async fn prepare_relocation(&mut self, blob: BlobId, chunk_bytes: u32) -> (BlobLayout, Arc<ReplicaSet>) {
         let layout = BlobLayout { blob, bytes: self.sent_bytes, chunk_bytes };
-        let why = Error::new(ErrorKind::Unavailable, "the disk is slow");
-        self.slow_replicas().into_iter().for_each(|replica| self.drop_replica(replica, &why));
-        while !self.quorum.writing().is_empty() && !self.broken {
+        let reason = Error::new(ErrorKind::Unavailable, "the disk is slow");
+        self.slow_replicas().into_iter().for_each(|replica| self.drop_replica(replica, &reason));
+        while !self.quorum.writing().is_empty() && !self.has_panicked {
             self.start_syncs(layout);
             self.wait(POLL_INTERVAL).await;
             self.drop_unavailable_replicas();
@@ -276,22 +277,23 @@ impl ReplicatedBlob {
                 self.wait(POLL_INTERVAL).await;
                 continue;
             }
-            let laggards = self.behind_by(in_flight_max);
-            if laggards.is_empty() {
+            let stragglers = self.behind_by(in_flight_max);
+            if stragglers.is_empty() {
                 return Ok(ReplicaWaitOutcome::Done);
             }
-            if self.wait_for_wanted(&laggards, &mut stalled).await || self.wait_for_busy(&laggards, &mut stalled).await
+            if self.wait_for_preferred_quorum(&stragglers, &mut stalled).await
+                || self.wait_for_busy(&stragglers, &mut stalled).await
             {
                 continue;
             }
-            let patience = self.laggard_wait_budget().min(STALL_MAX.saturating_sub(stalled));
-            if patience.is_zero() {
-                for laggard in laggards {
-                    self.drop_replica(laggard, &Error::new(ErrorKind::Unavailable, "the replica is too slow"));
+            let budget = self.straggler_wait_budget().min(STALL_MAX.saturating_sub(stalled));
+            if budget.is_zero() {
+                for straggler in stragglers {
+                    self.drop_replica(straggler, &Error::new(ErrorKind::Unavailable, "the replica is too slow"));
                 }
                 continue;
             }
-            stalled += self.wait_for_laggards(patience).await;
+            stalled += self.wait_for_stragglers(budget).await;
         }
     }
 
@@ -302,21 +304,23 @@ impl ReplicatedBlob {
 
     /// Waits if the body needs these replicas to survive as many failures as the cluster promises, and returns whether
     /// it did. A replica that has recently timed out such a wait is not waited for again.
-    async fn wait_for_wanted(&mut self, laggards: &[usize], stalled: &mut Duration) -> bool {
-        let intakes = &self.destination.intakes;
-        let awaited = self.quorum.indispensable(laggards, self.wanted).into_iter();
-        let awaited: Vec<NodeId> =
-            awaited.map(|replica| self.parts[replica].member.node).filter(|node| !intakes.is_silent(*node)).collect();
+    async fn wait_for_preferred_quorum(&mut self, stragglers: &[usize], stalled: &mut Duration) -> bool {
+        let write_rates = &self.destination.write_rates;
+        let awaited = self.quorum.indispensable(stragglers, self.preferred_quorum).into_iter();
+        let awaited: Vec<NodeId> = awaited
+            .map(|replica| self.parts[replica].member.node)
+            .filter(|node| !write_rates.is_unresponsive(*node))
+            .collect();
         if awaited.is_empty() {
             return false;
         }
-        if *stalled >= WANTED_STALL_MAX {
-            awaited.into_iter().for_each(|node| intakes.note_silent(node));
+        if *stalled >= PREFERRED_QUORUM_STALL_MAX {
+            awaited.into_iter().for_each(|node| write_rates.mark_unresponsive(node));
             return false;
         }
-        let since = Instant::now();
+        let started_at = Instant::now();
         self.wait(POLL_INTERVAL).await;
-        *stalled += since.elapsed();
+        *stalled += started_at.elapsed();
         true
     }
 
@@ -334,15 +338,15 @@ impl ReplicatedBlob {
     /// Waits if one of these replicas gets a shard and is only busy, and returns whether it did. This does not count
     /// against the budget for slow replicas, because a repair would write as much to that disk, and read several times
     /// as much from the others.
-    async fn wait_for_busy(&mut self, laggards: &[usize], stalled: &mut Duration) -> bool {
-        let busy_for = self.with_shards(laggards).map(|node| self.destination.intakes.busy_for(node)).max();
+    async fn wait_for_busy(&mut self, stragglers: &[usize], stalled: &mut Duration) -> bool {
+        let busy_for = self.with_shards(stragglers).map(|node| self.destination.write_rates.busy_for(node)).max();
         let limit = busy_for.unwrap_or_default().min(BUSY_STALL_MAX.saturating_sub(*stalled));
         if limit.is_zero() {
             return false;
         }
-        let since = Instant::now();
+        let started_at = Instant::now();
         self.wait(limit.min(POLL_INTERVAL)).await;
-        *stalled += since.elapsed();
+        *stalled += started_at.elapsed();
         true
     }
 
@@ -351,24 +355,24 @@ impl ReplicatedBlob {
     }
 
     /// Waits for slower replicas, charges the time to this body's budget, and returns how long it waited.
-    async fn wait_for_laggards(&mut self, patience: Duration) -> Duration {
-        let since = Instant::now();
-        self.wait(patience.min(POLL_INTERVAL)).await;
-        let waited = since.elapsed();
-        self.waited += waited;
+    async fn wait_for_stragglers(&mut self, budget: Duration) -> Duration {
+        let started_at = Instant::now();
+        self.wait(budget.min(POLL_INTERVAL)).await;
+        let waited = started_at.elapsed();
+        self.straggler_wait += waited;
         waited
     }
 
     /// Returns how much longer this body may wait for slow replicas.
-    fn laggard_wait_budget(&self) -> Duration {
-        (self.begun.elapsed() / LAGGARD_WAIT_DIVISOR).max(LAGGARD_WAIT_MIN).saturating_sub(self.waited)
+    fn straggler_wait_budget(&self) -> Duration {
+        (self.started_at.elapsed() / STRAGGLER_WAIT_DIVISOR).max(STRAGGLER_WAIT_MIN).saturating_sub(self.straggler_wait)
     }
 
     fn check(&self) -> Result<()> {
-        if self.broken {
+        if self.has_panicked {
             return Err(Error::new(ErrorKind::Internal, "a step of a write panicked"));
         }
-        match self.quorum.failure().or_else(|| self.quorum.refusal(self.wanted)) {
+        match self.quorum.failure().or_else(|| self.quorum.refusal(self.preferred_quorum)) {
             None => Ok(()),
             Some(kind) => {
                 // Another volume can take the body when the client sends it again.
@@ -382,8 +386,8 @@ impl ReplicatedBlob {
     fn start_syncs(&mut self, layout: BlobLayout) {
         for replica in self.quorum.writing() {
             let part = &mut self.parts[replica];
-            if self.quorum.has_all(replica) && !part.syncing {
-                part.syncing = true;
+            if self.quorum.has_all(replica) && !part.is_syncing {
+                part.is_syncing = true;
                 let layout = layout.for_shard(part.member.shard, self.set.data_shards);
                 let to = part.replica.clone();
                 let appended = std::mem::take(&mut part.appended);
@@ -395,31 +399,31 @@ impl ReplicatedBlob {
 
     fn start(&mut self, replica: usize, step: impl Future<Output = (usize, Result<Step>)> + Send + 'static) {
         let handle = self.steps.spawn(step);
-        let on_their_way = &mut self.parts[replica].on_their_way;
-        on_their_way.retain(|handle| !handle.is_finished());
-        on_their_way.push(handle);
+        let in_flight = &mut self.parts[replica].in_flight;
+        in_flight.retain(|handle| !handle.is_finished());
+        in_flight.push(handle);
     }
 
     /// Waits until a step has ended, or for `limit`.
     async fn wait(&mut self, limit: Duration) {
         // Ask for the disks' throughput now, so that the answers are there by the time the quorum is done and the
         // stragglers are known.
-        self.with_shards(&self.behind_by(1)).for_each(|node| self.destination.intakes.refresh(node));
+        self.with_shards(&self.behind_by(1)).for_each(|node| self.destination.write_rates.refresh(node));
         match tokio::time::timeout(limit, self.steps.join_next()).await {
-            Ok(Some(ended)) => self.handle_step_result(ended),
+            Ok(Some(result)) => self.handle_step_result(result),
             Ok(None) => tokio::time::sleep(limit).await,
             Err(_elapsed) => {}
         }
     }
 
     fn collect_finished_steps(&mut self) {
-        while let Some(ended) = self.steps.try_join_next() {
-            self.handle_step_result(ended);
+        while let Some(result) = self.steps.try_join_next() {
+            self.handle_step_result(result);
         }
     }
 
-    fn handle_step_result(&mut self, ended: std::result::Result<(usize, Result<Step>), tokio::task::JoinError>) {
-        match ended {
+    fn handle_step_result(&mut self, result: std::result::Result<(usize, Result<Step>), tokio::task::JoinError>) {
+        match result {
             Ok((replica, Ok(Step::Appended(appended)))) => {
                 self.quorum.record_stored(replica);
                 self.parts[replica].appended.extend(appended);
@@ -427,12 +431,12 @@ impl ReplicatedBlob {
             Ok((replica, Ok(Step::Synced))) => self.quorum.record_synced(replica),
             Ok((replica, Err(error))) => {
                 if error.kind() == ErrorKind::OutcomeUnknown {
-                    self.destination.intakes.note_silent(self.parts[replica].member.node);
+                    self.destination.write_rates.mark_unresponsive(self.parts[replica].member.node);
                 }
                 self.drop_replica(replica, &error);
             }
             // The step was aborted because its replica was dropped.
-            Err(stopped) => self.broken |= stopped.is_panic(),
+            Err(stopped) => self.has_panicked |= stopped.is_panic(),
         }
     }
 
@@ -451,17 +455,17 @@ impl ReplicatedBlob {
     }
 
     /// Drops a replica from this body. If the blob is referenced, repair completes it there.
-    fn drop_replica(&mut self, replica: usize, why: &Error) {
+    fn drop_replica(&mut self, replica: usize, reason: &Error) {
         if !self.quorum.is_writing(replica) {
             return;
         }
-        self.quorum.mark_lost(replica, why.kind());
+        self.quorum.mark_lost(replica, reason.kind());
         self.destination.counters.count_dropped_replica();
         let part = &mut self.parts[replica];
         // Aborting the steps releases the memory of the chunks in flight.
-        part.on_their_way.drain(..).for_each(|step| step.abort());
+        part.in_flight.drain(..).for_each(|step| step.abort());
         let node = part.member.node.0;
-        tracing::debug!(set = ?self.set.id, node, error = %why, "left a replica out of a write");
+        tracing::debug!(set = ?self.set.id, node, error = %reason, "left a replica out of a write");
     }
 
     /// Lets slow replicas finish in the background. The holders that still lack something are then notified.
@@ -472,7 +476,7 @@ impl ReplicatedBlob {
             }
             return;
         }
-        let permit = self.destination.background.clone().try_acquire_owned();
+        let permit = self.destination.background_permits.clone().try_acquire_owned();
         let Ok(permit) = permit else {
             let full = Error::new(ErrorKind::Overloaded, "too many bodies wait for slow replicas");
             self.quorum.writing().into_iter().for_each(|replica| self.drop_replica(replica, &full));
@@ -481,7 +485,7 @@ impl ReplicatedBlob {
         };
         spawn(async move {
             let end = Instant::now() + BACKGROUND_LIMIT;
-            while !self.quorum.writing().is_empty() && Instant::now() < end && !self.broken {
+            while !self.quorum.writing().is_empty() && Instant::now() < end && !self.has_panicked {
                 self.start_syncs(layout);
                 self.wait(POLL_INTERVAL).await;
                 self.drop_unavailable_replicas();

@@ -25,7 +25,7 @@ enum Fitness {
     /// Not all holders can take the blob now, so repair would have to complete it.
     Partial { free_bytes: u64 },
     /// All holders can take the blob. `free_bytes` is that of the fullest disk.
-    Whole { free_bytes: u64 },
+    Healthy { free_bytes: u64 },
 }
 
 /// Returns the volume for a new blob. Of the codes that are possible at the
@@ -34,13 +34,13 @@ enum Fitness {
 pub fn choose(
     map: &ReplicaMap,
     shards_max: u64,
-    look: DiskStatusFn<'_>,
+    disk_status: DiskStatusFn<'_>,
     mut random: impl FnMut() -> u64,
 ) -> Result<Arc<ReplicaSet>> {
     let mut result = Err(no_volume());
     let fitting = map.new_volumes().iter().rev().filter(|((data, _), _)| u64::from(*data) <= shards_max);
     for (_, volumes) in fitting {
-        result = choose_among(map, volumes, look, &mut random);
+        result = choose_among(map, volumes, disk_status, &mut random);
         if result.is_ok() {
             break;
         }
@@ -69,7 +69,7 @@ pub fn choose_for_small(
     }
     let volumes = map.new_volumes().get(&(0, 0)).filter(|volumes| !volumes.is_empty())?;
     let is_better = |set: &Arc<ReplicaSet>| {
-        matches!(fitness(map, set, look), Fitness::Whole { .. })
+        matches!(fitness(map, set, look), Fitness::Healthy { .. })
             && set.holders.iter().filter_map(space).any(|space| space.free_bytes > fullest.free_bytes.saturating_mul(2))
     };
     let draws = (0..RANDOM_SAMPLES).map(|_| volumes[(random() % volumes.len() as u64) as usize]);
@@ -94,7 +94,7 @@ fn no_volume() -> Error {
 fn choose_among(
     map: &ReplicaMap,
     volumes: &[VolumeId],
-    look: DiskStatusFn<'_>,
+    disk_status: DiskStatusFn<'_>,
     random: &mut impl FnMut() -> u64,
 ) -> Result<Arc<ReplicaSet>> {
     if volumes.is_empty() {
@@ -105,8 +105,8 @@ fn choose_among(
     let mut found: Vec<(Fitness, Arc<ReplicaSet>)> = Vec::with_capacity(2);
     for _ in 0..RANDOM_SAMPLES {
         let set = map.set_for_volume(draw(volumes))?;
-        let fitness = fitness(map, &set, look);
-        if matches!(fitness, Fitness::Whole { .. }) {
+        let fitness = fitness(map, &set, disk_status);
+        if matches!(fitness, Fitness::Healthy { .. }) {
             found.push((fitness, set));
         }
         if found.len() == 2 {
@@ -117,9 +117,9 @@ fn choose_among(
         return Ok(set);
     }
     let all = volumes.iter().filter_map(|volume| map.set_for_volume(*volume).ok());
-    let best = all.map(|set| (fitness(map, &set, look), set)).max_by_key(|(fitness, _)| *fitness);
+    let best = all.map(|set| (fitness(map, &set, disk_status), set)).max_by_key(|(fitness, _)| *fitness);
     match best {
-        Some((Fitness::Whole { .. } | Fitness::Partial { .. }, set)) => Ok(set),
+        Some((Fitness::Healthy { .. } | Fitness::Partial { .. }, set)) => Ok(set),
         Some((Fitness::Full, _)) => Err(Error::new(ErrorKind::Full, "all disks are full")),
         _ => Err(Error::new(ErrorKind::Unavailable, "too many disks are down: no volume can take data")),
     }
@@ -135,13 +135,13 @@ fn fitness(map: &ReplicaMap, set: &ReplicaSet, look: DiskStatusFn<'_>) -> Fitnes
         Some(space) => Some(space.free_bytes),
         None => Some(0),
     };
-    let able: Vec<u64> = up.clone().filter_map(|(_, space)| free(space)).collect();
+    let writable: Vec<u64> = up.clone().filter_map(|(_, space)| free(space)).collect();
     // A disk that is down is one of the failures that the cluster tolerates. A full one is not.
-    let wanted = set.preferred_write_quorum(map.failures_to_tolerate()).min(up.clone().count()).max(needed);
-    let free_bytes = able.iter().copied().min().unwrap_or(0);
-    match able.len() {
-        able if able == holders.len() && set.newcomers().next().is_none() => Fitness::Whole { free_bytes },
-        able if able >= wanted => Fitness::Partial { free_bytes },
+    let preferred_quorum = set.preferred_write_quorum(map.failures_to_tolerate()).min(up.clone().count()).max(needed);
+    let free_bytes = writable.iter().copied().min().unwrap_or(0);
+    match writable.len() {
+        writable if writable == holders.len() && set.newcomers().next().is_none() => Fitness::Healthy { free_bytes },
+        writable if writable >= preferred_quorum => Fitness::Partial { free_bytes },
         _ if up.count() >= needed => Fitness::Full,
         _ => Fitness::Down,
     }
@@ -240,7 +240,7 @@ mod tests {
         let all: &[&[u64]] = &[&[1, 2], &[1, 3], &[3, 4], &[5, 6]];
         // `disks` has the free and total GiB of each node. Volume 4 has a disk that is down.
         let chosen = |group: [u64; 2], disks: [(u64, u64); 5]| {
-            let look = |node: NodeId| {
+            let disk_status = |node: NodeId| {
                 let (free_bytes, total_bytes) = disks.get(node.0 as usize - 1).copied().unwrap_or((99, 99));
                 (
                     node.0 < 6,
@@ -268,7 +268,7 @@ mod tests {
                     state = onggi_types::id::mix64(state);
                     state
                 };
-                found.insert(choose_for_small(&map, &set, &look, random).map_or(0, |set| match set.id {
+                found.insert(choose_for_small(&map, &set, &disk_status, random).map_or(0, |set| match set.id {
                     ReplicaSetId::Volume(volume) => volume.0,
                     ReplicaSetId::Group(_) => panic!("{set:?}"),
                 }));
@@ -288,7 +288,7 @@ mod tests {
     #[test]
     fn a_metadata_disk_keeps_small_bodies_until_a_quarter_is_left() {
         let leaves = |free_bytes: u64| {
-            let look = |node: NodeId| {
+            let disk_status = |node: NodeId| {
                 let (free_bytes, total_bytes) = if node.0 == 3 { (free_bytes, 100) } else { (900, 1000) };
                 let incoming = Default::default();
                 (true, Some(DiskSpace { free_bytes, used_bytes: 0, total_bytes, takes_objects: true, incoming }))
@@ -296,7 +296,7 @@ mod tests {
             let record =
                 crate::metadata::membership::GroupRecord::settled(crate::id::GroupId(1), [1, 3].map(NodeId).into());
             let map = map_of(&[&[1, 2]]).with_metadata_disks(vec![NodeId(3)]);
-            choose_for_small(&map, &ReplicaSet::from(&record), &look, || 0).is_some()
+            choose_for_small(&map, &ReplicaSet::from(&record), &disk_status, || 0).is_some()
         };
         assert_eq!([leaves(26), leaves(25)], [false, true]);
     }

@@ -363,7 +363,7 @@ async fn a_holder_that_joins_meanwhile_is_told_what_it_lacks() {
     let blob = blob_of(&writer.finish().await.expect("is stored"));
     let joined = nodes.node(4);
     until("it is told", async || joined.data.replication_status().repair.queued == 1).await;
-    joined.name(blob);
+    joined.add_reference(blob);
     nodes.pass_time(Duration::from_secs(2));
     joined.repair().await;
     assert_eq!(joined.stored(blob).await, body);

@@ -16,7 +16,7 @@ const YEAR_MS: u64 = 365 * DAY_MS;
 pub(crate) struct Thinning {
     now_ms: u64,
     /// The file and the span of time for which a revision was already kept.
-    taken: Option<(EntryId, Span)>,
+    last_kept: Option<(EntryId, Span)>,
 }
 
 /// One hour, day or month of unix time.
@@ -28,7 +28,7 @@ struct Span {
 
 impl Thinning {
     pub(crate) fn new(now_ms: u64) -> Self {
-        Self { now_ms, taken: None }
+        Self { now_ms, last_kept: None }
     }
 
     pub(crate) fn keeps(&mut self, entry: EntryId, revision: &RevisionRecord) -> bool {
@@ -39,9 +39,9 @@ impl Thinning {
             return true;
         }
         let span = Span { length_ms, number: revision.modified_ms / length_ms };
-        let is_taken = self.taken == Some((entry, span));
-        self.taken = Some((entry, span));
-        !is_taken
+        let is_span_covered = self.last_kept == Some((entry, span));
+        self.last_kept = Some((entry, span));
+        !is_span_covered
     }
 }
 

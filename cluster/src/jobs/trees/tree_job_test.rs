@@ -48,7 +48,7 @@ async fn session(cluster: &Cluster, bucket: BucketId, id: u8, expires_ms: u64) {
 }
 
 /// Returns the numbers of trash items, vacated places and upload sessions.
-async fn left(cluster: &Cluster, bucket: BucketId) -> (usize, usize, usize) {
+async fn remaining_counts(cluster: &Cluster, bucket: BucketId) -> (usize, usize, usize) {
     let owner = UserId::ROOT.owner_key();
     let tree = TreeSpace(BucketSpace::new(owner, bucket));
     let client = cluster.metadata();
@@ -94,13 +94,13 @@ async fn what_is_past_its_time_goes() {
         async move { client.apply_retention_to_trees(retention, &stop).await.expect("keeps") }
     };
     keep(TreeRetention::default()).await;
-    assert_eq!(left(&cluster, bucket).await, (1, 1, 1), "only the session has expired");
+    assert_eq!(remaining_counts(&cluster, bucket).await, (1, 1, 1), "only the session has expired");
     assert_eq!(change(&cluster, bucket, fill()).await, Outcome::Done, "the copy may still be continued");
 
     tokio::time::sleep(Duration::from_millis(20)).await;
     let short = Duration::from_millis(10);
     keep(TreeRetention { trash: short, revisions: None, feed: short, uploads: short, copies: short }).await;
-    assert_eq!(left(&cluster, bucket).await, (0, 0, 1));
+    assert_eq!(remaining_counts(&cluster, bucket).await, (0, 0, 1));
     assert_eq!(change(&cluster, bucket, fill()).await, Outcome::Refused(Refusal::NoSuchCopy));
     let at = At::Path(path("a"));
     let again = change(&cluster, bucket, TreeChange::Trash { at, expected_rev: None }).await;

@@ -38,7 +38,7 @@ async fn who_shows_no_certificate_gets_no_answer() {
     let mut tls = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, tcp).await.expect("TLS 1.3 begins");
     let hello = Hello::new(CLUSTER, ANNA, disk(ANNA), Class::Control, "test");
     let frame = Outgoing::hello(&onggi_types::format::Record::to_bytes(&hello));
-    let _ = tls.write_all(&[&frame.front[..], &frame.payload.concat()].concat()).await;
+    let _ = tls.write_all(&[&frame.header[..], &frame.payload.concat()].concat()).await;
     let mut answer = Vec::new();
     let ended = tokio::time::timeout(LIMIT, tls.read_to_end(&mut answer)).await.expect("is closed");
     assert!(ended.is_err() && answer.is_empty(), "{answer:?}");

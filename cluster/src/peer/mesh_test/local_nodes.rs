@@ -10,7 +10,9 @@ use tokio_util::sync::CancellationToken;
 use super::{ANNA, BERTA, CLUSTER, LIMIT, authority, disk, handler, mesh, until};
 use crate::error::ErrorKind;
 use crate::id::{NodeId, TokenId};
-use crate::peer::{AddressBook, Caller, Handlers, InvitedCall, LocalNodes, Method, Neighbours, PeerEntry, Transport};
+use crate::peer::{
+    AddressBook, Caller, Handlers, InProcessTransport, InvitedCall, LocalNodes, Method, PeerEntry, Transport,
+};
 
 /// Carla and Berta share a port, and a process.
 #[tokio::test]
@@ -47,7 +49,7 @@ async fn nodes_of_one_process_share_a_port_and_spare_each_other_the_network() {
     let joined = call.join(Vec::new(), LIMIT).await.expect("any of them answers");
     assert!(joined.starts_with(b"berta"), "{joined:?}");
 
-    let neighbours = Neighbours::new(mesh(&authority, BERTA, inside), here.clone());
+    let neighbours = InProcessTransport::new(mesh(&authority, BERTA, inside), here.clone());
     let answer = neighbours.call(carla, Method::READ_INDEX, Vec::new(), LIMIT).await.expect("answers");
     assert_eq!(answer, "carla to Node(NodeId(2))");
     assert!(neighbours.is_up(carla));

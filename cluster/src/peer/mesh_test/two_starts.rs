@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{ANNA, BERTA, CLUSTER, Cluster, LIMIT, authority, disk, handlers, mesh, patient};
+use super::{ANNA, BERTA, CLUSTER, Cluster, LIMIT, authority, disk, handlers, lenient_limits, mesh};
 use crate::error::ErrorKind;
 use crate::peer::server::Server;
 use crate::peer::{AddressBook, Handlers, Mesh, Method, PeerEntry, Transport};
@@ -43,9 +43,9 @@ async fn a_start_that_fell_silent_makes_way_for_the_next() {
     let server = Server::new(berta, Handlers::new(), CancellationToken::new());
     let first = server.register_connection(ANNA, 1).expect("is let in");
     assert!(server.register_connection(ANNA, 1).is_some() && server.register_connection(ANNA, 2).is_none());
-    tokio::time::advance(patient().down_after).await;
-    first.record_heard();
+    tokio::time::advance(lenient_limits().down_after).await;
+    first.record_received();
     assert!(server.register_connection(ANNA, 2).is_none());
-    tokio::time::advance(patient().down_after).await;
+    tokio::time::advance(lenient_limits().down_after).await;
     assert!(server.register_connection(ANNA, 2).is_some());
 }

@@ -65,11 +65,11 @@ const GONE_ONE_IN: usize = 3;
 
 /// Returns why nothing should be moved at the moment, if that is so. In `nodes`, a node is up unless it counts as gone.
 pub fn suspension_reason(nodes: &[NodeView], groups: &[GroupView]) -> Option<String> {
-    let holds = |node: &NodeView| {
+    let has_replicas = |node: &NodeView| {
         groups.iter().any(|group| group.voters.contains(&node.node) || group.target.contains(&node.node))
     };
     // A node that was emptied has nothing to copy.
-    let is_gone = |node: &NodeView| !node.up && holds(node);
+    let is_gone = |node: &NodeView| !node.up && has_replicas(node);
     let active: Vec<&NodeView> = nodes.iter().filter(|node| node.state == NodeState::Active).collect();
     let gone: Vec<&NodeView> = active.iter().copied().filter(|node| is_gone(node)).collect();
     // A host fails as a whole, however many disks it has.

@@ -73,8 +73,8 @@ impl GroupMover {
             join_all(due.into_iter().map(|group| self.advance_move(group, &placement))).await;
             full_since = self.is_full(self.parts.node).then(|| full_since.unwrap_or_else(Instant::now));
             if self.parts.metadata.clock().status().is_far_off() {
-                let here = host_of(self.parts.node, &placement);
-                self.step_down(&placement, |_, node| host_of(node, &placement) != here).await;
+                let local_host = host_of(self.parts.node, &placement);
+                self.step_down(&placement, |_, node| host_of(node, &placement) != local_host).await;
             } else if self.spaces.refuses_references() {
                 // This disk may be too full even to vote for its successor.
                 let has_space = |node: &&NodeId| self.parts.peers.is_up(**node) && !self.is_full(**node);
@@ -107,9 +107,9 @@ impl GroupMover {
     async fn advance_move(&self, group: Arc<Group>, placement: &Placement) {
         let Some(record) = placement.groups.get(&group.id()) else { return };
         let step = async {
-            let mut seen = self.observe_members(&group, placement);
-            seen.progress = self.progress(&group, record, &seen.voters).await;
-            self.execute_step(&group, next_step(record, &seen), record, placement).await
+            let mut observed = self.observe_members(&group, placement);
+            observed.progress = self.progress(&group, record, &observed.voters).await;
+            self.execute_step(&group, next_step(record, &observed), record, placement).await
         };
         match tokio::time::timeout(STEP_TIME_MAX, step).await {
             Ok(Ok(())) => {}
@@ -137,15 +137,15 @@ impl GroupMover {
     /// Returns the current members of a group. It omits the progress of learners, which only decides how long to wait
     /// for them.
     fn observe_members(&self, group: &Group, placement: &Placement) -> ObservedMembers {
-        let audience = if group.id() == GroupId::SYSTEM { members(placement) } else { BTreeSet::new() };
+        let permanent_learners = if group.id() == GroupId::SYSTEM { members(placement) } else { BTreeSet::new() };
         ObservedMembers {
             leader: self.parts.node,
             voters: group.voters(),
             learners: group.learners(),
-            settled: group.members_are_settled(),
-            half_changed: group.pending_joint_voters(),
+            is_settled: group.members_are_settled(),
+            pending_joint_voters: group.pending_joint_voters(),
             progress: BTreeMap::new(),
-            audience,
+            permanent_learners,
         }
     }
 
@@ -162,14 +162,23 @@ impl GroupMover {
         };
         self.leaders = Some((placement.clone(), planned.clone()));
         let due = self.parts.groups.all().into_iter().filter_map(|group| {
-            let named = *planned.get(&group.id())?;
-            let is_due = named != self.parts.node && group.is_leader() && group.members_are_settled();
-            let is_able = || group.voters().contains(&named) && self.may_lead(named, placement) && !self.is_full(named);
-            (is_due && is_able() && group.entries_behind(named) == Some(0)).then_some((group, named))
+            let planned_leader = *planned.get(&group.id())?;
+            let is_due = planned_leader != self.parts.node && group.is_leader() && group.members_are_settled();
+            let is_eligible = || {
+                group.voters().contains(&planned_leader)
+                    && self.may_lead(planned_leader, placement)
+                    && !self.is_full(planned_leader)
+            };
+            (is_due && is_eligible() && group.entries_behind(planned_leader) == Some(0))
+                .then_some((group, planned_leader))
         });
-        for (group, named) in due.take(SPREAD_GROUPS_MAX) {
-            group.transfer_leader(named, STEP_TIME_MAX).await?;
-            tracing::info!(group = group.id().0, to = named.0, "handed over a group to distribute leaders evenly");
+        for (group, planned_leader) in due.take(SPREAD_GROUPS_MAX) {
+            group.transfer_leader(planned_leader, STEP_TIME_MAX).await?;
+            tracing::info!(
+                group = group.id().0,
+                to = planned_leader.0,
+                "handed over a group to distribute leaders evenly"
+            );
         }
         Ok(())
     }
@@ -179,15 +188,15 @@ impl GroupMover {
     /// one candidate among them.
     async fn step_down(&self, placement: &Placement, is_better: impl Fn(&BTreeSet<NodeId>, NodeId) -> bool) {
         let led = self.parts.groups.all().into_iter().filter(|group| group.is_leader());
-        let handed_over = led.filter_map(|group| {
+        let transfers = led.filter_map(|group| {
             let voters = group.voters();
             let target = &placement.groups.get(&group.id())?.target;
-            let able = target.iter().filter(|node| voters.contains(node) && self.may_lead(**node, placement));
-            let better = able.filter(|node| is_better(&voters, **node));
+            let eligible = target.iter().filter(|node| voters.contains(node) && self.may_lead(**node, placement));
+            let better = eligible.filter(|node| is_better(&voters, **node));
             let (_, successor) = better.filter_map(|node| Some((group.entries_behind(*node)?, *node))).min()?;
             Some(async move { group.transfer_leader(successor, STEP_TIME_MAX).await })
         });
-        for error in join_all(handed_over).await.into_iter().filter_map(Result::err) {
+        for error in join_all(transfers).await.into_iter().filter_map(Result::err) {
             tracing::debug!(%error, "this node should not lead, but a group could not be handed over");
         }
     }

@@ -37,7 +37,7 @@ const AWAY_AFTER: Duration = Duration::from_secs(5);
 const DISK_GONE_AFTER: Duration = Duration::from_secs(30);
 
 /// Interval for repeating the warning that nothing is moved, because too many nodes look gone.
-const HOLD_WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
+const SUSPENSION_WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// The most groups that move at the same time. Their data moves with them.
 const MOVES_MAX: usize = 4;
@@ -58,13 +58,13 @@ pub struct Rebalancer {
     /// How long a node is down before its replicas are created elsewhere.
     gone_after: Duration,
     /// The nodes that count as gone, for other nodes that ask.
-    gone: GoneNodes,
+    gone_nodes: GoneNodes,
     /// Since when each node that is down has been down.
-    down: BTreeMap<NodeId, Instant>,
+    down_since: BTreeMap<NodeId, Instant>,
     /// The last plan and its input, so that the same plan is not made twice.
     planned: Option<Planned>,
-    is_held: Arc<AtomicBool>,
-    next_hold_warning: Option<Instant>,
+    is_suspended: Arc<AtomicBool>,
+    next_suspension_warning: Option<Instant>,
     volumes: VolumeRebalancer,
 }
 
@@ -76,18 +76,18 @@ impl Rebalancer {
         volumes: VolumeRebalancer,
         hosts: Hosts,
         gone_after: Duration,
-        gone: GoneNodes,
-        is_held: Arc<AtomicBool>,
+        gone_nodes: GoneNodes,
+        is_suspended: Arc<AtomicBool>,
     ) -> Self {
         Self {
             parts,
             hosts,
             gone_after,
-            gone,
-            down: BTreeMap::new(),
+            gone_nodes,
+            down_since: BTreeMap::new(),
             planned: None,
-            is_held,
-            next_hold_warning: None,
+            is_suspended,
+            next_suspension_warning: None,
             volumes,
         }
     }
@@ -102,8 +102,8 @@ impl Rebalancer {
                 }
             } else {
                 // The next leader finds out for itself.
-                self.down.clear();
-                self.gone.set(Vec::new());
+                self.down_since.clear();
+                self.gone_nodes.set(Vec::new());
                 self.resume_moves();
             }
             tokio::time::sleep(INTERVAL).await;
@@ -116,34 +116,34 @@ impl Rebalancer {
         }
         let nodes: Vec<NodeView> = placement.nodes.values().map(|record| self.node_view(placement, record)).collect();
         let groups: Vec<GroupView> = placement.groups.values().map(GroupView::from_record).collect();
-        if let Some(why) = gone_nodes::suspension_reason(&nodes, &groups) {
-            self.gone.set(Vec::new());
-            self.suspend_moves(&why);
+        if let Some(reason) = gone_nodes::suspension_reason(&nodes, &groups) {
+            self.gone_nodes.set(Vec::new());
+            self.suspend_moves(&reason);
             return Ok(());
         }
-        self.gone.set(nodes.iter().filter(|view| !view.up).map(|view| view.node).collect());
+        self.gone_nodes.set(nodes.iter().filter(|view| !view.up).map(|view| view.node).collect());
         self.resume_moves();
         let is_away = |since: &Instant| since.elapsed() >= AWAY_AFTER;
-        let away = self.down.iter().filter(|(_, since)| is_away(since)).map(|(node, _)| *node).collect();
+        let away = self.down_since.iter().filter(|(_, since)| is_away(since)).map(|(node, _)| *node).collect();
         self.volumes.rebalance(placement, &nodes, &away).await?;
         let targets = self.plan(placement, nodes, groups).await?;
 
-        let on_the_way = placement.groups.values().filter(|record| !record.is_settled()).count();
-        let mut room = MOVES_MAX.saturating_sub(on_the_way);
+        let moving = placement.groups.values().filter(|record| !record.is_settled()).count();
+        let mut moves_left = MOVES_MAX.saturating_sub(moving);
         for (group, target) in targets.iter() {
             let Some(record) = placement.groups.get(group).filter(|record| record.target != *target) else { continue };
             // The plan still includes a node that went down a moment ago, until it counts as gone. Do not move a group
             // there.
-            let is_silent = |node: &NodeId| !record.target.contains(node) && self.down.contains_key(node);
-            if target.iter().any(is_silent) {
+            let is_new_and_down = |node: &NodeId| !record.target.contains(node) && self.down_since.contains_key(node);
+            if target.iter().any(is_new_and_down) {
                 continue;
             }
             // A group that is already moving does not count against the limit again when its target changes.
-            let starts = record.is_settled();
-            if starts && room == 0 {
+            let is_new_move = record.is_settled();
+            if is_new_move && moves_left == 0 {
                 continue;
             }
-            room -= usize::from(starts);
+            moves_left -= usize::from(is_new_move);
             self.set_target(record, target.clone()).await?;
         }
         Ok(())
@@ -166,23 +166,23 @@ impl Rebalancer {
         Ok(targets)
     }
 
-    fn suspend_moves(&mut self, why: &str) {
-        self.is_held.store(true, Ordering::Relaxed);
+    fn suspend_moves(&mut self, reason: &str) {
+        self.is_suspended.store(true, Ordering::Relaxed);
         let now = Instant::now();
-        if self.next_hold_warning.is_none_or(|next| next <= now) {
+        if self.next_suspension_warning.is_none_or(|next| next <= now) {
             tracing::warn!(
-                why,
+                why = reason,
                 "groups are neither copied nor moved: the failure of many disks is probably temporary; drain \
                  the disks that will not come back"
             );
-            self.next_hold_warning = Some(now + HOLD_WARNING_INTERVAL);
+            self.next_suspension_warning = Some(now + SUSPENSION_WARNING_INTERVAL);
         }
     }
 
     fn resume_moves(&mut self) {
-        if self.is_held.swap(false, Ordering::Relaxed) {
+        if self.is_suspended.swap(false, Ordering::Relaxed) {
             tracing::info!("groups are moved again");
-            self.next_hold_warning = None;
+            self.next_suspension_warning = None;
         }
     }
 
@@ -198,16 +198,17 @@ impl Rebalancer {
 
     fn node_view(&mut self, placement: &Placement, record: &NodeRecord) -> NodeView {
         let up = if record.node == self.parts.node || self.parts.peers.is_up(record.node) {
-            self.down.remove(&record.node);
+            self.down_since.remove(&record.node);
             true
         } else {
-            let is_beside = |other: &&NodeRecord| other.host == record.host && self.parts.peers.is_up(other.node);
+            let is_up_on_same_host =
+                |other: &&NodeRecord| other.host == record.host && self.parts.peers.is_up(other.node);
             let is_host_up = placement
                 .nodes
                 .values()
-                .any(|other| is_beside(&other) || other.node == self.parts.node && other.host == record.host);
+                .any(|other| is_up_on_same_host(&other) || other.node == self.parts.node && other.host == record.host);
             let limit = if is_host_up { self.gone_after.min(DISK_GONE_AFTER) } else { self.gone_after };
-            let since = self.down.entry(record.node).or_insert_with(Instant::now);
+            let since = self.down_since.entry(record.node).or_insert_with(Instant::now);
             since.elapsed() < limit && !(is_host_up && self.hosts.has_failed(record.node))
         };
         NodeView::in_placement(placement, record, up)

@@ -31,23 +31,23 @@ const SPLIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub struct LocalGroups {
     parts: NodeComponents,
     /// Groups that are elsewhere and have left nothing on this node.
-    gone: BTreeSet<GroupId>,
+    retired: BTreeSet<GroupId>,
 }
 
 impl LocalGroups {
     pub fn new(parts: NodeComponents) -> Self {
-        Self { parts, gone: BTreeSet::new() }
+        Self { parts, retired: BTreeSet::new() }
     }
 
     /// Runs until `stop`.
     pub async fn run(mut self, stop: CancellationToken) {
         loop {
-            let settled = match self.reconcile().await {
-                Ok(settled) => self.finish_retirements().await.map(|()| settled),
+            let outcome = match self.reconcile().await {
+                Ok(outcome) => self.finish_retirements().await.map(|()| outcome),
                 Err(error) => Err(error),
             };
-            let pause = match settled {
-                Ok(ReconcileOutcome::All) => RETRY,
+            let pause = match outcome {
+                Ok(ReconcileOutcome::Done) => RETRY,
                 Ok(ReconcileOutcome::Waiting) => SPLIT_POLL_INTERVAL,
                 Err(error) => {
                     tracing::warn!(%error, "cannot open or retire a group; trying again");
@@ -67,20 +67,20 @@ impl LocalGroups {
     /// elections.
     pub async fn reconcile(&self) -> Result<ReconcileOutcome> {
         let placement = self.parts.placement.current();
-        let of_owners = placement.known_groups().filter(|group| *group != GroupId::SYSTEM);
+        let owner_groups = placement.known_groups().filter(|group| *group != GroupId::SYSTEM);
         // There are many groups, and opening one takes much memory, so nothing is started for a group that needs no
         // change.
-        let of_owners = of_owners.filter(|group| !self.needs_no_change(&placement, *group));
+        let owner_groups = owner_groups.filter(|group| !self.needs_no_change(&placement, *group));
         // Run each to completion, even if another fails. A group whose opening is cancelled could be opened twice.
-        let settled = join_all(of_owners.map(|group| self.reconcile_group(group, &placement))).await;
-        let settled: Vec<ReconcileOutcome> = settled.into_iter().collect::<Result<_>>()?;
-        Ok(settled.into_iter().find(|one| *one == ReconcileOutcome::Waiting).unwrap_or(ReconcileOutcome::All))
+        let outcomes = join_all(owner_groups.map(|group| self.reconcile_group(group, &placement))).await;
+        let outcomes: Vec<ReconcileOutcome> = outcomes.into_iter().collect::<Result<_>>()?;
+        Ok(outcomes.into_iter().find(|outcome| *outcome == ReconcileOutcome::Waiting).unwrap_or(ReconcileOutcome::Done))
     }
 
     fn needs_no_change(&self, placement: &Placement, group: GroupId) -> bool {
         match self.parts.groups.find(group) {
             Some(_open) => !self.is_settled_elsewhere(placement, group),
-            None => placement.groups.contains_key(&group) && !self.belongs_here(placement, group),
+            None => placement.groups.contains_key(&group) && !self.is_placed_locally(placement, group),
         }
     }
 
@@ -93,8 +93,8 @@ impl LocalGroups {
             self.retire(group, placement).await?;
         }
         // The group may still come here: its split may be neither published nor applied on this node yet.
-        let comes_perhaps = !is_open && !placement.groups.contains_key(&group);
-        Ok(if comes_perhaps { ReconcileOutcome::Waiting } else { ReconcileOutcome::All })
+        let may_arrive = !is_open && !placement.groups.contains_key(&group);
+        Ok(if may_arrive { ReconcileOutcome::Waiting } else { ReconcileOutcome::Done })
     }
 
     async fn open(&self, group: GroupId, placement: &Placement) -> Result<ReconcileOutcome> {
@@ -117,7 +117,7 @@ impl LocalGroups {
             Ok::<(), Error>(())
         };
         self.parts.groups.run_now_or_in_background(group, open.boxed()).await?;
-        Ok(ReconcileOutcome::All)
+        Ok(ReconcileOutcome::Done)
     }
 
     async fn retire(&self, group: GroupId, placement: &Placement) -> Result<()> {
@@ -128,7 +128,7 @@ impl LocalGroups {
 
     async fn should_open(&self, placement: &Placement, group: GroupId) -> Result<bool> {
         if placement.groups.contains_key(&group) {
-            return Ok(self.belongs_here(placement, group));
+            return Ok(self.is_placed_locally(placement, group));
         }
         // The split is not published, so the log of the parent decides who the members are.
         let voters = self.parts.groups.voters_on_disk(group).await?;
@@ -145,9 +145,9 @@ impl LocalGroups {
             .filter(|group| *group != GroupId::SYSTEM && self.parts.groups.find(*group).is_none())
             .filter(|group| self.is_settled_elsewhere(&placement, *group))
             .collect();
-        self.gone.retain(|group| elsewhere.contains(group));
+        self.retired.retain(|group| elsewhere.contains(group));
         for group in elsewhere {
-            if self.gone.contains(&group) {
+            if self.retired.contains(&group) {
                 continue;
             }
             if self.parts.groups.has_leftovers(group).await? {
@@ -158,20 +158,20 @@ impl LocalGroups {
             }
             // A replica of its parent that lags may still write the group's first state.
             if !placement.splits.contains_key(&group) {
-                self.gone.insert(group);
+                self.retired.insert(group);
             }
         }
         Ok(())
     }
 
-    fn belongs_here(&self, placement: &Placement, group: GroupId) -> bool {
+    fn is_placed_locally(&self, placement: &Placement, group: GroupId) -> bool {
         placement.replicas(group).contains(&self.parts.node)
     }
 
     fn is_settled_elsewhere(&self, placement: &Placement, group: GroupId) -> bool {
         // A group that is not on record yet is settled nowhere.
         let settled = |record: &GroupRecord| record.step > 0 && record.is_settled();
-        placement.groups.get(&group).is_some_and(settled) && !self.belongs_here(placement, group)
+        placement.groups.get(&group).is_some_and(settled) && !self.is_placed_locally(placement, group)
     }
 
     async fn confirm_settled_elsewhere(&self, group: GroupId) -> Result<bool> {
@@ -182,7 +182,7 @@ impl LocalGroups {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReconcileOutcome {
-    All,
+    Done,
     /// A group has to wait for a split.
     Waiting,
 }

@@ -154,11 +154,11 @@ impl AutoSplit {
             return Ok(());
         };
         // This is refused during another split, or if the map has just changed. The next check tries again.
-        let begun = self.load_reporter.begin_split(group, point).await?;
-        if begun.is_ok() {
+        let result = self.load_reporter.begin_split(group, point).await?;
+        if result.is_ok() {
             busy.forget(group);
         }
-        tracing::info!(group = group.0, entries = load.entries(), ?point, ?begun, "a group is too large, or too busy");
+        tracing::info!(group = group.0, entries = load.entries(), ?point, begun = ?result, "a group is too large, or too busy");
         Ok(())
     }
 
@@ -167,18 +167,18 @@ impl AutoSplit {
         placement.map.partitions().len() < GROUPS_PER_NODE_MAX * active_nodes(&placement)
     }
 
-    fn limit(&self, usual: u64, middle: Option<Middle>) -> u64 {
-        limit(&self.placement.current(), usual, middle)
+    fn limit(&self, base_limit: u64, middle: Option<Middle>) -> u64 {
+        limit(&self.placement.current(), base_limit, middle)
     }
 }
 
 /// Returns the size or work from which a group is split at `middle`.
-fn limit(placement: &Placement, usual: u64, middle: Option<Middle>) -> u64 {
+fn limit(placement: &Placement, base_limit: u64, middle: Option<Middle>) -> u64 {
     let nodes = active_nodes(placement);
     let is_early = nodes > 1
         && middle.is_some_and(|middle| spread::is_within_user(middle.boundary))
         && placement.spread_groups().len() < SPREAD_GROUPS_PER_NODE * nodes;
-    if is_early { usual / SPREAD_LIMIT_DIVISOR } else { usual }
+    if is_early { base_limit / SPREAD_LIMIT_DIVISOR } else { base_limit }
 }
 
 fn active_nodes(placement: &Placement) -> usize {
@@ -198,7 +198,7 @@ fn is_too_busy(work: &GroupOperations, operations_max: u64) -> bool {
 /// The number of consecutive checks in which a group that this node leads was too busy.
 #[derive(Default)]
 struct BusyGroups {
-    looks: BTreeMap<GroupId, u32>,
+    busy_checks: BTreeMap<GroupId, u32>,
 }
 
 impl BusyGroups {
@@ -210,15 +210,16 @@ impl BusyGroups {
         limit: impl Fn(&GroupOperations) -> u64,
     ) {
         let busy = led.filter(|(_, work)| is_too_busy(work, limit(work)));
-        self.looks = busy.map(|(group, _)| (group, self.looks.get(&group).map_or(1, |looks| looks + 1))).collect();
+        self.busy_checks =
+            busy.map(|(group, _)| (group, self.busy_checks.get(&group).map_or(1, |checks| checks + 1))).collect();
     }
 
     fn has_been_busy_for_long(&self, group: GroupId) -> bool {
-        self.looks.get(&group).is_some_and(|looks| *looks >= BUSY_CHECKS)
+        self.busy_checks.get(&group).is_some_and(|checks| *checks >= BUSY_CHECKS)
     }
 
     fn forget(&mut self, group: GroupId) {
-        self.looks.remove(&group);
+        self.busy_checks.remove(&group);
     }
 }
 
@@ -326,8 +327,8 @@ mod tests {
         let other = GroupId(2);
         let work = |operations| GroupOperations { operations, middle: middle(operations / 2) };
         let mut busy = BusyGroups::default();
-        let mut after = |looks: u32, led: &[(GroupId, u64)]| {
-            for _ in 0..looks {
+        let mut after = |checks: u32, led: &[(GroupId, u64)]| {
+            for _ in 0..checks {
                 busy.record_check(led.iter().map(|(group, operations)| (*group, work(*operations))), |_| 1000);
             }
             busy.has_been_busy_for_long(group)

@@ -19,15 +19,15 @@ pub struct ObservedMembers {
     pub voters: BTreeSet<NodeId>,
     pub learners: BTreeSet<NodeId>,
     /// No change of members is in progress.
-    pub settled: bool,
+    pub is_settled: bool,
     /// The voters after a change, if only its joint membership was committed because the node that requested it is
     /// gone.
-    pub half_changed: Option<BTreeSet<NodeId>>,
+    pub pending_joint_voters: Option<BTreeSet<NodeId>>,
     /// The progress of the learners.
     pub progress: BTreeMap<NodeId, LearnerProgress>,
     /// Nodes that should be permanent learners while they are members: all nodes for the system group, none for other
     /// groups.
-    pub audience: BTreeSet<NodeId>,
+    pub permanent_learners: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,37 +52,38 @@ pub enum Step {
     Record(GroupRecord),
 }
 
-pub fn next_step(record: &GroupRecord, seen: &ObservedMembers) -> Step {
-    if let Some(voters) = &seen.half_changed {
+pub fn next_step(record: &GroupRecord, observed: &ObservedMembers) -> Step {
+    if let Some(voters) = &observed.pending_joint_voters {
         return Step::ChangeVoters(voters.clone());
     }
-    if !seen.settled {
+    if !observed.is_settled {
         return Step::Nothing;
     }
     let target: BTreeSet<NodeId> = record.target.iter().copied().collect();
-    if was_taken_over(record, &target, seen) {
-        let voters: Vec<NodeId> = seen.voters.iter().copied().collect();
+    if was_taken_over(record, &target, observed) {
+        let voters: Vec<NodeId> = observed.voters.iter().copied().collect();
         return Step::Record(GroupRecord { target: voters.clone(), voters, ..record.clone() });
     }
-    let wanted: BTreeSet<NodeId> = target.union(&seen.audience).copied().collect();
-    if let Some(node) = wanted.iter().find(|node| !seen.voters.contains(node) && !seen.learners.contains(node)) {
+    let wanted: BTreeSet<NodeId> = target.union(&observed.permanent_learners).copied().collect();
+    if let Some(node) = wanted.iter().find(|node| !observed.voters.contains(node) && !observed.learners.contains(node))
+    {
         return Step::AddLearner(*node);
     }
-    if seen.voters != target {
-        if let Some(node) = target.difference(&seen.voters).find(|node| !has_caught_up(seen, **node)) {
+    if observed.voters != target {
+        if let Some(node) = target.difference(&observed.voters).find(|node| !has_caught_up(observed, **node)) {
             return Step::Wait(*node);
         }
-        if !target.contains(&seen.leader) {
+        if !target.contains(&observed.leader) {
             // Leadership goes to a target node that is already a voter. If there is none, the first change makes the
             // new nodes voters.
-            return match target.intersection(&seen.voters).next() {
+            return match target.intersection(&observed.voters).next() {
                 Some(successor) => Step::TransferLeader(*successor),
-                None => Step::ChangeVoters(seen.voters.union(&target).copied().collect()),
+                None => Step::ChangeVoters(observed.voters.union(&target).copied().collect()),
             };
         }
         return Step::ChangeVoters(target);
     }
-    if let Some(node) = seen.learners.iter().find(|node| !wanted.contains(node)) {
+    if let Some(node) = observed.learners.iter().find(|node| !wanted.contains(node)) {
         return Step::RemoveLearner(*node);
     }
     if !record.is_settled() {
@@ -93,13 +94,13 @@ pub fn next_step(record: &GroupRecord, seen: &ObservedMembers) -> Step {
 
 /// Returns whether some of the voters have taken over the group. On the way to a target, the voters never get fewer. If
 /// they did, some were lost, and an operator declared them lost (docs/internals/consensus.md).
-fn was_taken_over(record: &GroupRecord, target: &BTreeSet<NodeId>, seen: &ObservedMembers) -> bool {
+fn was_taken_over(record: &GroupRecord, target: &BTreeSet<NodeId>, observed: &ObservedMembers) -> bool {
     let voters: BTreeSet<NodeId> = record.voters.iter().copied().collect();
-    seen.voters.len() < voters.len() && seen.voters.is_subset(&voters) && seen.voters != *target
+    observed.voters.len() < voters.len() && observed.voters.is_subset(&voters) && observed.voters != *target
 }
 
-fn has_caught_up(seen: &ObservedMembers, node: NodeId) -> bool {
-    let progress = seen.progress.get(&node).copied().unwrap_or_default();
+fn has_caught_up(observed: &ObservedMembers, node: NodeId) -> bool {
+    let progress = observed.progress.get(&node).copied().unwrap_or_default();
     progress.has_bytes && progress.entries_behind.is_some_and(|behind| behind <= ENTRIES_BEHIND_MAX)
 }
 
@@ -121,49 +122,49 @@ mod tests {
     fn carry(record: GroupRecord, leader: u64, audience: &[u64]) -> (Vec<String>, GroupRecord, ObservedMembers) {
         let mut record = record;
         let voters = record.voters.iter().copied().collect();
-        let mut seen = ObservedMembers {
+        let mut observed = ObservedMembers {
             leader: NodeId(leader),
             voters,
             learners: BTreeSet::new(),
-            settled: true,
-            half_changed: None,
+            is_settled: true,
+            pending_joint_voters: None,
             progress: BTreeMap::new(),
-            audience: nodes(audience),
+            permanent_learners: nodes(audience),
         };
         let mut steps = Vec::new();
         for _ in 0..50 {
-            let step = next_step(&record, &seen);
+            let step = next_step(&record, &observed);
             steps.push(format!("{step:?}"));
             match step {
                 Step::Nothing => break,
                 Step::AddLearner(node) => {
-                    assert!(seen.learners.insert(node));
+                    assert!(observed.learners.insert(node));
                 }
                 Step::RemoveLearner(node) => {
-                    assert!(seen.learners.remove(&node));
+                    assert!(observed.learners.remove(&node));
                 }
                 Step::Wait(node) => {
                     // The log arrives first, then the bytes.
-                    let progress = seen.progress.entry(node).or_default();
+                    let progress = observed.progress.entry(node).or_default();
                     progress.has_bytes = progress.entries_behind.is_some();
                     progress.entries_behind = Some(0);
                 }
                 Step::ChangeVoters(voters) => {
-                    for node in voters.difference(&seen.voters) {
-                        assert!(has_caught_up(&seen, *node), "{node:?} gets a vote too early");
-                        assert!(seen.learners.remove(node));
+                    for node in voters.difference(&observed.voters) {
+                        assert!(has_caught_up(&observed, *node), "{node:?} gets a vote too early");
+                        assert!(observed.learners.remove(node));
                     }
-                    assert!(voters.contains(&seen.leader));
-                    seen.voters = voters;
+                    assert!(voters.contains(&observed.leader));
+                    observed.voters = voters;
                 }
                 Step::TransferLeader(node) => {
-                    assert!(seen.voters.contains(&node));
-                    seen.leader = node;
+                    assert!(observed.voters.contains(&node));
+                    observed.leader = node;
                 }
                 Step::Record(new) => record = GroupRecord { step: new.step + 1, ..new },
             }
         }
-        (steps, record, seen)
+        (steps, record, observed)
     }
 
     #[test]
@@ -172,10 +173,10 @@ mod tests {
         for from in sets {
             for to in sets {
                 for leader in from {
-                    let (steps, record, seen) = carry(record(from, to), *leader, &[]);
+                    let (steps, record, observed) = carry(record(from, to), *leader, &[]);
                     assert_eq!(steps.last().map(String::as_str), Some("Nothing"), "{from:?} → {to:?}: {steps:#?}");
-                    assert_eq!(seen.voters, nodes(to), "{steps:#?}");
-                    assert_eq!(seen.learners, nodes(&[]), "{steps:#?}");
+                    assert_eq!(observed.voters, nodes(to), "{steps:#?}");
+                    assert_eq!(observed.learners, nodes(&[]), "{steps:#?}");
                     assert_eq!(record.voters, record.target);
                 }
             }
@@ -184,14 +185,14 @@ mod tests {
 
     #[test]
     fn the_record_of_a_group_that_was_taken_over_follows_it() {
-        let seen = |voters: &[u64]| ObservedMembers {
+        let observed = |voters: &[u64]| ObservedMembers {
             leader: NodeId(2),
             voters: nodes(voters),
             learners: nodes(&[]),
-            settled: true,
-            half_changed: None,
+            is_settled: true,
+            pending_joint_voters: None,
             progress: BTreeMap::new(),
-            audience: nodes(&[]),
+            permanent_learners: nodes(&[]),
         };
         for target in [&[1, 2, 3][..], &[1, 3, 4], &[4, 5, 6]] {
             let taken = Step::Record(GroupRecord {
@@ -199,10 +200,10 @@ mod tests {
                 target: vec![NodeId(2)],
                 ..record(&[1, 2, 3], target)
             });
-            assert_eq!(next_step(&record(&[1, 2, 3], target), &seen(&[2])), taken, "{target:?}");
+            assert_eq!(next_step(&record(&[1, 2, 3], target), &observed(&[2])), taken, "{target:?}");
         }
         // A group that is meant to shrink is not affected.
-        let steps = next_step(&record(&[1, 2, 3], &[2]), &seen(&[2]));
+        let steps = next_step(&record(&[1, 2, 3], &[2]), &observed(&[2]));
         assert_eq!(steps, Step::Record(record(&[2], &[2])));
     }
 
@@ -223,25 +224,25 @@ mod tests {
 
     #[test]
     fn the_audience_listens_and_does_not_vote() {
-        let (_, _, seen) = carry(record(&[1], &[1, 2, 3]), 1, &[1, 2, 3, 4, 5]);
-        assert_eq!((seen.voters, seen.learners), (nodes(&[1, 2, 3]), nodes(&[4, 5])));
+        let (_, _, observed) = carry(record(&[1], &[1, 2, 3]), 1, &[1, 2, 3, 4, 5]);
+        assert_eq!((observed.voters, observed.learners), (nodes(&[1, 2, 3]), nodes(&[4, 5])));
     }
 
     #[test]
     fn nothing_is_done_while_a_change_is_under_way() {
         let record = record(&[1], &[1, 2, 3]);
-        let seen = ObservedMembers {
+        let observed = ObservedMembers {
             leader: NodeId(1),
             voters: nodes(&[1]),
             learners: nodes(&[]),
-            settled: false,
-            half_changed: None,
+            is_settled: false,
+            pending_joint_voters: None,
             progress: BTreeMap::new(),
-            audience: nodes(&[]),
+            permanent_learners: nodes(&[]),
         };
-        assert_eq!(next_step(&record, &seen), Step::Nothing);
+        assert_eq!(next_step(&record, &observed), Step::Nothing);
         // The node that began the change is gone, and nobody else would finish it.
-        let seen = ObservedMembers { half_changed: Some(nodes(&[2, 3])), ..seen };
-        assert_eq!(next_step(&record, &seen), Step::ChangeVoters(nodes(&[2, 3])));
+        let observed = ObservedMembers { pending_joint_voters: Some(nodes(&[2, 3])), ..observed };
+        assert_eq!(next_step(&record, &observed), Step::ChangeVoters(nodes(&[2, 3])));
     }
 }

@@ -59,8 +59,8 @@ impl VolumeRebalancer {
     /// the nodes that have not answered for some seconds.
     pub async fn rebalance(&self, placement: &Placement, nodes: &[NodeView], away: &BTreeSet<NodeId>) -> Result<()> {
         let nodes = with_unreported_kinds(nodes, placement, &self.host);
-        let held = placement.groups.values().map(|record| record.target.as_slice());
-        let Some(home) = home_host(&nodes, held) else { return Ok(()) };
+        let group_targets = placement.groups.values().map(|record| record.target.as_slice());
+        let Some(home) = home_host(&nodes, group_targets) else { return Ok(()) };
         if self.parts.metadata.level() < SystemChange::VOLUMES_LEVEL {
             return Ok(());
         }
@@ -71,17 +71,17 @@ impl VolumeRebalancer {
         };
         let disks: Vec<DiskView> = nodes.iter().map(disk).collect();
         let volumes: Vec<VolumeRecord> = placement.volumes.values().cloned().collect();
-        let aim = VolumeGoal { home, code: self.code, failures: placement.failures_to_tolerate };
+        let goal = VolumeGoal { home, code: self.code, failures: placement.failures_to_tolerate };
         // The commands that recode volumes came with the same level.
         let has_safety_level = self.parts.metadata.level() >= SystemChange::TOLERANCE_LEVEL;
-        let kept = failures_to_keep(aim.failures, &nodes, self.host.fast_disks());
+        let kept = failures_to_keep(goal.failures, &nodes, self.host.fast_disks());
         let failures = tolerance::tolerated_failures_after(self.tolerance, kept, self.code, &nodes, home);
-        if has_safety_level && failures != aim.failures {
+        if has_safety_level && failures != goal.failures {
             tracing::info!(failures, "the cluster tolerates another number of failures from now on");
             return self.commit(SystemChange::SetTolerance { failures: failures as u16 }).await;
         }
-        let mut steps = steps(&disks, aim, &volumes);
-        let mut recodings = advance_recodings(&disks, aim, &volumes);
+        let mut steps = steps(&disks, goal, &volumes);
+        let mut recodings = advance_recodings(&disks, goal, &volumes);
         if steps.is_empty()
             && let Some(sizes) = self.sizes.fetch(&volumes).await
         {
@@ -90,7 +90,7 @@ impl VolumeRebalancer {
                 && has_shards
                 && let Some(large) = self.sizes.fetch_for_large_blobs(&volumes).await
             {
-                recodings.extend(begin_recodings(&disks, aim, &volumes, &Sizes { all: &sizes, large: &large }));
+                recodings.extend(begin_recodings(&disks, goal, &volumes, &Sizes { all: &sizes, large: &large }));
             }
             if recodings.is_empty() {
                 steps = balance(&disks, home, &volumes, &sizes);

@@ -18,23 +18,23 @@ struct Step {
 }
 
 /// Balances the layout, so that every node has its share rounded up or down.
-pub fn level(layout: &mut Layout<'_>) {
+pub fn rebalance(layout: &mut Layout<'_>) {
     for disk in 0..layout.disk_count() {
         // Nodes below their share come first, then nodes that may take one more. The loop ends if the rules permit no
         // move.
         while layout.count(disk) > layout.share(disk).ceil {
-            let lacking = emptiest_first(layout, |layout, to| layout.count(to) < layout.share(to).floor);
-            let roomy = emptiest_first(layout, |layout, to| layout.count(to) < layout.share(to).ceil);
-            if !shift(layout, &[disk], &lacking) && !shift(layout, &[disk], &roomy) {
+            let below_share = emptiest_first(layout, |layout, to| layout.count(to) < layout.share(to).floor);
+            let below_ceiling = emptiest_first(layout, |layout, to| layout.count(to) < layout.share(to).ceil);
+            if !shift(layout, &[disk], &below_share) && !shift(layout, &[disk], &below_ceiling) {
                 break;
             }
         }
     }
     for disk in 0..layout.disk_count() {
         while layout.count(disk) < layout.share(disk).floor {
-            let mut giving = emptiest_first(layout, |layout, from| layout.count(from) > layout.share(from).floor);
-            giving.reverse();
-            if !shift(layout, &giving, &[disk]) {
+            let mut sources = emptiest_first(layout, |layout, from| layout.count(from) > layout.share(from).floor);
+            sources.reverse();
+            if !shift(layout, &sources, &[disk]) {
                 break;
             }
         }
@@ -50,36 +50,36 @@ pub fn reclaim(layout: &mut Layout<'_>) {
     }
     layout.loosen();
     let mut failed = 0;
-    for (group, from, home) in layout.moves_back() {
+    for (group, from, original) in layout.moves_back() {
         if layout.copies() == fewest || failed == FAILED_RECLAIMS_MAX {
             return;
         }
-        let has_room = layout.count(home) < layout.share(home).ceil || layout.has_loose(home);
-        if !has_room || !layout.may_move(group, from, home) {
+        let has_capacity = layout.count(original) < layout.share(original).ceil || layout.has_loose(original);
+        if !has_capacity || !layout.may_move(group, from, original) {
             continue;
         }
-        layout.move_group(group, from, home);
-        let too_many = layout.count(home) > layout.share(home).ceil;
+        layout.move_group(group, from, original);
+        let too_many = layout.count(original) > layout.share(original).ceil;
         let too_few = layout.count(from) < layout.share(from).floor;
-        let giving = if too_many {
-            vec![home]
+        let sources = if too_many {
+            vec![original]
         } else {
             emptiest_first(layout, |layout, disk| layout.count(disk) > layout.share(disk).floor)
         };
-        let taking = if too_few {
+        let destinations = if too_few {
             vec![from]
         } else {
             emptiest_first(layout, |layout, disk| layout.count(disk) < layout.share(disk).ceil)
         };
-        if (too_many || too_few) && !shift_freely(layout, &giving, &taking) {
-            layout.move_group(group, home, from);
+        if (too_many || too_few) && !shift_freely(layout, &sources, &destinations) {
+            layout.move_group(group, original, from);
             failed += 1;
         }
     }
 }
 
-fn emptiest_first(layout: &Layout<'_>, which: impl Fn(&Layout<'_>, usize) -> bool) -> Vec<usize> {
-    let mut disks: Vec<usize> = (0..layout.disk_count()).filter(|disk| which(layout, *disk)).collect();
+fn emptiest_first(layout: &Layout<'_>, predicate: impl Fn(&Layout<'_>, usize) -> bool) -> Vec<usize> {
+    let mut disks: Vec<usize> = (0..layout.disk_count()).filter(|disk| predicate(layout, *disk)).collect();
     disks.sort_by(|a, b| layout.fullness(*a).total_cmp(&layout.fullness(*b)).then(a.cmp(b)));
     disks
 }
@@ -129,16 +129,16 @@ fn shortest_chain(
     to: &[usize],
     edge: impl Fn(&Layout<'_>, usize, usize) -> Edge,
 ) -> Option<Vec<Step>> {
-    let mut by: Vec<Option<(usize, usize)>> = vec![None; layout.disk_count()];
-    let mut unmet: Vec<usize> = (0..layout.disk_count()).filter(|disk| !from.contains(disk)).collect();
+    let mut predecessors: Vec<Option<(usize, usize)>> = vec![None; layout.disk_count()];
+    let mut unvisited: Vec<usize> = (0..layout.disk_count()).filter(|disk| !from.contains(disk)).collect();
     let mut queue = VecDeque::from(from.to_vec());
-    while let Some(here) = queue.pop_front() {
-        if to.contains(&here) {
-            return Some(chain_to(here, &by));
+    while let Some(current) = queue.pop_front() {
+        if to.contains(&current) {
+            return Some(chain_to(current, &predecessors));
         }
-        unmet.retain(|next| {
-            let Some(group) = edge(layout, here, *next) else { return true };
-            by[*next] = Some((here, group));
+        unvisited.retain(|next| {
+            let Some(group) = edge(layout, current, *next) else { return true };
+            predecessors[*next] = Some((current, group));
             queue.push_back(*next);
             false
         });
@@ -146,10 +146,10 @@ fn shortest_chain(
     None
 }
 
-fn chain_to(end: usize, by: &[Option<(usize, usize)>]) -> Vec<Step> {
+fn chain_to(end: usize, predecessors: &[Option<(usize, usize)>]) -> Vec<Step> {
     let mut chain = Vec::new();
     let mut to = end;
-    while let Some((from, group)) = by[to] {
+    while let Some((from, group)) = predecessors[to] {
         chain.push(Step { group, from, to });
         to = from;
     }

@@ -26,10 +26,10 @@ pub fn on_disks(nodes: &[NodeView], groups: &[GroupView], replication: usize) ->
             targets.insert(group.group, four);
             continue;
         }
-        let is_there = |view: &&NodeView| view.host == host && view.state != NodeState::Removed && view.up;
-        match nodes.iter().filter(is_there).collect::<Vec<_>>().as_slice() {
-            [one, other] if group.target.len() < 3 => {
-                drop(targets.insert(group.group, target_on_two_disks(one, other, group)))
+        let is_up_on_host = |view: &&NodeView| view.host == host && view.state != NodeState::Removed && view.up;
+        match nodes.iter().filter(is_up_on_host).collect::<Vec<_>>().as_slice() {
+            [first, second] if group.target.len() < 3 => {
+                drop(targets.insert(group.group, target_on_two_disks(first, second, group)))
             }
             [_] if group.target.len() < 2 => {}
             _ => by_host.entry(host).or_default().push(group.clone()),
@@ -42,18 +42,19 @@ pub fn on_disks(nodes: &[NodeView], groups: &[GroupView], replication: usize) ->
 
 /// Returns the target on a host with two disks. Both disks have a voter, so either has everything that was
 /// acknowledged. When one fails, the process makes the other one the only voter (`onggi`'s `node::takeover`).
-fn target_on_two_disks(one: &NodeView, other: &NodeView, group: &GroupView) -> Vec<NodeId> {
-    let both: Vec<&NodeView> = if one.node < other.node { vec![one, other] } else { vec![other, one] };
-    let stays = |view: &&NodeView| view.state == NodeState::Active && view.weight > 0;
-    let staying: Vec<NodeId> = both.iter().copied().filter(stays).map(|view| view.node).collect();
+fn target_on_two_disks(first: &NodeView, second: &NodeView, group: &GroupView) -> Vec<NodeId> {
+    let both: Vec<&NodeView> = if first.node < second.node { vec![first, second] } else { vec![second, first] };
+    let is_active = |view: &&NodeView| view.state == NodeState::Active && view.weight > 0;
+    let staying: Vec<NodeId> = both.iter().copied().filter(is_active).map(|view| view.node).collect();
     if staying.is_empty() { group.target.clone() } else { staying }
 }
 
 /// Returns all four disks of the host as the target, if it has exactly four and five voters are wanted. Any two of them
 /// have everything that was acknowledged, and can take over like one of two.
 fn target_on_four_disks(nodes: &[NodeView], host: HostId, replication: usize) -> Option<Vec<NodeId>> {
-    let holds = |view: &&NodeView| view.host == host && view.state == NodeState::Active && view.weight > 0;
-    let disks: BTreeMap<NodeId, bool> = nodes.iter().filter(holds).map(|view| (view.node, view.up)).collect();
+    let is_active_on_host = |view: &&NodeView| view.host == host && view.state == NodeState::Active && view.weight > 0;
+    let disks: BTreeMap<NodeId, bool> =
+        nodes.iter().filter(is_active_on_host).map(|view| (view.node, view.up)).collect();
     (replication > 3 && disks.len() == 4 && disks.values().all(|up| *up)).then(|| disks.into_keys().collect())
 }
 
@@ -62,8 +63,8 @@ fn home(nodes: &[NodeView], group: &GroupView) -> Option<HostId> {
     let mut usable: BTreeMap<HostId, usize> = BTreeMap::new();
     nodes.iter().filter(|view| view.takes_replicas()).for_each(|view| *usable.entry(view.host).or_default() += 1);
     let held_on = nodes.iter().filter(|view| group.target.contains(&view.node)).map(|view| view.host);
-    let most = usable.iter().max_by_key(|(host, disks)| (**disks, std::cmp::Reverse(**host))).map(|(host, _)| *host);
-    held_on.into_iter().find(|host| usable.contains_key(host)).or(most)
+    let largest = usable.iter().max_by_key(|(host, disks)| (**disks, std::cmp::Reverse(**host))).map(|(host, _)| *host);
+    held_on.into_iter().find(|host| usable.contains_key(host)).or(largest)
 }
 
 /// Returns the nodes as if each disk of `host` were a host, and all others were being emptied.

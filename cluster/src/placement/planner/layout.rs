@@ -11,15 +11,15 @@ use crate::placement::planner::topology::{Share, shares};
 pub struct Layout<'a> {
     topology: &'a Topology,
     /// Number of replicas of each group.
-    size: usize,
+    replication: usize,
     per_zone_max: usize,
     groups: Vec<Placed>,
     /// Groups on each disk, by their index in `groups`.
-    held: Vec<BTreeSet<usize>>,
+    groups_by_disk: Vec<BTreeSet<usize>>,
     /// The groups on each disk that may be movable without an extra copy: their replica here has to be copied anyway,
     /// or (after `loosen`) their group has lost a replica that was somewhere before.
     loose: Vec<BTreeSet<usize>>,
-    loosened: bool,
+    is_loosened: bool,
     copies: usize,
     shares: Vec<Share>,
 }
@@ -28,29 +28,40 @@ struct Placed {
     group: GroupId,
     holders: Vec<usize>,
     /// Previous holders. Moving a replica away from one of them costs a copy, and moving it back saves one.
-    before: Vec<usize>,
+    previous_holders: Vec<usize>,
 }
 
 impl<'a> Layout<'a> {
     /// Starts with the current placement, without the replicas that the rules do not permit.
-    pub fn from_current(topology: &'a Topology, groups: &[&GroupView], size: usize) -> Self {
+    pub fn from_current(topology: &'a Topology, groups: &[&GroupView], replication: usize) -> Self {
         let place = |view: &&GroupView| {
-            let mut before: Vec<usize> = view.target.iter().filter_map(|node| topology.index_of(*node)).collect();
-            before.sort_unstable();
-            before.dedup();
-            Placed { group: view.group, holders: before.clone(), before }
+            let mut previous_holders: Vec<usize> =
+                view.target.iter().filter_map(|node| topology.index_of(*node)).collect();
+            previous_holders.sort_unstable();
+            previous_holders.dedup();
+            Placed { group: view.group, holders: previous_holders.clone(), previous_holders }
         };
         let groups: Vec<Placed> = groups.iter().map(place).collect();
-        let mut held = vec![BTreeSet::new(); topology.len()];
+        let mut groups_by_disk = vec![BTreeSet::new(); topology.len()];
         for (number, placed) in groups.iter().enumerate() {
             for disk in &placed.holders {
-                held[*disk].insert(number);
+                groups_by_disk[*disk].insert(number);
             }
         }
-        let shares = shares(topology, groups.len(), size);
-        let per_zone_max = topology.per_zone_max(size);
+        let shares = shares(topology, groups.len(), replication);
+        let per_zone_max = topology.per_zone_max(replication);
         let loose = vec![BTreeSet::new(); topology.len()];
-        let mut layout = Self { topology, size, per_zone_max, groups, held, loose, loosened: false, copies: 0, shares };
+        let mut layout = Self {
+            topology,
+            replication,
+            per_zone_max,
+            groups,
+            groups_by_disk,
+            loose,
+            is_loosened: false,
+            copies: 0,
+            shares,
+        };
         (0..layout.groups.len()).for_each(|group| layout.drop_surplus(group));
         layout
     }
@@ -58,12 +69,12 @@ impl<'a> Layout<'a> {
     /// Adds the missing replicas of every group, on the nodes that are furthest below their share.
     pub fn fill(&mut self) {
         for group in 0..self.groups.len() {
-            while self.groups[group].holders.len() < self.size {
-                let may = |disk: &usize| {
+            while self.groups[group].holders.len() < self.replication {
+                let is_allowed = |disk: &usize| {
                     self.replicas_on_same_host(group, *disk) == 0
                         && self.replicas_in_same_zone(group, *disk) < self.per_zone_max
                 };
-                let best = (0..self.topology.len()).filter(may).min_by(|a, b| {
+                let best = (0..self.topology.len()).filter(is_allowed).min_by(|a, b| {
                     let fill_a = self.fill_class(*a);
                     let fill_b = self.fill_class(*b);
                     fill_a
@@ -84,7 +95,7 @@ impl<'a> Layout<'a> {
     }
 
     pub fn count(&self, disk: usize) -> usize {
-        self.held[disk].len()
+        self.groups_by_disk[disk].len()
     }
 
     pub fn share(&self, disk: usize) -> Share {
@@ -99,7 +110,7 @@ impl<'a> Layout<'a> {
     /// Returns the best group to move between two disks, if possible without an additional copy.
     pub fn cheapest(&self, from: usize, to: usize) -> Option<usize> {
         self.freely_movable(from, to).or_else(|| {
-            let movable = self.held[from].iter().copied().filter(|group| self.may_move(*group, from, to));
+            let movable = self.groups_by_disk[from].iter().copied().filter(|group| self.may_move(*group, from, to));
             movable.min_by_key(|group| self.tie_breaker(*group, to))
         })
     }
@@ -107,18 +118,19 @@ impl<'a> Layout<'a> {
     /// Returns a group that can move between two disks without an additional copy, preferably one whose move saves a
     /// copy.
     pub fn freely_movable(&self, from: usize, to: usize) -> Option<usize> {
-        let was = |group: usize, disk: usize| self.groups[group].before.contains(&disk);
-        let is_free = |group: &usize| (!was(*group, from) || was(*group, to)) && self.may_move(*group, from, to);
+        let was_holder = |group: usize, disk: usize| self.groups[group].previous_holders.contains(&disk);
+        let is_free =
+            |group: &usize| (!was_holder(*group, from) || was_holder(*group, to)) && self.may_move(*group, from, to);
         let movable = self.loose[from].iter().copied().filter(is_free);
-        movable.min_by_key(|group| (was(*group, from), !was(*group, to), self.tie_breaker(*group, to)))
+        movable.min_by_key(|group| (was_holder(*group, from), !was_holder(*group, to), self.tie_breaker(*group, to)))
     }
 
     /// Also lets replicas that stay change places with those that their group lost. This permits more free moves, but
     /// makes searches longer.
     pub fn loosen(&mut self) {
-        self.loosened = true;
+        self.is_loosened = true;
         for (group, placed) in self.groups.iter().enumerate() {
-            if placed.before.iter().any(|home| !placed.holders.contains(home)) {
+            if placed.previous_holders.iter().any(|previous| !placed.holders.contains(previous)) {
                 for disk in &placed.holders {
                     self.loose[*disk].insert(group);
                 }
@@ -138,33 +150,34 @@ impl<'a> Layout<'a> {
     /// Returns a lower bound for the copies of a balanced layout: disks below their share need what they lack, and
     /// disks above it keep only their share.
     pub fn fewest_copies(&self) -> usize {
-        let mut were = vec![0; self.topology.len()];
-        self.groups.iter().flat_map(|placed| &placed.before).for_each(|disk| were[*disk] += 1);
-        let pairs = || were.iter().zip(&self.shares);
-        let lacking: usize = pairs().map(|(were, share)| share.floor.saturating_sub(*were)).sum();
-        let kept: usize = pairs().map(|(were, share)| share.ceil.min(*were)).sum();
-        lacking.max((self.groups.len() * self.size).saturating_sub(kept))
+        let mut previous_counts = vec![0; self.topology.len()];
+        self.groups.iter().flat_map(|placed| &placed.previous_holders).for_each(|disk| previous_counts[*disk] += 1);
+        let pairs = || previous_counts.iter().zip(&self.shares);
+        let shortfall: usize =
+            pairs().map(|(previous_counts, share)| share.floor.saturating_sub(*previous_counts)).sum();
+        let kept: usize = pairs().map(|(previous_counts, share)| share.ceil.min(*previous_counts)).sum();
+        shortfall.max((self.groups.len() * self.replication).saturating_sub(kept))
     }
 
     /// Returns moves that would each save a copy: from a new place of a group back to a previous one.
     pub fn moves_back(&self) -> Vec<(usize, usize, usize)> {
         let mut moves = Vec::new();
         for (group, placed) in self.groups.iter().enumerate() {
-            for home in placed.before.iter().filter(|home| !placed.holders.contains(home)) {
-                let fresh = placed.holders.iter().filter(|disk| !placed.before.contains(disk));
-                moves.extend(fresh.map(|disk| (group, *disk, *home)));
+            for previous in placed.previous_holders.iter().filter(|previous| !placed.holders.contains(previous)) {
+                let new_holders = placed.holders.iter().filter(|disk| !placed.previous_holders.contains(disk));
+                moves.extend(new_holders.map(|disk| (group, *disk, *previous)));
             }
         }
         moves
     }
 
     pub fn may_move(&self, group: usize, from: usize, to: usize) -> bool {
-        let leaves = self.topology.get(from);
-        let enters = self.topology.get(to);
+        let source = self.topology.get(from);
+        let destination = self.topology.get(to);
         self.holds(group, from)
             && !self.holds(group, to)
-            && (leaves.host == enters.host || self.replicas_on_same_host(group, to) == 0)
-            && (leaves.zone == enters.zone || self.replicas_in_same_zone(group, to) < self.per_zone_max)
+            && (source.host == destination.host || self.replicas_on_same_host(group, to) == 0)
+            && (source.zone == destination.zone || self.replicas_in_same_zone(group, to) < self.per_zone_max)
     }
 
     pub fn move_group(&mut self, group: usize, from: usize, to: usize) {
@@ -184,16 +197,16 @@ impl<'a> Layout<'a> {
     /// first.
     fn drop_surplus(&mut self, group: usize) {
         loop {
-            let too_many = self.groups[group].holders.len() > self.size;
-            let crowded =
+            let too_many = self.groups[group].holders.len() > self.replication;
+            let overlap =
                 |disk: &usize| (self.replicas_on_same_host(group, *disk), self.replicas_in_same_zone(group, *disk));
             let surplus = |disk: &usize| {
-                let (on_host, in_zone) = crowded(disk);
+                let (on_host, in_zone) = overlap(disk);
                 too_many || on_host > 1 || in_zone > self.per_zone_max
             };
             let holders = self.groups[group].holders.iter().copied().filter(surplus);
             let fullest = holders.max_by(|a, b| {
-                crowded(a).cmp(&crowded(b)).then(self.fullness(*a).total_cmp(&self.fullness(*b))).then(a.cmp(b))
+                overlap(a).cmp(&overlap(b)).then(self.fullness(*a).total_cmp(&self.fullness(*b))).then(a.cmp(b))
             });
             let Some(disk) = fullest else { return };
             self.remove(group, disk);
@@ -202,8 +215,8 @@ impl<'a> Layout<'a> {
 
     fn insert(&mut self, group: usize, disk: usize) {
         self.groups[group].holders.push(disk);
-        self.held[disk].insert(group);
-        if !self.groups[group].before.contains(&disk) {
+        self.groups_by_disk[disk].insert(group);
+        if !self.groups[group].previous_holders.contains(&disk) {
             self.loose[disk].insert(group);
             self.copies += 1;
         }
@@ -212,11 +225,11 @@ impl<'a> Layout<'a> {
     fn remove(&mut self, group: usize, disk: usize) {
         let placed = &mut self.groups[group];
         placed.holders.retain(|holder| *holder != disk);
-        self.held[disk].remove(&group);
+        self.groups_by_disk[disk].remove(&group);
         self.loose[disk].remove(&group);
-        if !placed.before.contains(&disk) {
+        if !placed.previous_holders.contains(&disk) {
             self.copies -= 1;
-        } else if self.loosened {
+        } else if self.is_loosened {
             for other in &placed.holders {
                 self.loose[*other].insert(group);
             }

@@ -39,7 +39,7 @@ fn on_node_1(count: u32) -> Vec<GroupView> {
 }
 
 /// Returns the groups after the plan was carried out.
-fn carried_out(groups: &[GroupView], plan: &Plan) -> Vec<GroupView> {
+fn apply_plan(groups: &[GroupView], plan: &Plan) -> Vec<GroupView> {
     let carry = |group: &GroupView| {
         let target = plan.targets[&group.group].clone();
         let leader = plan.leaders.get(&group.group).copied();
@@ -96,13 +96,13 @@ fn one_node_grows_to_three_and_five_and_drains_to_three() {
     let three = plan(&nodes, &groups, REPLICATION);
     assert_rules(&nodes, &groups, &three);
     assert_eq!((three.moves.replicas, three.moves.bytes), (32, 320));
-    groups = carried_out(&groups, &three);
+    groups = apply_plan(&groups, &three);
 
     nodes.extend([node(4, "", 100), node(5, "", 100)]);
     let five = plan(&nodes, &groups, REPLICATION);
     assert_rules(&nodes, &groups, &five);
     assert!(five.moves.replicas <= 19, "two fifths of 48 replicas: {:?}", five.moves);
-    groups = carried_out(&groups, &five);
+    groups = apply_plan(&groups, &five);
 
     for leaving in [1, 4] {
         let at = nodes.iter().position(|view| view.node == NodeId(leaving)).expect("is there");
@@ -113,7 +113,7 @@ fn one_node_grows_to_three_and_five_and_drains_to_three() {
             less.moves.replicas,
             groups.iter().filter(|group| group.voters.contains(&NodeId(leaving))).count() as u64
         );
-        groups = carried_out(&groups, &less);
+        groups = apply_plan(&groups, &less);
     }
 }
 
@@ -130,7 +130,7 @@ fn a_store_of_one_node_can_move_to_another_machine() {
 #[test]
 fn leaders_are_spread_whoever_leads_now() {
     let nodes: Vec<NodeView> = (1..=5).map(|id| node(id, "", 100)).collect();
-    let groups = carried_out(&on_node_1(16), &plan(&nodes, &on_node_1(16), REPLICATION));
+    let groups = apply_plan(&on_node_1(16), &plan(&nodes, &on_node_1(16), REPLICATION));
     let spread = leaders(&nodes, &groups);
     for node in 1..=5 {
         let held = groups.iter().filter(|group| group.voters.contains(&NodeId(node))).count();
@@ -146,7 +146,7 @@ fn leaders_are_spread_whoever_leads_now() {
 #[test]
 fn a_failure_never_takes_replicas_away() {
     let mut nodes: Vec<NodeView> = (1..=3).map(|id| node(id, "", 100)).collect();
-    let groups = carried_out(&on_node_1(16), &plan(&nodes, &on_node_1(16), REPLICATION));
+    let groups = apply_plan(&on_node_1(16), &plan(&nodes, &on_node_1(16), REPLICATION));
     nodes[2].up = false;
     let one_down = plan(&nodes, &groups, REPLICATION);
     assert_eq!(one_down.moves.replicas, 0);
@@ -168,7 +168,7 @@ fn a_failure_never_takes_replicas_away() {
 #[test]
 fn a_group_without_a_majority_is_left_as_it_is() {
     let mut nodes: Vec<NodeView> = (1..=6).map(|id| node(id, "", 100)).collect();
-    let groups = carried_out(&on_node_1(16), &plan(&nodes, &on_node_1(16), REPLICATION));
+    let groups = apply_plan(&on_node_1(16), &plan(&nodes, &on_node_1(16), REPLICATION));
     (nodes[0].up, nodes[1].up) = (false, false);
     let after = plan(&nodes, &groups, REPLICATION);
     let lost = |group: &&GroupView| group.voters.contains(&NodeId(1)) && group.voters.contains(&NodeId(2));

@@ -38,14 +38,14 @@ impl Topology {
     /// Builds the topology from the nodes that take replicas. A host belongs to one zone as a whole, which is that of
     /// its first node.
     pub fn new(nodes: &[NodeView]) -> Self {
-        let mut taking: Vec<&NodeView> = nodes.iter().filter(|view| view.takes_replicas()).collect();
-        taking.sort_unstable_by_key(|view| view.node);
+        let mut usable: Vec<&NodeView> = nodes.iter().filter(|view| view.takes_replicas()).collect();
+        usable.sort_unstable_by_key(|view| view.node);
         let mut zone_numbers: BTreeMap<&str, usize> = BTreeMap::new();
         let mut host_numbers: BTreeMap<HostId, usize> = BTreeMap::new();
         let mut zones = Vec::new();
         let mut hosts: Vec<Host> = Vec::new();
-        let mut disks = Vec::with_capacity(taking.len());
-        for view in taking {
+        let mut disks = Vec::with_capacity(usable.len());
+        for view in usable {
             let tier = view.role.tier;
             let weight = f64::from(view.weight);
             let host = *host_numbers.entry(view.host).or_insert_with(|| {
@@ -69,9 +69,10 @@ impl Topology {
 
     /// Returns only the disks of one host.
     pub fn on_host(&self, host: usize) -> Self {
-        let here = self.disks.iter().filter(|disk| disk.host == host);
-        let disks: Vec<Disk> =
-            here.map(|disk| Disk { node: disk.node, host: 0, zone: 0, weight: disk.weight, tier: disk.tier }).collect();
+        let on_host = self.disks.iter().filter(|disk| disk.host == host);
+        let disks: Vec<Disk> = on_host
+            .map(|disk| Disk { node: disk.node, host: 0, zone: 0, weight: disk.weight, tier: disk.tier })
+            .collect();
         let Host { host, tier, weight, .. } = self.hosts[host];
         Self { disks, hosts: vec![Host { host, zone: 0, tier, weight }], zones: vec![1] }
     }
@@ -109,8 +110,8 @@ impl Topology {
     /// Returns the maximum number of replicas of a group in one zone: the smallest number that leaves room for all of
     /// them.
     pub fn per_zone_max(&self, replicas: usize) -> usize {
-        let room = |most: usize| self.zones.iter().map(|hosts| most.min(*hosts)).sum::<usize>();
-        (1..replicas).find(|most| room(*most) >= replicas).unwrap_or(replicas)
+        let capacity = |limit: usize| self.zones.iter().map(|hosts| limit.min(*hosts)).sum::<usize>();
+        (1..replicas).find(|limit| capacity(*limit) >= replicas).unwrap_or(replicas)
     }
 }
 
@@ -157,10 +158,10 @@ impl Share {
 /// to these shares can always be reached: giving each group the share/groups-th part of each disk breaks no rule, and a
 /// flow with integer bounds has an integer solution.
 pub fn shares(topology: &Topology, groups: usize, replicas: usize) -> Vec<Share> {
-    let of_hosts = host_shares(topology.hosts(), topology.per_zone_max(replicas), groups, replicas);
+    let host_ideals = host_shares(topology.hosts(), topology.per_zone_max(replicas), groups, replicas);
     let part = |disk: &Disk| {
         let host = &topology.hosts()[disk.host];
-        if disk.tier == host.tier { of_hosts[disk.host] * (disk.weight / host.weight) } else { 0.0 }
+        if disk.tier == host.tier { host_ideals[disk.host] * (disk.weight / host.weight) } else { 0.0 }
     };
     (0..topology.len()).map(|disk| Share::new(part(topology.get(disk)))).collect()
 }
@@ -175,8 +176,8 @@ fn host_shares(hosts: &[Host], per_zone_max: usize, groups: usize, replicas: usi
     loop {
         spread(hosts, &open, total, host_max, &mut ideal);
         let above = |zone: &usize| {
-            let held: f64 = open.iter().filter(|host| hosts[**host].zone == *zone).map(|host| ideal[*host]).sum();
-            held > zone_max + ROUNDING
+            let zone_total: f64 = open.iter().filter(|host| hosts[**host].zone == *zone).map(|host| ideal[*host]).sum();
+            zone_total > zone_max + ROUNDING
         };
         let full: Vec<usize> = (0..zone_count).filter(above).collect();
         if full.is_empty() {
@@ -199,10 +200,10 @@ fn spread(hosts: &[Host], among: &[usize], mut total: f64, host_max: f64, ideal:
         let tier = open.iter().map(|host| hosts[*host].tier).min();
         let weight_of = |host: usize| if Some(hosts[host].tier) == tier { hosts[host].weight } else { 0.0 };
         let weight: f64 = open.iter().map(|host| weight_of(*host)).sum();
-        let of = |host: usize| total * weight_of(host) / weight;
-        let (full, rest): (Vec<usize>, Vec<usize>) = open.iter().partition(|host| of(**host) > host_max);
+        let share_of = |host: usize| total * weight_of(host) / weight;
+        let (full, rest): (Vec<usize>, Vec<usize>) = open.iter().partition(|host| share_of(**host) > host_max);
         if full.is_empty() {
-            open.iter().for_each(|host| ideal[*host] = of(*host));
+            open.iter().for_each(|host| ideal[*host] = share_of(*host));
             return;
         }
         total -= host_max * full.len() as f64;

@@ -64,7 +64,7 @@ fn a_majority_of_the_voters_needs_fast_disks_on_as_many_hosts() {
 
 #[test]
 fn the_weakest_volume_or_group_decides() {
-    let may_fail = |safety: Safety| (safety.disks_may_fail, safety.hosts_may_fail, safety.volumes_away);
+    let may_fail = |safety: Safety| (safety.disks_may_fail, safety.hosts_may_fail, safety.volumes_unavailable);
     assert_eq!(may_fail(safety(&[&[1, 3], &[3, 4]], &[1, 3, 4], &[])), (1, 1, 0));
     assert_eq!(may_fail(safety(&[&[1, 2], &[3, 4]], &[1, 3, 4], &[])), (1, 0, 0), "disks of one host");
     assert_eq!(may_fail(safety(&[&[1, 3], &[3, 4]], &[1], &[])), (0, 0, 0), "the names have one copy");
@@ -102,7 +102,7 @@ fn capacity_is_counted_in_the_code_of_large_bodies() {
     let of = |code, down: &[u64]| {
         let is_up = |node: NodeId| complete_if(!down.contains(&node.0));
         let safety = Safety::compute(&placement, SafetyOptions { code, ..OPTIONS }, is_up, |_| space(90, 0, (0, 0)));
-        (safety.layout.data, safety.layout.width, safety.room_bytes)
+        (safety.layout.data, safety.layout.width, safety.available_bytes)
     };
     assert_eq!(of(Code::Auto, &[]), (2, 4, 180));
     assert_eq!(of(Code::Auto, &[4]), (2, 3, 180), "three shards are enough for a write");
@@ -111,7 +111,7 @@ fn capacity_is_counted_in_the_code_of_large_bodies() {
 
 #[test]
 fn the_disks_of_a_host_are_one_place_and_a_disk_without_volumes_is_none() {
-    let of = |volumes: &[&[u64]]| safety(volumes, &[1, 3, 4], &[]).room_bytes;
+    let of = |volumes: &[&[u64]]| safety(volumes, &[1, 3, 4], &[]).available_bytes;
     assert_eq!((of(&[&[1, 3, 4], &[2, 3, 4]]), of(&[&[1, 3], &[2, 4]]), of(&[&[1, 3]])), (10, 20, 10));
 }
 
@@ -121,7 +121,7 @@ fn a_detected_ssd_without_volumes_counts_as_capacity_and_one_with_volumes_costs_
         let mut placement = placement(volumes, &[1, 3, 4]);
         placement.roles = [(NodeId(2), DiskRole { tier: Tier::Fast, is_metadata_only })].into();
         let free = |node: NodeId| space(if node.0 == 3 { 100 } else { 10 }, 0, (0, 0));
-        (Safety::compute(&placement, OPTIONS, |_| complete_if(true), free).room_bytes, placement.metadata_disks())
+        (Safety::compute(&placement, OPTIONS, |_| complete_if(true), free).available_bytes, placement.metadata_disks())
     };
     assert_eq!([with(false, &[&[1, 3]]), with(true, &[&[1, 3]])], [(20, vec![NodeId(2)]), (10, vec![NodeId(2)])]);
     assert_eq!(with(false, &[&[1, 3], &[2, 3]]), (20, vec![]));
@@ -189,7 +189,7 @@ fn directories_on_one_device_fail_together_and_share_their_space() {
             let (disk, file_system) = device(node);
             condition.device = Some(Device { disk, file_system });
         });
-        (safety.disks_may_fail, safety.room_bytes)
+        (safety.disks_may_fail, safety.available_bytes)
     };
     assert_eq!(on(|node| (node, node)), (2, 2160));
     assert_eq!(on(|node| (node % 3, node)), (1, 2160), "two partitions of each disk");

@@ -123,20 +123,21 @@ pub fn balance(
     if !off_ssds.is_empty() {
         return off_ssds;
     }
-    let sum = |of: fn(&Fill) -> u64| fills.iter().map(|fill| i128::from(of(fill))).sum::<i128>();
+    let sum = |field: fn(&Fill) -> u64| fills.iter().map(|fill| i128::from(field(fill))).sum::<i128>();
     let mean = sum(|fill| fill.stored_bytes) * UNITS / sum(|fill| fill.usable_bytes).max(1);
     let mut steps = Vec::new();
     while let Some(fullest) = fills.pop() {
         let is_free = |volume: &&VolumeRecord| volume.holders.iter().all(|holder| !busy.contains(holder));
-        let held = volumes.iter().filter(|volume| volume.holders.contains(&fullest.node)).filter(is_free);
-        let held: Vec<(u64, &VolumeRecord)> =
-            held.filter_map(|volume| Some((*sizes.get(&volume.volume)?, volume))).collect();
+        let candidates = volumes.iter().filter(|volume| volume.holders.contains(&fullest.node)).filter(is_free);
+        let candidates: Vec<(u64, &VolumeRecord)> =
+            candidates.filter_map(|volume| Some((*sizes.get(&volume.volume)?, volume))).collect();
         let emptier = fills.iter().filter(|other| other.is_emptier_than(&fullest));
         let may_give_to_ssd = present.is_reserved_ssd(fullest.node) || fullest.fraction() > GIVES_TO_SSD_UNITS;
         let emptier = emptier.filter(|other| may_give_to_ssd || !present.is_reserved_ssd(other.node));
         let emptier = emptier.filter(|other| !busy.contains(&other.node));
-        let batch =
-            emptier.map(|other| present.batch(held.clone(), fullest, *other, mean)).find(|batch| !batch.is_empty());
+        let batch = emptier
+            .map(|other| present.batch(candidates.clone(), fullest, *other, mean))
+            .find(|batch| !batch.is_empty());
         for (volume, target) in batch.into_iter().flatten() {
             busy.extend(volume.holders.iter().chain(&target));
             steps.push(VolumeStep::SetTarget { volume: volume.volume, target, expected_step: volume.step });
@@ -154,21 +155,23 @@ impl Disks<'_> {
         fills: &[Fill],
         busy: &BTreeSet<NodeId>,
     ) -> Vec<VolumeStep> {
-        let takes = |fill: &Fill| !self.is_reserved_ssd(fill.node) && !busy.contains(&fill.node);
-        let mut hard: Vec<Fill> = fills.iter().copied().filter(takes).collect();
+        let is_destination = |fill: &Fill| !self.is_reserved_ssd(fill.node) && !busy.contains(&fill.node);
+        let mut hard_disks: Vec<Fill> = fills.iter().copied().filter(is_destination).collect();
         let mut steps = Vec::new();
         let mut batch_bytes = 0;
         let mut counts = self.volume_counts.clone();
         for volume in volumes.iter().filter(|volume| volume.holders.iter().all(|holder| !busy.contains(holder))) {
-            let Some(place) = volume.holders.iter().position(|holder| self.is_reserved_ssd(*holder)) else { continue };
+            let Some(position) = volume.holders.iter().position(|holder| self.is_reserved_ssd(*holder)) else {
+                continue;
+            };
             let bytes = sizes.get(&volume.volume).copied().unwrap_or(0);
             let fits = |to: &&mut Fill| {
                 bytes < to.spare_bytes
                     && to.fraction_with(i128::from(bytes)) <= TAKES_FROM_SSD_UNITS
                     && !volume.holders.contains(&to.node)
-                    && self.may_replace(&volume.holders, volume.holders[place], to.node)
+                    && self.may_replace(&volume.holders, volume.holders[position], to.node)
             };
-            let to = hard.iter_mut().filter(fits).min_by_key(|to| (to.fraction(), counts.get(&to.node).copied()));
+            let to = hard_disks.iter_mut().filter(fits).min_by_key(|to| (to.fraction(), counts.get(&to.node).copied()));
             let Some(to) = to else { continue };
             batch_bytes += bytes;
             if !steps.is_empty() && batch_bytes > BATCH_BYTES_MAX {
@@ -177,7 +180,7 @@ impl Disks<'_> {
             (to.stored_bytes, to.spare_bytes) = (to.stored_bytes + bytes, to.spare_bytes - bytes);
             *counts.entry(to.node).or_default() += 1;
             let mut target = volume.holders.clone();
-            target[place] = to.node;
+            target[position] = to.node;
             steps.push(VolumeStep::SetTarget { volume: volume.volume, target, expected_step: volume.step });
         }
         steps
@@ -206,7 +209,7 @@ impl Disks<'_> {
     /// among the fuller ones, so that it gets nothing back.
     fn batch<'a>(
         &self,
-        mut held: Vec<(u64, &'a VolumeRecord)>,
+        mut candidates: Vec<(u64, &'a VolumeRecord)>,
         mut from: Fill,
         mut to: Fill,
         mean: i128,
@@ -214,14 +217,14 @@ impl Disks<'_> {
         let mut moves = Vec::new();
         let mut batch_bytes = 0;
         while to.is_emptier_than(&from)
-            && let Some((bytes, volume, target)) = self.best_move(&held, &from, &to)
+            && let Some((bytes, volume, target)) = self.best_move(&candidates, &from, &to)
         {
             batch_bytes += bytes;
             (from, to) = from.after_giving(to, bytes);
             if !moves.is_empty() && (batch_bytes > BATCH_BYTES_MAX || from.fraction() < mean || to.fraction() > mean) {
                 break;
             }
-            held.retain(|(_, other)| other.volume != volume.volume);
+            candidates.retain(|(_, other)| other.volume != volume.volume);
             moves.push((volume, target));
         }
         moves
@@ -231,14 +234,14 @@ impl Disks<'_> {
     /// has the volumes on `from`, with their sizes.
     fn best_move<'a>(
         &self,
-        held: &[(u64, &'a VolumeRecord)],
+        candidates: &[(u64, &'a VolumeRecord)],
         from: &Fill,
         to: &Fill,
     ) -> Option<(u64, &'a VolumeRecord, Vec<NodeId>)> {
         let may_move = |(bytes, volume): &&(u64, &VolumeRecord)| {
             from.should_give(to, *bytes) && self.may_replace(&volume.holders, from.node, to.node)
         };
-        let (bytes, best) = held.iter().filter(may_move).max_by_key(|(bytes, volume)| (*bytes, volume.volume))?;
+        let (bytes, best) = candidates.iter().filter(may_move).max_by_key(|(bytes, volume)| (*bytes, volume.volume))?;
         let mut target = best.holders.clone();
         // If the disk has two shards, one of them stays.
         if let Some(holder) = target.iter_mut().find(|holder| **holder == from.node) {
@@ -252,12 +255,12 @@ impl Disks<'_> {
     fn may_replace(&self, holders: &[NodeId], from: NodeId, to: NodeId) -> bool {
         let is_present = |holder: &NodeId| self.known.get(holder).is_some_and(|disk| disk.node.up && !disk.is_away);
         let moved = holders.iter().position(|holder| *holder == from);
-        let others = holders.iter().enumerate().filter(|(place, _)| Some(*place) != moved);
+        let others = holders.iter().enumerate().filter(|(position, _)| Some(*position) != moved);
         let others: Vec<NodeId> = others.map(|(_, holder)| *holder).collect();
         let zone = |node: &NodeId| self.known.get(node).map(|disk| disk.node.zone.as_str());
-        let beside = |node: NodeId| others.iter().filter(|other| zone(other) == zone(&node)).count();
+        let holders_in_zone = |node: NodeId| others.iter().filter(|other| zone(other) == zone(&node)).count();
         holders.iter().all(is_present)
             && self.overlap(&others, to) <= self.overlap(&others, from)
-            && beside(to) <= beside(from)
+            && holders_in_zone(to) <= holders_in_zone(from)
     }
 }

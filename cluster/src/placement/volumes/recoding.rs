@@ -28,9 +28,9 @@ pub struct Sizes<'a> {
 
 /// Returns the changes for recodings that are in progress: switches to the new code, and new targets that replace nodes
 /// which cannot finish.
-pub fn advance_recodings(disks: &[DiskView], aim: VolumeGoal, volumes: &[VolumeRecord]) -> Vec<SystemChange> {
-    let mut all = Disks::new(disks, aim.home, volumes, |_| true);
-    let tend = |record: &VolumeRecord| {
+pub fn advance_recodings(disks: &[DiskView], goal: VolumeGoal, volumes: &[VolumeRecord]) -> Vec<SystemChange> {
+    let mut all = Disks::new(disks, goal.home, volumes, |_| true);
+    let advance = |record: &VolumeRecord| {
         let next = record.next_code().filter(|next| !next.target.is_empty())?;
         let volume = record.volume;
         let expected_step = record.step;
@@ -41,23 +41,25 @@ pub fn advance_recodings(disks: &[DiskView], aim: VolumeGoal, volumes: &[VolumeR
         let is_ready = next.is_finished() && target.iter().all(|node| all.is_present(*node));
         is_ready.then_some(SystemChange::SwitchCode { volume, expected_step })
     };
-    volumes.iter().filter_map(tend).collect()
+    volumes.iter().filter_map(advance).collect()
 }
 
 /// Returns the changes that begin recodings, or resume waiting ones. Volumes that tolerate too few failures come first.
 pub fn begin_recodings(
     disks: &[DiskView],
-    aim: VolumeGoal,
+    goal: VolumeGoal,
     volumes: &[VolumeRecord],
     sizes: &Sizes<'_>,
 ) -> Vec<SystemChange> {
-    let mut present = Disks::new(disks, aim.home, volumes, |disk| !disk.is_away);
-    let is_whole =
+    let mut present = Disks::new(disks, goal.home, volumes, |disk| !disk.is_away);
+    let is_healthy =
         |volume: &&VolumeRecord| volume.is_settled() && volume.holders.iter().all(|node| present.is_present(*node));
-    let due =
-        volumes.iter().filter(is_whole).filter_map(|volume| Some((volume, present.better_code(volume, aim, sizes)?)));
+    let due = volumes
+        .iter()
+        .filter(is_healthy)
+        .filter_map(|volume| Some((volume, present.better_code(volume, goal, sizes)?)));
     let mut due: Vec<(&VolumeRecord, Shards)> = due.collect();
-    due.sort_by_key(|(volume, _)| (!present.is_too_weak(volume, aim), volume.next_code().is_none()));
+    due.sort_by_key(|(volume, _)| (!present.is_too_weak(volume, goal), volume.next_code().is_none()));
 
     // The shards of the new code are spread evenly by themselves, like those of new volumes.
     let Some((_, (data_shards, _))) = due.first().copied() else { return Vec::new() };
@@ -124,14 +126,14 @@ impl Incoming {
 
 impl Disks<'_> {
     /// Returns whether no placement of the volume's shards on the failure domains survives the failures to tolerate.
-    fn is_too_weak(&self, volume: &VolumeRecord, aim: VolumeGoal) -> bool {
-        volume.data_shards > 0 && volume.parity_shards() / aim.failures * self.domains < volume.holders.len()
+    fn is_too_weak(&self, volume: &VolumeRecord, goal: VolumeGoal) -> bool {
+        volume.data_shards > 0 && volume.parity_shards() / goal.failures * self.domains < volume.holders.len()
     }
 
-    fn better_code(&self, volume: &VolumeRecord, aim: VolumeGoal, sizes: &Sizes<'_>) -> Option<Shards> {
-        let of_new_bodies = self.shards(aim);
+    fn better_code(&self, volume: &VolumeRecord, goal: VolumeGoal, sizes: &Sizes<'_>) -> Option<Shards> {
+        let current_code = self.shards(goal);
         // While a disk is lost, the code of new bodies may be about to change.
-        let is_calm = self.usable_domains == self.domains;
+        let is_stable = self.usable_domains == self.domains;
         let is_cheaper = |(data, parity): &Shards| match volume.data_shards {
             0 => {
                 let bytes = |sizes: &BTreeMap<VolumeId, u64>| sizes.get(&volume.volume).copied().unwrap_or(0);
@@ -144,10 +146,10 @@ impl Disks<'_> {
                     && 100 * (data + parity) * old_data <= WORTH_PERCENT * volume.holders.len() * data
             }
         };
-        let candidates = if self.is_too_weak(volume, aim) {
-            [of_new_bodies, Some((2, aim.failures))]
+        let candidates = if self.is_too_weak(volume, goal) {
+            [current_code, Some((2, goal.failures))]
         } else {
-            [of_new_bodies.filter(|code| is_calm && is_cheaper(code)), None]
+            [current_code.filter(|code| is_stable && is_cheaper(code)), None]
         };
         let is_possible = |code @ (data, parity): &Shards| {
             let width = data + *parity as u16;
@@ -161,16 +163,16 @@ impl Disks<'_> {
     /// are too few nodes.
     fn repaired_target(&mut self, volume: VolumeId, next: &NextCode) -> Vec<NodeId> {
         let mut target = next.target.clone();
-        for place in 0..target.len() {
-            let node = target.remove(place);
+        for position in 0..target.len() {
+            let node = target.remove(position);
             let disk = self.usable.iter().find(|disk| disk.node.node == node);
             let can_finish =
                 |disk: &&DiskView| next.finished.contains(&node) || disk.space.is_none_or(|space| space.takes_objects);
-            let stays = disk.is_some_and(can_finish) && self.overlap(&target, node) == (0, 0);
-            let other = if stays { Some(node) } else { self.best_node(volume, &target, super::Purpose::Needed) };
+            let is_kept = disk.is_some_and(can_finish) && self.overlap(&target, node) == (0, 0);
+            let other = if is_kept { Some(node) } else { self.best_node(volume, &target, super::Purpose::Needed) };
             let Some(other) = other else { return Vec::new() };
-            *self.volume_counts.entry(other).or_default() += usize::from(!stays);
-            target.insert(place, other);
+            *self.volume_counts.entry(other).or_default() += usize::from(!is_kept);
+            target.insert(position, other);
         }
         target
     }

@@ -69,7 +69,7 @@ impl Machines {
         given
     }
 
-    fn aim(&self) -> VolumeGoal {
+    fn goal(&self) -> VolumeGoal {
         let nodes: Vec<NodeView> = self.disks.iter().map(|disk| disk.node.clone()).collect();
         let held = self.volumes.iter().map(|volume| volume.target.as_slice());
         VolumeGoal { home: home_host(&nodes, held).unwrap_or(HostId(1)), code: self.code, failures: self.failures }
@@ -77,7 +77,7 @@ impl Machines {
 
     fn carry_out(&mut self) -> usize {
         let mut given = 0;
-        for step in steps(&self.disks, self.aim(), &self.volumes) {
+        for step in steps(&self.disks, self.goal(), &self.volumes) {
             match step {
                 VolumeStep::Create { data_shards, holders: created } => {
                     for holders in created {
@@ -97,7 +97,7 @@ impl Machines {
         given
     }
 
-    fn copied(&self) -> impl Iterator<Item = &VolumeRecord> {
+    fn replicated_volumes(&self) -> impl Iterator<Item = &VolumeRecord> {
         self.volumes.iter().filter(|volume| volume.data_shards == 0)
     }
 
@@ -110,7 +110,7 @@ impl Machines {
 
     /// Returns, for each erasure-coded volume, its number of shards on each host in descending order. Checks that a
     /// disk has two shards only if its host has no other disk.
-    fn crowds(&self) -> Vec<Vec<usize>> {
+    fn shards_per_host(&self) -> Vec<Vec<usize>> {
         let of_volume = |volume: &VolumeRecord| {
             let mut hosts: BTreeMap<HostId, Vec<NodeId>> = BTreeMap::new();
             for node in &volume.holders {
@@ -132,7 +132,7 @@ impl Machines {
     /// Returns the number of copies on each disk.
     fn counts(&self) -> Vec<usize> {
         let mut counts: BTreeMap<NodeId, usize> = self.disks.iter().map(|disk| (disk.node.node, 0)).collect();
-        for node in self.copied().flat_map(|volume| &volume.holders) {
+        for node in self.replicated_volumes().flat_map(|volume| &volume.holders) {
             *counts.get_mut(node).expect("is known") += 1;
         }
         counts.into_values().collect()
@@ -144,8 +144,8 @@ impl Machines {
             let hosts = volume.holders.iter().map(|node| self.disks[node.0 as usize - 1].node.host);
             hosts.collect::<std::collections::BTreeSet<_>>().len()
         };
-        let hosts = self.copied().map(hosts_of).min().unwrap_or(0);
-        (hosts, self.copied().map(|volume| volume.holders.len()).min().unwrap_or(0))
+        let hosts = self.replicated_volumes().map(hosts_of).min().unwrap_or(0);
+        (hosts, self.replicated_volumes().map(|volume| volume.holders.len()).min().unwrap_or(0))
     }
 }
 
@@ -250,7 +250,7 @@ fn a_single_parity_shard_never_shares_a_disk_and_is_not_enough_for_hosts() {
     }
     (0..3).for_each(|_| machines.add_host(1));
     machines.settle();
-    assert!(machines.crowds().iter().all(|crowd| crowd == &[1, 1, 1]), "{:?}", machines.crowds());
+    assert!(machines.shards_per_host().iter().all(|crowd| crowd == &[1, 1, 1]), "{:?}", machines.shards_per_host());
     assert_eq!(codes_of_new_blobs(&machines).into_keys().collect::<Vec<_>>(), [0], "four hosts get three copies");
 }
 
@@ -272,7 +272,7 @@ fn a_cluster_shrinks_to_half_its_shards_and_any_host_may_still_be_lost() {
             }
             machines.settle();
             for (crowd, volume) in
-                machines.crowds().iter().zip(machines.volumes.iter().filter(|volume| volume.data_shards > 0))
+                machines.shards_per_host().iter().zip(machines.volumes.iter().filter(|volume| volume.data_shards > 0))
             {
                 let width = volume.holders.len();
                 let doubled = crowd.iter().filter(|shards| **shards == 2).count();
@@ -284,14 +284,18 @@ fn a_cluster_shrinks_to_half_its_shards_and_any_host_may_still_be_lost() {
             }
             // Shards move from full disks to emptier ones, without reducing the fault tolerance of any volume.
             let usable_bytes = (0..hosts as u64 * disks).map(|disk| 1_000_000_000 * (2 + disk % 2)).collect();
-            let before = machines.crowds();
+            let before = machines.shards_per_host();
             Bytes::new(&machines, |_| 1_000_000, usable_bytes).balance(&mut machines);
-            assert_eq!((machines.crowds(), machines.settle()), (before, 0));
+            assert_eq!((machines.shards_per_host(), machines.settle()), (before, 0));
         }
         // New hosts take over shards from the existing hosts.
         (least..hosts).for_each(|_| machines.add_host(disks));
         machines.settle();
-        assert!(machines.crowds().iter().all(|crowd| crowd[0] == 1), "{hosts}: {:?}", machines.crowds());
+        assert!(
+            machines.shards_per_host().iter().all(|crowd| crowd[0] == 1),
+            "{hosts}: {:?}",
+            machines.shards_per_host()
+        );
     }
 }
 
@@ -302,8 +306,8 @@ fn shards_on_the_disks_of_one_host_spread_over_further_hosts() {
     for (hosts, expected) in [(2, vec![7]), (3, vec![3, 2, 2]), (4, vec![2, 2, 2, 1]), (5, vec![2, 2, 1, 1, 1])] {
         machines.add_host(2);
         machines.settle();
-        let crowds = machines.crowds().into_iter().filter(|crowd| crowd.iter().sum::<usize>() == 7);
-        assert!(crowds.into_iter().all(|crowd| crowd == expected), "{hosts} hosts: {:?}", machines.crowds());
+        let crowds = machines.shards_per_host().into_iter().filter(|crowd| crowd.iter().sum::<usize>() == 7);
+        assert!(crowds.into_iter().all(|crowd| crowd == expected), "{hosts} hosts: {:?}", machines.shards_per_host());
     }
 }
 

@@ -26,7 +26,7 @@ fn report(text: &str) -> DiskReport {
     DiskReport { cluster: "c".into(), node: node.parse().unwrap(), replicas, placed: Vec::new() }
 }
 
-fn shown(reports: &[&str], lost: &[u64]) -> String {
+fn plan_for_reports(reports: &[&str], lost: &[u64]) -> String {
     let reports: Vec<DiskReport> = reports.iter().map(|text| report(text)).collect();
     plan_text(&reports, lost)
 }
@@ -48,7 +48,7 @@ fn plan_text(reports: &[DiskReport], lost: &[u64]) -> String {
 }
 
 fn check(reports: &[&str], lost: &[u64], expected: Expect) {
-    expected.assert_eq(&shown(reports, lost));
+    expected.assert_eq(&plan_for_reports(reports, lost));
 }
 
 #[test]
@@ -149,10 +149,10 @@ fn what_does_not_belong_together_is_refused() {
     let mut other = report(two);
     other.cluster = "d".into();
     let texts = [
-        shown(&[], &[1]),
-        shown(&[two, two], &[1, 3]),
-        shown(&[two], &[1, 2, 3]),
-        shown(&[two], &[3]),
+        plan_for_reports(&[], &[1]),
+        plan_for_reports(&[two, two], &[1, 3]),
+        plan_for_reports(&[two], &[1, 2, 3]),
+        plan_for_reports(&[two], &[3]),
         plan_text(&[report("1: 3=1,2,3@2.5"), other], &[3]),
     ];
     expect![[r#"

@@ -30,8 +30,9 @@ pub fn check(world: &World) {
             let user_key = owner.bucket.user_key(owner.owner);
             let parts = up.cluster.placement().map.parts(spread::window(user_key));
             let part = parts.into_iter().find(|part| part.contains(owner.owner)).expect("has a group");
-            let here = world.owners().into_iter().filter(|other| part.contains(other.owner));
-            let counted = here.map(|other| bucket::query::counters(&view, other.owner, other.bucket).expect("reads"));
+            let in_group = world.owners().into_iter().filter(|other| part.contains(other.owner));
+            let counted =
+                in_group.map(|other| bucket::query::counters(&view, other.owner, other.bucket).expect("reads"));
             let total = bucket::quota::bytes_in(&view, user_key, part).expect("reads");
             assert_eq!(total, counted.map(|counters| counters.bytes).sum::<u64>(), "node {}, {owner:?}", id.0);
         }

@@ -46,21 +46,21 @@ impl Promotions {
     }
 
     async fn check_group(&mut self, world: &World, leader: &Up, status: &GroupStatus) {
-        let seen = self.groups.entry(status.group).or_default();
+        let state = self.groups.entry(status.group).or_default();
         let Some(mut referenced) = referenced_in(leader, status.group) else { return };
         // The leader may be the last node to learn that the bytes are in volumes, so ask all nodes.
         let maps: Vec<_> = world.up().iter().map(|(_, up)| replica_map(&up.cluster.placement())).collect();
         referenced.retain(|blob, _| maps.iter().all(|map| map.volume_of(*blob).is_none()));
         let now = Instant::now();
         let well_before =
-            seen.referenced.iter().rev().find(|(at, _)| now - *at >= WELL_BEFORE).map(|(_, referenced)| referenced);
+            state.referenced.iter().rev().find(|(at, _)| now - *at >= WELL_BEFORE).map(|(_, referenced)| referenced);
         let target = leader.cluster.placement().groups.get(&status.group).map(|record| record.target.clone());
         let target = target.unwrap_or_default();
         for newcomer in target.iter().filter(|node| !status.voters.contains(node)) {
-            seen.newcomers.entry(*newcomer).or_insert_with(|| well_before.cloned().unwrap_or_default());
+            state.newcomers.entry(*newcomer).or_insert_with(|| well_before.cloned().unwrap_or_default());
         }
-        for voter in status.voters.iter().filter(|voter| !seen.voters.contains(voter)) {
-            let must_have = seen.newcomers.remove(voter).unwrap_or_default();
+        for voter in status.voters.iter().filter(|voter| !state.voters.contains(voter)) {
+            let must_have = state.newcomers.remove(voter).unwrap_or_default();
             let Some(up) = world.nodes().get(voter).and_then(|node| node.up().cloned()) else { continue };
             for layout in must_have.values().filter(|layout| referenced.contains_key(&layout.blob)) {
                 let stored = up.cluster.engine().chunk_store().chunks_of(vec![layout.blob]).await.expect("looks");
@@ -69,10 +69,10 @@ impl Promotions {
                 assert!(missing.is_empty(), "node {} has a vote in group {group}, but not {layout:?}", voter.0);
             }
         }
-        seen.voters = status.voters.iter().copied().collect();
-        seen.newcomers.retain(|node, _| target.contains(node));
-        seen.referenced.push((now, referenced));
-        let fresh = seen.referenced.iter().position(|(at, _)| now - *at < 2 * WELL_BEFORE).unwrap_or_default();
-        seen.referenced.drain(..fresh);
+        state.voters = status.voters.iter().copied().collect();
+        state.newcomers.retain(|node, _| target.contains(node));
+        state.referenced.push((now, referenced));
+        let fresh = state.referenced.iter().position(|(at, _)| now - *at < 2 * WELL_BEFORE).unwrap_or_default();
+        state.referenced.drain(..fresh);
     }
 }

@@ -38,10 +38,10 @@ pub async fn unsettled(world: &World) -> Option<String> {
     let mut expected: BTreeMap<NodeId, Blobs> = BTreeMap::new();
     for (id, up) in &up {
         for group in up.cluster.groups().all() {
-            let Some(of_group) = referenced_in(up, group.id()) else {
+            let Some(group_blobs) = referenced_in(up, group.id()) else {
                 return Some("a snapshot is being installed, or a group is being split".into());
             };
-            for (blob, layout) in of_group {
+            for (blob, layout) in group_blobs {
                 let parts = match map.volume_of(blob) {
                     Some(_) => {
                         let set = map.set_for_blob(blob).expect("is known");

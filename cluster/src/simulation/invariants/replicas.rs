@@ -13,7 +13,7 @@ const FULL: usize = 3;
 
 #[derive(Default)]
 pub struct Replicas {
-    most: BTreeMap<GroupId, usize>,
+    max_voters: BTreeMap<GroupId, usize>,
 }
 
 impl Replicas {
@@ -27,10 +27,14 @@ impl Replicas {
             }
             let placement = up.cluster.placement();
             let on_record = placement.groups.get(&status.group).map_or(0, |record| record.voters.len());
-            let most = self.most.entry(status.group).or_default();
-            *most = on_record.max(*most);
+            let max_voters = self.max_voters.entry(status.group).or_default();
+            *max_voters = on_record.max(*max_voters);
             let voters = status.voters.len();
-            assert!(voters >= (*most).min(FULL), "group {} has {voters} of {most} replicas left", status.group.0);
+            assert!(
+                voters >= (*max_voters).min(FULL),
+                "group {} has {voters} of {max_voters} replicas left",
+                status.group.0
+            );
         }
     }
 }

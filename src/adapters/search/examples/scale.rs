@@ -57,7 +57,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let open = || Arc::new(Indexes::new(folder.path().join("search"), limits)).for_drive(1, &[7; 32]);
 
     let index = open();
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut changes = Changes::new();
     let mut text_bytes = 0;
     let mut slowest = Duration::ZERO;
@@ -75,9 +75,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         let document = Document { entry, stamp: 8 * entry, modified_ms: 1_800_000_000_000 + 1000 * entry };
         changes.insert(entry, Some((document, terms(&text))));
         if changes.len() == COMMIT_DOCUMENTS || number == documents {
-            let begun = Instant::now();
+            let started = Instant::now();
             index.commit(index.cursor().as_deref(), &std::mem::take(&mut changes), &number.to_string())?;
-            slowest = slowest.max(begun.elapsed());
+            slowest = slowest.max(started.elapsed());
         }
     }
     let mut files = 0;
@@ -85,7 +85,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     for file in std::fs::read_dir(folder.path().join("search/1"))? {
         (files, bytes) = (files + 1, bytes + file?.metadata()?.len());
     }
-    let took = begun.elapsed();
+    let took = started.elapsed();
     let percent = 100.0 * bytes as f64 / text_bytes as f64;
     println!("{documents} documents, {text_bytes} bytes of text, in {took:.1?}; slowest commit {slowest:.1?}");
     println!("index: {bytes} bytes in {files} files, {percent:.1}% of the text");
@@ -101,9 +101,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         let index = open();
         let query = Query::new(&words).ok_or("the query has no word")?;
         let [(cold, hits), (warm, _)] = [(); 2].map(|()| {
-            let begun = Instant::now();
+            let started = Instant::now();
             let hits = index.find(&query).documents.len();
-            (begun.elapsed(), hits)
+            (started.elapsed(), hits)
         });
         println!("{name}: {hits} hits in {warm:.1?}, and {cold:.1?} with no dictionary in memory");
     }

@@ -16,7 +16,7 @@ fn put(index: &Index, entry: u64, text: Option<&str>) {
     assert!(index.commit(index.cursor().as_deref(), &Changes::from([(entry, document)]), &entry.to_string()).unwrap());
 }
 
-fn found(index: &Index, query: &str) -> Vec<u64> {
+fn search_entries(index: &Index, query: &str) -> Vec<u64> {
     let documents = index.find(&Query::new(query).unwrap()).documents;
     let mut entries: Vec<u64> = documents.iter().map(|document| document.entry).collect();
     entries.sort_unstable();
@@ -39,10 +39,10 @@ fn documents_are_found_replaced_and_removed_across_merges() {
     put(&index, 2, Some("glaze"));
     put(&index, 3, None);
     for index in [index, open(folder.path(), 1)] {
-        assert_eq!(found(&index, "kiln 회의록"), [1, 4, 5, 6, 7, 8]);
-        assert_eq!(found(&index, "회 을 n4"), [4]);
-        assert_eq!(found(&index, "glaze"), [2]);
-        assert!(found(&index, "glaze kiln").is_empty() && found(&index, "ki").is_empty());
+        assert_eq!(search_entries(&index, "kiln 회의록"), [1, 4, 5, 6, 7, 8]);
+        assert_eq!(search_entries(&index, "회 을 n4"), [4]);
+        assert_eq!(search_entries(&index, "glaze"), [2]);
+        assert!(search_entries(&index, "glaze kiln").is_empty() && search_entries(&index, "ki").is_empty());
         assert_eq!(index.documents_for_entries(&[2, 3]), [Document { entry: 2, stamp: 5, modified_ms: 1 }]);
         assert_eq!((index.all().len(), index.cursor().as_deref()), (7, Some("3")));
     }
@@ -58,7 +58,7 @@ fn an_index_that_cannot_be_read_starts_over() {
         put(&open(folder.path(), 1), 1, Some("kiln"));
         fault();
         let index = open(folder.path(), key);
-        assert!(found(&index, "kiln").is_empty() && index.cursor().is_none());
+        assert!(search_entries(&index, "kiln").is_empty() && index.cursor().is_none());
         assert!(!index.commit(Some("1"), &Changes::new(), "2").unwrap(), "the cursor would skip what was lost");
     }
 }

@@ -42,16 +42,16 @@ pub fn language_of(headers: &HeaderMap) -> Language {
 
 /// Renders the sign-in form. `provider` is the name of the identity provider, and `error` is why the last attempt
 /// failed.
-pub fn sign_in(ask: &AuthorizeRequest, provider: Option<&str>, error: Option<&AuthError>) -> Response {
-    let language = ask.language;
+pub fn sign_in(authorization: &AuthorizeRequest, provider: Option<&str>, error: Option<&AuthError>) -> Response {
+    let language = authorization.language;
     let say = |english, korean| language.say(english, korean);
     let mut main = format!(
         "<h1>{}</h1><p><b>{}</b>{}",
         say("Sign in to Onggi", "Onggi에 로그인"),
-        escaped(&ask.client),
+        escaped(&authorization.client),
         say(" asks for access to your files.", "에서 내 파일에 대한 접근을 요청합니다."),
     );
-    if let Some(redirect) = ask.redirect.as_ref().filter(|redirect| redirect.as_str() != RETURN_PATH) {
+    if let Some(redirect) = authorization.redirect.as_ref().filter(|redirect| redirect.as_str() != RETURN_PATH) {
         let _ = write!(
             main,
             " {} {}.",
@@ -59,7 +59,7 @@ pub fn sign_in(ask: &AuthorizeRequest, provider: Option<&str>, error: Option<&Au
             escaped(redirect.as_str())
         );
     }
-    if ask.redirect.as_ref().is_some_and(|redirect| redirect.as_str() == RETURN_PATH) {
+    if authorization.redirect.as_ref().is_some_and(|redirect| redirect.as_str() == RETURN_PATH) {
         main.push_str(say(
             " Go on only if you have just begun this in that app yourself.",
             " 방금 그 앱에서 직접 시작한 경우에만 계속하세요.",
@@ -71,7 +71,7 @@ pub fn sign_in(ask: &AuthorizeRequest, provider: Option<&str>, error: Option<&Au
         main.push_str(&alert(language, error.status_and_code().1, &error.message()));
     }
     main.push_str("<form method=\"post\" action=\"/oauth2/authorize\">");
-    for (name, value) in ask.parameters() {
+    for (name, value) in authorization.parameters() {
         let _ = write!(main, "<input type=\"hidden\" name=\"{name}\" value=\"{}\">", escaped(value));
     }
     let _ = write!(
@@ -91,10 +91,10 @@ pub fn sign_in(ask: &AuthorizeRequest, provider: Option<&str>, error: Option<&Au
         let _ = write!(main, "<button name=\"provider\" value=\"1\" formnovalidate>{text}</button>");
     }
     main.push_str("</form>");
-    if let Some(cancel) = ask.cancel_url() {
+    if let Some(cancel) = authorization.cancel_url() {
         let _ = write!(main, "<p><a href=\"{}\">{}</a></p>", escaped(&cancel), say("Cancel", "취소"));
     }
-    let target = ask.redirect.as_ref().map(|uri| format!(" {}", uri.csp_source())).unwrap_or_default();
+    let target = authorization.redirect.as_ref().map(|uri| format!(" {}", uri.csp_source())).unwrap_or_default();
     let status = error.map_or(StatusCode::OK, |error| error.status_and_code().0);
     let mut response = page(language, status, &format!("'self'{target}"), &main);
     if let Some(error) = error {
@@ -104,13 +104,14 @@ pub fn sign_in(ask: &AuthorizeRequest, provider: Option<&str>, error: Option<&Au
 }
 
 /// Renders the page from which the user copies the code, for a client without a redirect URI.
-pub fn code(ask: &AuthorizeRequest, code: &Secret) -> Response {
-    let text = ask.language.say(
+pub fn code(authorization: &AuthorizeRequest, code: &Secret) -> Response {
+    let text = authorization.language.say(
         "<h1>Almost done</h1><p>Copy this code into <b>{client}</b>. It is valid once, for ten minutes.</p>",
         "<h1>거의 끝났습니다</h1><p>이 코드를 복사해서 <b>{client}</b>에 붙여 넣으세요. 10분 동안 한 번만 쓸 수 있습니다.</p>",
     );
-    let main = format!("{}<code>{}</code>", text.replace("{client}", &escaped(&ask.client)), escaped(code.expose()));
-    page(ask.language, StatusCode::OK, "'none'", &main)
+    let main =
+        format!("{}<code>{}</code>", text.replace("{client}", &escaped(&authorization.client)), escaped(code.expose()));
+    page(authorization.language, StatusCode::OK, "'none'", &main)
 }
 
 pub fn back_to_the_app(language: Language) -> Response {
@@ -157,11 +158,11 @@ fn body(language: Language, main: &str) -> String {
 
 /// Returns the paragraph with an error message. Errors that an app's programmer caused keep their English details.
 fn alert(language: Language, code: &str, message: &Message) -> String {
-    let said = match language {
+    let text = match language {
         Language::English => sentence(&message.text),
         Language::Korean => language.refusal(code, message),
     };
-    format!("<p class=\"problem\" role=\"alert\">{}</p>", escaped(&said))
+    format!("<p class=\"problem\" role=\"alert\">{}</p>", escaped(&text))
 }
 
 fn sentence(text: &str) -> String {
@@ -184,7 +185,7 @@ mod tests {
     #[test]
     fn a_name_in_a_korean_refusal_stays_text() {
         let message = onggi_formats::reason::Reason::ProviderRefused { error: "<b>{rest}".into() }.message("refused");
-        let said = alert(Language::Korean, "denied", &message);
-        assert!(said.ends_with(">ID 공급자가 로그인을 거부했습니다. (`&lt;b&gt;{rest}`)</p>"), "{said}");
+        let text = alert(Language::Korean, "denied", &message);
+        assert!(text.ends_with(">ID 공급자가 로그인을 거부했습니다. (`&lt;b&gt;{rest}`)</p>"), "{text}");
     }
 }

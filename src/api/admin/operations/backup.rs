@@ -96,7 +96,7 @@ async fn read(body: Body) -> Result<Bytes> {
 pub async fn source(State(api): State<AdminApi>) -> Result<Json<BackupSource>> {
     let (founded_ms, restoring_ms) = api.services.backups.state().await?;
     let keys = &api.services.master_keys;
-    let check = |key| hex::encode(master_keys::check(&key));
+    let check = |key| hex::encode(master_keys::fingerprint(&key));
     Ok(Json(BackupSource {
         founded_ms,
         restoring_ms,
@@ -115,9 +115,9 @@ pub async fn source(State(api): State<AdminApi>) -> Result<Json<BackupSource>> {
     post, path = "/backup/packs", operation_id = "read_packs", request_body(content(("application/octet-stream"))),
     params(PackOwnerQuery), responses((status = 200, content(("application/octet-stream")))),
 )]
-pub async fn packs(State(api): State<AdminApi>, Query(of): Query<PackOwnerQuery>, body: Body) -> Result<Body> {
+pub async fn packs(State(api): State<AdminApi>, Query(owner): Query<PackOwnerQuery>, body: Body) -> Result<Body> {
     let known: Arc<HashSet<PackName>> = Arc::new(read(body).await?.as_chunks().0.iter().copied().collect());
-    let packs = api.services.backups.packs(of.user.map(UserId)).await?;
+    let packs = api.services.backups.packs(owner.user.map(UserId)).await?;
     let frames = stream::try_unfold(packs, move |mut packs| {
         let known = known.clone();
         async move { Ok::<_, ClusterError>(packs.next(&known).await?.map(|next| (frame(next), packs))) }

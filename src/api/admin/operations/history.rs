@@ -62,11 +62,11 @@ fn total_usage(histories: &[(u64, Vec<u64>)]) -> TotalUsage {
     let first_day = histories.iter().map(|(first, _)| *first).min().unwrap_or(0);
     let end_day = histories.iter().map(|(first, bytes)| first + bytes.len() as u64).max().unwrap_or(0);
     let total_on = |day: u64| -> u64 {
-        let of_users = histories.iter().filter_map(|(first, bytes)| {
-            let at = day.saturating_sub(*first) as usize;
-            bytes.get(at).or(bytes.last())
+        let per_user = histories.iter().filter_map(|(first, bytes)| {
+            let index = day.saturating_sub(*first) as usize;
+            bytes.get(index).or(bytes.last())
         });
-        of_users.sum()
+        per_user.sum()
     };
     TotalUsage { first_day_ms: first_day * DAY_MS, bytes: (first_day..end_day).map(total_on).collect() }
 }

@@ -24,14 +24,14 @@ pub fn subject() -> Subject {
 /// List machines, with their state and alarms
 #[utoipa::path(get, path = "/hosts", responses((status = 200, body = Hosts)))]
 pub async fn list_hosts(State(api): State<AdminApi>) -> Json<Hosts> {
-    let described = |HostReport { host, nodes, web_address, is_up, answer }| {
+    let to_message = |HostReport { host, nodes, web_address, is_up, answer }| {
         let status = if let Some(HostAnswer::Status(status)) = answer { Some(*status) } else { None };
         let mut alarms = status.as_ref().map(|status| status.alarms.clone()).unwrap_or_default();
         let text = format!("{web_address} does not answer");
         alarms.extend((!is_up).then(|| Alarm { name: "OnggiNodeDown".into(), severity: Severity::Ticket, text }));
         Host { host, nodes, web_address, status, alarms }
     };
-    Json(Hosts { hosts: api.system.ask_hosts(HostQuestion::Status).await.into_iter().map(described).collect() })
+    Json(Hosts { hosts: api.system.ask_hosts(HostQuestion::Status).await.into_iter().map(to_message).collect() })
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -50,23 +50,27 @@ pub struct RequestsQuery {
 ///
 /// For a live trace, repeat the request, and pass the `next` of each response as `after`.
 #[utoipa::path(get, path = "/requests", params(RequestsQuery), responses((status = 200, body = Requests)))]
-pub async fn list_requests(State(api): State<AdminApi>, Query(which): Query<RequestsQuery>) -> Result<Json<Requests>> {
-    let parse = |part: &str| part.split_once('.').and_then(|(host, at)| Some((host.parse().ok()?, at.parse().ok()?)));
-    let after: Option<Vec<(u64, u64)>> = which.after.split('-').filter(|part| !part.is_empty()).map(parse).collect();
+pub async fn list_requests(State(api): State<AdminApi>, Query(query): Query<RequestsQuery>) -> Result<Json<Requests>> {
+    let parse = |part: &str| {
+        part.split_once('.').and_then(|(host, position)| Some((host.parse().ok()?, position.parse().ok()?)))
+    };
+    let after: Option<Vec<(u64, u64)>> = query.after.split('-').filter(|part| !part.is_empty()).map(parse).collect();
     let after = after.ok_or_else(|| AdminError::invalid("`after` must be the `next` of the last answer".into()))?;
-    let question = if which.notable { HostQuestion::Notable } else { HostQuestion::Live(after.clone()) };
+    let question = if query.notable { HostQuestion::Notable } else { HostQuestion::Live(after.clone()) };
     let mut all = Requests::default();
     let mut next = Vec::new();
     for HostReport { host, answer, .. } in api.system.ask_hosts(question).await {
-        let (requests, at) = match answer {
+        let (requests, position) = match answer {
             Some(HostAnswer::Notable(requests)) => (requests, None),
             Some(HostAnswer::Live(page)) => {
                 all.missed += page.missed;
                 (page.requests, Some(page.next))
             }
-            Some(_) | None => (Vec::new(), after.iter().find(|(of, _)| *of == host).map(|(_, at)| *at)),
+            Some(_) | None => {
+                (Vec::new(), after.iter().find(|(cursor_host, _)| *cursor_host == host).map(|(_, position)| *position))
+            }
         };
-        next.extend(at.map(|at| format!("{host}.{at}")));
+        next.extend(position.map(|position| format!("{host}.{position}")));
         all.requests.extend(requests.into_iter().map(|request| Finished { host: Some(host), ..request }));
     }
     all.requests.sort_by_key(|request| request.time_ms + request.ms);

@@ -45,10 +45,10 @@ pub async fn create_key(
         return Err(AdminError::invalid(message));
     }
     let user = api.services.identity.user_by_name(&name).await?.id;
-    let reach = AccessKeyScope::new(&buckets, prefix, read_only)?;
-    let has_limits = policy.is_some() || reach != AccessKeyScope::default();
+    let scope = AccessKeyScope::new(&buckets, prefix, read_only)?;
+    let has_limits = policy.is_some() || scope != AccessKeyScope::default();
     let terms =
-        KeyTerms::choose(&reach, policy, expires_ms).map_err(|problem| AdminError::invalid(problem.to_owned()))?;
+        KeyTerms::choose(&scope, policy, expires_ms).map_err(|problem| AdminError::invalid(problem.to_owned()))?;
     let rights = match (iam_user, terms.map(|terms| terms.policy)) {
         (Some(name), Some(policy)) if has_limits => Some(KeyRights::IamUserWithin { name, policy }),
         (Some(name), _) => Some(KeyRights::IamUser(name)),

@@ -92,8 +92,8 @@ async fn person(api: &AdminApi, ldap: &LdapService, profile: Profile) -> Result<
         None => None,
     };
     let access = match profile.verdict {
-        Verdict::In { admin: Some(true) } => LdapAccess::Admin,
-        Verdict::In { .. } => LdapAccess::User,
+        Verdict::Admitted { admin: Some(true) } => LdapAccess::Admin,
+        Verdict::Admitted { .. } => LdapAccess::User,
         Verdict::Locked => LdapAccess::Locked,
         Verdict::NotAllowed => LdapAccess::NotAllowed,
     };

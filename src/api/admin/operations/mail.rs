@@ -27,7 +27,7 @@ pub fn subject() -> Subject {
 #[utoipa::path(get, path = "/mail", operation_id = "get_mail_status", responses((status = 200, body = MailStatus)))]
 pub async fn status(State(api): State<AdminApi>) -> Result<Json<MailStatus>> {
     let status = api.services.mail.status().await?;
-    let shown = |refusal: RefusedMail| MailRefusal {
+    let to_message = |refusal: RefusedMail| MailRefusal {
         time_ms: refusal.time_ms,
         problem_detail: Some(diagnose(&refusal.problem)),
         problem: refusal.problem,
@@ -40,7 +40,7 @@ pub async fn status(State(api): State<AdminApi>) -> Result<Json<MailStatus>> {
         problem: status.problem,
         sent: status.state.sent,
         refused: status.state.refused,
-        refusals: status.state.refusals.into_iter().rev().map(shown).collect(),
+        refusals: status.state.refusals.into_iter().rev().map(to_message).collect(),
     }))
 }
 
@@ -106,9 +106,9 @@ pub async fn set_address(
     let Addressee { address } = wire::parse(&body)?;
     let address = address.as_deref().map(parse).transpose()?;
     let user = api.services.identity.user_by_name(&name).await?.id;
-    let shown = address.as_ref().map(MailAddress::text);
+    let text = address.as_ref().map(MailAddress::text);
     api.services.mail.set_address(user, address).await?;
-    Ok(Json(MailRecipient { address: shown }))
+    Ok(Json(MailRecipient { address: text }))
 }
 
 fn parse(text: &str) -> Result<MailAddress> {

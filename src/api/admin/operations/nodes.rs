@@ -61,9 +61,9 @@ pub async fn update_node(State(api): State<AdminApi>, Path(id): Path<String>, bo
     let state = state.as_deref().map(parse_state).transpose()?;
     let node = NodeId(id);
     let service = &api.services.cluster;
-    let here = api.system.node();
+    let this_node = api.system.node();
     let host = service.node(node).await?.host;
-    let removes_itself = node == here || (whole_host && service.node(here).await?.host == host);
+    let removes_itself = node == this_node || (whole_host && service.node(this_node).await?.host == host);
     if state == Some(NodeState::Removed) && removes_itself {
         return Err(AdminError::invalid(
             "a disk does not remove itself: send the request to another machine (--endpoint)".into(),
@@ -80,17 +80,17 @@ pub async fn update_node(State(api): State<AdminApi>, Path(id): Path<String>, bo
     }
     let progress = api.progress().await?;
     let nodes = nodes(&service.layout().await?, &progress, |node| api.system.is_up(node));
-    nodes.into_iter().find(|shown| shown.id == id).map(Json).ok_or_else(|| AdminError::not_found("such disk"))
+    nodes.into_iter().find(|listed| listed.id == id).map(Json).ok_or_else(|| AdminError::not_found("such disk"))
 }
 
 /// Waits until no volume lists the nodes that are being removed, so that they can be removed right after the drain.
 /// Nodes that are drained and down lose their volumes within seconds, because nothing can be copied from them.
-async fn wait_for_lost_volumes(api: &AdminApi, leaves: impl Fn(&NodeRecord) -> bool) -> Result<()> {
-    let end = Instant::now() + LOST_VOLUMES_WAIT;
-    while Instant::now() < end {
+async fn wait_for_lost_volumes(api: &AdminApi, is_leaving: impl Fn(&NodeRecord) -> bool) -> Result<()> {
+    let deadline = Instant::now() + LOST_VOLUMES_WAIT;
+    while Instant::now() < deadline {
         let layout = api.services.cluster.layout().await?;
         let is_lost = |record: &&NodeRecord| {
-            leaves(record) && record.state == NodeState::Draining && !api.system.is_up(record.node)
+            is_leaving(record) && record.state == NodeState::Draining && !api.system.is_up(record.node)
         };
         let lost: Vec<NodeId> = layout.nodes.iter().filter(is_lost).map(|record| record.node).collect();
         if !layout.volumes.iter().any(|volume| volume.nodes().any(|node| lost.contains(&node))) {
@@ -217,8 +217,8 @@ pub fn status(layout: &Layout, progress: &Progress, is_up: impl Fn(NodeId) -> bo
 fn node(record: &NodeRecord, layout: &Layout, progress: &Progress, is_up: bool) -> Node {
     let held = layout.groups.iter().filter(|group| group.voters.contains(&record.node)).count() as u64;
     let copies = progress.groups.iter().flat_map(|group| &group.copies);
-    let to_come: Vec<_> = copies.filter(|copy| copy.node == record.node).collect();
-    let to_go: Vec<_> = progress.groups.iter().filter(|group| group.leaves.contains(&record.node)).collect();
+    let incoming: Vec<_> = copies.filter(|copy| copy.node == record.node).collect();
+    let outgoing: Vec<_> = progress.groups.iter().filter(|group| group.leaving.contains(&record.node)).collect();
     let state = match record.state {
         NodeState::Active => "active",
         NodeState::Draining => "draining",
@@ -240,10 +240,10 @@ fn node(record: &NodeRecord, layout: &Layout, progress: &Progress, is_up: bool) 
         joined_ms: record.joined_ms,
         groups: held,
         volumes: layout.volumes.iter().filter(|volume| volume.nodes().any(|node| node == record.node)).count() as u64,
-        groups_to_come: to_come.len() as u64,
-        groups_to_go: to_go.len() as u64,
-        bytes_to_come: to_come.iter().map(|copy| copy.bytes_left).sum(),
-        bytes_to_go: to_go.iter().map(|group| group.bytes_left()).sum(),
+        groups_to_come: incoming.len() as u64,
+        groups_to_go: outgoing.len() as u64,
+        bytes_to_come: incoming.iter().map(|copy| copy.bytes_left).sum(),
+        bytes_to_go: outgoing.iter().map(|group| group.bytes_left()).sum(),
     }
 }
 
@@ -322,7 +322,7 @@ mod tests {
 
     fn progress() -> Progress {
         let copies = vec![CopyProgress { node: NodeId(2), bytes: Some(100), bytes_left: Some(30) }];
-        let groups = vec![GroupProgress { group: GroupId(1), copies, leaves: vec![NodeId(3)] }];
+        let groups = vec![GroupProgress { group: GroupId(1), copies, leaving: vec![NodeId(3)] }];
         Progress { groups, bytes_per_second: 10, seconds_left: Some(3) }
     }
 
@@ -338,17 +338,17 @@ mod tests {
 
     #[test]
     fn a_group_without_a_majority_is_not_available() {
-        let shown = status(&layout(), &progress(), |node| node != NodeId(3));
-        let groups: Vec<_> = shown.groups.iter().map(|group| (group.up, group.available, group.moving)).collect();
+        let listed = status(&layout(), &progress(), |node| node != NodeId(3));
+        let groups: Vec<_> = listed.groups.iter().map(|group| (group.up, group.available, group.moving)).collect();
         assert_eq!(groups, [(2, true, false), (1, false, true)]);
         let groups_left = 1;
         let bytes_left = Some(30);
         let seconds_left = Some(3);
         assert_eq!(
-            shown.moves,
+            listed.moves,
             Moves { groups_left, bytes_left, seconds_left, bytes: Some(100), bytes_per_second: 10, ..Moves::default() }
         );
-        assert_eq!(shown.groups[1].copies, [Copy { node: 2, bytes: Some(100), bytes_left: Some(30) }]);
+        assert_eq!(listed.groups[1].copies, [Copy { node: 2, bytes: Some(100), bytes_left: Some(30) }]);
         let still = Progress { seconds_left: Some(0), ..Progress::default() };
         assert_eq!(status(&layout(), &still, |_| true).moves.bytes_left, Some(0));
     }

@@ -31,11 +31,11 @@ pub fn subject() -> Subject {
 /// Get the state of replication
 #[utoipa::path(get, path = "/outboxes", responses((status = 200, body = Outboxes)))]
 pub async fn list_outboxes(State(api): State<AdminApi>) -> Result<Json<Outboxes>> {
-    let mut of_drives = api.services.outboxes.drives().await?;
+    let mut drive_statuses = api.services.outboxes.drives().await?;
     let (verdicts, policies, ()) = futures::join!(
         api.comparison.verify_destinations(),
         api.comparison.verify_policies(),
-        api.comparison.verify_drives(&mut of_drives)
+        api.comparison.verify_drives(&mut drive_statuses)
     );
     let verdicts = verdicts.map_err(Error::from)?;
     let policies = policies.map_err(Error::from)?;
@@ -44,11 +44,11 @@ pub async fn list_outboxes(State(api): State<AdminApi>) -> Result<Json<Outboxes>
     // destination agree.
     let statuses = api.services.outboxes.status().await?;
     let outboxes = statuses.into_iter().map(|status| outbox(status, &verdicts, &policies)).collect();
-    Ok(Json(Outboxes { outboxes, drives: drives(of_drives, &accounts), accounts }))
+    Ok(Json(Outboxes { outboxes, drives: drives(drive_statuses, &accounts), accounts }))
 }
 
 fn drives(statuses: Vec<(String, DriveInRegion)>, accounts: &[AccountProblems]) -> RegionDrives {
-    let (in_step, behind): (Vec<_>, Vec<_>) = statuses.into_iter().partition(|(_, drive)| drive.is_in_step);
+    let (in_step, behind): (Vec<_>, Vec<_>) = statuses.into_iter().partition(|(_, drive)| drive.is_in_sync);
     let problem = |(path, reason)| DriveProblem { path, reason };
     let behind = behind.into_iter().map(|(user, drive)| {
         let refusal = drive_refusal(&user, &drive, accounts).unwrap_or_default();
@@ -62,7 +62,7 @@ fn drives(statuses: Vec<(String, DriveInRegion)>, accounts: &[AccountProblems]) 
 fn drive_refusal(user: &str, drive: &DriveInRegion, problems: &[AccountProblems]) -> Option<String> {
     let accounts = &problems.iter().find(|problems| problems.region == drive.region)?.accounts;
     // A user who was left out only with some access keys has a drive there.
-    if !drive.is_missing_there {
+    if !drive.is_missing_remotely {
         return accounts.problem.clone();
     }
     match accounts.left_out.iter().find(|left_out| left_out.user == user) {
@@ -103,7 +103,7 @@ fn unverified_reason(verdict: Option<&Verdict>, policy: Option<&PolicyProblem>) 
 }
 
 fn outbox(mut status: OutboxStatus, verdicts: &Verdicts, policies: &PolicyProblems) -> Outbox {
-    let (user, bucket, rule) = status.numbers;
+    let (user, bucket, rule) = status.ids;
     let key = ((user, bucket), status.destination.clone());
     let verdict = verdicts.get(&key);
     let policy = policies.get(&key);

@@ -89,8 +89,8 @@ pub async fn account_problems(api: &AdminApi) -> Result<Vec<AccountProblems>> {
     Ok(problems)
 }
 
-fn accounts(standing: Option<RegionAccounts>) -> Accounts {
-    let Some(RegionAccounts { record, is_in_step }) = standing else { return Accounts::default() };
+fn accounts(status: Option<RegionAccounts>) -> Accounts {
+    let Some(RegionAccounts { record, is_in_sync }) = status else { return Accounts::default() };
     let AccountsReport { refusal, left_out, left_out_count, .. } = record.report;
     let left_out = left_out.into_iter().map(|(user, reason)| LeftOut { user, reason });
     Accounts {
@@ -100,7 +100,7 @@ fn accounts(standing: Option<RegionAccounts>) -> Accounts {
             (false, true) => AccountsDirection::Take,
             (false, false) => AccountsDirection::None,
         },
-        in_step: is_in_step,
+        in_step: is_in_sync,
         problem: (!refusal.is_empty()).then_some(refusal),
         left_out: left_out.collect(),
         left_out_count,
@@ -138,9 +138,9 @@ pub async fn update_region(State(api): State<AdminApi>, Path(name): Path<String>
     if update != RegionUpdate::default() {
         api.services.regions.update(&name, update).await?;
     }
-    if let Some(way) = accounts {
-        let sends = matches!(way, AccountsDirection::Send | AccountsDirection::Both);
-        let takes = matches!(way, AccountsDirection::Take | AccountsDirection::Both);
+    if let Some(direction) = accounts {
+        let sends = matches!(direction, AccountsDirection::Send | AccountsDirection::Both);
+        let takes = matches!(direction, AccountsDirection::Take | AccountsDirection::Both);
         api.services.regions.agree_accounts(&name, sends, takes).await?;
     }
     api.regions.invalidate_cache().await;

@@ -141,17 +141,17 @@ pub async fn add(
     Path(name): Path<String>,
     body: Bytes,
 ) -> Result<Json<SpaceMember>> {
-    let asked: SetSpaceMember = wire::parse(&body)?;
+    let requested: SetSpaceMember = wire::parse(&body)?;
     let owner = owner(&api, &admin, &name).await?;
-    let role = match asked.role {
+    let role = match requested.role {
         SpaceRole::Viewer => MemberRole::Viewer,
         SpaceRole::Editor => MemberRole::Editor,
         SpaceRole::Manager => MemberRole::Manager,
     };
-    let added = if asked.team {
-        api.services.shares.set_team(&owner, SPACE_ROOT, &asked.name, role).await
+    let added = if requested.team {
+        api.services.shares.set_team(&owner, SPACE_ROOT, &requested.name, role).await
     } else {
-        api.services.shares.set_member(&owner, SPACE_ROOT, &asked.name, role).await
+        api.services.shares.set_member(&owner, SPACE_ROOT, &requested.name, role).await
     };
     let member = member_message(added.map_err(share_error)?);
     let space = owner.principal.name;
@@ -220,13 +220,13 @@ async fn to_message(api: &AdminApi, space: UserRecord) -> Result<Space> {
     Ok(Space { id: id.0, name, enabled, quota_bytes, used_bytes, created_ms })
 }
 
-fn member_message(FolderMember { user, is_team, member, .. }: FolderMember) -> SpaceMember {
+fn member_message(FolderMember { name, is_team, member, .. }: FolderMember) -> SpaceMember {
     let role = match member.role {
         MemberRole::Viewer => SpaceRole::Viewer,
         MemberRole::Editor => SpaceRole::Editor,
         MemberRole::Manager => SpaceRole::Manager,
     };
-    SpaceMember { name: user, team: is_team, role }
+    SpaceMember { name, team: is_team, role }
 }
 
 fn share_error(error: ShareError) -> AdminError {

@@ -28,7 +28,7 @@ pub async fn status(State(api): State<AdminApi>) -> Json<Status> {
 /// The request is refused if the other machines overrule the clock.
 #[utoipa::path(post, path = "/clock/confirm", responses((status = 200, body = ConfirmedClock)))]
 pub async fn confirm_clock(State(api): State<AdminApi>) -> Result<Json<ConfirmedClock>> {
-    let time_ms = api.system.confirm_clock().map_err(|why| AdminError::conflict(&why))?;
+    let time_ms = api.system.confirm_clock().map_err(|reason| AdminError::conflict(&reason))?;
     Ok(Json(ConfirmedClock { time_ms }))
 }
 

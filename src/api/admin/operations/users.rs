@@ -113,18 +113,18 @@ pub async fn hand_over(
 ) -> Result<Json<Handover>> {
     let HandOver { to } = wire::parse(&body)?;
     check_not_self(&principal, &name)?;
-    let now = api.services.handovers.hand_over(&name, &to).await?;
-    let (done, problem_detail) = match now.end {
+    let progress = api.services.handovers.hand_over(&name, &to).await?;
+    let (done, problem_detail) = match progress.outcome {
         None => (false, None),
         Some(HandoverEnd::Done) => (true, None),
-        Some(HandoverEnd::Failed { why }) => (false, Some(why)),
+        Some(HandoverEnd::Failed { reason }) => (false, Some(reason)),
     };
     let problem = problem_detail.as_ref().map(Message::to_string);
-    let files = now.files;
-    let files_done = now.files_done;
-    let bytes = now.bytes;
-    let bytes_done = now.bytes_done;
-    Ok(Json(Handover { folder: now.folder, files, files_done, bytes, bytes_done, done, problem, problem_detail }))
+    let files = progress.files;
+    let files_done = progress.files_done;
+    let bytes = progress.bytes;
+    let bytes_done = progress.bytes_done;
+    Ok(Json(Handover { folder: progress.folder, files, files_done, bytes, bytes_done, done, problem, problem_detail }))
 }
 
 /// Prevents admins from deleting the account that they are signed in with.

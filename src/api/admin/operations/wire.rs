@@ -33,7 +33,7 @@ pub fn user(record: UserRecord) -> User {
     }
 }
 
-pub fn key(KeyEntry { key, rights, expires_ms, maker }: KeyEntry) -> Key {
+pub fn key(KeyEntry { key, rights, expires_ms, created_by }: KeyEntry) -> Key {
     let policy = rights.as_ref().and_then(KeyRights::policy).map(str::to_owned);
     let iam_user = rights.as_ref().and_then(KeyRights::iam_user).map(str::to_owned);
     Key {
@@ -44,6 +44,6 @@ pub fn key(KeyEntry { key, rights, expires_ms, maker }: KeyEntry) -> Key {
         policy,
         iam_user,
         expires_ms,
-        made_by: maker,
+        made_by: created_by,
     }
 }

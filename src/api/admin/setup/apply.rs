@@ -94,22 +94,22 @@ impl Run<'_> {
     async fn apply_all(&mut self) -> Result<()> {
         let document = self.document;
         for user in &document.users {
-            Box::pin(self.user(user)).await.with_context(|| user.place.clone())?;
+            Box::pin(self.user(user)).await.with_context(|| user.location.clone())?;
         }
         for team in &document.teams {
-            Box::pin(team.apply(self)).await.with_context(|| team.place.clone())?;
+            Box::pin(team.apply(self)).await.with_context(|| team.location.clone())?;
         }
         for user in &document.iam_users {
-            Box::pin(self.iam_user(user)).await.with_context(|| user.place.clone())?;
+            Box::pin(self.iam_user(user)).await.with_context(|| user.location.clone())?;
         }
         for key in &document.keys {
-            Box::pin(self.key(key)).await.with_context(|| key.place.clone())?;
+            Box::pin(self.key(key)).await.with_context(|| key.location.clone())?;
         }
         for webhook in &document.webhooks {
-            Box::pin(self.webhook(webhook)).await.with_context(|| webhook.place.clone())?;
+            Box::pin(self.webhook(webhook)).await.with_context(|| webhook.location.clone())?;
         }
         for bucket in &document.buckets {
-            Box::pin(bucket.apply(self)).await.with_context(|| bucket.place.clone())?;
+            Box::pin(bucket.apply(self)).await.with_context(|| bucket.location.clone())?;
         }
         Ok(())
     }
@@ -220,15 +220,15 @@ impl Run<'_> {
         }
         let record = identity.iam_user(account, name).await?;
         if let Some(document) = &user.policy
-            && record.policy(POLICY_NAME).is_none_or(|standing| standing.document != *document)
+            && record.policy(POLICY_NAME).is_none_or(|current| current.document != *document)
             && self.record_change(format!("set the policy of IAM user {name}"))
         {
             let policy = IamPolicy { name: POLICY_NAME.to_owned(), document: document.clone() };
             identity.change_iam_user(account, name, IamChange::PutPolicy(policy)).await?;
         }
-        for to in links {
-            if !record.links.contains(&to) && self.record_change(format!("attach {to} to IAM user {name}")) {
-                identity.change_iam_user(account, name, IamChange::Link { to }).await?;
+        for target in links {
+            if !record.links.contains(&target) && self.record_change(format!("attach {target} to IAM user {name}")) {
+                identity.change_iam_user(account, name, IamChange::Link { to: target }).await?;
             }
         }
         Ok(())
@@ -243,7 +243,9 @@ impl Run<'_> {
             && let Some(user) = rights.iam_user()
         {
             let users = &self.document.iam_users;
-            let is_declared = users.iter().any(|one| one.name == user && user_name::is_same(&one.owner, &key.owner));
+            let is_declared = users.iter().any(|declared_user| {
+                declared_user.name == user && user_name::is_same(&declared_user.owner, &key.owner)
+            });
             let exists = is_declared || (!user.contains('/') && self.has_identity(account, user).await?);
             ensure!(exists, "the owner has no IAM user {user}: declare it in [iam_users.{user}]");
         }
@@ -257,10 +259,10 @@ impl Run<'_> {
                 identity.add_key(account, &key.pair, description, key.terms(None), self.admin).await,
             )?;
         }
-        let standing = identity.access_key(name).await?;
-        ensure!(Some(standing.key.user) == account, "the access key belongs to another user");
-        let terms = key.terms(Some(&standing));
-        let KeyEntry { key: record, rights, expires_ms, .. } = standing;
+        let current = identity.access_key(name).await?;
+        ensure!(Some(current.key.user) == account, "the access key belongs to another user");
+        let terms = key.terms(Some(&current));
+        let KeyEntry { key: record, rights, expires_ms, .. } = current;
         let secret = (!identity.has_secret(&record, &key.pair.secret)).then(|| key.pair.secret.clone());
         let description = key.description.clone().unwrap_or_else(|| record.description.clone());
         if secret.is_none() && terms == (rights, expires_ms) && description == record.description {
@@ -299,9 +301,9 @@ impl Run<'_> {
 impl Key {
     /// Returns the key's rights and its expiry. `current` is the key as it exists now. Limits that the document leaves
     /// out are kept, so that no key gains rights by omission.
-    fn terms(&self, standing: Option<&KeyEntry>) -> (Option<KeyRights>, Option<u64>) {
-        let expires_ms = self.expires_ms.unwrap_or_else(|| standing?.expires_ms);
-        let rights = match (self.rights.clone(), standing.and_then(|standing| standing.rights.clone())) {
+    fn terms(&self, current: Option<&KeyEntry>) -> (Option<KeyRights>, Option<u64>) {
+        let expires_ms = self.expires_ms.unwrap_or_else(|| current?.expires_ms);
+        let rights = match (self.rights.clone(), current.and_then(|current| current.rights.clone())) {
             (Some(Some(KeyRights::IamUser(name))), Some(rights)) if rights.iam_user() == Some(name.as_str()) => {
                 Some(rights)
             }

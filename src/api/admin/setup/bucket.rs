@@ -29,7 +29,7 @@ const PUBLIC_READ: &str = "SetupPublicRead";
 
 #[derive(Debug)]
 pub struct Bucket {
-    pub place: String,
+    pub location: String,
     name: BucketName,
     owner: Option<String>,
     versioning: Option<bool>,
@@ -50,24 +50,24 @@ enum Lock {
     Off,
     /// Object Lock is on, and the bucket keeps whatever default retention it has.
     On,
-    With(Option<DefaultRetention>),
+    WithRetention(Option<DefaultRetention>),
 }
 
 impl Bucket {
     pub fn parse(entry: &Entry) -> Result<Self> {
-        entry.allow(
+        entry.check_keys(
             "owner versioning object_lock quota public_read policy cors expire_days expire_old_versions_days lifecycle \
              encryption tags notifications",
         )?;
         let bucket = Self {
-            place: entry.location(),
+            location: entry.location(),
             name: BucketName::parse(&entry.name).with_context(|| entry.location())?,
-            owner: entry.read("owner", Value::word)?,
-            versioning: entry.read("versioning", Value::switch)?,
+            owner: entry.read("owner", Value::trimmed_text)?,
+            versioning: entry.read("versioning", Value::boolean)?,
             lock: entry.read("object_lock", parse_lock)?,
             quota_bytes: entry.read("quota", quota)?,
-            public_read: entry.read("public_read", Value::switch)?,
-            policy: entry.read("policy", Value::word)?.map(|policy| straightened(&policy)),
+            public_read: entry.read("public_read", Value::boolean)?,
+            policy: entry.read("policy", Value::trimmed_text)?.map(|policy| straightened(&policy)),
             cors: entry.read("cors", parse_cors)?,
             lifecycle: parse_lifecycle(entry)?,
             encryption: entry.read("encryption", parse_encryption)?,
@@ -93,14 +93,14 @@ impl Bucket {
 
     /// Returns the policy that the bucket must have, given its `current` policy. `public_read` leaves the other
     /// statements unchanged.
-    pub fn policy_after(&self, standing: &str) -> Result<String> {
-        let base = self.policy.as_deref().unwrap_or(standing);
+    pub fn policy_after(&self, current: &str) -> Result<String> {
+        let base = self.policy.as_deref().unwrap_or(current);
         let Some(is_public) = self.public_read else { return Ok(base.to_owned()) };
         let mut policy: Json =
             if base.is_empty() { json!({"Version": "2012-10-17"}) } else { serde_json::from_str(base)? };
         let before = match policy.get("Statement") {
             Some(Json::Array(statements)) => statements.clone(),
-            one => one.cloned().into_iter().collect(),
+            single => single.cloned().into_iter().collect(),
         };
         let mut after: Vec<Json> = before.iter().filter(|statement| statement["Sid"] != PUBLIC_READ).cloned().collect();
         if is_public {
@@ -124,21 +124,21 @@ impl Bucket {
         let api = run.api;
         let name = &self.name;
         let buckets = &api.services.buckets;
-        let standing_owner = existing(buckets.owner(name).await)?;
-        let owner = match (&self.owner, standing_owner) {
+        let current_owner = existing(buckets.owner(name).await)?;
+        let owner = match (&self.owner, current_owner) {
             (None, Some(owner)) => {
                 Some(Principal::new(api.services.identity.user(owner).await?, run.credential_check()))
             }
             (owner, _) => run.owner(owner.as_deref().unwrap_or(ROOT)).await?,
         };
-        let is_owners = standing_owner.is_none() || standing_owner == owner.as_ref().map(|owner| owner.user);
-        ensure!(is_owners, "the bucket belongs to another user");
+        let has_same_owner = current_owner.is_none() || current_owner == owner.as_ref().map(|owner| owner.user);
+        ensure!(has_same_owner, "the bucket belongs to another user");
         self.check_named(run, owner.as_ref()).await?;
         let Some(owner) = owner else {
             run.record_change(format!("create bucket {name}"));
             return Ok(());
         };
-        if standing_owner.is_none() || existing(buckets.get(&owner, name).await)?.is_none() {
+        if current_owner.is_none() || existing(buckets.get(&owner, name).await)?.is_none() {
             if !run.record_change(format!("create bucket {name}")) {
                 return Ok(());
             }
@@ -147,14 +147,14 @@ impl Bucket {
         }
         let record = buckets.get(&owner, name).await?;
         let mut settings = self.changed_settings(&record)?;
-        let standing_policy = api.services.policies.document(&owner, name).await?;
-        let policy = self.policy_after(&standing_policy)?;
-        if policy != standing_policy {
+        let current_policy = api.services.policies.document(&owner, name).await?;
+        let policy = self.policy_after(&current_policy)?;
+        if policy != current_policy {
             settings.push(("policy", BucketSetting::Policy(policy)));
         }
-        for (what, setting) in settings {
-            if run.record_change(format!("set the {what} of bucket {name}")) {
-                buckets.set_bucket_setting(&owner, name, setting).await.context(what)?;
+        for (setting_name, setting) in settings {
+            if run.record_change(format!("set the {setting_name} of bucket {name}")) {
+                buckets.set_bucket_setting(&owner, name, setting).await.context(setting_name)?;
             }
         }
         self.apply_rules(run, &owner).await
@@ -192,7 +192,7 @@ impl Bucket {
         }
         match (self.lock, record.object_lock.map(|lock| lock.default_retention)) {
             (Some(Lock::On), None) => settings.push(("Object Lock", BucketSetting::ObjectLock(None))),
-            (Some(Lock::With(retention)), standing) if standing != Some(retention) => {
+            (Some(Lock::WithRetention(retention)), current) if current != Some(retention) => {
                 settings.push(("Object Lock", BucketSetting::ObjectLock(retention)));
             }
             _ => {}
@@ -221,7 +221,7 @@ impl Bucket {
         let name = &self.name;
         let services = &api.services;
         if let Some(rules) = &self.lifecycle
-            && services.lifecycle.rules(owner, name).await?.is_none_or(|standing| standing.rules != *rules)
+            && services.lifecycle.rules(owner, name).await?.is_none_or(|current| current.rules != *rules)
             && run.record_change(format!("set the lifecycle rules of bucket {name}"))
         {
             services.lifecycle.set_rules(owner, name, rules.clone(), SmallObjects::default()).await?;
@@ -242,10 +242,10 @@ fn from_s3_error(error: S3Error) -> anyhow::Error {
 
 /// Parses `true`, `false`, a default retention like `governance 30d`, or XML.
 fn parse_lock(value: &Value) -> Result<Lock> {
-    if let Value::Switch(is_on) = value {
+    if let Value::Bool(is_on) = value {
         return Ok(if *is_on { Lock::On } else { Lock::Off });
     }
-    let mut text = value.word()?;
+    let mut text = value.trimmed_text()?;
     if !text.starts_with('<') {
         let expected = "expected true, a default retention like \"governance 30d\" or \"compliance 7y\", or XML";
         let upper = text.to_ascii_uppercase();
@@ -259,13 +259,13 @@ fn parse_lock(value: &Value) -> Result<Lock> {
              <Mode>{mode}</Mode><{unit}>{count}</{unit}></DefaultRetention></Rule></ObjectLockConfiguration>"
         );
     }
-    object_lock::parse_configuration(text.as_bytes()).map(Lock::With).map_err(from_s3_error)
+    object_lock::parse_configuration(text.as_bytes()).map(Lock::WithRetention).map_err(from_s3_error)
 }
 
 /// Parses a list of origins that may send any request, or XML.
 fn parse_cors(value: &Value) -> Result<String> {
     let text = match value {
-        Value::Text(text) if text.trim_start().starts_with('<') => value.word()?,
+        Value::Text(text) if text.trim_start().starts_with('<') => value.trimmed_text()?,
         _ => cors::to_xml(&[CorsRule {
             allowed_origins: value.list()?,
             allowed_methods: ["GET", "HEAD", "PUT", "POST", "DELETE"].map(str::to_owned).to_vec(),
@@ -288,7 +288,7 @@ fn parse_lifecycle(entry: &Entry) -> Result<Option<Vec<LifecycleRule>>> {
             actions.push_str(&format!("<{action}><{unit}>{days}</{unit}></{action}>"));
         }
     }
-    let text = match (entry.read("lifecycle", Value::word)?, actions.is_empty()) {
+    let text = match (entry.read("lifecycle", Value::trimmed_text)?, actions.is_empty()) {
         (None, true) => return Ok(None),
         (Some(text), true) => text,
         (None, false) => format!(
@@ -297,20 +297,22 @@ fn parse_lifecycle(entry: &Entry) -> Result<Option<Vec<LifecycleRule>>> {
         ),
         (Some(_), false) => bail!("{}: choose either `lifecycle` or days", entry.location()),
     };
-    let at = entry.get("lifecycle").unwrap_or(entry);
-    lifecycle::parse_configuration(text.as_bytes()).map(Some).map_err(|error| at.locate_error(from_s3_error(error)))
+    let located_at = entry.get("lifecycle").unwrap_or(entry);
+    lifecycle::parse_configuration(text.as_bytes())
+        .map(Some)
+        .map_err(|error| located_at.locate_error(from_s3_error(error)))
 }
 
 fn parse_days(value: &Value) -> Result<u32> {
-    value.word().ok().and_then(|days| days.parse::<u32>().ok()).context("expected a number of days")
+    value.trimmed_text().ok().and_then(|days| days.parse::<u32>().ok()).context("expected a number of days")
 }
 
 /// Parses `true` (the cluster's key), `false`, the name of a key, or XML.
 fn parse_encryption(value: &Value) -> Result<BucketEncryption> {
     let key = match value {
-        Value::Switch(false) => return Ok(BucketEncryption::default()),
-        Value::Switch(true) => None,
-        _ => Some(value.word()?),
+        Value::Bool(false) => return Ok(BucketEncryption::default()),
+        Value::Bool(true) => None,
+        _ => Some(value.trimmed_text()?),
     };
     let text = match key {
         Some(text) if text.starts_with('<') => text,
@@ -338,7 +340,7 @@ fn parse_tags(value: &Value) -> Result<Pairs> {
 
 /// Parses the name of a webhook that is notified of all created and removed objects, or XML.
 fn parse_notifications(value: &Value) -> Result<Vec<NotificationRule>> {
-    let mut text = value.word()?;
+    let mut text = value.trimmed_text()?;
     if !text.starts_with('<') {
         text = notification::to_xml(&[NotificationRule {
             id: "setup".to_owned(),

@@ -37,7 +37,7 @@ pub struct Document {
 
 #[derive(Debug)]
 pub struct User {
-    pub place: String,
+    pub location: String,
     pub name: String,
     pub admin: Option<bool>,
     pub quota_bytes: Option<Option<u64>>,
@@ -46,7 +46,7 @@ pub struct User {
 
 #[derive(Debug)]
 pub struct IamUser {
-    pub place: String,
+    pub location: String,
     pub name: String,
     pub owner: String,
     pub policy: Option<String>,
@@ -56,7 +56,7 @@ pub struct IamUser {
 
 #[derive(Debug)]
 pub struct Key {
-    pub place: String,
+    pub location: String,
     pub pair: KeyPair,
     pub owner: String,
     pub description: Option<String>,
@@ -67,7 +67,7 @@ pub struct Key {
 
 #[derive(Debug)]
 pub struct Webhook {
-    pub place: String,
+    pub location: String,
     pub name: String,
     pub url: Secret,
     pub token: Option<Secret>,
@@ -76,7 +76,7 @@ pub struct Webhook {
 impl Document {
     pub(super) fn parse(text: &str, lookup: &mut Lookup<'_>) -> Result<Self> {
         let root = fields::parse(text, lookup)?;
-        root.allow("users teams iam_users keys webhooks buckets")?;
+        root.check_keys("users teams iam_users keys webhooks buckets")?;
         let mut document = Self::default();
         for entry in named(&root, "users")? {
             let is_repeated = document.users.iter().any(|user| user_name::is_same(&user.name, &entry.name));
@@ -108,70 +108,70 @@ fn named<'a>(root: &'a Entry, kind: &str) -> Result<&'a [Entry]> {
 }
 
 fn user(entry: &Entry) -> Result<User> {
-    entry.allow("admin quota password")?;
-    let place = entry.location();
+    entry.check_keys("admin quota password")?;
+    let location = entry.location();
     let name = entry.name.clone();
-    check_user_name(&name).map_err(|problem| anyhow!("{place}: {problem}"))?;
+    check_user_name(&name).map_err(|problem| anyhow!("{location}: {problem}"))?;
     let password = entry.read("password", Value::text)?.map(Secret::new);
     if let Some(password) = &password {
-        check_password(&name, password).with_context(|| place.clone())?;
+        check_password(&name, password).with_context(|| location.clone())?;
     }
     Ok(User {
-        place,
+        location,
         name,
-        admin: entry.read("admin", Value::switch)?,
+        admin: entry.read("admin", Value::boolean)?,
         quota_bytes: entry.read("quota", quota)?,
         password,
     })
 }
 
 fn iam_user(entry: &Entry) -> Result<IamUser> {
-    entry.allow("owner buckets prefix read_only policy attach")?;
-    let place = entry.location();
+    entry.check_keys("owner buckets prefix read_only policy attach")?;
+    let location = entry.location();
     let name = entry.name.clone();
-    let owner = entry.read("owner", Value::word)?.unwrap_or_else(|| ROOT.to_owned());
+    let owner = entry.read("owner", Value::trimmed_text)?.unwrap_or_else(|| ROOT.to_owned());
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
     let is_name = (1..=64).contains(&name.len()) && name.bytes().all(is_allowed);
-    ensure!(is_name, "{place}: the name must have 1 to 64 letters, digits and characters of +=,.@_-");
-    ensure!(name != owner, "{place}: an IAM user cannot have the name of its owner");
+    ensure!(is_name, "{location}: the name must have 1 to 64 letters, digits and characters of +=,.@_-");
+    ensure!(name != owner, "{location}: an IAM user cannot have the name of its owner");
     let policy = limits(entry)?.map(|policy| policy.unwrap_or_else(|| AccessKeyScope::default().to_policy()));
-    Ok(IamUser { place, name, owner, policy, attach: entry.read("attach", Value::list)?.unwrap_or_default() })
+    Ok(IamUser { location, name, owner, policy, attach: entry.read("attach", Value::list)?.unwrap_or_default() })
 }
 
 fn key(entry: &Entry, iam_users: &[IamUser]) -> Result<Key> {
-    entry.allow("secret owner iam_user description buckets prefix read_only policy expires")?;
-    let place = entry.location();
-    let secret = entry.read("secret", Value::text)?.with_context(|| format!("{place}: `secret` is missing"))?;
+    entry.check_keys("secret owner iam_user description buckets prefix read_only policy expires")?;
+    let location = entry.location();
+    let secret = entry.read("secret", Value::text)?.with_context(|| format!("{location}: `secret` is missing"))?;
     let pair = KeyPair::validated(entry.name.clone(), secret)
-        .map_err(|part| anyhow!("{place}: {}", part.problem("the access key", "`secret`")))?;
+        .map_err(|part| anyhow!("{location}: {}", part.problem("the access key", "`secret`")))?;
     let description = entry.read("description", Value::text)?;
     let is_plain = |text: &String| text.len() <= DESCRIPTION_BYTES && !text.chars().any(char::is_control);
     ensure!(
         description.iter().all(is_plain),
-        "{place}: `description` must be at most {DESCRIPTION_BYTES} bytes of plain text"
+        "{location}: `description` must be at most {DESCRIPTION_BYTES} bytes of plain text"
     );
-    let iam_user = entry.read("iam_user", Value::word)?;
+    let iam_user = entry.read("iam_user", Value::trimmed_text)?;
     let declared = iam_users.iter().find(|user| Some(&user.name) == iam_user.as_ref());
-    let usual_owner = declared.map_or(ROOT, |user| user.owner.as_str());
-    let owner = entry.read("owner", Value::word)?.unwrap_or_else(|| usual_owner.to_owned());
+    let default_owner = declared.map_or(ROOT, |user| user.owner.as_str());
+    let owner = entry.read("owner", Value::trimmed_text)?.unwrap_or_else(|| default_owner.to_owned());
     let rights = match (iam_user, limits(entry)?) {
         (Some(name), Some(Some(policy))) => Some(Some(KeyRights::IamUserWithin { name, policy })),
         (Some(name), _) => Some(Some(KeyRights::IamUser(name))),
         (None, limits) => limits.map(|policy| policy.map(KeyRights::Policy)),
     };
-    Ok(Key { place, pair, owner, description, rights, expires_ms: entry.read("expires", parse_expiry)? })
+    Ok(Key { location, pair, owner, description, rights, expires_ms: entry.read("expires", parse_expiry)? })
 }
 
 fn webhook(entry: &Entry) -> Result<Webhook> {
-    entry.allow("url token")?;
-    let place = entry.location();
+    entry.check_keys("url token")?;
+    let location = entry.location();
     let name = entry.name.clone();
-    ensure!(is_target_name(&name), "{place}: the name must be 1 to 64 letters, digits, `-` or `_`");
-    let url = entry.read("url", Value::word)?.with_context(|| format!("{place}: `url` is missing"))?;
+    ensure!(is_target_name(&name), "{location}: the name must be 1 to 64 letters, digits, `-` or `_`");
+    let url = entry.read("url", Value::trimmed_text)?.with_context(|| format!("{location}: `url` is missing"))?;
     let token = entry.read("token", Value::text)?;
     let is_visible = |token: &String| !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
-    ensure!(token.iter().all(is_visible), "{place}: `token` must consist of visible ASCII characters");
-    Ok(Webhook { place, name, url: Secret::new(url), token: token.map(Secret::new) })
+    ensure!(token.iter().all(is_visible), "{location}: `token` must consist of visible ASCII characters");
+    Ok(Webhook { location, name, url: Secret::new(url), token: token.map(Secret::new) })
 }
 
 /// Returns the policy for an entry's limits, which are the same as in `onggi admin key create`. `Some(None)` means that
@@ -179,25 +179,25 @@ fn webhook(entry: &Entry) -> Result<Webhook> {
 fn limits(entry: &Entry) -> Result<Option<Option<String>>> {
     let buckets = entry.read("buckets", Value::list)?;
     let prefix = entry.read("prefix", Value::text)?;
-    let read_only = entry.read("read_only", Value::switch)?;
+    let read_only = entry.read("read_only", Value::boolean)?;
     let policy = entry.read("policy", parse_identity_policy)?;
     if buckets.is_none() && prefix.is_none() && read_only.is_none() && policy.is_none() {
         return Ok(None);
     }
-    let reach = AccessKeyScope::new(&buckets.unwrap_or_default(), prefix.unwrap_or_default(), read_only == Some(true))
+    let scope = AccessKeyScope::new(&buckets.unwrap_or_default(), prefix.unwrap_or_default(), read_only == Some(true))
         .with_context(|| entry.location())?;
-    let terms = KeyTerms::choose(&reach, policy, None).map_err(|problem| anyhow!("{}: {problem}", entry.location()))?;
+    let terms = KeyTerms::choose(&scope, policy, None).map_err(|problem| anyhow!("{}: {problem}", entry.location()))?;
     Ok(Some(terms.map(|terms| terms.policy)))
 }
 
 fn parse_identity_policy(value: &Value) -> Result<String> {
-    let policy = straightened(&value.word()?);
+    let policy = straightened(&value.trimmed_text()?);
     Policy::parse_identity_policy(&policy)?;
     Ok(policy)
 }
 
 pub fn quota(value: &Value) -> Result<Option<u64>> {
-    match value.word()?.as_str() {
+    match value.trimmed_text()?.as_str() {
         "none" => Ok(None),
         size => ByteSize::parse(size).map(|size| Some(size.0)).map_err(|problem| anyhow!("{problem}, or \"none\"")),
     }
@@ -206,7 +206,7 @@ pub fn quota(value: &Value) -> Result<Option<u64>> {
 /// Parses the expiry of a key. A date means the end of that day in UTC. A past date is accepted, because otherwise no
 /// node would start after that day. A relative time is refused, because each start would extend it.
 fn parse_expiry(value: &Value) -> Result<Option<u64>> {
-    let text = value.word()?;
+    let text = value.trimmed_text()?;
     if text == "never" {
         return Ok(None);
     }

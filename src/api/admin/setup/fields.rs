@@ -21,16 +21,17 @@ pub enum Value {
     Text(String),
     /// A number or a date.
     Unquoted(String),
-    Switch(bool),
+    Bool(bool),
     List(Vec<String>),
     Table(Vec<Entry>),
     Other,
 }
 
 pub fn parse(text: &str, lookup: &mut Lookup<'_>) -> Result<Entry> {
-    let mended = straightened(text);
-    let text = if DeTable::parse(text).is_err() && DeTable::parse(&mended).is_ok() { mended.as_str() } else { text };
-    let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
+    let normalized = straightened(text);
+    let text =
+        if DeTable::parse(text).is_err() && DeTable::parse(&normalized).is_ok() { normalized.as_str() } else { text };
+    let line_ends: Vec<usize> = text.match_indices('\n').map(|(offset, _)| offset).collect();
     // The parser's own report is not used, because it quotes the line, which may contain a secret.
     let root = DeTable::parse(text).map_err(|error| {
         anyhow!("line {}: {}", line_of(&line_ends, error.span().map_or(0, |span| span.start)), error.message())
@@ -39,8 +40,8 @@ pub fn parse(text: &str, lookup: &mut Lookup<'_>) -> Result<Entry> {
     Ok(Entry { name: String::new(), line: 1, value })
 }
 
-fn line_of(line_ends: &[usize], at: usize) -> usize {
-    line_ends.partition_point(|end| *end < at) + 1
+fn line_of(line_ends: &[usize], offset: usize) -> usize {
+    line_ends.partition_point(|end| *end < offset) + 1
 }
 
 fn entries(table: &DeTable<'_>, depth: usize, line_ends: &[usize], lookup: &mut Lookup<'_>) -> Result<Vec<Entry>> {
@@ -52,7 +53,7 @@ fn entries(table: &DeTable<'_>, depth: usize, line_ends: &[usize], lookup: &mut 
             DeValue::String(text) => Value::Text(text.to_string()),
             DeValue::Integer(number) => Value::Unquoted(number.to_string()),
             DeValue::Datetime(date) => Value::Unquoted(date.to_string()),
-            DeValue::Boolean(is_on) => Value::Switch(*is_on),
+            DeValue::Boolean(is_on) => Value::Bool(*is_on),
             DeValue::Array(items) => {
                 let texts = items.iter().map(|item| item.get_ref().as_str().map(str::to_owned));
                 texts.collect::<Option<Vec<String>>>().map_or(Value::Other, Value::List)
@@ -97,7 +98,7 @@ impl Entry {
     }
 
     /// Fails unless this entry is a table whose keys are all in `known`, a list separated by spaces.
-    pub fn allow(&self, known: &str) -> Result<()> {
+    pub fn check_keys(&self, known: &str) -> Result<()> {
         self.value.table().with_context(|| self.location())?;
         let is_unknown = |entry: &&Entry| !known.split(' ').any(|name| name == entry.name);
         let Some(unknown) = self.children().iter().find(is_unknown) else { return Ok(()) };
@@ -130,15 +131,15 @@ impl Value {
     }
 
     /// Like `text`, but trimmed, and the quotes may be left out.
-    pub fn word(&self) -> Result<String> {
+    pub fn trimmed_text(&self) -> Result<String> {
         match self {
             Self::Unquoted(text) => Ok(text.clone()),
             _ => Ok(self.text()?.trim().to_owned()),
         }
     }
 
-    pub fn switch(&self) -> Result<bool> {
-        let Self::Switch(is_on) = self else { bail!("expected true or false, without quotes") };
+    pub fn boolean(&self) -> Result<bool> {
+        let Self::Bool(is_on) = self else { bail!("expected true or false, without quotes") };
         Ok(*is_on)
     }
 

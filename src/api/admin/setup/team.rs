@@ -8,18 +8,18 @@ use crate::setup::fields::{Entry, Value};
 
 #[derive(Debug)]
 pub struct Team {
-    pub place: String,
+    pub location: String,
     name: String,
     members: Vec<String>,
 }
 
 impl Team {
     pub fn parse(entry: &Entry) -> Result<Self> {
-        entry.allow("members")?;
-        let place = entry.location();
+        entry.check_keys("members")?;
+        let location = entry.location();
         let name = entry.name.clone();
-        check_team_name(&name).map_err(|problem| anyhow!("{place}: {problem}"))?;
-        Ok(Self { place, name, members: entry.read("members", Value::list)?.unwrap_or_default() })
+        check_team_name(&name).map_err(|problem| anyhow!("{location}: {problem}"))?;
+        Ok(Self { location, name, members: entry.read("members", Value::list)?.unwrap_or_default() })
     }
 
     pub async fn apply(&self, run: &mut Run<'_>) -> Result<()> {
@@ -40,11 +40,12 @@ impl Team {
             ignore_already_exists(teams.create(name).await)?;
         }
         let team = teams.by_name(name).await?.id;
-        let standing = teams.members(team).await?;
+        let current_members = teams.members(team).await?;
         for (member, user) in users {
-            let is_in = standing.iter().any(|one| Some(one.user.id) == user && !one.is_from_group);
+            let is_member =
+                current_members.iter().any(|current| Some(current.user.id) == user && !current.is_from_group);
             // Only in a dry run can the user not exist yet.
-            if !is_in
+            if !is_member
                 && run.record_change(format!("add user {member} to team {name}"))
                 && let Some(user) = user
             {

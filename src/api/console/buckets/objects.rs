@@ -159,7 +159,7 @@ impl ObjectJson {
                 [Action::GetObjectLegalHold; 2],
             ];
             let may = |version, actions| {
-                authorize::may(
+                authorize::is_allowed(
                     Some(restricted),
                     &authorize::version_access(actions, &key, version).with_existing_tags(&tags),
                 )
@@ -185,8 +185,8 @@ fn header_list(ObjectRecord { etag, headers, .. }: &ObjectRecord) -> Vec<TagJson
         ("Expires", &headers.expires),
     ];
     let stored = stored.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value.clone()?)));
-    let of_user = headers.user_metadata.iter().map(|(name, value)| (format!("x-amz-meta-{name}"), value.clone()));
-    stored.chain(of_user).map(|(name, value)| TagJson { name, value }).collect()
+    let user_metadata = headers.user_metadata.iter().map(|(name, value)| (format!("x-amz-meta-{name}"), value.clone()));
+    stored.chain(user_metadata).map(|(name, value)| TagJson { name, value }).collect()
 }
 
 impl From<ListedVersion> for ObjectJson {
@@ -207,9 +207,9 @@ pub async fn list(
     State(api): State<BucketApi>,
     user: PageUser,
     Path(name): Path<String>,
-    Document(asked): Document<List>,
+    Document(arguments): Document<List>,
 ) -> Result<Json<Page>> {
-    let List { prefix, recursive, deleted, after } = asked;
+    let List { prefix, recursive, deleted, after } = arguments;
     let target = Target::Bucket { bucket: BucketName::parse(&name)? };
     let mut query = vec![("prefix", prefix.as_str())];
     if !recursive {
@@ -303,12 +303,12 @@ pub async fn download(
 ) -> Result<Response> {
     let conditions = [RANGE, IF_RANGE, IF_NONE_MATCH, IF_MODIFIED_SINCE].into_iter();
     let conditions = conditions.filter_map(|name| Some((name.clone(), headers.get(&name)?.clone())));
-    let sent = S3RequestParts { headers: conditions.collect(), ..S3RequestParts::default() };
+    let parts = S3RequestParts { headers: conditions.collect(), ..S3RequestParts::default() };
     let version = version.map(|version| format!("?versionId={}", segment(&version))).unwrap_or_default();
     // The key is parsed first, because an empty key would turn this into a request for the bucket.
     let object = ObjectTarget { bucket: BucketName::parse(&bucket)?, key: ObjectKey::parse(key.as_str())? };
     let path = format!("/{}/{}{version}", object.bucket, segment(&key));
-    let (head, body) = user.run_anywhere(&api, Method::GET, &path, sent).await?.into_parts();
+    let (head, body) = user.run_anywhere(&api, Method::GET, &path, parts).await?.into_parts();
     let mut response = Response::new(Body::new(body));
     *response.status_mut() = head.status;
     for name in [CONTENT_LENGTH, CONTENT_RANGE, CONTENT_ENCODING, ETAG, LAST_MODIFIED] {
@@ -412,11 +412,11 @@ pub async fn restore(
     State(api): State<BucketApi>,
     user: PageUser,
     Path(name): Path<String>,
-    Document(asked): Document<Version>,
+    Document(arguments): Document<Version>,
 ) -> Result<Json<Done>> {
-    let target = ObjectTarget { bucket: BucketName::parse(&name)?, key: ObjectKey::parse(asked.key.as_str())? };
+    let target = ObjectTarget { bucket: BucketName::parse(&name)?, key: ObjectKey::parse(arguments.key.as_str())? };
     user.require_own(&api, &target.bucket).await?;
-    match &asked.version {
+    match &arguments.version {
         Some(version) => restore_version(&api, &user, target, version).await?,
         None => remove_delete_markers(&api, &user, target).await?,
     }
@@ -509,13 +509,13 @@ pub async fn link(
     user: PageUser,
     Path(name): Path<String>,
     Origin(origin): Origin,
-    Document(asked): Document<LinkTo>,
+    Document(arguments): Document<LinkTo>,
 ) -> Result<Json<LinkJson>> {
-    if !(1..=LINK_SECONDS_MAX).contains(&asked.seconds) {
+    if !(1..=LINK_SECONDS_MAX).contains(&arguments.seconds) {
         return Err(DriveError::invalid(format!("`seconds` must be from 1 to {LINK_SECONDS_MAX}")).into());
     }
-    let object = ObjectTarget { bucket: BucketName::parse(&name)?, key: ObjectKey::parse(asked.key)? };
-    let version = asked.version.as_deref();
+    let object = ObjectTarget { bucket: BucketName::parse(&name)?, key: ObjectKey::parse(arguments.key)? };
+    let version = arguments.version.as_deref();
     let query: Vec<_> = version.map(|version| ("versionId", version)).into_iter().collect();
     let request = user.admit(&api, Operation::GetObject, s3_target(&object), &query).await?;
     if let Err(error) = api.services().objects.find(&request.principal, &object, request.version()?).await {
@@ -527,9 +527,9 @@ pub async fn link(
     // The URL is signed with the user's key, not with the key of the owner in whose name the object was found.
     let base = api.drive.s3_address(&origin);
     let key = api.drive.drive_key(user.principal.user);
-    let life = Duration::from_secs(asked.seconds);
+    let lifetime = Duration::from_secs(arguments.seconds);
     let now = api.services().accounts.latest_time();
-    let signed = api.drive.presigner().download(&base, &key, &object, version, now, life);
+    let signed = api.drive.presigner().download(&base, &key, &object, version, now, lifetime);
     let url = signed.map_err(|error| {
         tracing::error!(%error, "cannot presign the URL of an object");
         DriveError::internal()

@@ -54,12 +54,12 @@ pub async fn rights(
     Query(Folder { folder }): Query<Folder>,
 ) -> Result<Json<Rights>> {
     let bucket = BucketName::parse(&name)?;
-    let whole = || Target::Bucket { bucket: bucket.clone() };
+    let bucket_target = || Target::Bucket { bucket: bucket.clone() };
     let object = || Target::Object { bucket: bucket.clone(), key: format!("{folder}{PLACEHOLDER_NAME}") };
     let listing = [("prefix", folder.as_str()), ("delimiter", "/")];
     let rights = Rights {
-        list: user.may(&api, Operation::ListObjects, whole(), &listing).await?,
-        list_versions: user.may(&api, Operation::ListObjectVersions, whole(), &listing).await?,
+        list: user.may(&api, Operation::ListObjects, bucket_target(), &listing).await?,
+        list_versions: user.may(&api, Operation::ListObjectVersions, bucket_target(), &listing).await?,
         upload: user.may(&api, Operation::PutObject, object(), &[]).await?,
         delete: user.may(&api, Operation::DeleteObject, object(), &[]).await?,
         delete_versions: user.may(&api, Operation::DeleteObject, object(), &[("versionId", "null")]).await?,

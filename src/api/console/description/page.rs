@@ -15,14 +15,14 @@ const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 struct Operation<'a> {
     method: &'a str,
     path: &'a str,
-    said: &'a Value,
+    spec: &'a Value,
 }
 
 /// Renders the body of the page.
 pub fn body(document: &Value) -> String {
     let operations: Vec<Operation<'_>> = object(&document["paths"])
-        .flat_map(|(path, item)| METHODS.into_iter().map(move |method| Operation { method, path, said: &item[method] }))
-        .filter(|operation| !operation.said.is_null())
+        .flat_map(|(path, item)| METHODS.into_iter().map(move |method| Operation { method, path, spec: &item[method] }))
+        .filter(|operation| !operation.spec.is_null())
         .collect();
     let groups: Vec<(&Value, Vec<&Operation<'_>>)> = list(&document["tags"])
         .map(|group| (group, operations.iter().filter(|operation| operation.has_tag(text(&group["name"]))).collect()))
@@ -69,15 +69,15 @@ fn section(group: &Value, operations: &[&Operation<'_>]) -> String {
 
 impl Operation<'_> {
     fn has_tag(&self, group: &str) -> bool {
-        list(&self.said["tags"]).any(|tag| text(tag) == group)
+        list(&self.spec["tags"]).any(|tag| text(tag) == group)
     }
 
     fn id(&self) -> String {
-        escaped(text(&self.said["operationId"]))
+        escaped(text(&self.spec["operationId"]))
     }
 
     fn summary(&self) -> String {
-        code_spans(text(&self.said["summary"]))
+        code_spans(text(&self.spec["summary"]))
     }
 
     fn render(&self) -> String {
@@ -87,14 +87,14 @@ impl Operation<'_> {
             self.summary(),
             self.method.to_uppercase(),
             escaped(self.path),
-            prose(text(&self.said["description"])),
+            prose(text(&self.spec["description"])),
             id = self.id(),
         );
-        if let Some(ways) = self.said.get("security") {
-            let _ = write!(out, "<p>Authentication: {}.</p>", auth_alternatives(ways));
+        if let Some(alternatives) = self.spec.get("security") {
+            let _ = write!(out, "<p>Authentication: {}.</p>", auth_alternatives(alternatives));
         }
         out += &self.parameters();
-        let body = &self.said["requestBody"]["content"];
+        let body = &self.spec["requestBody"]["content"];
         if !body.is_null() {
             let _ = write!(out, "<h4>Body</h4>{}", media(body));
         }
@@ -102,13 +102,13 @@ impl Operation<'_> {
     }
 
     fn parameters(&self) -> String {
-        let rows: String = list(&self.said["parameters"])
+        let rows: String = list(&self.spec["parameters"])
             .map(|parameter| {
-                let is_needed = parameter["required"] == true;
+                let is_required = parameter["required"] == true;
                 format!(
                     "<tr><th scope=\"row\"><code>{}</code>{}</th><td>{}</td><td>{}</td><td>{}</td></tr>",
                     escaped(text(&parameter["name"])),
-                    if is_needed { "" } else { " <small>optional</small>" },
+                    if is_required { "" } else { " <small>optional</small>" },
                     escaped(text(&parameter["in"])),
                     kind(&parameter["schema"]),
                     code_spans(text(&parameter["description"])),
@@ -120,18 +120,18 @@ impl Operation<'_> {
 
     fn responses(&self) -> String {
         let mut rows = String::new();
-        for (status, answer) in object(&self.said["responses"]) {
+        for (status, response) in object(&self.spec["responses"]) {
             let status = if status == "default" { "other" } else { status };
-            let is_error = answer.get("$ref").is_some();
+            let is_error = response.get("$ref").is_some();
             let (description, body) = if is_error {
                 ("The request failed.", link("ErrorJson"))
             } else {
-                (text(&answer["description"]), media(&answer["content"]))
+                (text(&response["description"]), media(&response["content"]))
             };
             let _ = write!(rows, "<tr><th scope=\"row\">{}</th><td>{}", escaped(status), code_spans(description));
-            for (name, header) in object(&answer["headers"]) {
-                let said = code_spans(text(&header["description"]));
-                let _ = write!(rows, "<br><code>{}</code>: {said}", escaped(name));
+            for (name, header) in object(&response["headers"]) {
+                let header_description = code_spans(text(&header["description"]));
+                let _ = write!(rows, "<br><code>{}</code>: {header_description}", escaped(name));
             }
             let _ = write!(rows, "</td><td>{body}</td></tr>");
         }
@@ -140,12 +140,12 @@ impl Operation<'_> {
 }
 
 /// Renders the alternative ways to authenticate, each of which needs one or more credentials.
-fn auth_alternatives(ways: &Value) -> String {
-    let way = |way: &Value| {
-        let names: Vec<String> = object(way).map(|(name, _)| auth_scheme_link(name)).collect();
+fn auth_alternatives(alternatives: &Value) -> String {
+    let alternative = |alternative: &Value| {
+        let names: Vec<String> = object(alternative).map(|(name, _)| auth_scheme_link(name)).collect();
         if names.is_empty() { "none".to_owned() } else { names.join(" with ") }
     };
-    list(ways).map(way).collect::<Vec<_>>().join(", or ")
+    list(alternatives).map(alternative).collect::<Vec<_>>().join(", or ")
 }
 
 fn auth_scheme_link(name: &str) -> String {
@@ -157,13 +157,15 @@ fn auth_schemes(schemes: &Value) -> String {
     let mut rows = String::new();
     for (name, scheme) in object(schemes) {
         let name = escaped(name);
-        let place = match text(&scheme["type"]) {
+        let location = match text(&scheme["type"]) {
             "http" => format!("<code>Authorization: {}</code>", escaped(text(&scheme["scheme"]))),
             _ => format!("{} <code>{}</code>", escaped(text(&scheme["in"])), escaped(text(&scheme["name"]))),
         };
-        let said = code_spans(text(&scheme["description"]));
-        let _ =
-            write!(rows, "<tr><th scope=\"row\" id=\"proof-{name}\">{name}</th><td>{place}</td><td>{said}</td></tr>");
+        let description = code_spans(text(&scheme["description"]));
+        let _ = write!(
+            rows,
+            "<tr><th scope=\"row\" id=\"proof-{name}\">{name}</th><td>{location}</td><td>{description}</td></tr>"
+        );
     }
     format!(
         "<section><h2 id=\"proofs\">Authentication</h2>\
@@ -177,13 +179,13 @@ fn auth_schemes(schemes: &Value) -> String {
 
 fn schemas(schemas: &Value) -> String {
     let mut out = String::from("<section><h2 id=\"schemas\">Schemas</h2>");
-    for (name, said) in object(schemas) {
+    for (name, schema) in object(schemas) {
         let name = escaped(name);
         let _ = write!(
             out,
             "<article aria-labelledby=\"schema-{name}\"><h3 id=\"schema-{name}\">{name}</h3>{}{}</article>",
-            prose(text(&said["description"])),
-            shape(said),
+            prose(text(&schema["description"])),
+            shape(schema),
         );
     }
     out + "</section>"
@@ -192,9 +194,9 @@ fn schemas(schemas: &Value) -> String {
 /// Renders a list of the media types that a body may have.
 fn media(content: &Value) -> String {
     let items: String = object(content)
-        .map(|(media_type, said)| {
+        .map(|(media_type, media_spec)| {
             let is_json = media_type == "application/json";
-            match (said.get("schema"), is_json) {
+            match (media_spec.get("schema"), is_json) {
                 (Some(schema), true) => format!("<li>{}</li>", kind(schema)),
                 (Some(schema), false) => {
                     format!("<li><code>{}</code>: {}</li>", escaped(media_type), kind(schema))
@@ -228,9 +230,9 @@ pub fn kind(schema: &Value) -> String {
     if let Some(name) = name(schema) {
         return link(name);
     }
-    for (key, word) in [("oneOf", " or "), ("anyOf", " or "), ("allOf", " and ")] {
+    for (key, separator) in [("oneOf", " or "), ("anyOf", " or "), ("allOf", " and ")] {
         if schema.get(key).is_some() {
-            return list(&schema[key]).map(kind).collect::<Vec<_>>().join(word);
+            return list(&schema[key]).map(kind).collect::<Vec<_>>().join(separator);
         }
     }
     let allowed: Vec<String> =
@@ -267,18 +269,18 @@ pub fn shape(schema: &Value) -> String {
 }
 
 fn part(schema: &Value) -> String {
-    let said = code_spans(text(&schema["description"]));
-    let said = if said.is_empty() { said } else { format!("<p>{said}</p>") };
+    let description = code_spans(text(&schema["description"]));
+    let description = if description.is_empty() { description } else { format!("<p>{description}</p>") };
     match name(schema) {
-        Some(name) => format!("{said}<p>The fields of {}.</p>", link(name)),
-        None => said + &shape(schema),
+        Some(name) => format!("{description}<p>The fields of {}.</p>", link(name)),
+        None => description + &shape(schema),
     }
 }
 
 fn fields(schema: &Value) -> String {
     let mut rows = String::new();
     for (name, field) in object(&schema["properties"]) {
-        let is_needed = list(&schema["required"]).any(|needed| text(needed) == name);
+        let is_required = list(&schema["required"]).any(|needed| text(needed) == name);
         let default = field.get("default").filter(|default| !default.is_null());
         let default =
             default.map(|value| format!(" Default: <code>{}</code>.", render_value(value))).unwrap_or_default();
@@ -286,7 +288,7 @@ fn fields(schema: &Value) -> String {
             rows,
             "<tr><th scope=\"row\"><code>{}</code>{}</th><td>{}</td><td>{}{default}</td></tr>",
             escaped(name),
-            if is_needed { "" } else { " <small>optional</small>" },
+            if is_required { "" } else { " <small>optional</small>" },
             kind(field),
             code_spans(text(&field["description"])),
         );
@@ -346,7 +348,7 @@ mod tests {
             "requestBody": { "content": { "application/json": { "schema": { "$ref": "#/components/schemas/Rename" } } } },
             "responses": { "204": { "description": "Done." }, "default": { "$ref": "#/components/responses/Error" } },
         });
-        let operation = Operation { method: "post", path: "/rename/{id}", said: &said };
+        let operation = Operation { method: "post", path: "/rename/{id}", spec: &said };
         let shown = operation.render().replace("><", ">\n<");
         expect![[r##"
             <article aria-labelledby="rename">

@@ -78,7 +78,7 @@ enum DavResource {
     /// A file or folder. `base` is the address of the drive's root, without its last slash.
     Entry { base: String, path: TreePath },
     /// An upload in chunks, or one of its files.
-    Transfer { transfer: String, file: Option<String> },
+    ChunkedUpload { transfer: String, file: Option<String> },
     /// The trash, or what is below it.
     Trash { names: Vec<String> },
     /// The revisions of a file, or one of them.
@@ -106,11 +106,11 @@ async fn handle(State(api): State<DriveApi>, request: Request) -> Response {
         upload::drain_unauthenticated(&head.headers, body).await;
         return error_response(AuthError(AccountError::NoProof).into());
     }
-    let answered = async {
+    let result = async {
         let user = actor(&api, &head).await?;
         DavRequest::new(&api, &head, &user).run(body).await
     };
-    Box::pin(answered).await.unwrap_or_else(error_response)
+    Box::pin(result).await.unwrap_or_else(error_response)
 }
 
 fn options_response() -> Response {
@@ -130,7 +130,7 @@ async fn actor(api: &DriveApi, head: &Parts) -> Result<Actor> {
 /// Returns the XML response for an error. Nextcloud's clients show its message to people.
 fn error_response(error: DriveError) -> Response {
     access::note_error_code(error.code);
-    let is_unknown = error.status == StatusCode::UNAUTHORIZED;
+    let is_unauthenticated = error.status == StatusCode::UNAUTHORIZED;
     let mut xml = XmlWriter::document();
     xml.nest_with_attributes("d:error", r#" xmlns:d="DAV:" xmlns:s="http://sabredav.org/ns""#, |xml| {
         if error.code == properties::FINITE_DEPTH {
@@ -138,13 +138,17 @@ fn error_response(error: DriveError) -> Response {
         }
         xml.text(
             "s:message",
-            if is_unknown { "use your user name and an app password, not your password" } else { &error.message },
+            if is_unauthenticated {
+                "use your user name and an app password, not your password"
+            } else {
+                &error.message
+            },
         );
     });
     let mut response = (error.status, [(CONTENT_TYPE, XML)], xml.finish()).into_response();
     let headers = response.headers_mut();
     headers.extend(error.retry_after.map(|wait| (RETRY_AFTER, whole_seconds(wait))));
-    if is_unknown {
+    if is_unauthenticated {
         headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"onggi\", charset=\"UTF-8\""));
     } else if error.status == StatusCode::METHOD_NOT_ALLOWED {
         headers.insert(ALLOW, HeaderValue::from_static(METHODS));
@@ -192,7 +196,7 @@ impl DavResource {
             ["remote.php", "dav", "files", _, ..] => parts.split_at(4),
             ["remote.php", "webdav", ..] => parts.split_at(2),
             ["remote.php", "dav", "uploads", _, transfer, file @ ..] if file.len() < 2 => {
-                return Ok(Self::Transfer { transfer: (*transfer).to_owned(), file: parts.get(5).cloned() });
+                return Ok(Self::ChunkedUpload { transfer: (*transfer).to_owned(), file: parts.get(5).cloned() });
             }
             ["remote.php", "dav", "trashbin" | "versions", _, "restore", ..] => return Ok(Self::Restore),
             ["remote.php", "dav", "trashbin", _, "trash", ..] => return Ok(Self::Trash { names: parts[5..].to_vec() }),
@@ -218,22 +222,22 @@ impl<'a> DavRequest<'a> {
         if ["SEARCH", "REPORT"].contains(&method) {
             return search::handle(self, body).await;
         }
-        let is_of_one_name = |error: &DriveError| {
+        let is_invalid_name = |error: &DriveError| {
             let rule = error.fields.get("rule").and_then(|rule| rule.as_str());
             rule.is_some_and(|rule| ![NameRule::PathTooLong.code(), NameRule::TooDeep.code()].contains(&rule))
         };
-        let place =
+        let resource =
             DavResource::parse(self.head.uri.path(), &self.actor.principal.name).map_err(|error| match method {
                 // No entry can have such a name, so it is not found. But an existing path can grow too long when its folder
                 // is moved.
-                "GET" | "HEAD" | "PROPFIND" | "DELETE" if is_of_one_name(&error) => {
+                "GET" | "HEAD" | "PROPFIND" | "DELETE" if is_invalid_name(&error) => {
                     DriveError::not_found(error.message)
                 }
                 _ => error,
             })?;
-        let (base, path) = match place {
+        let (base, path) = match resource {
             DavResource::Entry { base, path } => (base, path),
-            DavResource::Transfer { transfer, file } => {
+            DavResource::ChunkedUpload { transfer, file } => {
                 return chunks::handle(self, &transfer, file.as_deref(), body).await;
             }
             DavResource::Trash { names } => return trash::handle(self, &names, body).await,
@@ -246,8 +250,8 @@ impl<'a> DavRequest<'a> {
             ResolvedPath::Own => self.handle_entry(&base, path, body).await,
             ResolvedPath::Shared(mount, path) => self.within(Some(mount)).handle_entry(&base, path, body).await,
             ResolvedPath::Index(index) => self.handle_index(&base, &index, body).await,
-            ResolvedPath::Nowhere if ["PUT", "MKCOL", "LOCK"].contains(&method) => Err(not_in_a_share()),
-            ResolvedPath::Nowhere => Err(DriveError::not_found("there is no such file or folder")),
+            ResolvedPath::Missing if ["PUT", "MKCOL", "LOCK"].contains(&method) => Err(not_in_a_share()),
+            ResolvedPath::Missing => Err(DriveError::not_found("there is no such file or folder")),
         }
     }
 
@@ -292,7 +296,7 @@ impl<'a> DavRequest<'a> {
         Ok(match self.mounts.resolve(&path).await? {
             ResolvedPath::Own => Some((self.within(None), path)),
             ResolvedPath::Shared(mount, path) => Some((self.within(Some(mount)), path)),
-            ResolvedPath::Index(_) | ResolvedPath::Nowhere => None,
+            ResolvedPath::Index(_) | ResolvedPath::Missing => None,
         })
     }
 
@@ -386,10 +390,11 @@ impl<'a> DavRequest<'a> {
     }
 
     /// Checks If-Match, If-None-Match and If-Unmodified-Since against the existing entry, if any.
-    fn check_preconditions(&self, standing: Option<&Entry>) -> Result<()> {
-        standing.map_or(Ok(()), |entry| self.check_unmodified(properties::modified_ms(entry)))?;
-        let names_it = |tags: &str| standing.is_some_and(|entry| tags == "*" || properties::matches_etag(entry, tags));
-        if self.header("if-match").is_none_or(names_it) && !self.header("if-none-match").is_some_and(names_it) {
+    fn check_preconditions(&self, existing: Option<&Entry>) -> Result<()> {
+        existing.map_or(Ok(()), |entry| self.check_unmodified(properties::modified_ms(entry)))?;
+        let matches_tags =
+            |tags: &str| existing.is_some_and(|entry| tags == "*" || properties::matches_etag(entry, tags));
+        if self.header("if-match").is_none_or(matches_tags) && !self.header("if-none-match").is_some_and(matches_tags) {
             Ok(())
         } else {
             Err(precondition_failed("the file is not the one that the request expects"))

@@ -133,12 +133,12 @@ async fn put_file(State(api): State<DriveApi>, opened: WopiFile, headers: Header
     let seen = TIMESTAMPS.into_iter().find_map(|name| request::text(&headers, name));
     // OnlyOffice fills an empty file before it sends any time.
     let was_seen = |revision: &RevisionRecord| seen.map_or(revision.bytes == 0, |seen| seen == timestamp(revision));
-    let sent =
+    let upload =
         (FileClaims { bytes: request::content_length(&headers), ..FileClaims::default() }, request::pieces(body));
-    let saved = match api.drive().save_edit((&user, &actor), &file.entry, was_seen, sent).await {
+    let saved = match api.drive().save_edit((&user, &actor), &file.entry, was_seen, upload).await {
         Err(Error::Refused(Refusal::StaleRevision { .. })) => {
-            let why = json!({ "COOLStatusCode": DOCUMENT_CHANGED, "LOOLStatusCode": DOCUMENT_CHANGED });
-            return Ok((StatusCode::CONFLICT, Json(why)).into_response());
+            let status_codes = json!({ "COOLStatusCode": DOCUMENT_CHANGED, "LOOLStatusCode": DOCUMENT_CHANGED });
+            return Ok((StatusCode::CONFLICT, Json(status_codes)).into_response());
         }
         saved => Entry::from(saved?),
     };

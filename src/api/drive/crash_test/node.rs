@@ -122,7 +122,7 @@ impl Node {
         let sign_in = SignIn {
             user: NAME.to_owned(),
             password: Secret::new(PASSWORD),
-            second: Default::default(),
+            second_factor: Default::default(),
             device: "test".to_owned(),
             client: String::new(),
             address: IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -138,7 +138,7 @@ impl Node {
     }
 
     /// The state once everything that was abandoned has expired.
-    pub async fn ending(&self, account: &Account, person: &Person<'_>) -> FinalState {
+    pub async fn final_state(&self, account: &Account, person: &Person<'_>) -> FinalState {
         let tree = person.tree().await;
         // The services take the time of sessions from the real clock, which may be up to `SPAN_MS` ahead.
         self.clock.jump(SESSION_AGE_MAX + SWEEP_GRACE + Duration::from_millis(SPAN_MS));

@@ -65,7 +65,7 @@ impl<'n> Person<'n> {
         Self { node, proof: format!("Bearer {}", account.token.expose()), notes }
     }
 
-    pub async fn take(&mut self, step: Step) {
+    pub async fn run_step(&mut self, step: Step) {
         match step {
             Step::Open => {
                 let page = self.call("list/latest_cursor", json!({ "recursive": true })).await;
@@ -73,11 +73,11 @@ impl<'n> Person<'n> {
             }
             Step::Store { path, bytes } => {
                 let target = format!("/files/upload?mode=overwrite&path={path}");
-                ok(&self.ask(Method::POST, &target, "", body(bytes)).await);
+                ok(&self.request(Method::POST, &target, "", body(bytes)).await);
             }
             Step::Begin { path, bytes } => {
                 let asked = json!({ "path": path }).to_string().into();
-                let begun = self.ask(Method::POST, "/files/upload?uploadType=resumable", "", asked).await;
+                let begun = self.request(Method::POST, "/files/upload?uploadType=resumable", "", asked).await;
                 let headers = begun.headers();
                 let location = headers["location"].to_str().unwrap();
                 self.notes.upload = (location[location.find("/files/").unwrap()..].to_owned(), bytes);
@@ -106,7 +106,7 @@ impl<'n> Person<'n> {
     /// Sends a piece of the upload, beginning at the offset that the node reports.
     async fn send(&self, to: usize) {
         let (session, bytes) = &self.notes.upload;
-        let progress = self.ask(Method::PUT, session, &format!("bytes */{bytes}"), Bytes::new()).await;
+        let progress = self.request(Method::PUT, session, &format!("bytes */{bytes}"), Bytes::new()).await;
         let stored = match progress.status().as_u16() {
             200 => *bytes,
             308 => progress.headers().get("range").map_or(0, |range| {
@@ -118,13 +118,14 @@ impl<'n> Person<'n> {
         if stored < to {
             let range = format!("bytes {stored}-{}/{bytes}", to - 1);
             let piece = body(*bytes).slice(stored..to);
-            let sent = self.ask(Method::PUT, session, &range, piece).await;
+            let sent = self.request(Method::PUT, session, &range, piece).await;
             assert_eq!(sent.status().as_u16(), if to == *bytes { 200 } else { 308 }, "{sent:?}");
         }
     }
 
     async fn has(&self, path: &str) -> bool {
-        let answer = self.ask(Method::POST, "/files/metadata", "", json!({ "path": path }).to_string().into()).await;
+        let answer =
+            self.request(Method::POST, "/files/metadata", "", json!({ "path": path }).to_string().into()).await;
         assert!(matches!(answer.status().as_u16(), 200 | 404), "{answer:?}");
         answer.status().is_success()
     }
@@ -142,18 +143,18 @@ impl<'n> Person<'n> {
         followed.assert_is(&listed, "the changes since the beginning");
         for entry in page["entries"].as_array().unwrap().iter().filter(|entry| entry["type"] == "file") {
             let asked = json!({ "path": entry["path"] }).to_string().into();
-            let read = self.ask(Method::POST, "/files/download", "", asked).await;
+            let read = self.request(Method::POST, "/files/download", "", asked).await;
             assert_eq!(*read.body(), body(entry["size"].as_u64().unwrap() as usize), "{entry}");
         }
         listed
     }
 
     async fn call(&self, operation: &str, document: Value) -> Value {
-        ok(&self.ask(Method::POST, &format!("/files/{operation}"), "", document.to_string().into()).await)
+        ok(&self.request(Method::POST, &format!("/files/{operation}"), "", document.to_string().into()).await)
     }
 
     /// Sends a request. `range` is the Content-Range of `body`, or empty for none.
-    async fn ask(&self, method: Method, path: &str, range: &str, body: Bytes) -> Response<Bytes> {
+    async fn request(&self, method: Method, path: &str, range: &str, body: Bytes) -> Response<Bytes> {
         let mut request = Request::builder().method(method).uri(path).header("authorization", &self.proof);
         request = request.header("content-length", body.len());
         if !range.is_empty() {

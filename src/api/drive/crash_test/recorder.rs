@@ -54,7 +54,7 @@ impl Recorder {
         database: MemoryDatabase,
         records: impl Fn() -> Records + Send + Sync + 'static,
     ) -> Arc<Self> {
-        let witnesses = [disk.witness.clone(), database.witness.clone()];
+        let witnesses = [disk.listener.clone(), database.listener.clone()];
         let recorded = Mutex::default();
         let recorder = Arc::new(Self { disk, database, records: Box::new(records), recorded });
         for witness in witnesses {

@@ -74,13 +74,16 @@ enum EventAction {
 pub async fn activity(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<ListActivity>,
+    Document(arguments): Document<ListActivity>,
 ) -> Result<Json<ActivityJson>> {
-    let page =
-        ActivityPage { before: parse_cursor(asked.cursor)?, files_only: asked.files_only, limit: limit(asked.limit) };
-    let (happened, next) = api.drive().activity(&actor, request::at(&asked.path)?, page).await?;
-    let names = api.shares().names(happened.iter().filter_map(|one| Some(one.by.as_ref()?.user)).collect()).await?;
-    let event = |ActivityItem { action, time_ms, by, item }| {
+    let page = ActivityPage {
+        before: parse_cursor(arguments.cursor)?,
+        files_only: arguments.files_only,
+        limit: limit(arguments.limit),
+    };
+    let (items, next) = api.drive().activity(&actor, request::at(&arguments.path)?, page).await?;
+    let names = api.shares().names(items.iter().filter_map(|one| Some(one.author.as_ref()?.user)).collect()).await?;
+    let event = |ActivityItem { action, time_ms, author: by, item }| {
         let (action, former_name) = match action {
             Action::Added => (EventAction::Added, None),
             Action::Changed => (EventAction::Changed, None),
@@ -95,10 +98,7 @@ pub async fn activity(
         let entry = EntryJson::from_item(&actor, &item);
         EventJson { action, time, entry, former_name, author, device: by.map(|by| by.device) }
     };
-    Ok(Json(ActivityJson {
-        events: happened.into_iter().map(event).collect(),
-        cursor: next.map(|seq| seq.to_string()),
-    }))
+    Ok(Json(ActivityJson { events: items.into_iter().map(event).collect(), cursor: next.map(|seq| seq.to_string()) }))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -146,10 +146,10 @@ pub struct StarredJson {
 pub async fn list_starred(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Document(asked): Document<ListStarred>,
+    Document(arguments): Document<ListStarred>,
 ) -> Result<Json<StarredJson>> {
-    let from = parse_cursor(asked.cursor)?.map_or(EntryId::ROOT, EntryId);
-    let (entries, next) = api.drive().starred(&actor, from, limit(asked.limit)).await?;
+    let from = parse_cursor(arguments.cursor)?.map_or(EntryId::ROOT, EntryId);
+    let (entries, next) = api.drive().starred(&actor, from, limit(arguments.limit)).await?;
     let entries = entries.iter().map(|entry| EntryJson::new(&actor, entry)).collect();
     Ok(Json(StarredJson { entries, cursor: next.map(|entry| entry.0.to_string()) }))
 }
@@ -159,6 +159,6 @@ fn parse_cursor(cursor: Option<String>) -> Result<Option<u64>> {
     Ok(cursor.map(|text| text.parse().map_err(|_| Error::CursorReset)).transpose()?)
 }
 
-fn limit(asked: Option<usize>) -> usize {
-    asked.unwrap_or(PAGE_ENTRIES).clamp(1, PAGE_ENTRIES_MAX)
+fn limit(requested: Option<usize>) -> usize {
+    requested.unwrap_or(PAGE_ENTRIES).clamp(1, PAGE_ENTRIES_MAX)
 }

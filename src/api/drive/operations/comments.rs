@@ -61,12 +61,12 @@ pub struct CommentList {
 pub async fn list(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<ListComments>,
+    Document(arguments): Document<ListComments>,
 ) -> Result<Json<CommentList>> {
     // The cursor needs no seal: any number leads only to comments of the file.
-    let after = asked.cursor.as_deref().unwrap_or("0").parse::<u64>().map_err(|_| Error::CursorReset)?;
-    let limit = asked.limit.unwrap_or(PAGE_COMMENTS).clamp(1, PAGE_COMMENTS_MAX);
-    let page = api.services().comments().list(&actor, asked.file.at()?, after, limit).await?;
+    let after = arguments.cursor.as_deref().unwrap_or("0").parse::<u64>().map_err(|_| Error::CursorReset)?;
+    let limit = arguments.limit.unwrap_or(PAGE_COMMENTS).clamp(1, PAGE_COMMENTS_MAX);
+    let page = api.services().comments().list(&actor, arguments.file.at()?, after, limit).await?;
     let comments = page.comments.into_iter().map(|comment| CommentJson::new(&actor, comment)).collect();
     Ok(Json(CommentList { comments, cursor: page.next.map(|last| last.to_string()) }))
 }
@@ -102,11 +102,11 @@ pub struct WrittenComment {
 pub async fn add(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<AddComment>,
+    Document(arguments): Document<AddComment>,
 ) -> Result<Json<WrittenComment>> {
-    let at = asked.file.at()?;
-    let request = asked.request_id.as_deref().filter(|id| !id.is_empty());
-    let written = api.services().comments().post(&actor, at, &asked.text, request).await?;
+    let at = arguments.file.at()?;
+    let request = arguments.request_id.as_deref().filter(|id| !id.is_empty());
+    let written = api.services().comments().post(&actor, at, &arguments.text, request).await?;
     Ok(Json(WrittenComment::new(&actor, written)))
 }
 
@@ -130,11 +130,11 @@ pub struct EditComment {
 pub async fn edit(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<EditComment>,
+    Document(arguments): Document<EditComment>,
 ) -> Result<Json<WrittenComment>> {
-    let at = asked.file.at()?;
-    let number = number_of(&asked.comment)?;
-    let written = api.services().comments().edit(&actor, at, number, &asked.text).await?;
+    let at = arguments.file.at()?;
+    let number = number_of(&arguments.comment)?;
+    let written = api.services().comments().edit(&actor, at, number, &arguments.text).await?;
     Ok(Json(WrittenComment::new(&actor, written)))
 }
 
@@ -156,10 +156,10 @@ pub struct DeleteComment {
 pub async fn delete(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<DeleteComment>,
+    Document(arguments): Document<DeleteComment>,
 ) -> Result<Json<Done>> {
-    let at = asked.file.at()?;
-    let number = number_of(&asked.comment)?;
+    let at = arguments.file.at()?;
+    let number = number_of(&arguments.comment)?;
     api.services().comments().delete(&actor, at, number).await?;
     Ok(Json(Done {}))
 }
@@ -189,17 +189,17 @@ pub struct SuggestedMentions {
 pub async fn suggest(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<SuggestMentions>,
+    Document(arguments): Document<SuggestMentions>,
 ) -> Result<Json<SuggestedMentions>> {
-    if asked.query.is_empty() {
+    if arguments.query.is_empty() {
         return Err(DriveError::invalid(Reason::NamePrefixEmpty.message("`query` must have the beginning of a name")));
     }
-    name::QUERY.check(&asked.query).map_err(Error::DriveText)?;
-    let at = asked.file.at()?;
+    name::QUERY.check(&arguments.query).map_err(Error::DriveText)?;
+    let at = arguments.file.at()?;
     if !api.suggests_users() {
         return Ok(Json(SuggestedMentions { users: Vec::new() }));
     }
-    let users = api.services().comments().suggest(&actor, at, &asked.query).await?;
+    let users = api.services().comments().suggest(&actor, at, &arguments.query).await?;
     Ok(Json(SuggestedMentions { users }))
 }
 

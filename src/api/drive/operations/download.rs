@@ -64,9 +64,9 @@ pub async fn download(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
     headers: HeaderMap,
-    Document(asked): Document<DownloadRequest>,
+    Document(arguments): Document<DownloadRequest>,
 ) -> Result<Response> {
-    send(&api, &actor, &asked, &headers).await
+    send(&api, &actor, &arguments, &headers).await
 }
 
 /// Download a file, with its path in the query
@@ -89,16 +89,16 @@ pub async fn download_by_get(
     send(&api, &actor, &request::query(&uri)?, &headers).await
 }
 
-async fn send(api: &DriveApi, actor: &Actor, asked: &DownloadRequest, headers: &HeaderMap) -> Result<Response> {
-    let rev = asked.rev.as_deref().map(request::revision).transpose()?;
-    let at = asked.entry.at()?;
+async fn send(api: &DriveApi, actor: &Actor, arguments: &DownloadRequest, headers: &HeaderMap) -> Result<Response> {
+    let rev = arguments.rev.as_deref().map(request::revision).transpose()?;
+    let at = arguments.entry.at()?;
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let file = api.drive().file(actor, at.clone(), rev).await?;
         match file_response(api.drive(), &file, headers).await {
             Err(Error::Vanished) => {}
-            answered => {
-                let mut response = answered?;
-                if asked.inline.is_some() {
+            result => {
+                let mut response = result?;
+                if arguments.inline.is_some() {
                     show_inline(&mut response, &file);
                 }
                 if let Some(entry) = html::header_value(&EntryJson::new(actor, &file.entry)) {
@@ -126,17 +126,17 @@ pub async fn file_response_with_etag(
     drive: &DriveService,
     file: &StoredFile,
     headers: &HeaderMap,
-    ours: String,
+    current_etag: String,
 ) -> std::result::Result<Response, Error> {
-    let mut response = if is_not_modified(file, headers, &ours) {
+    let mut response = if is_not_modified(file, headers, &current_etag) {
         StatusCode::NOT_MODIFIED.into_response()
     } else {
-        send_range(drive, file, headers, &ours).await?
+        send_range(drive, file, headers, &current_etag).await?
     };
-    let into = response.headers_mut();
-    insert(into, ETAG, ours);
-    insert(into, LAST_MODIFIED, http_date(file.revision.modified_ms));
-    into.insert(CACHE_CONTROL, CACHE_REVALIDATE);
+    let response_headers = response.headers_mut();
+    insert(response_headers, ETAG, current_etag);
+    insert(response_headers, LAST_MODIFIED, http_date(file.revision.modified_ms));
+    response_headers.insert(CACHE_CONTROL, CACHE_REVALIDATE);
     add_file_headers(&mut response, file);
     Ok(response)
 }
@@ -145,17 +145,17 @@ async fn send_range(
     drive: &DriveService,
     file: &StoredFile,
     headers: &HeaderMap,
-    ours: &str,
+    current_etag: &str,
 ) -> std::result::Result<Response, Error> {
     let bytes = file.revision.bytes;
-    let asked = request::text(headers, RANGE.as_str()).and_then(ByteRange::parse);
-    let asked = if if_range_holds(headers, ours) { asked } else { None };
-    let range = match asked.map(|asked| asked.resolve(bytes)) {
+    let requested_range = request::text(headers, RANGE.as_str()).and_then(ByteRange::parse);
+    let requested_range = if if_range_holds(headers, current_etag) { requested_range } else { None };
+    let range = match requested_range.map(|requested_range| requested_range.resolve(bytes)) {
         None => 0..bytes,
         Some(Some(range)) => range,
         Some(None) => return Ok(not_satisfiable(bytes)),
     };
-    let is_partial = asked.is_some() && !range.is_empty();
+    let is_partial = requested_range.is_some() && !range.is_empty();
     let ObjectBytes { first, rest } = drive.read_file(file, range.clone()).await?;
     let length = range.end - range.start;
     let body = match rest {
@@ -166,10 +166,10 @@ async fn send_range(
         }
     };
     let mut response = Response::new(body);
-    let into = response.headers_mut();
-    insert(into, CONTENT_LENGTH, length.to_string());
+    let response_headers = response.headers_mut();
+    insert(response_headers, CONTENT_LENGTH, length.to_string());
     if is_partial {
-        insert(into, CONTENT_RANGE, content_range(&range, bytes));
+        insert(response_headers, CONTENT_RANGE, content_range(&range, bytes));
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
     Ok(response)
@@ -239,11 +239,11 @@ fn etag(file: &StoredFile) -> String {
 /// Returns whether the client's cached copy is current. If there is a condition on the ETag, the date is ignored (RFC
 /// 9110 §13.2.2). The date must match exactly, because a file that was moved here may be older than the one that was
 /// here before.
-fn is_not_modified(file: &StoredFile, headers: &HeaderMap, ours: &str) -> bool {
+fn is_not_modified(file: &StoredFile, headers: &HeaderMap, current_etag: &str) -> bool {
     if let Some(tags) = request::text(headers, IF_NONE_MATCH.as_str()) {
         return tags.split(',').any(|tag| {
             let tag = tag.trim();
-            tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == ours
+            tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == current_etag
         });
     }
     let since = request::text(headers, IF_MODIFIED_SINCE.as_str()).and_then(parse_http_date);
@@ -252,8 +252,8 @@ fn is_not_modified(file: &StoredFile, headers: &HeaderMap, ours: &str) -> bool {
 
 /// Returns whether the range applies: if there is no `If-Range`, or it has this revision's ETag. A date never matches,
 /// because all files of a copied folder have the same date (RFC 9110 §13.1.5 requires a strong validator).
-fn if_range_holds(headers: &HeaderMap, ours: &str) -> bool {
-    request::text(headers, IF_RANGE.as_str()).is_none_or(|tag| tag == ours)
+fn if_range_holds(headers: &HeaderMap, current_etag: &str) -> bool {
+    request::text(headers, IF_RANGE.as_str()).is_none_or(|tag| tag == current_etag)
 }
 
 /// The archive's name for the root folder, which has no name of its own.
@@ -307,9 +307,9 @@ impl Chosen {
 pub async fn download_zip(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<ZipRequest>,
+    Document(arguments): Document<ZipRequest>,
 ) -> Result<Response> {
-    send_zip(&api, &actor, &asked).await
+    send_zip(&api, &actor, &arguments).await
 }
 
 /// Download a folder as a ZIP archive, with its path in the query
@@ -331,8 +331,8 @@ pub async fn download_zip_by_get(
     send_zip(&api, &actor, &ZipRequest { entry: request::query(&uri)?, chosen: Chosen::from_query(&uri)? }).await
 }
 
-async fn send_zip(api: &DriveApi, actor: &Actor, asked: &ZipRequest) -> Result<Response> {
-    let folder = api.drive().whole_folder(actor, asked.entry.at()?, asked.chosen.paths()?).await?;
+async fn send_zip(api: &DriveApi, actor: &Actor, arguments: &ZipRequest) -> Result<Response> {
+    let folder = api.drive().whole_folder(actor, arguments.entry.at()?, arguments.chosen.paths()?).await?;
     let entry = html::header_value(&EntryJson::new(actor, &folder.entry));
     let mut response = zip_response(api, actor, folder).await?;
     if let Some(entry) = entry {

@@ -25,9 +25,9 @@ use onggi_services::drive::name;
 pub async fn metadata(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<EntryReference>,
+    Document(arguments): Document<EntryReference>,
 ) -> Result<Json<EntryJson>> {
-    let entry = api.drive().entry(&actor, asked.at()?).await?;
+    let entry = api.drive().entry(&actor, arguments.at()?).await?;
     Ok(Json(EntryJson::new(&actor, &entry)))
 }
 
@@ -47,10 +47,10 @@ pub struct CreateFolder {
 pub async fn create_folder(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<CreateFolder>,
+    Document(arguments): Document<CreateFolder>,
 ) -> Result<Json<EntryJson>> {
-    let path = name::tree_path(&asked.path)?;
-    let entry = api.drive().create_folder(&actor, path, asked.autorename).await?;
+    let path = name::tree_path(&arguments.path)?;
+    let entry = api.drive().create_folder(&actor, path, arguments.autorename).await?;
     Ok(Json(EntryJson::new(&actor, &entry)))
 }
 
@@ -74,11 +74,11 @@ pub struct Relocate {
 pub async fn move_entry(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<Relocate>,
+    Document(arguments): Document<Relocate>,
 ) -> Result<Json<EntryJson>> {
-    let from = request::at(&asked.from)?;
-    let to = name::tree_path(&asked.to)?;
-    let entry = api.drive().move_entry(&actor, from, to, asked.autorename).await?;
+    let from = request::at(&arguments.from)?;
+    let to = name::tree_path(&arguments.to)?;
+    let entry = api.drive().move_entry(&actor, from, to, arguments.autorename).await?;
     Ok(Json(EntryJson::new(&actor, &entry)))
 }
 
@@ -93,12 +93,12 @@ pub async fn move_entry(
 pub async fn copy_entry(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<Relocate>,
+    Document(arguments): Document<Relocate>,
 ) -> Result<Json<EntryJson>> {
-    let from = request::at(&asked.from)?;
-    let to = name::tree_path(&asked.to)?;
-    let rev = asked.rev.as_deref().map(request::revision).transpose()?;
-    let entry = api.drive().copy_entry(&actor, from, rev, to, asked.autorename).await?;
+    let from = request::at(&arguments.from)?;
+    let to = name::tree_path(&arguments.to)?;
+    let rev = arguments.rev.as_deref().map(request::revision).transpose()?;
+    let entry = api.drive().copy_entry(&actor, from, rev, to, arguments.autorename).await?;
     Ok(Json(EntryJson::new(&actor, &entry)))
 }
 
@@ -185,10 +185,10 @@ pub struct Deleted {
 pub async fn delete(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<Delete>,
+    Document(arguments): Document<Delete>,
 ) -> Result<Json<Deleted>> {
-    let rev = asked.rev.as_deref().map(request::revision).transpose()?;
-    let changed = api.drive().trash_entry(&actor, asked.entry.at()?, rev).await?;
+    let rev = arguments.rev.as_deref().map(request::revision).transpose()?;
+    let changed = api.drive().trash_entry(&actor, arguments.entry.at()?, rev).await?;
     let trashed = changed.trashed.map(|seq| seq.to_string());
     Ok(Json(Deleted { trashed, entry: EntryJson::new(&actor, &Entry::from(changed)) }))
 }
@@ -216,11 +216,11 @@ pub struct TrashPage {
 pub async fn list_trash(
     State(api): State<DriveApi>,
     OwnDriveOrSpace(actor): OwnDriveOrSpace,
-    Document(asked): Document<ListTrash>,
+    Document(arguments): Document<ListTrash>,
 ) -> Result<Json<TrashPage>> {
     let actor = api.drive().as_owner(actor, MemberRole::Editor).await?;
-    let limit = asked.limit.unwrap_or(PAGE_ITEMS).clamp(1, PAGE_ITEMS_MAX);
-    let mut items = api.drive().trash(&actor, asked.cursor.map(TrashNumber::seq).transpose()?, limit + 1).await?;
+    let limit = arguments.limit.unwrap_or(PAGE_ITEMS).clamp(1, PAGE_ITEMS_MAX);
+    let mut items = api.drive().trash(&actor, arguments.cursor.map(TrashNumber::seq).transpose()?, limit + 1).await?;
     let has_more = items.len() > limit;
     items.truncate(limit);
     let cursor = items.last().map(|item| item.seq.to_string());
@@ -243,10 +243,10 @@ pub struct Undelete {
 pub async fn undelete(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<Undelete>,
+    Document(arguments): Document<Undelete>,
 ) -> Result<Json<EntryJson>> {
-    let to = asked.to.as_deref().map(name::tree_path).transpose()?;
-    let entry = api.drive().untrash(&actor, asked.trashed.seq()?, to).await?;
+    let to = arguments.to.as_deref().map(name::tree_path).transpose()?;
+    let entry = api.drive().untrash(&actor, arguments.trashed.seq()?, to).await?;
     Ok(Json(EntryJson::new(&actor, &entry)))
 }
 
@@ -266,9 +266,9 @@ pub struct Purge {
 pub async fn purge(
     State(api): State<DriveApi>,
     ManagedDrive(actor): ManagedDrive,
-    Document(asked): Document<Purge>,
+    Document(arguments): Document<Purge>,
 ) -> Result<Json<Done>> {
-    match (asked.trashed, asked.all) {
+    match (arguments.trashed, arguments.all) {
         (Some(trashed), false) => api.drive().purge(&actor, trashed.seq()?).await?,
         (None, true) => api.drive().empty_trash(&actor).await?,
         _ => return Err(DriveError::invalid("set either `trashed` or `all`")),

@@ -111,11 +111,13 @@ pub async fn create(
     State(api): State<DriveApi>,
     ManagedDrive(actor): ManagedDrive,
     Origin(origin): Origin,
-    Document(asked): Document<Create>,
+    Document(arguments): Document<Create>,
 ) -> Result<Json<LinkJson>> {
-    let made =
-        api.shares().create(&actor, asked.entry.at()?, asked.role.into(), asked.terms.into_link_terms()?).await?;
-    Ok(Json(LinkJson::new(&made, &origin)))
+    let created = api
+        .shares()
+        .create(&actor, arguments.entry.at()?, arguments.role.into(), arguments.terms.into_link_terms()?)
+        .await?;
+    Ok(Json(LinkJson::new(&created, &origin)))
 }
 
 /// List all links, or those of one entry
@@ -127,12 +129,12 @@ pub async fn list(
     State(api): State<DriveApi>,
     ManagedDrive(actor): ManagedDrive,
     Origin(origin): Origin,
-    Document(asked): Document<List>,
+    Document(arguments): Document<List>,
 ) -> Result<Json<LinkPage>> {
-    let is_of_all = asked.entry.path.is_none() && asked.entry.id.is_none();
-    let of = if is_of_all { None } else { Some(asked.entry.at()?) };
-    let after = asked.cursor.as_deref().map(link_id).transpose()?;
-    let page = api.shares().list(&actor, of, after, asked.limit.unwrap_or(PAGE_LINKS)).await?;
+    let lists_all = arguments.entry.path.is_none() && arguments.entry.id.is_none();
+    let of = if lists_all { None } else { Some(arguments.entry.at()?) };
+    let after = arguments.cursor.as_deref().map(link_id).transpose()?;
+    let page = api.shares().list(&actor, of, after, arguments.limit.unwrap_or(PAGE_LINKS)).await?;
     let links = page.links.iter().map(|link| LinkJson::new(link, &origin)).collect();
     Ok(Json(LinkPage { links, cursor: page.next.map(id_text) }))
 }
@@ -146,9 +148,9 @@ pub async fn update(
     State(api): State<DriveApi>,
     ManagedDrive(actor): ManagedDrive,
     Origin(origin): Origin,
-    Document(asked): Document<Update>,
+    Document(arguments): Document<Update>,
 ) -> Result<Json<LinkJson>> {
-    let changed = api.shares().update(&actor, link_id(&asked.id)?, asked.terms.into_link_terms()?).await?;
+    let changed = api.shares().update(&actor, link_id(&arguments.id)?, arguments.terms.into_link_terms()?).await?;
     Ok(Json(LinkJson::new(&changed, &origin)))
 }
 
@@ -160,23 +162,23 @@ pub async fn update(
 pub async fn revoke(
     State(api): State<DriveApi>,
     ManagedDrive(actor): ManagedDrive,
-    Document(asked): Document<Revoke>,
+    Document(arguments): Document<Revoke>,
 ) -> Result<Json<Done>> {
-    api.shares().revoke(&actor, link_id(&asked.id)?).await?;
+    api.shares().revoke(&actor, link_id(&arguments.id)?).await?;
     Ok(Json(Done {}))
 }
 
 impl Terms {
     fn into_link_terms(self) -> Result<LinkTerms> {
-        let no_time = || {
+        let invalid_time = || {
             DriveError::invalid(
                 Reason::InvalidExpiry { example: "2026-11-22T20:00:00Z" }
                     .message("`expires` must be a time like 2026-11-22T20:00:00Z"),
             )
         };
         let expires_ms = match self.expires {
-            Some(Some(text)) => Some(Some(text_form::parse_time(&text).ok_or_else(no_time)?)),
-            said => said.map(|_| None),
+            Some(Some(text)) => Some(Some(text_form::parse_time(&text).ok_or_else(invalid_time)?)),
+            unset => unset.map(|_| None),
         };
         Ok(LinkTerms {
             expires_ms,

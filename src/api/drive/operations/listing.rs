@@ -67,9 +67,12 @@ pub struct PageJson {
 pub async fn list(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<List>,
+    Document(arguments): Document<List>,
 ) -> Result<Json<PageJson>> {
-    let page = api.drive().list(&actor, request::at(&asked.path)?, asked.recursive, entries_max(asked.limit)).await?;
+    let page = api
+        .drive()
+        .list(&actor, request::at(&arguments.path)?, arguments.recursive, entries_max(arguments.limit))
+        .await?;
     Ok(Json(page_json(&api, &actor, &page)))
 }
 
@@ -94,10 +97,10 @@ pub struct Continue {
 pub async fn list_continue(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<Continue>,
+    Document(arguments): Document<Continue>,
 ) -> Result<Json<PageJson>> {
-    let position = open_cursor(&api, &actor, &asked.cursor)?;
-    let page = api.drive().next_page(&actor, position, entries_max(asked.limit)).await?;
+    let position = open_cursor(&api, &actor, &arguments.cursor)?;
+    let page = api.drive().next_page(&actor, position, entries_max(arguments.limit)).await?;
     Ok(Json(page_json(&api, &actor, &page)))
 }
 
@@ -114,9 +117,9 @@ pub struct LatestCursor {
 pub async fn latest_cursor(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<List>,
+    Document(arguments): Document<List>,
 ) -> Result<Json<LatestCursor>> {
-    let position = api.drive().latest_position(&actor, request::at(&asked.path)?, asked.recursive).await?;
+    let position = api.drive().latest_position(&actor, request::at(&arguments.path)?, arguments.recursive).await?;
     Ok(Json(LatestCursor { cursor: api.cursors_of(&actor).seal(actor.principal.user, &position) }))
 }
 
@@ -139,10 +142,10 @@ pub async fn wait(
     State(api): State<DriveApi>,
     Extension(slot): Extension<RequestSlot>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<Wait>,
+    Document(arguments): Document<Wait>,
 ) -> Result<Response> {
-    let position = open_cursor(&api, &actor, &asked.cursor)?;
-    let seconds = asked.timeout.unwrap_or(WAIT_SECONDS).clamp(1, WAIT_SECONDS_MAX);
+    let position = open_cursor(&api, &actor, &arguments.cursor)?;
+    let seconds = arguments.timeout.unwrap_or(WAIT_SECONDS).clamp(1, WAIT_SECONDS_MAX);
     let drive = api.drive().clone();
     let slot = slot.wait(actor.user())?;
     let waiting = async move {
@@ -207,10 +210,17 @@ pub async fn events(
     api.drive().latest_position(&actor, At::Entry(position.folder), position.recursive).await?;
     let now = Instant::now();
     let slot = slot.wait(actor.user())?;
-    let watching =
-        ChangeEventStream { api, head, actor, position, spoke: now, end: now + STREAM_TIME_MAX, _slot: slot };
+    let event_stream = ChangeEventStream {
+        api,
+        head,
+        actor,
+        position,
+        last_sent_at: now,
+        deadline: now + STREAM_TIME_MAX,
+        _slot: slot,
+    };
     let headers = [(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")];
-    Ok((headers, Body::from_stream(stream(watching))).into_response())
+    Ok((headers, Body::from_stream(stream(event_stream))).into_response())
 }
 
 struct ChangeEventStream {
@@ -219,16 +229,16 @@ struct ChangeEventStream {
     head: Parts,
     actor: Actor,
     position: Position,
-    spoke: Instant,
-    end: Instant,
+    last_sent_at: Instant,
+    deadline: Instant,
     _slot: WaitingSlot,
 }
 
-fn stream(watching: ChangeEventStream) -> impl Stream<Item = std::result::Result<Bytes, Infallible>> {
-    futures::stream::unfold(watching, |mut watching| async move {
-        let text = watching.next().await?;
-        watching.spoke = Instant::now();
-        Some((Ok(Bytes::from(text)), watching))
+fn stream(event_stream: ChangeEventStream) -> impl Stream<Item = std::result::Result<Bytes, Infallible>> {
+    futures::stream::unfold(event_stream, |mut event_stream| async move {
+        let text = event_stream.next().await?;
+        event_stream.last_sent_at = Instant::now();
+        Some((Ok(Bytes::from(text)), event_stream))
     })
 }
 
@@ -236,14 +246,14 @@ impl ChangeEventStream {
     /// Returns the next event or comment, or `None` after the time limit or an error. The client then connects again,
     /// and receives the error.
     async fn next(&mut self) -> Option<String> {
-        while Instant::now() < self.end {
+        while Instant::now() < self.deadline {
             let has_changed =
                 self.api.drive().wait_within(&self.actor, &self.position, CREDENTIAL_CHECK_INTERVAL).await.ok()?;
             OwnOrSharedDrive::from_request_parts(&mut self.head, &self.api).await.ok()?;
             if has_changed {
                 return self.change().await;
             }
-            if self.spoke.elapsed() >= COMMENT_INTERVAL {
+            if self.last_sent_at.elapsed() >= COMMENT_INTERVAL {
                 return Some(": still here\n\n".to_owned());
             }
         }

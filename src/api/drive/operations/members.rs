@@ -162,9 +162,10 @@ pub struct Leave {
 pub async fn set(
     State(api): State<DriveApi>,
     ManagedDrive(actor): ManagedDrive,
-    Document(asked): Document<Set>,
+    Document(arguments): Document<Set>,
 ) -> Result<Json<MemberJson>> {
-    let member = api.shares().set_member(&actor, asked.folder.at()?, &asked.user, asked.role.into()).await?;
+    let member =
+        api.shares().set_member(&actor, arguments.folder.at()?, &arguments.user, arguments.role.into()).await?;
     Ok(Json(member.into()))
 }
 
@@ -177,9 +178,9 @@ pub async fn set(
 pub async fn set_team(
     State(api): State<DriveApi>,
     ManagedDrive(actor): ManagedDrive,
-    Document(asked): Document<SetTeam>,
+    Document(arguments): Document<SetTeam>,
 ) -> Result<Json<TeamShareJson>> {
-    let team = api.shares().set_team(&actor, asked.folder.at()?, &asked.team, asked.role.into()).await?;
+    let team = api.shares().set_team(&actor, arguments.folder.at()?, &arguments.team, arguments.role.into()).await?;
     Ok(Json(team.into()))
 }
 
@@ -192,9 +193,9 @@ pub async fn set_team(
 pub async fn remove_team(
     State(api): State<DriveApi>,
     ManagedDrive(actor): ManagedDrive,
-    Document(asked): Document<RemoveTeam>,
+    Document(arguments): Document<RemoveTeam>,
 ) -> Result<Json<Done>> {
-    api.shares().remove_team(&actor, asked.folder.at()?, &asked.team).await?;
+    api.shares().remove_team(&actor, arguments.folder.at()?, &arguments.team).await?;
     Ok(Json(Done {}))
 }
 
@@ -208,13 +209,13 @@ pub async fn remove_team(
 pub async fn suggest(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Document(asked): Document<SuggestUsers>,
+    Document(arguments): Document<SuggestUsers>,
 ) -> Result<Json<SuggestedUsers>> {
-    if asked.query.is_empty() {
+    if arguments.query.is_empty() {
         return Err(DriveError::invalid(Reason::NamePrefixEmpty.message("`query` must have the beginning of a name")));
     }
-    let users = if api.suggests_users() { api.shares().suggest(&actor, &asked.query).await? } else { Vec::new() };
-    let teams = if api.suggests_users() { api.shares().suggest_teams(&asked.query).await? } else { Vec::new() };
+    let users = if api.suggests_users() { api.shares().suggest(&actor, &arguments.query).await? } else { Vec::new() };
+    let teams = if api.suggests_users() { api.shares().suggest_teams(&arguments.query).await? } else { Vec::new() };
     Ok(Json(SuggestedUsers { users, teams }))
 }
 
@@ -227,9 +228,9 @@ pub async fn suggest(
 pub async fn list(
     State(api): State<DriveApi>,
     ManagedDrive(actor): ManagedDrive,
-    Document(asked): Document<EntryReference>,
+    Document(arguments): Document<EntryReference>,
 ) -> Result<Json<Members>> {
-    let members = api.shares().members(&actor, asked.at()?).await?;
+    let members = api.shares().members(&actor, arguments.at()?).await?;
     let (teams, users): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.is_team);
     let teams = teams.into_iter().map(TeamShareJson::from).collect();
     Ok(Json(Members { members: users.into_iter().map(MemberJson::from).collect(), teams }))
@@ -244,13 +245,13 @@ pub async fn list(
 pub async fn count(
     State(api): State<DriveApi>,
     ManagedDrive(actor): ManagedDrive,
-    Document(asked): Document<CountMembers>,
+    Document(arguments): Document<CountMembers>,
 ) -> Result<Json<MemberCounts>> {
-    if asked.paths.len() > COUNTED_PATHS_MAX {
+    if arguments.paths.len() > COUNTED_PATHS_MAX {
         return Err(DriveError::invalid(format!("`paths` can have at most {COUNTED_PATHS_MAX} paths")));
     }
-    let mut entries = Vec::with_capacity(asked.paths.len());
-    for path in &asked.paths {
+    let mut entries = Vec::with_capacity(arguments.paths.len());
+    for path in &arguments.paths {
         entries.push(At::Path(name::tree_path(path)?));
     }
     let counts = api.shares().count_members(&actor, entries).await?;
@@ -266,9 +267,9 @@ pub async fn count(
 pub async fn remove(
     State(api): State<DriveApi>,
     ManagedDrive(actor): ManagedDrive,
-    Document(asked): Document<Remove>,
+    Document(arguments): Document<Remove>,
 ) -> Result<Json<Done>> {
-    api.shares().remove_member(&actor, asked.folder.at()?, &asked.user).await?;
+    api.shares().remove_member(&actor, arguments.folder.at()?, &arguments.user).await?;
     Ok(Json(Done {}))
 }
 
@@ -300,20 +301,20 @@ pub async fn shared_with_me(State(api): State<DriveApi>, OwnDrive(actor): OwnDri
 pub async fn leave(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Document(asked): Document<Leave>,
+    Document(arguments): Document<Leave>,
 ) -> Result<Json<Done>> {
-    api.shares().leave(&actor, shared_root(&asked.root)?).await?;
+    api.shares().leave(&actor, shared_root(&arguments.root)?).await?;
     Ok(Json(Done {}))
 }
 
 impl From<FolderMember> for MemberJson {
-    fn from(FolderMember { user, member, .. }: FolderMember) -> Self {
-        Self { user, role: member.role.into(), since: text_form::time(member.since_ms) }
+    fn from(FolderMember { name, member, .. }: FolderMember) -> Self {
+        Self { user: name, role: member.role.into(), since: text_form::time(member.since_ms) }
     }
 }
 
 impl From<FolderMember> for TeamShareJson {
-    fn from(FolderMember { user: team, member, .. }: FolderMember) -> Self {
+    fn from(FolderMember { name: team, member, .. }: FolderMember) -> Self {
         Self { team, role: member.role.into(), since: text_form::time(member.since_ms) }
     }
 }

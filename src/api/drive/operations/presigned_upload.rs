@@ -31,7 +31,7 @@ const PART_BYTES: u64 = 16 * MIB;
 const PART_BYTES_MIN: u64 = 5 * MIB;
 const PART_BYTES_MAX: u64 = 5 << 30;
 /// The lifetime of a presigned URL. After that, the client requests new URLs for the missing parts.
-const ADDRESS_LIFE: Duration = Duration::from_secs(6 * 60 * 60);
+const URL_LIFETIME: Duration = Duration::from_secs(6 * 60 * 60);
 /// The most URLs in one response.
 const PAGE_PARTS: usize = 1000;
 
@@ -89,10 +89,10 @@ struct MissingJson {
 }
 
 /// `POST /files/upload?uploadType=presigned`
-pub async fn begin(api: &DriveApi, actor: &Actor, head: &Parts, asked: Begin) -> Result<UploadJson> {
-    let size = asked.size.ok_or_else(|| DriveError::invalid("`size` is required: the size of the file"))?;
-    let part_size = part_size(size, asked.part_size)?;
-    let target = asked.metadata.target(None)?;
+pub async fn begin(api: &DriveApi, actor: &Actor, head: &Parts, arguments: Begin) -> Result<UploadJson> {
+    let size = arguments.size.ok_or_else(|| DriveError::invalid("`size` is required: the size of the file"))?;
+    let part_size = part_size(size, arguments.part_size)?;
+    let target = arguments.metadata.target(None)?;
     let begun = api.drive().begin_parts(actor, &target, size).await?;
     let upload = Upload {
         user: actor.principal.user.0,
@@ -100,7 +100,7 @@ pub async fn begin(api: &DriveApi, actor: &Actor, head: &Parts, asked: Begin) ->
         key: begun.key,
         size,
         part_size,
-        metadata: asked.metadata,
+        metadata: arguments.metadata,
     };
     upload_json(api, actor, &api.s3_address(&request::origin(&head.uri, &head.headers)), &upload, &begun.bucket, &[], 0)
 }
@@ -175,22 +175,22 @@ pub async fn cancel(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn part_size(size: u64, asked: Option<u64>) -> Result<u64> {
-    let least = size.div_ceil(u64::from(PARTS_MAX)).next_multiple_of(MIB);
-    let part_size = asked.unwrap_or_else(|| PART_BYTES.max(least));
-    if (PART_BYTES_MIN.max(least)..=PART_BYTES_MAX).contains(&part_size) {
+fn part_size(size: u64, requested: Option<u64>) -> Result<u64> {
+    let min_part_size = size.div_ceil(u64::from(PARTS_MAX)).next_multiple_of(MIB);
+    let part_size = requested.unwrap_or_else(|| PART_BYTES.max(min_part_size));
+    if (PART_BYTES_MIN.max(min_part_size)..=PART_BYTES_MAX).contains(&part_size) {
         return Ok(part_size);
     }
     Err(DriveError::invalid(format!(
         "`part_size` must be from {} to {PART_BYTES_MAX} bytes for this file",
-        PART_BYTES_MIN.max(least)
+        PART_BYTES_MIN.max(min_part_size)
     )))
 }
 
 fn open(api: &DriveApi, actor: &Actor, sealed: &str) -> Result<Upload> {
     let opened = api.uploads().open(sealed).and_then(|bytes| serde_json::from_slice::<Upload>(&bytes).ok());
-    let ours = opened.filter(|upload| UserId(upload.user) == actor.principal.user);
-    ours.ok_or_else(|| DriveError::not_found("there is no such upload"))
+    let own_upload = opened.filter(|upload| UserId(upload.user) == actor.principal.user);
+    own_upload.ok_or_else(|| DriveError::not_found("there is no such upload"))
 }
 
 impl Upload {
@@ -219,9 +219,11 @@ fn upload_json(
     after: u16,
 ) -> Result<UploadJson> {
     // A part of another size counts as missing, so that it is uploaded again.
-    let whole = stored.iter().filter(|part| part.number <= upload.parts() && part.bytes == upload.size_of(part.number));
-    let stored: Vec<StoredJson> =
-        whole.map(|part| StoredJson { number: part.number, size: part.bytes, etag: hex::encode(part.md5) }).collect();
+    let complete_parts =
+        stored.iter().filter(|part| part.number <= upload.parts() && part.bytes == upload.size_of(part.number));
+    let stored: Vec<StoredJson> = complete_parts
+        .map(|part| StoredJson { number: part.number, size: part.bytes, etag: hex::encode(part.md5) })
+        .collect();
     let is_missing = |number: &u16| stored.binary_search_by_key(number, |part| part.number).is_err();
     let mut numbers: Vec<u16> = (after.saturating_add(1)..=upload.parts()).filter(is_missing).collect();
     let has_more = numbers.len() > PAGE_PARTS;
@@ -232,7 +234,7 @@ fn upload_json(
         .into_iter()
         .map(|number| {
             let part = PartAddress { bucket, key: &upload.key, upload: upload.upload.clone(), number };
-            let url = api.presigner().upload_part(base, &key, &part, now, ADDRESS_LIFE).map_err(|error| {
+            let url = api.presigner().upload_part(base, &key, &part, now, URL_LIFETIME).map_err(|error| {
                 tracing::error!(%error, "cannot presign the URL of a part");
                 DriveError::internal()
             })?;

@@ -92,8 +92,8 @@ pub async fn resume(api: &DriveApi, actor: &Actor, session: Session, request: Re
         request::discard(body).await;
         return Ok(Progress::Finished(Box::new(finished.into())));
     }
-    let asked = upload_range(&head.headers)?;
-    let (first, last, total) = match asked {
+    let requested_range = upload_range(&head.headers)?;
+    let (first, last, total) = match requested_range {
         UploadRange::Query { total } => return finish_if_whole(api, actor, session, total).await,
         UploadRange::Piece { first, last, total } => {
             let bytes = last - first + 1;
@@ -113,8 +113,8 @@ pub async fn resume(api: &DriveApi, actor: &Actor, session: Session, request: Re
     }
     let (session, end) = append(api, actor, session, first..=last, request::pieces(body)).await?;
     // Without a declared size, a file in a single request is as long as the body.
-    let whole = !head.headers.contains_key(CONTENT_RANGE);
-    let total = if whole { Some(end) } else { total };
+    let is_whole_file = !head.headers.contains_key(CONTENT_RANGE);
+    let total = if is_whole_file { Some(end) } else { total };
     finish_if_whole(api, actor, session, total).await
 }
 
@@ -137,8 +137,8 @@ pub async fn append(
         // Another request brought the last missing piece, so this piece is already stored.
         Err(Error::Refused(Refusal::SessionClosed)) if session.record.kind == SessionKind::Concurrent => after,
         Err(error) => return Err(error.into()),
-        Ok(Appended { broke_off: Some(error), .. }) => return Err(error.into()),
-        Ok(Appended { broke_off: None, end, .. }) => end,
+        Ok(Appended { body_error: Some(error), .. }) => return Err(error.into()),
+        Ok(Appended { body_error: None, end, .. }) => end,
     };
     let record = api.drive().session(actor, session.record.session).await?.record;
     Ok((Session { record, ..session }, end))
@@ -146,9 +146,9 @@ pub async fn append(
 
 /// Checks that a parallel piece begins and ends at block boundaries of the content hash, or at the end of the file.
 fn check_alignment(session: &Session, range: &RangeInclusive<u64>) -> Result<()> {
-    let is_cut = |at: u64| at.is_multiple_of(BLOCK_BYTES) || Some(at) == session.record.bytes;
+    let is_boundary = |at: u64| at.is_multiple_of(BLOCK_BYTES) || Some(at) == session.record.bytes;
     let is_within = session.record.bytes.is_some_and(|bytes| *range.end() < bytes);
-    if is_cut(*range.start()) && is_within && is_cut(range.end() + 1) {
+    if is_boundary(*range.start()) && is_within && is_boundary(range.end() + 1) {
         Ok(())
     } else {
         Err(DriveError::invalid(format!(
@@ -250,23 +250,23 @@ pub async fn copy_range(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
     Path(session): Path<String>,
-    Document(asked): Document<CopyRange>,
+    Document(arguments): Document<CopyRange>,
 ) -> Result<Response> {
     let session = open(&api, &actor, &session).await?;
     if let Some(finished) = session.finished() {
         return Ok(Progress::Finished(Box::new(Entry::from(finished))).into_upload_response(&actor));
     }
-    if !(1..=RANGE_BYTES_MAX).contains(&asked.bytes) {
+    if !(1..=RANGE_BYTES_MAX).contains(&arguments.bytes) {
         return Err(DriveError::invalid(format!("`bytes` must be from 1 to {RANGE_BYTES_MAX}")));
     }
-    let file = api.drive().file(&actor, asked.entry.at()?, Some(request::revision(&asked.rev)?)).await?;
-    let end = asked.first.checked_add(asked.bytes).filter(|&end| end <= file.revision.bytes);
+    let file = api.drive().file(&actor, arguments.entry.at()?, Some(request::revision(&arguments.rev)?)).await?;
+    let end = arguments.first.checked_add(arguments.bytes).filter(|&end| end <= file.revision.bytes);
     let Some(end) = end else {
         let message = format!("the range is beyond the end of the revision, which has {} bytes", file.revision.bytes);
         return Err(DriveError::new(StatusCode::RANGE_NOT_SATISFIABLE, "range_not_satisfiable", message));
     };
-    let pieces = api.drive().read_file(&file, asked.first..end).await?.into_pieces();
-    let range = asked.at..=asked.at.saturating_add(asked.bytes - 1);
+    let pieces = api.drive().read_file(&file, arguments.first..end).await?.into_pieces();
+    let range = arguments.at..=arguments.at.saturating_add(arguments.bytes - 1);
     let (session, _) = append(&api, &actor, session, range, pieces).await?;
     Ok(finish_if_whole(&api, &actor, session, None).await?.into_upload_response(&actor))
 }

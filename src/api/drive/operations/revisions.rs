@@ -43,13 +43,13 @@ pub struct RevisionPage {
 pub async fn list_revisions(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<ListRevisions>,
+    Document(arguments): Document<ListRevisions>,
 ) -> Result<Json<RevisionPage>> {
-    let before_rev = asked.before_rev.as_deref().map(request::revision).transpose()?;
-    let limit = asked.limit.unwrap_or(PAGE_REVISIONS).clamp(1, PAGE_REVISIONS_MAX);
-    let found = api.drive().revisions(&actor, asked.entry.at()?, before_rev, limit).await?;
+    let before_rev = arguments.before_rev.as_deref().map(request::revision).transpose()?;
+    let limit = arguments.limit.unwrap_or(PAGE_REVISIONS).clamp(1, PAGE_REVISIONS_MAX);
+    let found = api.drive().revisions(&actor, arguments.entry.at()?, before_rev, limit).await?;
     let mut entries: Vec<RevisionJson> =
-        found.revisions.iter().map(|revision| RevisionJson::new(&actor, revision, found.of.head.rev)).collect();
+        found.revisions.iter().map(|revision| RevisionJson::new(&actor, revision, found.file.head.rev)).collect();
     // The owner, and members of a space, see who the other authors are: members, and earlier owners of the folder.
     let authors = found.revisions.iter().map(|revision| revision.author.user).collect::<BTreeSet<_>>();
     if actor.has_whole_tree() && authors.iter().any(|author| *author != actor.principal.user) {
@@ -61,7 +61,7 @@ pub async fn list_revisions(
             }
         }
     }
-    Ok(Json(RevisionPage { entries, has_more: found.has_more, is_deleted: found.of.trashed.is_some() }))
+    Ok(Json(RevisionPage { entries, has_more: found.has_more, is_deleted: found.file.trashed.is_some() }))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -81,9 +81,9 @@ pub struct Restore {
 pub async fn restore(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<Restore>,
+    Document(arguments): Document<Restore>,
 ) -> Result<Json<EntryJson>> {
-    let entry = api.drive().restore(&actor, asked.entry.at()?, request::revision(&asked.rev)?).await?;
+    let entry = api.drive().restore(&actor, arguments.entry.at()?, request::revision(&arguments.rev)?).await?;
     Ok(Json(EntryJson::new(&actor, &entry)))
 }
 
@@ -105,11 +105,11 @@ pub struct UpdateRevision {
 pub async fn update_revision(
     State(api): State<DriveApi>,
     ManagedDrive(actor): ManagedDrive,
-    Document(asked): Document<UpdateRevision>,
+    Document(arguments): Document<UpdateRevision>,
 ) -> Result<Json<RevisionJson>> {
-    let at = asked.entry.at()?;
-    let rev = request::revision(&asked.rev)?;
-    let revision = api.drive().mark_revision(&actor, at.clone(), rev, asked.keep_forever, asked.label).await?;
+    let at = arguments.entry.at()?;
+    let rev = request::revision(&arguments.rev)?;
+    let revision = api.drive().mark_revision(&actor, at.clone(), rev, arguments.keep_forever, arguments.label).await?;
     let head = api.drive().entry(&actor, at).await?.record.file().map_or(0, |file| file.head.rev);
     Ok(Json(RevisionJson::new(&actor, &revision, head)))
 }
@@ -131,10 +131,10 @@ pub struct DeleteRevision {
 pub async fn delete_revision(
     State(api): State<DriveApi>,
     ManagedDrive(actor): ManagedDrive,
-    Document(asked): Document<DeleteRevision>,
+    Document(arguments): Document<DeleteRevision>,
 ) -> Result<Json<EntryJson>> {
-    let rev = request::revision(&asked.rev)?;
-    let found = api.drive().entry(&actor, asked.entry.at()?).await?.record;
+    let rev = request::revision(&arguments.rev)?;
+    let found = api.drive().entry(&actor, arguments.entry.at()?).await?.record;
     if found.file().is_some_and(|file| file.head.rev == rev) {
         return Err(DriveError::conflict(
             "is_current",

@@ -58,37 +58,37 @@ pub struct Rewound {
 pub async fn rewind(
     State(api): State<DriveApi>,
     ManagedDrive(actor): ManagedDrive,
-    Document(asked): Document<Rewind>,
+    Document(arguments): Document<Rewind>,
 ) -> Result<Json<Rewound>> {
-    let folder = match &asked.folder {
+    let folder = match &arguments.folder {
         EntryReference { path: None, id: None } => At::Entry(EntryId::ROOT),
         reference => reference.at()?,
     };
-    let to_ms = text_form::parse_time(&asked.to).ok_or_else(|| {
+    let to_ms = text_form::parse_time(&arguments.to).ok_or_else(|| {
         DriveError::invalid(
             Reason::InvalidRewindTime { example: "2026-11-22T20:00:00Z" }
                 .message("`to` must be a time like 2026-11-22T20:00:00Z"),
         )
     })?;
-    let from = match asked.cursor.as_deref() {
+    let from = match arguments.cursor.as_deref() {
         Some(cursor) => {
             parse_cursor(cursor).ok_or_else(|| DriveError::invalid("`cursor` is not valid for a rewind"))?
         }
         None => RewindPosition::default(),
     };
-    let done = if asked.preview {
+    let progress = if arguments.preview {
         api.drive().preview_rewind(&actor, folder, to_ms, from).await?
     } else {
         api.drive().rewind(&actor, folder, to_ms, from).await?
     };
-    let counts = done.counts;
+    let counts = progress.counts;
     Ok(Json(Rewound {
         restored: counts.restored,
         moved: counts.moved,
         removed: counts.removed,
         reset: counts.reset,
         lost: counts.lost,
-        cursor: done.next.map(format_cursor),
+        cursor: progress.next.map(format_cursor),
     }))
 }
 
@@ -176,9 +176,9 @@ pub struct OfDevice {
 pub async fn allow(
     State(api): State<DriveApi>,
     ManagedDriveNoAppPassword(actor, _): ManagedDriveNoAppPassword,
-    Document(asked): Document<OfDevice>,
+    Document(arguments): Document<OfDevice>,
 ) -> Result<Json<Done>> {
-    api.drive().allow_deletes(&actor, asked.device).await?;
+    api.drive().allow_deletes(&actor, arguments.device).await?;
     Ok(Json(Done {}))
 }
 
@@ -201,10 +201,10 @@ pub struct Undone {
 pub async fn undo(
     State(api): State<DriveApi>,
     ManagedDriveNoAppPassword(actor, _): ManagedDriveNoAppPassword,
-    Document(asked): Document<OfDevice>,
+    Document(arguments): Document<OfDevice>,
 ) -> Result<Json<Undone>> {
-    let done = api.drive().undo_deletes(&actor, asked.device).await?;
-    Ok(Json(Undone { entries: done.entries, has_more: done.has_more }))
+    let progress = api.drive().undo_deletes(&actor, arguments.device).await?;
+    Ok(Json(Undone { entries: progress.entries, has_more: progress.has_more }))
 }
 
 #[cfg(test)]

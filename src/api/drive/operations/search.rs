@@ -72,18 +72,18 @@ pub struct Found {
 pub async fn search(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<Search>,
+    Document(arguments): Document<Search>,
 ) -> Result<Json<Found>> {
-    let from = time(asked.modified_from)?;
-    let before = time(asked.modified_before)?;
-    if asked.query.trim().is_empty() && asked.kinds.is_empty() && from.or(before).is_none() {
+    let from = time(arguments.modified_from)?;
+    let before = time(arguments.modified_before)?;
+    if arguments.query.trim().is_empty() && arguments.kinds.is_empty() && from.or(before).is_none() {
         return Err(DriveError::invalid(Reason::QueryEmpty.message("`query` must have one or more words")));
     }
-    let fits = condition(asked.kinds, from, before);
-    let limit = asked.limit.unwrap_or(PAGE_ENTRIES).clamp(1, PAGE_ENTRIES_MAX);
+    let filter = condition(arguments.kinds, from, before);
+    let limit = arguments.limit.unwrap_or(PAGE_ENTRIES).clamp(1, PAGE_ENTRIES_MAX);
     // The cursor is a path below the folder, so a forged one finds nothing else.
-    let search = NameSearch { words: asked.query, extensions: Vec::new(), after: asked.cursor, limit };
-    let found = api.drive().search_where(&actor, request::at(&asked.path)?, search, fits).await?;
+    let search = NameSearch { words: arguments.query, extensions: Vec::new(), after: arguments.cursor, limit };
+    let found = api.drive().search_where(&actor, request::at(&arguments.path)?, search, filter).await?;
     let entries = found.entries.iter().map(|entry| EntryJson::new(&actor, entry)).collect();
     Ok(Json(Found { entries, has_more: found.next.is_some(), cursor: found.next }))
 }
@@ -95,18 +95,19 @@ fn condition(mut kinds: Vec<Kind>, from: Option<u64>, before: Option<u64>) -> im
     move |name: &str, record: &EntryRecord| {
         let head = record.file().map(|file| &file.head);
         let modified_ms = head.map_or(record.created_ms, |head| head.client_modified_ms.unwrap_or(head.modified_ms));
-        times.contains(&modified_ms) && (kinds.is_empty() || kind(name, record).is_some_and(|it| kinds.contains(&it)))
+        times.contains(&modified_ms)
+            && (kinds.is_empty() || kind(name, record).is_some_and(|entry_kind| kinds.contains(&entry_kind)))
     }
 }
 
 fn time(text: Option<String>) -> Result<Option<u64>> {
-    let no_time = || {
+    let invalid_time = || {
         DriveError::invalid(
             Reason::InvalidModifiedTime
                 .message("`modified_from` and `modified_before` are times like 2026-11-22T20:00:00Z"),
         )
     };
-    text.map(|text| text_form::parse_time(&text).ok_or_else(no_time)).transpose()
+    text.map(|text| text_form::parse_time(&text).ok_or_else(invalid_time)).transpose()
 }
 
 fn kind(name: &str, record: &EntryRecord) -> Option<Kind> {

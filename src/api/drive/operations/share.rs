@@ -58,8 +58,8 @@ impl FromRequestParts<DriveApi> for AuthorizedLink {
 
 /// Checks the link and its password, and charges the request to the visitors of the link's owner.
 pub async fn authorize_visitor(api: &DriveApi, token: &str, headers: &HeaderMap) -> Result<LinkAccess> {
-    let unlocked = auth::cookie(headers, COOKIE_NAME)?;
-    let access = api.shares().access(token, unlocked.as_deref()).await?;
+    let unlock_proof = auth::cookie(headers, COOKIE_NAME)?;
+    let access = api.shares().access(token, unlock_proof.as_deref()).await?;
     ticket::admit(Sender::VisitorOf(access.owner().principal.user)).await?;
     Ok(access)
 }
@@ -81,9 +81,9 @@ pub async fn unlock(
     State(api): State<DriveApi>,
     address: PeerAddress,
     Path(token): Path<String>,
-    Document(asked): Document<Unlock>,
+    Document(arguments): Document<Unlock>,
 ) -> Result<Response> {
-    let proof = api.shares().unlock(&token, Secret::new(asked.password), address.ip()).await?;
+    let proof = api.shares().unlock(&token, Secret::new(arguments.password), address.ip()).await?;
     let mut response = private(Json(Done {}).into_response());
     if let Some(proof) = proof {
         let seconds = UNLOCKED_FOR.as_secs();
@@ -128,16 +128,16 @@ struct ListJson {
 pub async fn list(
     State(api): State<DriveApi>,
     AuthorizedLink(access): AuthorizedLink,
-    Document(asked): Document<List>,
+    Document(arguments): Document<List>,
 ) -> Result<Response> {
     let role = access.link.role;
     if role == LinkRole::Drop {
-        let entry = SharedEntryJson::without_contents(&access.top);
+        let entry = SharedEntryJson::without_contents(&access.shared_entry);
         let owner = Some(access.owner().principal.name.clone());
         let closed = ListJson { entry, role: role.into(), owner, entries: Vec::new(), cursor: None, has_more: false };
         return Ok(private(Json(closed).into_response()));
     }
-    let path = path(&asked.path)?;
+    let path = path(&arguments.path)?;
     let at = shown_path(&path);
     let entry = api.shares().entry(&access, path).await?;
     let mut listed = ListJson {
@@ -151,7 +151,7 @@ pub async fn list(
     if entry.record.is_folder() {
         let owner = access.owner().principal.user;
         let opened = |cursor: &String| api.cursors().open_for(owner, cursor).ok_or(Error::CursorReset);
-        let after = asked.cursor.as_ref().map(opened).transpose()?;
+        let after = arguments.cursor.as_ref().map(opened).transpose()?;
         let page = api.shares().list_folder(&access, &entry, after, PAGE_ENTRIES).await?;
         listed.entries = page.items.iter().filter_map(|item| in_folder(item, &at)).collect();
         listed.has_more = page.has_more;
@@ -188,20 +188,20 @@ pub async fn send(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response> {
-    let asked: Download = request::query(&uri)?;
-    let path = path(&asked.path)?;
+    let arguments: Download = request::query(&uri)?;
+    let path = path(&arguments.path)?;
     // If the number of downloads is limited, each sends the whole file: otherwise ranges could be read without being
     // counted.
     let is_limited = access.link.downloads_max.is_some();
     let headers = if is_limited { HeaderMap::new() } else { headers };
-    let mut counts = method == Method::GET && begins_at_the_first_byte(&headers);
+    let mut counts_as_download = method == Method::GET && begins_at_the_first_byte(&headers);
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
-        let file = api.shares().file(&access, path.clone(), std::mem::take(&mut counts)).await?;
+        let file = api.shares().file(&access, path.clone(), std::mem::take(&mut counts_as_download)).await?;
         match download::file_response(api.drive(), &file, &headers).await {
             Err(Error::Vanished) => {}
-            answered => {
-                let mut response = answered?;
-                if asked.inline.is_some() {
+            result => {
+                let mut response = result?;
+                if arguments.inline.is_some() {
                     download::show_inline(&mut response, &file);
                 }
                 return Ok(response);
@@ -236,9 +236,9 @@ pub async fn send_zip(
     method: Method,
     uri: Uri,
 ) -> Result<Response> {
-    let asked: DownloadZip = request::query(&uri)?;
+    let arguments: DownloadZip = request::query(&uri)?;
     let only = Chosen::from_query(&uri)?.paths()?;
-    let folder = api.shares().whole_folder(&access, path(&asked.path)?, only, method == Method::GET).await?;
+    let folder = api.shares().whole_folder(&access, path(&arguments.path)?, only, method == Method::GET).await?;
     download::zip_response(&api, access.owner(), folder).await
 }
 

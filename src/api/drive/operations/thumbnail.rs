@@ -120,19 +120,19 @@ pub async fn thumbnail_response(
     let revision = &file.revision;
     let tag =
         format!("\"{:x}-{:x}-{}-{edge}-{EDITION}\"", entry.record.id.0, revision.rev, hex::encode(revision.etag.md5));
-    let for_caches = ([(ETAG, tag.as_str())], [(CACHE_CONTROL, CACHE_REVALIDATE)]);
+    let cache_headers = ([(ETAG, tag.as_str())], [(CACHE_CONTROL, CACHE_REVALIDATE)]);
     if request::text(headers, IF_NONE_MATCH.as_str()).is_some_and(|known| known.contains(&tag)) {
-        return Ok((StatusCode::NOT_MODIFIED, for_caches, ()).into_response());
+        return Ok((StatusCode::NOT_MODIFIED, cache_headers, ()).into_response());
     }
     let media_type = file_metadata::media_type(revision.headers.content_type.as_deref(), &entry.path);
     let picture =
         thumbnails.get(api.drive(), ThumbnailRequest { owner: actor.principal.user, file, media_type, edge }).await?;
-    let for_browsers = [
+    let security_headers = [
         (CONTENT_TYPE, if picture.starts_with(b"\x89PNG") { "image/png" } else { "image/jpeg" }),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
     ];
-    Ok((for_caches, for_browsers, picture).into_response())
+    Ok((cache_headers, security_headers, picture).into_response())
 }
 
 impl From<ThumbnailError> for DriveError {

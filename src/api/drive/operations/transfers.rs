@@ -94,9 +94,9 @@ pub struct Transfers {
 pub async fn create(
     State(api): State<DriveApi>,
     ManagedDriveNoAppPassword(actor, giver): ManagedDriveNoAppPassword,
-    Document(asked): Document<CreateTransfer>,
+    Document(arguments): Document<CreateTransfer>,
 ) -> Result<Json<TransferJson>> {
-    let transfer = api.services().transfers.give(&giver, &actor, asked.folder.at()?, &asked.user).await?;
+    let transfer = api.services().transfers.give(&giver, &actor, arguments.folder.at()?, &arguments.user).await?;
     Ok(Json(TransferJson::new(&actor, transfer)))
 }
 
@@ -109,7 +109,9 @@ pub async fn create(
 )]
 pub async fn list(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive) -> Result<Json<Transfers>> {
     let transfers = api.services().transfers.list(&actor.principal).await?;
-    Ok(Json(Transfers { transfers: transfers.into_iter().map(|one| TransferJson::new(&actor, one)).collect() }))
+    Ok(Json(Transfers {
+        transfers: transfers.into_iter().map(|transfer| TransferJson::new(&actor, transfer)).collect(),
+    }))
 }
 
 /// Accept an offer
@@ -123,9 +125,9 @@ pub async fn list(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive) -> Res
 pub async fn accept(
     State(api): State<DriveApi>,
     OwnDriveNoAppPassword(actor): OwnDriveNoAppPassword,
-    Document(asked): Document<TransferReference>,
+    Document(arguments): Document<TransferReference>,
 ) -> Result<Json<TransferJson>> {
-    let transfer = api.services().transfers.accept(&actor, asked.id()?).await?;
+    let transfer = api.services().transfers.accept(&actor, arguments.id()?).await?;
     Ok(Json(TransferJson::new(&actor, transfer)))
 }
 
@@ -138,9 +140,9 @@ pub async fn accept(
 pub async fn decline(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Document(asked): Document<TransferReference>,
+    Document(arguments): Document<TransferReference>,
 ) -> Result<Json<TransferJson>> {
-    let transfer = api.services().transfers.decline(&actor.principal, asked.id()?).await?;
+    let transfer = api.services().transfers.decline(&actor.principal, arguments.id()?).await?;
     Ok(Json(TransferJson::new(&actor, transfer)))
 }
 
@@ -153,9 +155,9 @@ pub async fn decline(
 pub async fn cancel(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Document(asked): Document<TransferReference>,
+    Document(arguments): Document<TransferReference>,
 ) -> Result<Json<TransferJson>> {
-    let transfer = api.services().transfers.cancel(&actor.principal, asked.id()?).await?;
+    let transfer = api.services().transfers.cancel(&actor.principal, arguments.id()?).await?;
     Ok(Json(TransferJson::new(&actor, transfer)))
 }
 

@@ -84,19 +84,19 @@ pub async fn upload(
 ) -> Result<Response> {
     let (head, body) = request.into_parts();
     let UploadQuery { upload_type } = request::query(&head.uri)?;
-    let asked: FileMetadata = request::query(&head.uri)?;
+    let query_metadata: FileMetadata = request::query(&head.uri)?;
     let stored = match upload_type.as_deref() {
-        None | Some("media") => store(&api, &actor, &asked, None, media(&head, body)).await?,
+        None | Some("media") => store(&api, &actor, &query_metadata, None, media(&head, body)).await?,
         Some("multipart") => {
-            let (document, sent) = related(&head, body).await?;
+            let (document, uploaded) = related(&head, body).await?;
             let metadata: FileMetadata = request::parse(&document)?;
-            store(&api, &actor, &metadata.or(asked), None, sent).await?
+            store(&api, &actor, &metadata.or(query_metadata), None, uploaded).await?
         }
         Some(kind @ ("resumable" | "parallel")) => {
             let kind = if kind == "parallel" { SessionKind::Concurrent } else { SessionKind::Sequential };
             let metadata: FileMetadata = request::parse(&request::document(body).await?)?;
-            let sessions = Sessions { below: "/files/upload", kind, revises: None };
-            return begin(&api, &actor, &head, &metadata.or(asked), sessions).await;
+            let sessions = Sessions { base_path: "/files/upload", kind, revises: None };
+            return begin(&api, &actor, &head, &metadata.or(query_metadata), sessions).await;
         }
         Some("presigned") => {
             let begin = request::parse(&request::document(body).await?)?;
@@ -148,16 +148,16 @@ pub async fn store(
     actor: &Actor,
     metadata: &FileMetadata,
     revises: Option<EntryId>,
-    sent: UploadedFile,
+    uploaded: UploadedFile,
 ) -> Result<Entry> {
-    let target = FileTarget { revises, ..metadata.target(sent.media_type.as_deref())? };
-    let claims = FileClaims { bytes: sent.bytes, content_hash: metadata.content_hash()?, md5: None };
-    Ok(api.drive().put_file(actor, target, claims, sent.pieces).await?.into())
+    let target = FileTarget { revises, ..metadata.target(uploaded.media_type.as_deref())? };
+    let claims = FileClaims { bytes: uploaded.bytes, content_hash: metadata.content_hash()?, md5: None };
+    Ok(api.drive().put_file(actor, target, claims, uploaded.pieces).await?.into())
 }
 
 /// The kind of sessions to begin, and their address.
 pub struct Sessions<'a> {
-    pub below: &'a str,
+    pub base_path: &'a str,
     pub kind: SessionKind,
     /// The file that gets new contents. Without it, the metadata must have a `path`.
     pub revises: Option<Revised>,
@@ -172,7 +172,7 @@ pub async fn begin(
     metadata: &FileMetadata,
     sessions: Sessions<'_>,
 ) -> Result<Response> {
-    let Sessions { below, kind, revises } = sessions;
+    let Sessions { base_path, kind, revises } = sessions;
     if metadata.path.is_none() && revises.is_none() {
         return Err(DriveError::invalid("`path` is required: where to store the file"));
     }
@@ -185,7 +185,7 @@ pub async fn begin(
     }
     let session = api.drive().create_session(actor, NewSession { details, kind, bytes }).await?;
     let root = request::root_of(actor).map_or_else(String::new, |root| format!("?root={root}"));
-    let location = format!("{}{below}/{session}{root}", request::origin(&head.uri, &head.headers));
+    let location = format!("{}{base_path}/{session}{root}", request::origin(&head.uri, &head.headers));
     Ok((StatusCode::OK, [(LOCATION, location)]).into_response())
 }
 

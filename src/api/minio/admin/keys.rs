@@ -64,7 +64,7 @@ impl ServiceAccountTerms {
                 .rights
                 .as_ref()
                 .and_then(KeyRights::policy)
-                .filter(|own| *own != ALL_RIGHTS)
+                .filter(|own_policy| *own_policy != ALL_RIGHTS)
                 .map(str::to_owned),
             name: name.to_owned(),
             description: description.to_owned(),
@@ -196,10 +196,12 @@ impl Call<'_> {
         let fields: Fields = self.decrypt_body().await?;
         let user = self.target(&fields.target_user, "CreateServiceAccount").await?;
         let terms = ServiceAccountTerms { user, ..ServiceAccountTerms::default() }.with_fields(&fields)?;
-        let made = KeyPair::generate();
-        let or = |given: String, made: &str| if given.is_empty() { made.to_owned() } else { given };
-        let pair =
-            validate_key_pair(or(fields.access_key, &made.access_key), or(fields.secret_key, made.secret.expose()))?;
+        let generated = KeyPair::generate();
+        let or_generated = |given: String, generated: &str| if given.is_empty() { generated.to_owned() } else { given };
+        let pair = validate_key_pair(
+            or_generated(fields.access_key, &generated.access_key),
+            or_generated(fields.secret_key, generated.secret.expose()),
+        )?;
         // A key with the name of a user would be mistaken for that user's own key.
         let is_taken = existing(self.identity.access_key(&pair.access_key).await)?.is_some();
         if is_taken || self.find(&pair.access_key).await?.is_some() {
@@ -213,11 +215,11 @@ impl Call<'_> {
     }
 
     pub(super) async fn update_key(&self) -> Result<Reply> {
-        let (key, standing) = self.service_account("UpdateServiceAccount").await?;
+        let (key, current) = self.service_account("UpdateServiceAccount").await?;
         let fields: Fields = self.decrypt_body().await?;
         let is_enabled = if fields.status.is_empty() { key.enabled } else { Self::is_enabled(&fields.status)? };
-        let terms = standing.clone().with_fields(&fields)?;
-        if terms != standing || !fields.secret_key.is_empty() {
+        let terms = current.clone().with_fields(&fields)?;
+        if terms != current || !fields.secret_key.is_empty() {
             let secret = Some(fields.secret_key).filter(|secret| !secret.is_empty());
             let secret = secret
                 .map(|secret| validate_key_pair(key.access_key.clone(), secret))
@@ -252,7 +254,7 @@ impl Call<'_> {
     pub(super) async fn key_info(&self) -> Result<Reply> {
         let (key, terms) = self.service_account("ListServiceAccounts").await?;
         let documents = match (&terms.policy, &terms.user) {
-            (Some(own), _) => vec![own.clone()],
+            (Some(own_policy), _) => vec![own_policy.clone()],
             (None, Some(user)) => {
                 let policies = self.identity.iam_identity(self.account, user).await?.policies;
                 policies.into_iter().map(|policy| policy.document).collect()

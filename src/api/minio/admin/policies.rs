@@ -66,10 +66,10 @@ impl Call<'_> {
     pub(super) async fn add_policy(&self) -> Result<Reply> {
         self.caller.require("CreatePolicy")?;
         let new = policy::stored(&parse(&self.body)?)?;
-        let standing = self.ensure_policy(self.parameter("name")?, new.clone()).await?;
-        if document(&standing) != new {
-            self.prune(&standing).await?;
-            self.change(&standing.name, IamChange::AddVersion { document: new, is_default: true }).await?;
+        let current = self.ensure_policy(self.parameter("name")?, new.clone()).await?;
+        if document(&current) != new {
+            self.prune(&current).await?;
+            self.change(&current.name, IamChange::AddVersion { document: new, is_default: true }).await?;
         }
         empty_reply()
     }
@@ -156,10 +156,10 @@ impl Call<'_> {
             (true, false) => self.group(&group).await?,
             _ => return Err(MinioError::invalid("Name either a user or a group")),
         };
-        let standing = stored_names(&identity);
+        let current = stored_names(&identity);
         let mut changed = Vec::new();
         for (name, stored) in policies.iter().zip(self.attachable(&policies).await?) {
-            if standing.contains(&stored) != is_attached && !changed.contains(&name) {
+            if current.contains(&stored) != is_attached && !changed.contains(&name) {
                 self.link(&identity, &stored, is_attached).await?;
                 changed.push(name);
             }
@@ -195,11 +195,12 @@ impl Call<'_> {
         self.caller.require("ListUserPolicies")?;
         let users = self.list_identities("").await?;
         let groups = self.list_identities(GROUP).await?;
-        let [of_users, of_groups, mut of_policies] = ["user", "group", "policy"].map(|name| self.parameters(name));
-        if of_users.is_empty() && of_groups.is_empty() && of_policies.is_empty() {
-            of_policies = users.iter().chain(&groups).flat_map(policy_names_for).collect();
-            of_policies.sort();
-            of_policies.dedup();
+        let [user_names, group_names, mut requested_policies] =
+            ["user", "group", "policy"].map(|name| self.parameters(name));
+        if user_names.is_empty() && group_names.is_empty() && requested_policies.is_empty() {
+            requested_policies = users.iter().chain(&groups).flat_map(policy_names_for).collect();
+            requested_policies.sort();
+            requested_policies.dedup();
         }
         let mappings = |field: &str, all: &[IamUserRecord], wanted: &[String]| -> Vec<Value> {
             let named = all.iter().filter(|identity| wanted.iter().any(|name| name == identity.shown_name()));
@@ -213,12 +214,13 @@ impl Call<'_> {
                 .map(IamUserRecord::shown_name)
                 .collect()
         };
-        let of_policy = |name| json!({"policy": name, "users": having(&users, name), "groups": having(&groups, name)});
+        let policy_mapping =
+            |name| json!({"policy": name, "users": having(&users, name), "groups": having(&groups, name)});
         let entities = json!({
             "timestamp": now(),
-            "userMappings": mappings("user", &users, &of_users),
-            "groupMappings": mappings("group", &groups, &of_groups),
-            "policyMappings": of_policies.iter().map(of_policy).collect::<Value>(),
+            "userMappings": mappings("user", &users, &user_names),
+            "groupMappings": mappings("group", &groups, &group_names),
+            "policyMappings": requested_policies.iter().map(policy_mapping).collect::<Value>(),
         });
         self.sealed_reply(&entities).await
     }

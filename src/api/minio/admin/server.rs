@@ -24,7 +24,7 @@ struct Quota {
 impl Call<'_> {
     pub(super) async fn info(&self) -> Result<Reply> {
         self.caller.require_operator("ServerInfo")?;
-        Ok(json_reply(&info(&*self.endpoints.surveys.current(self.inside).await?)))
+        Ok(json_reply(&info(&*self.endpoints.surveys.current(self.context).await?)))
     }
 
     fn bucket(&self) -> Result<BucketName> {
@@ -40,13 +40,13 @@ impl Call<'_> {
         }
         let bytes = [size, quota].into_iter().find(|bytes| *bytes > 0);
         let check = &self.caller.principal.credential_check;
-        self.inside.services.buckets.set_quota(check, &self.bucket()?, bytes).await?;
+        self.context.services.buckets.set_quota(check, &self.bucket()?, bytes).await?;
         empty_reply()
     }
 
     pub(super) async fn quota(&self) -> Result<Reply> {
         self.caller.require_operator("GetBucketQuota")?;
-        let buckets = &self.inside.services.buckets;
+        let buckets = &self.context.services.buckets;
         let name = self.bucket()?;
         let owner = Principal::new(self.identity.user(buckets.owner(&name).await?).await?, CredentialCheck::none());
         Ok(json_reply(&match buckets.get(&owner, &name).await?.quota_bytes {
@@ -81,9 +81,9 @@ fn info(survey: &Survey) -> Value {
         }));
     }
     let (online, offline) = survey.disks();
-    let parity = survey.here.safety.disks_may_fail;
+    let parity = survey.local.safety.disks_may_fail;
     json!({
-        "mode": state(survey.here.ready),
+        "mode": state(survey.local.ready),
         "buckets": {"count": survey.buckets.len()},
         "objects": {"count": survey.sum(|counters| counters.objects)},
         "versions": {"count": survey.sum(|counters| counters.versions)},

@@ -46,12 +46,12 @@ impl Call<'_> {
         let NewUser { secret_key, status } = self.decrypt_body().await?;
         let is_enabled = status.as_deref().filter(|status| !status.is_empty()).map_or(Ok(true), Self::is_enabled)?;
         let pair = validate_key_pair(name.to_owned(), secret_key)?;
-        let standing = self.own_key(name).await?;
+        let current = self.own_key(name).await?;
         let user = self.ensure(name.to_owned(), IamKind::User, Vec::new()).await?;
         let rights = (Some(KeyRights::IamUser(name.to_owned())), None);
-        match standing {
+        match current {
             None => self.identity.add_key(self.account, &pair, "", rights, None).await?,
-            Some(standing) => self.identity.replace_key(standing.key, Some(pair.secret), rights).await?,
+            Some(current) => self.identity.replace_key(current.key, Some(pair.secret), rights).await?,
         }
         self.enable_user(&user, is_enabled).await?;
         empty_reply()

@@ -102,8 +102,8 @@ impl Channel {
     }
 
     /// Decrypts a request that is addressed to the host `own_origin`, and returns its id and its content.
-    pub fn open(&self, own: &str, headers: &HeaderMap) -> Option<(String, Question)> {
-        self.unseal(&format!("to {own}"), headers.get(HEADER)?.to_str().ok()?)
+    pub fn open(&self, own_origin: &str, headers: &HeaderMap) -> Option<(String, Question)> {
+        self.unseal(&format!("to {own_origin}"), headers.get(HEADER)?.to_str().ok()?)
     }
 
     pub fn reply(&self, id: &str, answer: &Answer) -> Reply {

@@ -17,7 +17,7 @@ pub struct Link {
     /// The certificate authority to trust for HTTPS.
     authority: Option<PathBuf>,
     /// Whether some host has MinIO's data, and this host does not know that its takeover is complete.
-    is_due: AtomicBool,
+    is_takeover_due: AtomicBool,
     pub is_formed: AtomicBool,
     outages: AtomicU64,
 }
@@ -25,7 +25,14 @@ pub struct Link {
 impl Link {
     pub(super) fn new(list: List, channel: Channel, authority: Option<PathBuf>, is_due: bool, is_formed: bool) -> Self {
         let is_formed = AtomicBool::new(is_formed);
-        Self { list, channel, authority, is_due: AtomicBool::new(is_due), is_formed, outages: AtomicU64::new(0) }
+        Self {
+            list,
+            channel,
+            authority,
+            is_takeover_due: AtomicBool::new(is_due),
+            is_formed,
+            outages: AtomicU64::new(0),
+        }
     }
 
     pub fn client(&self) -> Result<JsonClient> {
@@ -33,20 +40,20 @@ impl Link {
     }
 
     pub fn is_first(&self) -> bool {
-        self.list.own == 0
+        self.list.own_index == 0
     }
 
     pub fn others(&self) -> Vec<String> {
-        let own = &self.list.origins[self.list.own];
+        let own = &self.list.origins[self.list.own_index];
         self.list.origins.iter().filter(|origin| *origin != own).cloned().collect()
     }
 
-    pub fn is_due(&self) -> bool {
-        self.is_due.load(Ordering::SeqCst)
+    pub fn is_takeover_due(&self) -> bool {
+        self.is_takeover_due.load(Ordering::SeqCst)
     }
 
-    pub fn set_due(&self, is_due: bool) {
-        self.is_due.store(is_due, Ordering::SeqCst);
+    pub fn set_takeover_due(&self, is_due: bool) {
+        self.is_takeover_due.store(is_due, Ordering::SeqCst);
     }
 
     /// Returns how many attempts of `ask_until_answered` have got no answer.
@@ -56,7 +63,7 @@ impl Link {
 
     /// Asks until the host answers as a member, however long that takes.
     pub async fn ask_until_answered(&self, client: &JsonClient, origin: &str, question: Question) -> Answer {
-        let mut logged: Option<Instant> = None;
+        let mut last_logged: Option<Instant> = None;
         loop {
             let why = match self.channel.ask(client, origin, question.clone()).await {
                 Ok(Answer::New { .. }) => format!("{origin} has not joined"),
@@ -64,8 +71,8 @@ impl Link {
                 Err(why) => why,
             };
             self.outages.fetch_add(1, Ordering::SeqCst);
-            if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
-                logged = Some(Instant::now());
+            if last_logged.is_none_or(|last_logged| last_logged.elapsed() >= LOG_INTERVAL) {
+                last_logged = Some(Instant::now());
                 tracing::warn!(why, "the takeover waits for a host");
             }
             tokio::time::sleep(PAUSE).await;

@@ -54,10 +54,10 @@ pub struct Environment {
     variables: BTreeMap<String, String>,
     home: Option<String>,
     /// Root's key, if it is given in Onggi's own variables.
-    own_root: Option<(String, String)>,
+    onggi_root: Option<(String, String)>,
     /// The user and password that `root` has read from MinIO's variables. A file is read only once, because it may be a
     /// pipe.
-    minios_root: Option<(String, String)>,
+    minio_root: Option<(String, String)>,
     root: Option<KeyPair>,
     kms_key: Option<String>,
 }
@@ -65,12 +65,12 @@ pub struct Environment {
 impl Environment {
     pub fn new(all: &[(String, String)]) -> Result<Self> {
         let value = |wanted: &str| all.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone());
-        let own_root = value(ACCESS_KEY_VARIABLE).zip(value(SECRET_KEY_VARIABLE));
+        let onggi_root = value(ACCESS_KEY_VARIABLE).zip(value(SECRET_KEY_VARIABLE));
         let mut environment = Self {
             variables: all.iter().cloned().collect(),
             home: value("HOME"),
-            own_root,
-            minios_root: None,
+            onggi_root,
+            minio_root: None,
             root: None,
             kms_key: None,
         };
@@ -101,8 +101,8 @@ impl Environment {
     }
 
     /// Returns the rest of each variable's name after `prefix`, such as the name of a target.
-    pub fn suffixes(&self, beginning: &str) -> Vec<String> {
-        self.variables.keys().filter_map(|name| Some(name.strip_prefix(beginning)?.to_owned())).collect()
+    pub fn suffixes(&self, prefix: &str) -> Vec<String> {
+        self.variables.keys().filter_map(|name| Some(name.strip_prefix(prefix)?.to_owned())).collect()
     }
 
     pub fn switch(&mut self, name: &str) -> Result<Option<bool>> {
@@ -116,8 +116,8 @@ impl Environment {
         let value = self.take(name);
         let variable = format!("{name}_FILE");
         let Some(file) = self.take(&variable) else { return Ok(value) };
-        let of_docker = Path::new("/run/secrets").join(&file);
-        let path = if Path::new(&file).exists() { Path::new(&file) } else { &of_docker };
+        let docker_secret = Path::new("/run/secrets").join(&file);
+        let path = if Path::new(&file).exists() { Path::new(&file) } else { &docker_secret };
         if value.is_some() && !path.exists() {
             return Ok(value);
         }
@@ -170,7 +170,7 @@ impl Environment {
             webhooks: self.webhooks(settings)?,
             named_key: None,
             has_public_metrics,
-            is_plain: false,
+            allows_plain_http: false,
             hosts: None,
             takeover: None,
             has_provider: false,
@@ -184,9 +184,9 @@ impl Environment {
         let user = self.secret("MINIO_ROOT_USER")?.or(self.secret("MINIO_ACCESS_KEY")?);
         let password = self.secret("MINIO_ROOT_PASSWORD")?.or(self.secret("MINIO_SECRET_KEY")?);
         let (user, password) = match (user, password) {
-            (Some(user), Some(password)) => self.minios_root.insert((user, password)).clone(),
+            (Some(user), Some(password)) => self.minio_root.insert((user, password)).clone(),
             (None, None) => {
-                self.own_root.take().unwrap_or_else(|| (DEFAULT_CREDENTIAL.to_owned(), DEFAULT_CREDENTIAL.to_owned()))
+                self.onggi_root.take().unwrap_or_else(|| (DEFAULT_CREDENTIAL.to_owned(), DEFAULT_CREDENTIAL.to_owned()))
             }
             _ => bail!("MINIO_ROOT_USER and MINIO_ROOT_PASSWORD belong together: set both"),
         };
@@ -203,14 +203,14 @@ impl Environment {
     pub fn secrets(&mut self) -> Result<Secrets> {
         self.root()?;
         self.read_kms_key()?;
-        let given = self.minios_root.as_ref().map(|(user, password)| (user.as_str(), password.as_str()));
+        let given = self.minio_root.as_ref().map(|(user, password)| (user.as_str(), password.as_str()));
         let (user, password) = given.unwrap_or((DEFAULT_CREDENTIAL, DEFAULT_CREDENTIAL));
         Secrets::new(user, password, self.kms_key.as_deref())
     }
 
     /// Like `secrets`, for a command that starts no node. Onggi's own root variables are ignored.
     pub fn only_secrets(mut self) -> Result<Secrets> {
-        self.own_root = None;
+        self.onggi_root = None;
         self.secrets()
     }
 
@@ -247,17 +247,17 @@ impl Environment {
     fn webhooks(&mut self, settings: &mut Settings) -> Result<Vec<Webhook>> {
         const ENABLE: &str = "MINIO_NOTIFY_WEBHOOK_ENABLE";
         let mut webhooks = Vec::new();
-        for ending in self.suffixes(ENABLE) {
-            let is_enabled = self.switch(&format!("{ENABLE}{ending}"))? == Some(true);
-            let endpoint = format!("MINIO_NOTIFY_WEBHOOK_ENDPOINT{ending}");
+        for suffix in self.suffixes(ENABLE) {
+            let is_enabled = self.switch(&format!("{ENABLE}{suffix}"))? == Some(true);
+            let endpoint = format!("MINIO_NOTIFY_WEBHOOK_ENDPOINT{suffix}");
             let url = self.take(&endpoint);
-            let token = self.take(&format!("MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN{ending}"));
+            let token = self.take(&format!("MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN{suffix}"));
             if !is_enabled {
                 continue;
             }
-            let name = ending.strip_prefix('_').unwrap_or("_").to_owned();
+            let name = suffix.strip_prefix('_').unwrap_or("_").to_owned();
             ensure!(is_target_name(&name), "{endpoint} must end in at most 64 letters, digits, `-` or `_`");
-            let url = url.with_context(|| format!("{ENABLE}{ending} needs {endpoint}"))?;
+            let url = url.with_context(|| format!("{ENABLE}{suffix} needs {endpoint}"))?;
             let uri = url.parse::<http::Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
             let uri = uri.with_context(|| format!("{endpoint} must begin with http:// or https://"))?;
             if uri.host().is_some_and(|host| ["localhost", "[::1]"].contains(&host) || host.starts_with("127.")) {
@@ -287,12 +287,12 @@ impl Environment {
     pub fn into_warnings(self) -> Result<Vec<String>> {
         let mut warnings = Vec::new();
         for (name, value) in self.variables {
-            let protecting = PROTECTING.iter().find(|(beginning, _)| name.starts_with(beginning));
+            let protecting = PROTECTING.iter().find(|(prefix, _)| name.starts_with(prefix));
             match protecting {
                 Some((_, advice)) if switch(&value) != Some(false) => {
                     bail!("{name} protects something, and is not implemented: remove it, and {advice}")
                 }
-                _ if HARMLESS.iter().any(|beginning| name.starts_with(beginning)) => {}
+                _ if HARMLESS.iter().any(|prefix| name.starts_with(prefix)) => {}
                 _ => warnings.push(format!("{name} has no equivalent, and is ignored")),
             }
         }

@@ -51,11 +51,11 @@ pub fn authorities(certs: &Path, settings: &mut Settings, ignored: &mut Vec<Stri
 }
 
 pub fn audit(environment: &mut Environment, settings: &mut Settings, ignored: &mut Vec<String>) -> Result<()> {
-    let mut endings = BTreeSet::from_iter(environment.suffixes(&format!("{AUDIT}ENABLE")));
-    endings.extend(environment.suffixes(&format!("{AUDIT}ENDPOINT")));
-    let mut has_one = false;
-    for ending in endings {
-        let name = |key: &str| format!("{AUDIT}{key}{ending}");
+    let mut suffixes = BTreeSet::from_iter(environment.suffixes(&format!("{AUDIT}ENABLE")));
+    suffixes.extend(environment.suffixes(&format!("{AUDIT}ENDPOINT")));
+    let mut has_webhook = false;
+    for suffix in suffixes {
+        let name = |key: &str| format!("{AUDIT}{key}{suffix}");
         let url = environment.take(&name("ENDPOINT"));
         let token = environment.take(&name("AUTH_TOKEN"));
         if environment.switch(&name("ENABLE"))? != Some(true) {
@@ -63,8 +63,8 @@ pub fn audit(environment: &mut Environment, settings: &mut Settings, ignored: &m
             continue;
         }
         let url = url.with_context(|| format!("{} needs {}", name("ENABLE"), name("ENDPOINT")))?;
-        ensure!(!has_one, "{}: the audit log has one webhook, not more: turn the others off", name("ENABLE"));
-        has_one = true;
+        ensure!(!has_webhook, "{}: the audit log has one webhook, not more: turn the others off", name("ENABLE"));
+        has_webhook = true;
         settings.set(&name("ENDPOINT"), "audit.webhook", url);
         settings.set(&name("ENDPOINT"), "audit.reads", true);
         if let Some(token) = token {
@@ -80,22 +80,22 @@ pub fn audit(environment: &mut Environment, settings: &mut Settings, ignored: &m
 /// stay untranslated, and so cause warnings.
 pub fn openid(environment: &mut Environment, settings: &mut Settings, ignored: &mut Vec<String>) -> Result<bool> {
     let mut enabled = Vec::new();
-    for ending in environment.suffixes(&format!("{OPENID}CONFIG_URL")) {
-        if environment.switch(&format!("{OPENID}ENABLE{ending}"))? != Some(false) {
-            enabled.push(ending);
+    for suffix in environment.suffixes(&format!("{OPENID}CONFIG_URL")) {
+        if environment.switch(&format!("{OPENID}ENABLE{suffix}"))? != Some(false) {
+            enabled.push(suffix);
         }
     }
-    let Some(ending) = enabled.first() else { return Ok(false) };
-    let mut take = |key: &str| environment.take(&format!("{OPENID}{key}{ending}"));
-    let origin = format!("{OPENID}CONFIG_URL{ending}");
+    let Some(suffix) = enabled.first() else { return Ok(false) };
+    let mut take = |key: &str| environment.take(&format!("{OPENID}{key}{suffix}"));
+    let origin = format!("{OPENID}CONFIG_URL{suffix}");
     let issuer = match issuer(&take("CONFIG_URL").unwrap_or_default()) {
         Ok(issuer) => issuer,
-        Err(why) => {
-            ignored.push(format!("{origin} is ignored, and the provider's tokens are refused: {why}"));
+        Err(reason) => {
+            ignored.push(format!("{origin} is ignored, and the provider's tokens are refused: {reason}"));
             return Ok(false);
         }
     };
-    let client = take("CLIENT_ID").with_context(|| format!("{origin} needs {OPENID}CLIENT_ID{ending}"))?;
+    let client = take("CLIENT_ID").with_context(|| format!("{origin} needs {OPENID}CLIENT_ID{suffix}"))?;
     let mut set = |setting: &str, value: &str| settings.set(&origin, &format!("oidc.{setting}"), value);
     set("issuer", &issuer);
     set("client_id", &client);
@@ -149,7 +149,7 @@ pub fn web_origin(environment: &mut Environment, settings: &mut Settings, ignore
         ignored.push(format!("{VARIABLE} is ignored: the web page needs a host or a port of its own, without a path"));
         return;
     };
-    let usual_port = if scheme == "https" { ":443" } else { ":80" };
-    let host = authority.as_str().trim_end_matches(usual_port);
+    let default_port = if scheme == "https" { ":443" } else { ":80" };
+    let host = authority.as_str().trim_end_matches(default_port);
     settings.set(VARIABLE, "oidc.web_origin", format!("{scheme}://{host}"));
 }

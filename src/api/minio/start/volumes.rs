@@ -20,7 +20,7 @@ pub struct Volumes {
     /// The directories of this host. There is at least one.
     pub directories: Vec<PathBuf>,
     /// The list of hosts, or `None` if there is only one host.
-    pub several: Option<MultiHost>,
+    pub multi_host: Option<MultiHost>,
 }
 
 pub struct MultiHost {
@@ -62,27 +62,27 @@ impl Volumes {
             0 if directories.is_empty() => {
                 bail!("name a data directory, as in `minio server /data`, or set MINIO_VOLUMES")
             }
-            0 => Ok(Self { directories, several: None }),
-            1 => Ok(Self { directories: hosts.remove(0).directories, several: None }),
+            0 => Ok(Self { directories, multi_host: None }),
+            1 => Ok(Self { directories: hosts.remove(0).directories, multi_host: None }),
             2 => bail!("of two hosts, one would store nothing and protect nothing: list one host, or three and more"),
             _ => {
-                let own = find_own(&hosts, s3)?;
-                let list = List { origins: hosts.iter().map(|host| host.origin.clone()).collect(), own };
+                let own_index = find_own(&hosts, s3)?;
+                let list = List { origins: hosts.iter().map(|host| host.origin.clone()).collect(), own_index };
                 let disks_max = hosts.iter().map(|host| host.directories.len()).max().unwrap_or(1);
-                let Host { name, directories, .. } = hosts.remove(own);
-                Ok(Self { directories, several: Some(MultiHost { list, own_name: name, disks_max }) })
+                let Host { name, directories, .. } = hosts.remove(own_index);
+                Ok(Self { directories, multi_host: Some(MultiHost { list, own_name: name, disks_max }) })
             }
         }
     }
 }
 
 impl Host {
-    fn parse(url: &str, usual_port: u16) -> Option<Self> {
+    fn parse(url: &str, default_port: u16) -> Option<Self> {
         let (scheme, rest) = url.split_once("://").filter(|(scheme, _)| ["http", "https"].contains(scheme))?;
         let (authority, path) = rest.split_once('/').filter(|(_, path)| !path.is_empty())?;
         let authority: Authority = authority.parse().ok()?;
         let name = authority.host().to_ascii_lowercase();
-        let port = authority.port_u16().unwrap_or(usual_port);
+        let port = authority.port_u16().unwrap_or(default_port);
         let directories = vec![PathBuf::from(format!("/{path}"))];
         Some(Self { origin: format!("{scheme}://{name}:{port}"), name, port, directories })
     }
@@ -112,22 +112,22 @@ fn is_local(address: SocketAddr) -> bool {
 }
 
 fn find_own(hosts: &[Host], s3: SocketAddr) -> Result<usize> {
-    let with_port: Vec<usize> = (0..hosts.len()).filter(|at| hosts[*at].port == s3.port()).collect();
-    let those = |holds: &dyn Fn(&Host) -> bool| -> Vec<usize> {
-        with_port.iter().copied().filter(|at| holds(&hosts[*at])).collect()
+    let with_port: Vec<usize> = (0..hosts.len()).filter(|index| hosts[*index].port == s3.port()).collect();
+    let hosts_where = |holds: &dyn Fn(&Host) -> bool| -> Vec<usize> {
+        with_port.iter().copied().filter(|index| holds(&hosts[*index])).collect()
     };
     // The machine's name is tried first, because DNS may still hold another host's address from an earlier start.
     let machine = logging::machine().to_ascii_lowercase();
-    let named = those(&|host| host.name == machine || host.name.split('.').next() == Some(machine.as_str()));
-    if let [own] = named[..] {
-        return Ok(own);
+    let named = hosts_where(&|host| host.name == machine || host.name.split('.').next() == Some(machine.as_str()));
+    if let [own_index] = named[..] {
+        return Ok(own_index);
     }
-    let may_change = !those(&|host| host.bare_name().parse::<IpAddr>().is_err()).is_empty();
-    let begun = Instant::now();
+    let may_change = !hosts_where(&|host| host.bare_name().parse::<IpAddr>().is_err()).is_empty();
+    let started = Instant::now();
     loop {
-        match those(&|host| host.is_reached_at(s3.ip()))[..] {
-            [own] => return Ok(own),
-            [] if may_change && begun.elapsed() < RESOLVE_TIME_MAX => {
+        match hosts_where(&|host| host.is_reached_at(s3.ip()))[..] {
+            [own_index] => return Ok(own_index),
+            [] if may_change && started.elapsed() < RESOLVE_TIME_MAX => {
                 eprintln!("waiting until a name in the list of hosts resolves to this machine");
                 std::thread::sleep(RESOLVE_PAUSE);
             }

@@ -35,7 +35,7 @@ pub(super) struct HostListTakeover {
     pub(super) link: Arc<Link>,
     secrets: Secrets,
     /// Whether this host has joined the cluster with its disks.
-    has_arrived: AtomicBool,
+    has_joined: AtomicBool,
     readers: Arc<Semaphore>,
 }
 
@@ -61,31 +61,32 @@ impl Takeover {
         let trace = Trace::read(directories);
         if let Some(record) = &record {
             ensure!(record.is_complete || !trace.is_after(&record.trace), RAN_MEANWHILE);
-            link.set_due(!record.is_complete);
+            link.set_takeover_due(!record.is_complete);
         } else if directories.iter().any(|directory| has_files(directory)) {
-            link.set_due(true);
+            link.set_takeover_due(true);
         }
         let done = record.as_ref().map(|record| record.done).unwrap_or_default();
         let state = Arc::new(Mutex::new(State { record, done }));
         let readers = Arc::new(Semaphore::new(READERS_MAX));
-        let among = Some(HostListTakeover { link, secrets, has_arrived: AtomicBool::new(false), readers });
-        Ok(Self { inherited: Vec::new(), directories: directories.to_vec(), data: None, among, trace, state })
+        let host_list = Some(HostListTakeover { link, secrets, has_joined: AtomicBool::new(false), readers });
+        Ok(Self { inherited: Vec::new(), directories: directories.to_vec(), data: None, host_list, trace, state })
     }
 
     /// Returns whether this is a host of a list that knows of no MinIO data.
     pub fn is_idle(&self) -> bool {
-        self.among.as_ref().is_some_and(|among| !among.link.is_due()) && self.state.lock().record.is_none()
+        self.host_list.as_ref().is_some_and(|host_list| !host_list.link.is_takeover_due())
+            && self.state.lock().record.is_none()
     }
 
     pub fn status(&self) -> Option<TakeoverStatus> {
-        let among = self.among.as_ref()?;
+        let host_list = self.host_list.as_ref()?;
         let state = self.state.lock();
         let record = state.record.clone();
         let done = state.done;
         drop(state);
         Some(TakeoverStatus {
-            is_due: among.link.is_due() || record.is_some(),
-            has_arrived: among.has_arrived.load(Ordering::SeqCst),
+            is_due: host_list.link.is_takeover_due() || record.is_some(),
+            has_arrived: host_list.has_joined.load(Ordering::SeqCst),
             directories: self.directories.clone(),
             record: record.map(|record| Record { buckets: Default::default(), ..record }),
             done,
@@ -95,37 +96,37 @@ impl Takeover {
     }
 
     /// Serves a file request of the first host. Returns `None` if no takeover is under way, or this host is too busy.
-    pub async fn serve_file(&self, path: PathBuf, wish: FileRequest) -> Option<FileResponse> {
-        let among = self.among.as_ref().filter(|among| among.link.is_due())?;
-        let permit = among.readers.clone().try_acquire_owned().ok()?;
+    pub async fn serve_file(&self, path: PathBuf, request: FileRequest) -> Option<FileResponse> {
+        let host_list = self.host_list.as_ref().filter(|host_list| host_list.link.is_takeover_due())?;
+        let permit = host_list.readers.clone().try_acquire_owned().ok()?;
         let directories = self.directories.clone();
         let read = move || {
             let _held = permit;
-            offer::answer(&directories, &path, wish)
+            offer::answer(&directories, &path, request)
         };
         spawn_blocking(read).await.ok()
     }
 
     /// Waits until this host is to import, and returns the data on the disks of all hosts. Returns `None` once the
     /// takeover is complete.
-    pub(super) async fn lead_or_follow(&self, among: &HostListTakeover) -> Result<Option<(MinioData, Trace)>> {
-        among.has_arrived.store(true, Ordering::SeqCst);
-        let client = among.link.client()?;
-        let mut logged = Instant::now();
+    pub(super) async fn lead_or_follow(&self, host_list: &HostListTakeover) -> Result<Option<(MinioData, Trace)>> {
+        host_list.has_joined.store(true, Ordering::SeqCst);
+        let client = host_list.link.client()?;
+        let mut last_logged = Instant::now();
         let others = loop {
-            let (others, obstacles) = among.ask_all(&client).await;
-            if self.adopt(among, &others)? {
+            let (others, obstacles) = host_list.ask_all(&client).await;
+            if self.adopt(host_list, &others)? {
                 return Ok(None);
             }
             // This is checked only if all hosts have answered, because a silent host may be the one that has the
             // record.
             ensure!(!obstacles.is_empty() || others.iter().all(|(_, other)| other.is_due), INTO_USED_STORE);
-            let may_lead = among.link.is_first() && among.link.is_formed.load(Ordering::SeqCst);
+            let may_lead = host_list.link.is_first() && host_list.link.is_formed.load(Ordering::SeqCst);
             if may_lead && obstacles.is_empty() && others.iter().all(|(_, other)| other.has_arrived) {
                 break others;
             }
-            if logged.elapsed() >= LOG_INTERVAL {
-                logged = Instant::now();
+            if last_logged.elapsed() >= LOG_INTERVAL {
+                last_logged = Instant::now();
                 let why = obstacles.join("; ");
                 tracing::info!(why, "the server is not ready: {}", self.progress().unwrap_or_default());
             }
@@ -133,27 +134,30 @@ impl Takeover {
         };
         let mut disks: Vec<DiskPath> = self.directories.iter().map(DiskPath::local).collect();
         let mut trace = self.trace.clone();
-        for (origin, standing) in others {
+        for (origin, status) in others {
             let other =
-                RemoteHost { link: among.link.clone(), client: client.clone(), origin, runtime: Handle::current() };
+                RemoteHost { link: host_list.link.clone(), client: client.clone(), origin, runtime: Handle::current() };
             let remote: Arc<dyn Remote> = Arc::new(other);
-            disks.extend(standing.directories.into_iter().map(|path| DiskPath::remote(remote.clone(), path)));
-            trace = trace.with_deployments_of(&standing.trace);
+            disks.extend(status.directories.into_iter().map(|path| DiskPath::remote(remote.clone(), path)));
+            trace = trace.with_deployments_of(&status.trace);
         }
-        let secrets = among.secrets.clone();
+        let secrets = host_list.secrets.clone();
         Ok(Some((spawn_blocking(move || open(&disks, secrets)).await??, trace)))
     }
 
     /// Adopts the most advanced record of all hosts, with this host's own times and disks. Returns whether the takeover
     /// is complete.
-    fn adopt(&self, among: &HostListTakeover, others: &[(String, TakeoverStatus)]) -> Result<bool> {
+    fn adopt(&self, host_list: &HostListTakeover, others: &[(String, TakeoverStatus)]) -> Result<bool> {
         let own = self.state.lock().record.clone();
         let records = others.iter().filter_map(|(_, other)| other.record.as_ref());
-        let further = records.max_by_key(|record| record.rank());
-        if let Some(further) = further.filter(|further| own.as_ref().is_none_or(|own| further.rank() > own.rank())) {
-            let mut record = further.clone();
+        let most_advanced = records.max_by_key(|record| record.rank());
+        if let Some(most_advanced) =
+            most_advanced.filter(|most_advanced| own.as_ref().is_none_or(|own| most_advanced.rank() > own.rank()))
+        {
+            let mut record = most_advanced.clone();
             record.began_ns = own.as_ref().map_or_else(record::now_ns, |own| own.began_ns);
-            record.trace = own.map_or_else(|| self.trace.with_only_deployments_of(&further.trace), |own| own.trace);
+            record.trace =
+                own.map_or_else(|| self.trace.with_only_deployments_of(&most_advanced.trace), |own| own.trace);
             if record.is_complete {
                 record.disks = record::own_folders(&self.directories).count();
                 record.buckets = self.directories.iter().flat_map(|directory| folders_in(directory)).collect();
@@ -165,9 +169,9 @@ impl Takeover {
         }
         let mut state = self.state.lock();
         let is_complete = state.record.as_ref().is_some_and(|record| record.is_complete);
-        among.link.set_due(!is_complete);
-        let dones = others.iter().map(|(_, other)| other.done).chain([state.done]);
-        state.done = dones.max_by_key(|done| done.versions).unwrap_or_default();
+        host_list.link.set_takeover_due(!is_complete);
+        let counts = others.iter().map(|(_, other)| other.done).chain([state.done]);
+        state.done = counts.max_by_key(|done| done.versions).unwrap_or_default();
         Ok(is_complete)
     }
 }
@@ -177,13 +181,13 @@ impl HostListTakeover {
     /// reason.
     async fn ask_all(&self, client: &JsonClient) -> (Vec<(String, TakeoverStatus)>, Vec<String>) {
         let origins = self.link.others();
-        let asked = origins.iter().map(|origin| self.link.channel.ask(client, origin, Question::Takeover));
-        let answers = join_all(asked.collect::<Vec<_>>()).await;
+        let requests = origins.iter().map(|origin| self.link.channel.ask(client, origin, Question::Takeover));
+        let answers = join_all(requests.collect::<Vec<_>>()).await;
         let mut others = Vec::new();
         let mut obstacles = Vec::new();
         for (origin, answer) in origins.into_iter().zip(answers) {
             match answer {
-                Ok(Answer::Takeover(standing)) => others.push((origin, *standing)),
+                Ok(Answer::Takeover(status)) => others.push((origin, *status)),
                 Ok(_) => obstacles.push(format!("{origin} has not joined")),
                 Err(why) => obstacles.push(why),
             }

@@ -21,15 +21,15 @@ const SETTLE_POLL: Duration = Duration::from_millis(250);
 
 /// Fails if the data does not fit. The cluster's figures include the disks of all `hosts`.
 pub async fn check(node: &ImportContext<'_>, size: &Size, hosts: usize) -> Result<()> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let disks = (node.system.status().drives.len() * hosts) as u64;
     let time_max = if disks > 1 { SETTLE_TIME_MAX } else { SETTLE_TIME_ALONE_MAX };
     loop {
         let safety = (node.safety)();
-        let is_late = begun.elapsed() >= time_max;
+        let is_timed_out = started.elapsed() >= time_max;
         let has_redundancy = disks == 1 || safety.layout.width > safety.failures_to_tolerate.max(1);
         let needed = needed_bytes(size, &safety, disks);
-        let usable = with_redundancy(safety.room_bytes, &safety);
+        let usable = with_redundancy(safety.available_bytes, &safety);
         let figures = format!(
             "MinIO has {} in {}. With Onggi's redundancy ({}), they need about {}, and {} can be used ({})",
             bytes(size.bytes),
@@ -39,11 +39,11 @@ pub async fn check(node: &ImportContext<'_>, size: &Size, hosts: usize) -> Resul
             bytes(usable),
             free_space(node)
         );
-        if needed <= usable && (has_redundancy || is_late) {
+        if needed <= usable && (has_redundancy || is_timed_out) {
             tracing::info!("{figures}");
             return Ok(());
         }
-        if is_late {
+        if is_timed_out {
             bail!(
                 "there is no space for Onggi's copy beside MinIO's data, which is unchanged. {figures}. Free some space, \
                  or start on empty disks and run `onggi admin import --from-directory`"

@@ -72,7 +72,7 @@ impl Config {
             "audit_kafka" if is_in_use => &["enable"],
             _ => &[],
         };
-        let ending = if target == "_" { String::new() } else { format!("_{target}") };
+        let suffix = if target == "_" { String::new() } else { format!("_{target}") };
         if keys.is_empty() && (is_in_use || has(&["standard"])) {
             let name = if target == "_" { subsystem.to_owned() } else { format!("{subsystem}:{target}") };
             self.ignored.push(format!("`{name}` of `mc admin config` is not taken over"));
@@ -82,7 +82,7 @@ impl Config {
             let is_default =
                 matches!((key, text.as_str()), (_, "") | ("cors_allow_origin", "*") | ("root_access", "on"));
             if !is_default {
-                self.variables.push((format!("MINIO_{subsystem}_{key}").to_ascii_uppercase() + &ending, text));
+                self.variables.push((format!("MINIO_{subsystem}_{key}").to_ascii_uppercase() + &suffix, text));
             }
         }
     }

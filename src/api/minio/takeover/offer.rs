@@ -41,13 +41,13 @@ pub enum FileResponse {
 }
 
 /// Serves a request for a file or folder in `directories`. This function blocks.
-pub fn answer(directories: &[PathBuf], path: &Path, wish: FileRequest) -> FileResponse {
+pub fn answer(directories: &[PathBuf], path: &Path, request: FileRequest) -> FileResponse {
     let is_plain = path.components().all(|part| matches!(part, Component::RootDir | Component::Normal(_)));
     let Some(directory) = directories.iter().find(|directory| is_plain && path.starts_with(directory)) else {
         return FileResponse::Failed("it is not in a directory of MinIO's".to_owned());
     };
-    match resolve(directories, directory, path).and_then(|path| serve(&path, wish)) {
-        Ok(offered) => offered,
+    match resolve(directories, directory, path).and_then(|path| serve(&path, request)) {
+        Ok(response) => response,
         // A disk that is no longer mounted must report a failure, because "absent" would count as evidence that a
         // version was never written.
         Err(_) if !holds_data(directory) => FileResponse::Failed("the directory has no data of MinIO's".to_owned()),
@@ -66,9 +66,9 @@ fn resolve(directories: &[PathBuf], directory: &Path, path: &Path) -> io::Result
     }
 }
 
-fn serve(path: &Path, wish: FileRequest) -> io::Result<FileResponse> {
+fn serve(path: &Path, request: FileRequest) -> io::Result<FileResponse> {
     let kind = DiskPath::local(path).kind()?;
-    match wish {
+    match request {
         FileRequest::Kind => Ok(FileResponse::Kind(kind)),
         // Opening a pipe would block forever.
         FileRequest::Read { .. } if kind != FileKind::File => Err(io::Error::other("it is no regular file")),
@@ -105,10 +105,10 @@ pub struct RemoteHost {
 }
 
 impl RemoteHost {
-    fn ask(&self, path: &Path, wish: FileRequest) -> io::Result<FileResponse> {
+    fn ask(&self, path: &Path, request: FileRequest) -> io::Result<FileResponse> {
         let (sender, receiver) = mpsc::sync_channel(1);
         let other = self.clone();
-        let question = Question::File { path: path.to_owned(), wish };
+        let question = Question::File { path: path.to_owned(), wish: request };
         // If the runtime shuts down, it drops the task, which ends the wait.
         self.runtime.spawn(async move {
             let answer = other.link.ask_until_answered(&other.client, &other.origin, question).await;
@@ -116,8 +116,8 @@ impl RemoteHost {
         });
         match receiver.recv().map_err(io::Error::other)? {
             Answer::File(FileResponse::Absent) => Err(ErrorKind::NotFound.into()),
-            Answer::File(FileResponse::Failed(why)) => Err(io::Error::other(why)),
-            Answer::File(offered) => Ok(offered),
+            Answer::File(FileResponse::Failed(reason)) => Err(io::Error::other(reason)),
+            Answer::File(response) => Ok(response),
             _ => Err(ErrorKind::InvalidData.into()),
         }
     }

@@ -82,7 +82,7 @@ impl Record {
     pub fn write(&self, directories: &[PathBuf]) -> Result<()> {
         let text = serde_json::to_string(self)?;
         let write = |folder: PathBuf| match fs::read_to_string(folder.join(FILE)) {
-            Ok(kept) if kept == text => Ok(()),
+            Ok(stored) if stored == text => Ok(()),
             _ => private_file::replace(&folder.join(FILE), &text),
         };
         let written = own_folders(directories).map(write).reduce(|one, other| one.or(other));

@@ -37,7 +37,7 @@ struct Removal {
     bytes: u64,
     kept: u64,
     /// The paths of the first files that were kept.
-    named: Vec<String>,
+    kept_paths: Vec<String>,
 }
 
 pub fn remove_files(arguments: &RemoveArguments, json: bool) -> Result<()> {
@@ -75,7 +75,7 @@ pub fn remove(arguments: &RemoveArguments) -> Result<String> {
     }
     if removal.kept > 0 {
         let kept = counted(removal.kept, "file that is", "files that are");
-        sentence += &format!("; kept {kept} not MinIO's or newer than the takeover: {}", removal.named.join(", "));
+        sentence += &format!("; kept {kept} not MinIO's or newer than the takeover: {}", removal.kept_paths.join(", "));
     }
     Ok(sentence)
 }
@@ -87,8 +87,8 @@ fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Recor
     if !has_files(directory) {
         return Ok(None);
     }
-    let alone = [directory.to_owned()];
-    let record = Record::read(&alone).filter(|record| record.is_complete).context(
+    let only_this = [directory.to_owned()];
+    let record = Record::read(&only_this).filter(|record| record.is_complete).context(
         "it has no readable record of a complete takeover: start the server on it, wait until it is ready, and run this \
          command as the server's user",
     )?;
@@ -99,7 +99,7 @@ fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Recor
         record.report.display()
     );
     ensure!(
-        is_forced || !Trace::read(&alone).is_after(&record.trace),
+        is_forced || !Trace::read(&only_this).is_after(&record.trace),
         "MinIO has run on it after the takeover, and its changes would be lost: import them, and pass --force"
     );
     if is_forced {
@@ -166,29 +166,29 @@ impl Removal {
         let format: Value = format.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
         // In the plain-file layout, each file was an object, unless it was added or changed later.
         let is_plain = format["format"] == "fs";
-        let is_minios = |path: &Path, file: &Metadata| {
+        let is_minio_file = |path: &Path, file: &Metadata| {
             if is_plain { !is_newer(file, record) } else { is_metadata(path) || is_part(path) }
         };
         for bucket in record.buckets.iter().filter(|name| !name.starts_with('.') && !name.contains('/')) {
-            self.tree(&directory.join(bucket), &is_minios).with_context(|| format!("bucket {bucket}"))?;
+            self.tree(&directory.join(bucket), &is_minio_file).with_context(|| format!("bucket {bucket}"))?;
         }
         // This folder is removed last, because it marks the removal as unfinished.
         fs::remove_dir_all(&system).with_context(|| format!("remove {SYSTEM_REMOVED}"))
     }
 
     /// Removes MinIO's files below `path` recursively. The system's longest path limits the depth.
-    fn tree(&mut self, path: &Path, is_minios: &dyn Fn(&Path, &Metadata) -> bool) -> io::Result<()> {
+    fn tree(&mut self, path: &Path, is_minio_file: &dyn Fn(&Path, &Metadata) -> bool) -> io::Result<()> {
         let found = match fs::symlink_metadata(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             found => found?,
         };
-        if found.is_file() && is_minios(path, &found) {
+        if found.is_file() && is_minio_file(path, &found) {
             self.bytes += found.len();
             return fs::remove_file(path);
         }
         if !found.is_dir() {
             self.kept += 1;
-            self.named.extend((self.named.len() < NAMED_MAX).then(|| path.display().to_string()));
+            self.kept_paths.extend((self.kept_paths.len() < NAMED_MAX).then(|| path.display().to_string()));
             return Ok(());
         }
         // `xl.json` is removed last, because it shows that the parts beside it are MinIO's.
@@ -198,10 +198,10 @@ impl Removal {
             if inner.ends_with("xl.json") {
                 old_metadata = Some(inner);
             } else {
-                self.tree(&inner, is_minios)?
+                self.tree(&inner, is_minio_file)?
             }
         }
-        old_metadata.map_or(Ok(()), |file| self.tree(&file, is_minios))?;
+        old_metadata.map_or(Ok(()), |file| self.tree(&file, is_minio_file))?;
         match fs::remove_dir(path) {
             // `ResourceBusy` means that the folder is a mount point.
             Err(error) if matches!(error.kind(), ErrorKind::DirectoryNotEmpty | ErrorKind::ResourceBusy) => Ok(()),

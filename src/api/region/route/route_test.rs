@@ -69,7 +69,7 @@ impl Pair {
             cluster: THERE,
             urls: addresses.iter().map(|address| format!("https://{address}")).collect(),
             authority: self.there.certificate(),
-            own: &RegionTls::new(HERE, self.here.issue_region(now_ms()).unwrap()),
+            own_tls: &RegionTls::new(HERE, self.here.issue_region(now_ms()).unwrap()),
             endpoints: Endpoints::new(&["127.0.0.0/8".parse().unwrap()], "regions.allowed_networks"),
         })
         .unwrap()
@@ -110,7 +110,7 @@ fn message(pieces: usize, piece_bytes: usize) -> Message {
 }
 
 /// Starts a relay to `address` that counts how often the server sends something.
-async fn counted(address: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
+async fn start_counting_relay(address: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let relay = listener.local_addr().unwrap();
     let replies = Arc::<AtomicUsize>::default();
@@ -153,7 +153,7 @@ async fn a_call_carries_a_head_and_bytes_and_brings_an_answer_or_a_reason() {
 #[tokio::test]
 async fn a_call_takes_a_few_round_trips_however_much_it_carries() {
     let pair = Pair::new();
-    let (relay, replies) = counted(pair.serve().await).await;
+    let (relay, replies) = start_counting_relay(pair.serve().await).await;
     let route = pair.route(&[relay]);
     route.call("put", message(0, 0)).await.unwrap();
     let before = replies.load(Ordering::Relaxed);

@@ -138,9 +138,9 @@ impl BodyDecoder {
 fn length_header(headers: &HeaderMap, name: &str) -> Result<Option<u64>> {
     let Some(value) = headers.get(name) else { return Ok(None) };
     let text = value.to_str().unwrap_or("");
-    let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_numeric = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     match text.parse() {
-        Ok(bytes) if digits => Ok(Some(bytes)),
+        Ok(bytes) if is_numeric => Ok(Some(bytes)),
         _ => Err(S3Error::invalid_argument("The length must be a number.", name, text)),
     }
 }

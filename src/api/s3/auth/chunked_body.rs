@@ -30,7 +30,7 @@ pub struct Trailers(Vec<(String, String)>);
 
 impl Trailers {
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(have, _)| have == name).map(|(_, value)| value.as_str())
+        self.0.iter().find(|(existing, _)| existing == name).map(|(_, value)| value.as_str())
     }
 }
 
@@ -51,7 +51,7 @@ pub struct ChunkedDecoder {
 #[derive(Debug)]
 enum State {
     ChunkHeader,
-    Payload { left_bytes: u64, signed: Option<(ChunkHasher, String)> },
+    Payload { remaining_bytes: u64, signed: Option<(ChunkHasher, String)> },
     ChunkEnd,
     TrailerLine,
     Done,
@@ -74,14 +74,14 @@ impl ChunkedDecoder {
     pub fn decode(&mut self, input: &mut Bytes) -> Result<Option<Bytes>> {
         while input.has_remaining() {
             match &mut self.state {
-                State::Payload { left_bytes, signed } => {
-                    let take = usize::try_from(*left_bytes).unwrap_or(usize::MAX).min(input.len());
+                State::Payload { remaining_bytes, signed } => {
+                    let take = usize::try_from(*remaining_bytes).unwrap_or(usize::MAX).min(input.len());
                     let piece = input.split_to(take);
-                    *left_bytes -= piece.len() as u64;
+                    *remaining_bytes -= piece.len() as u64;
                     if let Some((hasher, _)) = signed {
                         hasher.update(&piece);
                     }
-                    if *left_bytes == 0 {
+                    if *remaining_bytes == 0 {
                         self.end_of_payload()?;
                     }
                     return Ok(Some(piece));
@@ -119,8 +119,8 @@ impl ChunkedDecoder {
     pub fn finish(mut self) -> Result<Trailers> {
         // Some clients omit the empty line at the very end.
         let at_line_start = matches!(self.state, State::TrailerLine) && self.line.is_empty();
-        let is_whole = self.expected_bytes.is_none_or(|bytes| bytes == self.seen_bytes);
-        if !(at_line_start || matches!(self.state, State::Done)) || !is_whole {
+        let is_complete = self.expected_bytes.is_none_or(|bytes| bytes == self.seen_bytes);
+        if !(at_line_start || matches!(self.state, State::Done)) || !is_complete {
             return Err(ErrorCode::IncompleteBody.into());
         }
         if let (Some(signer), true) = (&mut self.mode.signer, self.mode.trailer) {
@@ -133,9 +133,9 @@ impl ChunkedDecoder {
     fn chunk_header(&mut self, line: &str) -> Result<()> {
         let (size, extension) = line.split_once(';').unwrap_or((line, ""));
         let size = size.trim_matches(' ');
-        let digits = (1..=16).contains(&size.len()) && size.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let is_hex = (1..=16).contains(&size.len()) && size.bytes().all(|byte| byte.is_ascii_hexdigit());
         let chunk_bytes = match u64::from_str_radix(size, 16) {
-            Ok(bytes) if digits => bytes,
+            Ok(bytes) if is_hex => bytes,
             _ => return Err(malformed("The size of a chunk must be a number.")),
         };
         // The minimum does not apply to the last chunk, so the previous chunk is checked when another one follows.
@@ -156,7 +156,7 @@ impl ChunkedDecoder {
                 Some((ChunkHasher::default(), signature.to_owned()))
             }
         };
-        self.state = State::Payload { left_bytes: chunk_bytes, signed };
+        self.state = State::Payload { remaining_bytes: chunk_bytes, signed };
         if chunk_bytes == 0 {
             self.end_of_payload()?;
         }
@@ -179,11 +179,11 @@ impl ChunkedDecoder {
     fn trailer_line(&mut self, line: &str) -> Result<()> {
         if line.is_empty() {
             // In the examples of AWS, an empty line separates the trailers from their signature.
-            let signature_to_come = self.mode.signer.is_some()
+            let expects_signature = self.mode.signer.is_some()
                 && self.mode.trailer
                 && self.trailer_signature.is_none()
                 && !self.trailers.is_empty();
-            if !signature_to_come {
+            if !expects_signature {
                 self.state = State::Done;
             }
             return Ok(());
@@ -192,7 +192,7 @@ impl ChunkedDecoder {
         let blank = [' ', '\t'];
         let name = name.trim_matches(blank).to_ascii_lowercase();
         let value = value.trim_matches(blank).to_owned();
-        let repeated = self.trailers.iter().any(|(have, _)| *have == name);
+        let repeated = self.trailers.iter().any(|(existing, _)| *existing == name);
         if name == "x-amz-trailer-signature" && self.trailer_signature.is_none() {
             self.trailer_signature = Some(value);
         } else if self.mode.trailer && self.mode.announced.contains(&name) && !repeated {
@@ -208,19 +208,19 @@ impl ChunkedDecoder {
         let end = input.iter().take(LINE_BYTES_MAX).position(|&byte| byte == b'\n');
         let take = end.map_or(input.len(), |end| end + 1);
         if self.line.len() + take > LINE_BYTES_MAX {
-            return Err(self.unreadable("A chunk header is too long."));
+            return Err(self.line_error("A chunk header is too long."));
         }
         self.line.extend_from_slice(&input.split_to(take));
         if end.is_none() {
             return Ok(None);
         }
         let line = String::from_utf8(std::mem::take(&mut self.line));
-        let line = line.map_err(|_| self.unreadable("A chunk header is not valid UTF-8."))?;
+        let line = line.map_err(|_| self.line_error("A chunk header is not valid UTF-8."))?;
         let line = line.strip_suffix('\n').unwrap_or(&line);
         Ok(Some(line.strip_suffix('\r').unwrap_or(line).to_owned()))
     }
 
-    fn unreadable(&self, message: &'static str) -> S3Error {
+    fn line_error(&self, message: &'static str) -> S3Error {
         match self.state {
             State::TrailerLine => ErrorCode::MalformedTrailerError.into(),
             _ => malformed(message),

@@ -83,7 +83,7 @@ where
     let mut multipart = Multipart::new(BoundedStream::new(body, budget.clone()), boundary);
     let mut fields: Vec<(String, String)> = Vec::new();
     loop {
-        let field = multipart.next_field().await.map_err(|_| unreadable(&budget))?;
+        let field = multipart.next_field().await.map_err(|_| read_error(&budget))?;
         let Some(mut field) = field else {
             let message = "POST requires exactly one file upload per request.";
             return Err(S3Error::invalid_argument(message, "file", "0"));
@@ -96,12 +96,12 @@ where
             return Ok((form, FormFile { field }));
         }
         let mut value = Vec::new();
-        while let Some(chunk) = field.chunk().await.map_err(|_| unreadable(&budget))? {
+        while let Some(chunk) = field.chunk().await.map_err(|_| read_error(&budget))? {
             value.extend_from_slice(&chunk);
         }
         let value = String::from_utf8(value).map_err(|_| malformed())?;
         // It would be ambiguous which of the two values the policy covers.
-        if fields.iter().any(|(have, _)| *have == name) {
+        if fields.iter().any(|(existing, _)| *existing == name) {
             return Err(S3Error::invalid_argument("The form contains a field more than once.", &name, &value));
         }
         fields.push((name, value));
@@ -116,7 +116,7 @@ impl PostForm {
 
     /// Returns the value of a field. `name` must be in lower case.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.fields.iter().find(|(have, _)| have == name).map(|(_, value)| value.as_str())
+        self.fields.iter().find(|(existing, _)| existing == name).map(|(_, value)| value.as_str())
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
@@ -171,8 +171,8 @@ impl PostForm {
         // Some browsers send the full path.
         let file_name = file_name.rsplit(['/', '\\']).next().unwrap_or("");
         let encoded = segment(file_name).to_string();
-        let times: usize = self.fields.iter().map(|(_, value)| value.matches(FILE_NAME).count()).sum();
-        if times * encoded.len() > BEFORE_FILE_BYTES_MAX {
+        let occurrences: usize = self.fields.iter().map(|(_, value)| value.matches(FILE_NAME).count()).sum();
+        if occurrences * encoded.len() > BEFORE_FILE_BYTES_MAX {
             return Err(ErrorCode::MaxPostPreDataLengthExceededError.into());
         }
         for (name, value) in self.fields.iter_mut().filter(|(_, value)| value.contains(FILE_NAME)) {
@@ -184,7 +184,7 @@ impl PostForm {
     }
 }
 
-fn unreadable(budget: &Budget) -> S3Error {
+fn read_error(budget: &Budget) -> S3Error {
     if budget.is_spent() { ErrorCode::MaxPostPreDataLengthExceededError.into() } else { malformed() }
 }
 
@@ -250,12 +250,12 @@ pub(crate) struct BoundedStream<S> {
     inner: S,
     budget: Budget,
     pending: Bytes,
-    rest_now: bool,
+    should_yield: bool,
 }
 
 impl<S> BoundedStream<S> {
     pub(crate) fn new(inner: S, budget: Budget) -> Self {
-        Self { inner, budget, pending: Bytes::new(), rest_now: false }
+        Self { inner, budget, pending: Bytes::new(), should_yield: false }
     }
 }
 
@@ -268,7 +268,7 @@ where
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         // After each piece, multer must process its buffer before it gets more.
-        if std::mem::take(&mut self.rest_now) {
+        if std::mem::take(&mut self.should_yield) {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
@@ -282,7 +282,7 @@ where
         let in_file = self.budget.0.lifted.load(Ordering::Relaxed);
         let take = if in_file { self.pending.len() } else { self.pending.len().min(PIECE_BYTES_MAX) };
         let piece = self.pending.split_to(take);
-        self.rest_now = true;
+        self.should_yield = true;
         if !self.budget.spend(piece.len()) {
             return Poll::Ready(Some(Err(BoundedError::TooLarge)));
         }

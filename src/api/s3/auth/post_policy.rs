@@ -20,7 +20,7 @@ use crate::auth::{Authenticator, SecretKey, sigv2, unknown_access_key};
 use crate::error::{ErrorCode, Result, S3Error};
 
 /// Fields that need no condition, because they authenticate the form or are ignored.
-const FREE_FIELDS: &[&str] = &["x-amz-signature", "awsaccesskeyid", "signature", "policy", "file"];
+const EXEMPT_FIELDS: &[&str] = &["x-amz-signature", "awsaccesskeyid", "signature", "policy", "file"];
 
 #[derive(Debug, PartialEq)]
 pub struct AuthenticatedForm {
@@ -42,15 +42,15 @@ impl Authenticator {
         F: Future<Output = Result<Option<SecretKey>>>,
     {
         let policy = form.get("policy").ok_or_else(|| missing_field("policy"))?;
-        let proof = FormSignature::find(form, self.options.sigv2_presigned)?;
-        if let FormSignature::V4 { credential, .. } = &proof {
+        let form_signature = FormSignature::find(form, self.options.sigv2_presigned)?;
+        if let FormSignature::V4 { credential, .. } = &form_signature {
             let date_time = form.get("x-amz-date").unwrap_or("");
             let code = ErrorCode::AuthorizationQueryParametersError;
             credential.check(date_time, &self.options, code)?;
         }
-        let access_key = proof.access_key().to_owned();
+        let access_key = form_signature.access_key().to_owned();
         let secret = lookup(access_key.clone()).await?.ok_or_else(|| unknown_access_key(&access_key))?;
-        let (computed, provided) = match &proof {
+        let (computed, provided) = match &form_signature {
             FormSignature::V4 { credential, signature } => {
                 (self.signing_keys.get(&secret, credential).sign(policy), signature)
             }
@@ -173,12 +173,12 @@ impl PostPolicy {
     }
 
     /// Narrows the allowed size of the file. If a policy has several ranges, all of them apply.
-    fn add_length_range(&mut self, least: &Value, most: &Value) -> Result<()> {
+    fn add_length_range(&mut self, min: &Value, max: &Value) -> Result<()> {
         let number = |value: &Value| value.as_u64().or_else(|| value.as_str()?.parse().ok());
-        let (Some(least), Some(most)) = (number(least), number(most)) else {
+        let (Some(min), Some(max)) = (number(min), number(max)) else {
             return Err(invalid("Invalid content-length-range"));
         };
-        self.file_bytes = least.max(*self.file_bytes.start())..=most.min(*self.file_bytes.end());
+        self.file_bytes = min.max(*self.file_bytes.start())..=max.min(*self.file_bytes.end());
         Ok(())
     }
 
@@ -195,8 +195,9 @@ impl PostPolicy {
         if let Some(failed) = self.conditions.iter().find(|condition| !condition.holds(value_of(&condition.field))) {
             return Err(failed.error());
         }
-        let named = form.iter().map(|(name, _)| name).chain(std::iter::once("bucket"));
-        let must_be_covered = named.filter(|name| !FREE_FIELDS.contains(name) && !name.starts_with("x-ignore-"));
+        let field_names = form.iter().map(|(name, _)| name).chain(std::iter::once("bucket"));
+        let must_be_covered =
+            field_names.filter(|name| !EXEMPT_FIELDS.contains(name) && !name.starts_with("x-ignore-"));
         for name in must_be_covered {
             if !self.conditions.iter().any(|condition| condition.field == name) {
                 let message = format!("Invalid according to Policy: Extra input fields: {name}");

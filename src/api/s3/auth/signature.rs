@@ -72,9 +72,9 @@ pub struct SigningKeys {
 
 impl SigningKeys {
     pub fn get(&self, secret: &SecretKey, credential: &Credential) -> PreparedKey {
-        let from = (secret.expose().to_owned(), credential.scope());
+        let cache_key = (secret.expose().to_owned(), credential.scope());
         let mut derived = self.derived.lock();
-        if let Some(prepared) = derived.get(&from) {
+        if let Some(prepared) = derived.get(&cache_key) {
             return prepared.clone();
         }
         if derived.len() >= SIGNING_KEYS_MAX {
@@ -82,7 +82,7 @@ impl SigningKeys {
         }
         let key = SigningKey::derive(secret, &credential.date, &credential.region, &credential.service);
         let prepared = PreparedKey { key, mac: begin_hmac(&key.0) };
-        derived.insert(from, prepared.clone());
+        derived.insert(cache_key, prepared.clone());
         prepared
     }
 }
@@ -171,8 +171,8 @@ pub fn canonical_request(
 /// Decodes and re-encodes each segment, because clients may leave different characters unencoded. `%2F` is not a
 /// separator.
 fn push_path(out: &mut String, raw: &str) {
-    for (at, segment) in raw.split('/').enumerate() {
-        if at > 0 {
+    for (index, segment) in raw.split('/').enumerate() {
+        if index > 0 {
             out.push('/');
         }
         // The router has already refused invalid UTF-8.
@@ -189,8 +189,8 @@ fn push_query(out: &mut String, request: &SignedRequest<'_>, skip: Option<&str>,
         .map(|(name, value)| (percent::segment(name).to_string(), percent::segment(value).to_string()))
         .collect();
     pairs.sort_by(|one, other| if sorts_values { one.cmp(other) } else { one.0.cmp(&other.0) });
-    for (at, (name, value)) in pairs.iter().enumerate() {
-        if at > 0 {
+    for (index, (name, value)) in pairs.iter().enumerate() {
+        if index > 0 {
             out.push('&');
         }
         out.extend([name, "=", value]);
@@ -203,10 +203,10 @@ fn push_header_value(out: &mut String, request: &SignedRequest<'_>, name: &str) 
     if name == HOST.as_str() {
         return out.push_str(host_of(request.uri, request.headers));
     }
-    for (at, value) in request.headers.get_all(name).iter().enumerate() {
-        out.extend((at > 0).then_some(','));
-        for (at, word) in String::from_utf8_lossy(value.as_bytes()).split_ascii_whitespace().enumerate() {
-            out.extend([if at > 0 { " " } else { "" }, word]);
+    for (index, value) in request.headers.get_all(name).iter().enumerate() {
+        out.extend((index > 0).then_some(','));
+        for (index, word) in String::from_utf8_lossy(value.as_bytes()).split_ascii_whitespace().enumerate() {
+            out.extend([if index > 0 { " " } else { "" }, word]);
         }
     }
 }
@@ -237,7 +237,10 @@ pub fn unsigned_headers(request: &SignedRequest<'_>, signed: &[String]) -> Vec<S
     let present = request.headers.keys().map(|name| Cow::Borrowed(name.as_str()));
     let must_be_signed =
         present.filter(|name| name.starts_with("x-amz-") && !NEED_NOT_BE_SIGNED.contains(&name.as_ref()));
-    host.chain(must_be_signed).filter(|name| !signed.iter().any(|have| have == name)).map(Cow::into_owned).collect()
+    host.chain(must_be_signed)
+        .filter(|name| !signed.iter().any(|signed_name| signed_name == name))
+        .map(Cow::into_owned)
+        .collect()
 }
 
 // Verification of Signature Version 4, independent of its place in the request.
@@ -255,10 +258,10 @@ pub struct SignatureV4 {
     /// `YYYYMMDDTHHMMSSZ`.
     pub(crate) date_time: String,
     /// `date_time` in Unix seconds.
-    pub(crate) made_s: u64,
+    pub(crate) signed_at_s: u64,
     pub(crate) payload_hash: String,
     /// The query parameter with the signature, which is not signed itself.
-    pub(crate) left_out: Option<&'static str>,
+    pub(crate) signature_parameter: Option<&'static str>,
 }
 
 impl SignatureV4 {
@@ -269,11 +272,16 @@ impl SignatureV4 {
     pub fn verify(&self, request: &SignedRequest<'_>, secret: &SecretKey, keys: &SigningKeys) -> Result<BodyIntegrity> {
         let names = &self.signed_headers;
         let hash = &self.payload_hash;
-        let canonical = canonical_request(request, names, self.left_out, hash, true);
+        let canonical = canonical_request(request, names, self.signature_parameter, hash, true);
         let scope = self.credential.scope();
         // minio-go signs the values of a repeated parameter in the order in which it sends them.
-        let unsorted =
-            || string_to_sign(&self.date_time, &scope, &canonical_request(request, names, self.left_out, hash, false));
+        let unsorted = || {
+            string_to_sign(
+                &self.date_time,
+                &scope,
+                &canonical_request(request, names, self.signature_parameter, hash, false),
+            )
+        };
         let string_to_sign = string_to_sign(&self.date_time, &scope, &canonical);
         let key = keys.get(secret, &self.credential);
         if !matches(&key.sign(&string_to_sign), &self.signature) && !matches(&key.sign(&unsorted()), &self.signature) {

@@ -115,14 +115,14 @@ impl SignatureV2 {
                 )
             })
         };
-        let proof = Self {
+        let parsed = Self {
             access_key: parameter("AWSAccessKeyId")?,
             // A `+` of base64 that was not percent-encoded is decoded as a space.
             signature: parameter("Signature")?.replace(' ', "+"),
             time: parameter("Expires")?,
             is_in_query: true,
         };
-        let Ok(valid_until) = proof.time.parse::<u64>() else {
+        let Ok(valid_until) = parsed.time.parse::<u64>() else {
             return Err(S3Error::access_denied("Invalid date (should be seconds since epoch)"));
         };
         let now = request.latest.unix_seconds();
@@ -130,7 +130,7 @@ impl SignatureV2 {
             return Err(expired(now, valid_until));
         }
         check_parameters(request)?;
-        Ok(proof)
+        Ok(parsed)
     }
 
     pub fn access_key(&self) -> &str {
@@ -141,15 +141,16 @@ impl SignatureV2 {
         let forms = path_forms(request);
         // Only a presigned request takes headers from its query, so only there may the query stand in for them.
         let no_query = Query::default();
-        let of_headers = &SignedRequest { query: if self.is_in_query { request.query } else { &no_query }, ..*request };
+        let header_source =
+            &SignedRequest { query: if self.is_in_query { request.query } else { &no_query }, ..*request };
         let signed = |form: &String| {
-            let string_to_sign = string_to_sign(request, of_headers, &self.time, form);
+            let string_to_sign = string_to_sign(request, header_source, &self.time, form);
             matches(&sign(secret, &string_to_sign), &self.signature)
         };
         if forms.iter().any(signed) {
             return Ok(());
         }
-        let string_to_sign = string_to_sign(request, of_headers, &self.time, &forms[0]);
+        let string_to_sign = string_to_sign(request, header_source, &self.time, &forms[0]);
         Err(mismatch(&self.access_key, &string_to_sign, &self.signature))
     }
 }
@@ -185,13 +186,13 @@ pub fn sign(secret: &SecretKey, string_to_sign: &str) -> String {
     STANDARD.encode(hmac_sha1(secret.expose().as_bytes(), string_to_sign.as_bytes()))
 }
 
-fn string_to_sign(request: &SignedRequest<'_>, of_headers: &SignedRequest<'_>, time: &str, path: &str) -> String {
+fn string_to_sign(request: &SignedRequest<'_>, header_source: &SignedRequest<'_>, time: &str, path: &str) -> String {
     let mut out = String::with_capacity(256);
     out.extend([request.method.as_str(), "\n"]);
-    out.extend([&header_or_parameter(of_headers, "content-md5"), "\n"]);
-    out.extend([&header_or_parameter(of_headers, "content-type"), "\n"]);
+    out.extend([&header_or_parameter(header_source, "content-md5"), "\n"]);
+    out.extend([&header_or_parameter(header_source, "content-type"), "\n"]);
     out.extend([time, "\n"]);
-    for (name, value) in amz_headers(of_headers) {
+    for (name, value) in amz_headers(header_source) {
         out.extend([name.as_str(), ":", value.as_str(), "\n"]);
     }
     out.push_str(path);
@@ -246,8 +247,8 @@ fn path_forms(request: &SignedRequest<'_>) -> Vec<String> {
 fn push_parameters(out: &mut String, request: &SignedRequest<'_>) {
     let mut parameters: Vec<_> = request.query.iter().filter(|(name, _)| SIGNED_PARAMETERS.contains(name)).collect();
     parameters.sort_unstable();
-    for (at, (name, value)) in parameters.into_iter().enumerate() {
-        out.extend([if at == 0 { "?" } else { "&" }, name]);
+    for (index, (name, value)) in parameters.into_iter().enumerate() {
+        out.extend([if index == 0 { "?" } else { "&" }, name]);
         if !value.is_empty() {
             out.extend(["=", value]);
         }

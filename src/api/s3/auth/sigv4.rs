@@ -18,7 +18,7 @@ impl SignatureV4 {
         let fields = parse_authorization(authorization)?;
         let code = ErrorCode::AuthorizationHeaderMalformed;
         let field = |name: &str| {
-            let value = fields.iter().find(|(have, _)| *have == name).map(|(_, value)| *value);
+            let value = fields.iter().find(|(field_name, _)| *field_name == name).map(|(_, value)| *value);
             value.filter(|value| !value.is_empty()).ok_or_else(|| malformed(code, &format!("missing {name}.")))
         };
         let credential = Credential::parse(field("Credential")?).ok_or_else(|| {
@@ -30,8 +30,8 @@ impl SignatureV4 {
         let signed_headers = signed_header_names(field("SignedHeaders")?, code)?;
         let signature = field("Signature")?.to_owned();
 
-        let (date_time, unix) = request_time(request.headers)?;
-        let skew = unix_seconds(request.now).abs_diff(unix);
+        let (date_time, unix_s) = request_time(request.headers)?;
+        let skew = unix_seconds(request.now).abs_diff(unix_s);
         if skew > CLOCK_SKEW_MAX.as_secs() {
             return Err(S3Error::new(ErrorCode::RequestTimeTooSkewed)
                 .field("RequestTime", date_time)
@@ -47,7 +47,15 @@ impl SignatureV4 {
                 return Err(S3Error::invalid_request(message));
             }
         };
-        Ok(Self { credential, signed_headers, signature, date_time, made_s: unix, payload_hash, left_out: None })
+        Ok(Self {
+            credential,
+            signed_headers,
+            signature,
+            date_time,
+            signed_at_s: unix_s,
+            payload_hash,
+            signature_parameter: None,
+        })
     }
 }
 
@@ -66,17 +74,17 @@ fn parse_authorization(authorization: &str) -> Result<Vec<(&str, &str)>> {
 fn request_time(headers: &HeaderMap) -> Result<(String, u64)> {
     let text = headers.get("x-amz-date").or(headers.get(DATE)).and_then(|value| value.to_str().ok());
     let time = text.and_then(|text| match parse_iso_8601_basic(text) {
-        Some(unix) => Some((text.to_owned(), unix)),
+        Some(unix_s) => Some((text.to_owned(), unix_s)),
         None => {
-            let unix = parse_date(text)?;
-            Some((iso_8601_basic(unix)?, unix))
+            let unix_s = parse_date(text)?;
+            Some((iso_8601_basic(unix_s)?, unix_s))
         }
     });
     time.ok_or_else(|| S3Error::access_denied("AWS authentication requires a valid Date or x-amz-date header"))
 }
 
-fn iso_8601_basic(unix: u64) -> Option<String> {
-    let time = OffsetDateTime::from_unix_timestamp(i64::try_from(unix).ok()?).ok()?;
+fn iso_8601_basic(unix_s: u64) -> Option<String> {
+    let time = OffsetDateTime::from_unix_timestamp(i64::try_from(unix_s).ok()?).ok()?;
     time.format(format_description!("[year][month][day]T[hour][minute][second]Z")).ok()
 }
 
@@ -124,8 +132,16 @@ impl SignatureV4 {
         // canonical request.
         let header = request.headers.get("x-amz-content-sha256").and_then(|value| value.to_str().ok());
         let payload_hash = request.query.get("X-Amz-Content-Sha256").or(header).unwrap_or(UNSIGNED_PAYLOAD).to_owned();
-        let left_out = Some(SIGNATURE);
-        Ok(Self { credential, signed_headers, signature, date_time, made_s: signed_at, payload_hash, left_out })
+        let signature_parameter = Some(SIGNATURE);
+        Ok(Self {
+            credential,
+            signed_headers,
+            signature,
+            date_time,
+            signed_at_s: signed_at,
+            payload_hash,
+            signature_parameter,
+        })
     }
 }
 
@@ -201,8 +217,8 @@ impl Credential {
     pub fn check(&self, date_time: &str, options: &AuthOptions, code: ErrorCode) -> Result<(), S3Error> {
         if self.service != options.service {
             let service = &self.service;
-            let ours = options.service;
-            let message = format!("incorrect service \"{service}\". This endpoint belongs to \"{ours}\".");
+            let expected_service = options.service;
+            let message = format!("incorrect service \"{service}\". This endpoint belongs to \"{expected_service}\".");
             return Err(malformed(code, &message));
         }
         if date_time.get(..8) != Some(self.date.as_str()) {
@@ -223,11 +239,11 @@ impl Credential {
 }
 
 pub fn malformed(code: ErrorCode, reason: &str) -> S3Error {
-    let what = match code {
+    let summary = match code {
         ErrorCode::AuthorizationHeaderMalformed => "The authorization header is malformed",
         _ => "Error parsing the X-Amz-Credential parameter",
     };
-    S3Error::with_message(code, format!("{what}; {reason}"))
+    S3Error::with_message(code, format!("{summary}; {reason}"))
 }
 
 #[cfg(test)]
@@ -258,14 +274,14 @@ mod tests {
         let code = ErrorCode::AuthorizationHeaderMalformed;
         let any = AuthOptions::default();
         let only = |region: &str| AuthOptions { region: Some(region.to_owned()), ..AuthOptions::default() };
-        let ours = credential("a/20130524/eu-north-1/s3/aws4_request");
-        assert!(ours.check("20130524T000000Z", &any, code).is_ok());
-        assert!(ours.check("20130524T000000Z", &only("eu-north-1"), code).is_ok());
-        assert!(ours.check("20130525T000000Z", &any, code).is_err());
-        let error = ours.check("20130524T000000Z", &only("home"), code).unwrap_err();
+        let expected_service = credential("a/20130524/eu-north-1/s3/aws4_request");
+        assert!(expected_service.check("20130524T000000Z", &any, code).is_ok());
+        assert!(expected_service.check("20130524T000000Z", &only("eu-north-1"), code).is_ok());
+        assert!(expected_service.check("20130525T000000Z", &any, code).is_err());
+        let error = expected_service.check("20130524T000000Z", &only("home"), code).unwrap_err();
         assert_eq!(error.fields, [("Region", "home".to_owned())]);
         let other = credential("a/20130524/eu-north-1/sts/aws4_request");
         assert!(other.check("20130524T000000Z", &any, code).is_err());
-        assert!(ours.check("20130524T000000Z", &AuthOptions { service: "sts", ..any }, code).is_err());
+        assert!(expected_service.check("20130524T000000Z", &AuthOptions { service: "sts", ..any }, code).is_err());
     }
 }

@@ -151,8 +151,8 @@ pub async fn put_bucket_policy(services: &Services, request: Request) -> Result<
     let bucket = request.bucket()?.clone();
     // Content-MD5 and checksum are optional, because MinIO's `mc anonymous set` sends neither.
     let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
-    let unreadable = |why: text::Unreadable| {
-        S3Error::with_message(ErrorCode::MalformedPolicy, format!("The policy cannot be read: {why}"))
+    let unreadable = |reason: text::Unreadable| {
+        S3Error::with_message(ErrorCode::MalformedPolicy, format!("The policy cannot be read: {reason}"))
     };
     let document = text::straightened(&text::decode(&document).map_err(unreadable)?);
     if document.is_empty() {

@@ -82,15 +82,15 @@ fn document(acl: &Acl, caller: &Owner) -> String {
 
 /// Parses the grants of a document that names `owner` as the owner.
 fn parse_document(document: &[u8], owner: UserId) -> Result<Vec<Grant>> {
-    let of_acl = |error: S3Error| match error.code {
+    let to_acl_error = |error: S3Error| match error.code {
         ErrorCode::MalformedXML => malformed(),
         _ => error,
     };
-    let root = parse(document, "AccessControlPolicy").map_err(of_acl)?;
-    let named = root.child("Owner").and_then(|owner| owner.text("ID")).ok_or_else(malformed)?;
+    let root = parse(document, "AccessControlPolicy").map_err(to_acl_error)?;
+    let owner_id = root.child("Owner").and_then(|owner| owner.text("ID")).ok_or_else(malformed)?;
     let list = root.child("AccessControlList").ok_or_else(malformed)?;
     let grants = list.children("Grant").map(parse_grant).collect::<Result<_>>()?;
-    if parse_user(named)? == owner { Ok(grants) } else { Err(ErrorCode::AccessDenied.into()) }
+    if parse_user(owner_id)? == owner { Ok(grants) } else { Err(ErrorCode::AccessDenied.into()) }
 }
 
 fn parse_grant(grant: &Element) -> Result<Grant> {
@@ -184,8 +184,8 @@ pub fn from_headers(headers: &HeaderMap, access: &BucketAccess) -> Result<Option
 }
 
 /// Fails if a user in the ACL does not exist. Otherwise a user who is created later with that id would get the rights.
-async fn check_users(services: &Services, asked: &RequestedAcl) -> Result<()> {
-    let RequestedAcl::Grants(grants) = asked else { return Ok(()) };
+async fn check_users(services: &Services, requested: &RequestedAcl) -> Result<()> {
+    let RequestedAcl::Grants(grants) = requested else { return Ok(()) };
     let users = grants.iter().filter_map(|grant| match grant.grantee {
         Grantee::User(user) => Some(user),
         _ => None,
@@ -197,8 +197,8 @@ async fn check_users(services: &Services, asked: &RequestedAcl) -> Result<()> {
 }
 
 /// Adds the ACL's condition keys: the name of a canned ACL, or each grantee under the key of its permission.
-pub fn add_facts(facts: &mut Facts, asked: Option<&RequestedAcl>) {
-    let grants = match asked {
+pub fn add_facts(facts: &mut Facts, requested: Option<&RequestedAcl>) {
+    let grants = match requested {
         None => return,
         Some(RequestedAcl::Canned(canned)) => return facts.add("s3:x-amz-acl", canned.name()),
         Some(RequestedAcl::Grants(grants)) => grants,
@@ -226,10 +226,10 @@ pub async fn for_new_bucket(
         ErrorCode::AccessControlListNotSupported => ErrorCode::InvalidBucketAclWithObjectOwnership.into(),
         _ => error,
     };
-    let Some(asked) = from_headers(headers, access).map_err(conflict)? else { return Ok((None, None)) };
-    check_users(services, &asked).await?;
-    let acl = access.acl_of_bucket(&asked)?;
-    Ok((Some(asked), acl))
+    let Some(requested) = from_headers(headers, access).map_err(conflict)? else { return Ok((None, None)) };
+    check_users(services, &requested).await?;
+    let acl = access.acl_of_bucket(&requested)?;
+    Ok((Some(requested), acl))
 }
 
 /// Returns the ACL of a new object whose writer is not restricted by a policy.
@@ -252,12 +252,12 @@ pub async fn for_restricted_callers_object(
     services: &Services,
     restricted: &RestrictedCaller,
     write: &Access,
-    asked: Option<RequestedAcl>,
+    requested: Option<RequestedAcl>,
 ) -> Result<Option<Acl>> {
-    if asked.is_some() && restricted.is_denied(&write.with_action(Action::PutObjectAcl)) {
+    if requested.is_some() && restricted.is_denied(&write.with_action(Action::PutObjectAcl)) {
         return Err(ErrorCode::AccessDenied.into());
     }
-    let acl = for_new_object(services, &restricted.access, restricted.user(), asked).await?;
+    let acl = for_new_object(services, &restricted.access, restricted.user(), requested).await?;
     require_may_grant(restricted, write, acl.as_ref())?;
     Ok(acl)
 }
@@ -266,25 +266,29 @@ async fn for_new_object(
     services: &Services,
     access: &BucketAccess,
     writer: Option<UserId>,
-    asked: Option<RequestedAcl>,
+    requested: Option<RequestedAcl>,
 ) -> Result<Option<Acl>> {
-    if asked == Some(RequestedAcl::Canned(CannedAcl::LogDeliveryWrite)) {
+    if requested == Some(RequestedAcl::Canned(CannedAcl::LogDeliveryWrite)) {
         return Err(S3Error::invalid_argument("This ACL is for buckets.", CANNED, "log-delivery-write"));
     }
-    let asked = asked.unwrap_or(RequestedAcl::Canned(CannedAcl::Private));
-    check_users(services, &asked).await?;
-    Ok(access.acl_of_new_object(writer, &asked)?)
+    let requested = requested.unwrap_or(RequestedAcl::Canned(CannedAcl::Private));
+    check_users(services, &requested).await?;
+    Ok(access.acl_of_new_object(writer, &requested)?)
 }
 
 /// Checks that a restricted caller who writes an object may grant others access to it.
 fn require_may_grant(restricted: &RestrictedCaller, write: &Access, acl: Option<&Acl>) -> Result<()> {
-    let opens = acl.is_some_and(|acl| acl.grants_to_others_than(&[acl.owner, restricted.access.owner()]));
-    if opens && !restricted.may_set_acl_on_write(write) { Err(ErrorCode::AccessDenied.into()) } else { Ok(()) }
+    let grants_to_others = acl.is_some_and(|acl| acl.grants_to_others_than(&[acl.owner, restricted.access.owner()]));
+    if grants_to_others && !restricted.may_set_acl_on_write(write) {
+        Err(ErrorCode::AccessDenied.into())
+    } else {
+        Ok(())
+    }
 }
 
-fn acl_facts(asked: &RequestedAcl) -> Facts {
+fn acl_facts(requested: &RequestedAcl) -> Facts {
     let mut facts = Facts::default();
-    add_facts(&mut facts, Some(asked));
+    add_facts(&mut facts, Some(requested));
     facts
 }
 
@@ -318,12 +322,12 @@ async fn requested_acl(
     if from_document.is_some() && (text(&headers, CANNED).is_some() || has_grants(&headers)) {
         return Err(ErrorCode::UnexpectedContent.into());
     }
-    let asked = match from_document {
-        Some(asked) => asked,
+    let requested = match from_document {
+        Some(requested) => requested,
         None => from_headers(&headers, access)?.ok_or(ErrorCode::MissingSecurityHeader)?,
     };
-    check_users(services, &asked).await?;
-    Ok(asked)
+    check_users(services, &requested).await?;
+    Ok(requested)
 }
 
 async fn load_bucket_access<'a>(services: &Services, request: &'a Request) -> Result<Cow<'a, BucketAccess>> {
@@ -349,9 +353,9 @@ pub async fn put_bucket_acl(services: &Services, mut request: Request) -> Result
     let bucket = request.bucket()?.clone();
     let mut principal = request.principal.clone();
     let restricted = request.restricted.take();
-    let asked = requested_acl(services, &access, access.owner(), request).await?;
-    authorize::reauthorize(services, (&mut principal, restricted.as_ref()), &acl_facts(&asked), &[])?;
-    let setting = BucketSetting::Acl(access.acl_of_bucket(&asked)?);
+    let requested = requested_acl(services, &access, access.owner(), request).await?;
+    authorize::reauthorize(services, (&mut principal, restricted.as_ref()), &acl_facts(&requested), &[])?;
+    let setting = BucketSetting::Acl(access.acl_of_bucket(&requested)?);
     services.buckets.set_bucket_setting(&principal, &bucket, setting).await?;
     Ok(reply::empty(StatusCode::OK))
 }
@@ -369,11 +373,12 @@ pub async fn put_object_acl(services: &Services, mut request: Request) -> Result
     let restricted = request.restricted.take();
     let mut principal = request.principal.clone();
     let owner = found.acl.as_ref().map_or(access.owner(), |acl| acl.owner);
-    let asked = requested_acl(services, &access, owner, request).await?;
-    let acl = access.acl_of_object(found.acl.as_ref(), &asked)?;
-    principal.needs = authorize::reauthorize(services, (&mut principal, restricted.as_ref()), &acl_facts(&asked), &[])?;
+    let requested = requested_acl(services, &access, owner, request).await?;
+    let acl = access.acl_of_object(found.acl.as_ref(), &requested)?;
+    principal.required_grant =
+        authorize::reauthorize(services, (&mut principal, restricted.as_ref()), &acl_facts(&requested), &[])?;
     if let Some(restricted) = restricted.as_ref().filter(|restricted| restricted.user() == Some(owner)) {
-        require_may_grant(restricted, &authorize::resolved_access(restricted, &acl_facts(&asked))?, acl.as_ref())?;
+        require_may_grant(restricted, &authorize::resolved_access(restricted, &acl_facts(&requested))?, acl.as_ref())?;
     }
     services.objects.set_acl(&principal, &target, found.selector(), acl).await?;
     Ok(reply::empty(StatusCode::OK))

@@ -51,8 +51,8 @@ pub fn preflight(rules: &[CorsRule], request: &HeaderMap) -> Result<HeaderMap> {
     let Some(method) = text(&ACCESS_CONTROL_REQUEST_METHOD) else {
         return Err(bad_request("Invalid Access-Control-Request-Method: null"));
     };
-    let asked = text(&ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or("");
-    let headers: Vec<&str> = asked.split(',').map(str::trim).filter(|header| !header.is_empty()).collect();
+    let requested_headers = text(&ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or("");
+    let headers: Vec<&str> = requested_headers.split(',').map(str::trim).filter(|header| !header.is_empty()).collect();
     let rule = rules.iter().find(|rule| rule.allows(origin, method) && rule.allows_headers(&headers));
     let rule = rule.ok_or_else(|| forbidden(method))?;
     let mut reply = rule.reply_headers(origin, method);
@@ -90,8 +90,8 @@ impl CorsRule {
     fn reply_headers(&self, origin: &str, method: &str) -> HeaderMap {
         let mut reply = HeaderMap::new();
         // A rule for all origins does not name the origin and does not allow credentials.
-        let for_everyone = self.allowed_origins.iter().any(|pattern| pattern == "*");
-        if for_everyone {
+        let allows_any_origin = self.allowed_origins.iter().any(|pattern| pattern == "*");
+        if allows_any_origin {
             insert(&mut reply, ACCESS_CONTROL_ALLOW_ORIGIN, "*");
         } else {
             insert(&mut reply, ACCESS_CONTROL_ALLOW_ORIGIN, origin);

@@ -111,8 +111,10 @@ fn key_name(id: &str) -> Result<&str> {
 
 /// Validates an encryption context, which must be a JSON object of strings in Base64.
 fn validate_context(context: &str) -> Result<String> {
-    let is_pairs = |json: Vec<u8>| serde_json::from_slice::<BTreeMap<String, String>>(&json).is_ok();
-    if context.is_empty() || context.len() <= ENCRYPTION_CONTEXT_BYTES && STANDARD.decode(context).is_ok_and(is_pairs) {
+    let is_string_map = |json: Vec<u8>| serde_json::from_slice::<BTreeMap<String, String>>(&json).is_ok();
+    if context.is_empty()
+        || context.len() <= ENCRYPTION_CONTEXT_BYTES && STANDARD.decode(context).is_ok_and(is_string_map)
+    {
         return Ok(context.to_owned());
     }
     let message =
@@ -121,10 +123,10 @@ fn validate_context(context: &str) -> Result<String> {
 }
 
 /// Checks the permission to use the named key that will encrypt a new object, even if that key is the bucket's default.
-pub fn require_for_new(restricted: Option<&RestrictedCaller>, asked: &Encryption) -> Result<()> {
-    let name = match asked {
+pub fn require_for_new(restricted: Option<&RestrictedCaller>, requested: &Encryption) -> Result<()> {
+    let name = match requested {
         Encryption::None => restricted.and_then(|restricted| restricted.access.default_key.as_deref()),
-        asked => asked.named_key(),
+        requested => requested.named_key(),
     };
     require_key(restricted, Action::GenerateDataKey, name)
 }
@@ -163,9 +165,10 @@ fn parse_customer_key(
     if (algorithm, key, md5) == (None, None, None) {
         return Ok(None);
     }
-    let refuse = |at: usize, must: &str| {
-        let message = format!("Requests specifying Server Side Encryption with Customer provided keys must {must}.");
-        S3Error::invalid_argument(message, names[at], "")
+    let refuse = |index: usize, requirement: &str| {
+        let message =
+            format!("Requests specifying Server Side Encryption with Customer provided keys must {requirement}.");
+        S3Error::invalid_argument(message, names[index], "")
     };
     if !origin.over_tls {
         return Err(refuse(0, "be made over a secure connection"));

@@ -18,7 +18,7 @@ use onggi_services::{Error, Expiry, Services};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::bucket::rules::{
-    RULES_MAX, find_repeated, name_unnamed, parse_id, parse_prefix, parse_status, write_status,
+    RULES_MAX, assign_missing_ids, find_repeated, parse_id, parse_prefix, parse_status, write_status,
 };
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::object::tagging::check_object_tags;
@@ -58,26 +58,26 @@ const ACTIONS: [&str; 3] = ["Expiration", "NoncurrentVersionExpiration", "AbortI
 
 pub fn parse_configuration(document: &[u8]) -> Result<Vec<LifecycleRule>> {
     let root = parse(document, "LifecycleConfiguration")?;
-    let given: Vec<&Element> = root.children("Rule").collect();
-    let Some(first) = given.first() else {
+    let elements: Vec<&Element> = root.children("Rule").collect();
+    let Some(first) = elements.first() else {
         return Err(S3Error::invalid_request("At least one lifecycle rule must be specified."));
     };
-    if given.len() > RULES_MAX {
+    if elements.len() > RULES_MAX {
         let message = format!("The number of lifecycle rules must not exceed the allowed limit of {RULES_MAX} rules.");
         return Err(S3Error::invalid_request(message));
     }
-    let is_first_form = first.child("Filter").is_none();
-    let mut rules: Vec<_> = given.iter().map(|rule| parse_rule(rule, is_first_form)).collect::<Result<_>>()?;
-    if let Some(again) = find_repeated(rules.iter().map(|rule| &rule.id)) {
+    let is_v1_schema = first.child("Filter").is_none();
+    let mut rules: Vec<_> = elements.iter().map(|rule| parse_rule(rule, is_v1_schema)).collect::<Result<_>>()?;
+    if let Some(duplicate) = find_repeated(rules.iter().map(|rule| &rule.id)) {
         let message = "Rule ID must be unique. Found same ID for more than one rule";
-        return Err(S3Error::invalid_argument(message, "ID", again));
+        return Err(S3Error::invalid_argument(message, "ID", duplicate));
     }
-    name_unnamed(rules.iter_mut().map(|rule| &mut rule.id).collect());
+    assign_missing_ids(rules.iter_mut().map(|rule| &mut rule.id).collect());
     Ok(rules)
 }
 
-fn parse_rule(rule: &Element, is_first_form: bool) -> Result<LifecycleRule> {
-    let filter = parse_filter(rule, is_first_form)?;
+fn parse_rule(rule: &Element, is_v1_schema: bool) -> Result<LifecycleRule> {
+    let filter = parse_filter(rule, is_v1_schema)?;
     if ACTIONS.iter().all(|action| rule.child(action).is_none()) {
         return Err(S3Error::invalid_request("At least one action needs to be specified in a rule"));
     }
@@ -93,13 +93,13 @@ fn parse_rule(rule: &Element, is_first_form: bool) -> Result<LifecycleRule> {
     Ok(parsed)
 }
 
-fn parse_filter(rule: &Element, is_first_form: bool) -> Result<LifecycleFilter> {
+fn parse_filter(rule: &Element, is_v1_schema: bool) -> Result<LifecycleFilter> {
     match (rule.child("Prefix"), rule.child("Filter")) {
         (None, None) => Err(malformed()),
-        (Some(_), _) if !is_first_form => Err(S3Error::invalid_request(
+        (Some(_), _) if !is_v1_schema => Err(S3Error::invalid_request(
             "Base level prefix cannot be used in Lifecycle V2, prefixes are only supported in the Filter.",
         )),
-        (_, Some(_)) if is_first_form => {
+        (_, Some(_)) if is_v1_schema => {
             Err(S3Error::invalid_request("Filter element can only be used in Lifecycle V2."))
         }
         (_, None) => {
@@ -168,12 +168,12 @@ fn parse_count(element: &Element, action: &str, max: u32) -> Result<u32> {
     let name = element.name.as_str();
     let text = element.text.trim();
     let count: i32 = text.parse().map_err(|_| malformed())?;
-    let wrong = match u32::try_from(count) {
+    let message = match u32::try_from(count) {
         Ok(count) if (1..=max).contains(&count) => return Ok(count),
         Ok(1..) => format!("'{name}' for {action} action must not be greater than {max}"),
         _ => format!("'{name}' for {action} action must be a positive integer"),
     };
-    Err(S3Error::invalid_argument(wrong, name, text))
+    Err(S3Error::invalid_argument(message, name, text))
 }
 
 /// Checks that the elements of a rule may be combined. Delete markers and uploads have neither tags nor a size, and the
@@ -216,7 +216,7 @@ fn write_rule(xml: &mut XmlWriter, rule: &LifecycleRule) {
         xml.nest("Expiration", |xml| match expiration {
             Expiration::Days(days) => xml.number("Days", days),
             Expiration::Date(at_ms) => xml.text("Date", &iso_8601(at_ms)),
-            Expiration::DeleteMarkers(wanted) => xml.number("ExpiredObjectDeleteMarker", wanted),
+            Expiration::DeleteMarkers(is_enabled) => xml.number("ExpiredObjectDeleteMarker", is_enabled),
         });
     }
     if let Some(noncurrent) = rule.noncurrent {

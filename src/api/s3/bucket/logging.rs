@@ -70,13 +70,13 @@ fn status(target: Option<&LogTarget>) -> String {
         xml.nest("LoggingEnabled", |xml| {
             xml.text("TargetBucket", bucket);
             xml.text("TargetPrefix", prefix);
-            let by_day = match keys {
+            let date_source = match keys {
                 LogKeys::Simple => return,
                 LogKeys::ByDayOfRequest => "EventTime",
                 LogKeys::ByDayOfDelivery => "DeliveryTime",
             };
             xml.nest("TargetObjectKeyFormat", |xml| {
-                xml.nest("PartitionedPrefix", |xml| xml.text("PartitionDateSource", by_day));
+                xml.nest("PartitionedPrefix", |xml| xml.text("PartitionDateSource", date_source));
             });
         });
     })
@@ -103,7 +103,7 @@ pub async fn put_bucket_logging(services: &Services, request: Request) -> Result
 /// Checks that the target bucket can receive logs. Logs are written in the name of the owner of both buckets, so the
 /// caller must be allowed to write to the target, too.
 async fn check_target(services: &Services, sender: RequestSender, owner: &Principal, target: &LogTarget) -> Result<()> {
-    let invalid = |why: &'static str| S3Error::with_message(ErrorCode::InvalidTargetBucketForLogging, why);
+    let invalid = |reason: &'static str| S3Error::with_message(ErrorCode::InvalidTargetBucketForLogging, reason);
     let missing = || invalid("The target bucket for logging does not exist");
     let name = BucketName::parse(&target.bucket).map_err(|_| missing())?;
     let Admission { principal, restricted, .. } = services.policies.admit(sender, &name).await?;
@@ -135,7 +135,7 @@ task_local! {
 struct AccessLogNotes {
     main: Option<LoggedAccess>,
     /// The source of a copy, or the keys of a batch.
-    more: Vec<LoggedAccess>,
+    secondary: Vec<LoggedAccess>,
 }
 
 /// An access to a bucket that has logging enabled. It is noted as soon as the bucket has been found, even if the
@@ -189,13 +189,13 @@ pub fn note_source(admission: &Admission, source: &ObjectTarget, version: Versio
     note_object(&source.bucket, source.key.as_str(), version.as_deref());
     let operation = || format!("REST.COPY.{}_GET", if is_for_part { "PART" } else { "OBJECT" });
     let Some(logged) = LoggedAccess::new(admission, operation) else { return };
-    update_notes(|notes| notes.more = vec![LoggedAccess { key: Some(source.key.to_string()), version, ..logged }]);
+    update_notes(|notes| notes.secondary = vec![LoggedAccess { key: Some(source.key.to_string()), version, ..logged }]);
 }
 
 /// Notes one of the keys that the current DeleteObjects request deletes.
 pub fn note_deletion(key: &str, version: Option<&str>, error: Option<ErrorCode>) {
     update_notes(|notes| {
-        notes.more.extend(notes.main.clone().map(|batch| LoggedAccess {
+        notes.secondary.extend(notes.main.clone().map(|batch| LoggedAccess {
             operation: "BATCH.DELETE.OBJECT".to_owned(),
             key: Some(key.chars().take(ObjectKey::BYTES_MAX).collect()),
             version: version.map(|version| version.chars().take(ObjectKey::BYTES_MAX).collect()),
@@ -206,20 +206,20 @@ pub fn note_deletion(key: &str, version: Option<&str>, error: Option<ErrorCode>)
 }
 
 /// Runs a permission check without adding it to the access log, because it does not access anything.
-pub fn unlogged<F: Future>(question: F) -> impl Future<Output = F::Output> {
-    LOGGED.scope(Mutex::default(), question)
+pub fn unlogged<F: Future>(check: F) -> impl Future<Output = F::Output> {
+    LOGGED.scope(Mutex::default(), check)
 }
 
-async fn collect_notes<R>(answer: impl Future<Output = R>) -> (R, AccessLogNotes) {
-    let answer = async { (answer.await, LOGGED.with(|notes| std::mem::take(&mut *notes.lock()))) };
-    LOGGED.scope(Mutex::default(), answer).await
+async fn collect_notes<R>(handler: impl Future<Output = R>) -> (R, AccessLogNotes) {
+    let handler = async { (handler.await, LOGGED.with(|notes| std::mem::take(&mut *notes.lock()))) };
+    LOGGED.scope(Mutex::default(), handler).await
 }
 
 /// The fields of a log record that come from the request. They must be cheap to collect, because most requests are not
 /// logged.
 pub struct RequestFacts {
     received: SystemTime,
-    begun: Instant,
+    started: Instant,
     method: Method,
     uri: Uri,
     version: Version,
@@ -227,9 +227,9 @@ pub struct RequestFacts {
     /// The version of the signature in the `Authorization` header.
     header_signature: Option<&'static str>,
     /// Size of the uploaded object.
-    uploaded: Option<HeaderValue>,
+    upload_length: Option<HeaderValue>,
     info: RequestInfo,
-    is_of_website: bool,
+    is_website: bool,
 }
 
 impl RequestFacts {
@@ -238,7 +238,7 @@ impl RequestFacts {
         let uploaded = headers.get("x-amz-decoded-content-length").or(headers.get(CONTENT_LENGTH));
         Self {
             received: SystemTime::now(),
-            begun: Instant::now(),
+            started: Instant::now(),
             method: request.method().clone(),
             uri: request.uri().clone(),
             version: request.version(),
@@ -246,14 +246,14 @@ impl RequestFacts {
             header_signature: headers
                 .get(AUTHORIZATION)
                 .map(|value| if value.as_bytes().starts_with(b"AWS ") { "SigV2" } else { "SigV4" }),
-            uploaded: uploaded.cloned(),
+            upload_length: uploaded.cloned(),
             info: info.clone(),
-            is_of_website: false,
+            is_website: false,
         }
     }
 
     pub fn for_website(self) -> Self {
-        Self { is_of_website: true, ..self }
+        Self { is_website: true, ..self }
     }
 
     /// Awaits the response, and if the bucket has logging enabled, records the request once the response body has
@@ -262,18 +262,18 @@ impl RequestFacts {
         self,
         logs: &AccessLogService,
         region: &str,
-        answer: impl Future<Output = Reply>,
+        handler: impl Future<Output = Reply>,
     ) -> Reply {
-        let (reply, mut notes) = collect_notes(answer).await;
+        let (reply, mut notes) = collect_notes(handler).await;
         if let Some(main) = &mut notes.main {
             main.operation = match reply.extensions().get::<Operation>() {
-                _ if self.is_of_website => format!("WEBSITE.{}.OBJECT", self.method),
+                _ if self.is_website => format!("WEBSITE.{}.OBJECT", self.method),
                 Some(operation) => operation_name(*operation, Some(&self.method)),
                 None => format!("REST.{}.UNKNOWN", self.method),
             };
         }
         match self.pending_record(logs, region, &reply, notes) {
-            Some(ending) => reply.map(|body| ReplyBody::Logged(Box::new(LoggedBody { body, ending }))),
+            Some(record) => reply.map(|body| ReplyBody::Logged(Box::new(LoggedBody { body, record }))),
             None => reply,
         }
     }
@@ -283,13 +283,13 @@ impl RequestFacts {
         self,
         logs: &AccessLogService,
         region: &str,
-        answer: impl Future<Output = http::Response<B>>,
+        handler: impl Future<Output = http::Response<B>>,
     ) -> http::Response<B> {
-        let (response, notes) = collect_notes(answer).await;
-        if let Some(mut ending) = self.pending_record(logs, region, &response, notes) {
+        let (response, notes) = collect_notes(handler).await;
+        if let Some(mut record) = self.pending_record(logs, region, &response, notes) {
             let length = response.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-            ending.bytes_sent = length.unwrap_or(0);
-            ending.error_code = (ending.status == StatusCode::FORBIDDEN).then_some(ErrorCode::AccessDenied);
+            record.bytes_sent = length.unwrap_or(0);
+            record.error_code = (record.status == StatusCode::FORBIDDEN).then_some(ErrorCode::AccessDenied);
         }
         response
     }
@@ -301,11 +301,11 @@ impl RequestFacts {
         reply: &http::Response<B>,
         notes: AccessLogNotes,
     ) -> Option<PendingLogRecord> {
-        (notes.main.is_some() || !notes.more.is_empty()).then(|| PendingLogRecord {
+        (notes.main.is_some() || !notes.secondary.is_empty()).then(|| PendingLogRecord {
             error_code: reply.extensions().get().copied(),
             status: reply.status(),
             object_bytes: object_bytes(&self, reply),
-            turnaround: self.begun.elapsed(),
+            turnaround: self.started.elapsed(),
             logs: logs.clone(),
             facts: self,
             region: region.to_owned(),
@@ -318,14 +318,14 @@ impl RequestFacts {
 /// A response body that counts the bytes sent, and writes the log record when it is dropped.
 pub struct LoggedBody {
     body: ReplyBody,
-    ending: PendingLogRecord,
+    record: PendingLogRecord,
 }
 
 impl LoggedBody {
     pub fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let polled = Pin::new(&mut self.body).poll_frame(cx);
         if let Poll::Ready(Some(Ok(frame))) = &polled {
-            self.ending.bytes_sent += frame.data_ref().map_or(0, Bytes::len) as u64;
+            self.record.bytes_sent += frame.data_ref().map_or(0, Bytes::len) as u64;
         }
         polled
     }
@@ -356,8 +356,8 @@ impl Drop for PendingLogRecord {
     fn drop(&mut self) {
         let received_ms = timestamp::unix_seconds(self.facts.received) * 1000;
         let main = self.notes.main.iter().map(|logged| (logged, true));
-        for (logged, is_main) in main.chain(self.notes.more.iter().map(|logged| (logged, false))) {
-            self.logs.add(&logged.bucket, received_ms, &self.record(logged, is_main));
+        for (logged, is_main) in main.chain(self.notes.secondary.iter().map(|logged| (logged, false))) {
+            self.logs.add(&logged.bucket, received_ms, &self.format_line(logged, is_main));
         }
     }
 }
@@ -368,10 +368,10 @@ const TIME: &[BorrowedFormatItem<'_>] =
 impl PendingLogRecord {
     /// Formats one line of the access log. As on Amazon S3, only the main record has the request line and headers,
     /// because the other records may go to another user's log.
-    fn record(&self, logged: &LoggedAccess, is_main: bool) -> String {
+    fn format_line(&self, logged: &LoggedAccess, is_main: bool) -> String {
         let facts = &self.facts;
         let bucket = &logged.bucket;
-        let total = self.facts.begun.elapsed();
+        let total = self.facts.started.elapsed();
         let (status, error_code) = logged.outcome.unwrap_or((self.status, self.error_code));
         let query = Query::parse(facts.uri.query().unwrap_or("")).unwrap_or_default();
         let [referrer, agent, host] = facts
@@ -483,17 +483,17 @@ fn without_secrets(uri: &Uri) -> String {
 fn operation_name(operation: Operation, method: Option<&Method>) -> String {
     let row = operation.row();
     let is_copy = operation.name().contains("Copy");
-    let of_object = row.scope == Scope::Object;
+    let is_object_scope = row.scope == Scope::Object;
     let resource = match (operation, row.marker.sub_resource()) {
         (Operation::UploadPart | Operation::UploadPartCopy, _) => "PART".to_owned(),
         (Operation::Preflight, _) => "PREFLIGHT".to_owned(),
-        (_, None) => if of_object { "OBJECT" } else { "BUCKET" }.to_owned(),
+        (_, None) => if is_object_scope { "OBJECT" } else { "BUCKET" }.to_owned(),
         (_, Some("uploadId")) => "UPLOAD".to_owned(),
         (_, Some("delete")) => "MULTI_OBJECT_DELETE".to_owned(),
         (_, Some("logging")) => "LOGGING_STATUS".to_owned(),
         (_, Some("policy")) => "BUCKETPOLICY".to_owned(),
         (_, Some("versions")) => "BUCKETVERSIONS".to_owned(),
-        (_, Some("tagging")) if of_object => "OBJECT_TAGGING".to_owned(),
+        (_, Some("tagging")) if is_object_scope => "OBJECT_TAGGING".to_owned(),
         (_, Some(name)) => name.to_ascii_uppercase().replace('-', "_"),
     };
     let method = method.map_or_else(|| format!("{:?}", row.verb).to_uppercase(), Method::to_string);
@@ -503,14 +503,14 @@ fn operation_name(operation: Operation, method: Option<&Method>) -> String {
 /// Returns the size of the object that was read or uploaded.
 fn object_bytes<B>(facts: &RequestFacts, reply: &http::Response<B>) -> Option<u64> {
     let text = |value: Option<&HeaderValue>| value.and_then(|value| value.to_str().ok()).map(str::to_owned);
-    let of_reply = |headers: &HeaderMap| {
+    let length_from_reply = |headers: &HeaderMap| {
         let whole = text(headers.get(CONTENT_RANGE)).and_then(|range| range.split('/').next_back().map(str::to_owned));
         whole.or_else(|| text(headers.get(CONTENT_LENGTH)))
     };
     let bytes = match reply.extensions().get::<Operation>()? {
         _ if !reply.status().is_success() => None,
-        Operation::GetObject | Operation::HeadObject => of_reply(reply.headers()),
-        Operation::PutObject | Operation::UploadPart => text(facts.uploaded.as_ref()),
+        Operation::GetObject | Operation::HeadObject => length_from_reply(reply.headers()),
+        Operation::PutObject | Operation::UploadPart => text(facts.upload_length.as_ref()),
         _ => None,
     };
     bytes?.parse().ok()

@@ -11,7 +11,7 @@ use onggi_cluster::metadata::notification::{NotificationRule, event_names, patte
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::{ObjectKey, Services};
 
-use crate::bucket::rules::{find_repeated, name_unnamed, parse_id};
+use crate::bucket::rules::{assign_missing_ids, find_repeated, parse_id};
 use crate::error::{Result, S3Error};
 use crate::reply::{self, Reply};
 use crate::request::Request;
@@ -44,11 +44,12 @@ pub fn parse_configuration(document: &[u8]) -> Result<Vec<NotificationRule>> {
         let message = format!("The number of notification configurations must not exceed {CONFIGURATIONS_MAX}.");
         return Err(S3Error::invalid_request(message));
     }
-    if let Some(again) = find_repeated(rules.iter().map(|rule| &rule.id)) {
-        return Err(S3Error::invalid_argument("Configuration ids must be unique.", "Id", again));
+    if let Some(duplicate) = find_repeated(rules.iter().map(|rule| &rule.id)) {
+        return Err(S3Error::invalid_argument("Configuration ids must be unique.", "Id", duplicate));
     }
-    let is_told_twice = |(at, rule): (usize, &NotificationRule)| rules[at + 1..].iter().any(|next| rule.overlaps(next));
-    if rules.iter().enumerate().any(is_told_twice) {
+    let overlaps_later_rule =
+        |(index, rule): (usize, &NotificationRule)| rules[index + 1..].iter().any(|next| rule.overlaps(next));
+    if rules.iter().enumerate().any(overlaps_later_rule) {
         // This is the message of Amazon S3. `mc event add --ignore-existing` uses it to detect that a rule already
         // exists.
         let message = "Configurations overlap. Configurations on the same bucket cannot share a common event type. An object key name \
@@ -56,7 +57,7 @@ pub fn parse_configuration(document: &[u8]) -> Result<Vec<NotificationRule>> {
                        suffixes for the same event types.";
         return Err(S3Error::invalid_argument(message, "NotificationConfiguration", ""));
     }
-    name_unnamed(rules.iter_mut().map(|rule| &mut rule.id).collect());
+    assign_missing_ids(rules.iter_mut().map(|rule| &mut rule.id).collect());
     Ok(rules)
 }
 
@@ -96,14 +97,14 @@ fn parse_filter(filter: &Element) -> Result<[Option<String>; 2]> {
     for rule in &rules.children {
         let name = rule.require("Name")?.text.trim().to_ascii_lowercase();
         let value = &rule.require("Value")?.text;
-        let Some(at) = AFFIXES.iter().position(|affix| *affix == name) else {
+        let Some(index) = AFFIXES.iter().position(|affix| *affix == name) else {
             return Err(S3Error::invalid_argument(
                 "filter rule name must be either prefix or suffix",
                 "FilterRule.Name",
                 &name,
             ));
         };
-        if !seen.insert(at) {
+        if !seen.insert(index) {
             let message = format!("Cannot specify more than one {name} rule in a filter.");
             return Err(S3Error::invalid_argument(message, "FilterRule.Name", &name));
         }
@@ -111,7 +112,7 @@ fn parse_filter(filter: &Element) -> Result<[Option<String>; 2]> {
             let message = format!("Size of filter rule value cannot exceed {} bytes in UTF-8.", ObjectKey::BYTES_MAX);
             return Err(S3Error::invalid_argument(message, "FilterRule.Value", value));
         }
-        affixes[at] = Some(value.clone());
+        affixes[index] = Some(value.clone());
     }
     Ok(affixes)
 }

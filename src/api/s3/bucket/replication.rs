@@ -20,7 +20,7 @@ use onggi_services::{BucketName, Principal, Services};
 use crate::authorize;
 use crate::bucket::encryption;
 use crate::bucket::rules::{
-    RULES_MAX, find_repeated, name_unnamed, parse_id, parse_prefix, parse_status, write_status,
+    RULES_MAX, assign_missing_ids, find_repeated, parse_id, parse_prefix, parse_status, write_status,
 };
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::object::tagging::check_object_tags;
@@ -84,7 +84,7 @@ pub fn parse_configuration(document: &[u8]) -> Result<ReplicationRules> {
         return Err(S3Error::invalid_request(message));
     }
     check_combinations(&rules)?;
-    name_unnamed(rules.iter_mut().map(|rule| &mut rule.id).collect());
+    assign_missing_ids(rules.iter_mut().map(|rule| &mut rule.id).collect());
     Ok(ReplicationRules { role, rules })
 }
 
@@ -94,12 +94,12 @@ fn parse_role(role: &str) -> Result<String> {
     let is_role = match fields[..] {
         ["arn", partition, "iam", "", account, resource] => {
             let name = resource.strip_prefix("role/").unwrap_or("");
-            let is_of_name = |c: char| c.is_ascii_alphanumeric() || "+=,.@_-/".contains(c);
+            let is_name_char = |c: char| c.is_ascii_alphanumeric() || "+=,.@_-/".contains(c);
             role.len() <= ROLE_BYTES_MAX
                 && !partition.is_empty()
                 && account.chars().all(|digit| digit.is_ascii_digit())
                 && !name.is_empty()
-                && name.chars().all(is_of_name)
+                && name.chars().all(is_name_char)
         }
         _ => false,
     };
@@ -137,7 +137,7 @@ fn parse_rule(rule: &Element) -> Result<ReplicationRule> {
 }
 
 fn parse_filter(rule: &Element) -> Result<RuleFilter> {
-    let (criteria, is_first_form) = match (rule.child("Prefix"), rule.child("Filter")) {
+    let (criteria, is_v1_schema) = match (rule.child("Prefix"), rule.child("Filter")) {
         (Some(_), None) => (rule, true),
         (None, Some(filter)) => {
             // An empty filter applies to all objects, like an empty prefix.
@@ -151,13 +151,13 @@ fn parse_filter(rule: &Element) -> Result<RuleFilter> {
     let prefix = parse_prefix(criteria)?.unwrap_or_default();
     let tags = parse_tags(criteria)?;
     check_object_tags(&tags)?;
-    Ok(RuleFilter { is_first_form, prefix, tags })
+    Ok(RuleFilter { is_first_form: is_v1_schema, prefix, tags })
 }
 
 /// Refuses the elements of the second schema version in a rule of the first, and requires them in a rule of the second.
-fn check_schema_version(rule: &Element, is_first_form: bool) -> Result<()> {
+fn check_schema_version(rule: &Element, is_v1_schema: bool) -> Result<()> {
     let has = |name: &&str| rule.child(name).is_some();
-    let wrong = if is_first_form {
+    let problem = if is_v1_schema {
         ["DeleteMarkerReplication", "Priority", "SourceSelectionCriteria"]
             .into_iter()
             .find(has)
@@ -168,9 +168,9 @@ fn check_schema_version(rule: &Element, is_first_form: bool) -> Result<()> {
             .find(|name| !has(name))
             .map(|name| format!("{name} must be specified"))
     };
-    let Some(wrong) = wrong else { return Ok(()) };
+    let Some(problem) = problem else { return Ok(()) };
     Err(S3Error::invalid_request(format!(
-        "{wrong} for this version of Cross Region Replication configuration schema. Please refer to S3 Developer Guide for more information."
+        "{problem} for this version of Cross Region Replication configuration schema. Please refer to S3 Developer Guide for more information."
     )))
 }
 
@@ -185,8 +185,8 @@ fn parse_status_of(element: &Element, name: &str) -> Result<Option<bool>> {
 /// Parses a destination: `arn:aws:s3:::BUCKET` for a bucket of this cluster, `arn:aws:s3:REGION::BUCKET` for one in
 /// another region.
 fn parse_bucket_arn(arn: &str) -> Result<Destination> {
-    let named = arn.strip_prefix(BUCKET_ARN).and_then(|rest| rest.split_once("::"));
-    match named {
+    let region_and_bucket = arn.strip_prefix(BUCKET_ARN).and_then(|rest| rest.split_once("::"));
+    match region_and_bucket {
         Some((region, bucket)) if !region.contains(':') && BucketName::parse(bucket).is_ok() => {
             Ok(Destination { region: region.to_owned(), bucket: bucket.to_owned() })
         }
@@ -219,21 +219,21 @@ fn parse_owner_translation(destination: &Element) -> Result<bool> {
 }
 
 fn check_combinations(rules: &[ReplicationRule]) -> Result<()> {
-    if let Some(again) = find_repeated(rules.iter().map(|rule| &rule.id)) {
-        return Err(S3Error::invalid_argument("Rule Id must be unique.", "ID", again));
+    if let Some(duplicate) = find_repeated(rules.iter().map(|rule| &rule.id)) {
+        return Err(S3Error::invalid_argument("Rule Id must be unique.", "ID", duplicate));
     }
-    let of_first_form = rules.iter().filter(|rule| rule.filter.is_first_form).count();
-    if of_first_form == rules.len() {
+    let v1_rules = rules.iter().filter(|rule| rule.filter.is_first_form).count();
+    if v1_rules == rules.len() {
         return Ok(());
     }
-    if of_first_form > 0 {
+    if v1_rules > 0 {
         return Err(S3Error::invalid_request(
             "Rules with Filter and rules with Prefix cannot be used in the same configuration.",
         ));
     }
     let mut priorities = HashSet::new();
-    if let Some(again) = rules.iter().find(|rule| !priorities.insert((&rule.destination, rule.priority))) {
-        return Err(S3Error::invalid_request(format!("Found duplicate priority {}.", again.priority)));
+    if let Some(duplicate) = rules.iter().find(|rule| !priorities.insert((&rule.destination, rule.priority))) {
+        return Err(S3Error::invalid_request(format!("Found duplicate priority {}.", duplicate.priority)));
     }
     Ok(())
 }
@@ -338,7 +338,7 @@ fn check_rights(
     (needed, not_denied): Rights,
 ) -> Result<()> {
     let access = |action: Action| Access::new(action, AccessTarget::Prefix(rule.filter.prefix.clone()));
-    let missing = needed.iter().find(|action| !authorize::may(restricted, &access(**action)));
+    let missing = needed.iter().find(|action| !authorize::is_allowed(restricted, &access(**action)));
     match missing
         .or_else(|| not_denied.iter().find(|action| authorize::refuse_denied(restricted, &access(**action)).is_err()))
     {
@@ -380,11 +380,11 @@ async fn check_destination(services: &Services, sender: RequestSender, rule: &Re
 
 /// Checks that destinations in this cluster belong to the same owner. Other regions have their own account numbers.
 fn check_accounts(principal: &Principal, rules: &ReplicationRules) -> Result<()> {
-    let ours = owner::account_id(principal.user);
-    let of_this_cluster = rules.rules.iter().filter(|rule| rule.destination.region.is_empty());
-    match of_this_cluster.filter_map(|rule| rule.account.as_ref()).find(|account| **account != ours) {
+    let own_account = owner::account_id(principal.user);
+    let local_rules = rules.rules.iter().filter(|rule| rule.destination.region.is_empty());
+    match local_rules.filter_map(|rule| rule.account.as_ref()).find(|account| **account != own_account) {
         Some(account) => {
-            let message = format!("The account {account} does not own the destination bucket; yours is {ours}.");
+            let message = format!("The account {account} does not own the destination bucket; yours is {own_account}.");
             Err(S3Error::invalid_request(message))
         }
         None => Ok(()),

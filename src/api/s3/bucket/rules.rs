@@ -32,7 +32,7 @@ pub(crate) fn find_repeated<'a>(mut ids: impl Iterator<Item = &'a String>) -> Op
 }
 
 /// Names rules without an ID by the first free numbers, so that the same document always results in the same rules.
-pub(crate) fn name_unnamed(ids: Vec<&mut String>) {
+pub(crate) fn assign_missing_ids(ids: Vec<&mut String>) {
     let taken: HashSet<String> = ids.iter().map(|id| (**id).clone()).collect();
     let free = (1..).map(|number: u32| format!("rule-{number}")).filter(|id| !taken.contains(id));
     for (id, name) in ids.into_iter().filter(|id| id.is_empty()).zip(free) {

@@ -48,9 +48,9 @@ struct Rule {
     prefix: Option<String>,
     /// The error status on which the rule applies. If it is `None`, the rule applies before the object is read.
     status: Option<u16>,
-    to: RedirectTarget,
+    target: RedirectTarget,
     key: NewKey,
-    redirect: StatusCode,
+    redirect_status: StatusCode,
 }
 
 /// The protocol and host of a redirect. A field that is `None` is taken from the request.
@@ -80,8 +80,8 @@ impl RedirectTarget {
             let message = "Invalid protocol, protocol can be http or https. If not defined the protocol will be selected automatically.";
             return Err(S3Error::invalid_request(message));
         }
-        let is_of_host = |character: char| character.is_ascii_alphanumeric() || ".-:[]_".contains(character);
-        if host.as_ref().is_none_or(|host| host.chars().all(is_of_host)) {
+        let is_host_char = |character: char| character.is_ascii_alphanumeric() || ".-:[]_".contains(character);
+        if host.as_ref().is_none_or(|host| host.chars().all(is_host_char)) {
             Ok(Self { protocol, host })
         } else {
             Err(S3Error::invalid_request("The host name of a redirect is not valid."))
@@ -130,9 +130,9 @@ impl Rule {
         Ok(Self {
             prefix: condition.and_then(|condition| text(condition, "KeyPrefixEquals")),
             status: condition.map_or(Ok(None), |condition| status(condition, "HttpErrorCodeReturnedEquals"))?,
-            to: RedirectTarget::parse(to)?,
+            target: RedirectTarget::parse(to)?,
             key,
-            redirect: redirect.ok_or_else(no_redirect)?,
+            redirect_status: redirect.ok_or_else(no_redirect)?,
         })
     }
 
@@ -145,13 +145,13 @@ impl Rule {
                 });
             }
             xml.nest("Redirect", |xml| {
-                self.to.write(xml);
+                self.target.write(xml);
                 match &self.key {
                     NewKey::Same => {}
                     NewKey::Whole(key) => xml.text("ReplaceKeyWith", key),
                     NewKey::Prefix(prefix) => xml.text("ReplaceKeyPrefixWith", prefix),
                 }
-                xml.text("HttpRedirectCode", self.redirect.as_str());
+                xml.text("HttpRedirectCode", self.redirect_status.as_str());
             });
         });
     }
@@ -172,7 +172,7 @@ impl Rule {
                 Cow::Owned(format!("{new}{rest}"))
             }
         };
-        redirect(self.redirect, &self.to.url(site, &key))
+        redirect(self.redirect_status, &self.target.url(site, &key))
     }
 }
 
@@ -248,8 +248,8 @@ pub async fn delete_bucket_website(services: &Services, request: Request) -> Res
 /// Returns the bucket whose website is served under `host`: either `BUCKET.DOMAIN`, or the bucket that is named like
 /// the domain.
 pub fn bucket_for_host<'a>(host: &'a str, domains: &'a [String]) -> Option<&'a str> {
-    let is_it = |domain: &&String| domain.eq_ignore_ascii_case(host_without_port(host));
-    domains.iter().find(is_it).map(String::as_str).or_else(|| virtual_host_bucket(host, domains))
+    let matches_host = |domain: &&String| domain.eq_ignore_ascii_case(host_without_port(host));
+    domains.iter().find(matches_host).map(String::as_str).or_else(|| virtual_host_bucket(host, domains))
 }
 
 /// A request for a website.
@@ -267,8 +267,8 @@ pub struct SiteRequest<'a> {
 /// the request names (RFC 9110 §13.2.1, §14.2).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum WebsiteReadMode {
-    AsAsked,
-    Whole,
+    Conditional,
+    Unconditional,
 }
 
 impl SiteRequest<'_> {
@@ -299,14 +299,14 @@ impl SiteRequest<'_> {
         }
         let is_folder = self.key.is_empty() || self.key.ends_with('/');
         let key = if is_folder { format!("{}{index}", self.key) } else { self.key.to_owned() };
-        let error = match read(self.method.clone(), key.clone(), WebsiteReadMode::AsAsked).await {
+        let error = match read(self.method.clone(), key.clone(), WebsiteReadMode::Conditional).await {
             Ok(reply) => return Ok(apply_object_redirect(reply)),
             Err(error) => error,
         };
         let is_missing = matches!(error.code, ErrorCode::NoSuchKey | ErrorCode::AccessDenied);
         if is_missing
             && !is_folder
-            && read(Method::HEAD, format!("{key}/{index}"), WebsiteReadMode::Whole).await.is_ok()
+            && read(Method::HEAD, format!("{key}/{index}"), WebsiteReadMode::Unconditional).await.is_ok()
         {
             return Ok(redirect(StatusCode::FOUND, &RedirectTarget::default().url(self, &format!("{key}/"))));
         }
@@ -316,7 +316,7 @@ impl SiteRequest<'_> {
         }
         if let Some(page) = error_page
             && status.is_client_error()
-            && let Ok(mut reply) = read(self.method.clone(), page, WebsiteReadMode::Whole).await
+            && let Ok(mut reply) = read(self.method.clone(), page, WebsiteReadMode::Unconditional).await
         {
             *reply.status_mut() = status;
             reply.headers_mut().extend(error.headers);

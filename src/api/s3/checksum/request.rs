@@ -18,7 +18,7 @@ use crate::error::{ErrorCode, Result, S3Error};
 const NOT_A_VALUE: &[&str] = &["x-amz-checksum-algorithm", "x-amz-checksum-type", "x-amz-checksum-mode"];
 
 /// Returns whether the header with this lower-case name contains a checksum.
-pub fn is_value(name: &str) -> bool {
+pub fn is_checksum_header(name: &str) -> bool {
     name.starts_with("x-amz-checksum-") && !NOT_A_VALUE.contains(&name)
 }
 
@@ -144,15 +144,15 @@ pub fn requested_algorithm(headers: &HeaderMap) -> Result<Option<ChecksumAlgorit
 pub fn completed_checksum(headers: &HeaderMap) -> Result<(Option<Checksum>, Option<ChecksumType>)> {
     let kind = requested_type(headers)?;
     let Some((algorithm, text)) = single_value(headers)? else { return Ok((None, kind)) };
-    let (text, counted) = match text.split_once('-') {
+    let (text, has_part_count) = match text.split_once('-') {
         Some((text, _count)) => (text, true),
         None => (text, false),
     };
     let value = parse_value(algorithm, text).ok_or_else(|| invalid_value(&header_name(algorithm)))?;
-    let assumed = if counted { ChecksumType::Composite } else { default_type(algorithm) };
-    let kind_of_value = kind.unwrap_or(assumed);
-    check_type(algorithm, kind_of_value)?;
-    Ok((Some(Checksum { algorithm, kind: kind_of_value, value }), kind))
+    let assumed = if has_part_count { ChecksumType::Composite } else { default_type(algorithm) };
+    let value_type = kind.unwrap_or(assumed);
+    check_type(algorithm, value_type)?;
+    Ok((Some(Checksum { algorithm, kind: value_type, value }), kind))
 }
 
 fn requested_type(headers: &HeaderMap) -> Result<Option<ChecksumType>> {
@@ -193,7 +193,7 @@ fn header_value(headers: &HeaderMap) -> Result<Option<(ChecksumAlgorithm, Vec<u8
 fn single_value(headers: &HeaderMap) -> Result<Option<(ChecksumAlgorithm, &str)>> {
     let mut found = None;
     for (name, value) in headers {
-        if !is_value(name.as_str()) {
+        if !is_checksum_header(name.as_str()) {
             continue;
         }
         let Some(algorithm) = ChecksumAlgorithm::ALL.into_iter().find(|algorithm| header_name(*algorithm) == *name)

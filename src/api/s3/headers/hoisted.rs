@@ -4,7 +4,7 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-use crate::checksum::request::is_value;
+use crate::checksum::request::is_checksum_header;
 use crate::error::{Result, S3Error};
 use crate::headers::is_unset;
 use crate::router::{Operation, Query};
@@ -49,7 +49,7 @@ pub fn add_to(headers: &mut HeaderMap, query: &Query, operation: Operation) -> R
         if !is_header || SIGNATURE_PARAMETERS.contains(&name) || is_unset(name, value.as_bytes()) {
             continue;
         }
-        if is_upload && (is_value(name) || matches!(name, "x-amz-sdk-checksum-algorithm" | "x-amz-trailer")) {
+        if is_upload && (is_checksum_header(name) || matches!(name, "x-amz-sdk-checksum-algorithm" | "x-amz-trailer")) {
             continue;
         }
         let (Ok(name), Ok(header_value)) = (HeaderName::try_from(name), HeaderValue::from_bytes(value.as_bytes()))

@@ -23,7 +23,7 @@ pub fn parse(headers: &HeaderMap) -> Result<Pairs> {
     for (name, value) in headers {
         let Some(name) = name.as_str().strip_prefix(PREFIX) else { continue };
         let value = decode(&value_text(value));
-        match pairs.iter_mut().find(|(have, _)| have == name) {
+        match pairs.iter_mut().find(|(existing, _)| existing == name) {
             Some((_, joined)) => joined.extend([",", value.as_str()]),
             None => pairs.push((name.to_owned(), value)),
         }

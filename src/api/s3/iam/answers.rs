@@ -27,7 +27,7 @@ pub enum Content {
         credentials: TemporaryCredentials,
         arn: String,
         id: String,
-        bearer: Option<WebIdentity>,
+        web_identity: Option<WebIdentity>,
     },
     FederatedSession {
         credentials: TemporaryCredentials,
@@ -36,7 +36,7 @@ pub enum Content {
         /// The size of the session policy, as a percentage of its limit.
         packed_percent: usize,
     },
-    Identity(Principal),
+    CallerIdentity(Principal),
     Owner(Principal),
     User(Principal, ListedIdentity),
     /// A group and its members.
@@ -53,10 +53,10 @@ pub enum Content {
     Policy(IamUserRecord, String),
     Policies(Vec<IamPolicy>),
     /// Managed policies, and the names of built-in ones.
-    Attached(Principal, Vec<IamUserRecord>, Vec<String>),
+    AttachedPolicies(Principal, Vec<IamUserRecord>, Vec<String>),
     /// A managed policy, and the name of one of its versions.
-    Version(IamUserRecord, String),
-    Versions(IamUserRecord),
+    PolicyVersion(IamUserRecord, String),
+    PolicyVersions(IamUserRecord),
     NewKey {
         user: String,
         access_key: String,
@@ -71,7 +71,7 @@ pub enum Content {
     LastUsed(String),
     /// A list that is always empty, because Onggi has no resources of that kind. The field is the name of the XML
     /// element.
-    None(&'static str),
+    EmptyList(&'static str),
     /// The users, groups and roles that a managed policy is attached to.
     Entities(IdentityPage),
     Empty,
@@ -85,7 +85,7 @@ impl Content {
 
     pub fn write(self, xml: &mut XmlWriter) {
         match self {
-            Self::Identity(caller) => {
+            Self::CallerIdentity(caller) => {
                 xml.text("Arn", &caller.arn());
                 xml.text("UserId", &caller.unique_id());
                 xml.text("Account", &account_id(caller.user));
@@ -104,7 +104,7 @@ impl Content {
                 let users: Vec<_> =
                     page.identities.into_iter().map(|user| ListedIdentity { user, attachments: 0 }).collect();
                 members(xml, "Users", &users, |xml, user| write_user(xml, &caller, user));
-                write_next(xml, page.next.as_deref());
+                write_pagination(xml, page.next.as_deref());
             }
             Self::Session(credentials) => write_credentials(xml, &credentials),
             Self::FederatedSession { credentials, arn, id, packed_percent } => {
@@ -115,11 +115,11 @@ impl Content {
                 });
                 xml.number("PackedPolicySize", packed_percent);
             }
-            Self::RoleSession { credentials, arn, id, bearer } => {
-                if let Some(bearer) = bearer {
-                    xml.text("SubjectFromWebIdentityToken", bearer.claims.subject());
-                    xml.text("Provider", &bearer.issuer);
-                    xml.text("Audience", &bearer.audience);
+            Self::RoleSession { credentials, arn, id, web_identity } => {
+                if let Some(web_identity) = web_identity {
+                    xml.text("SubjectFromWebIdentityToken", web_identity.claims.subject());
+                    xml.text("Provider", &web_identity.issuer);
+                    xml.text("Audience", &web_identity.audience);
                 }
                 write_credentials(xml, &credentials);
                 xml.nest("AssumedRoleUser", |xml| {
@@ -135,7 +135,7 @@ impl Content {
                     Subject::Policy => "Policies",
                 };
                 members(xml, name, &users, |xml, user| write_user(xml, &caller, user));
-                write_next(xml, next.as_deref());
+                write_pagination(xml, next.as_deref());
             }
             Self::Tags(tags) => {
                 members(xml, "Tags", &tags, write_tag);
@@ -146,23 +146,23 @@ impl Content {
                 xml.text("PolicyName", &name);
                 xml.text_if("PolicyDocument", document(&user, &name).as_deref());
             }
-            Self::Attached(caller, policies, built_in) => {
-                let own = policies.iter().map(|policy| {
+            Self::AttachedPolicies(caller, policies, built_in) => {
+                let managed = policies.iter().map(|policy| {
                     let name = policy.shown_name();
                     (name.to_owned(), iam_arn(caller.user, "policy", &policy.path, name))
                 });
                 let built_in = built_in.iter().map(|name| (name.clone(), format!("arn:aws:iam::aws:policy/{name}")));
-                members(xml, "AttachedPolicies", &own.chain(built_in).collect::<Vec<_>>(), |xml, (name, arn)| {
+                members(xml, "AttachedPolicies", &managed.chain(built_in).collect::<Vec<_>>(), |xml, (name, arn)| {
                     xml.text("PolicyName", name);
                     xml.text("PolicyArn", arn);
                 });
                 xml.number("IsTruncated", false);
             }
-            Self::Version(policy, name) => xml.nest("PolicyVersion", |xml| {
+            Self::PolicyVersion(policy, name) => xml.nest("PolicyVersion", |xml| {
                 xml.text_if("Document", document(&policy, &name).as_deref());
                 write_version(xml, &policy.kind, &name);
             }),
-            Self::Versions(policy) => {
+            Self::PolicyVersions(policy) => {
                 members(xml, "Versions", &policy.policies, |xml, version| {
                     write_version(xml, &policy.kind, &version.name)
                 });
@@ -186,7 +186,7 @@ impl Content {
                     xml.text("Status", if key.enabled { "Active" } else { "Inactive" });
                     xml.text("CreateDate", &iso_8601(key.created_ms));
                 });
-                write_next(xml, next.as_deref());
+                write_pagination(xml, next.as_deref());
             }
             // The time of the last use is not recorded. AWS also answers "N/A" when it has no data.
             Self::LastUsed(user) => {
@@ -206,9 +206,9 @@ impl Content {
                         xml.text(&format!("{kind}Id"), &entity.id);
                     });
                 }
-                write_next(xml, page.next.as_deref());
+                write_pagination(xml, page.next.as_deref());
             }
-            Self::None(list) => {
+            Self::EmptyList(list) => {
                 xml.nest(list, |_| ());
                 xml.number("IsTruncated", false);
             }
@@ -220,7 +220,7 @@ fn members<T>(xml: &mut XmlWriter, name: &str, items: &[T], write: impl Fn(&mut 
     xml.nest(name, |xml| items.iter().for_each(|item| xml.nest("member", |xml| write(xml, item))));
 }
 
-fn write_next(xml: &mut XmlWriter, marker: Option<&str>) {
+fn write_pagination(xml: &mut XmlWriter, marker: Option<&str>) {
     xml.number("IsTruncated", marker.is_some());
     xml.text_if("Marker", marker);
 }

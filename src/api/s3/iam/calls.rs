@@ -179,7 +179,7 @@ pub struct Call {
     action: &'static str,
     subject: Subject,
     /// The action with `User` in place of its subject.
-    verb: String,
+    generic_action: String,
     service: Service,
     form: Query,
 }
@@ -202,20 +202,20 @@ impl Call {
         };
         let is_known = |name: &str| {
             // An empty list is sent as its bare name.
-            let is_one = |parameter: &&str| {
+            let matches_name = |parameter: &&str| {
                 parameter.trim_end_matches('.') == name || (parameter.ends_with('.') && name.starts_with(parameter))
             };
             matches!(name, "Action" | "Version")
                 || PAGINATION_PARAMETERS.contains(&name)
-                || parameters.iter().any(is_one)
+                || parameters.iter().any(matches_name)
         };
         // SDKs send empty lists and strings, which have no effect and are ignored.
         if let Some((unknown, _)) = form.iter().find(|(name, value)| !is_known(name) && !value.is_empty()) {
             let message = format!("The parameter {unknown} of {action} is not implemented");
             return Err(IamFault::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message));
         }
-        let (subject, verb) = Subject::from_action(action);
-        Ok(Self { action, subject, verb, service, form })
+        let (subject, generic_action) = Subject::from_action(action);
+        Ok(Self { action, subject, generic_action, service, form })
     }
 
     pub fn action(&self) -> &'static str {
@@ -234,21 +234,21 @@ impl Call {
             "GetSessionToken" => self.session(services, caller),
             "GetFederationToken" => self.federate(services, sender, caller).await,
             "AssumeRole" => self.assume_role(services, sender, caller).await,
-            _ => Ok(Content::Identity(caller.clone())),
+            _ => Ok(Content::CallerIdentity(caller.clone())),
         }
     }
 
     /// Runs a call of IAM.
     pub async fn run(&self, services: &Services, caller: &Principal) -> Result<Option<Content>> {
         self.add_audit_details();
-        let asks_for_itself =
+        let reads_own_user =
             self.action == "GetUser" && self.form.get("UserName").is_none() && caller.federated_user().is_none();
-        if caller.limits.is_some() && !asks_for_itself {
+        if caller.limits.is_some() && !reads_own_user {
             return Err(IamFault::denied("A limited access key cannot manage IAM users"));
         }
         let identity = &services.identity;
         let account = caller.user;
-        let changed = match self.verb.as_str() {
+        let change = match self.generic_action.as_str() {
             "CreateUser" => return self.create(services, caller).await.map(Some),
             "UpdateUser" | "UpdateUserDescription" => IamChange::Update(self.update()?),
             "UpdateAssumeUserPolicy" => IamChange::SetTrust { trust: straightened(self.required("PolicyDocument")?) },
@@ -276,12 +276,12 @@ impl Call {
             _ => return self.read(services, caller).await.map(Some),
         };
         let name = self.subject(caller)?;
-        identity.change_iam_user(account, &name, changed).await?;
+        identity.change_iam_user(account, &name, change).await?;
         self.log(caller, &name);
         if self.action == "CreatePolicyVersion" {
             let policy = identity.iam_user(account, &name).await?;
             let version = policy.policies.last().map(|version| version.name.clone());
-            return Ok(version.map(|version| Content::Version(policy, version)));
+            return Ok(version.map(|version| Content::PolicyVersion(policy, version)));
         }
         Ok(match self.action {
             "UpdateRole" => Some(Content::Empty),
@@ -449,8 +449,8 @@ impl Call {
     }
 
     /// Returns the values of `NAME.1…`, `NAME.2…` and so on.
-    fn list(&self, name: &str, part: &str) -> Vec<String> {
-        let value = |at: usize| self.form.get(&format!("{name}{at}{part}")).map(str::to_owned);
+    fn list(&self, name: &str, suffix: &str) -> Vec<String> {
+        let value = |index: usize| self.form.get(&format!("{name}{index}{suffix}")).map(str::to_owned);
         (1..).map_while(value).collect()
     }
 

@@ -32,16 +32,16 @@ pub struct WantedAttributes {
 
 impl WantedAttributes {
     pub fn parse(headers: &HeaderMap) -> Result<Self> {
-        let mut wanted = Self::default();
+        let mut requested = Self::default();
         for value in headers.get_all("x-amz-object-attributes") {
             let text = value.to_str().unwrap_or("?");
             for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
                 match name {
-                    "ETag" => wanted.etag = true,
-                    "Checksum" => wanted.checksum = true,
-                    "ObjectParts" => wanted.parts = true,
-                    "StorageClass" => wanted.storage_class = true,
-                    "ObjectSize" => wanted.size = true,
+                    "ETag" => requested.etag = true,
+                    "Checksum" => requested.checksum = true,
+                    "ObjectParts" => requested.parts = true,
+                    "StorageClass" => requested.storage_class = true,
+                    "ObjectSize" => requested.size = true,
                     _ => {
                         return Err(S3Error::invalid_argument(
                             "Invalid attribute name specified.",
@@ -52,16 +52,16 @@ impl WantedAttributes {
                 }
             }
         }
-        if wanted == Self::default() {
+        if requested == Self::default() {
             let message = "The x-amz-object-attributes header specifying the attributes to be retrieved is either missing or empty";
             return Err(S3Error::invalid_request(message));
         }
-        Ok(wanted)
+        Ok(requested)
     }
 }
 
 pub struct ObjectAttributes<'a> {
-    pub wanted: WantedAttributes,
+    pub requested: WantedAttributes,
     pub etag: &'a ETag,
     pub bytes: u64,
     pub checksum: Option<&'a Checksum>,
@@ -86,25 +86,25 @@ pub struct AttributePart<'a> {
 
 impl ObjectAttributes<'_> {
     pub fn to_xml(&self) -> String {
-        let wanted = self.wanted;
+        let requested = self.requested;
         XmlWriter::root("GetObjectAttributesResponse", |xml| {
-            if wanted.etag {
+            if requested.etag {
                 xml.text("ETag", &etag::bare(self.etag));
             }
-            if let (true, Some(checksum)) = (wanted.checksum, self.checksum) {
+            if let (true, Some(checksum)) = (requested.checksum, self.checksum) {
                 xml.nest("Checksum", |xml| {
                     // Composite checksums have no suffix `-N` here, because the type is a separate element.
                     write_checksum(xml, Some(checksum), None);
                     xml.text("ChecksumType", type_name(checksum.kind));
                 });
             }
-            if let (true, Some(parts)) = (wanted.parts, &self.parts) {
+            if let (true, Some(parts)) = (requested.parts, &self.parts) {
                 xml.nest("ObjectParts", |xml| parts.write(xml, self.etag.parts.unwrap_or(1)));
             }
-            if wanted.storage_class {
+            if requested.storage_class {
                 xml.text("StorageClass", storage_class_name(self.storage_class));
             }
-            if wanted.size {
+            if requested.size {
                 xml.number("ObjectSize", self.bytes);
             }
         })
@@ -131,15 +131,15 @@ impl AttributeParts<'_> {
 }
 
 pub async fn get_object_attributes(services: &Services, request: Request) -> Result<Reply> {
-    let wanted = WantedAttributes::parse(&request.headers)?;
+    let requested = WantedAttributes::parse(&request.headers)?;
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
     let mut found = services.objects.find(&request.principal, &request.object()?, request.version()?).await?;
     found.unlock(customer_key)?;
     encryption::require_key(request.restricted.as_ref(), Action::Decrypt, found.encryption().named_key())?;
-    let parts = if wanted.parts { part_page(services, &request, &found).await? } else { None };
+    let parts = if requested.parts { part_page(services, &request, &found).await? } else { None };
 
     let document = ObjectAttributes {
-        wanted,
+        requested,
         etag: &found.object.etag,
         bytes: found.object.bytes,
         checksum: found.object.checksum.as_ref(),
@@ -208,7 +208,7 @@ mod tests {
         let whole = checksum(ChecksumType::Composite);
         let part = checksum(ChecksumType::FullObject);
         let attributes = ObjectAttributes {
-            wanted: wanted("ETag, Checksum,ObjectParts,StorageClass,ObjectSize").unwrap(),
+            requested: wanted("ETag, Checksum,ObjectParts,StorageClass,ObjectSize").unwrap(),
             etag: &ETag { md5: [7; 16], parts: Some(2) },
             bytes: 12,
             checksum: Some(&whole),
@@ -223,7 +223,7 @@ mod tests {
         expect![[r#"
             <?xml version="1.0" encoding="UTF-8"?>
             <GetObjectAttributesResponse xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><ETag>07070707070707070707070707070707-2</ETag><Checksum><ChecksumCRC32>AAAAAA==</ChecksumCRC32><ChecksumType>COMPOSITE</ChecksumType></Checksum><ObjectParts><PartsCount>2</PartsCount><PartNumberMarker>0</PartNumberMarker><NextPartNumberMarker>1</NextPartNumberMarker><MaxParts>1</MaxParts><IsTruncated>true</IsTruncated><Part><PartNumber>1</PartNumber><Size>6</Size><ChecksumCRC32>AAAAAA==</ChecksumCRC32></Part></ObjectParts><StorageClass>REDUCED_REDUNDANCY</StorageClass><ObjectSize>12</ObjectSize></GetObjectAttributesResponse>"#]].assert_eq(&attributes.to_xml());
-        let size_only = ObjectAttributes { wanted: wanted("ObjectSize").unwrap(), ..attributes };
+        let size_only = ObjectAttributes { requested: wanted("ObjectSize").unwrap(), ..attributes };
         expect![[r#"
             <?xml version="1.0" encoding="UTF-8"?>
             <GetObjectAttributesResponse xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><ObjectSize>12</ObjectSize></GetObjectAttributesResponse>"#]].assert_eq(&size_only.to_xml());

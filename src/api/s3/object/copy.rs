@@ -139,16 +139,16 @@ pub async fn copy_object(services: &Services, mut request: Request) -> Result<Re
 async fn copy(services: &Services, request: &mut Request) -> Result<Reply> {
     let target = request.object()?;
     let mut options = options(request)?;
-    let named = CopySource::from_request(request)?;
+    let copy_source = CopySource::from_request(request)?;
     // A client that specifies a storage class wants the object to be rewritten, even if the class stays the same.
-    let changes = options.headers.is_some()
+    let has_changes = options.headers.is_some()
         || options.redirect.is_some()
         || options.checksum.is_some()
         || options.encryption != Encryption::None
         || request.header("x-amz-storage-class").is_some_and(|class| !class.is_empty());
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
-        let source = find_source(services, request, &named, options.tags.is_none()).await?;
-        let mut facts = named.facts();
+        let source = find_source(services, request, &copy_source, options.tags.is_none()).await?;
+        let mut facts = copy_source.facts();
         if let Some(directive) = request.header("x-amz-metadata-directive") {
             facts.add("s3:x-amz-metadata-directive", directive);
         }
@@ -159,7 +159,7 @@ async fn copy(services: &Services, request: &mut Request) -> Result<Reply> {
                 "The specified copy source is larger than the maximum allowable size for a copy source: 5368709120";
             return Err(S3Error::invalid_request(message));
         }
-        if !changes {
+        if !has_changes {
             refuse_copy_to_itself(&source, &target)?;
         }
         match services.objects.copy(&request.principal, &source, target.clone(), options.clone()).await {
@@ -243,16 +243,16 @@ async fn find_source(
         read = authorize::with_existing_tags(services, &mut principal, restricted, (&target, source.version), read)
             .await?;
     }
-    principal.needs = authorize::required_grant(restricted.as_ref(), &read)?;
+    principal.required_grant = authorize::required_grant(restricted.as_ref(), &read)?;
     owner::check_expected(&request.headers, "x-amz-source-expected-bucket-owner", &principal)?;
     let customer_key = encryption::source_key(&request.headers, request.origin)?;
     let mut found = match services.objects.find(&principal, &target, source.version).await {
-        Err(Error::DeleteMarker { named: true, .. }) => {
+        Err(Error::DeleteMarker { is_explicit_version: true, .. }) => {
             let message = "The source of a copy request may not specifically refer to a delete marker by version id.";
             return Err(S3Error::invalid_request(message));
         }
         Err(error) if authorize::hides_missing(restricted.as_ref(), &source.key) => {
-            return Err(authorize::without_missing_keys(error.into()));
+            return Err(authorize::mask_missing_key(error.into()));
         }
         found => found?,
     };
@@ -268,9 +268,9 @@ async fn find_source(
 
 /// Refuses to copy an object to itself without changes, unless this creates a new version.
 fn refuse_copy_to_itself(source: &FoundObject, target: &ObjectTarget) -> Result<()> {
-    let same_place = source.bucket.name == target.bucket.as_str() && source.key == target.key && source.is_latest;
+    let is_same_object = source.bucket.name == target.bucket.as_str() && source.key == target.key && source.is_latest;
     let makes_versions = matches!(source.bucket.versioning, Versioning::Enabled | Versioning::Revisions);
-    if same_place && !makes_versions {
+    if is_same_object && !makes_versions {
         return Err(S3Error::invalid_request(
             "This copy request is illegal because it is trying to copy an object to itself without changing the object's metadata, storage class, website redirect location or encryption attributes.",
         ));
@@ -303,12 +303,12 @@ async fn copy_part(services: &Services, request: &mut Request) -> Result<Reply> 
     let target = request.upload()?;
     let number = request.required_part_number()?;
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
-    let named = CopySource::from_request(request)?;
+    let copy_source = CopySource::from_request(request)?;
     let actor = (&mut request.principal, request.restricted.as_ref());
-    authorize::authorize_copied_part(services, actor, &named.facts())?;
+    authorize::authorize_copied_part(services, actor, &copy_source.facts())?;
     encryption::require_same_as_upload(services, request).await?;
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
-        let source = find_source(services, request, &named, false).await?;
+        let source = find_source(services, request, &copy_source, false).await?;
         let range = match request.header("x-amz-copy-source-range") {
             Some(header) => copy_source_range(header, source.object.bytes)?,
             None => 0..source.object.bytes,

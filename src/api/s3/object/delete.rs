@@ -47,7 +47,7 @@ pub struct DeleteEntry {
     pub condition: WriteCondition,
     /// Whether the entry has a condition that is meant for directory buckets. Such an entry fails with
     /// `NotImplemented`.
-    pub not_implemented: bool,
+    pub has_unsupported_condition: bool,
 }
 
 pub fn parse_request(document: &[u8]) -> Result<DeleteRequest> {
@@ -62,7 +62,7 @@ pub fn parse_request(document: &[u8]) -> Result<DeleteRequest> {
             key,
             version_id: object.text("VersionId").map(str::to_owned),
             condition: object.text("ETag").map_or(WriteCondition::None, if_match),
-            not_implemented: object.child("LastModifiedTime").is_some() || object.child("Size").is_some(),
+            has_unsupported_condition: object.child("LastModifiedTime").is_some() || object.child("Size").is_some(),
         });
     }
     if objects.is_empty() {
@@ -74,7 +74,7 @@ pub fn parse_request(document: &[u8]) -> Result<DeleteRequest> {
 
 impl DeleteEntry {
     pub fn unconditional(key: String, version_id: Option<String>) -> Self {
-        Self { key, version_id, condition: WriteCondition::None, not_implemented: false }
+        Self { key, version_id, condition: WriteCondition::None, has_unsupported_condition: false }
     }
 }
 
@@ -201,7 +201,7 @@ pub async fn delete_entries(
 }
 
 fn deletion(entry: &DeleteEntry) -> Result<Deletion> {
-    if entry.not_implemented {
+    if entry.has_unsupported_condition {
         return Err(S3Error::not_implemented("A condition on the size or time of an object"));
     }
     let version = versioning::parse_id(entry.version_id.as_deref())?;
@@ -228,7 +228,7 @@ mod tests {
         assert_eq!(request.objects[0].key, " a ");
         assert_eq!(request.objects[0].version_id.as_deref(), Some("null"));
         assert_eq!(request.objects[1].condition, WriteCondition::MustExist);
-        assert!(request.objects[1].not_implemented && !request.objects[0].not_implemented);
+        assert!(request.objects[1].has_unsupported_condition && !request.objects[0].has_unsupported_condition);
         let many = |count| format!("<Delete>{}</Delete>", "<Object><Key>k</Key></Object>".repeat(count));
         assert_eq!(parse_request(many(1000).as_bytes()).unwrap().objects.len(), 1000);
         for document in [

@@ -55,9 +55,9 @@ pub fn initiated(bucket: &str, key: &str, upload_id: &str) -> String {
 
 /// Parses a part number from 1 to 10,000 in `partNumber=` or `<PartNumber>`.
 pub fn parse_part_number(text: &str) -> Result<u16> {
-    let digits = text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_numeric = text.bytes().all(|byte| byte.is_ascii_digit());
     match text.parse::<u16>() {
-        Ok(number @ 1..=10_000) if digits => Ok(number),
+        Ok(number @ 1..=10_000) if is_numeric => Ok(number),
         _ => {
             let message = "Part number must be an integer between 1 and 10000, inclusive";
             Err(S3Error::invalid_argument(message, "partNumber", text))
@@ -171,11 +171,11 @@ const CHECKSUM_ALGORITHM: HeaderName = HeaderName::from_static("x-amz-checksum-a
 const CHECKSUM_TYPE: HeaderName = HeaderName::from_static("x-amz-checksum-type");
 
 pub async fn create_multipart_upload(services: &Services, mut request: Request) -> Result<Reply> {
-    let begun = begin_upload(services, &mut request).await?;
+    let created = begin_upload(services, &mut request).await?;
     let (bucket, key) = request.target.object()?;
-    let mut reply = reply::xml(initiated(bucket.as_str(), key, &begun.upload.to_string()));
-    lifecycle::write_abort_headers(begun.expiry.as_ref(), reply.headers_mut());
-    encryption::write(&begun.encryption, reply.headers_mut());
+    let mut reply = reply::xml(initiated(bucket.as_str(), key, &created.upload.to_string()));
+    lifecycle::write_abort_headers(created.expiry.as_ref(), reply.headers_mut());
+    encryption::write(&created.encryption, reply.headers_mut());
     if let Some((algorithm, kind)) = upload_checksum(&request.headers)? {
         reply::insert(reply.headers_mut(), CHECKSUM_ALGORITHM, checksum::algorithm_name(algorithm));
         reply::insert(reply.headers_mut(), CHECKSUM_TYPE, checksum::type_name(kind));
@@ -260,7 +260,7 @@ pub async fn complete_upload(
         PartList::Given(parts) => parts,
         // The checksum in the headers is that of the object, not of this document.
         PartList::InBody => {
-            parse_complete(&request.body.into_document(&request.headers, DocumentChecksum::NotNeeded).await?)?
+            parse_complete(&request.body.into_document(&request.headers, DocumentChecksum::Md5Only).await?)?
         }
     };
     let options = CompleteOptions { customer_key, parts, checksum, checksum_type, expected_bytes, condition };

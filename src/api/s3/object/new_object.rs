@@ -55,8 +55,8 @@ impl<'a> NewObject<'a> {
         let Some(restricted) = restricted else {
             return acl::for_own_object(services, principal, bucket, headers).await;
         };
-        let asked = acl::from_headers(headers, &restricted.access)?;
-        acl::add_facts(&mut self.facts, asked.as_ref());
+        let requested_acl = acl::from_headers(headers, &restricted.access)?;
+        acl::add_facts(&mut self.facts, requested_acl.as_ref());
         let condition = self.condition.unwrap_or(&WriteCondition::None);
         condition_keys::add_write(&mut self.facts, self.condition.is_some(), condition);
         condition_keys::add_new_tags(&mut self.facts, self.tags);
@@ -68,16 +68,19 @@ impl<'a> NewObject<'a> {
         if let Some(redirect) = self.redirect {
             self.facts.add("s3:x-amz-website-redirect-location", redirect);
         }
-        let more = [
+        let extra_actions = [
             (!self.tags.is_empty(), Action::PutObjectTagging),
             (self.lock.retention.is_some(), Action::PutObjectRetention),
             (self.lock.legal_hold.is_some(), Action::PutObjectLegalHold),
         ];
         let write = authorize::resolved_access(restricted, &self.facts)?;
         // The additional actions apply to the new object, which has no existing tags.
-        let of_new = write.clone().with_existing_tags(&Pairs::new());
-        let more = more.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, action)| of_new.with_action(action));
-        authorize::authorize_resolved(services, (&mut *principal, restricted), write.clone(), more.collect())?;
+        let new_object_access = write.clone().with_existing_tags(&Pairs::new());
+        let extra_actions = extra_actions
+            .into_iter()
+            .filter(|(is_needed, _)| *is_needed)
+            .map(|(_, action)| new_object_access.with_action(action));
+        authorize::authorize_resolved(services, (&mut *principal, restricted), write.clone(), extra_actions.collect())?;
         authorize::authorize_against_existing(
             services,
             (&*principal, Some(restricted)),
@@ -86,6 +89,6 @@ impl<'a> NewObject<'a> {
         )
         .await?;
         encryption::require_for_new(Some(restricted), self.encryption)?;
-        acl::for_restricted_callers_object(services, restricted, &of_new, asked).await
+        acl::for_restricted_callers_object(services, restricted, &new_object_access, requested_acl).await
     }
 }

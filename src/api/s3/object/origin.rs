@@ -19,7 +19,7 @@ use crate::request::Request;
 
 /// How far in the future a version's time may be, in seconds. Signatures allow the same clock skew. A version from the
 /// future would stay the latest, above all versions that are written before its time.
-const AHEAD_S_MAX: u64 = 15 * 60;
+const FUTURE_SKEW_SECONDS_MAX: u64 = 15 * 60;
 
 pub fn from_request(request: &Request) -> Result<Option<Origin>> {
     let Some(text) = request.header(HEADER) else { return Ok(None) };
@@ -27,9 +27,9 @@ pub fn from_request(request: &Request) -> Result<Option<Origin>> {
     if request.restricted.as_ref().is_some_and(is_limited) {
         return refuse(&request.headers);
     }
-    let invalid = |why: &'static str| S3Error::invalid_argument(why, HEADER, text);
-    let is_beside = |name: &str| name.starts_with("x-amz-object-lock-") || name.starts_with("if-");
-    if request.headers.keys().any(|name| is_beside(name.as_str())) || request.query.has("versionId") {
+    let invalid = |reason: &'static str| S3Error::invalid_argument(reason, HEADER, text);
+    let is_conflicting = |name: &str| name.starts_with("x-amz-object-lock-") || name.starts_with("if-");
+    if request.headers.keys().any(|name| is_conflicting(name.as_str())) || request.query.has("versionId") {
         return Err(invalid("An origin cannot be combined with a lock, a condition or a version id."));
     }
     let origin = parse(text).ok_or_else(|| invalid("An origin is: MILLISECONDS VERSION_ID [null | UUID]"))?;
@@ -42,7 +42,9 @@ pub fn from_request(request: &Request) -> Result<Option<Origin>> {
             authorize::version_access([Action::DeleteObjectVersion; 2], &request.object()?.key, VersionSelector::Null);
         authorize::require(request.restricted.as_ref(), &deletion)?;
     }
-    if origin.modified_ms.max(origin.version.clock() >> 16) / 1000 > unix_seconds(SystemTime::now()) + AHEAD_S_MAX {
+    if origin.modified_ms.max(origin.version.clock() >> 16) / 1000
+        > unix_seconds(SystemTime::now()) + FUTURE_SKEW_SECONDS_MAX
+    {
         Err(invalid("The version was written in the future."))
     } else {
         Ok(Some(origin))

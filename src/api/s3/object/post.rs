@@ -58,18 +58,21 @@ pub async fn post_object(
     let (principal, signature, file_bytes) =
         if form.claims_identity() || claims_identity(request.headers, request.query) {
             let mut principal = None;
-            let found = &mut principal;
+            let principal_slot = &mut principal;
             let token = form.get("x-amz-security-token");
-            let proven = authenticator
+            let authenticated = authenticator
                 .authenticate_form(&form, request.bucket, now, |access_key| {
-                    look_up_secret(services, access_key, token, found)
+                    look_up_secret(services, access_key, token, principal_slot)
                 })
                 .await?;
             let principal = principal.ok_or(ErrorCode::AccessDenied)?;
-            let made = form.get("x-amz-signature").and(form.get("x-amz-date"));
-            let signature =
-                Signature { place: "POST", made_s: made.and_then(parse_iso_8601_basic), is_payload_unsigned: true };
-            (Some(principal), Some(signature), proven.file_bytes)
+            let signed_at = form.get("x-amz-signature").and(form.get("x-amz-date"));
+            let signature = Signature {
+                auth_type: "POST",
+                signed_at_s: signed_at.and_then(parse_iso_8601_basic),
+                is_payload_unsigned: true,
+            };
+            (Some(principal), Some(signature), authenticated.file_bytes)
         } else {
             (None, None, 0..=u64::MAX)
         };

@@ -50,8 +50,8 @@ pub enum ReadOutcome {
 /// Finds the version, and decides whether and which part of it is returned.
 pub async fn decide(services: &Services, request: &Request) -> Result<ReadOutcome> {
     let part = request.part_number()?;
-    let asked = request.header("range").and_then(ByteRange::parse);
-    if part.is_some() && asked.is_some() {
+    let requested_range = request.header("range").and_then(ByteRange::parse);
+    if part.is_some() && requested_range.is_some() {
         return Err(S3Error::invalid_request("Cannot specify both Range header and partNumber query parameter"));
     }
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
@@ -63,15 +63,16 @@ pub async fn decide(services: &Services, request: &Request) -> Result<ReadOutcom
         ReadDecision::NotModified => return Ok(ReadOutcome::NotModified(not_modified(&found))),
         ReadDecision::Failed(condition) => return Err(S3Error::precondition_failed(condition)),
     }
-    let asked = if asked.is_some() && if_range_holds(request, &found) { asked } else { None };
+    let requested_range =
+        if requested_range.is_some() && if_range_holds(request, &found) { requested_range } else { None };
     let bytes = found.object.bytes;
-    let range = match (part, asked) {
+    let range = match (part, requested_range) {
         (Some(part), _) => found.part_range(part).ok_or_else(|| invalid_part(part, &found))?,
-        (None, Some(asked)) => range::resolve(asked, bytes)?,
+        (None, Some(requested_range)) => range::resolve(requested_range, bytes)?,
         (None, None) => 0..bytes,
     };
     // An empty range has no valid Content-Range.
-    let is_partial = (part.is_some() || asked.is_some()) && !range.is_empty();
+    let is_partial = (part.is_some() || requested_range.is_some()) && !range.is_empty();
     Ok(ReadOutcome::Read(Box::new(ObjectRead { found, range, is_partial, part })))
 }
 
@@ -95,14 +96,14 @@ fn invalid_part(part: u16, found: &FoundObject) -> S3Error {
 fn not_modified(found: &FoundObject) -> Reply {
     let mut reply = reply::empty(StatusCode::NOT_MODIFIED);
     let headers = reply.headers_mut();
-    write_identity(headers, found);
+    write_version_headers(headers, found);
     if let Some(cache_control) = &found.object.headers.cache_control {
         reply::insert(headers, CACHE_CONTROL, cache_control);
     }
     reply
 }
 
-fn write_identity(headers: &mut HeaderMap, found: &FoundObject) {
+fn write_version_headers(headers: &mut HeaderMap, found: &FoundObject) {
     reply::insert(headers, ETAG, etag::quoted(&found.object.etag));
     reply::insert(headers, LAST_MODIFIED, timestamp::http_date(found.modified_ms));
     if found.bucket.versioning != Versioning::Never {
@@ -130,7 +131,7 @@ impl ObjectRead {
     pub async fn write_headers(&self, services: &Services, request: &Request, reply: &mut HeaderMap) -> Result<()> {
         let object = &self.found.object;
         reply.reserve(USUAL_HEADERS);
-        write_identity(reply, &self.found);
+        write_version_headers(reply, &self.found);
         reply.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
         reply::insert(reply, CONTENT_LENGTH, (self.range.end - self.range.start).to_string());
         if self.is_partial {
@@ -157,18 +158,18 @@ impl ObjectRead {
         let version = request.version()?;
         let found = &self.found;
         let tags = &found.object.tags;
-        let may = |actions| {
+        let is_allowed = |actions| {
             restricted.is_none()
-                || authorize::may(
+                || authorize::is_allowed(
                     restricted,
                     &authorize::version_access(actions, &found.key, version).with_existing_tags(tags),
                 )
         };
-        if !tags.is_empty() && may(authorize::READ_TAGS) {
+        if !tags.is_empty() && is_allowed(authorize::READ_TAGS) {
             reply::insert(reply, TAGGING_COUNT, tags.len().to_string());
         }
-        let shows_retention = found.lock.retention.is_some() && may([Action::GetObjectRetention; 2]);
-        let shows_legal_hold = found.lock.legal_hold.is_some() && may([Action::GetObjectLegalHold; 2]);
+        let shows_retention = found.lock.retention.is_some() && is_allowed([Action::GetObjectRetention; 2]);
+        let shows_legal_hold = found.lock.legal_hold.is_some() && is_allowed([Action::GetObjectLegalHold; 2]);
         let retention = if shows_retention { found.lock.retention } else { None };
         let legal_hold = if shows_legal_hold { found.lock.legal_hold } else { None };
         object_lock::write(&ObjectLock { retention, legal_hold }, reply);

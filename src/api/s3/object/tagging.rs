@@ -42,12 +42,12 @@ pub fn check_bucket_tags(tags: &Pairs) -> Result<()> {
     check(tags, BUCKET_TAGS_MAX, "Bucket")
 }
 
-fn check(tags: &Pairs, count_max: usize, what: &str) -> Result<()> {
+fn check(tags: &Pairs, count_max: usize, resource_kind: &str) -> Result<()> {
     if tags.len() > count_max {
-        let message = format!("{what} tags cannot be greater than {count_max}");
+        let message = format!("{resource_kind} tags cannot be greater than {count_max}");
         return Err(S3Error::with_message(ErrorCode::BadRequest, message));
     }
-    for (at, (key, value)) in tags.iter().enumerate() {
+    for (index, (key, value)) in tags.iter().enumerate() {
         if !is_valid(key, KEY_CHARACTERS_MAX) || key.is_empty() {
             return Err(invalid_tag("The TagKey you have provided is invalid", key));
         }
@@ -58,7 +58,7 @@ fn check(tags: &Pairs, count_max: usize, what: &str) -> Result<()> {
             return Err(invalid_tag("The TagValue you have provided is invalid", key));
         }
         // There are at most 50 tags, so quadratic time is acceptable.
-        if tags[..at].iter().any(|(earlier, _)| earlier == key) {
+        if tags[..index].iter().any(|(earlier, _)| earlier == key) {
             return Err(invalid_tag("Cannot provide multiple Tags with the same key", key));
         }
     }
@@ -89,9 +89,9 @@ pub async fn put_object_tagging(services: &Services, mut request: Request) -> Re
     let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let tags = bucket::parse_tagging(&document)?;
     check_object_tags(&tags)?;
-    let mut written = Facts::default();
-    condition_keys::add_new_tags(&mut written, &tags);
-    authorize::reauthorize(services, (&mut request.principal, request.restricted.as_ref()), &written, &[])?;
+    let mut facts = Facts::default();
+    condition_keys::add_new_tags(&mut facts, &tags);
+    authorize::reauthorize(services, (&mut request.principal, request.restricted.as_ref()), &facts, &[])?;
     let found = services.objects.set_tags(&request.principal, &target, version, tags).await?;
     let mut reply = reply::empty(StatusCode::OK);
     let versioned = found.bucket.versioning != Versioning::Never;

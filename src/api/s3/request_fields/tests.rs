@@ -151,11 +151,11 @@ fn write_rows(page: &mut String, what: &str, rows: &[Row]) {
     write!(page, "\n## {what}\n\n| of | names | |\n| --- | --- | --- |\n").unwrap();
     for (operations, names, treatment) in rows {
         let treatment = match treatment {
-            Treatment::Done => "done".to_owned(),
+            Treatment::Supported => "done".to_owned(),
             Treatment::Refused => "501".to_owned(),
             Treatment::Invalid => "400".to_owned(),
             Treatment::Only(values) => format!("501, but for {}", quoted(&values.join(" "))),
-            Treatment::Harmless(reason) => format!("accepted: {reason}"),
+            Treatment::Ignored(reason) => format!("accepted: {reason}"),
         };
         writeln!(page, "| {} | {} | {treatment} |", named(operations), quoted(names)).unwrap();
     }

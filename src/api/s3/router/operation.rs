@@ -3,7 +3,7 @@
 //!
 //! Invariant: requests that are not in the table are refused, and never handled by a write or a listing.
 
-use Marker::{CopySource, ElsewhereOnly, Form, ListType2, Plain, Query, QueryWith, TagsByArn};
+use Marker::{CopySource, Form, ListType2, OtherEndpoint, Plain, Query, QueryWith, TagsByArn};
 use Support::{AlwaysEmpty, Enforced, NotImplemented};
 use futures::future::BoxFuture;
 use onggi_formats::http::xml_writer::XmlWriter;
@@ -57,7 +57,7 @@ pub enum Marker {
     /// A request of S3 Control that specifies the bucket by its ARN (`router::target`).
     TagsByArn,
     /// No request to this endpoint selects the operation, because AWS serves it under another host name.
-    ElsewhereOnly,
+    OtherEndpoint,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,7 +129,7 @@ macro_rules! operations {
 operations! {
     // Service.
     ListBuckets Get Service Plain => bucket::list_buckets;
-    ListDirectoryBuckets Get Service ElsewhereOnly, NotImplemented;
+    ListDirectoryBuckets Get Service OtherEndpoint, NotImplemented;
 
     // Buckets.
     CreateBucket Put Bucket Plain => bucket::create_bucket, document bucket::DOCUMENT;
@@ -311,7 +311,7 @@ operations! {
     RestoreObject Post Object Query("restore"), NotImplemented;
     SelectObjectContent Post Object Query("select"), NotImplemented;
     UpdateObjectEncryption Put Object Query("encryption"), NotImplemented;
-    WriteGetObjectResponse Post Service ElsewhereOnly, NotImplemented;
+    WriteGetObjectResponse Post Service OtherEndpoint, NotImplemented;
 }
 
 /// Older names of AWS for the same requests.
@@ -364,7 +364,7 @@ impl Marker {
     pub fn sub_resource(self) -> Option<&'static str> {
         match self {
             Query(name) | QueryWith(name, _) | CopySource(Some(name)) => Some(name),
-            Plain | ListType2 | CopySource(None) | Form | TagsByArn | ElsewhereOnly => None,
+            Plain | ListType2 | CopySource(None) | Form | TagsByArn | OtherEndpoint => None,
         }
     }
 }

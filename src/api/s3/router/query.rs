@@ -23,7 +23,7 @@ impl Query {
 
     /// Returns the first value of this name. It is empty for a name without `=`.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.pairs.iter().find(|(have, _)| have == name).map(|(_, value)| value.as_str())
+        self.pairs.iter().find(|(existing, _)| existing == name).map(|(_, value)| value.as_str())
     }
 
     pub fn has(&self, name: &str) -> bool {
@@ -32,7 +32,7 @@ impl Query {
 
     /// Returns the value of a header that is in the query, where SDKs write its name in any case.
     pub fn get_ignore_case(&self, name: &str) -> Option<&str> {
-        self.pairs.iter().find(|(have, _)| have.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
+        self.pairs.iter().find(|(existing, _)| existing.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {

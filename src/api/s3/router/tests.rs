@@ -43,7 +43,7 @@ fn every_row_is_reached_by_its_request() {
             }
             Marker::Form => (String::new(), vec![("content-type", "multipart/form-data; boundary=x")]),
             // These have their own tests.
-            Marker::TagsByArn | Marker::ElsewhereOnly => continue,
+            Marker::TagsByArn | Marker::OtherEndpoint => continue,
         };
         let method = verb_name(row.verb);
         assert_eq!(routed(method, &format!("{path}{query}"), &headers), row.operation.name(), "{method} {path}{query}");
@@ -58,7 +58,7 @@ fn rows_are_distinct() {
     let mut requests = HashSet::new();
     for row in Operation::TABLE {
         let request = format!("{:?} {:?} {:?}", row.verb, row.scope, row.marker);
-        assert!(requests.insert(request) || row.marker == Marker::ElsewhereOnly, "{:?}", row.operation);
+        assert!(requests.insert(request) || row.marker == Marker::OtherEndpoint, "{:?}", row.operation);
     }
 }
 

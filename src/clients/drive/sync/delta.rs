@@ -39,8 +39,8 @@ pub struct Chunk {
 pub fn split_into_chunks(file: &mut File, hash: &str) -> Result<Chunks> {
     file.rewind()?;
     let (min, average, max) = CHUNK_BYTES;
-    let cutter = StreamCDC::new(BufReader::new(file.by_ref()), min, average, max);
-    let chunks = cutter
+    let chunker = StreamCDC::new(BufReader::new(file.by_ref()), min, average, max);
+    let chunks = chunker
         .map(|chunk| {
             let chunk = chunk.context("cannot split the file into chunks")?;
             Ok(Chunk { hash: hex::encode(Sha256::digest(&chunk.data)), bytes: chunk.data.len() as u64 })
@@ -52,23 +52,25 @@ pub fn split_into_chunks(file: &mut File, hash: &str) -> Result<Chunks> {
 /// Divides the new file into runs that are already stored and runs that must be sent.
 pub fn runs(old: Option<&Chunks>, new: &Chunks) -> Vec<Run> {
     let mut stored: HashMap<&Chunk, u64> = HashMap::new();
-    let mut at = 0;
+    let mut offset = 0;
     for chunk in old.map_or(&[][..], |old| &old.chunks) {
-        stored.entry(chunk).or_insert(at);
-        at += chunk.bytes;
+        stored.entry(chunk).or_insert(offset);
+        offset += chunk.bytes;
     }
     let mut runs = Vec::<Run>::new();
-    let mut at = 0;
+    let mut offset = 0;
     for chunk in &new.chunks {
-        let next = Run { at, bytes: chunk.bytes, stored_at: stored.get(chunk).copied() };
+        let next = Run { offset, bytes: chunk.bytes, stored_offset: stored.get(chunk).copied() };
         match runs.last_mut() {
-            Some(last) if last.stored_at.map(|first| first + last.bytes) == next.stored_at => last.bytes += next.bytes,
+            Some(last) if last.stored_offset.map(|first| first + last.bytes) == next.stored_offset => {
+                last.bytes += next.bytes
+            }
             _ => runs.push(next),
         }
-        at += chunk.bytes;
+        offset += chunk.bytes;
     }
     if runs.len() > RUNS_MAX {
-        return vec![Run { at: 0, bytes: at, stored_at: None }];
+        return vec![Run { offset: 0, bytes: offset, stored_offset: None }];
     }
     runs
 }

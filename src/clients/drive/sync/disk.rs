@@ -85,7 +85,7 @@ impl Disk {
     /// synced folder.
     fn checked_path(&self, path: &str) -> Result<PathBuf> {
         for folder in ancestors(path) {
-            let is_folder = self.dir.join(folder).symlink_metadata().is_ok_and(|found| found.is_dir());
+            let is_folder = self.dir.join(folder).symlink_metadata().is_ok_and(|metadata| metadata.is_dir());
             if !is_folder {
                 return Err(Changed.into());
             }
@@ -93,9 +93,9 @@ impl Disk {
         Ok(self.dir.join(path))
     }
 
-    pub fn open_file(&self, path: &str, seen: &Stamp) -> Result<File> {
+    pub fn open_file(&self, path: &str, expected: &Stamp) -> Result<File> {
         let file = File::open(self.checked_path(path)?).map_err(|_| Changed)?;
-        if stamp(&file.metadata()?) != *seen {
+        if stamp(&file.metadata()?) != *expected {
             return Err(Changed.into());
         }
         Ok(file)
@@ -103,13 +103,16 @@ impl Disk {
 
     /// Returns whether a file is in a subfolder that only its owner may enter.
     pub fn is_in_private_folder(&self, path: &str) -> bool {
-        ancestors(path).any(|folder| self.dir.join(folder).metadata().is_ok_and(|found| is_private_folder(&found)))
+        ancestors(path)
+            .any(|folder| self.dir.join(folder).metadata().is_ok_and(|metadata| is_private_folder(&metadata)))
     }
 
     /// Sets or clears the write permission. A file that no longer exists or cannot be changed is left as it is.
     pub fn set_writable(&self, path: &str, is_writable: bool) {
-        let file =
-            self.checked_path(path).ok().filter(|file| file.symlink_metadata().is_ok_and(|found| found.is_file()));
+        let file = self
+            .checked_path(path)
+            .ok()
+            .filter(|file| file.symlink_metadata().is_ok_and(|metadata| metadata.is_file()));
         if let Some(opened) = file.and_then(|file| File::open(file).ok()) {
             set_writable(&opened, is_writable).ok();
         }
@@ -169,12 +172,12 @@ impl Disk {
         self.keep_as_conflicted_copy(new, path)
     }
 
-    pub fn remove_file(&self, path: &str, seen: &Stamp) -> Result<()> {
+    pub fn remove_file(&self, path: &str, expected: &Stamp) -> Result<()> {
         let target = self.checked_path(path)?;
-        let aside = self.hidden(&format!("{GONE}{}", seen.inode));
+        let aside = self.hidden(&format!("{GONE}{}", expected.inode));
         rename(&target, &aside, RenameFlags::NOREPLACE)?;
         let removed = aside.symlink_metadata()?;
-        if removed.is_file() && is_same_but_renamed(&removed, seen) {
+        if removed.is_file() && is_same_but_renamed(&removed, expected) {
             return Ok(std::fs::remove_file(&aside)?);
         }
         if rename(&aside, &target, RenameFlags::NOREPLACE).is_err() {
@@ -189,16 +192,16 @@ impl Disk {
         for entry in std::fs::read_dir(&self.hidden)? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
-            let found = entry.metadata()?;
+            let metadata = entry.metadata()?;
             if name.starts_with(GONE) {
                 let mut files = synced.values().filter_map(Synced::file);
-                if files.any(|(_, file)| is_same_but_renamed(&found, &file.stamp)) {
+                if files.any(|(_, file)| is_same_but_renamed(&metadata, &file.stamp)) {
                     std::fs::remove_file(entry.path())?
                 } else {
                     self.keep_as_conflicted_copy(&entry.path(), "recovered")?
                 }
             } else if [UP, DOWN].iter().any(|kind| name.starts_with(kind)) {
-                let age = found.modified()?.elapsed().unwrap_or_default();
+                let age = metadata.modified()?.elapsed().unwrap_or_default();
                 if age > TRANSFER_AGE_MAX {
                     std::fs::remove_file(entry.path())?;
                 }
@@ -221,8 +224,8 @@ impl Disk {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error.into()),
             _ => {}
         }
-        let made = target.symlink_metadata()?;
-        if made.is_dir() { Ok(identity(&made)) } else { Err(Changed.into()) }
+        let created = target.symlink_metadata()?;
+        if created.is_dir() { Ok(identity(&created)) } else { Err(Changed.into()) }
     }
 
     /// Creates a folder that only its owner may enter. An existing folder is left as it is.
@@ -241,7 +244,7 @@ impl Disk {
         self.keep_as_conflicted_copy(&self.checked_path(path)?, path)
     }
 
-    fn keep_as_conflicted_copy(&self, what: &Path, path: &str) -> Result<()> {
+    fn keep_as_conflicted_copy(&self, source: &Path, path: &str) -> Result<()> {
         let target = self.checked_path(path)?;
         let name = name_of(path);
         // Text after a dot that is longer than this is part of the name, not an extension.
@@ -250,13 +253,13 @@ impl Disk {
         let date = time::OffsetDateTime::now_utc().date();
         for number in 1..=NAMES_MAX {
             let count = if number == 1 { String::new() } else { format!(" {number}") };
-            let ending = format!(" ({} {date}{count}){extension}", self.label);
-            let stem = &stem[..stem.floor_char_boundary(NAME_BYTES_MAX.saturating_sub(ending.len()))];
+            let suffix = format!(" ({} {date}{count}){extension}", self.label);
+            let stem = &stem[..stem.floor_char_boundary(NAME_BYTES_MAX.saturating_sub(suffix.len()))];
             match renameat_with(
                 CWD,
-                what,
+                source,
                 CWD,
-                target.with_file_name(format!("{stem}{ending}")),
+                target.with_file_name(format!("{stem}{suffix}")),
                 RenameFlags::NOREPLACE,
             ) {
                 Ok(()) => return Ok(()),
@@ -281,12 +284,12 @@ fn rename(from: &Path, to: &Path, flags: RenameFlags) -> Result<()> {
 }
 
 /// Compares stamps, ignoring the change time, which a rename updates, and `private`, which older state databases lack.
-fn is_same_but_renamed(found: &Metadata, seen: &Stamp) -> bool {
-    Stamp { changed_ns: seen.changed_ns, private: seen.private, ..stamp(found) } == *seen
+fn is_same_but_renamed(metadata: &Metadata, expected: &Stamp) -> bool {
+    Stamp { changed_ns: expected.changed_ns, private: expected.private, ..stamp(metadata) } == *expected
 }
 
-fn stamp_and_identity(found: &Metadata) -> Result<(Stamp, Option<Identity>)> {
-    Ok((stamp(found), identity(found)))
+fn stamp_and_identity(metadata: &Metadata) -> Result<(Stamp, Option<Identity>)> {
+    Ok((stamp(metadata), identity(metadata)))
 }
 
 #[cfg(test)]

@@ -52,7 +52,7 @@ pub struct Outcome {
     /// Error messages of failed operations, by key.
     pub problems: BTreeMap<String, String>,
     /// Some of the problems are temporary, so that a retry may succeed.
-    pub may_pass: bool,
+    pub has_transient_problems: bool,
     /// No files were changing during the scan, and nothing is left to do except for the problems.
     pub is_settled: bool,
 }
@@ -64,7 +64,7 @@ struct OperationResults {
     /// Keys of entries that have changed since the scan.
     changed: Vec<String>,
     /// Number of consecutive operations that failed with a temporary error.
-    unanswered: usize,
+    consecutive_failures: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
@@ -108,7 +108,7 @@ impl Engine {
 
     /// Lists the keys of local entries that cannot be synced, each with a text that has its path and the reason.
     pub fn unsyncable(&self) -> impl Iterator<Item = (String, String)> {
-        let twin = |key: &String| {
+        let describe_collision = |key: &String| {
             (
                 key.clone(),
                 say!(
@@ -117,8 +117,10 @@ impl Engine {
                 ),
             )
         };
-        let told = self.trees.unsyncable.iter().filter(|(_, why)| !why.is_empty());
-        told.map(|(key, why)| (key.clone(), why.clone())).chain(self.trees.twins.iter().map(twin))
+        let reportable = self.trees.unsyncable.iter().filter(|(_, why)| !why.is_empty());
+        reportable
+            .map(|(key, why)| (key.clone(), why.clone()))
+            .chain(self.trees.name_collisions.iter().map(describe_collision))
     }
 
     /// Returns the files that kept changing while they were read.
@@ -155,17 +157,22 @@ impl Engine {
     async fn plan_round(&mut self, outcome: &mut Outcome) -> Result<Round> {
         let is_busy = self.scan_both_sides().await?;
         let mut operations = plan(&self.trees);
-        let brings_patterns = |operation: &Operation| {
+        let downloads_ignore_file = |operation: &Operation| {
             matches!(operation.action, Action::Download | Action::Resolve) && is_ignore_file(&operation.key)
         };
         // Uploads wait for ignore files that are about to be downloaded, because their patterns may exclude secrets on
         // this machine.
-        let arriving: Vec<String> =
-            operations.iter().filter(|one| brings_patterns(one)).map(|one| one.key.clone()).collect();
-        let must_wait =
-            |key: &str| arriving.iter().any(|file| parent_of(file).is_none_or(|folder| is_below(key, folder)));
-        operations
-            .retain(|one| !(matches!(one.action, Action::Upload { .. } | Action::MakeRemote) && must_wait(&one.key)));
+        let incoming_ignore_files: Vec<String> = operations
+            .iter()
+            .filter(|planned| downloads_ignore_file(planned))
+            .map(|planned| planned.key.clone())
+            .collect();
+        let must_wait = |key: &str| {
+            incoming_ignore_files.iter().any(|file| parent_of(file).is_none_or(|folder| is_below(key, folder)))
+        };
+        operations.retain(|planned| {
+            !(matches!(planned.action, Action::Upload { .. } | Action::MakeRemote) && must_wait(&planned.key))
+        });
         for operation in &operations {
             if self.trees.is_read_only && matches!(operation.action, Action::Upload { .. } | Action::MakeRemote) {
                 let why = pick(
@@ -183,7 +190,7 @@ impl Engine {
     async fn scan_both_sides(&mut self) -> Result<bool> {
         for _ in 0..LEVELS_MAX {
             let is_busy = self.scan_once().await?;
-            if self.trees.unread.is_empty() {
+            if self.trees.unscanned_folders.is_empty() {
                 return Ok(is_busy);
             }
         }
@@ -192,7 +199,7 @@ impl Engine {
 
     async fn scan_once(&mut self) -> Result<bool> {
         self.disk.check()?;
-        self.remote.follow_ignore_files(std::mem::take(&mut self.trees.unread));
+        self.remote.follow_ignore_files(std::mem::take(&mut self.trees.unscanned_folders));
         self.remote.read_ignore_file(self.disk.dir()).await?;
         self.remote.refresh(&self.client, &mut self.trees.remote).await?;
         self.trees.is_read_only = sharing::is_read_only(&self.client).await?;
@@ -216,7 +223,7 @@ impl Engine {
         let mut done = 0;
         let mut line = Line::default();
         for group in groups(operations) {
-            let carried = self
+            let results = self
                 .execute_group(group, &mut |operation, trees, result| match result {
                     Ok(()) => {
                         outcome.counts.count(operation, trees);
@@ -227,14 +234,14 @@ impl Engine {
                         }
                     }
                     Err(error) => {
-                        outcome.may_pass |= is_retryable(error);
+                        outcome.has_transient_problems |= is_retryable(error);
                         outcome.problems.insert(operation.key.clone(), format!("{error:#}"));
                     }
                 })
                 .await?;
-            self.apply_changes(carried.changes);
-            self.discard_hashes(&carried.changed);
-            if carried.unanswered > 0 {
+            self.apply_changes(results.changes);
+            self.discard_hashes(&results.changed);
+            if results.consecutive_failures > 0 {
                 // If the drive does not respond at all, this returns an error. Otherwise the remaining groups continue.
                 self.remote.check(&self.client).await?;
             }
@@ -246,7 +253,7 @@ impl Engine {
     async fn execute_group(
         &self,
         group: Vec<Operation>,
-        tell: &mut impl FnMut(&Operation, &Trees, Result<(), &anyhow::Error>),
+        on_result: &mut impl FnMut(&Operation, &Trees, Result<(), &anyhow::Error>),
     ) -> Result<OperationResults> {
         let context = OperationContext {
             client: &self.client,
@@ -256,24 +263,25 @@ impl Engine {
             trees: &self.trees,
         };
         let context = &context;
-        let carried = futures::stream::iter(group)
+        let results = futures::stream::iter(group)
             .map(|operation| async move { (context.execute(&operation).await, operation) })
             .buffer_unordered(FILES_MAX);
-        let mut carried = std::pin::pin!(carried);
+        let mut results = std::pin::pin!(results);
         let mut all = OperationResults::default();
         let mut new = Vec::new();
         let mut committed = Instant::now();
-        while let Some((result, operation)) = carried.next().await {
-            all.unanswered = if result.as_ref().is_err_and(is_retryable) { all.unanswered + 1 } else { 0 };
+        while let Some((result, operation)) = results.next().await {
+            all.consecutive_failures =
+                if result.as_ref().is_err_and(is_retryable) { all.consecutive_failures + 1 } else { 0 };
             match result {
                 Ok(changes) => {
                     new.extend(changes);
-                    tell(&operation, &self.trees, Ok(()));
+                    on_result(&operation, &self.trees, Ok(()));
                 }
                 Err(error) if error.is::<Changed>() => all.changed.push(operation.key),
-                Err(error) => tell(&operation, &self.trees, Err(&error)),
+                Err(error) => on_result(&operation, &self.trees, Err(&error)),
             }
-            if all.unanswered == FILES_MAX {
+            if all.consecutive_failures == FILES_MAX {
                 break;
             }
             if committed.elapsed() > COMMIT_INTERVAL {

@@ -69,8 +69,8 @@ const OPTIONS: MatchOptions =
 #[derive(Clone, Debug, Default)]
 pub struct Excluded {
     temporary: Patterns,
-    given: Patterns,
-    of_file: Patterns,
+    from_arguments: Patterns,
+    from_root_file: Patterns,
     /// The subfolders in which a scan has found an ignore file, by key, each with its path and its patterns.
     nested: BTreeMap<String, (String, Patterns)>,
     /// Keys of the subfolders that are synced. If there are none, all are.
@@ -121,9 +121,9 @@ impl Patterns {
         }
         let path = folded(path);
         let path = path.as_str();
-        let is_named = |name: &str| self.names.iter().any(|pattern| pattern.matches_with(name, OPTIONS));
-        let is_there = |path: &str| self.paths.iter().any(|pattern| pattern.matches_with(path, OPTIONS));
-        path.split('/').any(is_named) || ancestors(path).chain([path]).any(is_there)
+        let matches_name = |name: &str| self.names.iter().any(|pattern| pattern.matches_with(name, OPTIONS));
+        let matches_path = |path: &str| self.paths.iter().any(|pattern| pattern.matches_with(path, OPTIONS));
+        path.split('/').any(matches_name) || ancestors(path).chain([path]).any(matches_path)
     }
 }
 
@@ -135,8 +135,8 @@ fn with_literal_brackets(pattern: &str) -> String {
 /// count too, because after a conflict they hold this machine's patterns.
 pub fn is_ignore_file(path: &str) -> bool {
     let name = name_of(path).to_ascii_lowercase();
-    let ending = name.strip_prefix(IGNORE_FILE);
-    ending.is_some_and(|ending| matches!(ending, "" | ".txt" | ".rtf") || ending.starts_with(" (conflicted copy"))
+    let suffix = name.strip_prefix(IGNORE_FILE);
+    suffix.is_some_and(|suffix| matches!(suffix, "" | ".txt" | ".rtf") || suffix.starts_with(" (conflicted copy"))
 }
 
 fn ignore_files(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
@@ -193,7 +193,7 @@ fn folded(path: &str) -> String {
 impl Excluded {
     pub fn new(patterns: &[String], has_temporary: bool) -> Result<Self, PatternError> {
         let mut excluded = Self::default();
-        patterns.iter().try_for_each(|pattern| excluded.given.add(pattern))?;
+        patterns.iter().try_for_each(|pattern| excluded.from_arguments.add(pattern))?;
         if !has_temporary {
             TEMPORARY.iter().try_for_each(|pattern| excluded.temporary.add(pattern))?;
         }
@@ -213,15 +213,15 @@ impl Excluded {
     /// changed. Fails if a file cannot be read, because it may exclude secrets, so nothing may be synced without it.
     pub fn read_ignore_files(&mut self, dir: &Path) -> Result<bool> {
         let files = ignore_files(dir).with_context(|| format!("cannot read {}", dir.display()))?;
-        let of_file = read_patterns(&files)?.unwrap_or_default();
+        let from_root_file = read_patterns(&files)?.unwrap_or_default();
         let mut nested = BTreeMap::new();
         for (key, (folder, _)) in self.nested.iter().filter(|(_, (folder, _))| !self.contains(folder)) {
             // The scan reports a folder that cannot be listed, and finds its ignore file again later.
             let files = ignore_files(&dir.join(folder)).unwrap_or_default();
             nested.extend(read_patterns(&files)?.map(|patterns| (key.clone(), (folder.clone(), patterns))));
         }
-        let has_changed = of_file != self.of_file || nested != self.nested;
-        (self.of_file, self.nested) = (of_file, nested);
+        let has_changed = from_root_file != self.from_root_file || nested != self.nested;
+        (self.from_root_file, self.nested) = (from_root_file, nested);
         Ok(has_changed)
     }
 
@@ -254,8 +254,8 @@ impl Excluded {
             let patterns = self.nested.get(&key(folder));
             patterns.zip(path.get(folder.len() + 1..)).is_some_and(|((_, patterns), rest)| patterns.matches(rest))
         };
-        self.given.matches(path)
-            || self.of_file.matches(path)
+        self.from_arguments.matches(path)
+            || self.from_root_file.matches(path)
             || (!self.nested.is_empty() && ancestors(path).any(is_named_in))
             || !(self.only.is_empty() || is_chosen())
     }
@@ -325,8 +325,8 @@ mod tests {
 
     #[test]
     fn lines_of_the_file_and_chosen_folders() {
-        let of_file = Patterns::from_lines("# notes\r\n\ntarget/\n /top.txt\n[draft\n").unwrap();
-        let excluded = Excluded { of_file, ..Excluded::default() };
+        let from_root_file = Patterns::from_lines("# notes\r\n\ntarget/\n /top.txt\n[draft\n").unwrap();
+        let excluded = Excluded { from_root_file, ..Excluded::default() };
         let paths = ["a/target/x", "top.txt", "[draft", "a/top.txt", "# notes"];
         assert_eq!(paths.map(|path| excluded.contains(path)), [true, true, true, false, false]);
         let excluded = Excluded::default().only(&["/Photos/2026/".to_owned()]).unwrap();

@@ -58,7 +58,7 @@ impl OperationContext<'_> {
             Action::MakeRemote => self.make_remote(key).await,
             Action::Download => self.download(key, false).await,
             Action::Resolve => self.download(key, true).await,
-            Action::Upload { over } => self.upload(key, over.as_deref()).await,
+            Action::Upload { base_rev } => self.upload(key, base_rev.as_deref()).await,
             Action::RemoveRemote => self.remove_remote(key).await,
         }
         .map_err(|error| if is_outdated(&error) { error.context(Changed) } else { error })
@@ -86,17 +86,20 @@ impl OperationContext<'_> {
     fn adjust_attributes(&self, key: &str) -> Result<Vec<Change>> {
         let local = self.local(key)?;
         let remote = self.remote(key)?;
-        let (here, there) = local.file().zip(remote.file()).context("only files can be adjusted")?;
-        let opened = self.disk.open_file(&local.path, &here.stamp)?;
-        there.date.map_or(Ok(()), |date| opened.set_modified(date))?;
-        if there.private {
+        let (local_side, remote_side) = local.file().zip(remote.file()).context("only files can be adjusted")?;
+        let opened = self.disk.open_file(&local.path, &local_side.stamp)?;
+        remote_side.date.map_or(Ok(()), |date| opened.set_modified(date))?;
+        if remote_side.private {
             make_private(&opened)?;
         }
-        set_executable(&opened, there.executable)?;
+        set_executable(&opened, remote_side.executable)?;
         // Another program may have just written to the file, so the new stamp proves nothing until the file is read
         // again.
-        let item =
-            LocalItem::File(LocalFile { stamp: stamp(&opened.metadata()?), hash: here.hash.clone(), hashed_ns: 0 });
+        let item = LocalItem::File(LocalFile {
+            stamp: stamp(&opened.metadata()?),
+            hash: local_side.hash.clone(),
+            hashed_ns: 0,
+        });
         Ok(self.record_synced(key, &Local { item, ..local.clone() }, remote))
     }
 
@@ -117,8 +120,8 @@ impl OperationContext<'_> {
         let argument = json!({ "from": self.remote(from)?.id, "to": self.remote.absolute(to) });
         let moved: Entry = self.client.call("/files/move", &argument).await?;
         let path = self.remote.relative_path(moved.path())?.unwrap_or_default();
-        let here = self.trees.local.get(&key(to)).map_or(to, |local| &local.path);
-        Ok(self.relocated(from, here, &path))
+        let local_side = self.trees.local.get(&key(to)).map_or(to, |local| &local.path);
+        Ok(self.relocated(from, local_side, &path))
     }
 
     fn relocated(&self, from: &str, local: &str, remote: &str) -> Vec<Change> {
@@ -166,14 +169,14 @@ impl OperationContext<'_> {
     async fn make_remote(&self, key: &str) -> Result<Vec<Change>> {
         let local = self.local(key)?;
         let argument = json!({ "path": self.remote.absolute(&local.path) });
-        let made: Entry = self.client.call("/files/create_folder", &argument).await?;
-        let Entry::Folder(folder) = made else { bail!("the server's response is not a folder") };
+        let created: Entry = self.client.call("/files/create_folder", &argument).await?;
+        let Entry::Folder(folder) = created else { bail!("the server's response is not a folder") };
         let path = self.remote.relative_path(&folder.path)?.unwrap_or_default();
         Ok(self.record_synced(key, local, &Remote { path, id: folder.id, item: RemoteItem::Folder }))
     }
 
     /// Downloads a file. `has_conflict` means that the local file has changed since the last sync and must be kept.
-    async fn download(&self, key: &str, has_rival: bool) -> Result<Vec<Change>> {
+    async fn download(&self, key: &str, has_conflict: bool) -> Result<Vec<Change>> {
         let remote = self.remote(key)?;
         let file = remote.file().context("only files can be downloaded")?;
         let existing = self.trees.local.get(key);
@@ -185,12 +188,12 @@ impl OperationContext<'_> {
         let mut changes = Vec::new();
         let mut old = None;
         match existing.map(|local| (local, local.file())) {
-            Some((local, Some(here))) if here.hash == hash => {
+            Some((local, Some(local_side))) if local_side.hash == hash => {
                 std::fs::remove_file(&part)?;
                 return Ok(self.record_synced(key, local, &remote));
             }
-            Some(_) if has_rival => changes = self.set_aside(key)?,
-            Some((_, Some(here))) => old = Some(here.stamp),
+            Some(_) if has_conflict => changes = self.set_aside(key)?,
+            Some((_, Some(local_side))) => old = Some(local_side.stamp),
             _ => {}
         }
         let path = existing.map_or_else(|| self.local_path(&remote), |local| local.path.clone());
@@ -231,7 +234,7 @@ impl OperationContext<'_> {
     }
 
     /// Uploads a file. `base_rev` is the revision that it replaces.
-    async fn upload(&self, key: &str, over: Option<&str>) -> Result<Vec<Change>> {
+    async fn upload(&self, key: &str, base_rev: Option<&str>) -> Result<Vec<Change>> {
         let local = self.local(key)?;
         let file = local.file().context("only files can be uploaded")?;
         // The file that was at this path may have been moved. The new identity is recorded first, so that after an
@@ -243,25 +246,27 @@ impl OperationContext<'_> {
         let opened = self.disk.open_file(&local.path, &file.stamp)?;
         let chunks = self.compute_chunks(self.disk.dir().join(&local.path), file.stamp.bytes, &file.hash).await?;
         // A file system without permissions must not change the executable bit with each edit.
-        let then = self.trees.synced.get(key).and_then(Synced::file).map(|(_, then)| then.stamp.executable);
-        let there = self.trees.remote.get(key).and_then(Remote::file).and_then(|there| there.executable);
-        let executable = match there {
-            Some(there) if then == Some(file.stamp.executable) => there,
+        let previous = self.trees.synced.get(key).and_then(Synced::file).map(|(_, previous)| previous.stamp.executable);
+        let remote_side =
+            self.trees.remote.get(key).and_then(Remote::file).and_then(|remote_side| remote_side.executable);
+        let executable = match remote_side {
+            Some(remote_side) if previous == Some(file.stamp.executable) => remote_side,
             _ => file.stamp.executable,
         };
-        let mut argument = new_revision(&self.remote.absolute(&local.path), file, over, executable)?;
+        let mut argument = new_revision(&self.remote.absolute(&local.path), file, base_rev, executable)?;
         // The drive's file stops being private only if the user has changed the permissions here.
-        let was_private = |(_, then): (&str, &LocalFile)| then.stamp.private == Some(true);
-        let stays_private = self.trees.remote.get(key).and_then(Remote::file).is_some_and(|there| there.private)
-            && !self.trees.synced.get(key).and_then(Synced::file).is_some_and(was_private);
+        let was_private = |(_, previous): (&str, &LocalFile)| previous.stamp.private == Some(true);
+        let stays_private =
+            self.trees.remote.get(key).and_then(Remote::file).is_some_and(|remote_side| remote_side.private)
+                && !self.trees.synced.get(key).and_then(Synced::file).is_some_and(was_private);
         let is_private = file.stamp.private == Some(true) || self.disk.is_in_private_folder(&local.path);
         argument["private"] = json!(is_private || stays_private);
-        let made = match &chunks {
-            Some(chunks) => self.send_pieces(key, file, opened, chunks, over, &argument).await?,
+        let created = match &chunks {
+            Some(chunks) => self.send_pieces(key, file, opened, chunks, base_rev, &argument).await?,
             None => self.send_whole(file, opened, &argument).await?,
         };
-        let path = self.remote.relative_path(&made.path)?.unwrap_or_default();
-        let remote = Remote { path, id: made.id.clone(), item: RemoteItem::File(remote_file(&made)) };
+        let path = self.remote.relative_path(&created.path)?.unwrap_or_default();
+        let remote = Remote { path, id: created.id.clone(), item: RemoteItem::File(remote_file(&created)) };
         let mut changes = self.record_synced(key, local, &remote);
         changes.extend(chunks.map(|chunks| Change::PutChunks(key.to_owned(), chunks)));
         Ok(changes)
@@ -287,26 +292,29 @@ impl OperationContext<'_> {
         file: &LocalFile,
         opened: std::fs::File,
         chunks: &Chunks,
-        over: Option<&str>,
+        base_rev: Option<&str>,
         argument: &Value,
     ) -> Result<File> {
         // The known chunks are those of the revision that was synced last, so only this revision can be copied from.
         // Members of a shared folder cannot copy ranges.
         let synced = if self.client.root().is_none() { self.trees.synced.get(key) } else { None };
-        let base = synced.and_then(|synced| Some((synced, synced.file()?))).filter(|(_, (rev, _))| over == Some(*rev));
-        let base = base.map(|(synced, (rev, then))| (Base { id: synced.id.clone(), rev: rev.to_owned() }, then));
+        let base =
+            synced.and_then(|synced| Some((synced, synced.file()?))).filter(|(_, (rev, _))| base_rev == Some(*rev));
+        let base =
+            base.map(|(synced, (rev, previous))| (Base { id: synced.id.clone(), rev: rev.to_owned() }, previous));
         let known = match &base {
-            Some((_, then)) => self.state.chunks(key)?.filter(|known| known.hash == then.hash),
+            Some((_, previous)) => self.state.chunks(key)?.filter(|known| known.hash == previous.hash),
             None => None,
         };
         let runs = delta::runs(known.as_ref(), chunks);
-        if file.stamp.bytes <= PIECE_BYTES && runs.iter().all(|run| run.stored_at.is_none()) {
+        if file.stamp.bytes <= PIECE_BYTES && runs.iter().all(|run| run.stored_offset.is_none()) {
             return self.send_whole(file, opened, argument).await;
         }
-        let name = hex::encode(&Sha256::digest(format!("{key}\n{}\n{}", file.hash, over.unwrap_or_default()))[..16]);
-        let memory = self.disk.hidden(&format!("{UP}{name}"));
+        let name =
+            hex::encode(&Sha256::digest(format!("{key}\n{}\n{}", file.hash, base_rev.unwrap_or_default()))[..16]);
+        let state_file = self.disk.hidden(&format!("{UP}{name}"));
         let session =
-            UploadSession::open(self.client, &memory, SessionKind::InOrder, argument, file.stamp.bytes).await?;
+            UploadSession::open(self.client, &state_file, SessionKind::Sequential, argument, file.stamp.bytes).await?;
         let opened = Arc::new(opened);
         let seen = file.stamp;
         let read = async |at: u64, bytes: usize| {
@@ -329,9 +337,9 @@ impl OperationContext<'_> {
             // The server would refuse the same upload again.
             Err(_) => {
                 session.abort().await;
-                std::fs::remove_file(&memory).ok();
+                std::fs::remove_file(&state_file).ok();
             }
-            Ok(_) => drop(std::fs::remove_file(&memory)),
+            Ok(_) => drop(std::fs::remove_file(&state_file)),
         }
         sent
     }
@@ -361,8 +369,8 @@ impl OperationContext<'_> {
     /// Returns the etag of a folder, or `Changed` if it contains anything that the plan did not know of. Returns
     /// `None` if it has entries that the user has excluded, which must stay.
     async fn etag_if_unchanged(&self, key: &str, folder: &Remote) -> Result<Option<String>> {
-        let about: Value = self.client.call("/files/metadata", &json!({ "id": folder.id })).await?;
-        let etag = about["etag"].as_str().context("the server's response contains no etag")?.to_owned();
+        let metadata: Value = self.client.call("/files/metadata", &json!({ "id": folder.id })).await?;
+        let etag = metadata["etag"].as_str().context("the server's response contains no etag")?.to_owned();
         // The folder is listed after its etag was read. If the etag is still valid when the folder is deleted,
         // nothing else is deleted with it.
         let mut listed = Tree::new();
@@ -383,11 +391,11 @@ impl OperationContext<'_> {
 
 /// Returns the argument of an upload. The server only replaces the revision `base_rev`, and only stores data with the
 /// given hash.
-fn new_revision(path: &str, file: &LocalFile, over: Option<&str>, executable: bool) -> Result<Value> {
+fn new_revision(path: &str, file: &LocalFile, base_rev: Option<&str>, executable: bool) -> Result<Value> {
     Ok(json!({
         "path": path,
-        "mode": if over.is_some() { "update" } else { "add" },
-        "rev": over,
+        "mode": if base_rev.is_some() { "update" } else { "add" },
+        "rev": base_rev,
         "content_hash": file.hash,
         "client_modified": rfc3339(file.stamp.modified_ns.into())?,
         "executable": executable,
@@ -405,7 +413,7 @@ fn set_aside(disk: &Disk, state: &State, path: &str, forget: &[Change]) -> Resul
 fn is_unchanged(listed: &Tree<Remote>, seen: &Tree<Remote>) -> bool {
     listed.iter().all(|(key, now)| {
         let rev = |remote: &Remote| remote.file().map(|file| file.rev.clone());
-        seen.get(key).is_some_and(|then| then.id == now.id && rev(then) == rev(now))
+        seen.get(key).is_some_and(|previous| previous.id == now.id && rev(previous) == rev(now))
     })
 }
 

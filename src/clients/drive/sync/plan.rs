@@ -49,9 +49,9 @@ pub enum Action {
     /// Renames the local entry to a conflicted copy.
     SetAside,
     Download,
-    /// Uploads the local file. `over` is the revision that it replaces.
+    /// Uploads the local file. `base_rev` is the revision that it replaces.
     Upload {
-        over: Option<String>,
+        base_rev: Option<String>,
     },
     RemoveLocal,
     RemoveRemote,
@@ -60,8 +60,8 @@ pub enum Action {
 /// Stages are carried out in this order, because later ones depend on earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    Aside,
-    Memory,
+    ConflictCopies,
+    StateUpdates,
     Folders,
     Moves,
     Transfers,
@@ -71,8 +71,8 @@ pub enum Stage {
 impl Operation {
     pub fn stage(&self) -> Stage {
         match self.action {
-            Action::SetAside => Stage::Aside,
-            Action::Remember | Action::Adjust | Action::Forget => Stage::Memory,
+            Action::SetAside => Stage::ConflictCopies,
+            Action::Remember | Action::Adjust | Action::Forget => Stage::StateUpdates,
             Action::MakeLocal | Action::MakeRemote => Stage::Folders,
             Action::MoveLocal { .. } | Action::MoveRemote { .. } => Stage::Moves,
             Action::Download | Action::Upload { .. } | Action::Resolve => Stage::Transfers,
@@ -125,14 +125,14 @@ fn undo_instead(trees: &Trees, key: &str, action: Action) -> Action {
 /// concurrently.
 pub fn groups(operations: Vec<Operation>) -> Vec<Vec<Operation>> {
     let mut groups: BTreeMap<(Stage, usize), Vec<Operation>> = BTreeMap::new();
-    for (at, operation) in operations.into_iter().enumerate() {
+    for (index, operation) in operations.into_iter().enumerate() {
         let depth = operation.key.split('/').count();
         let rank = match operation.stage() {
             Stage::Folders => depth,
             // The deepest entries are removed first.
             Stage::Removals => usize::MAX - depth,
-            Stage::Moves => at,
-            Stage::Aside | Stage::Memory | Stage::Transfers => 0,
+            Stage::Moves => index,
+            Stage::ConflictCopies | Stage::StateUpdates | Stage::Transfers => 0,
         };
         groups.entry((operation.stage(), rank)).or_default().push(operation);
     }
@@ -170,29 +170,29 @@ pub(crate) fn decide(trees: &Trees, key: &str) -> Option<Action> {
             (Some(_), Some(_)) => None,
         };
     };
-    let here = is_changed_locally(trees, key);
-    let there = is_changed_remotely(trees, key);
-    if (!here && !there) || is_same(local, remote) {
+    let changed_locally = is_changed_locally(trees, key);
+    let changed_remotely = is_changed_remotely(trees, key);
+    if (!changed_locally && !changed_remotely) || is_same(local, remote) {
         if let Some(action) = synced.and_then(|synced| decide_attributes(local, remote, synced)) {
             return Some(action);
         }
-        let now = Synced::new(local, remote)?;
-        return synced.is_none_or(|then| now.should_replace(then)).then_some(Action::Remember);
+        let current = Synced::new(local, remote)?;
+        return synced.is_none_or(|previous| current.should_replace(previous)).then_some(Action::Remember);
     }
     match (local.is_folder(), remote.is_folder()) {
-        (false, false) => Some(match (here, there) {
+        (false, false) => Some(match (changed_locally, changed_remotely) {
             (false, true) => Action::Download,
-            (true, false) => Action::Upload { over: remote.file().map(|file| file.rev.clone()) },
+            (true, false) => Action::Upload { base_rev: remote.file().map(|file| file.rev.clone()) },
             _ => Action::Resolve,
         }),
         // One side changed between a file and a folder. The unchanged side is removed, and the next plan copies the
         // changed one.
-        (false, true) if !here => Some(Action::RemoveLocal),
-        (true, false) if !there => Some(Action::RemoveRemote),
+        (false, true) if !changed_locally => Some(Action::RemoveLocal),
+        (true, false) if !changed_remotely => Some(Action::RemoveRemote),
         (true, false) if is_local_subtree_unchanged(trees, key) && synced.is_some_and(Synced::is_folder) => {
             Some(Action::RemoveLocal)
         }
-        (false, true) if !there && is_subtree_deleted_locally(trees, key) => Some(Action::RemoveRemote),
+        (false, true) if !changed_remotely && is_subtree_deleted_locally(trees, key) => Some(Action::RemoveRemote),
         _ => Some(Action::SetAside),
     }
 }
@@ -201,20 +201,23 @@ pub(crate) fn decide(trees: &Trees, key: &str) -> Option<Action> {
 /// the last sync is propagated, so that a file system that cannot store a date or the executable bit does not undo it
 /// for other devices.
 fn decide_attributes(local: &Local, remote: &Remote, synced: &Synced) -> Option<Action> {
-    let here = &local.file()?.stamp;
-    let there = remote.file()?;
-    let (rev, then) = synced.file()?;
-    let date_ns = there.date.map(|date| OffsetDateTime::from(date).unix_timestamp_nanos());
-    let date_differs = date_ns.is_some_and(|date_ns| date_ns.abs_diff(here.modified_ns.into()) >= DATE_STEP_NS);
-    if there.rev != rev {
-        let is_exposed = there.private && here.private == Some(false);
-        return (date_differs || is_exposed || there.executable == Some(!here.executable)).then_some(Action::Adjust);
+    let local_stamp = &local.file()?.stamp;
+    let remote_file = remote.file()?;
+    let (rev, previous) = synced.file()?;
+    let date_ns = remote_file.date.map(|date| OffsetDateTime::from(date).unix_timestamp_nanos());
+    let date_differs = date_ns.is_some_and(|date_ns| date_ns.abs_diff(local_stamp.modified_ns.into()) >= DATE_STEP_NS);
+    if remote_file.rev != rev {
+        let is_exposed = remote_file.private && local_stamp.private == Some(false);
+        return (date_differs || is_exposed || remote_file.executable == Some(!local_stamp.executable))
+            .then_some(Action::Adjust);
     }
-    let has_new_date = here.modified_ns != then.stamp.modified_ns && date_differs;
-    let has_new_bit = here.executable != then.stamp.executable && here.executable != there.executable.unwrap_or(false);
-    let has_new_privacy = then.stamp.private == Some(there.private) && here.private == Some(!there.private);
-    let is_sent = (has_new_date || has_new_bit || has_new_privacy) && here.bytes <= ATTRIBUTES_ALONE_BYTES_MAX;
-    is_sent.then(|| Action::Upload { over: Some(there.rev.clone()) })
+    let has_new_date = local_stamp.modified_ns != previous.stamp.modified_ns && date_differs;
+    let has_new_bit = local_stamp.executable != previous.stamp.executable
+        && local_stamp.executable != remote_file.executable.unwrap_or(false);
+    let has_new_privacy =
+        previous.stamp.private == Some(remote_file.private) && local_stamp.private == Some(!remote_file.private);
+    let is_sent = (has_new_date || has_new_bit || has_new_privacy) && local_stamp.bytes <= ATTRIBUTES_ALONE_BYTES_MAX;
+    is_sent.then(|| Action::Upload { base_rev: Some(remote_file.rev.clone()) })
 }
 
 fn decide_local_only(trees: &Trees, key: &str, local: &Local) -> Option<Action> {
@@ -228,9 +231,9 @@ fn decide_local_only(trees: &Trees, key: &str, local: &Local) -> Option<Action> 
     match &local.item {
         LocalItem::File(_) if was_synced => match guarded {
             None => Some(Action::RemoveLocal),
-            Some(folder) => (!is_only_unsyncable(trees, folder)).then_some(Action::Upload { over: None }),
+            Some(folder) => (!is_only_unsyncable(trees, folder)).then_some(Action::Upload { base_rev: None }),
         },
-        LocalItem::File(_) => Some(Action::Upload { over: None }),
+        LocalItem::File(_) => Some(Action::Upload { base_rev: None }),
         LocalItem::Folder if was_synced && is_local_subtree_unchanged(trees, key) => Some(Action::RemoveLocal),
         // The folder is kept, because it contains entries that cannot be synced.
         LocalItem::Folder if was_synced && is_only_unsyncable(trees, key) => None,
@@ -265,7 +268,9 @@ pub(crate) fn is_changed_locally(trees: &Trees, key: &str) -> bool {
     let synced = trees.synced.get(key).map(|synced| &synced.item);
     match (trees.local.get(key).map(|local| &local.item), synced) {
         (None, None) | (Some(LocalItem::Folder), Some(SyncedItem::Folder)) => false,
-        (Some(LocalItem::File(now)), Some(SyncedItem::File { local: then, .. })) => now.hash != then.hash,
+        (Some(LocalItem::File(current)), Some(SyncedItem::File { local: previous, .. })) => {
+            current.hash != previous.hash
+        }
         _ => true,
     }
 }
@@ -276,8 +281,8 @@ pub(crate) fn is_changed_remotely(trees: &Trees, key: &str) -> bool {
     let synced = trees.synced.get(key).map(|synced| &synced.item);
     match (trees.remote.get(key).map(|remote| &remote.item), synced) {
         (None, None) | (Some(RemoteItem::Folder), Some(SyncedItem::Folder)) => false,
-        (Some(RemoteItem::File(now)), Some(SyncedItem::File { rev, local })) => {
-            now.rev != *rev && now.hash.as_ref() != Some(&local.hash)
+        (Some(RemoteItem::File(current)), Some(SyncedItem::File { rev, local })) => {
+            current.rev != *rev && current.hash.as_ref() != Some(&local.hash)
         }
         _ => true,
     }

@@ -102,12 +102,12 @@ impl RemoteTree {
         })?;
         match found {
             Entry::Folder(folder) if folder.path.trim_end_matches('/') == self.path => Ok(()),
-            now => {
+            current => {
                 let moved = say!(
                     "{} was moved to {}: restart the sync with the new path",
                     "{} 폴더가 {} 위치로 이동했습니다. 새 경로로 동기화를 다시 시작하세요",
                     self.path,
-                    now.path()
+                    current.path()
                 );
                 Err(Stopped(moved).into())
             }

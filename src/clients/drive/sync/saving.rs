@@ -33,20 +33,21 @@ impl Temporary {
 /// Excludes a missing file from the sync while it has a temporary name, or while its new contents are being written to
 /// `NAME.tmp`.
 pub fn hold_files_being_saved(trees: &mut Trees, temporary: &[Temporary]) {
-    let missing = trees.synced.iter().filter(|(at, synced)| !synced.is_folder() && !trees.local.contains_key(*at));
-    for (at, synced) in missing {
-        let is_of_it = |file: &&Temporary| {
+    let missing =
+        trees.synced.iter().filter(|(entry_key, synced)| !synced.is_folder() && !trees.local.contains_key(*entry_key));
+    for (entry_key, synced) in missing {
+        let belongs_to_file = |file: &&Temporary| {
             let is_renamed = file.identity.is_some() && file.identity == synced.identity;
-            is_renamed || file.path.strip_suffix(".tmp").is_some_and(|stem| key(stem) == *at)
+            is_renamed || file.path.strip_suffix(".tmp").is_some_and(|stem| key(stem) == *entry_key)
         };
-        if let Some(file) = temporary.iter().find(is_of_it) {
-            let why = say!(
+        if let Some(file) = temporary.iter().find(belongs_to_file) {
+            let reason = say!(
                 "{}: a program seems to be saving it through {}",
                 "{}: 다른 프로그램이 {} 파일을 거쳐 저장하는 중인 것 같습니다",
                 synced.local_path,
                 file.path
             );
-            trees.unsyncable.entry(at.clone()).or_insert(why);
+            trees.unsyncable.entry(entry_key.clone()).or_insert(reason);
         }
     }
 }
@@ -69,12 +70,12 @@ impl Round {
 
     /// Awaits `rescan` if files are missing. A scan can fall between two steps of a save, so a file is only deleted or
     /// moved in the drive if it is missing in two scans.
-    pub async fn confirmed(self, again: impl Future<Output = Result<Self>>) -> Result<Self> {
+    pub async fn confirmed(self, rescan: impl Future<Output = Result<Self>>) -> Result<Self> {
         if self.missing.is_empty() {
             return Ok(self);
         }
         tokio::time::sleep(RECHECK_DELAY).await;
-        let Self { mut operations, is_busy, missing } = again.await?;
+        let Self { mut operations, is_busy, missing } = rescan.await?;
         operations.retain(|operation| !missing.contains(&operation.key) || self.missing.contains(&operation.key));
         Ok(Self { operations, is_busy: is_busy || !missing.is_subset(&self.missing), missing })
     }
@@ -98,8 +99,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_file_that_is_missing_twice_is_deleted() {
-        let again = std::future::ready(Ok(without(["gone", "being saved now"])));
-        let round = without(["gone", "saved"]).confirmed(again).await.unwrap();
+        let rescan = std::future::ready(Ok(without(["gone", "being saved now"])));
+        let round = without(["gone", "saved"]).confirmed(rescan).await.unwrap();
         assert_eq!(round.operations, [Operation { key: "gone".to_owned(), action: Action::RemoveRemote }]);
         assert!(round.is_busy);
     }

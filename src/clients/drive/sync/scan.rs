@@ -52,9 +52,9 @@ pub fn scan(dir: &Path, root: &str, excluded: &Excluded, trees: &mut Trees) -> R
         }
     }
     let Scan { found, temporary, is_busy, .. } = scan;
-    let Trees { local, unsyncable, twins, busy, unread, .. } = found;
-    (trees.local, trees.unsyncable, trees.twins, trees.busy) = (local, unsyncable, twins, busy);
-    trees.unread = unread;
+    let Trees { local, unsyncable, name_collisions, busy, unscanned_folders, .. } = found;
+    (trees.local, trees.unsyncable, trees.name_collisions, trees.busy) = (local, unsyncable, name_collisions, busy);
+    trees.unscanned_folders = unscanned_folders;
     saving::hold_files_being_saved(trees, &temporary);
     Ok(is_busy)
 }
@@ -76,7 +76,7 @@ impl Scan<'_> {
         let has_patterns = |entry: &DirEntry| entry.file_name().to_str().is_some_and(is_ignore_file);
         if !folder.is_empty() && entries.iter().any(has_patterns) && !self.excluded.follows(folder) {
             self.found.unsyncable.insert(key(folder), String::new());
-            self.found.unread.push(folder.to_owned());
+            self.found.unscanned_folders.push(folder.to_owned());
             self.is_busy = true;
             return Vec::new();
         }
@@ -107,14 +107,14 @@ impl Scan<'_> {
             }
         }
         let mut folders = Vec::new();
-        for (key, mut twins) in by_key {
+        for (key, mut name_collisions) in by_key {
             // If several names are equal in the drive, the one that is already synced is preferred.
             let synced = self.synced.get(&key).map(|synced| synced.local_path.as_str());
-            twins.sort_by_key(|(path, _)| (Some(path.as_str()) != synced, path.clone()));
-            if twins.len() > 1 {
-                self.found.twins.insert(key.clone());
+            name_collisions.sort_by_key(|(path, _)| (Some(path.as_str()) != synced, path.clone()));
+            if name_collisions.len() > 1 {
+                self.found.name_collisions.insert(key.clone());
             }
-            let Some((path, entry)) = twins.into_iter().next() else { continue };
+            let Some((path, entry)) = name_collisions.into_iter().next() else { continue };
             if self.scan_entry(key, path.clone(), &entry) {
                 folders.push(path);
             }
@@ -176,12 +176,12 @@ impl Scan<'_> {
         if (0..reading_ns.min(QUIET_NS_MAX)).contains(&hashed_ns.saturating_sub(stamp.changed_ns)) {
             return Ok(None);
         }
-        let seen = HashedFile::open(path)?;
-        Ok((self::stamp(&seen.metadata) == stamp).then_some(LocalFile { stamp, hash: seen.hash, hashed_ns }))
+        let hashed = HashedFile::open(path)?;
+        Ok((self::stamp(&hashed.metadata) == stamp).then_some(LocalFile { stamp, hash: hashed.hash, hashed_ns }))
     }
 
-    fn mark_unsyncable(&mut self, path: &str, why: String) {
-        self.found.unsyncable.insert(key(path), format!("{path}: {why}"));
+    fn mark_unsyncable(&mut self, path: &str, reason: String) {
+        self.found.unsyncable.insert(key(path), format!("{path}: {reason}"));
     }
 }
 

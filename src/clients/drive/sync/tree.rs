@@ -55,7 +55,8 @@ impl Trees {
 
     /// Returns whether a folder contains local entries that are not synced.
     pub fn has_unsynced_entries(&self, folder: &str) -> bool {
-        below(&self.unsyncable, folder).next().is_some() || self.twins.iter().any(|twin| is_below(twin, folder))
+        below(&self.unsyncable, folder).next().is_some()
+            || self.name_collisions.iter().any(|collision| is_below(collision, folder))
     }
 }
 
@@ -103,7 +104,7 @@ const MAPPED_NS: i64 = 40 * SECOND_NS;
 pub enum Proof {
     Nothing,
     /// The file is unchanged, except for possible writes through a memory map.
-    ButForMaps,
+    ExceptMmap,
     /// The file is unchanged.
     All,
 }
@@ -114,7 +115,7 @@ impl LocalFile {
         let tick = if changed_ns % SECOND_NS == 0 { COARSE_TICK_NS } else { TICK_NS };
         match self.hashed_ns.saturating_sub(changed_ns) {
             age if age > MAPPED_NS => Proof::All,
-            age if age > tick => Proof::ButForMaps,
+            age if age > tick => Proof::ExceptMmap,
             _ => Proof::Nothing,
         }
     }
@@ -122,7 +123,7 @@ impl LocalFile {
     /// Returns whether the stored hash is still valid for a file with the current `stamp`.
     pub fn is_hash_valid(&self, stamp: &Stamp, now_ns: i64) -> bool {
         let could_prove_more = now_ns.saturating_sub(self.stamp.changed_ns) > MAPPED_NS;
-        let wanted = if could_prove_more { Proof::All } else { Proof::ButForMaps };
+        let wanted = if could_prove_more { Proof::All } else { Proof::ExceptMmap };
         self.stamp == *stamp && self.proof() >= wanted
     }
 }
@@ -211,11 +212,11 @@ pub struct Trees {
     pub unsyncable: Tree<String>,
     /// Keys with several local entries, whose names are equal in the drive. Only one of them is synced, the others
     /// are never changed.
-    pub twins: BTreeSet<String>,
+    pub name_collisions: BTreeSet<String>,
     /// Paths of files that were changed while they were read.
     pub busy: Vec<String>,
     /// Paths of subfolders that were not scanned, because their ignore files have not been read yet.
-    pub unread: Vec<String>,
+    pub unscanned_folders: Vec<String>,
     /// The folder is shared with the user as a viewer.
     pub is_read_only: bool,
 }
@@ -268,15 +269,15 @@ impl Synced {
 
     /// Returns whether this state should replace `previous` in the database. If only the time of the hash differs, the
     /// state is replaced only if that gives a stronger `Proof`.
-    pub fn should_replace(&self, then: &Self) -> bool {
-        match (self.file(), then.file()) {
+    pub fn should_replace(&self, previous: &Self) -> bool {
+        match (self.file(), previous.file()) {
             (Some((_, local)), Some((rev, known))) if local.proof() <= known.proof() => {
-                let mut then = then.clone();
+                let mut previous = previous.clone();
                 let known = LocalFile { hashed_ns: local.hashed_ns, ..known.clone() };
-                then.item = SyncedItem::File { rev: rev.to_owned(), local: known };
-                then != *self
+                previous.item = SyncedItem::File { rev: rev.to_owned(), local: known };
+                previous != *self
             }
-            _ => then != self,
+            _ => previous != self,
         }
     }
 

@@ -142,21 +142,21 @@ impl Watch {
         &self,
         client: &DriveClient,
         cursor: Option<&str>,
-        spent: Duration,
-        at_most: Option<Duration>,
+        last_pass: Duration,
+        wait_max: Option<Duration>,
     ) -> bool {
         let interval = if self.is_complete {
             SCAN_INTERVAL
         } else {
-            (spent * UNWATCHED_PAUSE_FACTOR).clamp(UNWATCHED_PAUSE_MIN, UNWATCHED_PAUSE_MAX)
+            (last_pass * UNWATCHED_PAUSE_FACTOR).clamp(UNWATCHED_PAUSE_MIN, UNWATCHED_PAUSE_MAX)
         };
         tokio::select! {
             () = self.changed.notified() => {
-                sleep(spent.clamp(SETTLE, SETTLE_MAX)).await;
+                sleep(last_pass.clamp(SETTLE, SETTLE_MAX)).await;
                 true
             }
             () = drive_changes(client, cursor) => false,
-            () = sleep(at_most.map_or(interval, |at_most| at_most.min(interval))) => false,
+            () = sleep(wait_max.map_or(interval, |wait_max| wait_max.min(interval))) => false,
         }
     }
 }

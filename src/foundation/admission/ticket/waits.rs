@@ -98,10 +98,10 @@ impl Ticket {
         let requests = self.connection.share().requests();
         requests.iter().filter_map(Weak::upgrade).all(|request| {
             let state = request.state.lock();
-            let is_worked_on = state.slot.is_some()
+            let is_in_progress = state.slot.is_some()
                 && matches!(state.reader, Reader::Working)
                 && !request.is_sending.load(Ordering::Relaxed);
-            state.party == party && !is_worked_on
+            state.party == party && !is_in_progress
         })
     }
 
@@ -141,7 +141,7 @@ impl RequestSlot {
         matches!(self.0.state.lock().reader, Reader::Failed)
     }
 
-    pub fn body_is_read(&self) {
+    pub fn mark_body_read(&self) {
         self.0.is_body_read.store(true, Ordering::Relaxed);
     }
 

@@ -56,8 +56,8 @@ pub fn iso_8601(unix_ms: u64) -> String {
 /// Parses a date with any offset. Returns seconds, rounded up.
 pub fn parse_iso_8601(text: &str) -> Option<u64> {
     let time = OffsetDateTime::parse(text.trim(), &Rfc3339).ok()?;
-    let begun = i64::from(time.nanosecond() > 0);
-    u64::try_from(time.unix_timestamp() + begun).ok()
+    let round_up = i64::from(time.nanosecond() > 0);
+    u64::try_from(time.unix_timestamp() + round_up).ok()
 }
 
 /// Parses a date like `20130524T000000Z` in `x-amz-date`. Returns seconds.

@@ -137,7 +137,7 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> ReceivedBody<B> {
             self.is_waiting = polled.is_pending();
         }
         if matches!(polled, Poll::Ready(None)) || self.is_end_stream() {
-            slot.body_is_read();
+            slot.mark_body_read();
         }
         polled
     }

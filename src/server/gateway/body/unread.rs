@@ -37,11 +37,11 @@ const DRAIN_TIME_MAX: Duration = Duration::from_millis(500);
 /// The rest of a request's body, after its API has dropped it.
 pub struct UnreadBody<B> {
     /// Where the API's body returns to when it is dropped. `None` if the request has no body.
-    left: Option<SharedBody<B>>,
+    slot: Option<SharedBody<B>>,
     /// Whether the client sends the body only after `100 Continue`, which a refusal does not send.
-    is_held_back: bool,
+    expects_continue: bool,
     /// Whether this is an HTTP/2 stream. HTTP/2 resets the stream of a refused request and keeps the connection.
-    is_stream: bool,
+    is_http2: bool,
     is_anonymous: bool,
 }
 
@@ -52,33 +52,33 @@ where
     B: Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + Unpin + 'static,
 {
     pub fn wrap_request(request: Request<B>) -> (Request<RequestBody>, Self) {
-        let is_stream = request.version() > Version::HTTP_11;
+        let is_http2 = request.version() > Version::HTTP_11;
         if request.body().is_end_stream() {
             let request = request.map(|body| body.map_err(Into::into).boxed());
-            return (request, Self { left: None, is_held_back: false, is_stream, is_anonymous: false });
+            return (request, Self { slot: None, expects_continue: false, is_http2, is_anonymous: false });
         }
-        let home = SharedBody::default();
+        let slot = SharedBody::default();
         let is_anonymous = !request.headers().contains_key(AUTHORIZATION);
         let unread = Self {
-            left: Some(home.clone()),
-            is_held_back: request.headers().contains_key(EXPECT),
-            is_stream,
+            slot: Some(slot.clone()),
+            expects_continue: request.headers().contains_key(EXPECT),
+            is_http2,
             is_anonymous,
         };
-        let lend = |body| ReturnedBody { body: Some(body), home }.map_err(Into::into).boxed();
+        let lend = |body| ReturnedBody { body: Some(body), slot }.map_err(Into::into).boxed();
         (request.map(lend), unread)
     }
 
     pub async fn settle<R>(self, response: &mut Response<R>) {
-        let Some(home) = self.left else { return };
-        let left = home.lock().take();
-        if self.is_stream {
+        let Some(slot) = self.slot else { return };
+        let remaining = slot.lock().take();
+        if self.is_http2 {
             let is_refused = response.status().as_u16() >= 400;
-            match left.filter(|body| is_refused && !body.is_end_stream()) {
+            match remaining.filter(|body| is_refused && !body.is_end_stream()) {
                 // A client that is asked for its password may finish this request first. If the response comes earlier,
                 // curl 7 waits for ever unless the stream is reset with it.
                 Some(body) if self.is_anonymous && response.status() == StatusCode::UNAUTHORIZED => {
-                    let ends_soon = !self.is_held_back && body.size_hint().lower() <= LINGER_BYTES_MAX as u64;
+                    let ends_soon = !self.expects_continue && body.size_hint().lower() <= LINGER_BYTES_MAX as u64;
                     if ends_soon {
                         linger_on_stream(body).await;
                     }
@@ -88,11 +88,11 @@ where
             }
             return;
         }
-        let is_read = match left {
+        let is_read = match remaining {
             Some(body) if body.is_end_stream() => true,
             // An API that knows the length of the content may succeed before it has read the last, empty chunk.
             Some(body) if response.status().is_success() => drain(body).await,
-            Some(body) if !self.is_held_back && body.size_hint().exact().is_some() => drain(body).await,
+            Some(body) if !self.expects_continue && body.size_hint().exact().is_some() => drain(body).await,
             Some(_) => false,
             // The API still holds the body. After a success, it reads the rest.
             None => response.status().is_success(),
@@ -128,7 +128,7 @@ where
 /// The request's body while the API has it. Dropping it returns the body to the slot that it shares with `UnreadBody`.
 struct ReturnedBody<B> {
     body: Option<B>,
-    home: SharedBody<B>,
+    slot: SharedBody<B>,
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Body for ReturnedBody<B> {
@@ -153,7 +153,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for ReturnedBody<B> {
 
 impl<B> Drop for ReturnedBody<B> {
     fn drop(&mut self) {
-        *self.home.lock() = self.body.take();
+        *self.slot.lock() = self.body.take();
     }
 }
 
@@ -178,21 +178,21 @@ async fn linger_on_stream<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin>(
 }
 
 pub struct Linger {
-    end: Pin<Box<Sleep>>,
+    deadline: Pin<Box<Sleep>>,
     bytes_left: usize,
 }
 
 impl Linger {
     /// Begins to linger. Call this when our side of the connection has been shut down.
     pub fn begin() -> Self {
-        Self { end: Box::pin(sleep(LINGER_MAX)), bytes_left: LINGER_BYTES_MAX }
+        Self { deadline: Box::pin(sleep(LINGER_MAX)), bytes_left: LINGER_BYTES_MAX }
     }
 
     /// Discards incoming bytes. Returns `Ready` when the client has closed its side, too, or a limit is reached.
     pub fn poll<S: AsyncRead + Unpin>(&mut self, stream: &mut S, cx: &mut Context<'_>) -> Poll<()> {
-        let mut space = [0; 16 << 10];
-        while self.bytes_left > 0 && self.end.as_mut().poll(cx).is_pending() {
-            let mut buffer = ReadBuf::new(&mut space);
+        let mut scratch = [0; 16 << 10];
+        while self.bytes_left > 0 && self.deadline.as_mut().poll(cx).is_pending() {
+            let mut buffer = ReadBuf::new(&mut scratch);
             match Pin::new(&mut *stream).poll_read(cx, &mut buffer) {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Ok(())) if !buffer.filled().is_empty() => {

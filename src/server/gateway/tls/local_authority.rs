@@ -141,7 +141,7 @@ impl AuthorityFiles {
     /// A damaged authority is left to `repair`.
     pub fn ensure_on(&self, data_dir: &Path) -> Result<()> {
         match LocalAuthority::open(data_dir) {
-            Ok(there) if there.as_ref().is_none_or(|there| there.files != *self) => self.write(data_dir),
+            Ok(existing) if existing.as_ref().is_none_or(|existing| existing.files != *self) => self.write(data_dir),
             _ => Ok(()),
         }
     }

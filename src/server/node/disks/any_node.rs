@@ -18,7 +18,7 @@ use onggi_gateway::connection::ConnectionInfo;
 use onggi_gateway::extension::{ExtensionContext, StreamingContext};
 use onggi_gateway::front::Api;
 use onggi_gateway::s3::info;
-use onggi_gateway::web::{Pages, Web, with_request_id};
+use onggi_gateway::web::{MonitoringPages, Web, with_request_id};
 use onggi_observability::access;
 use onggi_observability::metrics::Metrics;
 use onggi_s3::S3Api;
@@ -67,9 +67,9 @@ impl Api for S3Port {
         }
         // Nobody can read a private connection, so it satisfies a policy that demands TLS.
         let connection = ConnectionInfo { tls: connection.tls || self.is_private, ..connection };
-        let is_of_hosts = self.system.is_importing()
+        let is_allowed_during_import = self.system.is_importing()
             && self.system.extension().is_some_and(|extension| extension.answers_during_import(request.uri().path()));
-        let may_serve = is_of_hosts
+        let may_serve = is_allowed_during_import
             || (self.is_private && is_import_request(&self.system, &request))
             || self.system.wait_for_startup().await;
         if !may_serve && self.system.is_importing() {
@@ -86,9 +86,9 @@ impl Api for S3Port {
         match self.roster.serving().filter(|node| may_serve && node.is_ready()) {
             Some(node) => match self.system.extension().filter(|extension| extension.owns(request.uri().path())) {
                 Some(extension) => {
-                    let inside =
+                    let context =
                         ExtensionContext { services: &node.services, system: &*self.system, metrics: &self.metrics };
-                    extension.answer(request, inside).await
+                    extension.answer(request, context).await
                 }
                 None => match self.system.extension().filter(|extension| extension.streams(&request, &node.s3)) {
                     Some(extension) => {
@@ -128,7 +128,7 @@ pub struct WebPort {
     pub roster: Roster,
     pub system: Arc<HostSystem>,
     /// The pages that are served without a node.
-    pub pages: Pages,
+    pub pages: MonitoringPages,
     /// Whether this listener is private, and so serves only the extension's import.
     pub is_private: bool,
 }
@@ -140,7 +140,7 @@ impl Api for WebPort {
     async fn handle(&self, request: Request<RequestBody>, id: RequestId, connection: ConnectionInfo) -> Response<Body> {
         let connection = ConnectionInfo { tls: connection.tls || self.is_private, ..connection };
         if self.system.is_starting() || self.roster.serving().is_none() {
-            if Pages::serves_path(request.uri().path()) {
+            if MonitoringPages::serves_path(request.uri().path()) {
                 return self.pages.answer(request, id).await;
             }
             let is_allowed = if self.is_private {
@@ -148,9 +148,9 @@ impl Api for WebPort {
             } else {
                 !self.system.is_importing() || request.method() == Method::GET
             };
-            let may_ask =
+            let is_early_admin_request =
                 is_allowed && request.uri().path().starts_with(PATH_PREFIX) && self.roster.serving().is_some();
-            if !self.system.wait_for_startup().await && !may_ask {
+            if !self.system.wait_for_startup().await && !is_early_admin_request {
                 return self.starting_response(id);
             }
         }
@@ -173,7 +173,7 @@ impl Api for WebPort {
     }
 
     fn is_for_operators(uri: &Uri) -> bool {
-        Pages::serves_path(uri.path()) || uri.path().starts_with(PATH_PREFIX)
+        MonitoringPages::serves_path(uri.path()) || uri.path().starts_with(PATH_PREFIX)
     }
 
     fn slow_down(&self, request: &Request<RequestBody>, id: RequestId, connection: ConnectionInfo) -> Response<Body> {
@@ -186,8 +186,8 @@ impl Api for WebPort {
 
 impl WebPort {
     fn starting_response(&self, id: RequestId) -> Response<Body> {
-        let what = self.system.waits_for().unwrap_or_else(|| "try again".to_owned());
-        unavailable(&format!("the machine is starting: {what}"), id)
+        let waiting_for = self.system.waits_for().unwrap_or_else(|| "try again".to_owned());
+        unavailable(&format!("the machine is starting: {waiting_for}"), id)
     }
 }
 

@@ -37,8 +37,8 @@ pub fn deliver_access_logs(host: &Host) -> LocalBoxFuture<'_, ()> {
 }
 
 pub async fn stop_all(roster: &Roster, nodes: &LocalNodes) {
-    let one_is_closed = CancellationToken::new();
-    let stops: Vec<_> = roster.in_use().into_iter().map(|node| stop(node, nodes.clone(), &one_is_closed)).collect();
+    let first_closed = CancellationToken::new();
+    let stops: Vec<_> = roster.in_use().into_iter().map(|node| stop(node, nodes.clone(), &first_closed)).collect();
     let closed: Vec<Arc<LocalNode>> = join_all(stops).await.into_iter().flatten().collect();
     // A thread that waits for a hung disk keeps all files of the process open after its exit. So the other disks are
     // dropped now, because the next process needs their locks.
@@ -51,21 +51,21 @@ pub async fn stop_all(roster: &Roster, nodes: &LocalNodes) {
 }
 
 /// Stops a node. Returns the node if it has stopped and no I/O call is still waiting for its disk.
-async fn stop(node: Arc<LocalNode>, nodes: LocalNodes, one_is_closed: &CancellationToken) -> Option<Arc<LocalNode>> {
+async fn stop(node: Arc<LocalNode>, nodes: LocalNodes, first_closed: &CancellationToken) -> Option<Arc<LocalNode>> {
     let stopping = node.clone();
     let poison = node.cluster.engine().disk().poison().clone();
     let stopped = spawn(async move { stopping.stop(&nodes).await });
     let hangs = async {
-        one_is_closed.cancelled().await;
-        let end = Instant::now() + LAG_MAX;
-        while poison.write_wait() < WRITE_WAIT_MAX && Instant::now() < end {
+        first_closed.cancelled().await;
+        let deadline = Instant::now() + LAG_MAX;
+        while poison.write_wait() < WRITE_WAIT_MAX && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
         }
-        Instant::now() >= end
+        Instant::now() >= deadline
     };
     tokio::select! {
         biased;
-        _ = stopped => one_is_closed.cancel(),
+        _ = stopped => first_closed.cancel(),
         is_certain = hangs => {
             let disk = node.data_dir.display();
             if is_certain {

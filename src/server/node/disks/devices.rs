@@ -19,8 +19,8 @@ const LAYERS_MAX: usize = 8;
 #[derive(Debug, PartialEq)]
 struct Mount<'a> {
     /// `major:minor`. Unlike `st_dev`, it is the same for all subvolumes of btrfs.
-    number: &'a str,
-    kind: &'a str,
+    device_number: &'a str,
+    fs_type: &'a str,
     source: &'a str,
 }
 
@@ -29,15 +29,15 @@ struct Mount<'a> {
 pub fn device_of(directory: &Path) -> Option<Device> {
     let mounts = String::from_utf8_lossy(&std::fs::read("/proc/self/mountinfo").ok()?).into_owned();
     let mount = find_mount(&mounts, &directory.canonicalize().ok()?)?;
-    if mount.kind == "zfs" {
+    if mount.fs_type == "zfs" {
         let pool = hash_name(mount.source.split('/').next());
         return Some(Device { disk: pool, file_system: pool });
     }
     let source = mount.source.starts_with("/dev/").then(|| std::fs::metadata(mount.source).ok()).flatten();
     let block = source.filter(|source| source.file_type().is_block_device()).map(|source| source.rdev());
-    let block = block.map_or(mount.number.to_owned(), |number| format!("{}:{}", major(number), minor(number)));
+    let block = block.map_or(mount.device_number.to_owned(), |number| format!("{}:{}", major(number), minor(number)));
     let disk = whole_disk(&Path::new("/sys/dev/block").join(block));
-    Some(Device { disk: hash_name(disk), file_system: hash_name(mount.number) })
+    Some(Device { disk: hash_name(disk), file_system: hash_name(mount.device_number) })
 }
 
 /// Returns the configured or detected kind of a directory's disk. A directory that does not exist yet has the kind of
@@ -69,14 +69,15 @@ pub fn warnings<'a>(directories: impl Iterator<Item = (&'a Path, Option<Device>)
 /// Finds the mount that contains `path`. Of several mounts at the same mount point, the last one hides the others.
 fn find_mount<'a>(mounts: &'a str, path: &Path) -> Option<Mount<'a>> {
     let parse = |line: &'a str| {
-        let (of_mount, of_file_system) = line.split_once(" - ")?;
-        let mut of_mount = of_mount.split(' ');
-        let mut of_file_system = of_file_system.split(' ');
-        let number = of_mount.nth(2)?;
-        let point = of_mount.nth(1)?;
-        let point = point.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\");
-        let mount = Mount { number, kind: of_file_system.next()?, source: of_file_system.next()? };
-        path.starts_with(&point).then_some((point.len(), mount))
+        let (mount_fields, file_system_fields) = line.split_once(" - ")?;
+        let mut mount_fields = mount_fields.split(' ');
+        let mut file_system_fields = file_system_fields.split(' ');
+        let device_number = mount_fields.nth(2)?;
+        let mount_point = mount_fields.nth(1)?;
+        let mount_point =
+            mount_point.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\");
+        let mount = Mount { device_number, fs_type: file_system_fields.next()?, source: file_system_fields.next()? };
+        path.starts_with(&mount_point).then_some((mount_point.len(), mount))
     };
     mounts.lines().filter_map(parse).max_by_key(|(length, _)| *length).map(|(_, mount)| mount)
 }
@@ -115,7 +116,7 @@ mod tests {
                       30 21 8:17 / /srv/my\\040disk rw - xfs /dev/sdb1 rw\n\
                       31 21 0:40 / /srv/a rw - tmpfs tmpfs rw\n\
                       32 31 0:41 / /srv/a rw master:2 - zfs tank/a rw\n";
-        let source = |path| find_mount(mounts, Path::new(path)).map(|mount| (mount.number, mount.source));
+        let source = |path| find_mount(mounts, Path::new(path)).map(|mount| (mount.device_number, mount.source));
         assert_eq!(source("/srv/my disk/data"), Some(("8:17", "/dev/sdb1")));
         assert_eq!(source("/srv/a/data"), Some(("0:41", "tank/a")));
         assert_eq!(source("/srv/ab"), Some(("8:1", "/dev/sda1")));

@@ -45,7 +45,7 @@ use crate::recovery::witness::Witness;
 use crate::resources::descriptors::Budget;
 use crate::startup::directories::{Directories, HostFile, KnownDisk};
 use crate::startup::late_disks::{self, LateDisk};
-use crate::startup::options::{Bound, SharedMemory};
+use crate::startup::options::{BoundAddresses, SharedMemory};
 use crate::startup::{join, member, options};
 use crate::status::system::HostSystem;
 
@@ -73,7 +73,7 @@ const JOURNAL_BYTES: u64 = 16 << 20;
 /// Components that all nodes of the process use.
 pub struct HostParts {
     pub config: Config,
-    pub bound: Bound,
+    pub bound: BoundAddresses,
     pub nodes: LocalNodes,
     pub this_host: ThisHost,
     pub memory: SharedMemory,
@@ -85,10 +85,10 @@ pub struct HostParts {
     /// The local certificate authority, or `None` if the operator has configured a certificate.
     pub authority: Option<AuthorityFiles>,
     /// The master keys, which are set when the first disk is open.
-    pub key: OnceLock<MasterKeys>,
+    pub master_keys: OnceLock<MasterKeys>,
     /// A lock that is held while deciding whether to close a damaged disk, so that two damaged disks do not each rely
     /// on the other.
-    pub healing: Arc<tokio::sync::Mutex<()>>,
+    pub heal_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl HostParts {
@@ -101,7 +101,7 @@ impl HostParts {
     }
 
     pub fn master_key(&self) -> Result<&MasterKeys> {
-        self.key.get().context("the master key is not read before the first disk is open")
+        self.master_keys.get().context("the master key is not read before the first disk is open")
     }
 }
 
@@ -111,7 +111,7 @@ pub struct Host {
     parts: Arc<HostParts>,
     directories: Arc<Directories>,
     /// The nodes that must stay closed because the other disks are taking over from them.
-    closed: Arc<RwLock<BTreeSet<NodeId>>>,
+    held_closed: Arc<RwLock<BTreeSet<NodeId>>>,
     outdated: Arc<RwLock<Outdated>>,
 }
 
@@ -123,10 +123,10 @@ impl Host {
         directories: Directories,
         late: &mut Vec<LateDisk>,
     ) -> Result<(Self, Vec<StartingNode>)> {
-        let (closed, outdated) = Default::default();
-        let host = Self { parts: Arc::new(parts), directories: Arc::new(directories), closed, outdated };
-        for (data_dir, why) in &host.directories.failed {
-            host.leave_out(data_dir, why.clone());
+        let (held_closed, outdated) = Default::default();
+        let host = Self { parts: Arc::new(parts), directories: Arc::new(directories), held_closed, outdated };
+        for (data_dir, message) in &host.directories.failed {
+            host.leave_out(data_dir, message.clone());
         }
         let directories = host.directories.clone();
         let first: Vec<PathBuf> = if directories.members.is_empty() {
@@ -147,15 +147,15 @@ impl Host {
         {
             return Err(error);
         }
-        let mut answering = directories.members.clone();
+        let mut responsive_dirs = directories.members.clone();
         for disk in late.iter() {
-            answering.retain(|data_dir| *data_dir != disk.data_dir);
+            responsive_dirs.retain(|data_dir| *data_dir != disk.data_dir);
             if failures.iter().all(|(data_dir, _)| *data_dir != disk.data_dir) {
                 host.report_idle(&disk.data_dir, IdleReason::new(late_disks::IDLE_REASON));
             }
         }
-        let key = master_key::load(&answering, &opened)?;
-        let _first = host.parts.key.set(key);
+        let key = master_key::load(&responsive_dirs, &opened)?;
+        let _first = host.parts.master_keys.set(key);
         let is_majority = 2 * opened.len() > directories.disks.len();
         let reason = |(data_dir, error): (PathBuf, anyhow::Error)| match idle::fault_of(&error) {
             // Without a majority, the other disks take over rather than wait for free space, so this disk must stay
@@ -164,21 +164,24 @@ impl Host {
             _ => (data_dir, IdleReason::from(&error)),
         };
         let failures: Vec<(PathBuf, IdleReason)> = failures.into_iter().map(reason).collect();
-        let closed = host.take_over(&opened, &failures, !late.is_empty()).await?;
-        for disk in opened.extract_if(.., |disk| takeover::node_of(disk).is_some_and(|node| closed.contains(&node))) {
-            let why = "it failed, and the other disks are taking over: restart when that is done (`peer/lost.json`)";
-            host.leave_out(&disk.data_dir, IdleReason::new(why));
+        let held_closed = host.take_over(&opened, &failures, !late.is_empty()).await?;
+        for disk in
+            opened.extract_if(.., |disk| takeover::node_of(disk).is_some_and(|node| held_closed.contains(&node)))
+        {
+            let message =
+                "it failed, and the other disks are taking over: restart when that is done (`peer/lost.json`)";
+            host.leave_out(&disk.data_dir, IdleReason::new(message));
         }
         let open = |disk: OpenDisk| {
             let parts = host.parts.clone();
             let data_dir = disk.data_dir.clone();
             async move { (data_dir, LocalNode::open(&parts, disk).await) }
         };
-        let mut arriving = Vec::new();
+        let mut starting = Vec::new();
         let mut last_error = None;
         for (data_dir, node) in join_all(opened.into_iter().map(open)).await {
             match node {
-                Ok(node) => arriving.push(node),
+                Ok(node) => starting.push(node),
                 Err(error) => {
                     host.leave_out(&data_dir, IdleReason::from(&error));
                     last_error = Some(error);
@@ -189,11 +192,11 @@ impl Host {
             host.leave_out(&data_dir, idle);
         }
         match last_error {
-            Some(error) if arriving.is_empty() => Err(error),
+            Some(error) if starting.is_empty() => Err(error),
             _ => {
-                arriving.iter().for_each(|arriving| host.parts.roster.add(arriving.node.clone()));
-                *host.closed.write() = closed;
-                Ok((host, arriving))
+                starting.iter().for_each(|starting| host.parts.roster.add(starting.node.clone()));
+                *host.held_closed.write() = held_closed;
+                Ok((host, starting))
             }
         }
     }
@@ -219,8 +222,8 @@ impl Host {
         // its own.
         let may_return = |idle: &IdleReason| idle.is_recoverable() || idle.fault == Some(DiskFault::Locked);
         if !has_late_disks && !failures.iter().any(|(_, idle)| may_return(idle)) {
-            let here: BTreeSet<NodeId> = opened.iter().filter_map(takeover::node_of).collect();
-            let missing = disks.iter().map(|disk| NodeId(disk.node)).filter(|node| !here.contains(node));
+            let present: BTreeSet<NodeId> = opened.iter().filter_map(takeover::node_of).collect();
+            let missing = disks.iter().map(|disk| NodeId(disk.node)).filter(|node| !present.contains(node));
             let missing: BTreeSet<NodeId> = missing.collect();
             if !missing.is_subset(declared_lost) {
                 takeover::record_missing(opened, &reports, &missing, disks, &witness)?;
@@ -236,36 +239,36 @@ impl Host {
 
     /// Waits until one node can serve requests, and the other nodes either can too or have taken too long. The nodes
     /// start concurrently, because each may wait for the others.
-    pub async fn wait_until_ready(&self, arriving: Vec<StartingNode>) -> Result<()> {
-        let mut arrivals = JoinSet::new();
-        for node in arriving {
+    pub async fn wait_until_ready(&self, starting: Vec<StartingNode>) -> Result<()> {
+        let mut startups = JoinSet::new();
+        for node in starting {
             let host = self.clone();
-            arrivals.spawn(async move { host.make_ready(node).await });
+            startups.spawn(async move { host.make_ready(node).await });
         }
         let mut last_error = None;
-        let mut placed = false;
+        let mut any_ready = false;
         loop {
-            let patience = if placed { OTHERS_WAIT_MAX } else { Duration::MAX };
-            match timeout(patience, arrivals.join_next()).await {
-                Ok(Some(Ok(Ok(())))) => placed = true,
+            let wait_max = if any_ready { OTHERS_WAIT_MAX } else { Duration::MAX };
+            match timeout(wait_max, startups.join_next()).await {
+                Ok(Some(Ok(Ok(())))) => any_ready = true,
                 Ok(Some(Ok(Err(error)))) => last_error = Some(error),
                 Ok(Some(Err(panic))) => last_error = Some(panic.into()),
                 Ok(None) => break,
                 Err(_elapsed) => {
-                    arrivals.detach_all();
+                    startups.detach_all();
                     break;
                 }
             }
         }
         match last_error {
-            Some(error) if !placed => Err(error),
+            Some(error) if !any_ready => Err(error),
             _ => Ok(()),
         }
     }
 
-    async fn make_ready(&self, arriving: StartingNode) -> Result<()> {
-        let node = arriving.node.clone();
-        arriving.become_ready(&self.parts.nodes).await.inspect_err(|error| {
+    async fn make_ready(&self, starting: StartingNode) -> Result<()> {
+        let node = starting.node.clone();
+        starting.become_ready(&self.parts.nodes).await.inspect_err(|error| {
             if self.parts.roster.remove(&node) {
                 self.report_idle(&node.data_dir, IdleReason::from(error));
             }
@@ -283,10 +286,10 @@ impl Host {
     /// Starts the node of a member's disk. The node becomes ready in the background, as it does at startup.
     pub async fn start_node(&self, disk: OpenDisk) -> Result<()> {
         let host = self.clone();
-        let arriving = LocalNode::open(&self.parts, disk).await?;
-        self.parts.this_host.note_returned(arriving.node.number());
-        self.parts.roster.add(arriving.node.clone());
-        spawn(async move { host.make_ready(arriving).await });
+        let starting = LocalNode::open(&self.parts, disk).await?;
+        self.parts.this_host.note_recovered(starting.node.number());
+        self.parts.roster.add(starting.node.clone());
+        spawn(async move { host.make_ready(starting).await });
         Ok(())
     }
 
@@ -324,8 +327,8 @@ impl Host {
 
     /// Adds new directories to this host one after the other, each as soon as the cluster answers.
     pub async fn add_disks(self, stop: CancellationToken) {
-        let known = usize::from(self.directories.members.is_empty());
-        for data_dir in self.directories.new.iter().skip(known).chain(self.in_place_of_removed()) {
+        let already_opened = usize::from(self.directories.members.is_empty());
+        for data_dir in self.directories.new.iter().skip(already_opened).chain(self.in_place_of_removed()) {
             self.report_idle(data_dir, IdleReason::new("it is being added to the cluster"));
             while let Some(added) = stop.run_until_cancelled(self.add_disk(data_dir)).await {
                 let Err(error) = added else { break };
@@ -350,11 +353,11 @@ impl Host {
 
     /// Removes the nodes of disks that the operator has declared lost, each when nothing needs it any more.
     pub async fn remove_declared_lost(self, stop: CancellationToken) {
-        let mut left = self.directories.declared_lost.clone();
-        while !left.is_empty() && stop.run_until_cancelled(sleep(REMOVE_INTERVAL)).await.is_some() {
-            for node in left.clone() {
+        let mut remaining = self.directories.declared_lost.clone();
+        while !remaining.is_empty() && stop.run_until_cancelled(sleep(REMOVE_INTERVAL)).await.is_some() {
+            for node in remaining.clone() {
                 match stop.run_until_cancelled(self.remove(node)).await {
-                    Some(Ok(true)) => drop(left.remove(&node)),
+                    Some(Ok(true)) => drop(remaining.remove(&node)),
                     Some(Ok(false)) => {}
                     Some(Err(error)) => {
                         tracing::debug!(node = node.0, error = format!("{error:#}"), "a disk cannot leave yet");
@@ -387,8 +390,8 @@ impl Host {
 
     async fn add_disk(&self, data_dir: &Path) -> Result<()> {
         if !join::is_member(data_dir)? {
-            let beside = self.parts.roster.serving().context("no disk of this machine is in use")?;
-            let membership = beside.cluster.membership().context("the disk is not a member of a cluster")?;
+            let sibling = self.parts.roster.serving().context("no disk of this machine is in use")?;
+            let membership = sibling.cluster.membership().context("the disk is not a member of a cluster")?;
             let config = &self.parts.config;
             let bound = self.parts.bound;
             if let Some(file) = self.host_file() {
@@ -397,20 +400,20 @@ impl Host {
                 file.save(data_dir)?;
             }
             let node =
-                member::add_disk(config, data_dir, bound, &beside.identity, membership, &self.parts.this_host).await?;
+                member::add_disk(config, data_dir, bound, &sibling.identity, membership, &self.parts.this_host).await?;
             self.parts.nodes.announce(node);
         }
         let disk = OpenDisk::open(&self.parts, data_dir).await?;
-        let arriving = LocalNode::open(&self.parts, disk).await?;
-        let node = arriving.node.clone();
-        arriving.become_ready(&self.parts.nodes).await?;
+        let starting = LocalNode::open(&self.parts, disk).await?;
+        let node = starting.node.clone();
+        starting.become_ready(&self.parts.nodes).await?;
         self.parts.roster.add(node);
         Ok(())
     }
 
     /// Until `stop`, marks disks as failed as long as another disk works, and keeps the host's files on all disks.
     pub async fn watch(self, stop: CancellationToken) {
-        let mut kept = None;
+        let mut saved_file = None;
         let mut writing: Option<Task<()>> = None;
         loop {
             let in_use = self.parts.roster.in_use();
@@ -419,10 +422,10 @@ impl Host {
             self.mark_failed_disks();
             let file = self.host_file();
             // Written in a separate task, because access to a lost disk may block.
-            if file != kept && writing.as_ref().is_none_or(Task::is_finished) {
+            if file != saved_file && writing.as_ref().is_none_or(Task::is_finished) {
                 let data_dirs = self.data_dirs_in_use();
                 let authority = self.parts.authority.clone();
-                kept = file.clone();
+                saved_file = file.clone();
                 writing = Some(spawn_blocking(move || save_on_all_disks(file, authority, &data_dirs)));
             }
             let pause = if in_use.len() == 1 { WATCH_ALONE_INTERVAL } else { WATCH_INTERVAL };
@@ -435,8 +438,8 @@ impl Host {
 
     fn mark_failed_disks(&self) {
         let in_use = self.parts.roster.in_use();
-        let works = in_use.iter().any(|node| node.failure().is_none());
-        if !works {
+        let any_works = in_use.iter().any(|node| node.failure().is_none());
+        if !any_works {
             return;
         }
         for node in in_use {
@@ -485,16 +488,16 @@ impl Host {
 
     /// Keeps the witness up to date while the host has two to four disks, until `stop`.
     pub async fn maintain_witness(self, stop: CancellationToken) {
-        let mut kept = BTreeSet::new();
+        let mut recorded = BTreeSet::new();
         while stop.run_until_cancelled(sleep(WATCH_INTERVAL)).await.is_some() {
             // A node only becomes ready with the help of a majority, so a ready node is current.
             let nodes: Vec<Arc<LocalNode>> = self.up_to_date().into_iter().filter(|node| node.is_ready()).collect();
             let current: BTreeSet<NodeId> = nodes.iter().map(|node| node.number()).collect();
             let Some(first) = nodes.first() else { continue };
-            if current == kept {
+            if current == recorded {
                 continue;
             }
-            kept = current.clone();
+            recorded = current.clone();
             let Some(file) = self.host_file().filter(|file| (2..=4).contains(&file.disks.len())) else { continue };
             let witness = Witness::new(first.identity.cluster, file.host());
             if let Ok(Err(error)) = spawn_blocking(move || witness.record(&current)).await {
@@ -508,7 +511,7 @@ impl Host {
     /// Completes a takeover once that is safe, so that the next start can use the disks that this start has left
     /// closed.
     pub async fn finish_takeover(self, stop: CancellationToken) {
-        let closed = self.closed.read().clone();
+        let closed = self.held_closed.read().clone();
         if !closed.is_empty() {
             stop.run_until_cancelled(takeover::finish(self.parts.roster.all(), closed)).await;
         }
@@ -523,8 +526,8 @@ impl Host {
     fn host_file(&self) -> Option<HostFile> {
         let nodes = self.parts.roster.all();
         let first = nodes.iter().find(|node| node.is_in_use())?;
-        let here = nodes.iter().map(|node| KnownDisk::new(node.number(), node.identity.disk, &node.data_dir));
-        let mut disks: Vec<KnownDisk> = here.collect();
+        let running = nodes.iter().map(|node| KnownDisk::new(node.number(), node.identity.disk, &node.data_dir));
+        let mut disks: Vec<KnownDisk> = running.collect();
         for known in &self.directories.disks {
             if !disks.iter().any(|disk| disk.node == known.node || disk.path == known.path) {
                 disks.push(known.clone());
@@ -552,7 +555,7 @@ impl Host {
     }
 
     pub fn report_idle(&self, data_dir: &Path, idle: IdleReason) {
-        tracing::warn!(disk = %data_dir.display(), why = idle.why, "a disk is not in use");
+        tracing::warn!(disk = %data_dir.display(), why = idle.message, "a disk is not in use");
         self.parts.roster.set_idle(data_dir, idle);
     }
 }
@@ -564,21 +567,23 @@ async fn first_failure(nodes: &[&LocalNode]) {
     }
 }
 
-fn is_removed(seen_by: &LocalNode, node: NodeId) -> bool {
-    seen_by.cluster.placement().nodes.get(&node).is_some_and(|record| record.state == NodeState::Removed)
+fn is_removed(observer: &LocalNode, node: NodeId) -> bool {
+    observer.cluster.placement().nodes.get(&node).is_some_and(|record| record.state == NodeState::Removed)
 }
 
 /// Stores the host's files on each disk, so that any disk may be lost.
 fn save_on_all_disks(file: Option<HostFile>, authority: Option<AuthorityFiles>, data_dirs: &[PathBuf]) {
     let Some(file) = file else { return };
     for data_dir in data_dirs {
-        let kept = [
+        let outcome = [
             ("the local certificate authority", authority.as_ref().map_or(Ok(()), |files| files.ensure_on(data_dir))),
             ("the root credentials", root_credentials::copy_if_missing(data_dirs, data_dir)),
             ("the list of this machine's disks", file.save(data_dir)),
         ];
-        for (what, error) in kept.into_iter().filter_map(|(what, kept)| Some((what, kept.err()?))) {
-            tracing::warn!(disk = %data_dir.display(), error = format!("{error:#}"), "cannot save {what}");
+        for (description, error) in
+            outcome.into_iter().filter_map(|(description, outcome)| Some((description, outcome.err()?)))
+        {
+            tracing::warn!(disk = %data_dir.display(), error = format!("{error:#}"), "cannot save {description}");
         }
     }
 }

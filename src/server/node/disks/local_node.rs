@@ -24,7 +24,7 @@ use onggi_cluster::{Cluster, DataKey, ErrorKind, MembershipOptions, OpenMember};
 use onggi_console::buckets::BucketApi;
 use onggi_drive::DriveApi;
 use onggi_gateway::cors::Cors;
-use onggi_gateway::web::{Pages, Web};
+use onggi_gateway::web::{MonitoringPages, Web};
 use onggi_region_api::{KnownRegions, Peering, RegionApi, RegionClient};
 use onggi_regions::{DriveSyncJob, LoopbackRegionLink, MirrorSender, RegionComparison, RegionReceiver, RegionSender};
 use onggi_s3::S3Api;
@@ -73,13 +73,13 @@ pub struct LocalNode {
     /// The node's job sets, in the order in which they stop: registration and services first, peer connections last.
     jobs: Mutex<Vec<Jobs>>,
     /// Whether the node knows the placement of all groups, and has opened those that belong here.
-    has_place: AtomicBool,
+    is_ready: AtomicBool,
     /// Why the node was marked failed, while other nodes of the process continue.
     failure: OnceLock<String>,
     /// Whether the node has a new database that is not yet known to hold everything that the previous database held.
     is_catching_up: AtomicBool,
     /// Why a damaged database cannot be replaced and stays in use.
-    unreplaced: Mutex<Option<String>>,
+    replacement_obstacle: Mutex<Option<String>>,
     /// Cancelled when the node stops.
     stopped: CancellationToken,
 }
@@ -127,27 +127,28 @@ pub struct StartingNode {
     mirror: MirrorSender,
     drive_sync: DriveSyncJob,
     /// Region and delay of the access logs of buckets.
-    logs: (String, Duration),
+    access_log_options: (String, Duration),
     webhooks: Arc<Webhooks>,
-    follower: MasterKeyFollower,
+    key_follower: MasterKeyFollower,
 }
 
 impl StartingNode {
     /// Waits until the node knows the placement and has opened its groups, however long the other nodes take, and then
     /// starts its background jobs. If the other nodes refuse this node, stops it and fails.
     pub async fn become_ready(self, nodes: &LocalNodes) -> Result<()> {
-        let Self { node, member, mesh, registration, mirror, drive_sync, logs, webhooks, follower } = self;
+        let Self { node, member, mesh, registration, mirror, drive_sync, access_log_options, webhooks, key_follower } =
+            self;
         let poison = node.cluster.engine().disk().poison().clone();
         let stopped = || anyhow!("the disk was stopped. {}", node.damage().unwrap_or_default());
-        let placed = tokio::select! {
-            placed = member.finish_start() => placed.map(drop).map_err(|error| start_error(error, &poison)),
+        let started = tokio::select! {
+            started = member.finish_start() => started.map(drop).map_err(|error| start_error(error, &poison)),
             why = mesh.wait_until_removed() => Err(anyhow!(member::removal_message(&why))),
             () = node.stopped.cancelled() => Err(with_disk_fault(stopped(), &poison)),
             copy = copies::wait_until_detected(&node.cluster, &node.data_dir) => Err(copy),
             never = log_waiting(&node) => match never {},
         };
-        let admitted = match placed {
-            Ok(()) => follower.begin().and_then(|()| registration.first_attempt()).await,
+        let admitted = match started {
+            Ok(()) => key_follower.begin().and_then(|()| registration.first_attempt()).await,
             Err(error) => Err(error),
         };
         if let Err(error) = admitted {
@@ -160,7 +161,7 @@ impl StartingNode {
         // The list is empty if the node was stopped in the meantime.
         if let Some(jobs) = node.jobs.lock().first() {
             let services = &node.services;
-            jobs.spawn("master key", follower, MasterKeyFollower::run);
+            jobs.spawn("master key", key_follower, MasterKeyFollower::run);
             jobs.spawn("registration", registration, Registration::run);
             jobs.spawn("region sender", node.region_sender.clone(), RegionSender::run);
             jobs.spawn("notification sender", node.notification_sender.clone(), NotificationSender::run);
@@ -168,8 +169,10 @@ impl StartingNode {
             jobs.spawn_finite("mail sender", mail, |(mail, metadata), stop| mail.run(metadata, stop));
             let events = (services.read_events.clone(), webhooks);
             jobs.spawn("read events", events, |(events, webhooks), stop| events.run(webhooks, stop));
-            let logs = (services.access_logs.clone(), logs);
-            jobs.spawn("access logs", logs, |(logs, (region, delay)), stop| logs.run(region, delay, stop));
+            let access_log_options = (services.access_logs.clone(), access_log_options);
+            jobs.spawn("access logs", access_log_options, |(access_log_options, (region, delay)), stop| {
+                access_log_options.run(region, delay, stop)
+            });
             jobs.spawn_finite("oidc check", services.single_sign_on.clone(), |oidc, stop| oidc.run(stop));
             if let Some(ldap) = services.ldap.clone() {
                 jobs.spawn("ldap check", ldap, |ldap, stop| ldap.run(stop));
@@ -183,7 +186,7 @@ impl StartingNode {
             jobs.spawn("team departures", services.teams.clone(), |teams, stop| teams.finish_departures(stop));
             jobs.spawn("drive replication", drive_sync, DriveSyncJob::run);
         }
-        node.has_place.store(true, Ordering::Release);
+        node.is_ready.store(true, Ordering::Release);
         Ok(())
     }
 }
@@ -204,25 +207,25 @@ impl LocalNode {
     pub async fn open(parts: &HostParts, disk: OpenDisk) -> Result<StartingNode> {
         let OpenDisk { data_dir, engine } = disk;
         let master_key = parts.master_key()?;
-        let of_services = options::services(&parts.config, parts.system.live_events())?;
+        let service_options = options::services(&parts.config, parts.system.live_events())?;
         let established = member::establish(&data_dir, &engine, master_key)?;
         let EstablishedIdentity { identity, .. } = &established;
         let identity = identity.clone();
         parts.nodes.announce(identity.node);
-        let described = member::describe(&parts.config, parts.bound, identity.disk);
+        let description = member::describe(&parts.config, parts.bound, identity.disk);
         let membership = MembershipOptions {
             cluster: identity.cluster,
             master_key: master_key.clone(),
             founder: identity.node == NodeId::FOUNDER,
-            announcement: Some(member::announcement(&described)),
+            announcement: Some(member::announcement(&description)),
         };
         let plan = MemoryPlan::from_config(&parts.config);
         let reports = host_reports::handler(Arc::downgrade(&parts.system));
         let addresses =
-            peers::address_book(&established, &described.addresses.peer, &parts.config.cluster.new_addresses);
+            peers::address_book(&established, &description.addresses.peer, &parts.config.cluster.new_addresses);
         let OpenPeers { network, mesh, jobs: peers } =
             peers::open(&data_dir, &identity, addresses, &parts.nodes, reports, &plan)?;
-        let calls = network.peers.clone();
+        let peer_client = network.peers.clone();
         if !established.has_cluster_key {
             master_key.mark_suspect();
         }
@@ -244,13 +247,14 @@ impl LocalNode {
         };
         let cluster = member.cluster().clone();
         let membership = cluster.membership().context("the disk is not a member of a cluster")?.clone();
-        let services = Services::new(cluster.metadata(), cluster.data(), master_key, membership.clone(), of_services);
+        let services =
+            Services::new(cluster.metadata(), cluster.data(), master_key, membership.clone(), service_options);
         let keys = services.encryption.key_ring();
         let s3 = S3Api::new(services.clone(), options::s3(&parts.config));
-        let known = KnownRegions::new(services.regions.clone());
+        let known_regions = KnownRegions::new(services.regions.clone());
         let endpoints = options::endpoints(&parts.config);
-        let peering = Peering::new(known.clone(), endpoints.clone());
-        let region_client = RegionClient::new(known.clone(), endpoints);
+        let peering = Peering::new(known_regions.clone(), endpoints.clone());
+        let region_client = RegionClient::new(known_regions.clone(), endpoints);
         let secrets = Arc::new(SecretBox::new(master_key));
         let receiver = RegionReceiver::new(
             cluster.metadata(),
@@ -261,10 +265,10 @@ impl LocalNode {
             translate,
         );
         let receiver = Arc::new(receiver);
-        let regions = RegionApi::new(known, peering.clone(), receiver.clone(), &|bound| plan.for_peers(bound))?;
+        let regions = RegionApi::new(known_regions, peering.clone(), receiver.clone(), &|bound| plan.for_peers(bound))?;
         let comparison = RegionComparison::new(cluster.metadata(), Arc::new(region_client.clone()));
         let region = options::s3(&parts.config).region;
-        let logs = (region.clone(), parts.config.s3.access_log_delay);
+        let access_log_options = (region.clone(), parts.config.s3.access_log_delay);
         let webhooks = Webhooks::new(options::target_endpoints(&parts.config), services.notifications.clone(), region)?;
         let callers = region_client.clone();
         let system = parts.system.clone();
@@ -274,15 +278,15 @@ impl LocalNode {
         let presigner = options::presigner(&parts.config, parts.bound);
         let drive_api = DriveApi::new(services.clone(), presigner, master_key).with_options(parts.drive.clone());
         let cors = Cors::new(&parts.config.web.origins);
-        let pages = Pages { system: parts.system.clone(), metrics: parts.metrics.clone() };
+        let pages = MonitoringPages { system: parts.system.clone(), metrics: parts.metrics.clone() };
         let web =
             Web::new(admin.clone(), accounts, BucketApi { s3: s3.clone(), drive: drive_api }, regions, pages, cors);
 
         let renewal = Renewal::new(&data_dir, membership.clone(), mesh.clone());
-        let registration = Registration::new(membership, established, described, renewal);
+        let registration = Registration::new(membership, established, description, renewal);
         let link = Arc::new(region_client);
-        let with_home = Arc::new(LoopbackRegionLink { others: link.clone(), home: receiver });
-        let region_sender = RegionSender::new(cluster.metadata(), cluster.data(), keys, with_home);
+        let loopback_link = Arc::new(LoopbackRegionLink { others: link.clone(), home: receiver });
+        let region_sender = RegionSender::new(cluster.metadata(), cluster.data(), keys, loopback_link);
         let webhooks = Arc::new(webhooks);
         let notification_sender = NotificationSender::new(cluster.metadata(), webhooks.clone());
         let mirror = MirrorSender::new(cluster.metadata(), secrets, link.clone());
@@ -293,7 +297,7 @@ impl LocalNode {
             data_dir,
             kind,
             cluster,
-            peers: calls,
+            peers: peer_client,
             services,
             s3,
             web,
@@ -302,18 +306,29 @@ impl LocalNode {
             notification_sender,
             search: parts.drive.contents.clone(),
             jobs: Mutex::new(vec![Jobs::default(), peers]),
-            has_place: AtomicBool::new(false),
+            is_ready: AtomicBool::new(false),
             failure: OnceLock::new(),
             is_catching_up: AtomicBool::new(is_catching_up),
-            unreplaced: Mutex::default(),
+            replacement_obstacle: Mutex::default(),
             stopped: CancellationToken::new(),
         });
-        let follower = MasterKeyFollower { node: node.clone(), keys: master_key.clone(), system: parts.system.clone() };
-        Ok(StartingNode { node, member, mesh, registration, mirror, drive_sync, logs, webhooks, follower })
+        let key_follower =
+            MasterKeyFollower { node: node.clone(), keys: master_key.clone(), system: parts.system.clone() };
+        Ok(StartingNode {
+            node,
+            member,
+            mesh,
+            registration,
+            mirror,
+            drive_sync,
+            access_log_options,
+            webhooks,
+            key_follower,
+        })
     }
 
     pub fn is_ready(&self) -> bool {
-        self.has_place.load(Ordering::Acquire)
+        self.is_ready.load(Ordering::Acquire)
     }
 
     /// Returns whether every replica on the disk is open. Check this before inspecting the replicas.
@@ -343,7 +358,7 @@ impl LocalNode {
 
     /// Returns why the disk accepts no writes, or `None` if it works.
     pub fn failure(&self) -> Option<String> {
-        self.failure.get().cloned().or_else(|| self.cluster.engine().disk().health().status().failed)
+        self.failure.get().cloned().or_else(|| self.cluster.engine().disk().health().status().failure)
     }
 
     /// Returns whether the disk has failed only because it hung, so that `healer` may reopen it.
@@ -355,13 +370,13 @@ impl LocalNode {
     /// is about to get a new database.
     pub fn is_recovering(&self) -> bool {
         let disk = self.cluster.engine().disk();
-        let returns = match disk.poison().fault() {
+        let can_return = match disk.poison().fault() {
             Some(DiskFault::Shortage) => true,
             // Without a journal, the other disks would have to wait until somebody frees space.
             Some(DiskFault::NoSpace) => disk.health().has_journal(),
-            _ => self.unreplaced.lock().is_none(),
+            _ => self.replacement_obstacle.lock().is_none(),
         };
-        returns && disk.poison().is_recoverable()
+        can_return && disk.poison().is_recoverable()
     }
 
     pub fn has_complete_database(&self) -> bool {
@@ -376,15 +391,24 @@ impl LocalNode {
         self.is_catching_up.store(is_catching_up, Ordering::Release);
     }
 
-    pub fn set_replacement_obstacle(&self, why: String) {
-        *self.unreplaced.lock() = Some(why);
+    pub fn set_replacement_obstacle(&self, reason: String) {
+        *self.replacement_obstacle.lock() = Some(reason);
     }
 
     /// Returns a sentence for the operator if the database is damaged.
     pub fn damage(&self) -> Option<String> {
         let damage = self.cluster.engine().disk().poison().damage()?;
-        let why = self.unreplaced.lock().as_ref().map(|why| format!("; it cannot be replaced now: {why}"));
-        Some(format!("{} (disk {}): {damage}{}", self.data_dir.display(), self.number().0, why.unwrap_or_default()))
+        let obstacle = self
+            .replacement_obstacle
+            .lock()
+            .as_ref()
+            .map(|obstacle| format!("; it cannot be replaced now: {obstacle}"));
+        Some(format!(
+            "{} (disk {}): {damage}{}",
+            self.data_dir.display(),
+            self.number().0,
+            obstacle.unwrap_or_default()
+        ))
     }
 
     pub async fn wait_for_stop(&self) {
@@ -401,15 +425,15 @@ impl LocalNode {
     }
 
     pub fn takes_objects(&self) -> bool {
-        self.cluster.engine().disk().health().status().takes_objects
+        self.cluster.engine().disk().health().status().accepts_objects
     }
 
     /// Stops using the node: other nodes of the process handle its requests, and nodes of other processes see it as
     /// down.
-    pub fn mark_failed(&self, nodes: &LocalNodes, why: String) {
+    pub fn mark_failed(&self, nodes: &LocalNodes, reason: String) {
         nodes.close(self.number());
         self.cluster.this_host().note_failed(self.number());
-        if self.failure.set(why).is_ok() {
+        if self.failure.set(reason).is_ok() {
             for jobs in self.jobs.lock().iter() {
                 jobs.stop_token().cancel();
             }
@@ -420,12 +444,12 @@ impl LocalNode {
     pub async fn stop(&self, nodes: &LocalNodes) {
         self.stopped.cancel();
         let mut jobs = std::mem::take(&mut *self.jobs.lock()).into_iter();
-        if let Some(of_services) = jobs.next() {
-            of_services.stop().await;
+        if let Some(service_jobs) = jobs.next() {
+            service_jobs.stop().await;
         }
         self.cluster.stop().await;
-        for of_peers in jobs {
-            of_peers.stop().await;
+        for peer_jobs in jobs {
+            peer_jobs.stop().await;
         }
         nodes.close(self.number());
     }

@@ -61,17 +61,17 @@ fn saved_record(data_dir: &Path) -> Option<MasterKeysRecord> {
 /// Loads the master key and the earlier keys. `members` are the directories of all members, including those that could
 /// not be opened.
 pub fn load(members: &[PathBuf], opened: &[OpenDisk]) -> Result<MasterKeys> {
-    let of_disk =
+    let records_on_disk =
         |disk: &OpenDisk| [recorded(&disk.engine).and_then(|all| all.master_keys), saved_record(&disk.data_dir)];
-    let records: Vec<MasterKeysRecord> = opened.iter().flat_map(of_disk).flatten().collect();
+    let records: Vec<MasterKeysRecord> = opened.iter().flat_map(records_on_disk).flatten().collect();
     let last_step = records.iter().map(|record| record.step).max();
     // This closure returns `None` for a key that has been replaced. It tries all copies of the latest record, because
     // one may be damaged.
     let keys_of = |key: &MasterKey| {
         let keys = MasterKeys::from(&key.0);
         let mut last = records.iter().filter(|record| Some(record.step) == last_step);
-        let is_opened = last.clone().any(|record| keys.learn(record));
-        if !is_opened && last.any(|record| record.has_replaced(&key.0)) {
+        let is_decrypted = last.clone().any(|record| keys.learn(record));
+        if !is_decrypted && last.any(|record| record.has_replaced(&key.0)) {
             return None;
         }
         records.iter().for_each(|record| _ = keys.learn(record));
@@ -79,10 +79,10 @@ pub fn load(members: &[PathBuf], opened: &[OpenDisk]) -> Result<MasterKeys> {
     };
     let sealed: Vec<SealedAuthority> =
         opened.iter().filter_map(|disk| SealedAuthority::read(&disk.data_dir, &disk.engine)).collect();
-    let is_right =
+    let is_cluster_key =
         |key: &MasterKey| keys_of(key).is_some_and(|keys| sealed.iter().any(|sealed| sealed.opens_with(&keys)));
     let has_secrets = opened.iter().any(OpenDisk::belongs_to_member);
-    let key = match choose(&copies(members), is_right) {
+    let key = match choose(&copies(members), is_cluster_key) {
         Some(key) => key,
         None => first_start::load_or_create(opened.iter().map(|disk| disk.data_dir.as_path()), has_secrets)?,
     };
@@ -105,21 +105,22 @@ fn copies(members: &[PathBuf]) -> Vec<String> {
 
 /// Returns the copy that is the cluster's key, correcting one wrong digit if necessary. If no copy is, returns the most
 /// common copy: the operator has written a new key, or the records are not here yet.
-fn choose(copies: &[String], is_right: impl Fn(&MasterKey) -> bool) -> Option<MasterKey> {
+fn choose(copies: &[String], is_cluster_key: impl Fn(&MasterKey) -> bool) -> Option<MasterKey> {
     let keys: Vec<MasterKey> = copies.iter().filter_map(|text| parse(text).ok()).collect();
     let guesses = copies.iter().flat_map(|text| with_one_digit_changed(text));
-    let right = keys.iter().cloned().chain(guesses).find(is_right);
-    right.or_else(|| keys.iter().rev().max_by_key(|key| keys.iter().filter(|other| other == key).count()).cloned())
+    let cluster_key = keys.iter().cloned().chain(guesses).find(is_cluster_key);
+    cluster_key
+        .or_else(|| keys.iter().rev().max_by_key(|key| keys.iter().filter(|other| other == key).count()).cloned())
 }
 
 /// Returns all keys that differ from `text` in one digit. A flipped bit changes one digit, so even the only copy can be
 /// repaired.
 fn with_one_digit_changed(text: &str) -> impl Iterator<Item = MasterKey> + use<> {
     let digits: Vec<char> = text.chars().take(2 * MASTER_KEY_BYTES).collect();
-    let changes = (0..digits.len()).flat_map(|at| "0123456789abcdef".chars().map(move |digit| (at, digit)));
-    changes.filter_map(move |(at, digit)| {
+    let changes = (0..digits.len()).flat_map(|index| "0123456789abcdef".chars().map(move |digit| (index, digit)));
+    changes.filter_map(move |(index, digit)| {
         let mut changed = digits.clone();
-        changed[at] = digit;
+        changed[index] = digit;
         parse(&String::from_iter(changed)).ok()
     })
 }
@@ -142,20 +143,20 @@ pub fn scrub(data_dir: &Path, engine: &StorageEngine, keys: &MasterKeys) -> Resu
     }
     let file = path(data_dir);
     let newest = keys.newest();
-    let there = spare_copies::read(&file).with_context(|| format!("read {}", file.display()))?;
-    let parsed = there.as_deref().and_then(|text| parse(text).ok());
+    let stored = spare_copies::read(&file).with_context(|| format!("read {}", file.display()))?;
+    let parsed = stored.as_deref().and_then(|text| parse(text).ok());
     let opens_all = || {
-        let alone = MasterKeys::from(&newest.0);
-        saved_record(data_dir).inspect(|record| _ = alone.learn(record));
-        SealedAuthority::read(data_dir, engine).is_some_and(|sealed| sealed.opens_with(&alone))
+        let newest_only = MasterKeys::from(&newest.0);
+        saved_record(data_dir).inspect(|record| _ = newest_only.learn(record));
+        SealedAuthority::read(data_dir, engine).is_some_and(|sealed| sealed.opens_with(&newest_only))
     };
     if parsed.as_ref() == Some(&newest) || !opens_all() {
         return Ok(None);
     }
-    let is_earlier = parsed.is_some_and(|there| keys.all().contains(&there.0));
+    let is_earlier = parsed.is_some_and(|stored| keys.all().contains(&stored.0));
     // An unknown key is kept aside. The operator may have written it while the right key was lost, and secrets may be
     // encrypted with it.
-    let unknown = if is_earlier { None } else { there };
+    let unknown = if is_earlier { None } else { stored };
     unknown
         .map_or(Ok(()), |text| private_file::replace(&file.with_extension("replaced"), &text))
         .and_then(|()| private_file::replace(&file, &format!("{}\n", hex::encode(newest.0))))
@@ -185,9 +186,9 @@ impl MasterKeyFollower {
         }
         if self.keys.is_suspect() {
             let must_encrypt = self.node.cluster.data().encrypts_all();
-            let wrong = format!("the key in {VARIABLE} or `master-key` is not the master key of the cluster");
-            ensure!(!must_encrypt, "{wrong}, which `storage.encrypt` needs");
-            tracing::error!("{wrong}: access keys do not work, and encrypted data cannot be read");
+            let problem = format!("the key in {VARIABLE} or `master-key` is not the master key of the cluster");
+            ensure!(!must_encrypt, "{problem}, which `storage.encrypt` needs");
+            tracing::error!("{problem}: access keys do not work, and encrypted data cannot be read");
         }
         Ok(())
     }
@@ -195,22 +196,23 @@ impl MasterKeyFollower {
     /// Reads the record of the master keys, and adds the keys in it. Returns the record, and whether it could be
     /// decrypted.
     async fn learn(&self) -> Option<(MasterKeysRecord, bool)> {
-        let record = self.node.cluster.metadata().read_own_copy(master_keys::on_record).await.ok()??;
-        let is_opened = self.keys.learn(&record);
-        Some((record, is_opened))
+        let record = self.node.cluster.metadata().read_own_copy(master_keys::stored_record).await.ok()??;
+        let is_decrypted = self.keys.learn(&record);
+        Some((record, is_decrypted))
     }
 
     pub async fn run(self, stop: CancellationToken) {
-        let mut kept_step = 0;
+        let mut saved_step = 0;
         while stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
-            let Some((record, is_opened)) = self.learn().await.filter(|(record, _)| record.step != kept_step) else {
+            let Some((record, is_decrypted)) = self.learn().await.filter(|(record, _)| record.step != saved_step)
+            else {
                 continue;
             };
             // If saving the key fails, the next scrub of the disk saves it.
-            kept_step = record.step;
+            saved_step = record.step;
             match self.save(&record).await {
                 Err(error) => tracing::error!(error = format!("{error:#}"), "cannot keep the changed master key"),
-                Ok(()) if !is_opened && record.has_replaced(&self.keys.newest().0) => {
+                Ok(()) if !is_decrypted && record.has_replaced(&self.keys.newest().0) => {
                     tracing::error!("the master key was replaced while this disk was away, so it cannot go on");
                     self.system.request_restart();
                 }
@@ -223,12 +225,12 @@ impl MasterKeyFollower {
         let node = self.node.clone();
         let keys = self.keys.clone();
         let step = record.step;
-        let keep = move || {
+        let write = move || {
             scrub(&node.data_dir, node.cluster.engine(), &keys)?;
             ensure!(saved_record(&node.data_dir).is_some_and(|kept| kept.step >= step), "its record cannot be read");
             Ok(())
         };
-        spawn_blocking(keep).await?
+        spawn_blocking(write).await?
     }
 }
 
@@ -238,15 +240,15 @@ mod tests {
 
     #[test]
     fn the_key_that_opens_the_secrets_wins_against_any_majority() {
-        let right = "0a".repeat(32);
+        let cluster_key = "0a".repeat(32);
         let other = "1b".repeat(32);
         let chosen = |copies: &[&str]| {
             let copies: Vec<String> = copies.iter().map(|text| format!("{text}\n")).collect();
             choose(&copies, |key| key.0 == [0x0a; 32]).map(|key| hex::encode(key.0))
         };
-        assert_eq!(chosen(&[&other, &other, &right]).unwrap(), right);
+        assert_eq!(chosen(&[&other, &other, &cluster_key]).unwrap(), cluster_key);
         for damaged in ["1", "`", "\u{fffd}"] {
-            assert_eq!(chosen(&[&right.replacen('a', damaged, 1)]).unwrap(), right);
+            assert_eq!(chosen(&[&cluster_key.replacen('a', damaged, 1)]).unwrap(), cluster_key);
         }
         assert_eq!(chosen(&["", &"2c".repeat(32), &other, &other]).unwrap(), other);
         assert_eq!(chosen(&[""]), None);

@@ -12,7 +12,7 @@ use onggi_cluster::ClusterNetwork;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::peer::{
-    AddressBook, Handler, Handlers, LocalNodes, Mesh, MeshOptions, Method, Neighbours, PeerEntry, PeerLimits,
+    AddressBook, Handler, Handlers, InProcessTransport, LocalNodes, Mesh, MeshOptions, Method, PeerEntry, PeerLimits,
 };
 use onggi_config::cluster::AddressChange;
 use onggi_tasks::jobs::Jobs;
@@ -50,7 +50,7 @@ impl PeerPort {
     /// Accepts connections for all nodes of this process. Each node is reachable as soon as it is open.
     pub fn listen(self, nodes: LocalNodes) -> Jobs {
         let jobs = Jobs::default();
-        let handshake = PeerLimits::default().handshake;
+        let handshake = PeerLimits::default().handshake_timeout;
         jobs.spawn_vital("peer listener", |stop| nodes.listen(self.listener, handshake, stop));
         jobs
     }
@@ -64,8 +64,10 @@ pub fn address_book(established: &EstablishedIdentity, own_address: &str, moves:
     if established.recorded_address.as_deref() != Some(own_address) {
         for (node, entry) in &mut entries {
             // An earlier start may have saved the new address, while the records still have the old one.
-            let by_new = || moves.iter().find(|change| change.new.0 == entry.address);
-            if let Some(change) = moves.iter().find(|change| change.old.0 == entry.address).or_else(by_new) {
+            let match_by_new_address = || moves.iter().find(|change| change.new.0 == entry.address);
+            if let Some(change) =
+                moves.iter().find(|change| change.old.0 == entry.address).or_else(match_by_new_address)
+            {
                 entry.address.clone_from(&change.old.0);
                 moved.push((*node, &change.new.0));
             }
@@ -97,8 +99,8 @@ pub fn open(
     reports: impl Handler,
     memory: &MemoryPlan,
 ) -> Result<OpenPeers> {
-    let usual = PeerLimits::default();
-    let limits = PeerLimits { bulk_bytes_max: memory.for_peers(usual.bulk_bytes_max), ..usual };
+    let defaults = PeerLimits::default();
+    let limits = PeerLimits { bulk_bytes_max: memory.for_peers(defaults.bulk_bytes_max), ..defaults };
     let mesh = mesh(identity, addresses.clone(), limits)?;
     let jobs = Jobs::default();
     let mut changes = addresses.subscribe();
@@ -109,14 +111,14 @@ pub fn open(
     }
     jobs.spawn("address book", changes, move |changes, stop| save_addresses(files.clone(), changes, stop));
     jobs.spawn("peer connections", mesh.clone(), Mesh::run);
-    let answers = mesh.clone();
-    let here = nodes.clone();
+    let serving_mesh = mesh.clone();
+    let local_nodes = nodes.clone();
     let stop = jobs.stop_token().clone();
     let serve = Box::new(move |handlers: Handlers| {
-        here.open(&answers, handlers.with(Method::HOST_REPORT, reports), stop);
+        local_nodes.open(&serving_mesh, handlers.with(Method::HOST_REPORT, reports), stop);
         Ok(())
     });
-    let peers = Arc::new(Neighbours::new(mesh.clone(), nodes.clone()));
+    let peers = Arc::new(InProcessTransport::new(mesh.clone(), nodes.clone()));
     Ok(OpenPeers { network: ClusterNetwork { peers, addresses, serve }, mesh, jobs })
 }
 

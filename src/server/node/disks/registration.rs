@@ -35,8 +35,8 @@ pub struct Registration {
 
 impl Registration {
     pub fn new(membership: Membership, established: EstablishedIdentity, node: NewNode, renewal: Renewal) -> Self {
-        let EstablishedIdentity { identity, founding, .. } = established;
-        Self { membership, node, identity, founding, renewal }
+        let EstablishedIdentity { identity, founding_authority, .. } = established;
+        Self { membership, node, identity, founding: founding_authority, renewal }
     }
 
     /// Makes the first attempt to register the node. Fails only if the cluster refuses this node, which must then not

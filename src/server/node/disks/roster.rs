@@ -90,13 +90,13 @@ impl Roster {
         let inner = self.inner.read();
         let works = |node: &&Arc<LocalNode>| node.is_in_use() && node.failure().is_none();
         let mut working = inner.nodes.iter().filter(works);
-        let mut whole = working.clone().filter(|node| node.is_ready() && node.has_complete_database());
-        let mut prompt = whole.clone().filter(|node| !node.is_slow());
-        let usual = prompt.clone().find(|node| node.takes_objects());
+        let mut intact = working.clone().filter(|node| node.is_ready() && node.has_complete_database());
+        let mut responsive = intact.clone().filter(|node| !node.is_slow());
+        let writable = responsive.clone().find(|node| node.takes_objects());
         // Most stores have no fast disks, so they skip the search for one.
-        let has_fast = usual.is_some_and(|node| !node.cluster.placement().roles.is_empty());
-        let fast = has_fast.then(|| prompt.clone().find(|node| node.cluster.is_fast() && node.takes_objects()));
-        let best = fast.flatten().or(usual).or_else(|| prompt.next()).or_else(|| whole.next());
+        let has_fast = writable.is_some_and(|node| !node.cluster.placement().roles.is_empty());
+        let fast = has_fast.then(|| responsive.clone().find(|node| node.cluster.is_fast() && node.takes_objects()));
+        let best = fast.flatten().or(writable).or_else(|| responsive.next()).or_else(|| intact.next());
         let best = best.or_else(|| working.clone().find(|node| node.is_ready())).or_else(|| working.next());
         best.or_else(|| inner.nodes.iter().find(|node| node.is_in_use())).or(inner.nodes.first()).cloned()
     }
@@ -105,12 +105,14 @@ impl Roster {
     pub fn failures(&self) -> Vec<String> {
         let inner = self.inner.read();
         let failed = inner.nodes.iter().filter_map(|node| {
-            let why = node.failure()?;
+            let reason = node.failure()?;
             // The words before the colon are the stored name of an alarm; see `alarm_mail::alarm_name`.
-            Some(format!("the disk {} (node {}) failed: {why}", node.data_dir.display(), node.number().0))
+            Some(format!("the disk {} (node {}) failed: {reason}", node.data_dir.display(), node.number().0))
         });
-        let idle =
-            inner.idle.iter().map(|(path, idle)| format!("the disk {} is not in use: {}", path.display(), idle.why));
+        let idle = inner
+            .idle
+            .iter()
+            .map(|(path, idle)| format!("the disk {} is not in use: {}", path.display(), idle.message));
         failed.chain(idle).collect()
     }
 }

@@ -28,8 +28,9 @@ pub async fn wait_until_detected(cluster: &Cluster, data_dir: &Path) -> Error {
     let mut since = Instant::now();
     while since.elapsed() < REFUSED_FOR {
         sleep(POLL_INTERVAL).await;
-        let mut troubles = cluster.peer_addresses().into_iter().filter_map(|(other, _)| cluster.last_peer_error(other));
-        if !troubles.any(|trouble| trouble.is_already_running) {
+        let mut peer_errors =
+            cluster.peer_addresses().into_iter().filter_map(|(other, _)| cluster.last_peer_error(other));
+        if !peer_errors.any(|peer_error| peer_error.is_already_running) {
             since = Instant::now();
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use onggi_cluster::id::NodeId;
-use onggi_cluster::peer::{AddressBook, LocalNodes, Mesh, Neighbours, PeerLimits, Peers};
+use onggi_cluster::peer::{AddressBook, InProcessTransport, LocalNodes, Mesh, PeerLimits, Peers};
 use onggi_cluster::recovery::lost_logs;
 use onggi_config::private_file;
 use onggi_storage_engine::env::Environment;
@@ -34,11 +34,11 @@ const START_POLL: Duration = Duration::from_secs(1);
 /// Waits until the disk's lock is released, and returns false on timeout. The timeout starts again while the process
 /// has no free file descriptor to test the lock.
 pub async fn wait_until_released(data_dir: &Path) -> bool {
-    let mut end = Instant::now() + RELEASE_WAIT_MAX;
-    while Instant::now() < end {
+    let mut deadline = Instant::now() + RELEASE_WAIT_MAX;
+    while Instant::now() < deadline {
         let data_dir = data_dir.to_owned();
         match spawn_blocking(move || disk::lock(&data_dir).map(drop)).await {
-            Ok(Err(error)) if error.kind == ErrorKind::Exhausted => end = Instant::now() + RELEASE_WAIT_MAX,
+            Ok(Err(error)) if error.kind == ErrorKind::Exhausted => deadline = Instant::now() + RELEASE_WAIT_MAX,
             Ok(Err(error)) if error.fault() == Some(DiskFault::Locked) => {}
             // Any other error will occur again in the caller's next step.
             _ => return true,
@@ -71,7 +71,7 @@ pub async fn replace(options: EngineOptions, nodes: &LocalNodes) -> Result<()> {
     let mesh = peers::mesh(&identity, AddressBook::new(entries), PeerLimits::default())?;
     let connections = Jobs::default();
     connections.spawn("peer connections", mesh.clone(), Mesh::run);
-    let peers: Peers = Arc::new(Neighbours::new(mesh, nodes.clone()));
+    let peers: Peers = Arc::new(InProcessTransport::new(mesh, nodes.clone()));
     let lost = check_replaceable(&data_dir, &peers, identity.node, &others).await;
     drop((peers, lock));
     connections.stop().await;
@@ -100,11 +100,13 @@ pub async fn replace_at_start(options: EngineOptions, error: anyhow::Error) -> R
         return Err(error);
     }
     tracing::error!(error = format!("{error:#}"), "the database is damaged; the other disks are asked for a new one");
-    let end = Instant::now() + START_WAIT_MAX;
+    let deadline = Instant::now() + START_WAIT_MAX;
     loop {
         match replace(options.clone(), &LocalNodes::default()).await {
             Ok(()) => return Ok(()),
-            Err(why) if Instant::now() >= end => return Err(error.context(format!("cannot be replaced: {why:#}"))),
+            Err(cause) if Instant::now() >= deadline => {
+                return Err(error.context(format!("cannot be replaced: {cause:#}")));
+            }
             Err(_) => sleep(START_POLL).await,
         }
     }

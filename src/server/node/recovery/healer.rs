@@ -61,7 +61,7 @@ struct Healer {
     replacements: RecentEvents,
     hangs: Hangs,
     /// The node's id, which is set once the node has run in this process.
-    number: Option<NodeId>,
+    node_id: Option<NodeId>,
     /// The state of the `peer/only-voter` marker on the disk, if known.
     is_only_voter: Option<bool>,
     /// The start time of the last scrub for which the small files were checked.
@@ -79,7 +79,7 @@ impl Healer {
             next_attempt,
             replacements: RecentEvents::default(),
             hangs: Hangs::default(),
-            number: None,
+            node_id: None,
             is_only_voter: None,
             scrubbed_ms: None,
         }
@@ -88,19 +88,19 @@ impl Healer {
     /// Monitors the disk, and returns when only an operator can help.
     async fn run(mut self) {
         loop {
-            let goes_on = match self.host.roster().find(&self.data_dir) {
+            let should_continue = match self.host.roster().find(&self.data_dir) {
                 Some(node) if node.has_only_hung() => self.recover_from_hang(node).await,
                 Some(node) if node.is_in_use() => self.monitor(node).await,
-                Some(given_up) => {
+                Some(failed) => {
                     // The disk was given up. If it had hung, the pending call has finally failed.
-                    if given_up.cluster.engine().disk().poison().is_hung() {
-                        self.host.take_over_from(given_up.number());
+                    if failed.cluster.engine().disk().poison().is_hung() {
+                        self.host.take_over_from(failed.number());
                     }
                     false
                 }
                 None => self.try_reopen().await,
             };
-            if !goes_on {
+            if !should_continue {
                 return;
             }
         }
@@ -111,46 +111,46 @@ impl Healer {
     async fn recover_from_hang(&mut self, node: Arc<LocalNode>) -> bool {
         let poison = node.cluster.engine().disk().poison().clone();
         sleep(POLL_INTERVAL).await;
-        let number = node.number();
+        let node_id = node.number();
         let parts = self.host.parts();
         // A takeover relies on this disk staying closed.
         let is_restarting = || parts.system.restart().is_cancelled();
         if is_restarting() {
             return false;
         }
-        self.hangs.observe(self.is_needed(number));
+        self.hangs.observe(self.is_needed(node_id));
         if poison.has_pending_calls() || !poison.has_only_hung() {
             return true;
         }
         if !self.hangs.try_return(Instant::now()) {
-            let why =
+            let message =
                 "it hangs often, and stays out for an hour unless another disk fails: check the disk and its cable";
-            self.report_once(IdleReason::new(why));
+            self.report_once(IdleReason::new(message));
             return true;
         }
         self.host.roster().remove(&node);
         self.host.report_idle(&self.data_dir, IdleReason::new("it answers after a hang, and is being opened again"));
-        parts.nodes.close(number);
+        parts.nodes.close(node_id);
         node.stop(&parts.nodes).await;
         drop(node);
         // A request that began on this node keeps its disk open, and a download may do so for any length of time.
         while !is_restarting() && timeout(CLOSING_MAX, database::wait_until_released(&self.data_dir)).await != Ok(true)
         {
-            self.host.take_over_from(number);
+            self.host.take_over_from(node_id);
         }
         if is_restarting() {
             return false;
         }
         if !poison.has_only_hung() {
             self.host.report_idle(&self.data_dir, IdleReason::new("a write or sync has failed"));
-            self.host.take_over_from(number);
+            self.host.take_over_from(node_id);
             return false;
         }
         match self.host.reopen(&self.data_dir).await {
             Ok(()) => tracing::info!(disk = %self.data_dir.display(), "a disk is in use again"),
             Err(error) => {
                 let idle = IdleReason::from(&error);
-                self.number = Some(number);
+                self.node_id = Some(node_id);
                 if !idle.is_recoverable() {
                     self.trigger_takeover();
                 }
@@ -162,17 +162,18 @@ impl Healer {
 
     /// Returns whether the cluster needs this node. It is false only if all other disks of the cluster work, and all
     /// groups have a majority without this node.
-    fn is_needed(&self, number: NodeId) -> bool {
+    fn is_needed(&self, node_id: NodeId) -> bool {
         let mut others = self.host.roster().all();
-        others.retain(|other| other.number() != number);
+        others.retain(|other| other.number() != node_id);
         let Some(first) = others.first() else { return true };
-        let works = |other: &Arc<LocalNode>| {
+        let is_healthy = |other: &Arc<LocalNode>| {
             let is_stalled = other.cluster.engine().disk().poison().write_wait() >= STALLED_AFTER;
             other.failure().is_none() && !is_stalled && other.cluster.groups_without_quorum().is_empty()
         };
         let placement = first.cluster.placement();
         let mut members = placement.nodes.values().filter(|record| record.state != NodeState::Removed);
-        !others.iter().all(works) || members.any(|record| record.node != number && !first.cluster.is_up(record.node))
+        !others.iter().all(is_healthy)
+            || members.any(|record| record.node != node_id && !first.cluster.is_up(record.node))
     }
 
     fn report_once(&self, idle: IdleReason) {
@@ -196,13 +197,13 @@ impl Healer {
             }
             return true;
         };
-        let number = node.number();
+        let node_id = node.number();
         let parts = self.host.parts();
-        self.number = Some(number);
+        self.node_id = Some(node_id);
         // The reason is reported before the node is removed, so that a request which finds no node knows to wait.
         self.host.report_idle(&self.data_dir, idle);
         self.host.roster().remove(&node);
-        parts.nodes.close(number);
+        parts.nodes.close(node_id);
         node.stop(&parts.nodes).await;
         drop(node);
         let is_released = !poison.is_hung() && database::wait_until_released(&self.data_dir).await;
@@ -210,7 +211,7 @@ impl Healer {
             self.host.report_idle(&self.data_dir, IdleReason::new("a write or sync has failed"));
             self.trigger_takeover();
         } else if !is_released {
-            tracing::warn!(node = number.0, "the process starts again, because a disk could not be closed");
+            tracing::warn!(node = node_id.0, "the process starts again, because a disk could not be closed");
             parts.system.request_restart();
         }
         poison.is_recoverable() && is_released
@@ -221,8 +222,8 @@ impl Healer {
         if !poison.is_recoverable() {
             return None;
         }
-        let reopen = |why: String, fault| {
-            Some(IdleReason { why: format!("it is being opened again: {why}"), fault: Some(fault) })
+        let reopen = |detail: String, fault| {
+            Some(IdleReason { message: format!("it is being opened again: {detail}"), fault: Some(fault) })
         };
         match poison.cause().zip(poison.fault()) {
             Some((cause, DiskFault::Shortage)) => return reopen(cause.to_string(), DiskFault::Shortage),
@@ -247,7 +248,7 @@ impl Healer {
             return None;
         }
         let others: Vec<NodeId> = node.cluster.peer_addresses().into_iter().map(|(other, _)| other).collect();
-        let _turn = self.host.parts().healing.clone().lock_owned().await;
+        let _guard = self.host.parts().heal_lock.clone().lock_owned().await;
         let Err(obstacle) = database::check_replaceable(&self.data_dir, &node.peers, node.number(), &others).await
         else {
             node.cluster.transfer_leadership(HAND_OVER_MAX).await;
@@ -255,7 +256,7 @@ impl Healer {
             // open.
             self.host.parts().nodes.close(node.number());
             return Some(IdleReason {
-                why: format!("it gets a new database: {damage}"),
+                message: format!("it gets a new database: {damage}"),
                 fault: Some(DiskFault::DamagedDatabase),
             });
         };
@@ -300,10 +301,10 @@ impl Healer {
             Ok(()) => tracing::info!(disk = %self.data_dir.display(), "a disk is in use again"),
             Err(error) => {
                 let mut idle = IdleReason::from(&error);
-                idle.why += &obstacle.unwrap_or_default();
-                let may_pass = matches!(idle.fault, Some(DiskFault::Shortage | DiskFault::NoSpace));
+                idle.message += &obstacle.unwrap_or_default();
+                let is_transient = matches!(idle.fault, Some(DiskFault::Shortage | DiskFault::NoSpace));
                 self.report_once(idle);
-                if !may_pass {
+                if !is_transient {
                     self.trigger_takeover();
                 }
             }
@@ -314,8 +315,8 @@ impl Healer {
     /// Lets the other disks take over, but only if this disk was in use in this process. Otherwise it may have
     /// continued alone, and have writes that the others lack.
     fn trigger_takeover(&mut self) {
-        if let Some(number) = self.number.take() {
-            self.host.take_over_from(number);
+        if let Some(node_id) = self.node_id.take() {
+            self.host.take_over_from(node_id);
         }
     }
 

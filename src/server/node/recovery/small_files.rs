@@ -34,8 +34,9 @@ pub async fn scrub(host: &Host, node: Arc<LocalNode>) {
         let key = parts.master_key().and_then(|key| master_key::scrub(&data_dir, node.cluster.engine(), key));
         report(&data_dir, &log, key);
         if let Some(authority) = &parts.authority {
-            let mended = authority.repair(&data_dir).map(|is_mended| is_mended.then(|| authority_path(&data_dir)));
-            report(&data_dir, &log, mended);
+            let repaired =
+                authority.repair(&data_dir).map(|is_repaired| is_repaired.then(|| authority_path(&data_dir)));
+            report(&data_dir, &log, repaired);
         }
     });
     if let Err(error) = scrubbed.await {

@@ -37,9 +37,9 @@ pub fn write(data_dir: &Path, name: &str, text: &str) -> io::Result<()> {
     if let Some(directory) = data_dir.join(name).parent() {
         fs::create_dir_all(directory)?;
     }
-    let _turn = lock(data_dir)?;
+    let _guard = lock(data_dir)?;
     // Unchanged files are not written again, because a crash between the two writes looks like damage.
-    if [read_copy(data_dir, name)?, read(&data_dir.join(name))?].iter().all(|there| there.as_deref() == Some(text)) {
+    if [read_copy(data_dir, name)?, read(&data_dir.join(name))?].iter().all(|stored| stored.as_deref() == Some(text)) {
         return Ok(());
     }
     write_copy(data_dir, name, text)?;
@@ -54,7 +54,7 @@ pub fn restore(data_dir: &Path) -> io::Result<Vec<PathBuf>> {
     // Somebody has emptied the directory, or a join is not finished.
     if !["rocks", "extents"]
         .iter()
-        .try_fold(false, |found, name| data_dir.join(name).try_exists().map(|is| is || found))?
+        .try_fold(false, |found, name| data_dir.join(name).try_exists().map(|exists| exists || found))?
     {
         return fs::remove_dir_all(data_dir.join("spare")).map(|()| Vec::new());
     }
@@ -68,17 +68,17 @@ pub fn scrub(data_dir: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 fn compare(data_dir: &Path, makes_copies: bool) -> io::Result<Vec<PathBuf>> {
-    let _turn = lock(data_dir)?;
+    let _guard = lock(data_dir)?;
     let mut restored = Vec::new();
     for name in SERVER_FILES.into_iter().chain([AUTHORITY_KEY]) {
         let path = data_dir.join(name);
         let file = read(&path)?;
         let copy = read_copy(data_dir, name)?;
-        let is_exchanged = name == AUTHORITY_KEY && file.as_deref().is_some_and(is_authority_key);
+        let has_valid_authority_key = name == AUTHORITY_KEY && file.as_deref().is_some_and(is_authority_key);
         match (file, copy) {
             (file, copy) if file == copy => {}
             (None, _) if [DISK, AUTHORITY_KEY].contains(&name) => {}
-            (file, Some(copy)) if !is_exchanged => {
+            (file, Some(copy)) if !has_valid_authority_key => {
                 match file {
                     Some(file) => private_file::replace(&copy_path(data_dir, &format!("{name}.replaced")), &file)?,
                     None => fs::create_dir_all(data_dir.join("peer"))?,
@@ -86,7 +86,7 @@ fn compare(data_dir: &Path, makes_copies: bool) -> io::Result<Vec<PathBuf>> {
                 private_file::replace(&path, &copy)?;
                 restored.push(path);
             }
-            (Some(file), _) if makes_copies && (name != AUTHORITY_KEY || is_exchanged) => {
+            (Some(file), _) if makes_copies && (name != AUTHORITY_KEY || has_valid_authority_key) => {
                 write_copy(data_dir, name, &file)?;
             }
             _ => {}

@@ -33,7 +33,7 @@ const FORMAT: u32 = 1;
 /// How long startup waits for new volumes after a takeover. The volume rebalancer checks the disks once a second.
 const VOLUMES_WAIT_MAX: Duration = Duration::from_secs(5);
 const VOLUMES_POLL: Duration = Duration::from_millis(20);
-const NOTES_POLL: Duration = Duration::from_millis(250);
+const FINISH_POLL: Duration = Duration::from_millis(250);
 
 /// The content of `<data-dir>/peer/lost.json`. The file is removed when no remaining replica has these nodes as voters.
 #[derive(Serialize, Deserialize)]
@@ -47,12 +47,12 @@ struct LostDisks {
 pub fn lost_half(survivors: &[Arc<LocalNode>], failed: NodeId) -> Option<BTreeSet<NodeId>> {
     let placement = survivors.first()?.cluster.placement();
     let host = placement.nodes.get(&failed)?.host;
-    let is_left = |node: &NodeId| survivors.iter().any(|survivor| survivor.number() == *node);
-    let here = placement.nodes.values().filter(|record| record.host == host).map(|record| record.node);
-    let lost: BTreeSet<NodeId> = here.filter(|node| !is_left(node)).collect();
+    let has_survived = |node: &NodeId| survivors.iter().any(|survivor| survivor.number() == *node);
+    let on_host = placement.nodes.values().filter(|record| record.host == host).map(|record| record.node);
+    let lost: BTreeSet<NodeId> = on_host.filter(|node| !has_survived(node)).collect();
     let is_halved = |nodes: BTreeSet<NodeId>| {
-        let left = nodes.iter().filter(|node| is_left(node)).count();
-        nodes.contains(&failed) && nodes.intersection(&lost).count() == left && 2 * left == nodes.len()
+        let surviving = nodes.iter().filter(|node| has_survived(node)).count();
+        nodes.contains(&failed) && nodes.intersection(&lost).count() == surviving && 2 * surviving == nodes.len()
     };
     // A node that is being promoted to voter may have its vote already, so both sets are checked.
     let mut groups = placement.groups.values();
@@ -97,7 +97,7 @@ pub fn record_missing(
     if !is_halved {
         return Ok(());
     }
-    if witness.vouches_for(&reports.iter().map(|report| NodeId(report.node)).collect()) {
+    if witness.confirms_current(&reports.iter().map(|report| NodeId(report.node)).collect()) {
         return record_loss(disks.iter().map(|disk| disk.data_dir.as_path()), missing);
     }
     let absent = known.iter().filter(|disk| missing.contains(&NodeId(disk.node)));
@@ -116,7 +116,7 @@ pub fn record_missing(
 pub struct Outdated {
     /// The report of each disk, from before its groups were opened.
     reports: Vec<DiskReport>,
-    ends: BTreeMap<u64, BTreeMap<u32, u64>>,
+    catch_up_indexes: BTreeMap<u64, BTreeMap<u32, u64>>,
 }
 
 impl Outdated {
@@ -124,14 +124,19 @@ impl Outdated {
     /// disks are.
     pub fn add(&mut self, reports: Vec<DiskReport>) {
         self.reports.extend(reports);
-        self.ends = recovery::outdated_voters(&self.reports);
+        self.catch_up_indexes = recovery::outdated_voters(&self.reports);
     }
 
     /// Returns whether the node has caught up, or has never been outdated.
     pub fn has_caught_up(&self, node: &LocalNode) -> bool {
-        let Some(ends) = self.ends.get(&node.number().0) else { return true };
+        let Some(catch_up_indexes) = self.catch_up_indexes.get(&node.number().0) else { return true };
         node.has_all_groups()
-            && node.cluster.status().groups.iter().all(|group| group.applied_index >= ends.get(&group.group.0).copied())
+            && node
+                .cluster
+                .status()
+                .groups
+                .iter()
+                .all(|group| group.applied_index >= catch_up_indexes.get(&group.group.0).copied())
     }
 }
 
@@ -146,8 +151,8 @@ pub async fn execute(
     declared_lost: &BTreeSet<NodeId>,
     witness: &Witness,
 ) -> Result<BTreeSet<NodeId>> {
-    let noted: BTreeSet<u64> = disks.iter().flat_map(|disk| recorded_loss(&disk.data_dir)).collect();
-    let lost: BTreeSet<u64> = declared_lost.iter().map(|node| node.0).chain(noted.iter().copied()).collect();
+    let recorded: BTreeSet<u64> = disks.iter().flat_map(|disk| recorded_loss(&disk.data_dir)).collect();
+    let lost: BTreeSet<u64> = declared_lost.iter().map(|node| node.0).chain(recorded.iter().copied()).collect();
     if lost.is_empty() {
         return Ok(BTreeSet::new());
     }
@@ -162,14 +167,15 @@ pub async fn execute(
                 tracing::warn!(%error, "the witness still names the lost disks: do not start with those alone");
             }
             for (node, disk) in &survivors {
-                let done = recovery::apply(&plan, *node, &disk.engine).await.context("take over from lost disks")?;
-                if !done.is_empty() {
-                    tracing::warn!(node = node.0, ?lost, groups = done.len(), "the disk goes on alone");
+                let taken_over =
+                    recovery::apply(&plan, *node, &disk.engine).await.context("take over from lost disks")?;
+                if !taken_over.is_empty() {
+                    tracing::warn!(node = node.0, ?lost, groups = taken_over.len(), "the disk goes on alone");
                 }
             }
         }
         // Some group has voters on other disks, so it can decide without a takeover.
-        Err(refusal) if noted.is_empty() => tracing::debug!(%refusal, "no disk goes on alone"),
+        Err(refusal) if recorded.is_empty() => tracing::debug!(%refusal, "no disk goes on alone"),
         Err(refusal) => tracing::warn!(%refusal, "no disk goes on alone"),
     }
     // With two voters, the lost disk alone is no majority, so it may return at once.
@@ -179,7 +185,7 @@ pub async fn execute(
         .flat_map(|replica| &replica.voters)
         .any(|voters| voters.len() > 3);
     if has_four_voters {
-        return Ok(noted.into_iter().map(NodeId).collect());
+        return Ok(recorded.into_iter().map(NodeId).collect());
     }
     disks.iter().try_for_each(|disk| remove_loss_record(&disk.data_dir))?;
     Ok(BTreeSet::new())
@@ -193,13 +199,13 @@ pub fn node_of(disk: &OpenDisk) -> Option<NodeId> {
 /// Removes `peer/lost.json` once every replica knows that the `lost` nodes are no longer voters. The next start may
 /// then use those nodes again.
 pub async fn finish(survivors: Vec<Arc<LocalNode>>, lost: BTreeSet<NodeId>) {
-    let counts_on_lost = |survivor: &Arc<LocalNode>| {
+    let has_lost_voter = |survivor: &Arc<LocalNode>| {
         let has_all_groups = survivor.has_all_groups();
         let groups = survivor.cluster.status().groups;
         !has_all_groups || groups.iter().flat_map(|group| &group.voters).any(|voter| lost.contains(voter))
     };
-    while survivors.iter().any(|survivor| survivor.failure().is_some() || counts_on_lost(survivor)) {
-        sleep(NOTES_POLL).await;
+    while survivors.iter().any(|survivor| survivor.failure().is_some() || has_lost_voter(survivor)) {
+        sleep(FINISH_POLL).await;
     }
     if let Err(error) = survivors.iter().try_for_each(|survivor| remove_loss_record(&survivor.data_dir)) {
         tracing::warn!(error = format!("{error:#}"), "the lost disks stay closed at the next start");
@@ -210,15 +216,15 @@ pub async fn finish(survivors: Vec<Arc<LocalNode>>, lost: BTreeSet<NodeId>) {
 /// would be refused until the rebalancer has created new volumes. Requests wait as long as startup does.
 pub async fn wait_for_volumes(node: &LocalNode, is_alone: impl Fn() -> bool) {
     let data = node.cluster.data();
-    let has_none = || data.check_space().is_err_and(|error| error.kind() == ErrorKind::Unavailable);
+    let has_no_volume = || data.check_space().is_err_and(|error| error.kind() == ErrorKind::Unavailable);
     // The lost disk counts as up until a call to it has failed, and until then the old volumes look healthy.
     let seems_up = |other: &NodeRecord| {
         let is_neighbour = other.node != node.number() && Some(other.host) == node.host();
         is_neighbour && other.state != NodeState::Removed && node.cluster.last_peer_error(other.node).is_none()
     };
-    let is_unnoticed = || is_alone() && node.cluster.placement().nodes.values().any(seems_up);
-    let end = Instant::now() + VOLUMES_WAIT_MAX;
-    while (is_unnoticed() || has_none()) && Instant::now() < end {
+    let is_loss_undetected = || is_alone() && node.cluster.placement().nodes.values().any(seems_up);
+    let deadline = Instant::now() + VOLUMES_WAIT_MAX;
+    while (is_loss_undetected() || has_no_volume()) && Instant::now() < deadline {
         sleep(VOLUMES_POLL).await;
     }
 }

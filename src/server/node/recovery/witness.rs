@@ -33,7 +33,7 @@ impl Witness {
     }
 
     /// Returns whether all these disks were up to date. If the file cannot be read, no disk counts as up to date.
-    pub fn vouches_for(&self, nodes: &BTreeSet<NodeId>) -> bool {
+    pub fn confirms_current(&self, nodes: &BTreeSet<NodeId>) -> bool {
         let text = self.path.as_ref().and_then(|path| private_file::read(path).ok().flatten());
         let file = text.and_then(|text| serde_json::from_str::<WitnessFile>(&text).ok());
         file.is_some_and(|file| nodes.iter().all(|node| file.current.contains(&node.0)))

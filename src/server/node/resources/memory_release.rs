@@ -57,8 +57,8 @@ async fn run(limit_bytes: u64) {
 fn anonymous_bytes() -> u64 {
     let text = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let pages: Vec<u64> = text.split_whitespace().map_while(|number| number.parse().ok()).collect();
-    let [_size, resident, of_files, ..] = pages[..] else { return 0 };
-    resident.saturating_sub(of_files) * rustix::param::page_size() as u64
+    let [_size, resident, file_backed, ..] = pages[..] else { return 0 };
+    resident.saturating_sub(file_backed) * rustix::param::page_size() as u64
 }
 
 /// Returns the processor time that all threads have used, in user and in system mode.

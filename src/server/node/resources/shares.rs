@@ -24,7 +24,8 @@ const READ_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Logs the settings that the memory limit has lowered.
 pub fn log_lowered(config: &Config, plan: &MemoryPlan) {
-    let lowered: Vec<String> = plan.lowered(config).iter().map(|(name, value)| format!("{name} to {value}")).collect();
+    let lowered: Vec<String> =
+        plan.lowered_settings(config).iter().map(|(name, value)| format!("{name} to {value}")).collect();
     if !lowered.is_empty() {
         tracing::info!("the memory limit of {} MiB lowers {}", plan.limit_bytes >> 20, lowered.join(", "));
     }

@@ -46,16 +46,16 @@ struct Member {
     disk: DiskId,
     cluster: ClusterId,
     host: HostId,
-    known: Vec<KnownDisk>,
+    known_disks: Vec<KnownDisk>,
     declared_lost: Vec<u64>,
 }
 
 enum Kind {
     Member(Member),
     /// A join to this cluster was begun.
-    Begun(ClusterId),
+    JoinBegun(ClusterId),
     /// Data without an identity: the first start was interrupted, or the identity files are lost.
-    Store,
+    DataWithoutIdentity,
     Empty,
 }
 
@@ -66,24 +66,25 @@ pub fn classify(given: &[PathBuf], replaced: &[PathBuf]) -> Result<Directories> 
     let all = absolute(given)?;
     let replaced = absolute(replaced)?;
     refuse_duplicates(&all)?;
-    let mut found = Directories::default();
+    let mut classified = Directories::default();
     let mut members: Vec<(PathBuf, Member)> = Vec::new();
     let mut others = Vec::new();
     for path in all.iter().cloned() {
         match inspect(&path) {
             Ok(Kind::Member(member)) => members.push((path, member)),
             Ok(kind) => others.push((path, kind)),
-            Err(error) => found.failed.push((path, IdleReason::from(&error))),
+            Err(error) => classified.failed.push((path, IdleReason::from(&error))),
         }
     }
     refuse_mixed_clusters(&members)?;
-    let vacant = others.iter().map(|(path, _)| path).chain(found.failed.iter().map(|(path, _)| path));
-    found.declared_lost = members.iter().flat_map(|(_, member)| &member.declared_lost).copied().map(NodeId).collect();
-    let known = locate(&members, vacant.cloned().collect(), &replaced, &found.declared_lost)?;
+    let vacant = others.iter().map(|(path, _)| path).chain(classified.failed.iter().map(|(path, _)| path));
+    classified.declared_lost =
+        members.iter().flat_map(|(_, member)| &member.declared_lost).copied().map(NodeId).collect();
+    let known = locate(&members, vacant.cloned().collect(), &replaced, &classified.declared_lost)?;
     let cluster = members.first().map(|(_, member)| member.cluster);
     for path in replaced.iter().filter(|path| !all.contains(path)) {
         match known.get(path) {
-            Some(disk) => drop(found.declared_lost.insert(NodeId(disk.node))),
+            Some(disk) => drop(classified.declared_lost.insert(NodeId(disk.node))),
             None => {
                 tracing::warn!(disk = %path.display(), "`--replace-drive` names no disk of this machine, and has no effect")
             }
@@ -91,38 +92,38 @@ pub fn classify(given: &[PathBuf], replaced: &[PathBuf]) -> Result<Directories> 
     }
     for (path, kind) in others {
         match known.get(&path) {
-            Some(disk) if replaced.contains(&path) => drop(found.declared_lost.insert(NodeId(disk.node))),
+            Some(disk) if replaced.contains(&path) => drop(classified.declared_lost.insert(NodeId(disk.node))),
             Some(disk) => {
-                found.failed.push((path.clone(), IdleReason::new(missing_disk_message(&path, disk))));
+                classified.failed.push((path.clone(), IdleReason::new(missing_disk_message(&path, disk))));
                 if matches!(kind, Kind::Empty) {
-                    found.emptied.push((path, NodeId(disk.node)));
+                    classified.emptied.push((path, NodeId(disk.node)));
                 }
                 continue;
             }
             None => {}
         }
-        let is_first = members.is_empty() && found.new.is_empty();
+        let is_first = members.is_empty() && classified.new.is_empty();
         match kind {
-            Kind::Begun(begun) if !is_first && cluster != Some(begun) => {
+            Kind::JoinBegun(join_cluster) if !is_first && cluster != Some(join_cluster) => {
                 bail!("a join to another cluster was begun in {}: use an empty directory", path.display())
             }
-            Kind::Store if !is_first => bail!(
+            Kind::DataWithoutIdentity if !is_first => bail!(
                 "{} holds the data of another store, which cannot be added to this machine: use an empty directory",
                 path.display()
             ),
-            _ => found.new.push(path),
+            _ => classified.new.push(path),
         }
     }
     if members.is_empty()
-        && let Some((path, idle)) = found.failed.first()
+        && let Some((path, idle)) = classified.failed.first()
     {
-        bail!("{}: {}", path.display(), idle.why);
+        bail!("{}: {}", path.display(), idle.message);
     }
     warn_of_former_disks(&members);
-    found.host = members.first().map(|(_, member)| member.host);
-    found.disks = known.into_values().collect();
-    found.members = members.into_iter().map(|(path, _)| path).collect();
-    Ok(found)
+    classified.host = members.first().map(|(_, member)| member.host);
+    classified.disks = known.into_values().collect();
+    classified.members = members.into_iter().map(|(path, _)| path).collect();
+    Ok(classified)
 }
 
 impl Directories {
@@ -136,14 +137,14 @@ impl Directories {
                 self.new.push(path);
                 continue;
             };
-            let why = format!(
+            let message = format!(
                 "it is empty, and no disk is mounted at {}: mount it. To use the directory as it is, start once with \
                  `--replace-drive {}`",
                 point.display(),
                 path.display()
             );
-            ensure!(!self.members.is_empty(), "{}: {why}", path.display());
-            self.failed.push((path, IdleReason::new(why)));
+            ensure!(!self.members.is_empty(), "{}: {message}", path.display());
+            self.failed.push((path, IdleReason::new(message)));
         }
         Ok(())
     }
@@ -178,32 +179,33 @@ fn locate(
     replaced: &[PathBuf],
     declared_lost: &BTreeSet<NodeId>,
 ) -> Result<BTreeMap<PathBuf, KnownDisk>> {
-    let listed = members.iter().flat_map(|(_, member)| &member.known);
-    let before: BTreeMap<PathBuf, &KnownDisk> = listed.map(|disk| (PathBuf::from(&disk.path), disk)).collect();
-    let mut now = BTreeMap::new();
+    let listed = members.iter().flat_map(|(_, member)| &member.known_disks);
+    let previous: BTreeMap<PathBuf, &KnownDisk> = listed.map(|disk| (PathBuf::from(&disk.path), disk)).collect();
+    let mut located = BTreeMap::new();
     let mut have_moved = false;
-    for (path, member) in members.iter().filter(|(_, member)| before.values().any(|disk| disk.node == member.node.0)) {
-        have_moved |= before.get(path).is_none_or(|disk| disk.node != member.node.0);
-        now.insert(path.clone(), KnownDisk::new(member.node, member.disk, path));
+    for (path, member) in members.iter().filter(|(_, member)| previous.values().any(|disk| disk.node == member.node.0))
+    {
+        have_moved |= previous.get(path).is_none_or(|disk| disk.node != member.node.0);
+        located.insert(path.clone(), KnownDisk::new(member.node, member.disk, path));
     }
     // A disk that was absent while disks changed places still lists the other disks at their former directories.
-    let mut missing: Vec<(&PathBuf, &KnownDisk)> = before.iter().map(|(path, disk)| (path, *disk)).collect();
+    let mut missing: Vec<(&PathBuf, &KnownDisk)> = previous.iter().map(|(path, disk)| (path, *disk)).collect();
     missing.retain(|(_, disk)| members.iter().all(|(_, member)| member.node.0 != disk.node));
     missing.sort_by_key(|(path, disk)| (disk.node, !vacant.contains(path)));
     missing.dedup_by_key(|(_, disk)| disk.node);
 
-    let stays = |(path, disk): &(&PathBuf, &KnownDisk)| {
+    let is_in_place = |(path, disk): &(&PathBuf, &KnownDisk)| {
         let is_settled = replaced.contains(path) || declared_lost.contains(&NodeId(disk.node));
-        vacant.contains(path) || is_settled && !now.contains_key(*path)
+        vacant.contains(path) || is_settled && !located.contains_key(*path)
     };
-    let (in_place, mut displaced): (Vec<_>, Vec<_>) = missing.into_iter().partition(stays);
-    now.extend(in_place.into_iter().map(|(path, disk)| (path.clone(), disk.clone())));
+    let (in_place, mut displaced): (Vec<_>, Vec<_>) = missing.into_iter().partition(is_in_place);
+    located.extend(in_place.into_iter().map(|(path, disk)| (path.clone(), disk.clone())));
     // A missing disk whose directory another disk has taken cannot keep that directory, so it is placed first.
-    displaced.sort_by_key(|(path, _)| !now.contains_key(*path));
-    let is_taken = displaced.first().is_some_and(|(path, _)| now.contains_key(*path));
-    vacant.retain(|path| !now.contains_key(path) && (have_moved || is_taken || replaced.contains(path)));
+    displaced.sort_by_key(|(path, _)| !located.contains_key(*path));
+    let is_taken = displaced.first().is_some_and(|(path, _)| located.contains_key(*path));
+    vacant.retain(|path| !located.contains_key(path) && (have_moved || is_taken || replaced.contains(path)));
     // Directories that a disk has left are preferred, because the other vacant directories may be new disks.
-    vacant.sort_by_key(|path| (!before.contains_key(path), !replaced.contains(path)));
+    vacant.sort_by_key(|path| (!previous.contains_key(path), !replaced.contains(path)));
     let replaced_count = vacant.iter().filter(|path| replaced.contains(path)).count();
     if (1..displaced.len()).contains(&replaced_count) {
         let missing: Vec<String> =
@@ -216,12 +218,12 @@ fn locate(
     }
     let mut vacant = vacant.into_iter();
     for (last, disk) in displaced {
-        let unused = || [last].into_iter().chain(before.keys()).find(|path| !now.contains_key(*path)).cloned();
+        let unused = || [last].into_iter().chain(previous.keys()).find(|path| !located.contains_key(*path)).cloned();
         if let Some(path) = vacant.next().or_else(unused) {
-            now.insert(path.clone(), KnownDisk { path: path.display().to_string(), ..disk.clone() });
+            located.insert(path.clone(), KnownDisk { path: path.display().to_string(), ..disk.clone() });
         }
     }
-    Ok(now)
+    Ok(located)
 }
 
 pub fn absolute(paths: &[PathBuf]) -> Result<Vec<PathBuf>> {
@@ -235,28 +237,28 @@ fn inspect(data_dir: &Path) -> Result<Kind> {
         let identity = stored.identity;
         let file = HostFile::load(data_dir)?;
         let host = file.as_ref().map_or(HostId::from_first_node(identity.node), HostFile::host);
-        let (known, declared_lost) = file.map(|file| (file.disks, file.declared_lost)).unwrap_or_default();
+        let (known_disks, declared_lost) = file.map(|file| (file.disks, file.declared_lost)).unwrap_or_default();
         let node = identity.node;
         let disk = identity.disk;
         let cluster = identity.cluster;
-        return Ok(Kind::Member(Member { node, disk, cluster, host, known, declared_lost }));
+        return Ok(Kind::Member(Member { node, disk, cluster, host, known_disks, declared_lost }));
     }
     if let Some(cluster) = files.join_begun()? {
-        return Ok(Kind::Begun(cluster));
+        return Ok(Kind::JoinBegun(cluster));
     }
     let mut in_use = false;
     for name in ["drive.json", "rocks", "extents"] {
         let path = data_dir.join(name);
         in_use |= path.try_exists().with_context(|| format!("look for {}", path.display()))?;
     }
-    Ok(if in_use { Kind::Store } else { Kind::Empty })
+    Ok(if in_use { Kind::DataWithoutIdentity } else { Kind::Empty })
 }
 
 fn refuse_duplicates(all: &[PathBuf]) -> Result<()> {
     // Resolve symbolic links if the path exists.
     let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
-    for (number, one) in all.iter().enumerate() {
-        for other in &all[number + 1..] {
+    for (index, one) in all.iter().enumerate() {
+        for other in &all[index + 1..] {
             ensure!(
                 !real(one).starts_with(real(other)) && !real(other).starts_with(real(one)),
                 "the data directories {} and {} are the same, or one is in the other",
@@ -270,21 +272,22 @@ fn refuse_duplicates(all: &[PathBuf]) -> Result<()> {
 
 fn refuse_mixed_clusters(members: &[(PathBuf, Member)]) -> Result<()> {
     // The cluster and host that most disks belong to are taken as the right ones.
-    let fellows = |member: &Member| {
+    let count_same_host = |member: &Member| {
         members.iter().filter(|(_, other)| (other.cluster, other.host) == (member.cluster, member.host)).count()
     };
-    let Some((first_path, first)) = members.iter().rev().max_by_key(|(_, member)| fellows(member)) else {
+    let Some((first_path, first)) = members.iter().rev().max_by_key(|(_, member)| count_same_host(member)) else {
         return Ok(());
     };
-    for (number, (path, member)) in members.iter().enumerate() {
+    for (index, (path, member)) in members.iter().enumerate() {
         let path = path.display();
         let first_path = first_path.display();
         ensure!(
             member.cluster == first.cluster,
             "{path} belongs to another cluster than {first_path}: unmount it, or leave it out"
         );
-        let twice = members[..number].iter().find(|(_, other)| other.node == member.node || other.disk == member.disk);
-        if let Some((other, _)) = twice {
+        let duplicate =
+            members[..index].iter().find(|(_, other)| other.node == member.node || other.disk == member.disk);
+        if let Some((other, _)) = duplicate {
             bail!(
                 "{path} and {} are both disk {}: one is a copy. Unmount the copy, or leave it out",
                 other.display(),
@@ -304,11 +307,11 @@ fn refuse_mixed_clusters(members: &[(PathBuf, Member)]) -> Result<()> {
 /// Warns if a disk that was replaced long ago is mounted again, in the place of its successor.
 fn warn_of_former_disks(members: &[(PathBuf, Member)]) {
     for (path, member) in members {
-        let listed = || members.iter().filter(|(other, _)| other != path).flat_map(|(_, other)| &other.known);
-        let is_here = |disk: &KnownDisk| members.iter().any(|(_, member)| member.node.0 == disk.node);
+        let listed = || members.iter().filter(|(other, _)| other != path).flat_map(|(_, other)| &other.known_disks);
+        let is_present = |disk: &KnownDisk| members.iter().any(|(_, member)| member.node.0 == disk.node);
         if !listed().any(|disk| disk.node == member.node.0)
             && let Some(expected) =
-                listed().find(|disk| Path::new(&disk.path) == path && disk.node > member.node.0 && !is_here(disk))
+                listed().find(|disk| Path::new(&disk.path) == path && disk.node > member.node.0 && !is_present(disk))
         {
             let disk = path.display();
             let node = member.node.0;

@@ -54,23 +54,23 @@ pub async fn prepare(
 }
 
 fn is_transient(error: &anyhow::Error) -> bool {
-    let of_services = error.chain().find_map(|cause| match cause.downcast_ref::<AccountError>() {
+    let service_error = error.chain().find_map(|cause| match cause.downcast_ref::<AccountError>() {
         Some(AccountError::Service(error)) => Some(error),
         _ => cause.downcast_ref::<Error>(),
     });
-    let is_temporary = [ErrorKind::Unavailable, ErrorKind::Overloaded, ErrorKind::OutcomeUnknown];
-    of_services.is_some_and(|error| is_temporary.contains(&error.kind()))
+    let transient_kinds = [ErrorKind::Unavailable, ErrorKind::Overloaded, ErrorKind::OutcomeUnknown];
+    service_error.is_some_and(|error| transient_kinds.contains(&error.kind()))
 }
 
 async fn try_prepare(services: &Services, cluster_name: &str, data_dirs: &[PathBuf]) -> Result<RootKey> {
     let identity = &services.identity;
     let data_dir = data_dirs.first().context("no disk is in use")?;
-    for left_in in data_dirs {
-        let Some(credentials) = root_credentials::pending_recovery(left_in)? else { continue };
+    for recovery_dir in data_dirs {
+        let Some(credentials) = root_credentials::pending_recovery(recovery_dir)? else { continue };
         if identity.initialize(cluster_name, &credentials).await.context("create user root")? == Initialized::Before {
             identity.recover_root(&credentials).await.context("give the root user a new key and password")?;
         }
-        root_credentials::finish_recovery(data_dirs, left_in, &credentials)?;
+        root_credentials::finish_recovery(data_dirs, recovery_dir, &credentials)?;
         tracing::warn!(access_key = credentials.access_key, "the root user has a new access key and a new password");
         return Ok(RootKey { credentials: Some(credentials), created: false });
     }
@@ -140,16 +140,16 @@ pub async fn scrub_root_credentials(
     data_dir: &Path,
 ) -> Result<Option<PathBuf>> {
     let identity = &services.identity;
-    let here = root_credentials::stored(data_dir).ok().flatten();
+    let local = root_credentials::stored(data_dir).ok().flatten();
     let path = root_credentials::path(data_dir);
     if !path.exists() {
         return Ok(None);
     }
     // A good copy is looked for first, so that no file counts as damaged merely because the cluster does not answer.
     let Some(good) = good_credentials(identity, data_dirs).await else { return Ok(None) };
-    if let Some(here) = here
-        && ((&here.access_key, &here.secret) == (&good.access_key, &good.secret)
-            || belong_to_root(identity, &here).await)
+    if let Some(local) = local
+        && ((&local.access_key, &local.secret) == (&good.access_key, &good.secret)
+            || belong_to_root(identity, &local).await)
     {
         return Ok(None);
     }

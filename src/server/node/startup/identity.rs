@@ -30,7 +30,7 @@ pub struct EstablishedIdentity {
     pub identity: NodeIdentity,
     /// The certificate authority of the cluster, if this node founded it. It is sent to the cluster at every start,
     /// until the cluster has recorded it.
-    pub founding: Option<AuthorityRecord>,
+    pub founding_authority: Option<AuthorityRecord>,
     /// Whether the master key is still the cluster's key. With a different key, encrypted data would be read as
     /// garbage.
     pub has_cluster_key: bool,
@@ -64,24 +64,24 @@ pub fn establish(data_dir: &Path, disk: &OpenDisk<'_>) -> Result<EstablishedIden
     let recorded_address = disk.recorded.node.as_ref().map(|node| node.peer_address.clone());
     if let Some(stored) = files.load()? {
         check_disk(&stored.identity, disk, data_dir)?;
-        let founding = files.authority()?;
-        let sealed = disk.recorded.authority.as_ref().or(founding.as_ref());
+        let founding_authority = files.authority()?;
+        let sealed = disk.recorded.authority.as_ref().or(founding_authority.as_ref());
         let opens = |authority| Authority::open(disk.identity.cluster, authority, &SecretBox::new(disk.master_key));
         let has_cluster_key = sealed.is_none_or(|authority| opens(authority).is_ok());
         let identity = renew_if_due(&files, stored.identity, stored.issued_ms, disk);
         let mut peers: BTreeMap<_, _> = peer_entries(&disk.recorded.nodes).collect();
         // The file is written at every change, while records may not have been flushed when the node was killed.
         peers.extend(files.nodes()?);
-        return Ok(EstablishedIdentity { identity, founding, has_cluster_key, peers, recorded_address });
+        return Ok(EstablishedIdentity { identity, founding_authority, has_cluster_key, peers, recorded_address });
     }
     match (&disk.recorded.node, &disk.recorded.authority) {
         (Some(node), Some(authority)) => {
             tracing::warn!(node = node.node.0, "the identity files of the disk are lost and will be created again");
             let identity = issue(&files, node.node, authority, disk)?;
-            let founding = (node.node == NodeId::FOUNDER).then(|| authority.clone());
+            let founding_authority = (node.node == NodeId::FOUNDER).then(|| authority.clone());
             Ok(EstablishedIdentity {
                 identity,
-                founding,
+                founding_authority,
                 has_cluster_key: true,
                 peers: peer_entries(&disk.recorded.nodes).collect(),
                 recorded_address,
@@ -108,15 +108,15 @@ fn found_cluster(files: &PeerFiles, disk: &OpenDisk<'_>) -> Result<EstablishedId
     let authority = match files.authority()? {
         Some(authority) => authority,
         None => {
-            let made = Authority::create(cluster, disk.now_ms)?.seal(&SecretBox::new(disk.master_key))?;
-            files.save_authority(&made)?;
-            made
+            let created = Authority::create(cluster, disk.now_ms)?.seal(&SecretBox::new(disk.master_key))?;
+            files.save_authority(&created)?;
+            created
         }
     };
     let identity = issue(files, NodeId::FOUNDER, &authority, disk)?;
     Ok(EstablishedIdentity {
         identity,
-        founding: Some(authority),
+        founding_authority: Some(authority),
         has_cluster_key: true,
         peers: BTreeMap::new(),
         recorded_address: None,
@@ -178,20 +178,20 @@ fn check_not_removed(node: Option<&NodeRecord>) -> Result<()> {
 
 fn check_disk(node: &NodeIdentity, disk: &OpenDisk<'_>, data_dir: &Path) -> Result<()> {
     let data_dir = data_dir.display();
-    let is_of_cluster = node.cluster == disk.identity.cluster;
+    let is_same_cluster = node.cluster == disk.identity.cluster;
     let is_empty = disk.recorded.nodes.is_empty();
-    if !is_of_cluster && !is_empty {
+    if !is_same_cluster && !is_empty {
         bail!(
             "{data_dir} mixes two clusters: the identity in peer/ belongs to {}, the disk to {}",
             hex::encode(node.cluster),
             hex::encode(disk.identity.cluster)
         );
     }
-    if !is_of_cluster || node.disk != disk.identity.disk {
+    if !is_same_cluster || node.disk != disk.identity.disk {
         let number = node.node.0;
-        let what = if is_empty { "this disk is empty" } else { "this is another disk" };
+        let problem = if is_empty { "this disk is empty" } else { "this is another disk" };
         bail!(
-            "{data_dir} has the identity of disk {number} but not its data: {what}. \
+            "{data_dir} has the identity of disk {number} but not its data: {problem}. \
              If the original disk still works, put it back. If it is lost, empty the directory, join as a new disk, \
              and then drain and remove disk {number} (`onggi admin node drain {number}`, `onggi admin node remove \
              {number}`)"

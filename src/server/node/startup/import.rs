@@ -12,7 +12,7 @@ use onggi_gateway::access_log::Observers;
 use onggi_gateway::extension::ImportContext;
 use onggi_gateway::front::{Api, Front};
 use onggi_gateway::listener::Listener;
-use onggi_gateway::web::Pages;
+use onggi_gateway::web::MonitoringPages;
 use onggi_tasks::jobs::Jobs;
 use tokio::time::{Instant, sleep};
 
@@ -32,21 +32,21 @@ pub async fn run(host: Host, shares: Arc<Shares>) -> Result<()> {
         return Ok(());
     }
     // The import waits for the new disks, because otherwise the first disk would get all the data.
-    let begun = Instant::now();
-    while host.is_adding_disks() && begun.elapsed() < DISKS_WAIT_MAX {
+    let started = Instant::now();
+    while host.is_adding_disks() && started.elapsed() < DISKS_WAIT_MAX {
         sleep(DISKS_POLL).await;
     }
 
     let listeners = Jobs::default();
     let s3 = S3Port { roster: roster.clone(), system: system.clone(), metrics: metrics.clone(), is_private: true };
     let s3 = listen(s3, host.parts(), &shares, &listeners).await?;
-    let pages = Pages { system: system.clone(), metrics: metrics.clone() };
+    let pages = MonitoringPages { system: system.clone(), metrics: metrics.clone() };
     let admin = WebPort { roster: roster.clone(), system: system.clone(), pages, is_private: true };
     let admin = listen(admin, host.parts(), &shares, &listeners).await?;
     let safety = || roster.serving().map(|node| node.cluster.safety()).unwrap_or_default();
-    let private = ImportContext { s3, admin, region: &config.s3.region, system: &**system, safety: &safety };
+    let context = ImportContext { s3, admin, region: &config.s3.region, system: &**system, safety: &safety };
     tokio::select! {
-        imported = extension.import(private) => imported?,
+        imported = extension.import(context) => imported?,
         failure = listeners.vital_failure() => bail!(failure),
     }
     listeners.stop().await;

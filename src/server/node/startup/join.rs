@@ -71,10 +71,10 @@ pub async fn join(
     let key = files.load_or_create_key()?;
     let disk_id = disk.identity().disk;
     let request = JoinRequest { public_key: key.public_key()?, node: describe(disk_id), newest: Level::NEWEST };
-    let answer = call(disk_id, request.to_bytes()).await?;
-    let answer = JoinResponse::from_bytes(&answer).context("cannot decode the member's response")?;
+    let response = call(disk_id, request.to_bytes()).await?;
+    let response = JoinResponse::from_bytes(&response).context("cannot decode the member's response")?;
 
-    let JoinResponse { node, cluster_name, certificate, master_key, nodes } = answer;
+    let JoinResponse { node, cluster_name, certificate, master_key, nodes } = response;
     adopt_master_key(data_dir, &master_key)?;
     // Other nodes connect before the records of the system group arrive here, and unknown nodes are refused.
     files.save_nodes(peer_entries(&nodes))?;
@@ -87,9 +87,9 @@ pub async fn join(
 
 fn check_unused(data_dir: &Path, files: &PeerFiles, cluster: &ClusterId) -> Result<()> {
     match files.join_begun()? {
-        Some(begun) if begun != *cluster => bail!(
+        Some(join_cluster) if join_cluster != *cluster => bail!(
             "a join to the cluster {} was begun in {}, and this one is to {}: use an empty data directory",
-            hex::encode(begun),
+            hex::encode(join_cluster),
             data_dir.display(),
             hex::encode(cluster)
         ),
@@ -104,8 +104,8 @@ fn check_unused(data_dir: &Path, files: &PeerFiles, cluster: &ClusterId) -> Resu
 
 fn adopt_master_key(data_dir: &Path, cluster: &MasterKey) -> Result<()> {
     match first_start::find_master_key(data_dir)? {
-        Some(ours) => ensure!(
-            ours == *cluster,
+        Some(local_key) => ensure!(
+            local_key == *cluster,
             "the master key of this machine (ONGGI_MASTER_KEY, or the file master-key) is not the cluster's: remove it, \
              or set the key of the cluster"
         ),
@@ -130,21 +130,21 @@ impl Default for RetryPolicy {
 
 /// Sends the request to each member in turn until one answers. Fails at once if a member refuses it, because the other
 /// members would refuse it, too.
-pub async fn ask(
+pub async fn call_any_member(
     members: &[HostPort],
     request: &Bytes,
-    patience: &RetryPolicy,
+    retry: &RetryPolicy,
     call: impl AsyncFn(&HostPort, Bytes) -> Result<Bytes, Error>,
 ) -> Result<Bytes> {
     let mut failures = Vec::new();
-    for round in 0..patience.rounds_max {
+    for round in 0..retry.rounds_max {
         if round > 0 {
-            sleep(patience.pause).await;
+            sleep(retry.pause).await;
         }
         failures.clear();
         for member in members {
             match call(member, request.clone()).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(error) if is_final(error.kind()) => bail!("{} refuses: {error}", member.0),
                 Err(error) => failures.push(format!("{}: {error}", member.0)),
             }
@@ -172,20 +172,20 @@ mod tests {
     use bytes::Bytes;
     use onggi_cluster::{Error, ErrorKind};
 
-    use crate::startup::join::{RetryPolicy, ask};
+    use crate::startup::join::{RetryPolicy, call_any_member};
     use onggi_config::setting::HostPort;
 
     /// Calls the members `a` and `b`. Returns the result, and which members were called.
-    async fn run(answer: impl Fn(&str, usize) -> Result<Bytes, ErrorKind>) -> (Result<Bytes, String>, String) {
+    async fn run(response: impl Fn(&str, usize) -> Result<Bytes, ErrorKind>) -> (Result<Bytes, String>, String) {
         let members = ["a:1", "b:1"].map(|text| HostPort(text.to_string()));
         let asked = RefCell::new(String::new());
         let call = async |member: &HostPort, _: Bytes| {
             asked.borrow_mut().push_str(&member.0[..1]);
             let calls = asked.borrow().len();
-            answer(&member.0, calls).map_err(|kind| Error::new(kind, format!("{kind:?}")))
+            response(&member.0, calls).map_err(|kind| Error::new(kind, format!("{kind:?}")))
         };
-        let patience = RetryPolicy { pause: Duration::ZERO, ..RetryPolicy::default() };
-        let result = ask(&members, &Bytes::new(), &patience, call).await.map_err(|error| error.to_string());
+        let retry = RetryPolicy { pause: Duration::ZERO, ..RetryPolicy::default() };
+        let result = call_any_member(&members, &Bytes::new(), &retry, call).await.map_err(|error| error.to_string());
         (result, asked.into_inner())
     }
 

@@ -58,27 +58,28 @@ pub async fn classify(
         let damage = damage.clone();
         (data_dir, spawn_blocking(move || read_files(path, &damage)))
     };
-    let classified = |ended: &[(PathBuf, ())]| {
-        let answering: Vec<PathBuf> = ended.iter().map(|(data_dir, ())| data_dir.clone()).collect();
-        directories::classify(&answering, replaced)
+    let classified = |finished: &[(PathBuf, ())]| {
+        let responsive: Vec<PathBuf> = finished.iter().map(|(data_dir, ())| data_dir.clone()).collect();
+        directories::classify(&responsive, replaced)
     };
     // If the replaced disk is the late one, the others do not know yet that it is declared lost.
-    let is_enough = |ended: &[(PathBuf, ())]| {
-        replaced.is_empty() && classified(ended).is_ok_and(|found| can_start_with(&found.members, &found, given.len()))
+    let is_enough = |finished: &[(PathBuf, ())]| {
+        replaced.is_empty()
+            && classified(finished).is_ok_and(|found| can_start_with(&found.members, &found, given.len()))
     };
-    let (ended, pending) = gather(directories::absolute(given)?.into_iter().map(read).collect(), is_enough).await?;
+    let (finished, pending) = gather(directories::absolute(given)?.into_iter().map(read).collect(), is_enough).await?;
     let late = pending.into_iter().map(|(data_dir, task)| LateDisk { data_dir, awaited: Awaited::Files(task) });
-    Ok((classified(&ended)?, late.collect()))
+    Ok((classified(&finished)?, late.collect()))
 }
 
 /// Restores a directory's small files. It also loads into the page cache the files that startup reads next on a thread
 /// that must not block.
 fn read_files(data_dir: PathBuf, damage: &DamageLog) {
-    let alone = std::slice::from_ref(&data_dir);
-    small_files::before_start(alone, damage);
-    let _met_again = directories::classify(alone, &[]);
+    let only_this = std::slice::from_ref(&data_dir);
+    small_files::before_start(only_this, damage);
+    let _ignored = directories::classify(only_this, &[]);
     for path in [authority_path(&data_dir), first_start::path(&data_dir)] {
-        let _met_again = std::fs::read(path);
+        let _ignored = std::fs::read(path);
     }
 }
 
@@ -94,20 +95,20 @@ pub async fn open(
         let path = data_dir.clone();
         (data_dir.clone(), spawn(async move { OpenDisk::open(&parts, &path).await }))
     };
-    let is_enough = |ended: &[(PathBuf, Result<OpenDisk>)]| {
+    let is_enough = |finished: &[(PathBuf, Result<OpenDisk>)]| {
         let opened: Vec<PathBuf> =
-            ended.iter().filter(|(_, disk)| disk.is_ok()).map(|(path, _)| path.clone()).collect();
+            finished.iter().filter(|(_, disk)| disk.is_ok()).map(|(path, _)| path.clone()).collect();
         can_start_with(&opened, directories, parts.config.data_dirs().len())
     };
-    let (ended, pending) = gather(data_dirs.iter().map(open_one).collect(), is_enough).await?;
+    let (finished, pending) = gather(data_dirs.iter().map(open_one).collect(), is_enough).await?;
     late.extend(pending.into_iter().map(|(data_dir, task)| LateDisk { data_dir, awaited: Awaited::Engine(task) }));
-    for (data_dir, disk) in &ended {
+    for (data_dir, disk) in &finished {
         let is_locked = disk.as_ref().is_err_and(|error| idle::fault_of(error) == Some(DiskFault::Locked));
-        if is_locked && is_enough(&ended) {
+        if is_locked && is_enough(&finished) {
             late.push(LateDisk { data_dir: data_dir.clone(), awaited: Awaited::Lock });
         }
     }
-    Ok(ended)
+    Ok(finished)
 }
 
 /// Returns whether startup may continue with only the members in `working`. `given` is the number of all data
@@ -125,21 +126,21 @@ async fn gather<T: 'static>(
     is_enough: impl Fn(&[(PathBuf, T)]) -> bool,
 ) -> Result<(PerDisk<T>, PerDisk<Task<T>>)> {
     let order: Vec<PathBuf> = pending.iter().map(|(data_dir, _)| data_dir.clone()).collect();
-    let mut ended: PerDisk<T> = Vec::new();
+    let mut finished: PerDisk<T> = Vec::new();
     while !pending.is_empty() {
         let first = select_all(pending.iter_mut().map(|(_, task)| task));
-        let next = timeout(WAIT_MAX, first).await.map(|(result, at, _)| (result, at));
+        let next = timeout(WAIT_MAX, first).await.map(|(result, index, _)| (result, index));
         match next {
-            Ok((result, at)) => ended.push((pending.remove(at).0, result?)),
-            Err(_elapsed) if is_enough(&ended) => break,
+            Ok((result, index)) => finished.push((pending.remove(index).0, result?)),
+            Err(_elapsed) if is_enough(&finished) => break,
             Err(_elapsed) => {
                 let disks: Vec<&Path> = pending.iter().map(|(data_dir, _)| data_dir.as_path()).collect();
                 tracing::info!(?disks, "the start waits for disks");
             }
         }
     }
-    ended.sort_by_key(|(data_dir, _)| order.iter().position(|given| given == data_dir));
-    Ok((ended, pending))
+    finished.sort_by_key(|(data_dir, _)| order.iter().position(|given| given == data_dir));
+    Ok((finished, pending))
 }
 
 /// Starts the node of each late disk when the disk answers, until `stop`.

@@ -25,13 +25,18 @@ use crate::disks::devices;
 use crate::startup::identity::PeerFiles;
 use crate::startup::identity::{self, EstablishedIdentity, OpenDisk};
 use crate::startup::join::{self, Invited, RetryPolicy};
-use crate::startup::options::Bound;
+use crate::startup::options::BoundAddresses;
 
 /// Timeout of a join request. A member that works answers within the time of an election of the system group.
 const JOIN_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Joins a cluster at the first start of a data directory, if the configuration names members.
-pub async fn join_if_asked(config: &Config, data_dir: &Path, bound: Bound, token: Option<&Secret>) -> Result<()> {
+pub async fn join_if_asked(
+    config: &Config,
+    data_dir: &Path,
+    bound: BoundAddresses,
+    token: Option<&Secret>,
+) -> Result<()> {
     if config.cluster.join.is_empty() {
         // An operator who gives a token does not want to create a new cluster.
         ensure!(
@@ -54,7 +59,7 @@ pub async fn join_if_asked(config: &Config, data_dir: &Path, bound: Bound, token
             };
             call.join(vec![request], JOIN_TIME_MAX).await
         };
-        join::ask(&config.cluster.join, &request, &RetryPolicy::default(), call_one).await
+        join::call_any_member(&config.cluster.join, &request, &RetryPolicy::default(), call_one).await
     };
     let describe = |disk| describe(config, bound, disk);
     let joined =
@@ -74,9 +79,9 @@ async fn check_advertised_address(config: &Config, own_address: &str) -> Result<
     for member in &config.cluster.join {
         // A host that cannot be resolved is reported when it is called.
         let Ok(addresses) = tokio::net::lookup_host(&member.0).await else { continue };
-        let is_elsewhere = addresses.into_iter().all(|address| !address.ip().to_canonical().is_loopback());
+        let is_remote = addresses.into_iter().all(|address| !address.ip().to_canonical().is_loopback());
         ensure!(
-            !is_elsewhere,
+            !is_remote,
             "this machine tells others to connect to {own_address}, a loopback address, but {} is on another machine: set \
              `cluster.peer_listen`, and set `cluster.peer_advertise` to the HOST:PORT at which others reach this machine. \
              The token is still valid",
@@ -90,14 +95,14 @@ async fn check_advertised_address(config: &Config, own_address: &str) -> Result<
 pub async fn add_disk(
     config: &Config,
     data_dir: &Path,
-    bound: Bound,
-    beside: &NodeIdentity,
+    bound: BoundAddresses,
+    sibling: &NodeIdentity,
     membership: &Membership,
     host: &ThisHost,
 ) -> Result<NodeId> {
-    let invited = Invited { cluster: beside.cluster, authority: beside.credentials.authority.clone() };
+    let invited = Invited { cluster: sibling.cluster, authority: sibling.credentials.authority.clone() };
     let call = async |_: DiskId, request: Bytes| {
-        let admitted = membership.admit_disk(beside.node, JoinRequest::from_bytes(&request)?).await?;
+        let admitted = membership.admit_disk(sibling.node, JoinRequest::from_bytes(&request)?).await?;
         Ok(admitted.to_bytes())
     };
     // A metadata disk joins with weight 0 and gets its weight when it reports its kind, so that it never counts as a
@@ -122,7 +127,7 @@ pub fn establish(data_dir: &Path, engine: &StorageEngine, master_key: &MasterKey
 }
 
 /// Returns how this node describes itself to the cluster.
-pub fn describe(config: &Config, bound: Bound, disk: DiskId) -> NewNode {
+pub fn describe(config: &Config, bound: BoundAddresses, disk: DiskId) -> NewNode {
     NewNode {
         disk,
         addresses: bound.advertised_addresses(&config.cluster),
@@ -151,6 +156,6 @@ pub fn check_invited_by_own_cluster(config: &Config, data_dir: &Path, token: &Se
 }
 
 /// Returns the message for the operator of a node that was refused permanently.
-pub fn removal_message(why: &str) -> String {
-    format!("{why}; to join as a new disk, start with an empty data directory, --join and a token")
+pub fn removal_message(reason: &str) -> String {
+    format!("{reason}; to join as a new disk, start with an empty data directory, --join and a token")
 }

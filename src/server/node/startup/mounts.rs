@@ -85,7 +85,7 @@ fn mount_points(table: &str) -> Vec<PathBuf> {
 
 /// Follows symbolic links in the part of the path that exists.
 fn resolved(path: &Path) -> PathBuf {
-    let real = |above: &Path| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?));
+    let real = |ancestor: &Path| Some(ancestor.canonicalize().ok()?.join(path.strip_prefix(ancestor).ok()?));
     path.ancestors().find_map(real).map_or_else(|| path.to_owned(), |real| real.components().collect())
 }
 

@@ -88,8 +88,8 @@ impl SharedMemory {
     pub fn new(config: &Config, plan: &MemoryPlan) -> Self {
         let disks = config.data_dirs().len();
         let block_cache = BlockCache::new(memory(plan.block_cache_bytes));
-        let whole = memory(plan.write_buffer_bytes);
-        let write_buffer_bytes = (whole / disks).max(WRITE_BUFFER_BYTES_MIN.min(whole));
+        let total = memory(plan.write_buffer_bytes);
+        let write_buffer_bytes = (total / disks).max(WRITE_BUFFER_BYTES_MIN.min(total));
         Self { block_cache, write_buffer_bytes, log_tail_bytes: memory(plan.log_tail_bytes) }
     }
 }
@@ -97,7 +97,7 @@ impl SharedMemory {
 pub fn engine(config: &Config, data_dir: &Path, memory: &SharedMemory) -> EngineOptions {
     let storage = &config.storage;
     let mut options = EngineOptions::new(data_dir.to_path_buf());
-    options.rotates = match storage.kind_of(data_dir) {
+    options.is_rotational = match storage.kind_of(data_dir) {
         Some(kind) => Some(kind == DiskKind::Hdd),
         None if storage.detect_devices => None,
         None => Some(false),
@@ -143,7 +143,7 @@ pub fn cluster(config: &Config, identity: &NodeIdentity, host: ThisHost, data_ke
             is_adaptive: config.storage.repair_adaptive,
             pass_interval: config.storage.repair_interval,
         },
-        encryption: Some(EncryptionOptions { key: data_key, is_for_all: config.storage.encrypt }),
+        encryption: Some(EncryptionOptions { key: data_key, encrypts_all: config.storage.encrypt }),
         trees: TreeRetention {
             trash: config.drive.trash_retention,
             revisions: config.drive.revision_retention,
@@ -176,7 +176,7 @@ pub fn target_endpoints(config: &Config) -> Endpoints {
 }
 
 /// Returns the signer of the URLs that send clients to S3.
-pub fn presigner(config: &Config, bound: Bound) -> Presigner {
+pub fn presigner(config: &Config, bound: BoundAddresses) -> Presigner {
     Presigner {
         public_url: Some(config.s3.public_url.clone()).filter(|url| !url.is_empty()),
         scheme: if config.s3.tls { "https" } else { "http" },
@@ -210,23 +210,23 @@ pub fn s3(config: &Config) -> S3Options {
 
 /// Addresses that the listeners are bound to.
 #[derive(Clone, Copy, Debug)]
-pub struct Bound {
+pub struct BoundAddresses {
     pub peer: SocketAddr,
     pub web: SocketAddr,
     pub s3: SocketAddr,
 }
 
-impl Bound {
+impl BoundAddresses {
     /// Returns the addresses to record. A listener on all addresses is recorded with the host at which peers reach the
     /// node.
     pub fn advertised_addresses(&self, config: &ClusterConfig) -> NodeAddresses {
         let advertised = config.peer_advertise.as_ref();
         let peer = advertised.map_or_else(|| self.peer.to_string(), |address| address.0.clone());
         let host = advertised.map_or_else(|| host_of(self.peer), |address| address.host().to_string());
-        let reached = |bound: SocketAddr| {
+        let reachable_address = |bound: SocketAddr| {
             if bound.ip().is_unspecified() { format!("{host}:{}", bound.port()) } else { bound.to_string() }
         };
-        NodeAddresses { peer, web: reached(self.web), s3: reached(self.s3) }
+        NodeAddresses { peer, web: reachable_address(self.web), s3: reachable_address(self.s3) }
     }
 }
 
@@ -241,13 +241,13 @@ fn host_of(address: SocketAddr) -> String {
 mod tests {
     use onggi_cluster::metadata::membership::NodeAddresses;
 
-    use crate::startup::options::Bound;
+    use crate::startup::options::BoundAddresses;
     use onggi_config::cluster::ClusterConfig;
     use onggi_config::setting::HostPort;
 
     #[test]
     fn what_listens_everywhere_is_reached_as_peers_do() {
-        let bound = |ip: &str| Bound {
+        let bound = |ip: &str| BoundAddresses {
             peer: format!("{ip}:9002").parse().unwrap(),
             web: format!("{ip}:9001").parse().unwrap(),
             s3: "0.0.0.0:9000".parse().unwrap(),

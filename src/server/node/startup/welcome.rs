@@ -28,13 +28,13 @@ impl Welcome {
 
     /// Returns a text only at the start that created the credentials. The credentials themselves are only shown to a
     /// person, because the output of a service is kept in a log that others can read.
-    pub fn first_credentials(&self, to_a_person: bool) -> Option<String> {
+    pub fn first_credentials(&self, is_terminal: bool) -> Option<String> {
         if !self.first_start {
             return None;
         }
         let credentials = self.credentials.as_ref()?;
         let path = root_credentials::path(&self.data_dir);
-        let shown = if to_a_person { credentials_text(credentials) } else { String::new() };
+        let shown = if is_terminal { credentials_text(credentials) } else { String::new() };
         Some(format!("{shown}root's access key and secret key are kept in {} (0600)\n", path.display()))
     }
 

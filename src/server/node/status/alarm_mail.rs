@@ -33,8 +33,8 @@ async fn poll_alarms(host: &Host) {
         // Each disk is a node, and the node that serves requests need not be the leader.
         let leader = host.roster().in_use().into_iter().find(|node| node.cluster.metadata().leads_system());
         let Some(node) = leader.or_else(|| host.roster().serving()) else { continue };
-        let seen = gather(&host.parts().system, &node).await;
-        if let Err(error) = watch.check(&node.services.mail, seen, node.failure().is_none()).await {
+        let snapshot = gather(&host.parts().system, &node).await;
+        if let Err(error) = watch.check(&node.services.mail, snapshot, node.failure().is_none()).await {
             tracing::warn!(%error, "cannot store the mail about alarms; it is tried again");
         }
     }
@@ -42,29 +42,29 @@ async fn poll_alarms(host: &Host) {
 
 /// Asks all hosts for their alarms. Returns `None` if another host is responsible for that.
 async fn gather(system: &HostSystem, node: &LocalNode) -> Option<AlarmSnapshot> {
-    let leads = node.cluster.metadata().leads_system();
-    if !leads && !system.is_cut_off() && node.failure().is_none() {
+    let is_leader = node.cluster.metadata().leads_system();
+    if !is_leader && !system.is_cut_off() && node.failure().is_none() {
         return None;
     }
     let reports = system.ask_hosts(HostQuestion::Status).await;
     let first = reports.iter().find(|report| report.answer.is_some())?.host;
-    (leads || node.host().is_some_and(|own| own.0 == first)).then(|| merge_reports(reports))
+    (is_leader || node.host().is_some_and(|own_host| own_host.0 == first)).then(|| merge_reports(reports))
 }
 
 fn merge_reports(reports: Vec<HostReport>) -> AlarmSnapshot {
-    let mut seen = AlarmSnapshot::default();
+    let mut snapshot = AlarmSnapshot::default();
     for HostReport { host, web_address, is_up, answer, .. } in reports {
         match answer {
             Some(HostAnswer::Status(status)) => {
-                status.alarms.iter().for_each(|alarm| seen.add_firing(host, &alarm_name(alarm), &alarm.text));
+                status.alarms.iter().for_each(|alarm| snapshot.add_firing(host, &alarm_name(alarm), &alarm.text));
             }
-            _ => seen.add_silent_host(host),
+            _ => snapshot.add_silent_host(host),
         }
         if !is_up {
-            seen.add_firing(host, "OnggiNodeDown", &format!("{web_address} does not answer"));
+            snapshot.add_firing(host, "OnggiNodeDown", &format!("{web_address} does not answer"));
         }
     }
-    seen
+    snapshot
 }
 
 /// Returns the name by which the mail tells alarms apart. A disk's alarm includes the disk, so that a second failed

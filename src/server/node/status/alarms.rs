@@ -21,7 +21,7 @@ const MAIL_LATE_SECONDS_MAX: u64 = 15 * 60;
 /// The inputs of alarms that `Status` does not contain.
 pub struct AlarmInputs {
     pub clock: ClockStatus,
-    pub certificate_end_seconds: i64,
+    pub certificate_expiry_seconds: i64,
     pub groups_without_majority: usize,
     pub notable: Vec<Finished>,
     pub damaged_databases: Vec<String>,
@@ -31,7 +31,7 @@ pub struct AlarmInputs {
 }
 
 /// Returns the alarms that are firing, the most urgent first.
-pub fn firing(status: &Status, signs: &AlarmInputs) -> Vec<Alarm> {
+pub fn firing(status: &Status, inputs: &AlarmInputs) -> Vec<Alarm> {
     use Severity::{Page, Ticket};
     let mut alarms = Vec::new();
     let now_ms = unix_ms(SystemTime::now());
@@ -43,7 +43,7 @@ pub fn firing(status: &Status, signs: &AlarmInputs) -> Vec<Alarm> {
         // This text is part of the stored name of the alarm; see `alarm_mail::alarm_name`.
         fire(true, Page, "OnggiDriveFull", &format!("the disk of node {} ({}) is full", disk.node, disk.data_dir));
     }
-    let groups = signs.groups_without_majority;
+    let groups = inputs.groups_without_majority;
     fire(
         groups > 0,
         Page,
@@ -53,33 +53,40 @@ pub fn firing(status: &Status, signs: &AlarmInputs) -> Vec<Alarm> {
     fire(status.repair_is_held, Page, "OnggiRepairHeld", "so many disks seem to be down that repairs are paused");
     let lost = "no good copy of some bytes was found; the log of this machine names the objects";
     fire(status.repair.unrepairable > 0, Page, "OnggiBytesLost", lost);
-    let away = "too many disks are down to read some data: bring them back, or run `onggi admin lost list`";
-    fire(status.safety.volumes_away > 0, Page, "OnggiDataUnreadable", away);
-    let answered = |status| signs.notable.iter().any(|one| one.status == status && one.time_ms + FAILURE_MS > now_ms);
-    fire(answered(500), Page, "OnggiRequestsFail", "requests ended with 500 in the last five minutes");
-    fire(answered(507), Page, "OnggiUploadsRefused", "uploads were refused in the last five minutes: disks are full");
-    if let Some(warning) = clock::warning(signs.clock) {
-        match clock::ahead_ms(signs.clock).abs() {
+    let unreadable = "too many disks are down to read some data: bring them back, or run `onggi admin lost list`";
+    fire(status.safety.volumes_away > 0, Page, "OnggiDataUnreadable", unreadable);
+    let has_recent_status =
+        |status| inputs.notable.iter().any(|request| request.status == status && request.time_ms + FAILURE_MS > now_ms);
+    fire(has_recent_status(500), Page, "OnggiRequestsFail", "requests ended with 500 in the last five minutes");
+    fire(
+        has_recent_status(507),
+        Page,
+        "OnggiUploadsRefused",
+        "uploads were refused in the last five minutes: disks are full",
+    );
+    if let Some(warning) = clock::warning(inputs.clock) {
+        match clock::ahead_ms(inputs.clock).abs() {
             0 => fire(true, Ticket, "OnggiClockJumped", &warning),
             ..=300_000 => fire(true, Ticket, "OnggiClockDrifts", &warning),
             _ => fire(true, Page, "OnggiClockWrong", &warning),
         }
     }
-    let days = (signs.certificate_end_seconds - (now_ms / 1000) as i64) / DAY_SECONDS;
+    let days = (inputs.certificate_expiry_seconds - (now_ms / 1000) as i64) / DAY_SECONDS;
     fire(days < 3, Page, "OnggiCertificateEnds", "the certificate has ended, or ends within three days");
     fire((3..14).contains(&days), Ticket, "OnggiCertificateEndsSoon", &format!("the certificate ends in {days} days"));
     status.problems.iter().for_each(|problem| fire(true, Ticket, "OnggiNotReady", problem));
     let is_damaged = status.chunks.damaged_chunks > 0 || status.scrub.errors > 0;
     fire(is_damaged, Ticket, "OnggiDamage", "a disk of this machine has lost bytes");
-    signs.damaged_databases.iter().for_each(|damage| fire(true, Page, "OnggiDatabaseDamaged", damage));
-    let replaced = format!("damaged, and replaced from good copies: {}", signs.replaced_files.join(", "));
-    fire(!signs.replaced_files.is_empty(), Ticket, "OnggiFilesReplaced", &replaced);
+    inputs.damaged_databases.iter().for_each(|damage| fire(true, Page, "OnggiDatabaseDamaged", damage));
+    let replaced = format!("damaged, and replaced from good copies: {}", inputs.replaced_files.join(", "));
+    fire(!inputs.replaced_files.is_empty(), Ticket, "OnggiFilesReplaced", &replaced);
     let stuck = "mail has waited for more than 15 minutes: `onggi admin mail status` says why";
-    fire(signs.mail_late_seconds > MAIL_LATE_SECONDS_MAX, Ticket, "OnggiMailStuck", stuck);
-    let groups = Vec::from_iter(signs.hidden_ldap_groups.iter().map(String::as_str)).join(", ");
+    fire(inputs.mail_late_seconds > MAIL_LATE_SECONDS_MAX, Ticket, "OnggiMailStuck", stuck);
+    let groups = Vec::from_iter(inputs.hidden_ldap_groups.iter().map(String::as_str)).join(", ");
     let hidden = format!("the directory hides groups, so nobody can leave them: let `ldap.bind_dn` read {groups}");
     fire(!groups.is_empty(), Ticket, "OnggiLdapGroupsHidden", &hidden);
-    let dropped: u64 = export::dropped().iter().filter(|(to, _)| *to != "traces").map(|(_, dropped)| dropped).sum();
+    let dropped: u64 =
+        export::dropped().iter().filter(|(destination, _)| *destination != "traces").map(|(_, dropped)| dropped).sum();
     fire(
         dropped > 0,
         Ticket,

@@ -40,7 +40,7 @@ pub fn jump_ms(status: ClockStatus) -> i64 {
 /// Returns the warning for the operator, or `None` if the clock is right.
 pub fn warning(status: ClockStatus) -> Option<String> {
     const SET_IT: &str = "set it, and keep it synchronized (chrony, systemd-timesyncd)";
-    let (ms, rest) = match status {
+    let (ms, detail) = match status {
         ClockStatus::Known { ahead_ms } if status.is_far_off() => {
             (ahead_ms, format!("that of the other machines, so it serves no clients: {SET_IT}"))
         }
@@ -67,8 +67,8 @@ pub fn warning(status: ClockStatus) -> Option<String> {
         }
         ClockStatus::Known { .. } | ClockStatus::Jumped { .. } => return None,
     };
-    let which_way = if ms > 0 { "ahead of" } else { "behind" };
-    Some(format!("the clock of this machine is {} {which_way} {rest}", format_duration(ms.unsigned_abs())))
+    let direction = if ms > 0 { "ahead of" } else { "behind" };
+    Some(format!("the clock of this machine is {} {direction} {detail}", format_duration(ms.unsigned_abs())))
 }
 
 /// Formats a duration like `2 h 5 min` or `40 s`.
@@ -84,13 +84,13 @@ fn format_duration(ms: u64) -> String {
 
 /// Logs a warning repeatedly while the clock is wrong, until `stop`.
 pub async fn watch(roster: Roster, stop: CancellationToken) {
-    let mut said: Option<Instant> = None;
+    let mut last_logged: Option<Instant> = None;
     while stop.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
         match warning(status(&roster)) {
-            None if said.take().is_some() => tracing::info!("the clock of this machine is trusted again"),
-            Some(warning) if said.is_none_or(|said| said.elapsed() >= LOG_INTERVAL) => {
+            None if last_logged.take().is_some() => tracing::info!("the clock of this machine is trusted again"),
+            Some(warning) if last_logged.is_none_or(|last_logged| last_logged.elapsed() >= LOG_INTERVAL) => {
                 tracing::warn!("{warning}");
-                said = Some(Instant::now());
+                last_logged = Some(Instant::now());
             }
             _ => {}
         }

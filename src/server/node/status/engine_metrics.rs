@@ -46,16 +46,16 @@ impl Collector for EngineMetrics {
         let label = |node: &LocalNode| [("node", node.number().0.to_string())];
         let measured: Vec<_> = nodes.iter().map(|node| (label(node), measure(node))).collect();
         let Some((_, (counters, gauges))) = measured.first() else { return Ok(()) };
-        for (at, (name, help, _)) in counters.iter().enumerate() {
+        for (index, (name, help, _)) in counters.iter().enumerate() {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
             for (label, (counters, _)) in &measured {
-                ConstCounter::new(counters[at].2).encode(family.encode_family(label)?)?;
+                ConstCounter::new(counters[index].2).encode(family.encode_family(label)?)?;
             }
         }
-        for (at, (name, help, _)) in gauges.iter().enumerate() {
+        for (index, (name, help, _)) in gauges.iter().enumerate() {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for (label, (_, gauges)) in &measured {
-                let value = i64::try_from(gauges[at].2).unwrap_or(i64::MAX);
+                let value = i64::try_from(gauges[index].2).unwrap_or(i64::MAX);
                 ConstGauge::new(value).encode(family.encode_family(label)?)?;
             }
         }
@@ -69,7 +69,7 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
     let chunks = engine.chunk_store().status();
     let cluster = node.cluster.status();
     let replication = cluster.replication;
-    let around = ClusterView::new(&node.cluster);
+    let view = ClusterView::new(&node.cluster);
     let rocks = engine.rocks_status();
     let disk = engine.disk().health().status();
     let safety = node.cluster.safety();
@@ -145,7 +145,7 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
         (
             "repair_held",
             "1 while no data is moved because too many disks appear lost; reported by the system group's leader",
-            u64::from(cluster.repair_is_held),
+            u64::from(cluster.is_repair_suspended),
         ),
         (
             "disks_may_fail",
@@ -164,14 +164,18 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
         ),
         ("volumes_moving", "Volumes that are being copied to other disks", safety.volumes_moving),
         ("moving_seconds_left", "Estimated time until all volumes are on their disks", safety.seconds_left),
-        ("volumes_away", "Volumes that cannot be read, because all of their disks are down", safety.volumes_away),
-        ("room_bytes", "Bytes that users can still store in large objects", safety.room_bytes),
+        (
+            "volumes_away",
+            "Volumes that cannot be read, because all of their disks are down",
+            safety.volumes_unavailable,
+        ),
+        ("room_bytes", "Bytes that users can still store in large objects", safety.available_bytes),
         ("sweep_waiting_blobs", "Unreferenced blobs in their grace period", cluster.sweep.waiting),
         ("receiving_blobs", "Bodies that other disks are writing to this one", replication.receiving_blobs),
         ("scrub_running", "1 while a scrub runs", u64::from(chunks.scrub.running)),
         ("scrub_errors", "Damaged chunks that the running or last scrub found", chunks.scrub.errors),
         ("drive_free_bytes", "Free space on the disk", disk.free_bytes),
-        ("drive_takes_objects", "0 while the disk is too full for new objects", u64::from(disk.takes_objects)),
+        ("drive_takes_objects", "0 while the disk is too full for new objects", u64::from(disk.accepts_objects)),
         ("drive_failed", "1 after a failed sync, a long hang or the loss of the disk", failed),
         ("drive_slow", "1 while the disk is avoided, because it hangs or is slow", u64::from(node.is_slow())),
         ("rocks_memtable_bytes", "Memory of RocksDB's memtables", rocks.memtable_bytes),
@@ -191,11 +195,11 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
             "Operations of the busiest group that this disk leads, in the last minute",
             operations.iter().copied().max().unwrap_or_default(),
         ),
-        ("groups_moving", "Raft groups of the cluster that are moving to other disks", around.groups_moving),
+        ("groups_moving", "Raft groups of the cluster that are moving to other disks", view.groups_moving),
         (
             "groups_without_majority",
             "Raft groups of the cluster with half or more of their replicas on disks that do not answer this one",
-            around.groups_without_majority,
+            view.groups_without_majority,
         ),
         ("notifications_waiting", "Events that were not delivered to their targets yet", notifications.waiting),
         ("notifications_dropped", "Events that were dropped because too many were waiting", notifications.dropped),
@@ -208,8 +212,8 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
             "Level of the formats that this machine writes for other machines",
             u64::from(cluster.level.0),
         ),
-        ("nodes", "Members of the cluster", around.nodes),
-        ("nodes_up", "Members that are up as seen from this disk, including itself", around.nodes_up),
+        ("nodes", "Members of the cluster", view.nodes),
+        ("nodes_up", "Members that are up as seen from this disk, including itself", view.nodes_up),
     ];
     (counters.to_vec(), gauges.to_vec())
 }
@@ -276,7 +280,7 @@ impl Collector for ProcessMetrics {
             (
                 "certificate_end_seconds",
                 "Expiry of the TLS certificate that clients see, in seconds since 1970",
-                self.certificates.end_seconds(),
+                self.certificates.expiry_seconds(),
             ),
             (
                 "databases_damaged",

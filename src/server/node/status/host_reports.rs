@@ -20,20 +20,20 @@ use crate::status::system::HostSystem;
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
-pub async fn ask_all(system: &HostSystem, here: Option<Arc<LocalNode>>, question: HostQuestion) -> Vec<HostReport> {
-    let Some(here) = here else { return Vec::new() };
-    let placement = here.cluster.placement();
+pub async fn ask_all(system: &HostSystem, local: Option<Arc<LocalNode>>, question: HostQuestion) -> Vec<HostReport> {
+    let Some(local) = local else { return Vec::new() };
+    let placement = local.cluster.placement();
     let mut hosts: BTreeMap<_, Vec<&NodeRecord>> = BTreeMap::new();
     for record in placement.nodes.values().filter(|record| record.state != NodeState::Removed) {
         hosts.entry(record.host).or_default().push(record);
     }
-    let here = &here;
+    let local = &local;
     let question = &question;
     let reports = hosts.into_iter().map(|(host, nodes)| async move {
-        let up = nodes.iter().find(|record| here.cluster.is_up(record.node));
+        let up = nodes.iter().find(|record| local.cluster.is_up(record.node));
         let answer = match up {
-            _ if here.host() == Some(host) => Some(answer(system, host.0, question)),
-            Some(record) => ask(here, record, question).await,
+            _ if local.host() == Some(host) => Some(answer(system, host.0, question)),
+            Some(record) => ask(local, record, question).await,
             None => None,
         };
         HostReport {
@@ -47,9 +47,9 @@ pub async fn ask_all(system: &HostSystem, here: Option<Arc<LocalNode>>, question
     join_all(reports.collect::<Vec<_>>()).await
 }
 
-async fn ask(here: &LocalNode, record: &NodeRecord, question: &HostQuestion) -> Option<HostAnswer> {
+async fn ask(local: &LocalNode, record: &NodeRecord, question: &HostQuestion) -> Option<HostAnswer> {
     let request = serde_json::to_vec(&(record.host.0, question)).ok()?;
-    let answer = here.peers.call(record.node, Method::HOST_REPORT, vec![request.into()], ANSWER_TIME_MAX).await;
+    let answer = local.peers.call(record.node, Method::HOST_REPORT, vec![request.into()], ANSWER_TIME_MAX).await;
     serde_json::from_slice(&answer.ok()?).ok()
 }
 
@@ -57,13 +57,13 @@ fn answer(system: &HostSystem, host: u64, question: &HostQuestion) -> HostAnswer
     match question {
         HostQuestion::Status => HostAnswer::Status(Box::new(system.status())),
         HostQuestion::Events(watch, from) => {
-            let from = from.iter().find(|(of, _)| *of == host).map(|(_, from)| *from);
+            let from = from.iter().find(|(cursor_host, _)| *cursor_host == host).map(|(_, from)| *from);
             HostAnswer::Events(system.live_events().page(watch, from))
         }
         HostQuestion::Notable => HostAnswer::Notable(system.recent().notable()),
         HostQuestion::Traffic => HostAnswer::Traffic(system.recent().traffic.last_day(unix_ms(SystemTime::now()))),
         HostQuestion::Live(after) => {
-            let after = after.iter().find(|(of, _)| *of == host).map(|(_, after)| *after);
+            let after = after.iter().find(|(cursor_host, _)| *cursor_host == host).map(|(_, after)| *after);
             HostAnswer::Live(system.recent().live(after))
         }
     }

@@ -40,7 +40,7 @@ pub enum Phase {
     /// Disks, and the groups on them, are being opened.
     Opening,
     /// The open nodes wait to learn the placement from the cluster, and open their groups.
-    TakingPlace,
+    AwaitingPlacement,
     /// Only the extension is served, which imports data.
     Importing,
     /// Requests are accepted.
@@ -130,8 +130,11 @@ impl HostSystem {
     /// that early clients need not retry.
     pub async fn wait_for_startup(&self) -> bool {
         self.roster.wait_for_reopening().await;
-        let begun = Instant::now();
-        while self.is_starting() && !self.is_importing() && !self.waits_for_others() && begun.elapsed() < START_WAIT_MAX
+        let wait_start = Instant::now();
+        while self.is_starting()
+            && !self.is_importing()
+            && !self.waits_for_others()
+            && wait_start.elapsed() < START_WAIT_MAX
         {
             tokio::time::sleep(START_POLL).await;
         }
@@ -141,7 +144,7 @@ impl HostSystem {
     /// Returns what the start waits for, or `None` when it is complete.
     pub fn waits_for(&self) -> Option<String> {
         let phase = *self.phase.lock();
-        let what = match phase {
+        let waiting_for = match phase {
             Phase::Serving => return None,
             Phase::Joining => "it joins the cluster".to_owned(),
             Phase::Opening => "it opens its disks".to_owned(),
@@ -149,18 +152,18 @@ impl HostSystem {
                 .extension()
                 .and_then(|extension| extension.import_progress())
                 .unwrap_or_else(|| "it applies its setup".to_owned()),
-            Phase::TakingPlace => {
-                let without_place = self.roster.in_use().into_iter().filter(|node| !node.is_ready());
+            Phase::AwaitingPlacement => {
+                let not_ready = self.roster.in_use().into_iter().filter(|node| !node.is_ready());
                 let sentence = |node: &LocalNode| {
                     waiting::describe_missing_quorum(&node.cluster)
                         .unwrap_or_else(|| waiting::describe_progress(&node.cluster))
                 };
-                let mut sentences: Vec<String> = without_place.map(|node| sentence(&node)).collect();
+                let mut sentences: Vec<String> = not_ready.map(|node| sentence(&node)).collect();
                 sentences.dedup();
                 if sentences.is_empty() { "it reads the list of users".to_owned() } else { sentences.join("; ") }
             }
         };
-        Some(what)
+        Some(waiting_for)
     }
 
     pub fn clock(&self) -> ClockStatus {
@@ -198,8 +201,8 @@ impl System for HostSystem {
         if self.stopping.load(Ordering::Relaxed) {
             problems.push("the machine is stopping".to_string());
         }
-        if let Some(what) = self.waits_for() {
-            problems.push(format!("the machine is starting: {what}"));
+        if let Some(waiting_for) = self.waits_for() {
+            problems.push(format!("the machine is starting: {waiting_for}"));
         }
         problems.extend(Some(self.clock()).filter(|clock| clock.is_far_off()).and_then(clock::warning));
         let in_use = self.roster.in_use();
@@ -212,13 +215,13 @@ impl System for HostSystem {
         }
         if working.is_empty() {
             let failed = |node: &LocalNode| {
-                let why = node.failure()?;
+                let failure = node.failure()?;
                 let until = match node.cluster.engine().disk().poison().fault() {
                     Some(DiskFault::NoSpace) => "it has free space",
                     _ if node.has_only_hung() => "it answers again",
                     _ => "a restart",
                 };
-                Some(format!("the disk failed and takes no writes until {until}: {why}"))
+                Some(format!("the disk failed and takes no writes until {until}: {failure}"))
             };
             problems.extend(in_use.iter().filter_map(|node| failed(node)));
         }
@@ -227,16 +230,16 @@ impl System for HostSystem {
             && let Some(node) = working.first()
             && !working.iter().any(|node| node.cluster.reaches_majority())
         {
-            let silent = waiting::describe_missing_quorum(&node.cluster)
-                .map(|lacking| format!(": {lacking}"))
+            let detail = waiting::describe_missing_quorum(&node.cluster)
+                .map(|description| format!(": {description}"))
                 .unwrap_or_default();
             problems.push(format!(
-                "the machine is cut off: it does not reach a majority of the system group's voters{silent}"
+                "the machine is cut off: it does not reach a majority of the system group's voters{detail}"
             ));
         }
         // The replicas of a completely full machine fall behind, so it cannot even serve reads, while other machines
         // can.
-        let is_full = |node: &&Arc<LocalNode>| !node.cluster.engine().disk().health().status().takes_entries;
+        let is_full = |node: &&Arc<LocalNode>| !node.cluster.engine().disk().health().status().accepts_entries;
         let has_other_host = |node: &&Arc<LocalNode>| {
             node.cluster
                 .placement()
@@ -250,9 +253,9 @@ impl System for HostSystem {
         problems.extend(working.iter().filter_map(|node| node.cluster.lost_log_reason()));
         // A damaged database is not reported if another is intact: requests avoid it, and its groups continue with
         // their other voters.
-        let has_whole = working.iter().any(|node| node.has_complete_database());
+        let has_intact_database = working.iter().any(|node| node.has_complete_database());
         let groups = in_use.iter().filter(|node| working.is_empty() || node.failure().is_none());
-        let groups = groups.filter(|node| !has_whole || node.damage().is_none());
+        let groups = groups.filter(|node| !has_intact_database || node.damage().is_none());
         let groups = groups.flat_map(|node| node.cluster.status().groups);
         problems.extend(groups.filter_map(|group| group_problem(&group)));
         problems.sort();
@@ -318,14 +321,14 @@ impl System for HostSystem {
             repair: repair(&clusters),
             scrub: self.scrub(),
             sweep: sweep(&clusters),
-            repair_is_held: clusters.iter().any(|cluster| cluster.repair_is_held),
+            repair_is_held: clusters.iter().any(|cluster| cluster.is_repair_suspended),
             safety: safety(cluster_safety),
             drives: disks,
             alarms: Vec::new(),
         };
-        let signs = alarms::AlarmInputs {
+        let inputs = alarms::AlarmInputs {
             clock: self.clock(),
-            certificate_end_seconds: self.certificates.end_seconds(),
+            certificate_expiry_seconds: self.certificates.expiry_seconds(),
             groups_without_majority: nodes
                 .iter()
                 .map(|node| node.cluster.groups_without_quorum().len())
@@ -343,7 +346,7 @@ impl System for HostSystem {
                 .flat_map(|ldap| ldap.hidden_groups())
                 .collect(),
         };
-        status.alarms = alarms::firing(&status, &signs);
+        status.alarms = alarms::firing(&status, &inputs);
         status
     }
 
@@ -352,18 +355,18 @@ impl System for HostSystem {
     }
 
     fn scrub(&self) -> Scrub {
-        let of_disks = self.roster.in_use().into_iter().map(|node| node.cluster.engine().chunk_store().status().scrub);
-        let mut all = Scrub::default();
-        for scrub in of_disks {
-            all.running |= scrub.running;
-            all.started_ms = all.started_ms.max(scrub.started_ms);
-            all.finished_ms = all.finished_ms.max(scrub.finished_ms);
-            all.extents_done += scrub.extents_done;
-            all.extents_total += scrub.extents_total;
-            all.bytes += scrub.bytes;
-            all.errors += scrub.errors;
+        let per_disk = self.roster.in_use().into_iter().map(|node| node.cluster.engine().chunk_store().status().scrub);
+        let mut total = Scrub::default();
+        for scrub in per_disk {
+            total.running |= scrub.running;
+            total.started_ms = total.started_ms.max(scrub.started_ms);
+            total.finished_ms = total.finished_ms.max(scrub.finished_ms);
+            total.extents_done += scrub.extents_done;
+            total.extents_total += scrub.extents_total;
+            total.bytes += scrub.bytes;
+            total.errors += scrub.errors;
         }
-        all
+        total
     }
 
     fn start_scrub(&self) {
@@ -410,23 +413,23 @@ impl System for HostSystem {
 
 /// Returns the repair counters, summed over all disks.
 fn repair(clusters: &[ClusterStatus]) -> Repair {
-    let mut all = Repair::default();
+    let mut total = Repair::default();
     for ReplicationStatus { repair, dropped_replicas, bad_local_reads, .. } in
         clusters.iter().map(|cluster| &cluster.replication)
     {
-        all.queued += repair.queued;
-        all.blobs_left += repair.blobs_left;
-        all.bytes_left += repair.bytes_left;
-        all.bytes_per_second += repair.repaired_bytes_per_second;
-        all.repaired_chunks += repair.repaired_chunks;
-        all.repaired_bytes += repair.repaired_bytes;
-        all.passes += repair.passes;
-        all.given_up += repair.given_up;
-        all.unrepairable += repair.unrepairable;
-        all.dropped_replicas += dropped_replicas;
-        all.bad_local_reads += bad_local_reads;
+        total.queued += repair.queued;
+        total.blobs_left += repair.blobs_left;
+        total.bytes_left += repair.bytes_left;
+        total.bytes_per_second += repair.repaired_bytes_per_second;
+        total.repaired_chunks += repair.repaired_chunks;
+        total.repaired_bytes += repair.repaired_bytes;
+        total.passes += repair.passes;
+        total.given_up += repair.given_up;
+        total.unrepairable += repair.unrepairable;
+        total.dropped_replicas += dropped_replicas;
+        total.bad_local_reads += bad_local_reads;
     }
-    all
+    total
 }
 
 fn safety(safety: onggi_cluster::placement::Safety) -> Safety {
@@ -437,22 +440,22 @@ fn safety(safety: onggi_cluster::placement::Safety) -> Safety {
         volumes_moving: safety.volumes_moving,
         bytes_moving: safety.bytes_moving,
         seconds_left: safety.seconds_left,
-        volumes_away: safety.volumes_away,
-        room_bytes: safety.room_bytes,
+        volumes_away: safety.volumes_unavailable,
+        room_bytes: safety.available_bytes,
         code: safety.layout.to_string(),
     }
 }
 
 fn sweep(clusters: &[ClusterStatus]) -> Sweep {
-    let mut all = Sweep::default();
+    let mut total = Sweep::default();
     for sweep in clusters.iter().map(|cluster| &cluster.sweep) {
-        all.freed += sweep.freed;
-        all.orphans += sweep.orphans;
-        all.undecided += sweep.undecided;
-        all.passes += sweep.passes;
-        all.waiting += sweep.waiting;
+        total.freed += sweep.freed;
+        total.orphans += sweep.orphans;
+        total.undecided += sweep.undecided;
+        total.passes += sweep.passes;
+        total.waiting += sweep.waiting;
     }
-    all
+    total
 }
 
 /// Sums the free space. Failed disks count only if no other disk is left, and each file system counts once. `disks` has
@@ -480,8 +483,8 @@ fn local_disk(node: &LocalNode) -> LocalDisk {
         kind: node.kind.name().to_owned(),
         drive: DiskState {
             free_bytes: health.free_bytes,
-            takes_objects: health.takes_objects && failure.is_none(),
-            takes_deletes: health.takes_changes && failure.is_none(),
+            takes_objects: health.accepts_objects && failure.is_none(),
+            takes_deletes: health.accepts_changes && failure.is_none(),
         },
         failure,
         groups: groups.len() as u64,

@@ -19,11 +19,11 @@ pub fn describe_progress(cluster: &Cluster) -> String {
     }
 }
 
-fn sentence(lacks: &[GroupWithoutQuorum], describe: impl Fn(NodeId) -> String) -> Option<String> {
+fn sentence(without_quorum: &[GroupWithoutQuorum], describe: impl Fn(NodeId) -> String) -> Option<String> {
     // Usually, the same nodes are missing in all groups.
     let mut by_silent: BTreeMap<&[NodeId], Vec<u32>> = BTreeMap::new();
-    for lack in lacks {
-        by_silent.entry(&lack.silent).or_default().push(lack.group.0);
+    for group in without_quorum {
+        by_silent.entry(&group.unreachable_voters).or_default().push(group.group.0);
     }
     let part = |(silent, groups): (&[NodeId], Vec<u32>)| {
         let verb = if silent.len() == 1 { "does" } else { "do" };
@@ -37,9 +37,9 @@ fn sentence(lacks: &[GroupWithoutQuorum], describe: impl Fn(NodeId) -> String) -
 /// Returns the name of a node with the reason why it does not answer. The reason usually contains its address.
 fn describe(cluster: &Cluster, node: NodeId) -> String {
     let address = cluster.peer_addresses().into_iter().find(|(other, _)| *other == node).map(|(_, address)| address);
-    match (address, cluster.last_peer_error(node).map(|trouble| trouble.why)) {
-        (Some(address), Some(why)) if !why.contains(&address) => format!("disk {} ({address}: {why})", node.0),
-        (_, Some(why)) => format!("disk {} ({why})", node.0),
+    match (address, cluster.last_peer_error(node).map(|peer_error| peer_error.reason)) {
+        (Some(address), Some(reason)) if !reason.contains(&address) => format!("disk {} ({address}: {reason})", node.0),
+        (_, Some(reason)) => format!("disk {} ({reason})", node.0),
         (Some(address), None) => format!("disk {} ({address})", node.0),
         (None, None) => format!("disk {}", node.0),
     }
@@ -76,13 +76,13 @@ mod tests {
 
     use super::*;
 
-    fn said(lacks: &[(u32, &[u64])]) -> Option<String> {
+    fn said(without_quorum: &[(u32, &[u64])]) -> Option<String> {
         let lack = |(group, silent): &(u32, &[u64])| GroupWithoutQuorum {
             group: GroupId(*group),
-            silent: silent.iter().copied().map(NodeId).collect(),
+            unreachable_voters: silent.iter().copied().map(NodeId).collect(),
         };
-        let lacks: Vec<GroupWithoutQuorum> = lacks.iter().map(lack).collect();
-        sentence(&lacks, |node| format!("disk {} (n{}:9002)", node.0, node.0))
+        let without_quorum: Vec<GroupWithoutQuorum> = without_quorum.iter().map(lack).collect();
+        sentence(&without_quorum, |node| format!("disk {} (n{}:9002)", node.0, node.0))
     }
 
     #[test]

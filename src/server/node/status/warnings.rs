@@ -73,11 +73,11 @@ pub(super) fn full_fast_disk(node: &LocalNode) -> Option<String> {
 
 /// Returns a warning for each slow disk of the cluster, as `observer` sees it. `local_nodes` are the nodes of this
 /// process.
-pub(super) fn slow_disks(seen_by: &LocalNode, here: &[Arc<LocalNode>]) -> Vec<String> {
-    let placement = seen_by.cluster.placement();
-    let slow = placement.nodes.keys().filter(|node| seen_by.cluster.is_slow(**node));
+pub(super) fn slow_disks(observer: &LocalNode, local_nodes: &[Arc<LocalNode>]) -> Vec<String> {
+    let placement = observer.cluster.placement();
+    let slow = placement.nodes.keys().filter(|node| observer.cluster.is_slow(**node));
     let sentence = |slow: &NodeId| {
-        let disk = match here.iter().find(|node| node.number() == *slow) {
+        let disk = match local_nodes.iter().find(|node| node.number() == *slow) {
             Some(node) => format!("{} (number {})", node.data_dir.display(), slow.0),
             None => format!("with number {}", slow.0),
         };
@@ -103,7 +103,7 @@ pub(super) fn stuck_disk(node: &LocalNode) -> Option<String> {
 /// Returns a warning for a disk that other programs have filled. The store's own data never fills a disk this far.
 pub(super) fn filled_by_other_programs(node: &LocalNode) -> Option<String> {
     let health = node.cluster.engine().disk().health().status();
-    let effect = match (health.failed.is_some(), health.takes_entries, health.lacks_inodes) {
+    let effect = match (health.failure.is_some(), health.accepts_entries, health.lacks_inodes) {
         (false, false, _) => "has used up its reserve, so its replicas do not count",
         (false, true, true) => "has hardly any free inodes, so it takes no objects",
         _ => return None,

@@ -79,7 +79,7 @@ mod tests {
 
     use super::*;
     use crate::access::key_limits::KeyLimits;
-    use crate::access::policy::tests::{on_key, who};
+    use crate::access::policy::tests::{on_key, requester};
     use crate::access::policy::{Action, Policy};
 
     fn document(effect: &str, changes: &Value) -> String {
@@ -93,7 +93,10 @@ mod tests {
     }
 
     fn allows(limits: &KeyLimits, budget: &Budget, key: &str) -> bool {
-        limits.allow(Requester { bucket: "jars", budget: Some(budget), ..who(None) }, &on_key(Action::GetObject, key))
+        limits.allow(
+            Requester { bucket: "jars", budget: Some(budget), ..requester(None) },
+            &on_key(Action::GetObject, key),
+        )
     }
 
     #[test]
@@ -106,7 +109,7 @@ mod tests {
             let limits = all().restrict_to(&document("Deny", &deny)).unwrap();
             let budgets: Vec<Budget> = (0..1_000).map(Budget::with_steps).collect();
             for budget in &budgets {
-                let asker = Requester { bucket: "jars", budget: Some(budget), ..who(None) };
+                let asker = Requester { bucket: "jars", budget: Some(budget), ..requester(None) };
                 assert!(limits.deny(asker, &on_key(Action::GetObject, "aaaaaaaaab")), "{deny}");
             }
             assert!(budgets.first().unwrap().is_spent() && !budgets.last().unwrap().is_spent());

@@ -90,7 +90,7 @@ impl Condition {
                 (Test::Text(Match::Equals, patterns()?), name == "StringNotEquals")
             }
             ("StringEqualsIgnoreCase" | "StringNotEqualsIgnoreCase", _) if is_text => {
-                (Test::Text(Match::EqualsInAnyCase, patterns()?), name == "StringNotEqualsIgnoreCase")
+                (Test::Text(Match::EqualsIgnoreCase, patterns()?), name == "StringNotEqualsIgnoreCase")
             }
             ("BinaryEquals", _) if is_text => {
                 let values = values.iter().map(|value| parse_binary(value)).collect::<Result<_, _>>()?;
@@ -124,11 +124,11 @@ impl Condition {
     }
 
     /// Returns whether the condition is met, or `None` if that is unknown.
-    pub fn holds(&self, asker: Requester<'_>, ask: &Access) -> Option<bool> {
-        asker.spend(LOOKUP_STEPS)?;
-        let values = self.key.values(asker, ask)?;
-        if let Test::Null(wanted) = &self.test {
-            return Some(wanted.contains(&values.is_empty()));
+    pub fn holds(&self, requester: Requester<'_>, access: &Access) -> Option<bool> {
+        requester.spend(LOOKUP_STEPS)?;
+        let values = self.key.values(requester, access)?;
+        if let Test::Null(expected) = &self.test {
+            return Some(expected.contains(&values.is_empty()));
         }
         if values.is_empty() {
             let is_met = match self.quantifier {
@@ -138,7 +138,7 @@ impl Condition {
             };
             return Some(is_met || self.if_exists);
         }
-        let is_met = |value: &str| Some(self.matches_value(value, asker, ask)? != self.is_negated);
+        let is_met = |value: &str| Some(self.matches_value(value, requester, access)? != self.is_negated);
         let met = values.iter().map(|value| is_met(value)).collect::<Option<Vec<bool>>>()?;
         match self.quantifier {
             Quantifier::Any => Some(met.contains(&true)),
@@ -149,38 +149,45 @@ impl Condition {
     }
 
     /// Returns whether a value from the request matches one of the policy's values.
-    fn matches_value(&self, value: &str, asker: Requester<'_>, ask: &Access) -> Option<bool> {
+    fn matches_value(&self, value: &str, requester: Requester<'_>, access: &Access) -> Option<bool> {
         Some(match &self.test {
             Test::Null(_) => false,
-            Test::Bool(wanted) => wanted.iter().any(|wanted| value == if *wanted { "true" } else { "false" }),
-            Test::Text(how, patterns) => {
-                let folds = match self.key.name.as_str() {
-                    "s3:prefix" => asker.bucket.ends_with(DRIVE_SUFFIX),
+            Test::Bool(expected) => expected.iter().any(|expected| value == if *expected { "true" } else { "false" }),
+            Test::Text(match_kind, patterns) => {
+                let ignores_case = match self.key.name.as_str() {
+                    "s3:prefix" => requester.bucket.ends_with(DRIVE_SUFFIX),
                     "s3:x-amz-copy-source" => value.split('/').next().is_some_and(|name| name.ends_with(DRIVE_SUFFIX)),
                     _ => false,
                 };
                 // The owner of an account is also its root.
-                let owner =
-                    if self.key.name == "aws:principalarn" && asker.identity.is_none() { asker.user } else { None };
+                let owner = if self.key.name == "aws:principalarn" && requester.identity.is_none() {
+                    requester.user
+                } else {
+                    None
+                };
                 let root = owner.map(|owner| format!("arn:aws:iam::{}:root", account_id(owner)));
-                let fit = |value| patterns.iter().map(move |one| one.compare(*how, value, folds, asker, ask));
+                let fit = |value| {
+                    patterns
+                        .iter()
+                        .map(move |pattern| pattern.compare(*match_kind, value, ignores_case, requester, access))
+                };
                 let fit: Vec<_> = root.as_deref().into_iter().chain([value]).flat_map(fit).collect();
                 return if fit.contains(&Some(true)) { Some(true) } else { (!fit.contains(&None)).then_some(false) };
             }
             Test::Order { order, values } => {
-                asker.spend(values.len())?;
-                value.parse().is_ok_and(|found: f64| values.iter().any(|wanted| order.is_satisfied(found, *wanted)))
+                requester.spend(values.len())?;
+                value.parse().is_ok_and(|found: f64| values.iter().any(|expected| order.is_satisfied(found, *expected)))
             }
             Test::Networks(networks) => {
-                asker.spend(networks.len())?;
+                requester.spend(networks.len())?;
                 value.parse().is_ok_and(|source: IpAddr| networks.iter().any(|network| network.contains(&source)))
             }
         })
     }
 
     /// Returns whether the condition needs a value that is deferred to another decision about the same operation.
-    pub fn is_deferred(&self, ask: &Access) -> bool {
-        self.keys().any(|key| key.is_deferred(ask))
+    pub fn is_deferred(&self, access: &Access) -> bool {
+        self.keys().any(|key| key.is_deferred(access))
     }
 
     /// Returns the condition's key and the keys of its variables.
@@ -247,23 +254,23 @@ impl TrustConditions {
     }
 
     /// Returns whether all conditions are met. A condition whose result is unknown counts as `if_unknown`.
-    pub fn all_hold(&self, asker: Requester<'_>, ask: &Access, if_unknown: bool) -> bool {
-        self.0.iter().all(|condition| condition.holds(asker, ask).unwrap_or(if_unknown))
+    pub fn all_hold(&self, requester: Requester<'_>, access: &Access, if_unknown: bool) -> bool {
+        self.0.iter().all(|condition| condition.holds(requester, access).unwrap_or(if_unknown))
     }
 }
 
 /// Normalizes a policy's values to the form that request values have: a copy source is decoded and loses its leading
 /// slash, a list of grantees is split, and grantees and ETags lose their quotes.
 fn normalize_values(key: &Key, values: &[String], language: Language) -> Vec<String> {
-    let spell = |value: &String| match key.name.as_str() {
+    let normalize = |value: &String| match key.name.as_str() {
         "s3:x-amz-copy-source" => vec![decoded(value.strip_prefix('/').unwrap_or(value), language)],
         "s3:if-match" => vec![value.replace('"', "")],
         name if name.starts_with("s3:x-amz-grant-") => {
-            value.split(',').map(|one| one.replace(['"', ' '], "")).collect()
+            value.split(',').map(|grantee| grantee.replace(['"', ' '], "")).collect()
         }
         _ => vec![value.clone()],
     };
-    values.iter().flat_map(spell).collect()
+    values.iter().flat_map(normalize).collect()
 }
 
 /// Percent-decodes a pattern. An encoded character stays literal and does not become a wildcard or a variable.
@@ -284,17 +291,17 @@ fn kind_for(operator: &str) -> Kind {
         ("Numeric", Kind::Number),
         ("Arn", Kind::Arn),
     ];
-    kinds.into_iter().find(|(word, _)| operator.contains(word)).map_or(Kind::Text, |(_, kind)| kind)
+    kinds.into_iter().find(|(marker, _)| operator.contains(marker)).map_or(Kind::Text, |(_, kind)| kind)
 }
 
 impl Order {
-    fn is_satisfied(self, found: f64, wanted: f64) -> bool {
+    fn is_satisfied(self, found: f64, expected: f64) -> bool {
         match self {
-            Self::Equals => found == wanted,
-            Self::LessThan => found < wanted,
-            Self::LessThanEquals => found <= wanted,
-            Self::GreaterThan => found > wanted,
-            Self::GreaterThanEquals => found >= wanted,
+            Self::Equals => found == expected,
+            Self::LessThan => found < expected,
+            Self::LessThanEquals => found <= expected,
+            Self::GreaterThan => found > expected,
+            Self::GreaterThanEquals => found >= expected,
         }
     }
 }
@@ -336,8 +343,9 @@ fn parse_number(text: &str, kind: Kind, language: Language) -> Result<f64, Polic
         spellings.extend(text.split_at_checked(minutes).map(|(minutes, zone)| format!("{minutes}:00{zone}")));
     }
     let parse = |text: &String| OffsetDateTime::parse(text, &Rfc3339).ok().map(|date| date.unix_timestamp() as f64);
-    let loosely = || if language.level >= Level(4) { parse_date(text).map(|seconds| seconds as f64) } else { None };
-    let date = || spellings.iter().find_map(parse).or_else(loosely);
+    let parse_leniently =
+        || if language.level >= Level(4) { parse_date(text).map(|seconds| seconds as f64) } else { None };
+    let date = || spellings.iter().find_map(parse).or_else(parse_leniently);
     let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
     let value = number.or_else(|| if kind == Kind::Date { date() } else { None });
     value.ok_or_else(|| PolicyFault::malformed(format!("Invalid number or date: {text}")))
@@ -361,22 +369,24 @@ fn is_narrow(network: &IpNet) -> bool {
 mod tests {
     use serde_json::{Value, json};
 
-    use crate::access::policy::tests::{ANA, on_key, one, parse, statement, who};
+    use crate::access::policy::tests::{ANA, on_key, parse, policy_with_statement, requester, statement};
     use crate::access::policy::{Action, Facts, Policy, PolicyFault, RequestOrigin, Requester};
 
     /// Returns whether a condition on these keys is met by a request with these facts.
     fn holds(operator: &str, key: &str, values: Value, facts: &[(&'static str, &str)]) -> bool {
-        let policy = parse(&one(&json!({"Action": "s3:PutObject", "Condition": {operator: {key: values}}}))).unwrap();
+        let policy =
+            parse(&policy_with_statement(&json!({"Action": "s3:PutObject", "Condition": {operator: {key: values}}})))
+                .unwrap();
         let mut known = Facts::default();
         facts.iter().for_each(|(key, value)| known.add(*key, *value));
-        policy.allows(Requester { facts: &known, ..who(None) }, &on_key(Action::PutObject, "k"))
+        policy.allows(Requester { facts: &known, ..requester(None) }, &on_key(Action::PutObject, "k"))
     }
 
     /// "IAM JSON policy elements: Condition operators" (AWS IAM User Guide).
     #[test]
     fn operators_on_a_key_that_is_there_or_not() {
         let key = "aws:UserAgent";
-        for (operator, wanted, fits, differs, is_missing) in [
+        for (operator, expected, fits, differs, is_missing) in [
             ("StringEquals", "aws", true, false, false),
             ("StringNotEquals", "aws", false, true, true),
             ("StringEqualsIgnoreCase", "AWS", true, false, false),
@@ -391,16 +401,16 @@ mod tests {
             ("Null", "true", false, false, true),
             ("Null", "false", true, true, false),
         ] {
-            let holds = |facts: &[_]| holds(operator, key, json!(wanted), facts);
+            let holds = |facts: &[_]| holds(operator, key, json!(expected), facts);
             let found = (holds(&[("aws:useragent", "aws")]), holds(&[("aws:useragent", "curl")]), holds(&[]));
-            assert_eq!(found, (fits, differs, is_missing), "{operator} {wanted}");
+            assert_eq!(found, (fits, differs, is_missing), "{operator} {expected}");
         }
     }
 
     #[test]
     fn numbers_dates_and_arns() {
-        let age = |operator: &str, wanted: Value, found| {
-            holds(operator, "s3:signatureAge", wanted, &[("s3:signatureage", found)])
+        let age = |operator: &str, expected: Value, found| {
+            holds(operator, "s3:signatureAge", expected, &[("s3:signatureage", found)])
         };
         for (operator, less, same, more) in [
             ("NumericEquals", false, true, false),
@@ -414,16 +424,16 @@ mod tests {
             assert_eq!(found, [less, same, more], "{operator}");
             assert_eq!(age(operator, json!("10.0"), "10"), same);
         }
-        let time = |operator: &str, wanted: &str| {
-            holds(operator, "aws:CurrentTime", json!(wanted), &[("aws:currenttime", "1000000000")])
+        let time = |operator: &str, expected: &str| {
+            holds(operator, "aws:CurrentTime", json!(expected), &[("aws:currenttime", "1000000000")])
         };
         assert!(time("DateEquals", "2001-09-09T01:46:40Z") && time("DateEquals", "1000000000"));
         assert!(time("DateLessThan", "2001-09-09T01:46:41Z") && !time("DateGreaterThan", "2001-09-09T03:46:40+02:00"));
         assert!(time("DateGreaterThan", "2001-09-09") && time("DateLessThan", "2001-10"));
         assert!(time("DateLessThan", "2001-09-09T01:47Z"));
-        let arn = |wanted: &str| {
+        let arn = |expected: &str| {
             let ana = [("aws:principalarn", "arn:aws:iam::000000000003:user/ana")];
-            holds("ArnLike", "aws:PrincipalArn", json!(wanted), &ana)
+            holds("ArnLike", "aws:PrincipalArn", json!(expected), &ana)
         };
         assert!(arn("arn:aws:iam::000000000003:user/*") && arn("arn:*:iam::*:user/ana"));
         assert!(!arn("arn:*/ana") && !arn("arn:aws:iam:*:user/ana"), "a wildcard stays in its part");
@@ -431,8 +441,8 @@ mod tests {
 
     #[test]
     fn a_source_is_the_same_encoded_or_not() {
-        let is = |wanted: &str, source| {
-            holds("StringLike", "s3:x-amz-copy-source", json!(wanted), &[("s3:x-amz-copy-source", source)])
+        let is = |expected: &str, source| {
+            holds("StringLike", "s3:x-amz-copy-source", json!(expected), &[("s3:x-amz-copy-source", source)])
         };
         assert!(is("/b/HR%20files/*", "b/HR files/a") && is("b/HR files/*", "b/HR files/a"));
         assert!(is("b/%2A", "b/*") && !is("b/%2A", "b/a") && is("b/100%", "b/100%"));
@@ -441,7 +451,7 @@ mod tests {
     #[test]
     fn several_values_are_compared_one_by_one() {
         let tags = [("s3:requestobjecttagkeys", "team"), ("s3:requestobjecttagkeys", "cost")];
-        let holds = |operator: &str, wanted: Value| holds(operator, "s3:RequestObjectTagKeys", wanted, &tags);
+        let holds = |operator: &str, expected: Value| holds(operator, "s3:RequestObjectTagKeys", expected, &tags);
         assert!(holds("ForAllValues:StringEquals", json!(["team", "cost", "more"])));
         assert!(!holds("ForAllValues:StringEquals", json!("team")));
         assert!(holds("ForAnyValue:StringEquals", json!("team")));
@@ -454,8 +464,8 @@ mod tests {
         let home = |changes: Value, name: Option<&str>, key: &str| {
             let mut facts = Facts::default();
             name.iter().for_each(|name| facts.add("aws:username", *name));
-            let policy = parse(&one(&changes)).unwrap();
-            policy.allows(Requester { facts: &facts, ..who(Some(ANA)) }, &on_key(Action::GetObject, key))
+            let policy = parse(&policy_with_statement(&changes)).unwrap();
+            policy.allows(Requester { facts: &facts, ..requester(Some(ANA)) }, &on_key(Action::GetObject, key))
         };
         let resource = |resource: &str| json!({"Resource": format!("arn:aws:s3:::jars/{resource}")});
         assert!(home(resource("home/${aws:username}/*"), Some("ana"), "home/ana/a"));
@@ -476,23 +486,24 @@ mod tests {
 
     #[test]
     fn a_connection_that_is_not_encrypted_may_be_shut_out() {
-        let policy =
-            |wanted: Value| parse(&one(&json!({"Condition": {"Bool": {"aws:SecureTransport": wanted}}}))).unwrap();
-        let ask = on_key(Action::GetObject, "a");
-        for (wanted, over_tls, allowed) in
+        let policy = |expected: Value| {
+            parse(&policy_with_statement(&json!({"Condition": {"Bool": {"aws:SecureTransport": expected}}}))).unwrap()
+        };
+        let access = on_key(Action::GetObject, "a");
+        for (expected, over_tls, allowed) in
             [(json!("true"), true, true), (json!(true), false, false), (json!(["false"]), true, false)]
         {
             let origin = RequestOrigin { over_tls, tls_version: None, source: None };
-            assert_eq!(policy(wanted).allows(Requester { origin, ..who(None) }, &ask), allowed);
+            assert_eq!(policy(expected).allows(Requester { origin, ..requester(None) }, &access), allowed);
         }
     }
 
     #[test]
     fn where_a_request_comes_from() {
-        let ask = on_key(Action::GetObject, "a");
+        let access = on_key(Action::GetObject, "a");
         let outsiders = json!({"StringNotEquals": {"aws:PrincipalAccount": "000000000002"}});
         let allow = |operator: &str, networks: Value| {
-            parse(&one(&json!({"Condition": {operator: {"aws:SourceIp": networks}}}))).unwrap()
+            parse(&policy_with_statement(&json!({"Condition": {operator: {"aws:SourceIp": networks}}}))).unwrap()
         };
         let deny = |operator: &str, networks: Value| {
             let mut conditions = outsiders.clone();
@@ -510,7 +521,7 @@ mod tests {
             ("2001:db9::1", false),
         ] {
             let origin = RequestOrigin { over_tls: false, tls_version: None, source: Some(source.parse().unwrap()) };
-            let allows = |policy: Policy| policy.allows(Requester { origin, ..who(None) }, &ask);
+            let allows = |policy: Policy| policy.allows(Requester { origin, ..requester(None) }, &access);
             assert_eq!(allows(allow("IpAddress", networks())), is_inside, "{source}");
             assert_eq!(allows(allow("NotIpAddress", networks())), !is_inside, "{source}");
             assert_eq!(allows(deny("IpAddress", networks())), !is_inside, "{source}");
@@ -518,7 +529,7 @@ mod tests {
         }
         for operator in ["IpAddress", "NotIpAddress"] {
             for policy in [allow(operator, networks()), deny(operator, networks())] {
-                assert!(!policy.allows(who(None), &ask), "an unknown address grants no access: {policy:?}");
+                assert!(!policy.allows(requester(None), &access), "an unknown address grants no access: {policy:?}");
             }
         }
     }

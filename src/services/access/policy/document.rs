@@ -57,14 +57,14 @@ pub(super) fn parse(
     if statements.is_empty() {
         return Err(PolicyFault::malformed("Could not parse the policy: Statement is empty!"));
     }
-    let language = Language { has_variables, level, takes_any_key: bucket.is_none() };
+    let language = Language { has_variables, level, accepts_any_key: bucket.is_none() };
     let context = Context { bucket, language, pinned, budget };
     let parse = |statement| parse_statement(Elements::from_json(statement)?, &context);
     let statements: Vec<Statement> = statements.into_iter().map(parse).collect::<Result<_>>()?;
     let patterns = statements.iter().flat_map(Statement::patterns);
     if patterns.map(Pattern::retried_bytes).sum::<usize>() > RETRIED_BYTES_MAX {
-        let what = format!("More than {RETRIED_BYTES_MAX} bytes behind the wildcards of a bucket policy");
-        return Err(PolicyFault::not_enforced(what));
+        let feature = format!("More than {RETRIED_BYTES_MAX} bytes behind the wildcards of a bucket policy");
+        return Err(PolicyFault::not_enforced(feature));
     }
     Ok(Policy { statements, knows_identities: language.is_at_least_level_3() })
 }
@@ -90,12 +90,12 @@ pub(super) struct Language {
     /// policy.
     pub level: Level,
     /// Whether any condition key is accepted. IAM accepts the condition keys of all services.
-    pub takes_any_key: bool,
+    pub accepts_any_key: bool,
 }
 
 impl Language {
     /// The language for text that has no variables.
-    pub const PLAIN: Self = Self { has_variables: false, level: Level::NEWEST, takes_any_key: false };
+    pub const PLAIN: Self = Self { has_variables: false, level: Level::NEWEST, accepts_any_key: false };
 
     pub fn is_at_least_level_3(self) -> bool {
         self.level >= Level(3)
@@ -109,27 +109,28 @@ fn parse_statement(mut elements: Elements, context: &Context<'_>) -> Result<Stat
         Some("Deny") => Effect::Deny,
         other => return Err(PolicyFault::malformed(format!("Invalid effect{}", hint(other.unwrap_or_default())))),
     };
-    let whom = match context.bucket {
+    let principals = match context.bucket {
         Some(_) => {
-            let (whom, is_except) = elements.take_either("Principal", "NotPrincipal")?;
-            if is_except && effect == Effect::Allow {
+            let (principals, is_negated) = elements.take_either("Principal", "NotPrincipal")?;
+            if is_negated && effect == Effect::Allow {
                 return Err(PolicyFault::malformed("Allow with NotPrincipal is not allowed"));
             }
-            AnyOf { items: parse_principal(whom, effect, context.pinned)?, is_except }
+            AnyOf { items: parse_principal(principals, effect, context.pinned)?, is_negated }
         }
-        None => AnyOf { items: vec![PolicyPrincipal::Everybody], is_except: false },
+        None => AnyOf { items: vec![PolicyPrincipal::Everybody], is_negated: false },
     };
-    let (resources, is_except) = elements.take_either_texts("Resource", "NotResource")?;
+    let (resources, is_negated) = elements.take_either_texts("Resource", "NotResource")?;
     let resources = resources.iter().map(|arn| parse_resource(arn, context)).collect::<Result<_>>()?;
-    let resources = AnyOf { items: resources, is_except };
-    let (actions, is_except) = elements.take_either_texts("Action", "NotAction")?;
+    let resources = AnyOf { items: resources, is_negated };
+    let (actions, is_negated) = elements.take_either_texts("Action", "NotAction")?;
     let wildcards = actions.iter().filter(|pattern| pattern.contains(['*', '?'])).count();
     spend(context.budget, WILDCARD_ACTION_STEPS * wildcards)?;
-    let is_identity = |whom: &PolicyPrincipal| matches!(whom, PolicyPrincipal::Identity { .. });
-    let takes_reserved = effect == Effect::Deny || context.bucket.is_none() || whom.items.iter().all(is_identity);
+    let is_identity = |principals: &PolicyPrincipal| matches!(principals, PolicyPrincipal::Identity { .. });
+    let accepts_reserved =
+        effect == Effect::Deny || context.bucket.is_none() || principals.items.iter().all(is_identity);
     let is_reserved = |named: Vec<Action>| !named.is_empty() && named.iter().all(|action| action.is_reserved());
-    let names_reserved = !is_except && actions.iter().any(|pattern| is_reserved(Action::matching(pattern)));
-    let actions = parse_actions(&actions, is_except, (effect, takes_reserved), &resources, context)?;
+    let names_reserved = !is_negated && actions.iter().any(|pattern| is_reserved(Action::matching(pattern)));
+    let actions = parse_actions(&actions, is_negated, (effect, accepts_reserved), &resources, context)?;
     let parse = |condition| parse_conditions(condition, context.language);
     let conditions = elements.take("Condition").map_or(Ok(Vec::new()), parse)?;
     elements.reject_unknown()?;
@@ -142,19 +143,20 @@ fn parse_statement(mut elements: Elements, context: &Context<'_>) -> Result<Stat
                 "Conditions do not apply to combination of actions and resources in statement",
             ));
         }
-        let is_of_level_3 = context.language.is_at_least_level_3();
-        if !is_of_level_3 && key.is_request_tag_key() && actions.iter().any(|action| *action != Action::PutObject) {
-            let what = format!("The condition key {} for other actions than s3:PutObject", key.name);
-            return Err(PolicyFault::not_enforced(what));
+        let is_at_least_level_3 = context.language.is_at_least_level_3();
+        if !is_at_least_level_3 && key.is_request_tag_key() && actions.iter().any(|action| *action != Action::PutObject)
+        {
+            let feature = format!("The condition key {} for other actions than s3:PutObject", key.name);
+            return Err(PolicyFault::not_enforced(feature));
         }
         // Amazon S3 does not provide the key for these actions either, but IAM accepts it.
-        let takes_tags = is_of_level_3 && context.bucket.is_none();
-        if key.is_existing_tag_key() && !takes_tags && actions.iter().any(|action| action.changes_object()) {
-            let what = format!("The condition key {} for writing, renaming or deleting an object", key.name);
-            return Err(PolicyFault::not_enforced(what));
+        let accepts_tags = is_at_least_level_3 && context.bucket.is_none();
+        if key.is_existing_tag_key() && !accepts_tags && actions.iter().any(|action| action.changes_object()) {
+            let feature = format!("The condition key {} for writing, renaming or deleting an object", key.name);
+            return Err(PolicyFault::not_enforced(feature));
         }
     }
-    Ok(Statement { effect, whom, actions, names_reserved, resources, conditions })
+    Ok(Statement { effect, principals, actions, names_reserved, resources, conditions })
 }
 
 /// The service that writes access logs on Amazon S3.
@@ -194,13 +196,13 @@ fn parse_aws_principal(text: &str, pinned: &PinnedPolicy<'_>) -> Option<PolicyPr
     let Some(arn) = text.strip_prefix(ACCOUNT_ARN) else {
         return Some(PolicyPrincipal::User(NamedUser { user: parse_account_id(text)?, name: None }));
     };
-    let (account, who) = arn.split_once(':')?;
+    let (account, resource) = arn.split_once(':')?;
     if let Some(id) = pinned.id_of(text) {
         return Some(PolicyPrincipal::Identity { account: parse_account_id(account)?, id: id.to_owned() });
     }
-    let name = match who {
+    let name = match resource {
         "root" => None,
-        who => Some(who.strip_prefix("user/")?.to_owned()),
+        resource => Some(resource.strip_prefix("user/")?.to_owned()),
     };
     Some(PolicyPrincipal::User(NamedUser { user: parse_account_id(account)?, name }))
 }
@@ -231,53 +233,54 @@ fn parse_resource(arn: &str, context: &Context<'_>) -> Result<Resource> {
     }
 }
 
-/// Returns the actions that the patterns name and that apply to one of the resources. With `is_except` (`NotAction`),
+/// Returns the actions that the patterns name and that apply to one of the resources. With `is_negated` (`NotAction`),
 /// returns all applicable actions that no pattern names.
 fn parse_actions(
     patterns: &[String],
-    is_except: bool,
-    (effect, takes_reserved): (Effect, bool),
+    is_negated: bool,
+    (effect, accepts_reserved): (Effect, bool),
     resources: &AnyOf<Resource>,
     context: &Context<'_>,
 ) -> Result<Vec<Action>> {
     // A Deny also applies to newer actions, and to actions that are reserved for the owner.
-    let is_of_identity = context.bucket.is_none();
-    let is_given = |action: &Action| {
-        let is_known = effect == Effect::Deny || is_of_identity || action.level() <= context.language.level;
-        is_known && (takes_reserved || !action.is_reserved())
+    let is_identity_policy = context.bucket.is_none();
+    let is_covered = |action: &Action| {
+        let is_known = effect == Effect::Deny || is_identity_policy || action.level() <= context.language.level;
+        is_known && (accepts_reserved || !action.is_reserved())
     };
     let applies = |action: &Action| {
-        let is_of_kind = |resource: &Resource| match resource {
+        let fits_scope = |resource: &Resource| match resource {
             Resource::Bucket => matches!(action.scope(), Scope::Bucket | Scope::Listing),
             Resource::Objects(_) => action.scope() == Scope::Object,
             Resource::Named(_) | Resource::NamedKeys(_) | Resource::Arn(_) | Resource::Everything => true,
         };
-        let is_of_some = resources.is_except || resources.items.iter().any(is_of_kind);
-        is_of_some && (is_of_identity || !matches!(action.scope(), Scope::Service | Scope::NamedKey | Scope::Role))
+        let fits_some_resource = resources.is_negated || resources.items.iter().any(fits_scope);
+        fits_some_resource
+            && (is_identity_policy || !matches!(action.scope(), Scope::Service | Scope::NamedKey | Scope::Role))
     };
     let mut actions: Vec<Action> = Vec::new();
     for pattern in patterns {
         let named = actions_named_by(pattern, context)?;
         // Stored policies may name these for anybody and for any resource, and have to stay valid.
         if named.iter().all(|action| action.was_unused()) {
-            actions.extend(named.into_iter().filter(|action| is_except || (applies(action) && is_given(action))));
+            actions.extend(named.into_iter().filter(|action| is_negated || (applies(action) && is_covered(action))));
             continue;
         }
         let is_name = !pattern.contains(['*', '?']);
-        if !takes_reserved && !is_except && named.iter().all(|action| action.is_reserved()) {
+        if !accepts_reserved && !is_negated && named.iter().all(|action| action.is_reserved()) {
             return Err(PolicyFault::not_enforced(format!("The action {pattern} for others than the owner")));
         }
-        let named: Vec<Action> = named.into_iter().filter(|action| is_except || applies(action)).collect();
+        let named: Vec<Action> = named.into_iter().filter(|action| is_negated || applies(action)).collect();
         if named.is_empty() {
             return Err(PolicyFault::malformed("Action does not apply to any resource(s) in statement"));
         }
-        actions.extend(named.into_iter().filter(|action| is_except || is_name || is_given(action)));
+        actions.extend(named.into_iter().filter(|action| is_negated || is_name || is_covered(action)));
     }
     // Patterns may name the same actions thousands of times, and each request searches the list.
     actions.sort_unstable_by_key(|action| *action as usize);
     actions.dedup();
-    if is_except {
-        let is_left = |action: &Action| !actions.contains(action) && applies(action) && is_given(action);
+    if is_negated {
+        let is_left = |action: &Action| !actions.contains(action) && applies(action) && is_covered(action);
         actions = Action::ALL.iter().copied().filter(is_left).collect();
     }
     Ok(actions)
@@ -286,16 +289,16 @@ fn parse_actions(
 /// Returns the actions that a pattern names. The list is empty if the pattern names only actions that Onggi never
 /// checks.
 fn actions_named_by(pattern: &str, context: &Context<'_>) -> Result<Vec<Action>> {
-    let is_of_identity = context.bucket.is_none();
-    let is_of_level_3 = context.language.is_at_least_level_3();
+    let is_identity_policy = context.bucket.is_none();
+    let is_at_least_level_3 = context.language.is_at_least_level_3();
     let named = Action::matching(pattern);
-    let is_known = named.iter().any(|action| is_of_level_3 || action.level() < Level(3));
+    let is_known = named.iter().any(|action| is_at_least_level_3 || action.level() < Level(3));
     let service = pattern.split_once(':').map(|(service, _)| service.to_ascii_lowercase());
     match service.as_deref() {
         None if pattern == "*" => Ok(named),
-        Some(_) if is_of_identity && is_of_level_3 => Ok(named),
-        Some("kms") if is_of_identity => Ok(named),
-        Some("s3") if is_known || (is_of_level_3 && policy_action::is_unused(pattern)) => Ok(named),
+        Some(_) if is_identity_policy && is_at_least_level_3 => Ok(named),
+        Some("kms") if is_identity_policy => Ok(named),
+        Some("s3") if is_known || (is_at_least_level_3 && policy_action::is_unused(pattern)) => Ok(named),
         Some("s3") => Err(PolicyFault::not_enforced(format!("The action {pattern} in a bucket policy"))),
         _ => Err(PolicyFault::malformed("Policy has invalid action")),
     }
@@ -327,8 +330,8 @@ impl Elements {
     }
 
     fn take(&mut self, name: &str) -> Option<Json> {
-        let at = self.0.iter().position(|(known, _)| known == name)?;
-        Some(self.0.swap_remove(at).1)
+        let index = self.0.iter().position(|(known, _)| known == name)?;
+        Some(self.0.swap_remove(index).1)
     }
 
     fn take_required(&mut self, name: &str) -> Result<Json> {
@@ -353,9 +356,9 @@ impl Elements {
     }
 
     fn take_either_texts(&mut self, name: &str, except: &str) -> Result<(Vec<String>, bool)> {
-        let (json, is_except) = self.take_either(name, except)?;
+        let (json, is_negated) = self.take_either(name, except)?;
         let texts = json.into_texts().filter(|texts| !texts.is_empty());
-        Ok((texts.ok_or_else(|| PolicyFault::malformed(format!("Invalid value of {name}")))?, is_except))
+        Ok((texts.ok_or_else(|| PolicyFault::malformed(format!("Invalid value of {name}")))?, is_negated))
     }
 
     fn reject_unknown(self) -> Result<()> {
@@ -388,7 +391,7 @@ impl PolicyFault {
         Self::Malformed(message.into())
     }
 
-    pub(crate) fn not_enforced(what: impl Into<Cow<'static, str>>) -> Self {
-        Self::NotEnforced(what.into())
+    pub(crate) fn not_enforced(feature: impl Into<Cow<'static, str>>) -> Self {
+        Self::NotEnforced(feature.into())
     }
 }

@@ -206,7 +206,7 @@ pub(super) struct Key {
 impl Key {
     pub fn parse(name: &str, language: Language) -> Result<Self, PolicyFault> {
         let folded = name.to_lowercase();
-        let is_of = |known: &str| {
+        let matches_name = |known: &str| {
             if known.ends_with(['/', ':']) {
                 folded.len() > known.len() && folded.starts_with(known)
             } else {
@@ -215,9 +215,10 @@ impl Key {
         };
         let lists = [(Level::FIRST, KEYS), (Level(3), LEVEL_3_KEYS), (Level(4), LEVEL_4_KEYS)];
         let mut keys = lists.into_iter().filter(|(since, _)| *since <= language.level).flat_map(|(_, keys)| keys);
-        let kind = keys.find(|(known, _)| is_of(known)).map(|(_, kind)| *kind);
-        let takes_unknown = language.is_at_least_level_3() && (language.takes_any_key || folded.starts_with("aws:"));
-        if kind.is_some() || takes_unknown {
+        let kind = keys.find(|(known, _)| matches_name(known)).map(|(_, kind)| *kind);
+        let accepts_unknown =
+            language.is_at_least_level_3() && (language.accepts_any_key || folded.starts_with("aws:"));
+        if kind.is_some() || accepts_unknown {
             Ok(Self { name: folded, kind, knows_identities: language.is_at_least_level_3() })
         } else {
             Err(PolicyFault::not_enforced(format!("The condition key {name} in a policy")))
@@ -225,47 +226,47 @@ impl Key {
     }
 
     /// Returns the values that the request has, or `None` if they are unknown.
-    pub fn values<'a>(&self, asker: Requester<'a>, ask: &'a Access) -> Option<Vec<Cow<'a, str>>> {
+    pub fn values<'a>(&self, requester: Requester<'a>, access: &'a Access) -> Option<Vec<Cow<'a, str>>> {
         self.kind?;
-        let of_listing = match &ask.target {
+        let listing_filters = match &access.target {
             AccessTarget::Bucket { prefix, delimiter } => (prefix.as_deref(), delimiter.as_deref()),
             _ => (None, None),
         };
-        let is_role = asker.identity.is_some_and(|identity| identity.session.is_some());
-        let changes_one = ask.action.changes_object() && matches!(ask.target, AccessTarget::Object(_));
-        let one = match self.name.as_str() {
-            "s3:prefix" => of_listing.0.map(Cow::Borrowed),
-            "s3:delimiter" => of_listing.1.map(Cow::Borrowed),
+        let is_role = requester.identity.is_some_and(|identity| identity.session.is_some());
+        let changes_single_object = access.action.changes_object() && matches!(access.target, AccessTarget::Object(_));
+        let value = match self.name.as_str() {
+            "s3:prefix" => listing_filters.0.map(Cow::Borrowed),
+            "s3:delimiter" => listing_filters.1.map(Cow::Borrowed),
             "aws:principalaccount" => {
-                Some(asker.user.map_or(Cow::Borrowed("anonymous"), |user| Cow::Owned(account_id(user))))
+                Some(requester.user.map_or(Cow::Borrowed("anonymous"), |user| Cow::Owned(account_id(user))))
             }
-            "aws:resourceaccount" | "s3:resourceaccount" => Some(Cow::Owned(account_id(asker.owner?))),
-            "aws:username" if asker.account_name.is_some() => {
+            "aws:resourceaccount" | "s3:resourceaccount" => Some(Cow::Owned(account_id(requester.owner?))),
+            "aws:username" if requester.account_name.is_some() => {
                 if is_role && self.knows_identities {
                     None
                 } else {
-                    asker.account_name.map(Cow::Borrowed)
+                    requester.account_name.map(Cow::Borrowed)
                 }
             }
             name if name.starts_with(PRINCIPAL_TAG) && !self.knows_identities => None,
-            "aws:userid" if asker.user.is_none() => Some(Cow::Borrowed("anonymous")),
-            "aws:principaltype" if asker.user.is_none() => Some(Cow::Borrowed("Anonymous")),
-            "aws:principaltype" if asker.facts.has(FEDERATED_USER) => Some(Cow::Borrowed("FederatedUser")),
+            "aws:userid" if requester.user.is_none() => Some(Cow::Borrowed("anonymous")),
+            "aws:principaltype" if requester.user.is_none() => Some(Cow::Borrowed("Anonymous")),
+            "aws:principaltype" if requester.facts.has(FEDERATED_USER) => Some(Cow::Borrowed("FederatedUser")),
             "aws:principaltype" => Some(Cow::Borrowed(if is_role { "AssumedRole" } else { "User" })),
             "aws:principalisawsservice" | "aws:viaawsservice" => Some(Cow::Borrowed("false")),
-            "aws:securetransport" => Some(Cow::Borrowed(if asker.origin.over_tls { "true" } else { "false" })),
-            "s3:tlsversion" => asker.origin.tls_version.map(Cow::Borrowed),
-            "aws:sourceip" => Some(Cow::Owned(asker.origin.source?.to_string())),
+            "aws:securetransport" => Some(Cow::Borrowed(if requester.origin.over_tls { "true" } else { "false" })),
+            "s3:tlsversion" => requester.origin.tls_version.map(Cow::Borrowed),
+            "aws:sourceip" => Some(Cow::Owned(requester.origin.source?.to_string())),
             // As on Amazon S3, writes and deletes do not have the key.
-            _ if self.is_existing_tag_key() && !ask.knows_tags && !changes_one => return None,
-            name => return Some([ask.facts.get(name)?, asker.facts.get(name)?].concat()),
+            _ if self.is_existing_tag_key() && !access.knows_tags && !changes_single_object => return None,
+            name => return Some([access.facts.get(name)?, requester.facts.get(name)?].concat()),
         };
-        Some(one.into_iter().collect())
+        Some(value.into_iter().collect())
     }
 
     /// Returns whether the key is deferred to another decision about the same operation.
-    pub fn is_deferred(&self, ask: &Access) -> bool {
-        ask.open.iter().any(|prefix| self.name.starts_with(prefix))
+    pub fn is_deferred(&self, access: &Access) -> bool {
+        access.deferred_key_prefixes.iter().any(|prefix| self.name.starts_with(prefix))
     }
 
     pub fn is_listing_key(&self) -> bool {

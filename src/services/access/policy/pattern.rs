@@ -40,7 +40,7 @@ pub(super) enum Match {
     Like,
     /// Without wildcards.
     Equals,
-    EqualsInAnyCase,
+    EqualsIgnoreCase,
     /// Each of the six parts of an ARN is compared alone, so that no wildcard spans two.
     Arn,
     /// The pattern must match all strings that begin with the given text.
@@ -51,24 +51,24 @@ pub(super) enum Match {
 impl Match {
     /// Returns whether `text` matches `pattern`. The result is meaningless if `steps_left` is 0 afterwards.
     fn matches(self, pattern: &str, text: &str, steps_left: &mut usize) -> bool {
-        if matches!(self, Self::Equals | Self::EqualsInAnyCase | Self::SomeWithPrefix) {
+        if matches!(self, Self::Equals | Self::EqualsIgnoreCase | Self::SomeWithPrefix) {
             *steps_left = steps_left.saturating_sub(pattern.len() + text.len());
         }
         let plain = || pattern.chars().map(literal_of);
         match self {
             Self::Like => matches_within(pattern, text, steps_left),
             Self::Equals => plain().eq(text.chars()),
-            Self::EqualsInAnyCase => plain().collect::<String>().to_lowercase() == text.to_lowercase(),
+            Self::EqualsIgnoreCase => plain().collect::<String>().to_lowercase() == text.to_lowercase(),
             Self::Arn => {
-                let wanted = pattern.splitn(6, ':');
+                let expected = pattern.splitn(6, ':');
                 let found = text.splitn(6, ':');
-                wanted.clone().count() == found.clone().count()
-                    && wanted.zip(found).all(|(part, text)| matches_within(part, text, steps_left))
+                expected.clone().count() == found.clone().count()
+                    && expected.zip(found).all(|(part, text)| matches_within(part, text, steps_left))
             }
             Self::AllWithPrefix => pattern.ends_with('*') && matches_within(pattern, text, steps_left),
             Self::SomeWithPrefix => {
                 let fixed = pattern.split('*').next().unwrap_or(pattern);
-                let is_alike = |(wanted, found)| wanted == '?' || literal_of(wanted) == found;
+                let is_alike = |(expected, found)| expected == '?' || literal_of(expected) == found;
                 let is_long_enough = fixed.len() < pattern.len() || fixed.chars().count() >= text.chars().count();
                 is_long_enough && fixed.chars().zip(text.chars()).all(is_alike)
             }
@@ -77,11 +77,11 @@ impl Match {
 }
 
 /// Case-folds the text. Returns `None` if the budget is spent.
-fn fold(text: &str, asker: Requester<'_>) -> Option<String> {
+fn fold(text: &str, requester: Requester<'_>) -> Option<String> {
     if text.is_ascii() {
-        asker.spend(text.len() / 8).map(|()| text.to_ascii_lowercase())
+        requester.spend(text.len() / 8).map(|()| text.to_ascii_lowercase())
     } else {
-        asker.spend(FOLDED_BYTE_STEPS * text.len()).map(|()| folded(text))
+        requester.spend(FOLDED_BYTE_STEPS * text.len()).map(|()| folded(text))
     }
 }
 
@@ -108,20 +108,28 @@ impl Pattern {
     }
 
     /// Returns whether `text` matches the pattern, or `None` if the budget is spent or the value of a variable is
-    /// unknown. A variable without a value matches nothing. With `folds`, the text names a file in a drive, and is
+    /// unknown. A variable without a value matches nothing. With `ignores_case`, the text names a file in a drive, and is
     /// compared regardless of case and Unicode composition.
-    pub fn compare(&self, how: Match, text: &str, folds: bool, asker: Requester<'_>, ask: &Access) -> Option<bool> {
-        asker.spend(LOOKUP_STEPS * self.pieces.len().max(1))?;
-        let Some(pattern) = self.expand(asker, ask)? else { return Some(false) };
+    pub fn compare(
+        &self,
+        match_kind: Match,
+        text: &str,
+        ignores_case: bool,
+        requester: Requester<'_>,
+        access: &Access,
+    ) -> Option<bool> {
+        requester.spend(LOOKUP_STEPS * self.pieces.len().max(1))?;
+        let Some(pattern) = self.expand(requester, access)? else { return Some(false) };
         let holds = |pattern: &str, text: &str| {
-            let before = asker.steps_left();
+            let before = requester.steps_left();
             let mut left = before;
-            let holds = how.matches(pattern, text, &mut left);
-            asker.spend(before - left).map(|()| holds)
+            let holds = match_kind.matches(pattern, text, &mut left);
+            requester.spend(before - left).map(|()| holds)
         };
         Some(
             holds(&pattern, text)?
-                || (folds && holds(&fold(&pattern, asker)?, &asker.fold_cached(text, || fold(text, asker))?)?),
+                || (ignores_case
+                    && holds(&fold(&pattern, requester)?, &requester.fold_cached(text, || fold(text, requester))?)?),
         )
     }
 
@@ -134,7 +142,7 @@ impl Pattern {
 
     /// Substitutes the variables. Returns `None` if the value of a variable is unknown, and `Some(None)` if a variable
     /// has no value.
-    fn expand(&self, asker: Requester<'_>, ask: &Access) -> Option<Option<Cow<'_, str>>> {
+    fn expand(&self, requester: Requester<'_>, access: &Access) -> Option<Option<Cow<'_, str>>> {
         if let [Piece::Text(text)] = &self.pieces[..] {
             return Some(Some(Cow::Borrowed(text)));
         }
@@ -147,7 +155,7 @@ impl Pattern {
                 }
                 Piece::Variable { key, default } => (key, default),
             };
-            let values = key.values(asker, ask)?;
+            let values = key.values(requester, access)?;
             let value: &str = match (&values[..], default) {
                 ([value], _) => value,
                 ([], Some(default)) => default,
@@ -165,16 +173,16 @@ impl Pattern {
     /// Returns the length of the pattern after the first `*`, which may be compared again at every character of a text.
     pub fn retried_bytes(&self) -> usize {
         let mut bytes = 0;
-        let mut is_behind = false;
+        let mut is_after_star = false;
         for piece in &self.pieces {
             match piece {
-                Piece::Text(text) if is_behind => bytes += text.len(),
+                Piece::Text(text) if is_after_star => bytes += text.len(),
                 Piece::Text(text) => {
-                    if let Some((_, behind)) = text.split_once('*') {
-                        (bytes, is_behind) = (behind.len(), true);
+                    if let Some((_, after_star)) = text.split_once('*') {
+                        (bytes, is_after_star) = (after_star.len(), true);
                     }
                 }
-                Piece::Variable { .. } => bytes += if is_behind { VALUE_BYTES_MAX } else { 0 },
+                Piece::Variable { .. } => bytes += if is_after_star { VALUE_BYTES_MAX } else { 0 },
             }
         }
         bytes

@@ -63,24 +63,24 @@ impl<'a> PinnedPolicy<'a> {
                 changed.push((arn, format!("{TEAM_ARN}#{id}")));
             }
             let Some((account, name)) = stored_name(arn) else { continue };
-            let is_it = |identity: &IamUserRecord| identity.id == id;
-            let identity = match iam::iam_user(view, account, &name)?.filter(is_it) {
+            let has_pinned_id = |identity: &IamUserRecord| identity.id == id;
+            let identity = match iam::iam_user(view, account, &name)?.filter(has_pinned_id) {
                 None => match iam::find(view, account, Term::Id(id), "", 1)?.pop() {
                     Some(renamed) => iam::iam_user(view, account, &renamed)?,
                     None => None,
                 },
                 found => found,
             };
-            let now = identity.map_or(id.to_owned(), |identity| identity_arn(account, &identity));
-            changed.extend((now != arn).then_some((arn, now)));
+            let current_arn = identity.map_or(id.to_owned(), |identity| identity_arn(account, &identity));
+            changed.extend((current_arn != arn).then_some((arn, current_arn)));
         }
         if changed.is_empty() {
             return Ok(self.document.to_owned());
         }
         let Ok(mut policy) = serde_json::from_str::<Value>(self.document) else { return Ok(self.document.to_owned()) };
         for_each_principal(&mut policy, |text| {
-            if let Some((_, now)) = changed.iter().find(|(arn, _)| arn == text) {
-                text.clone_from(now);
+            if let Some((_, current_arn)) = changed.iter().find(|(arn, _)| arn == text) {
+                text.clone_from(current_arn);
             }
         });
         Ok(policy.to_string())
@@ -115,13 +115,13 @@ pub fn pin(view: &dyn MetadataView, document: &str) -> onggi_cluster::Result<Res
 
 /// Returns the account and the stored name of the user or role with this ARN.
 fn stored_name(arn: &str) -> Option<(UserId, String)> {
-    let (account, who) = arn.strip_prefix("arn:aws:iam::")?.split_once(':')?;
-    let prefix = match who.split_once('/')?.0 {
+    let (account, resource) = arn.strip_prefix("arn:aws:iam::")?.split_once(':')?;
+    let prefix = match resource.split_once('/')?.0 {
         "user" => "",
         "role" => ROLE,
         _ => return None,
     };
-    Some((parse_account_id(account)?, format!("{prefix}{}", who.rsplit('/').next()?)))
+    Some((parse_account_id(account)?, format!("{prefix}{}", resource.rsplit('/').next()?)))
 }
 
 fn principals_of(document: &str) -> Vec<String> {

@@ -24,40 +24,42 @@ fn find_ignoring_case(words: &[&'static str], typed: &str) -> Option<&'static st
 
 /// Returns a hint to append to an error message about an element or effect. The hint is empty unless the case is wrong.
 pub fn hint(typed: &str) -> String {
-    let right = find_ignoring_case(&ELEMENTS, typed)
+    let correct_spelling = find_ignoring_case(&ELEMENTS, typed)
         .or_else(|| find_ignoring_case(&EFFECTS, typed))
-        .filter(|right| *right != typed);
-    right.map(|right| format!(": case matters, so write {right} instead of {typed}")).unwrap_or_default()
+        .filter(|correct_spelling| *correct_spelling != typed);
+    correct_spelling
+        .map(|correct_spelling| format!(": case matters, so write {correct_spelling} instead of {typed}"))
+        .unwrap_or_default()
 }
 
 /// Corrects the case of element names and effects. All other bytes, including those in conditions, stay unchanged.
 pub fn with_corrected_case(document: &str) -> String {
-    let mut mended = document.to_owned();
+    let mut corrected = document.to_owned();
     let mut depth = 0_usize;
     let mut start = None;
     let mut is_escaped = false;
     let mut element = None;
-    for (at, byte) in document.bytes().enumerate() {
+    for (index, byte) in document.bytes().enumerate() {
         match (start, byte) {
             (None, b'{') => depth += 1,
             (None, b'}') => depth = depth.saturating_sub(1),
-            (None, b'"') => start = Some(at + 1),
+            (None, b'"') => start = Some(index + 1),
             (Some(from), b'"') if !is_escaped => {
-                let typed = &document[from..at];
-                let right = if document[at + 1..].trim_start().starts_with(':') {
+                let typed = &document[from..index];
+                let correct_spelling = if document[index + 1..].trim_start().starts_with(':') {
                     element = if depth <= 2 { find_ignoring_case(&ELEMENTS, typed) } else { None };
                     element
                 } else {
                     if element == Some("Effect") { find_ignoring_case(&EFFECTS, typed) } else { None }
                 };
-                mended.replace_range(from..at, right.unwrap_or(typed));
+                corrected.replace_range(from..index, correct_spelling.unwrap_or(typed));
                 start = None;
             }
             _ => {}
         }
         is_escaped = byte == b'\\' && !is_escaped;
     }
-    mended
+    corrected
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 use serde_json::{Value, json};
 
-use super::tests::{ANA, on_key, statement, who};
+use super::tests::{ANA, on_key, requester, statement};
 use super::*;
 
 const ARN: &str = "arn:aws:iam:::team/Sales EU";
@@ -13,9 +13,9 @@ fn pinned(statements: &[Value]) -> Policy {
 
 /// Returns whether a member, somebody of another team, and an anonymous caller may read.
 fn readers(policy: &Policy) -> [bool; 3] {
-    let member = Requester { teams: &[UserId(5), SALES], ..who(Some(ANA)) };
-    let other = Requester { teams: &[UserId(8)], ..who(Some(ANA)) };
-    [member, other, who(None)].map(|asker| policy.allows(asker, &on_key(Action::GetObject, "k")))
+    let member = Requester { teams: &[UserId(5), SALES], ..requester(Some(ANA)) };
+    let other = Requester { teams: &[UserId(8)], ..requester(Some(ANA)) };
+    [member, other, requester(None)].map(|asker| policy.allows(asker, &on_key(Action::GetObject, "k")))
 }
 
 #[test]

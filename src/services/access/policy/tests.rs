@@ -28,7 +28,7 @@ pub(super) fn statement(changes: &Value) -> Value {
     statement
 }
 
-pub(super) fn one(changes: &Value) -> Value {
+pub(super) fn policy_with_statement(changes: &Value) -> Value {
     json!({"Version": "2012-10-17", "Statement": [statement(changes)]})
 }
 
@@ -42,7 +42,7 @@ fn listing(action: Action, prefix: Option<&str>, delimiter: Option<&str>) -> Acc
     Access::new(action, AccessTarget::Bucket { prefix, delimiter })
 }
 
-pub(super) fn who(user: Option<UserId>) -> Requester<'static> {
+pub(super) fn requester(user: Option<UserId>) -> Requester<'static> {
     Requester::for_user(user)
 }
 
@@ -51,7 +51,7 @@ fn table(document: &Value, asks: &[Access]) -> String {
     let policy = parse(document).unwrap();
     let mut table = String::new();
     for ask in asks {
-        let may = |user| if policy.allows(who(user), ask) { "yes" } else { "no" };
+        let may = |user| if policy.allows(requester(user), ask) { "yes" } else { "no" };
         let target = match &ask.target {
             AccessTarget::Object(key) => key.as_str().to_owned(),
             AccessTarget::NamedKey(name) | AccessTarget::Prefix(name) | AccessTarget::Role(name) => name.clone(),
@@ -71,7 +71,7 @@ fn check(document: &Value, asks: &[Access], expected: &Expect) {
 fn a_stored_policy_stays_valid_when_a_request_comes_to_need_one_of_its_actions() {
     for action in ["s3:PutBucketRequestPayment", "s3:PutAccelerate*"] {
         for resource in ["arn:aws:s3:::jars", "arn:aws:s3:::jars/*"] {
-            let document = one(&json!({"Action": action, "Resource": resource})).to_string();
+            let document = policy_with_statement(&json!({"Action": action, "Resource": resource})).to_string();
             let policy = Policy::parse_stored(&document, &bucket(), Level(3)).unwrap();
             assert!(!policy.may_allow(None, &[], Action::ALL), "{document}");
         }
@@ -81,7 +81,7 @@ fn a_stored_policy_stays_valid_when_a_request_comes_to_need_one_of_its_actions()
 #[test]
 fn everybody_reads_what_is_published_and_nothing_else() {
     check(
-        &one(&json!({"Resource": ["arn:aws:s3:::jars/public/*", "arn:aws:s3:::jars/v?.txt"]})),
+        &policy_with_statement(&json!({"Resource": ["arn:aws:s3:::jars/public/*", "arn:aws:s3:::jars/v?.txt"]})),
         &[
             on_key(Action::GetObject, "public/a/b"),
             on_key(Action::GetObject, "public/"),
@@ -148,7 +148,7 @@ fn what_is_excepted_is_all_else() {
     let except = json!({"Action": null, "NotAction": ["s3:Get*", "s3:DeleteObject"], "Resource": null,
         "NotResource": "arn:aws:s3:::jars/secret/*"});
     check(
-        &one(&except),
+        &policy_with_statement(&except),
         &[
             on_key(Action::GetObject, "a"),
             on_key(Action::PutObject, "a"),
@@ -182,9 +182,9 @@ fn what_is_excepted_is_all_else() {
 #[test]
 fn wildcards_of_an_old_policy_allow_no_new_actions() {
     let allows = |action: &str, level, ask: Action| {
-        let document = one(&json!({"Action": action})).to_string();
+        let document = policy_with_statement(&json!({"Action": action})).to_string();
         let policy = Policy::parse_stored(&document, &bucket(), level).unwrap();
-        policy.allows(who(None), &on_key(ask, "k"))
+        policy.allows(requester(None), &on_key(ask, "k"))
     };
     for wildcard in ["*", "s3:*", "s3:PutObject*", "s3:PutObjectAc?"] {
         assert!(!allows(wildcard, Level(1), Action::PutObjectAcl), "{wildcard}");
@@ -193,16 +193,18 @@ fn wildcards_of_an_old_policy_allow_no_new_actions() {
     assert!(allows("s3:*", Level(1), Action::PutObject));
     assert!(allows("s3:PutObjectAcl", Level(1), Action::PutObjectAcl), "it has the name itself");
     let condition = json!({"StringNotEquals": {"aws:PrincipalAccount": "000000000002"}});
-    let deny = one(&json!({"Effect": "Deny", "Action": "s3:*", "Condition": condition})).to_string();
+    let deny = policy_with_statement(&json!({"Effect": "Deny", "Action": "s3:*", "Condition": condition})).to_string();
     let policy = Policy::parse_stored(&deny, &bucket(), Level(1)).unwrap();
-    assert!(policy.denies(who(None), &on_key(Action::PutObjectAcl, "k")));
+    assert!(policy.denies(requester(None), &on_key(Action::PutObjectAcl, "k")));
 }
 
 #[test]
 fn listings_are_narrowed_by_what_was_asked() {
     let narrowed = |operator: &str, key: &str, value: Value| {
         let condition = json!({operator: {key: value}});
-        one(&json!({"Action": "s3:ListBucket", "Resource": "arn:aws:s3:::jars", "Condition": condition}))
+        policy_with_statement(
+            &json!({"Action": "s3:ListBucket", "Resource": "arn:aws:s3:::jars", "Condition": condition}),
+        )
     };
     let asks = [
         listing(Action::ListBucket, None, None),
@@ -271,7 +273,7 @@ fn listings_are_narrowed_by_what_was_asked() {
 
 #[test]
 fn public_is_what_names_nobody() {
-    let is_public = |changes: Value| parse(&one(&changes)).unwrap().is_public();
+    let is_public = |changes: Value| parse(&policy_with_statement(&changes)).unwrap().is_public();
     assert!(is_public(json!({})));
     assert!(is_public(json!({"Principal": {"AWS": ["000000000003", "*"]}})));
     assert!(!is_public(json!({"Principal": {"AWS": "000000000003"}})));
@@ -291,7 +293,7 @@ fn public_is_what_names_nobody() {
 /// Each change affects one element of a policy that is accepted.
 #[test]
 fn what_is_not_enforced_is_refused() {
-    assert!(parse(&one(&json!({}))).is_ok());
+    assert!(parse(&policy_with_statement(&json!({}))).is_ok());
     let condition = |operator: &str, key: &str, value: &str| json!({"Condition": {operator: {key: value}}});
     let changes = [
         json!({"NotPrincipal": "*", "Principal": null}),
@@ -341,7 +343,7 @@ fn what_is_not_enforced_is_refused() {
     ];
     let mut refused = String::new();
     for change in changes {
-        let fault = parse(&one(&change)).expect_err(&change.to_string());
+        let fault = parse(&policy_with_statement(&change)).expect_err(&change.to_string());
         refused.push_str(&format!("{change}\n    {fault:?}\n"));
     }
     expect![[r#"
@@ -440,7 +442,7 @@ fn what_is_not_enforced_is_refused() {
 #[test]
 fn documents_that_are_no_policies_are_refused() {
     let twice = r#"{"Statement": [{"Effect": "Deny", "Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::jars/*"}]}"#;
-    let long = format!("{:20481}", one(&json!({})).to_string());
+    let long = format!("{:20481}", policy_with_statement(&json!({})).to_string());
     let documents = [
         "",
         "[]",
@@ -467,15 +469,15 @@ fn documents_that_are_no_policies_are_refused() {
 #[test]
 fn wildcards_that_take_long_are_refused() {
     let keys = |count: usize| json!({"Resource": vec![format!("arn:aws:s3:::jars/*{}b*", "a".repeat(254)); count]});
-    assert!(parse(&one(&keys(2))).is_ok());
-    assert!(matches!(parse(&one(&keys(3))), Err(PolicyFault::NotEnforced(_))));
+    assert!(parse(&policy_with_statement(&keys(2))).is_ok());
+    assert!(matches!(parse(&policy_with_statement(&keys(3))), Err(PolicyFault::NotEnforced(_))));
     let prefix = json!({"StringLike": {"s3:prefix": format!("*{}", "a".repeat(513))}});
     let listing = json!({"Action": "s3:ListBucket", "Resource": "arn:aws:s3:::jars", "Condition": prefix});
-    assert!(matches!(parse(&one(&listing)), Err(PolicyFault::NotEnforced(_))));
+    assert!(matches!(parse(&policy_with_statement(&listing)), Err(PolicyFault::NotEnforced(_))));
 }
 
 /// A reference evaluator that reads the JSON directly. It supports only what `any_statement` generates.
-fn allows_by_the_book(document: &Value, user: Option<UserId>, ask: &Access) -> bool {
+fn reference_allows(document: &Value, user: Option<UserId>, ask: &Access) -> bool {
     let texts = |value: &Value| -> Vec<String> {
         match value {
             Value::Array(values) => values.iter().map(|value| value.as_str().unwrap().to_owned()).collect(),
@@ -539,7 +541,7 @@ fn any_statement() -> impl Strategy<Value = Value> {
     })
 }
 
-fn any_ask() -> impl Strategy<Value = Access> {
+fn any_access() -> impl Strategy<Value = Access> {
     let action = prop::sample::select(vec![
         Action::GetObject,
         Action::PutObject,
@@ -560,14 +562,14 @@ proptest! {
 
     #[test]
     fn as_another_evaluator_decides(
-        statements in prop::collection::vec(any_statement(), 1..5), asks in prop::collection::vec(any_ask(), 8),
+        statements in prop::collection::vec(any_statement(), 1..5), asks in prop::collection::vec(any_access(), 8),
     ) {
         let document = json!({"Version": "2012-10-17", "Statement": statements});
         let policy = parse(&document).unwrap();
         for ask in asks {
             for user in [None, Some(ANA), Some(BEN)] {
-                let expected = allows_by_the_book(&document, user, &ask);
-                prop_assert_eq!(policy.allows(who(user), &ask), expected, "{:?} {:?} {}", user, ask, document);
+                let expected = reference_allows(&document, user, &ask);
+                prop_assert_eq!(policy.allows(requester(user), &ask), expected, "{:?} {:?} {}", user, ask, document);
             }
         }
     }

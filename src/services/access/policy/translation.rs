@@ -22,17 +22,17 @@ type LocalUser<'a> = &'a dyn Fn(UserId) -> Result<UserId>;
 const NUMBER_VARIABLES: [&str; 4] =
     ["${aws:principala", "${aws:resourceaccount", "${aws:userid", "${s3:resourceaccount"];
 
-pub fn translate(sent: &SentPolicy, here: &dyn Fn(UserId) -> Result<UserId>) -> Result<TranslatedPolicy> {
+pub fn translate(sent: &SentPolicy, to_local_user: &dyn Fn(UserId) -> Result<UserId>) -> Result<TranslatedPolicy> {
     let pinned = PinnedPolicy::from_stored(&sent.document);
     let policy: Value = serde_json::from_str(pinned.document).map_err(untranslatable)?;
     let exact = if pinned.has_pins() {
         Err(untranslatable("it names IAM users, roles or teams, which stay in their region"))
     } else {
-        translate_exactly(policy.clone(), sent, here)
+        translate_exactly(policy.clone(), sent, to_local_user)
     };
     match exact {
         Err(problem) if problem.kind() == ErrorKind::Conflict => {
-            let denials = translate_denials(policy, &pinned, sent, here)?;
+            let denials = translate_denials(policy, &pinned, sent, to_local_user)?;
             Ok(TranslatedPolicy { problem: Some(problem.to_string()), ..denials })
         }
         exact => exact,
@@ -44,19 +44,19 @@ fn translate_denials(
     mut policy: Value,
     pinned: &PinnedPolicy<'_>,
     sent: &SentPolicy,
-    here: LocalUser<'_>,
+    to_local_user: LocalUser<'_>,
 ) -> Result<TranslatedPolicy> {
     let statements = values(policy.get_mut("Statement")).to_vec();
     let translate_statements = |statements: &[Value]| {
         let mut policy = policy.clone();
         policy["Statement"] = statements.into();
-        if_possible(translate_exactly(policy, sent, here))
+        if_possible(translate_exactly(policy, sent, to_local_user))
     };
     let everything = [format!("{BUCKET_ARN}{}", sent.bucket), format!("{BUCKET_ARN}{}/*", sent.bucket)];
     let deny_all = json!({"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": everything});
     let mut denials = Vec::new();
     for statement in statements.into_iter().filter(|statement| statement["Effect"] == "Deny") {
-        let Some(statement) = without_foreign_principals(statement, pinned, here)? else { continue };
+        let Some(statement) = without_foreign_principals(statement, pinned, to_local_user)? else { continue };
         let unconditional = without(statement.clone(), "Condition");
         let mut on_everything = without(unconditional.clone(), "NotResource");
         on_everything["Resource"] = everything.to_vec().into();
@@ -75,7 +75,7 @@ fn translate_denials(
     // Together, the statements may exceed a limit.
     match translate_statements(&denials)? {
         Some(translated) => Ok(translated),
-        None => translate_exactly(json!({"Statement": [deny_all]}), sent, here),
+        None => translate_exactly(json!({"Statement": [deny_all]}), sent, to_local_user),
     }
 }
 
@@ -84,10 +84,10 @@ fn translate_denials(
 fn without_foreign_principals(
     mut statement: Value,
     pinned: &PinnedPolicy<'_>,
-    here: LocalUser<'_>,
+    to_local_user: LocalUser<'_>,
 ) -> Result<Option<Value>> {
-    let is_except = statement.get("NotPrincipal").is_some();
-    let element = if is_except { "NotPrincipal" } else { "Principal" };
+    let is_negated = statement.get("NotPrincipal").is_some();
+    let element = if is_negated { "NotPrincipal" } else { "Principal" };
     let Some(named) = statement.get_mut(element).and_then(|principal| principal.get_mut("AWS")) else {
         return Ok(Some(statement));
     };
@@ -96,11 +96,11 @@ fn without_foreign_principals(
     for text in values(Some(&mut *named)).iter().filter_map(Value::as_str) {
         if text.starts_with(TEAM_ARN) {
             names_team = true;
-        } else if pinned.id_of(text).is_none() && if_possible(translate_principal(text, here))?.is_some() {
+        } else if pinned.id_of(text).is_none() && if_possible(translate_principal(text, to_local_user))?.is_some() {
             kept.push(text.to_owned());
         }
     }
-    let denies_everybody = if is_except { kept.is_empty() } else { names_team };
+    let denies_everybody = if is_negated { kept.is_empty() } else { names_team };
     if denies_everybody {
         statement = without(statement, element);
         statement["Principal"] = "*".into();
@@ -127,7 +127,7 @@ fn if_possible<T>(translated: Result<T>) -> Result<Option<T>> {
     }
 }
 
-fn translate_exactly(mut policy: Value, sent: &SentPolicy, here: LocalUser<'_>) -> Result<TranslatedPolicy> {
+fn translate_exactly(mut policy: Value, sent: &SentPolicy, to_local_user: LocalUser<'_>) -> Result<TranslatedPolicy> {
     // In a key or a condition, the variable would have the number of another user.
     let folded = policy.to_string().to_ascii_lowercase();
     if NUMBER_VARIABLES.iter().any(|variable| folded.contains(variable)) {
@@ -136,7 +136,7 @@ fn translate_exactly(mut policy: Value, sent: &SentPolicy, here: LocalUser<'_>) 
     for statement in values(policy.get_mut("Statement")) {
         for element in ["Principal", "NotPrincipal"] {
             let named = statement.get_mut(element).and_then(|principal| principal.get_mut("AWS"));
-            translate_texts(named, |text| translate_principal(text, here))?;
+            translate_texts(named, |text| translate_principal(text, to_local_user))?;
         }
         for element in ["Resource", "NotResource"] {
             translate_texts(statement.get_mut(element), |arn| Ok(translate_resource(arn, &sent.bucket)))?;
@@ -146,9 +146,9 @@ fn translate_exactly(mut policy: Value, sent: &SentPolicy, here: LocalUser<'_>) 
         for (key, values) in keys {
             match key.to_ascii_lowercase().as_str() {
                 "aws:principalaccount" | "aws:resourceaccount" | "aws:userid" | "s3:resourceaccount" => {
-                    translate_texts(Some(values), |text| translate_account(text, here))?
+                    translate_texts(Some(values), |text| translate_account(text, to_local_user))?
                 }
-                "aws:principalarn" => translate_texts(Some(values), |text| translate_arn(text, here))?,
+                "aws:principalarn" => translate_texts(Some(values), |text| translate_arn(text, to_local_user))?,
                 _ => {}
             }
         }
@@ -173,26 +173,26 @@ fn translate_exactly(mut policy: Value, sent: &SentPolicy, here: LocalUser<'_>) 
 }
 
 /// Translates `*`, `NUMBER` or `arn:aws:iam::NUMBER:WHO`.
-fn translate_principal(text: &str, here: &dyn Fn(UserId) -> Result<UserId>) -> Result<String> {
+fn translate_principal(text: &str, to_local_user: &dyn Fn(UserId) -> Result<UserId>) -> Result<String> {
     let translate = |part: &str| match parse_account_id(part) {
-        Some(number) => here(number).map(account_id),
+        Some(number) => to_local_user(number).map(account_id),
         None => Ok(part.to_owned()),
     };
     Ok(text.splitn(6, ':').map(translate).collect::<Result<Vec<_>>>()?.join(":"))
 }
 
 /// Translates a principal's ARN. Wildcards are refused, because they would match different users in this region.
-fn translate_arn(text: &str, here: &dyn Fn(UserId) -> Result<UserId>) -> Result<String> {
+fn translate_arn(text: &str, to_local_user: &dyn Fn(UserId) -> Result<UserId>) -> Result<String> {
     if text.contains(['*', '?']) {
         Err(untranslatable(format!("{text} is a pattern of users")))
     } else {
-        translate_principal(text, here)
+        translate_principal(text, to_local_user)
     }
 }
 
-fn translate_account(text: &str, here: &dyn Fn(UserId) -> Result<UserId>) -> Result<String> {
+fn translate_account(text: &str, to_local_user: &dyn Fn(UserId) -> Result<UserId>) -> Result<String> {
     match parse_account_id(text) {
-        Some(number) => here(number).map(account_id),
+        Some(number) => to_local_user(number).map(account_id),
         None if text == "anonymous" => Ok(text.to_owned()),
         // A pattern would match other users here.
         None => Err(untranslatable(format!("{text} is not an account number"))),
@@ -240,12 +240,12 @@ mod tests {
     /// the sending region is user 2 here.
     fn translate_at(level_max: Level, document: String) -> TranslatedPolicy {
         let sent = SentPolicy { document, bucket: "pots".to_owned(), owner: UserId(12), level_max };
-        let here = |number: UserId| match number.0 {
+        let to_local_user = |number: UserId| match number.0 {
             2 => Ok(UserId(12)),
             3 => Ok(UserId(2)),
             other => Err(untranslatable(format!("nobody is {other}"))),
         };
-        translate(&sent, &here).unwrap()
+        translate(&sent, &to_local_user).unwrap()
     }
 
     fn check(statement: &Value, expected: Expect) {

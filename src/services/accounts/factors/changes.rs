@@ -58,7 +58,7 @@ pub enum FactorAction {
     RemoveAuthenticator,
     AddPasskey {
         name: String,
-        answer: String,
+        credential_json: String,
     },
     RemovePasskey {
         id: Vec<u8>,
@@ -94,7 +94,7 @@ impl AccountService {
         let mut challenge = [0; 32];
         fresh::fill(&mut secret);
         fresh::fill(&mut challenge);
-        let origin = sign_in.second.origin;
+        let origin = sign_in.second_factor.origin;
         let options = Site::from_origin(&origin).map(|site| {
             site.creation_options(&user_handle(&user), &user.name, &challenge, &passkeys_at(&record, &site))
         });
@@ -122,7 +122,7 @@ impl AccountService {
         if record.revision != ticket.revision {
             return Err(AccountError::Stale);
         }
-        let (edit, what) = self.prepare_edit(action, &ticket, &user, &record)?;
+        let (edit, audit_action) = self.prepare_edit(action, &ticket, &user, &record)?;
         let is_first = !record.has_factor();
         let mut sign_ins = ticket.sign_ins;
         if ticket.needs_new_password {
@@ -134,7 +134,7 @@ impl AccountService {
         let revision = ticket.revision;
         self.commit_factors(FactorChange::EditFactors { user: user.id, sign_ins, revision, edit, recovery_codes })
             .await?;
-        tracing::info!(target: "onggi::audit", user = %user.name, %address, action = what, "account changed");
+        tracing::info!(target: "onggi::audit", user = %user.name, %address, action = audit_action, "account changed");
         // If this fails, the user still needs the recovery codes, and can sign in again.
         let session = match browser {
             Some(browser) if is_first => {
@@ -166,8 +166,8 @@ impl AccountService {
                 let app = AuthenticatorApp { sealed_secret, used_step, forgiven_ms: 0 };
                 Ok((FactorEdit::SetAuthenticator(Some(app)), "add authenticator app"))
             }
-            FactorAction::AddPasskey { name, answer } => {
-                let passkey = new_passkey(ticket, user, &name, &answer)?;
+            FactorAction::AddPasskey { name, credential_json } => {
+                let passkey = new_passkey(ticket, user, &name, &credential_json)?;
                 if record.passkeys.iter().any(|known| known.id == passkey.id) {
                     return Err(AccountError::Invalid(Reason::PasskeyExists.message("this passkey was added before")));
                 }
@@ -217,7 +217,7 @@ impl AccountService {
     }
 }
 
-fn new_passkey(ticket: &Ticket, user: &UserRecord, name: &str, answer: &str) -> Result<StoredPasskey> {
+fn new_passkey(ticket: &Ticket, user: &UserRecord, name: &str, credential_json: &str) -> Result<StoredPasskey> {
     let name = sanitize_name(name);
     if name.is_empty() {
         return Err(AccountError::Invalid(
@@ -227,11 +227,11 @@ fn new_passkey(ticket: &Ticket, user: &UserRecord, name: &str, answer: &str) -> 
     let site = Site::from_origin(&ticket.origin).ok_or_else(|| {
         AccountError::Invalid(Reason::PasskeyNeedsHostName.message("passkeys need a host name, not an IP address"))
     })?;
-    let made = site.register(&user_handle(user), &ticket.challenge, answer).map_err(|problem| {
+    let registered = site.register(&user_handle(user), &ticket.challenge, credential_json).map_err(|problem| {
         tracing::info!(?problem, "a new passkey was refused");
         AccountError::Invalid(Reason::PasskeyNotVerified.message("the passkey could not be verified"))
     })?;
-    let Passkey { id, public_key, algorithm, counter, is_backup_eligible } = made;
+    let Passkey { id, public_key, algorithm, counter, is_backup_eligible } = registered;
     let origin = site.origin().to_owned();
     let created_ms = fresh::unix_ms();
     Ok(StoredPasskey { id, name, origin, public_key, algorithm, counter, is_backup_eligible, created_ms })

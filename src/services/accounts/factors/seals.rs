@@ -16,42 +16,42 @@ use crate::accounts::{AccountError, AccountService, Result};
 use crate::metadata_access::MetadataAccess;
 use crate::{Error, Secret};
 
-const CARRIED_LIFE_MS: u64 = 10 * 60 * 1000;
+const CLIENT_STATE_LIFETIME_MS: u64 = 10 * 60 * 1000;
 const PASSWORD: &str = "password";
 
 pub(in crate::accounts) struct Seals {
-    stored: SecretBox,
+    stored_secrets: SecretBox,
     /// Encrypts the state that clients carry. It excludes earlier master keys, because one of them would be enough to
     /// forge a ticket.
-    carried: SecretBox,
+    client_state: SecretBox,
     metadata: MetadataAccess,
 }
 
 impl Seals {
     pub fn new(master_key: &MasterKeys, metadata: MetadataAccess) -> Self {
-        let carried = SecretBox::new(master_key.derived("onggi second factor v1").without_earlier());
-        Self { stored: SecretBox::new(master_key), carried, metadata }
+        let client_state = SecretBox::new(master_key.derived("onggi second factor v1").without_earlier());
+        Self { stored_secrets: SecretBox::new(master_key), client_state, metadata }
     }
 
     pub fn seal_secret(&self, name: &str, secret: &[u8]) -> Result<Bytes> {
-        Ok(self.stored.seal(name, secret).map_err(|error| Error::Secret(error.into()))?)
+        Ok(self.stored_secrets.seal(name, secret).map_err(|error| Error::Secret(error.into()))?)
     }
 
     pub fn open_secret(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>> {
-        Ok(self.stored.open(name, sealed).map_err(|error| Error::Secret(error.into()))?)
+        Ok(self.stored_secrets.open(name, sealed).map_err(|error| Error::Secret(error.into()))?)
     }
 
     /// Encrypts `content` with an expiry time, for a client to carry. The result contains 192 random bits, so it also
     /// serves as a challenge.
     pub fn issue(&self, name: &str, content: &[u8]) -> Result<Bytes> {
-        let mut dated = (self.metadata.latest_time().unix_ms + CARRIED_LIFE_MS).to_be_bytes().to_vec();
-        dated.extend_from_slice(content);
-        Ok(self.carried.seal(name, &dated).map_err(|error| Error::Secret(error.into()))?)
+        let mut with_expiry = (self.metadata.latest_time().unix_ms + CLIENT_STATE_LIFETIME_MS).to_be_bytes().to_vec();
+        with_expiry.extend_from_slice(content);
+        Ok(self.client_state.seal(name, &with_expiry).map_err(|error| Error::Secret(error.into()))?)
     }
 
     pub fn redeem(&self, name: &str, issued: &[u8]) -> Option<Vec<u8>> {
-        let dated = self.carried.open(name, issued).ok()?;
-        let (expires_ms, content) = dated.split_first_chunk::<8>()?;
+        let with_expiry = self.client_state.open(name, issued).ok()?;
+        let (expires_ms, content) = with_expiry.split_first_chunk::<8>()?;
         is_live(u64::from_be_bytes(*expires_ms), self.metadata.latest_time()).then(|| content.to_vec())
     }
 
@@ -67,7 +67,7 @@ impl Seals {
 /// Returns whether carried state is still valid. An expiry time too far in the future is refused, because a clock that
 /// was ahead must have set it.
 fn is_live(expires_ms: u64, now: LatestTime) -> bool {
-    (1..=CARRIED_LIFE_MS + CLOCK_SKEW_MAX_MS).contains(&expires_ms.saturating_sub(now.unix_ms))
+    (1..=CLIENT_STATE_LIFETIME_MS + CLOCK_SKEW_MAX_MS).contains(&expires_ms.saturating_sub(now.unix_ms))
 }
 
 impl AccountService {

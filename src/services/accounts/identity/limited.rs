@@ -35,18 +35,18 @@ pub struct KeyEntry {
     pub rights: Option<KeyRights>,
     pub expires_ms: Option<u64>,
     /// The admin who created the key for its user. It is set only in lists of keys.
-    pub maker: Option<String>,
+    pub created_by: Option<String>,
 }
 
 impl From<AccessKeyRecord> for KeyEntry {
     fn from(key: AccessKeyRecord) -> Self {
-        Self { key, rights: None, expires_ms: None, maker: None }
+        Self { key, rights: None, expires_ms: None, created_by: None }
     }
 }
 
 impl From<LimitedKeyRecord> for KeyEntry {
     fn from(limited: LimitedKeyRecord) -> Self {
-        Self { key: limited.key, rights: Some(limited.rights), expires_ms: limited.expires_ms, maker: None }
+        Self { key: limited.key, rights: Some(limited.rights), expires_ms: limited.expires_ms, created_by: None }
     }
 }
 
@@ -132,9 +132,9 @@ pub struct KeyTerms {
 
 impl KeyTerms {
     /// Returns the limits for the chosen options, or `None` if the key gets all rights of its user. `policy` and
-    /// `reach` exclude each other.
+    /// `scope` exclude each other.
     pub fn choose(
-        reach: &AccessKeyScope,
+        scope: &AccessKeyScope,
         policy: Option<String>,
         expires_ms: Option<u64>,
     ) -> std::result::Result<Option<Self>, &'static str> {
@@ -142,15 +142,15 @@ impl KeyTerms {
             return Err("the key would have expired already");
         }
         // A wildcard for the bucket would also match the beginning of keys.
-        if !reach.prefix.is_empty() && reach.buckets.is_empty() {
+        if !scope.prefix.is_empty() && scope.buckets.is_empty() {
             return Err("name the buckets in which the prefix limits the key");
         }
-        let has_reach = *reach != AccessKeyScope::default();
+        let has_scope = *scope != AccessKeyScope::default();
         match policy {
-            Some(_) if has_reach => Err("choose either a policy, or buckets, a prefix and reading"),
-            None if !has_reach && expires_ms.is_none() => Ok(None),
-            None if !has_reach => Ok(Some(Self { policy: ALL_RIGHTS.to_owned(), expires_ms })),
-            None => Ok(Some(Self { policy: reach.to_policy(), expires_ms })),
+            Some(_) if has_scope => Err("choose either a policy, or buckets, a prefix and reading"),
+            None if !has_scope && expires_ms.is_none() => Ok(None),
+            None if !has_scope => Ok(Some(Self { policy: ALL_RIGHTS.to_owned(), expires_ms })),
+            None => Ok(Some(Self { policy: scope.to_policy(), expires_ms })),
             Some(policy) => Ok(Some(Self { policy: with_corrected_case(&straightened(&policy)), expires_ms })),
         }
     }
@@ -187,10 +187,11 @@ impl IdentityService {
         let key = self.seal_key(user, pair, description)?;
         self.check_rights(rights.as_ref()).await?;
         add_audit_details(&pair.access_key, rights.as_ref(), expires_ms);
-        let maker = admin.filter(|admin| admin.user != user && self.metadata.level() >= SystemChange::KEY_MAKER_LEVEL);
-        let change = match (maker, rights) {
-            (Some(maker), rights) => {
-                SystemChange::CreateKeyAsAdmin { key, rights, expires_ms, maker: maker.name.clone() }
+        let creator =
+            admin.filter(|admin| admin.user != user && self.metadata.level() >= SystemChange::KEY_MAKER_LEVEL);
+        let change = match (creator, rights) {
+            (Some(creator), rights) => {
+                SystemChange::CreateKeyAsAdmin { key, rights, expires_ms, maker: creator.name.clone() }
             }
             (None, Some(rights)) => {
                 SystemChange::CreateLimitedKey { key: LimitedKeyRecord { key, rights, expires_ms } }
@@ -290,7 +291,7 @@ impl IdentityService {
             for access_key in iam::find(view, account, Term::KeyOf(iam_user.as_deref()), &after, limit)? {
                 keys.extend(iam::limited_key(view, &access_key)?.map(|limited| limited.key));
             }
-            keys.sort_by(|one, other| one.access_key.cmp(&other.access_key));
+            keys.sort_by(|left, right| left.access_key.cmp(&right.access_key));
             keys.truncate(limit);
             Ok(keys)
         };

@@ -129,7 +129,7 @@ impl IdentityService {
             federated,
         };
         let text = serde_json::to_vec(&session).map_err(|error| Error::Secret(error.into()))?;
-        let sealed = self.sessions.seal(&access_key, &text).map_err(|error| Error::Secret(error.into()))?;
+        let sealed = self.session_box.seal(&access_key, &text).map_err(|error| Error::Secret(error.into()))?;
         Ok(TemporaryCredentials {
             key: KeyPair { access_key, secret },
             token: URL_SAFE_NO_PAD.encode(sealed),
@@ -184,7 +184,8 @@ impl IdentityService {
     }
 
     fn open_session(&self, access_key: &str, token: &str) -> Result<Session> {
-        let opened = URL_SAFE_NO_PAD.decode(token).ok().and_then(|sealed| self.sessions.open(access_key, &sealed).ok());
+        let opened =
+            URL_SAFE_NO_PAD.decode(token).ok().and_then(|sealed| self.session_box.open(access_key, &sealed).ok());
         opened.and_then(|text| serde_json::from_slice(&text).ok()).ok_or(Error::UnknownAccessKey)
     }
 
@@ -195,8 +196,8 @@ impl IdentityService {
             None => facts.add_unknown("aws:tokenissuetime"),
         }
         facts.add_named("jwt:", session.claims.iter().flat_map(|claims| &claims.pairs));
-        let is_of_token = !matches!(session.parent, SessionParent::AccessKey(_));
-        if is_of_token && session.claims.is_none_or(|claims| claims.is_partial) {
+        let is_without_parent_key = !matches!(session.parent, SessionParent::AccessKey(_));
+        if is_without_parent_key && session.claims.is_none_or(|claims| claims.is_partial) {
             facts.add_unknown("jwt:");
         }
         let parent = match session.parent {
@@ -214,10 +215,10 @@ impl IdentityService {
         };
         // An IAM user is disabled by a policy that denies everything. That needs its own check, because a role's
         // session does not have its parent's policies.
-        let is_shut_out =
+        let is_parent_disabled =
             parent.as_ref().and_then(|parent| parent.limits.as_deref()).is_some_and(KeyLimits::deny_everything);
         let principal = match session.role {
-            Some(_) if is_shut_out => return Err(Error::Disabled),
+            Some(_) if is_parent_disabled => return Err(Error::Disabled),
             Some(role) => self.principal_of_role(role).await?,
             None => parent.ok_or(Error::UnknownAccessKey)?,
         };

@@ -48,63 +48,64 @@ pub(super) struct AbsenceCounts {
 
 impl AbsenceCounts {
     /// Returns whether so many are absent that the search may well be wrong, so that their leaving needs proof.
-    pub fn doubts_people(self) -> bool {
+    pub fn has_suspicious_absences(self) -> bool {
         self.absent > 1 && (self.absent == self.enabled || self.absent > PLAUSIBLE_DEPARTURES.max(self.enabled / 2))
     }
 
-    pub fn doubts_groups(self) -> bool {
+    pub fn has_suspicious_group_loss(self) -> bool {
         self.without_groups > 1
     }
 
     /// Returns whether somebody would lose access without proof.
     pub fn has_unproven(self) -> bool {
-        (self.absent > 0 && !self.doubts_people()) || (self.without_groups > 0 && !self.doubts_groups())
+        (self.absent > 0 && !self.has_suspicious_absences())
+            || (self.without_groups > 0 && !self.has_suspicious_group_loss())
     }
 }
 
 impl LdapService {
-    pub(super) async fn count_absences(&self, answers: &[CheckResult]) -> Result<AbsenceCounts> {
-        let mut losses = AbsenceCounts::default();
-        for answer in answers.iter().filter(|answer| answer.user.enabled) {
-            losses.enabled += 1;
-            losses.absent += usize::from(answer.is_absent());
-            if answer.profile.as_ref().is_some_and(|profile| profile.are_groups_hidden) {
-                losses.without_groups += usize::from(self.has_rights_from_groups(answer).await?);
+    pub(super) async fn count_absences(&self, results: &[CheckResult]) -> Result<AbsenceCounts> {
+        let mut counts = AbsenceCounts::default();
+        for result in results.iter().filter(|result| result.user.enabled) {
+            counts.enabled += 1;
+            counts.absent += usize::from(result.is_absent());
+            if result.profile.as_ref().is_some_and(|profile| profile.are_groups_hidden) {
+                counts.without_groups += usize::from(self.has_rights_from_groups(result).await?);
             }
         }
-        Ok(losses)
+        Ok(counts)
     }
 
-    async fn has_rights_from_groups(&self, answer: &CheckResult) -> Result<bool> {
-        let user = answer.user.id;
+    async fn has_rights_from_groups(&self, result: &CheckResult) -> Result<bool> {
+        let user = result.user.id;
         let teams = self.metadata.read_system(move |view| team::teams_of(view, user)).await?;
         Ok(teams.iter().any(|(_, member)| member.is_from_group)
-            || !answer.record.iam_groups.is_empty()
-            || (answer.user.admin && !self.config().admin_groups.is_empty()))
+            || !result.record.iam_groups.is_empty()
+            || (result.user.admin && !self.config().admin_groups.is_empty()))
     }
 
     /// Adds to `proven` the absent users whose absence cannot be explained by a wrong filter, base or permission.
     pub(super) async fn prove_departures(
         &self,
-        answers: &[CheckResult],
-        losses: AbsenceCounts,
+        results: &[CheckResult],
+        counts: AbsenceCounts,
         proven: &mut BTreeSet<UserId>,
     ) -> onggi_ldap::Result<()> {
         let mut connection = self.directory.connect().await?;
-        let found = answers.iter().filter_map(|answer| answer.profile.as_ref());
+        let found = results.iter().filter_map(|result| result.profile.as_ref());
         let mut witnesses: Vec<String> = found.map(|profile| profile.person.id.clone()).collect();
         let mut vanished = Vec::new();
-        for answer in answers.iter().filter(|answer| answer.user.enabled && answer.is_absent()) {
-            let id = answer.record.directory_id().unwrap_or("");
-            let has_left = match &answer.profile {
-                Some(profile) => self.has_left_groups(&mut connection, &profile.person, losses).await,
+        for result in results.iter().filter(|result| result.user.enabled && result.is_absent()) {
+            let id = result.record.directory_id().unwrap_or("");
+            let has_left = match &result.profile {
+                Some(profile) => self.has_left_groups(&mut connection, &profile.person, counts).await,
                 None => match connection.by_id_in_domain(id).await {
                     Ok(Some(person)) => {
                         witnesses.push(id.to_owned());
                         Ok(person.is_locked(self.metadata.latest_time().unix_ms))
                     }
                     Ok(None) => {
-                        vanished.push(answer.user.id);
+                        vanished.push(result.user.id);
                         continue;
                     }
                     Err(error) => Err(error),
@@ -112,7 +113,7 @@ impl LdapService {
             };
             match has_left {
                 Ok(true) => {
-                    proven.insert(answer.user.id);
+                    proven.insert(result.user.id);
                 }
                 Ok(false) | Err(onggi_ldap::Error::Unusable(_)) => {}
                 Err(error) => return Err(error),
@@ -132,13 +133,13 @@ impl LdapService {
         &self,
         connection: &mut Connection,
         person: &Person,
-        losses: AbsenceCounts,
+        counts: AbsenceCounts,
     ) -> onggi_ldap::Result<bool> {
         let groups = connection.groups_with_default_filter(person).await?;
         if verdict_for_groups(&groups, self.config()) != Verdict::NotAllowed {
             return Ok(false);
         }
-        connection.shows_allowed_groups(losses.absent <= PLAUSIBLE_DEPARTURES).await
+        connection.shows_allowed_groups(counts.absent <= PLAUSIBLE_DEPARTURES).await
     }
 }
 
@@ -149,10 +150,16 @@ mod tests {
     #[test]
     fn some_may_leave_at_once_but_not_most() {
         for (absent, enabled) in [(0, 0), (1, 1), (2, 3), (5, 6), (50, 100)] {
-            assert!(!AbsenceCounts { absent, enabled, without_groups: 0 }.doubts_people(), "{absent} of {enabled}");
+            assert!(
+                !AbsenceCounts { absent, enabled, without_groups: 0 }.has_suspicious_absences(),
+                "{absent} of {enabled}"
+            );
         }
         for (absent, enabled) in [(2, 2), (6, 7), (51, 100)] {
-            assert!(AbsenceCounts { absent, enabled, without_groups: 0 }.doubts_people(), "{absent} of {enabled}");
+            assert!(
+                AbsenceCounts { absent, enabled, without_groups: 0 }.has_suspicious_absences(),
+                "{absent} of {enabled}"
+            );
         }
     }
 }

@@ -57,48 +57,49 @@ impl LdapService {
     async fn check_all(&self) -> Result<()> {
         let persons = self.metadata.read_system(person::list_in_directory).await?;
         let is_nobody_known = persons.is_empty();
-        let mut answers = self.query_people(persons.clone()).await;
-        let first = self.count_absences(&answers).await?;
+        let mut results = self.query_people(persons.clone()).await;
+        let first_counts = self.count_absences(&results).await?;
         let mut proven = BTreeSet::new();
-        if first.doubts_people()
-            && let Err(error) = self.prove_departures(&answers, first, &mut proven).await
+        if first_counts.has_suspicious_absences()
+            && let Err(error) = self.prove_departures(&results, first_counts, &mut proven).await
         {
             tracing::warn!(%error, "cannot find out whether the people who are missing have left");
         }
         // Query again, because a fault that began or ended during the round shows only in some answers.
-        let mut second = first;
-        if first.has_unproven() || !proven.is_empty() {
-            answers = self.query_people(persons).await;
-            second = self.count_absences(&answers).await?;
+        let mut second_counts = first_counts;
+        if first_counts.has_unproven() || !proven.is_empty() {
+            results = self.query_people(persons).await;
+            second_counts = self.count_absences(&results).await?;
         }
-        let needs_proof = first.doubts_people() || second.doubts_people();
-        if needs_proof && proven.len() < second.absent {
+        let needs_proof = first_counts.has_suspicious_absences() || second_counts.has_suspicious_absences();
+        if needs_proof && proven.len() < second_counts.absent {
             tracing::warn!(
-                absent = second.absent,
-                enabled = second.enabled,
+                absent = second_counts.absent,
+                enabled = second_counts.enabled,
                 "too many people are missing from the directory or its allowed groups, so they stay in unless it shows \
                  that they have left: see `onggi admin ldap check`, and disable them by hand if they have"
             );
         }
-        let doubts_groups = first.doubts_groups() || second.doubts_groups();
-        if doubts_groups {
+        let is_group_loss_suspicious =
+            first_counts.has_suspicious_group_loss() || second_counts.has_suspicious_group_loss();
+        if is_group_loss_suspicious {
             tracing::warn!(
                 "the directory shows no groups, so teams, admins and temporary credentials stay as they are: check \
                  `ldap.group_base`, `ldap.group_filter` and what `ldap.bind_dn` may read"
             );
         }
         // Without answers, nothing is known to have changed.
-        if !answers.is_empty() || is_nobody_known {
-            self.report_hidden_groups(&answers).await?;
+        if !results.is_empty() || is_nobody_known {
+            self.report_hidden_groups(&results).await?;
         }
-        for mut answer in answers {
-            if needs_proof && answer.is_absent() && !proven.contains(&answer.user.id) {
+        for mut result in results {
+            if needs_proof && result.is_absent() && !proven.contains(&result.user.id) {
                 continue;
             }
-            if let Some(profile) = &mut answer.profile {
-                profile.are_groups_hidden &= doubts_groups || !answer.user.enabled;
+            if let Some(profile) = &mut result.profile {
+                profile.are_groups_hidden &= is_group_loss_suspicious || !result.user.enabled;
             }
-            match self.apply_check_result(&answer).await {
+            match self.apply_check_result(&result).await {
                 Ok(()) | Err(Error::Refused(Refusal::StalePerson)) => {}
                 Err(error) => return Err(error),
             }
@@ -108,9 +109,9 @@ impl LdapService {
 
     /// Queries the directory about each person. People for whom the query fails are left out of the result.
     async fn query_people(&self, mut persons: Vec<(PersonRecord, UserRecord)>) -> Vec<CheckResult> {
-        let asked = persons.len();
-        let mut answers = Vec::new();
-        let mut problem = None;
+        let total = persons.len();
+        let mut results = Vec::new();
+        let mut last_error = None;
         for _ in 0..CONNECTIONS_MAX {
             if persons.is_empty() {
                 break;
@@ -118,16 +119,16 @@ impl LdapService {
             let mut connection = match self.directory.connect().await {
                 Ok(connection) => connection,
                 Err(error) => {
-                    problem = Some(error);
+                    last_error = Some(error);
                     break;
                 }
             };
             while let Some((record, user)) = persons.pop() {
                 match self.query_person(&mut connection, &record).await {
-                    Ok(profile) => answers.push(CheckResult { record, user, profile }),
-                    Err(error @ onggi_ldap::Error::Unusable(_)) => problem = Some(error),
+                    Ok(profile) => results.push(CheckResult { record, user, profile }),
+                    Err(error @ onggi_ldap::Error::Unusable(_)) => last_error = Some(error),
                     Err(error) => {
-                        problem = Some(error);
+                        last_error = Some(error);
                         // Retry this person last, in case it is this query that is too slow.
                         persons.insert(0, (record, user));
                         break;
@@ -135,13 +136,13 @@ impl LdapService {
                 }
             }
         }
-        let unchecked = asked - answers.len();
-        if let Some(error) = problem
+        let unchecked = total - results.len();
+        if let Some(error) = last_error
             && unchecked > 0
         {
             tracing::warn!(unchecked, %error, "cannot ask the directory about some people, who stay as they are");
         }
-        answers
+        results
     }
 
     async fn query_person(
@@ -153,13 +154,13 @@ impl LdapService {
         self.profile(connection, person).await.map(Some)
     }
 
-    async fn apply_check_result(&self, answer: &CheckResult) -> Result<()> {
-        let CheckResult { record, user, profile } = answer;
+    async fn apply_check_result(&self, result: &CheckResult) -> Result<()> {
+        let CheckResult { record, user, profile } = result;
         if let Some(profile) = profile
-            && matches!(profile.verdict, Verdict::In { .. })
+            && matches!(profile.verdict, Verdict::Admitted { .. })
         {
             let admin = profile.admin();
-            self.end_iam_groups(answer, profile).await?;
+            self.end_iam_groups(result, profile).await?;
             self.sync_user(&CredentialCheck::none(), user.id, profile).await;
             if !is_current(record, user, admin) {
                 self.commit_check(record, Word::In { admin }).await?;
@@ -179,8 +180,8 @@ impl LdapService {
 
     /// Ends the temporary credentials that have a group which the person has left, and all of them if the person has
     /// joined a group with a Deny.
-    async fn end_iam_groups(&self, answer: &CheckResult, profile: &Profile) -> Result<()> {
-        let held = answer.record.iam_groups.clone();
+    async fn end_iam_groups(&self, result: &CheckResult, profile: &Profile) -> Result<()> {
+        let held = result.record.iam_groups.clone();
         if held.is_empty() || profile.are_groups_hidden {
             return Ok(());
         }
@@ -196,7 +197,7 @@ impl LdapService {
         if groups.is_empty() {
             return Ok(());
         }
-        let user = &answer.user;
+        let user = &result.user;
         let left = groups.len();
         let change = PersonChange::LeaveIamGroups { user: user.id, groups };
         self.metadata.commit_system(SystemChange::ChangePerson(change)).await?;
@@ -204,11 +205,11 @@ impl LdapService {
         Ok(())
     }
 
-    async fn commit_check(&self, record: &PersonRecord, word: Word) -> Result<()> {
+    async fn commit_check(&self, record: &PersonRecord, verdict: Word) -> Result<()> {
         let user = record.user;
         let step = record.step;
         self.metadata.commit_system(SystemChange::ChangePerson(PersonChange::BeginCheck { user, step })).await?;
-        let end = PersonChange::EndCheck { user, step: step + 1, sealed_token: None, word };
+        let end = PersonChange::EndCheck { user, step: step + 1, sealed_token: None, word: verdict };
         self.metadata.commit_system(SystemChange::ChangePerson(end)).await.map(drop)
     }
 }

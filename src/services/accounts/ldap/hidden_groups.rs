@@ -28,17 +28,17 @@ const REPORTED_MAX: usize = 10;
 #[derive(Default)]
 pub(super) struct LastSeen {
     pub groups: Vec<Group>,
-    pub is_out: bool,
+    pub is_locked_out: bool,
 }
 
-pub(super) fn verdict(memberships: &Memberships, is_out: bool, config: &LdapConfig) -> Verdict {
-    let Memberships { shown, hidden, .. } = memberships;
-    if is_out && verdict_for_groups(shown, config) == Verdict::NotAllowed {
+pub(super) fn verdict(memberships: &Memberships, is_locked_out: bool, config: &LdapConfig) -> Verdict {
+    let Memberships { visible, hidden, .. } = memberships;
+    if is_locked_out && verdict_for_groups(visible, config) == Verdict::NotAllowed {
         return Verdict::NotAllowed;
     }
-    let is_shown_as_admin = shown.iter().any(|group| matches_any_name(group, &config.admin_groups));
-    match verdict_for_groups(&[shown.as_slice(), hidden].concat(), config) {
-        Verdict::In { admin: Some(true) } if !is_shown_as_admin => Verdict::In { admin: None },
+    let is_shown_as_admin = visible.iter().any(|group| matches_any_name(group, &config.admin_groups));
+    match verdict_for_groups(&[visible.as_slice(), hidden].concat(), config) {
+        Verdict::Admitted { admin: Some(true) } if !is_shown_as_admin => Verdict::Admitted { admin: None },
         verdict => verdict,
     }
 }
@@ -52,14 +52,14 @@ impl LdapService {
     pub(super) async fn last_seen(&self, entry: &Person) -> Result<LastSeen> {
         let Some(record) = self.record_of(entry).await? else { return Ok(LastSeen::default()) };
         let groups = record.directory_groups.into_iter().map(|DirectoryGroup { dn, names }| Group { dn, names });
-        Ok(LastSeen { groups: groups.collect(), is_out: record.is_out })
+        Ok(LastSeen { groups: groups.collect(), is_locked_out: record.is_out })
     }
 
     /// Stores the person's groups if they have changed. A failure is only logged, because the next sign-in or check
     /// tries again.
     pub(super) async fn remember_groups(&self, user: UserId, profile: &Profile) {
-        let do_groups_count = groups_give_rights(self.config()) || !admits_everybody(self.config());
-        if do_groups_count
+        let are_groups_relevant = groups_give_rights(self.config()) || !admits_everybody(self.config());
+        if are_groups_relevant
             && !profile.are_groups_hidden
             && self.metadata.level() >= PersonChange::DIRECTORY_GROUPS_LEVEL
             && let Some(groups) = &profile.changed_groups
@@ -76,8 +76,8 @@ impl LdapService {
         self.metadata.commit_system(SystemChange::ChangePerson(change)).await.map(drop)
     }
 
-    pub(super) async fn report_hidden_groups(&self, answers: &[CheckResult]) -> Result<()> {
-        let profiles = answers.iter().filter(|answer| answer.user.enabled).filter_map(|answer| answer.profile.as_ref());
+    pub(super) async fn report_hidden_groups(&self, results: &[CheckResult]) -> Result<()> {
+        let profiles = results.iter().filter(|result| result.user.enabled).filter_map(|result| result.profile.as_ref());
         let hidden: BTreeSet<String> = profiles.flat_map(|profile| profile.hidden_groups.clone()).collect();
         let mut groups = Vec::new();
         for group in hidden {
@@ -123,12 +123,16 @@ mod tests {
     fn a_hidden_group_keeps_what_it_gave_and_gives_nothing() {
         let list = |names: &str| names.split_whitespace().map(String::from).collect::<Vec<_>>();
         let config = LdapConfig { allowed_groups: list("staff"), admin_groups: list("ops"), ..Default::default() };
-        let decide = |shown: &str, hidden: &str, is_out: bool| {
-            verdict(&Memberships { groups: Vec::new(), shown: list(shown), hidden: list(hidden) }, is_out, &config)
+        let decide = |shown: &str, hidden: &str, is_locked_out: bool| {
+            verdict(
+                &Memberships { groups: Vec::new(), visible: list(shown), hidden: list(hidden) },
+                is_locked_out,
+                &config,
+            )
         };
-        assert_eq!(decide("staff", "ops", false), Verdict::In { admin: None });
-        assert_eq!(decide("ops", "staff", false), Verdict::In { admin: Some(true) });
-        assert_eq!(decide("", "staff", false), Verdict::In { admin: Some(false) });
+        assert_eq!(decide("staff", "ops", false), Verdict::Admitted { admin: None });
+        assert_eq!(decide("ops", "staff", false), Verdict::Admitted { admin: Some(true) });
+        assert_eq!(decide("", "staff", false), Verdict::Admitted { admin: Some(false) });
         assert_eq!(decide("ops", "staff", true), Verdict::NotAllowed);
     }
 }

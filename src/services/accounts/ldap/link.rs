@@ -42,7 +42,7 @@ impl AccountService {
         let dn = profile.person.dn.escape_debug();
         tracing::info!(target: "onggi::audit", user = %user.name, %dn, "the user was linked to an entry of the directory");
         // If the person is not admitted, the next check disables the user.
-        if matches!(profile.verdict, Verdict::In { .. }) {
+        if matches!(profile.verdict, Verdict::Admitted { .. }) {
             match self.admit_person(check, ldap, &profile).await {
                 // A user whom an operator has disabled stays disabled.
                 Ok(_) | Err(AccountError::Disabled) => {}

@@ -25,7 +25,7 @@ pub(in crate::accounts) enum DirectoryPasswordCheck {
     /// The stored password decides.
     Local,
     Wrong,
-    Right(UserRecord),
+    Correct(UserRecord),
 }
 
 /// A person who gave the correct directory password in a request for S3 credentials.
@@ -57,21 +57,21 @@ impl AccountService {
         }
     }
 
-    /// Checks the password against the directory, unless the stored password decides. `named` is the local user with
-    /// the typed name, and `is_right_here` says whether the typed password matches their stored password.
+    /// Checks the password against the directory, unless the stored password decides. `local_user` is the local user with
+    /// the typed name, and `matches_stored_password` says whether the typed password matches their stored password.
     pub(in crate::accounts) async fn check_directory_password(
         &self,
         check: &CredentialCheck,
         sign_in: &SignIn,
-        named: Option<UserId>,
-        is_right_here: bool,
+        local_user: Option<UserId>,
+        matches_stored_password: bool,
     ) -> Result<DirectoryPasswordCheck> {
         let Some(ldap) = &self.ldap else { return Ok(DirectoryPasswordCheck::Local) };
-        let record = ldap.record_of_user(named).await?;
+        let record = ldap.record_of_user(local_user).await?;
         let id = record.as_ref().and_then(PersonRecord::directory_id);
-        let is_local = named.is_some() && id.is_none();
-        let may_adopt = ldap.config().adopt_users && record.is_none() && named != Some(UserId::ROOT);
-        if is_local && (is_right_here || !may_adopt) {
+        let is_local = local_user.is_some() && id.is_none();
+        let may_adopt = ldap.config().adopt_users && record.is_none() && local_user != Some(UserId::ROOT);
+        if is_local && (matches_stored_password || !may_adopt) {
             return Ok(DirectoryPasswordCheck::Local);
         }
         if !ldap.config().web_sign_in {
@@ -84,20 +84,20 @@ impl AccountService {
             profile => profile?,
         };
         match profile {
-            Some(profile) => self.admit_person(check, ldap, &profile).await.map(DirectoryPasswordCheck::Right),
+            Some(profile) => self.admit_person(check, ldap, &profile).await.map(DirectoryPasswordCheck::Correct),
             None => Ok(DirectoryPasswordCheck::Wrong),
         }
     }
 
     /// Checks a password for `AssumeRoleWithLDAPIdentity`, with the budget of attempts that sign-ins have.
     pub async fn ldap_identity(&self, identity: &IdentityService, sign_in: &SignIn) -> Result<LdapIdentity> {
-        let proven = Box::pin(self.prove_ldap_identity(identity, sign_in)).await;
-        if let Err(error) = &proven {
+        let result = Box::pin(self.prove_ldap_identity(identity, sign_in)).await;
+        if let Err(error) = &result {
             let user = sign_in.user.escape_debug();
             let address = sign_in.address;
             tracing::warn!(target: "onggi::audit", %user, %address, %error, "temporary credentials refused");
         }
-        proven
+        result
     }
 
     async fn prove_ldap_identity(&self, identity: &IdentityService, sign_in: &SignIn) -> Result<LdapIdentity> {
@@ -131,8 +131,8 @@ impl AccountService {
     }
 
     async fn bind_as_named(&self, ldap: &LdapService, sign_in: &SignIn) -> Result<Option<Profile>> {
-        let named = self.account_by_name(&sign_in.user).await?.map(|account| account.user.id);
-        let record = ldap.record_of_user(named).await?;
+        let local_user = self.account_by_name(&sign_in.user).await?.map(|account| account.user.id);
+        let record = ldap.record_of_user(local_user).await?;
         let id = record.as_ref().and_then(PersonRecord::directory_id);
         self.bind_as(ldap, sign_in, id).await
     }
@@ -140,8 +140,9 @@ impl AccountService {
     /// Binds to the directory as the person, and returns `None` if the name or the password is wrong. `id` identifies
     /// the person whose user has the typed name, because they may have been renamed in the directory.
     async fn bind_as(&self, ldap: &LdapService, sign_in: &SignIn, id: Option<&str>) -> Result<Option<Profile>> {
-        let _admitted = ldap.admitted.try_acquire().map_err(|_| AccountError::Busy)?;
-        let _running = timeout(ldap.config().timeout, ldap.running.acquire()).await.map_err(|_| AccountError::Busy)?;
+        let _admitted = ldap.queue_permits.try_acquire().map_err(|_| AccountError::Busy)?;
+        let _running =
+            timeout(ldap.config().timeout, ldap.running_permits.acquire()).await.map_err(|_| AccountError::Busy)?;
         let mut connection = ldap.directory.connect().await.map_err(unavailable)?;
         let found = match id {
             Some(id) => connection.by_name_of_user(&sign_in.user, id).await,
@@ -155,11 +156,11 @@ impl AccountService {
             Some(self.failures.begin(&person.name, sign_in.address, Instant::now()).map_err(too_many_attempts)?)
         };
         // A missing answer counts as a wrong password, because a server may delay only the answers to wrong passwords.
-        let answer = connection.check_password(&person, sign_in.password.expose()).await;
-        if let Err(error) = &answer {
+        let bind_result = connection.check_password(&person, sign_in.password.expose()).await;
+        if let Err(error) = &bind_result {
             tracing::warn!(%error, "the directory has not accepted a password");
         }
-        if !matches!(answer, Ok(true)) {
+        if !matches!(bind_result, Ok(true)) {
             return Ok(None);
         }
         if let Some(attempt) = attempt {
@@ -176,7 +177,7 @@ impl AccountService {
         profile: &Profile,
     ) -> Result<UserRecord> {
         let admin = match profile.verdict {
-            Verdict::In { .. } => profile.admin(),
+            Verdict::Admitted { .. } => profile.admin(),
             Verdict::Locked => return Err(AccountError::Disabled),
             Verdict::NotAllowed => {
                 return Err(AccountError::Denied(
@@ -250,7 +251,7 @@ impl AccountService {
             adopts: ldap.config().adopt_users,
             admin: profile.admin(),
             sealed_token: None,
-            issued_ms: profile.said_ms,
+            issued_ms: profile.queried_ms,
         };
         match self.commit_system(SystemChange::ChangePerson(change)).await {
             Ok(Outcome::UserCreated { user }) => Ok(user),

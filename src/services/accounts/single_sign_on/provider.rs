@@ -1,6 +1,6 @@
 //! The client for one identity provider: its endpoints and keys (OpenID Connect Discovery 1.0), and the calls to it.
 //!
-//! Invariant: whatever tokens arrive, the provider's description is fetched at most once per `FETCH_PAUSE`.
+//! Invariant: whatever tokens arrive, the provider's description is fetched at most once per `FETCH_INTERVAL_MIN`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use crate::Secret;
 use crate::accounts::single_sign_on::SignOnError;
 use crate::accounts::single_sign_on::token::{Claims, Token, TokenRequirements};
 
-const FETCH_PAUSE: Duration = Duration::from_secs(5);
+const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// How long the description is cached. A key may be trusted for this long after the provider has withdrawn it.
-const CACHE_LIFE: Duration = Duration::from_secs(60 * 60);
+const CACHE_LIFETIME: Duration = Duration::from_secs(60 * 60);
 /// The most keys that are kept. Each may have to be tried on a token that does not name its key.
 const KEYS_MAX: usize = 32;
 
@@ -31,9 +31,9 @@ pub(super) struct Provider {
     http: JsonClient,
     /// A file with the bearer token for fetching the description and the keys, which Kubernetes requires.
     token_file: Option<PathBuf>,
-    known: parking_lot::Mutex<Option<(Instant, Arc<ProviderMetadata>)>>,
+    cache: parking_lot::Mutex<Option<(Instant, Arc<ProviderMetadata>)>>,
     /// The lock is held during a fetch. It holds the time at which the last fetch ended, and its error.
-    fetching: tokio::sync::Mutex<Option<(Instant, Option<Message>)>>,
+    last_fetch: tokio::sync::Mutex<Option<(Instant, Option<Message>)>>,
 }
 
 #[derive(Deserialize)]
@@ -66,7 +66,7 @@ pub(super) struct IssuedTokens {
 
 impl Provider {
     pub fn new(issuer: String, http: JsonClient, token_file: Option<PathBuf>) -> Self {
-        Self { issuer, http, token_file, known: Default::default(), fetching: Default::default() }
+        Self { issuer, http, token_file, cache: Default::default(), last_fetch: Default::default() }
     }
 
     pub async fn description(&self) -> Result<Arc<ProviderMetadata>, SignOnError> {
@@ -77,13 +77,17 @@ impl Provider {
     }
 
     fn cached(&self) -> Option<Arc<ProviderMetadata>> {
-        self.known.lock().clone().filter(|(since, _)| since.elapsed() < CACHE_LIFE).map(|(_, description)| description)
+        self.cache
+            .lock()
+            .clone()
+            .filter(|(since, _)| since.elapsed() < CACHE_LIFETIME)
+            .map(|(_, description)| description)
     }
 
     async fn fetch_throttled(&self) -> Result<Arc<ProviderMetadata>, SignOnError> {
-        let mut last = self.fetching.lock().await;
-        if last.as_ref().is_none_or(|(ended, _)| ended.elapsed() >= FETCH_PAUSE) {
-            let fetched = self.fetch().await.map(|new| *self.known.lock() = Some((Instant::now(), Arc::new(new))));
+        let mut last = self.last_fetch.lock().await;
+        if last.as_ref().is_none_or(|(ended, _)| ended.elapsed() >= FETCH_INTERVAL_MIN) {
+            let fetched = self.fetch().await.map(|new| *self.cache.lock() = Some((Instant::now(), Arc::new(new))));
             if let Err(why) = &fetched {
                 tracing::warn!(
                     issuer = self.issuer,
@@ -181,10 +185,11 @@ impl Provider {
             None => None,
         };
         let methods = description.token_endpoint_auth_methods_supported.as_deref();
-        let takes_basic = methods.is_none_or(|methods| methods.iter().any(|method| method == "client_secret_basic"));
+        let accepts_basic_auth =
+            methods.is_none_or(|methods| methods.iter().any(|method| method == "client_secret_basic"));
         let mut fields = grant.to_vec();
         match &secret {
-            Some(secret) if takes_basic => {
+            Some(secret) if accepts_basic_auth => {
                 let [id, secret] = [client.id, secret]
                     .map(|text| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>());
                 head = head.header(AUTHORIZATION, format!("Basic {}", STANDARD.encode(format!("{id}:{secret}"))));

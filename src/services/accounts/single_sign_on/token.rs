@@ -218,11 +218,11 @@ impl Claims {
 }
 
 fn pairs_of(prefix: &str, object: &Value) -> Vec<(String, String)> {
-    let of_claim = |(name, value): (&String, &Value)| match value {
+    let claim_pairs = |(name, value): (&String, &Value)| match value {
         Value::Object(_) => pairs_of(&format!("{prefix}{name}."), value),
         _ => texts_of(value).into_iter().map(|text| (format!("{prefix}{name}"), text)).collect(),
     };
-    object.as_object().into_iter().flatten().flat_map(of_claim).collect()
+    object.as_object().into_iter().flatten().flat_map(claim_pairs).collect()
 }
 
 fn texts_of(value: &Value) -> Vec<String> {

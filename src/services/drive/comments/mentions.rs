@@ -23,14 +23,14 @@ const CANDIDATES_MAX: usize = 20;
 
 impl CommentService {
     /// Returns some other users who see the file, and whose names begin with the text, whatever its case.
-    pub async fn suggest(&self, actor: &Actor, at: At, beginning: &str) -> Result<Vec<String>> {
+    pub async fn suggest(&self, actor: &Actor, at: At, prefix: &str) -> Result<Vec<String>> {
         let file = self.file(actor, at).await?;
-        let me = actor.user();
+        let requester = actor.user();
         let owner = actor.principal.user;
-        let beginning = folded(beginning);
+        let prefix = folded(prefix);
         let read = self.drive.metadata.read_system(move |view| {
             let mut users = account::space::people(view)?;
-            users.retain(|user| user.id != me && user.enabled && folded(&user.name).starts_with(&beginning));
+            users.retain(|user| user.id != requester && user.enabled && folded(&user.name).starts_with(&prefix));
             users.sort_by_cached_key(|user| (user.id != owner, folded(&user.name)));
             users.truncate(CANDIDATES_MAX);
             Ok(users)
@@ -48,26 +48,26 @@ impl CommentService {
     /// notified.
     pub(super) async fn notify(&self, actor: &Actor, file: &File, comment: &CommentRecord) -> Result<Vec<String>> {
         let mut notified = Vec::<UserId>::new();
-        let mut left_out = Vec::new();
+        let mut not_notified = Vec::new();
         for (name, user) in self.mentioned(&comment.text).await? {
             let Some(user) = user else {
-                left_out.push(name);
+                not_notified.push(name);
                 continue;
             };
             if user.id == comment.author || comment.notified.contains(&user.id) || notified.contains(&user.id) {
                 continue;
             }
             if comment.notified.len() + notified.len() >= MENTIONS_MAX {
-                left_out.push(name);
+                not_notified.push(name);
                 continue;
             }
             match self.notify_one(actor, file, comment, &user).await {
                 Ok(true) => notified.push(user.id),
-                Ok(false) => left_out.push(name),
+                Ok(false) => not_notified.push(name),
                 // The comment is stored, so the request succeeds.
                 Err(error) => {
                     tracing::warn!(%error, "cannot notify a user of a mention");
-                    left_out.push(name);
+                    not_notified.push(name);
                 }
             }
         }
@@ -79,7 +79,7 @@ impl CommentService {
                 tracing::warn!(%error, "cannot note who was notified of a comment");
             }
         }
-        Ok(left_out)
+        Ok(not_notified)
     }
 
     /// Notifies one user of a mention. Returns false if the user cannot see the file.
@@ -119,16 +119,16 @@ impl CommentService {
         if user.id == owner {
             return Ok(Some(page_address(None, id)));
         }
-        let who = Principal::new(user.clone(), actor.principal.credential_check.clone());
+        let principal = Principal::new(user.clone(), actor.principal.credential_check.clone());
         for folder in &file.roots {
             let root = SharedRoot { owner, folder: *folder };
-            let member = match self.shares.enter(&who, "", root).await {
+            let member = match self.shares.enter(&principal, "", root).await {
                 Ok(member) => member,
                 Err(ShareError::Service(Error::Refused(Refusal::NotAMember))) => continue,
                 Err(error) => return Err(error),
             };
             // The file may have moved meanwhile.
-            if self.drive.read_within(&member, move |view, reach| reach.contains(view, id)).await? {
+            if self.drive.read_within(&member, move |view, scope| scope.contains(view, id)).await? {
                 return Ok(Some(page_address(Some(root), id)));
             }
         }
@@ -153,14 +153,14 @@ fn find_user(users: &[UserRecord], name: &str) -> Option<UserRecord> {
 /// Returns the distinct words that follow an `@` at the start of a word. Like user names, they may contain `@`. The
 /// scan stops at the first word beyond `MENTIONS_MAX`.
 pub(super) fn mentioned_words(text: &str) -> Vec<&str> {
-    let is_of_name = |c: char| c.is_alphanumeric() || "-_.@+".contains(c);
+    let is_name_char = |c: char| c.is_alphanumeric() || "-_.@+".contains(c);
     let mut found = Vec::<&str>::new();
     let mut end = 0;
     for (at, _) in text.match_indices('@') {
         if at < end || text[..at].ends_with(char::is_alphanumeric) {
             continue;
         }
-        let word = text[at + 1..].split(|c: char| !is_of_name(c)).next().unwrap_or_default();
+        let word = text[at + 1..].split(|c: char| !is_name_char(c)).next().unwrap_or_default();
         end = at + 1 + word.len();
         if !trim_punctuation(word).is_empty()
             && !found.iter().any(|known| user_name::is_same(trim_punctuation(known), trim_punctuation(word)))

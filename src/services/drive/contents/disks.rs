@@ -21,13 +21,13 @@ pub(super) struct Disks {
     /// In the order of the settings, and never empty.
     all: Vec<Arc<Disk>>,
     /// For each disk, the number of nodes that run on it. A new node may start before the old one has ended.
-    nodes: watch::Sender<Vec<usize>>,
+    use_counts: watch::Sender<Vec<usize>>,
 }
 
 /// A guard that marks a disk as in use until it is dropped.
 pub(super) struct InUse<'a> {
     disks: &'a Disks,
-    at: usize,
+    index: usize,
 }
 
 impl Disks {
@@ -37,38 +37,38 @@ impl Disks {
             let indexes = Arc::new(Indexes::new(data_dir.join("search"), limits));
             Arc::new(Disk { data_dir, indexes, lookups: Arc::new(Semaphore::new(READS_MAX)) })
         };
-        let nodes = watch::Sender::new(vec![0; data_dirs.len()]);
-        Self { all: data_dirs.into_iter().map(disk).collect(), nodes }
+        let use_counts = watch::Sender::new(vec![0; data_dirs.len()]);
+        Self { all: data_dirs.into_iter().map(disk).collect(), use_counts }
     }
 
     /// Marks a disk as in use. `data_dir` must be an absolute path.
     pub(super) fn begin_use(&self, data_dir: &Path) -> Option<InUse<'_>> {
-        let at = self.all.iter().position(|disk| disk.data_dir == data_dir)?;
-        self.nodes.send_modify(|nodes| nodes[at] += 1);
-        Some(InUse { disks: self, at })
+        let index = self.all.iter().position(|disk| disk.data_dir == data_dir)?;
+        self.use_counts.send_modify(|nodes| nodes[index] += 1);
+        Some(InUse { disks: self, index })
     }
 
     pub(super) fn changes(&self) -> watch::Receiver<Vec<usize>> {
-        self.nodes.subscribe()
+        self.use_counts.subscribe()
     }
 
     /// Returns the disk that has the indexes.
     pub(super) fn current(&self) -> Arc<Disk> {
-        let at = self.nodes.borrow().iter().position(|nodes| *nodes > 0);
-        self.all[at.unwrap_or(0)].clone()
+        let index = self.use_counts.borrow().iter().position(|nodes| *nodes > 0);
+        self.all[index.unwrap_or(0)].clone()
     }
 
     /// Returns the other disks in use.
     pub(super) fn others(&self) -> Vec<Arc<Disk>> {
-        let nodes = self.nodes.borrow().clone();
+        let nodes = self.use_counts.borrow().clone();
         self.all.iter().zip(nodes).filter(|(_, nodes)| *nodes > 0).skip(1).map(|(disk, _)| disk.clone()).collect()
     }
 }
 
 impl Drop for InUse<'_> {
     fn drop(&mut self) {
-        let at = self.at;
-        self.disks.nodes.send_modify(|nodes| nodes[at] -= 1);
+        let index = self.index;
+        self.disks.use_counts.send_modify(|nodes| nodes[index] -= 1);
     }
 }
 

@@ -141,8 +141,8 @@ impl Extractor {
         let bytes = source.file.revision.bytes;
         if source.format == Format::Plain {
             let mut read = Vec::<u8>::new();
-            let keep = |piece: &[u8]| read.write_all(piece);
-            copy(drive, &source.file, bytes.min(TEXT_BYTES_MAX as u64), keep).await?;
+            let sink = |piece: &[u8]| read.write_all(piece);
+            copy(drive, &source.file, bytes.min(TEXT_BYTES_MAX as u64), sink).await?;
             return Ok(run_blocking(move || Arc::<str>::from(plain::text(&read))).await?);
         }
         let mut arguments = vec![OsString::from(COMMAND)];
@@ -157,9 +157,9 @@ impl Extractor {
             return Ok(Arc::from(""));
         }
         let input = sandbox::file_in_memory()?;
-        let mut at = 0_u64;
-        let keep = |piece: &[u8]| input.write_all_at(piece, at).map(|()| at += piece.len() as u64);
-        copy(drive, &source.file, bytes, keep).await?;
+        let mut offset = 0_u64;
+        let sink = |piece: &[u8]| input.write_all_at(piece, offset).map(|()| offset += piece.len() as u64);
+        copy(drive, &source.file, bytes, sink).await?;
         let (status, output) = sandbox::run(arguments, input, self.job_bytes - bytes).await?;
         // The machine is short of memory or the server is stopping, which says nothing about the file.
         if [Signal::KILL, Signal::TERM, Signal::INT].iter().any(|signal| status.signal() == Some(signal.as_raw())) {
@@ -180,12 +180,12 @@ async fn copy(
     drive: &DriveService,
     file: &StoredFile,
     bytes: u64,
-    mut keep: impl FnMut(&[u8]) -> io::Result<()>,
+    mut sink: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<(), BoxError> {
     if bytes > 0 {
         let mut pieces = drive.read_file(file, 0..bytes).await?.into_pieces();
         while let Some(piece) = pieces.next().await {
-            keep(&piece?[..])?;
+            sink(&piece?[..])?;
         }
     }
     Ok(())

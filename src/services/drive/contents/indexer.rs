@@ -68,7 +68,7 @@ impl ContentSearch {
                 NextTurn::AfterChange => {}
                 NextTurn::Now => schedule.enqueue(owner, lane),
                 NextTurn::At(time) => {
-                    schedule.later.insert(owner, time);
+                    schedule.delayed.insert(owner, time);
                 }
             }
         }
@@ -78,12 +78,12 @@ impl ContentSearch {
         let drive = &services.drive;
         let index = self.index_of(services, owner);
         let state = state_of(drive, owner).await?;
-        let of_disk = index.clone();
+        let stored_index = index.clone();
         let Some(state) = state else {
-            run_blocking(move || of_disk.remove()).await??;
+            run_blocking(move || stored_index.remove()).await??;
             return Ok(NextTurn::AfterChange);
         };
-        let (before, progress) = run_blocking(move || resume(&of_disk, &state)).await??;
+        let (before, progress) = run_blocking(move || resume(&stored_index, &state)).await??;
         let disk = self.0.disks.current();
         // Without `drive.json`, the disk is not mounted, or was replaced by an empty one.
         if !run_blocking(move || disk.data_dir.join("drive.json").exists() && disk.indexes.has_space(0)).await? {
@@ -97,14 +97,14 @@ impl ContentSearch {
             progress: progress.clone(),
             changes: Changes::new(),
             bytes: 0,
-            end: Instant::now() + TURN_TIME,
+            deadline: Instant::now() + TURN_TIME,
         };
         turn.index_newest(state.seq).await?;
         // The backlog gets its own time and byte budget, so that files which keep changing do not starve it.
-        (turn.bytes, turn.end) = (0, Instant::now() + TURN_TIME);
+        (turn.bytes, turn.deadline) = (0, Instant::now() + TURN_TIME);
         // A sweep sees only what is committed.
-        let is_settled = turn.follow_feed().await? && turn.changes.is_empty();
-        let next = if is_settled { turn.sweep_if_due(owner, &state).await? } else { NextTurn::Now };
+        let is_caught_up = turn.follow_feed().await? && turn.changes.is_empty();
+        let next = if is_caught_up { turn.sweep_if_due(owner, &state).await? } else { NextTurn::Now };
         if turn.progress == progress && turn.changes.is_empty() {
             return Ok(next);
         }
@@ -148,12 +148,12 @@ struct Turn<'a> {
     progress: Progress,
     changes: Changes,
     bytes: usize,
-    end: Instant,
+    deadline: Instant,
 }
 
 impl Turn<'_> {
     fn is_over(&self) -> bool {
-        self.bytes >= TURN_BYTES || Instant::now() >= self.end
+        self.bytes >= TURN_BYTES || Instant::now() >= self.deadline
     }
 
     /// Indexes the files of the latest changes, newest first. The cursor does not move, and the feed later skips these
@@ -243,7 +243,7 @@ impl Turn<'_> {
         };
         let mut document = source.document();
         let mut terms = String::new();
-        match text.unwrap_or_else(|late| Err(late.into())) {
+        match text.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(text) => terms = run_blocking(move || words::terms(&text)).await?,
             Err(error) => {
                 tracing::debug!(%error, entry, "a file is indexed later");
@@ -336,7 +336,7 @@ fn stale_documents(view: &dyn MetadataView, tree: TreeSpace, documents: &[Docume
         if document.stamp & UNREAD != 0 {
             let found = tree::query::find(view, tree, &At::Entry(entry))?;
             work.push((entry.0, found.map_or(Ok(None), |found| TextSource::from_entry(view, tree, found.into()))?));
-        } else if tree::query::wherever(view, tree, entry)?.is_none() {
+        } else if tree::query::find_anywhere(view, tree, entry)?.is_none() {
             work.push((entry.0, None));
         }
     }

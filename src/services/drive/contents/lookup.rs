@@ -37,14 +37,14 @@ const CONTEXT_BYTES: u64 = 8 << 20;
 /// The buffer memory that is reserved for a lookup, for a term dictionary that is not in the cache.
 const LOOKUP_BYTES: u64 = 16 << 20;
 /// Candidates that are checked, and entries that are listed, in one read.
-const CHECKED_AT_ONCE: usize = 200;
-const LISTED_AT_ONCE: usize = 1000;
+const CHECK_BATCH_SIZE: usize = 200;
+const LIST_PAGE_SIZE: usize = 1000;
 /// About this many entries are listed in the time that one candidate is checked.
 const LISTED_PER_CHECK: usize = 4;
 /// The number of drives, and of scopes, that one search processes concurrently. In a cluster, each read of a scope may
 /// wait for another node.
-const DRIVES_AT_ONCE: usize = 4;
-const SCOPES_AT_ONCE: usize = 8;
+const CONCURRENT_DRIVES: usize = 4;
+const CONCURRENT_SCOPES: usize = 8;
 
 /// An additional filter on a file's name and record.
 pub type EntryFilter = Arc<dyn Fn(&str, &EntryRecord) -> bool + Send + Sync>;
@@ -55,7 +55,7 @@ pub struct ContentSearchRequest {
     /// The folder to search. `None` means everything that the actor can read; in their own drive, that includes what
     /// others share with them.
     pub folder: Option<At>,
-    pub fits: EntryFilter,
+    pub filter: EntryFilter,
     pub after: Option<Rank>,
     pub limit: usize,
     /// Whether to start processes to get the context lines of PDFs and office files whose text is not cached.
@@ -115,25 +115,26 @@ impl ContentSearch {
         &'a self,
         services: &'a Services,
         actor: &'a Actor,
-        wanted: ContentSearchRequest,
+        request: ContentSearchRequest,
     ) -> BoxFuture<'a, ShareResult<Hits>> {
         Box::pin(async move {
-            let _searching = self.0.searchers.begin(actor.user())?;
-            let drives = Vec::from_iter(scopes(services, actor, wanted.folder.clone()).await?);
-            let Some(query) = &wanted.query else { return Ok(Hits::default()) };
+            let _searching = self.0.search_limiter.begin(actor.user())?;
+            let drives = Vec::from_iter(scopes(services, actor, request.folder.clone()).await?);
+            let Some(query) = &request.query else { return Ok(Hits::default()) };
             let mut best = BestHits::new();
             let mut is_indexing = false;
-            for drives in drives.chunks(DRIVES_AT_ONCE) {
+            for drives in drives.chunks(CONCURRENT_DRIVES) {
                 let mut lookups = Vec::new();
                 for (owner, _) in drives {
-                    lookups.push(self.candidates(services, *owner, query, wanted.after));
+                    lookups.push(self.candidates(services, *owner, query, request.after));
                 }
                 let memory = ticket::reserve(LOOKUP_BYTES).await.map_err(Error::from)?;
                 let found = try_join_all(lookups).await?;
                 drop(memory);
                 let mut searched = Vec::new();
                 for ((owner, scopes), found) in drives.iter().zip(&found) {
-                    let done_seq = found.cursor.as_deref().and_then(Progress::parse).map_or(0, |it| it.done_seq());
+                    let done_seq =
+                        found.cursor.as_deref().and_then(Progress::parse).map_or(0, |progress| progress.done_seq());
                     for scope in scopes {
                         if scope.seq() > done_seq {
                             is_indexing = true;
@@ -142,17 +143,17 @@ impl ContentSearch {
                         searched.push((scope, found.documents.as_slice()));
                     }
                 }
-                for some in searched.chunks(SCOPES_AT_ONCE) {
-                    keep_best(&services.drive, some, &wanted, &mut best).await?;
+                for batch in searched.chunks(CONCURRENT_SCOPES) {
+                    keep_best(&services.drive, batch, &request, &mut best).await?;
                 }
             }
             let mut next = None;
-            if best.len() > wanted.limit {
+            if best.len() > request.limit {
                 best.pop_first();
                 next = best.keys().next().copied();
             }
             let page: Vec<(Actor, TextSource)> = best.into_values().rev().collect();
-            let hits = self.with_context(&services.drive, query, page, wanted.waits_for_context).await?;
+            let hits = self.with_context(&services.drive, query, page, request.waits_for_context).await?;
             Ok(Hits { hits, next, is_indexing })
         })
     }
@@ -187,7 +188,7 @@ impl ContentSearch {
         drive: &DriveService,
         query: &Query,
         found: Vec<(Actor, TextSource)>,
-        waits: bool,
+        waits_for_context: bool,
     ) -> Result<Vec<Hit>> {
         if found.is_empty() {
             return Ok(Vec::new());
@@ -196,7 +197,7 @@ impl ContentSearch {
         let deadline = Instant::now() + CONTEXT_TIME_MAX;
         let mut reading = Vec::new();
         for (_, source) in &found {
-            reading.push(timeout_at(deadline, self.context_line(drive, query, source, waits)));
+            reading.push(timeout_at(deadline, self.context_line(drive, query, source, waits_for_context)));
         }
         let lines = join_all(reading).await;
         let mut hits = Vec::new();
@@ -216,13 +217,13 @@ impl ContentSearch {
         drive: &DriveService,
         query: &Query,
         source: &TextSource,
-        waits: bool,
+        waits_for_context: bool,
     ) -> Result<Option<String>, BoxError> {
         let shared = &self.0;
         let query = query.clone();
         let cached = shared.extractor.cached(source);
         let needs_process = cached.is_none() && source.format != Format::Plain;
-        if needs_process && !waits {
+        if needs_process && !waits_for_context {
             return Err("the text is not in memory".into());
         }
         let permits = if needs_process { &shared.hit_processes } else { &shared.hit_reads };
@@ -241,14 +242,14 @@ impl ContentSearch {
 async fn keep_best(
     drive: &DriveService,
     scopes: &[(&Scope, &[Document])],
-    wanted: &ContentSearchRequest,
+    request: &ContentSearchRequest,
     best: &mut BestHits,
 ) -> Result<()> {
-    let last = if best.len() > wanted.limit { best.keys().next().copied() } else { None };
+    let last = if best.len() > request.limit { best.keys().next().copied() } else { None };
     let mut checks = Vec::new();
     for &(scope, candidates) in scopes {
         let ahead = candidates.partition_point(|document| Some(scope.rank_of(document)) > last);
-        checks.push(scope.first_hits(drive, &candidates[..ahead], wanted));
+        checks.push(scope.first_hits(drive, &candidates[..ahead], request));
     }
     let checked = join_all(checks).await;
     for (&(scope, _), sources) in scopes.iter().zip(checked) {
@@ -260,7 +261,7 @@ async fn keep_best(
         for source in sources {
             // A file may be in several shares.
             best.entry(scope.rank_of(&source.document())).or_insert((scope.actor.clone(), source));
-            if best.len() > wanted.limit + 1 {
+            if best.len() > request.limit + 1 {
                 best.pop_first();
             }
         }
@@ -297,16 +298,16 @@ impl Scope {
         &self,
         drive: &DriveService,
         candidates: &[Document],
-        wanted: &ContentSearchRequest,
+        request: &ContentSearchRequest,
     ) -> Result<Vec<TextSource>> {
         let totals = self.top.record.totals();
         let listing_cost = (totals.files + totals.folders) as usize / LISTED_PER_CHECK;
-        let before_listing = listing_cost / CHECKED_AT_ONCE * CHECKED_AT_ONCE;
+        let before_listing = listing_cost / CHECK_BATCH_SIZE * CHECK_BATCH_SIZE;
         let (first, rest) = candidates.split_at(before_listing.min(candidates.len()));
         let mut sources = Vec::new();
         let mut narrowed = Vec::new();
-        self.check(drive, first, wanted, &mut sources).await?;
-        if sources.len() > wanted.limit {
+        self.check(drive, first, request, &mut sources).await?;
+        if sources.len() > request.limit {
             return Ok(sources);
         }
         if rest.len() > listing_cost {
@@ -315,7 +316,7 @@ impl Scope {
         } else {
             narrowed.extend_from_slice(rest);
         }
-        self.check(drive, &narrowed, wanted, &mut sources).await?;
+        self.check(drive, &narrowed, request, &mut sources).await?;
         Ok(sources)
     }
 
@@ -324,27 +325,28 @@ impl Scope {
         &self,
         drive: &DriveService,
         candidates: &[Document],
-        wanted: &ContentSearchRequest,
+        request: &ContentSearchRequest,
         sources: &mut Vec<TextSource>,
     ) -> Result<()> {
         let top = self.top.record.id;
-        for some in candidates.chunks(CHECKED_AT_ONCE) {
-            let some = some.to_vec();
-            let fits = wanted.fits.clone();
-            let missing = wanted.limit + 1 - sources.len();
+        for batch in candidates.chunks(CHECK_BATCH_SIZE) {
+            let batch = batch.to_vec();
+            let filter = request.filter.clone();
+            let missing = request.limit + 1 - sources.len();
             if missing == 0 {
                 break;
             }
-            let checked = drive.read_within(&self.actor, move |view, reach| {
+            let checked = drive.read_within(&self.actor, move |view, scope| {
                 let mut checked = Vec::new();
-                let Some(top) = reach.find(view, &At::Entry(top))? else { return Ok(checked) };
+                let Some(top) = scope.find(view, &At::Entry(top))? else { return Ok(checked) };
                 let below = format!("{}/", top.path.trim_end_matches('/'));
-                for document in &some {
-                    let entry = reach.find(view, &At::Entry(EntryId(document.entry)))?;
+                for document in &batch {
+                    let entry = scope.find(view, &At::Entry(EntryId(document.entry)))?;
                     let entry = entry.filter(|entry| entry.path == top.path || entry.path.starts_with(&below));
-                    let Some(entry) = entry.filter(|entry| fits(name_of(entry), &entry.record)) else { continue };
+                    let Some(entry) = entry.filter(|entry| filter(name_of(entry), &entry.record)) else { continue };
                     checked.extend(
-                        TextSource::from_entry(view, reach.tree, entry)?.filter(|it| it.document() == *document),
+                        TextSource::from_entry(view, scope.tree, entry)?
+                            .filter(|source| source.document() == *document),
                     );
                     if checked.len() == missing {
                         break;
@@ -359,7 +361,7 @@ impl Scope {
 
     async fn files(&self, drive: &DriveService) -> Result<HashSet<u64>> {
         let folder = self.top.record.id;
-        let limit = LISTED_AT_ONCE;
+        let limit = LIST_PAGE_SIZE;
         let mut files = HashSet::from([folder.0]);
         let mut after = None;
         if !self.top.record.is_folder() {
@@ -367,9 +369,9 @@ impl Scope {
         }
         loop {
             let walk = Walk { folder, prefix: String::new(), recursive: true, after, unchanged_since: None, limit };
-            let page = drive.read_within(&self.actor, move |view, reach| {
-                if reach.contains(view, folder)? {
-                    tree::query::walk(view, reach.tree, &walk)
+            let page = drive.read_within(&self.actor, move |view, scope| {
+                if scope.contains(view, folder)? {
+                    tree::query::walk(view, scope.tree, &walk)
                 } else {
                     Ok(WalkPage::default())
                 }

@@ -22,7 +22,7 @@ pub(super) struct Schedule {
     running: HashSet<UserId>,
     was_searched_last: bool,
     /// The drives that need a turn at a given time, even if they do not change.
-    pub later: HashMap<UserId, Instant>,
+    pub delayed: HashMap<UserId, Instant>,
     /// For each drive, the earliest time at which its next sweep may begin.
     pub sweep_pauses: HashMap<UserId, Instant>,
 }
@@ -48,7 +48,7 @@ impl Schedule {
             let first = queue.iter().position(|owner| !self.running.contains(owner));
             if let Some(owner) = first.and_then(|at| queue.remove(at)) {
                 self.waiting.remove(&owner);
-                self.later.remove(&owner);
+                self.delayed.remove(&owner);
                 self.running.insert(owner);
                 self.was_searched_last = lane == Lane::Searched;
                 return Some((owner, lane));
@@ -64,7 +64,7 @@ impl Schedule {
     /// Removes and returns the drives whose turn is due.
     pub(super) fn take_due(&mut self, now: Instant) -> Vec<UserId> {
         self.sweep_pauses.retain(|_, until| *until > now);
-        self.later.extract_if(|_, at| *at <= now).map(|(owner, _)| owner).collect()
+        self.delayed.extract_if(|_, at| *at <= now).map(|(owner, _)| owner).collect()
     }
 }
 

@@ -28,10 +28,10 @@ const NAMES_PAGE: usize = 1000;
 #[derive(Default)]
 struct WatcherState {
     key: [u8; 32],
-    system: Option<Bytes>,
+    system_position: Option<Bytes>,
     /// The drives by owner, with the names of their buckets. `None` until they have been listed.
     drives: Option<BTreeMap<UserId, String>>,
-    groups: HashMap<GroupId, Option<Bytes>>,
+    group_positions: HashMap<GroupId, Option<Bytes>>,
     states: HashMap<UserId, Option<DriveState>>,
 }
 
@@ -40,7 +40,7 @@ impl ContentSearch {
         let metadata = &services.drive.metadata;
         let mut seen = WatcherState::default();
         loop {
-            let begun = Instant::now();
+            let started = Instant::now();
             if seen.key != key(services) {
                 seen = WatcherState { key: key(services), ..WatcherState::default() };
             }
@@ -60,13 +60,13 @@ impl ContentSearch {
             for owner in due {
                 self.enqueue(owner, Lane::Background);
             }
-            sleep((begun.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            sleep((started.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
     }
 
     async fn list_drives(&self, metadata: &MetadataAccess, seen: &mut WatcherState) -> Result<()> {
         let position = metadata.log_position(Route::System).await?;
-        if seen.drives.is_some() && seen.system == position {
+        if seen.drives.is_some() && seen.system_position == position {
             return Ok(());
         }
         let mut drives = BTreeMap::new();
@@ -77,8 +77,9 @@ impl ContentSearch {
             let page = page.await?;
             let Some((last, _)) = page.last() else { break };
             after = Some(last.clone());
-            let of_drives = page.into_iter().filter(|(name, record)| name.ends_with(DRIVE_SUFFIX) && !record.pending);
-            drives.extend(of_drives.map(|(name, record)| (record.owner, name)));
+            let drive_buckets =
+                page.into_iter().filter(|(name, record)| name.ends_with(DRIVE_SUFFIX) && !record.pending);
+            drives.extend(drive_buckets.map(|(name, record)| (record.owner, name)));
         }
         if seen.drives.as_ref() != Some(&drives) {
             let indexes = self.0.disks.current().indexes.clone();
@@ -90,9 +91,9 @@ impl ContentSearch {
                 seen.states.remove(&owner);
                 self.enqueue(owner, Lane::Background);
             }
-            seen.groups.clear();
+            seen.group_positions.clear();
         }
-        (seen.system, seen.drives) = (position, Some(drives));
+        (seen.system_position, seen.drives) = (position, Some(drives));
         Ok(())
     }
 
@@ -106,7 +107,7 @@ impl ContentSearch {
         let Some((first, _)) = drives.first() else { return Ok(()) };
         // The position is read before the drives, so that a change in between causes another check.
         let position = metadata.log_position(Route::Owner(first.owner_key())).await?;
-        if seen.groups.get(&group) == Some(&position) {
+        if seen.group_positions.get(&group) == Some(&position) {
             return Ok(());
         }
         for (owner, name) in drives {
@@ -117,7 +118,7 @@ impl ContentSearch {
                 self.enqueue(owner, Lane::Background);
             }
         }
-        seen.groups.insert(group, position);
+        seen.group_positions.insert(group, position);
         Ok(())
     }
 }

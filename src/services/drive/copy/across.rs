@@ -16,7 +16,7 @@ use crate::drive::entries::Entry;
 use crate::drive::{DriveService, name};
 use crate::error::{Error, Result};
 
-const FILES_AT_ONCE: usize = 8;
+const CONCURRENT_COPIES: usize = 8;
 
 pub struct CrossTreeCopy {
     pub from: Actor,
@@ -31,47 +31,47 @@ pub struct CrossTreeCopy {
 
 impl CrossTreeCopy {
     fn copier<'a>(&'a self, drive: &'a DriveService) -> Copier<'a> {
-        Copier { drive, from: &self.from, to: &self.to, policy: CopyPolicy::Strict, concurrency: FILES_AT_ONCE }
+        Copier { drive, from: &self.from, to: &self.to, policy: CopyPolicy::Strict, concurrency: CONCURRENT_COPIES }
     }
 }
 
 impl DriveService {
     /// Copies or moves an entry to another tree, and returns the copy. The copy has the current revisions, with their
     /// times and attributes.
-    pub async fn copy_across(&self, crossing: CrossTreeCopy) -> Result<Entry> {
+    pub async fn copy_across(&self, request: CrossTreeCopy) -> Result<Entry> {
         let service = self.clone();
         run_to_completion(async move {
-            match crossing.source.record.file() {
-                Some(file) => service.copy_file_across(&crossing, file.head.rev).await,
-                None => service.copy_folder_across(&crossing).await,
+            match request.source.record.file() {
+                Some(file) => service.copy_file_across(&request, file.head.rev).await,
+                None => service.copy_folder_across(&request).await,
             }
         })
         .await
     }
 
-    async fn copy_file_across(&self, crossing: &CrossTreeCopy, rev: u64) -> Result<Entry> {
-        let file = self.file(&crossing.from, At::Entry(crossing.source.record.id), None).await?;
+    async fn copy_file_across(&self, request: &CrossTreeCopy, rev: u64) -> Result<Entry> {
+        let file = self.file(&request.from, At::Entry(request.source.record.id), None).await?;
         if file.revision.rev != rev {
             return Err(Error::Refused(Refusal::StaleRevision { head: file.revision.rev }));
         }
-        let copy = crossing.copier(self).copy_file(&file, crossing.path.clone(), crossing.mode.clone()).await?;
-        match self.trash_source_if_move(crossing, rev).await {
+        let copy = request.copier(self).copy_file(&file, request.path.clone(), request.mode.clone()).await?;
+        match self.trash_source_if_move(request, rev).await {
             // A file that got a new revision keeps it, with the old one in its history.
-            Err(error @ Error::Refused(_)) if crossing.mode == WriteMode::Add => {
-                Err(self.roll_back_copy(&crossing.to, copy.record.id, error).await)
+            Err(error @ Error::Refused(_)) if request.mode == WriteMode::Add => {
+                Err(self.roll_back_copy(&request.to, copy.record.id, error).await)
             }
-            left => left.map(|()| copy),
+            trashed => trashed.map(|()| copy),
         }
     }
 
-    async fn copy_folder_across(&self, crossing: &CrossTreeCopy) -> Result<Entry> {
-        let CrossTreeCopy { from, source, to, path, .. } = crossing;
-        let whole = self.whole_folder(from, At::Entry(source.record.id), Vec::new()).await?;
-        let folder = whole.entry.record.folder().ok_or(Error::Refused(Refusal::NotAFolder))?;
+    async fn copy_folder_across(&self, request: &CrossTreeCopy) -> Result<Entry> {
+        let CrossTreeCopy { from, source, to, path, .. } = request;
+        let listing = self.whole_folder(from, At::Entry(source.record.id), Vec::new()).await?;
+        let folder = listing.entry.record.folder().ok_or(Error::Refused(Refusal::NotAFolder))?;
         self.check_space(to, Some(folder.totals.bytes)).await?;
         let top = self.create_folder(to, path.clone(), false).await?.record.id;
         let filled = async {
-            crossing.copier(self).copy_members(&whole.members, &name::path_text(path), &|_bytes| {}).await?;
+            request.copier(self).copy_members(&listing.members, &name::path_text(path), &|_bytes| {}).await?;
             // If the copy was moved or replaced meanwhile, the files are not all in one place.
             let copy = self.entry(to, At::Path(path.clone())).await?;
             if copy.record.id == top { Ok(copy) } else { Err(Error::Refused(Refusal::ParentGone)) }
@@ -80,18 +80,18 @@ impl DriveService {
             Ok(copy) => copy,
             Err(error) => return Err(self.roll_back_copy(to, top, error).await),
         };
-        match self.trash_source_if_move(crossing, folder.subtree_seq).await {
+        match self.trash_source_if_move(request, folder.subtree_seq).await {
             Err(error @ Error::Refused(_)) => Err(self.roll_back_copy(to, top, error).await),
             // After other errors the source may already be in the trash, so the copy is kept.
-            left => left.map(|()| copy),
+            trashed => trashed.map(|()| copy),
         }
     }
 
-    async fn trash_source_if_move(&self, crossing: &CrossTreeCopy, state: u64) -> Result<()> {
-        if !crossing.is_move {
+    async fn trash_source_if_move(&self, request: &CrossTreeCopy, expected_rev: u64) -> Result<()> {
+        if !request.is_move {
             return Ok(());
         }
-        match self.trash_entry(&crossing.from, At::Entry(crossing.source.record.id), Some(state)).await {
+        match self.trash_entry(&request.from, At::Entry(request.source.record.id), Some(expected_rev)).await {
             // Another request has already removed the source, perhaps a retry by the same client.
             Err(Error::Refused(Refusal::NoSuchEntry)) => Ok(()),
             trashed => trashed.map(drop),

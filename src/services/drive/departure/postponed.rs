@@ -14,12 +14,12 @@ use onggi_cluster::metadata::system_change::SystemChange;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::{Leavers, SPACES_AT_ONCE};
+use super::{CONCURRENT_SPACES, Leavers};
 use crate::error::Result;
 use crate::metadata_access::MetadataAccess;
 use crate::{CredentialCheck, Principal};
 
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The most departures in one command.
 const NOTES_MAX: usize = 1_000;
 /// If a person is still in the team this long after their departure was recorded, the departure has failed, or they
@@ -72,7 +72,7 @@ pub(super) async fn finish_in_space(metadata: &MetadataAccess, space: &Principal
 
 /// The background job that finishes postponed departures. It works only on the leader of the system group.
 pub(crate) async fn run(metadata: MetadataAccess, stop: CancellationToken) {
-    while stop.run_until_cancelled(sleep(LOOK_INTERVAL)).await.is_some() {
+    while stop.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
         if metadata.leads_system()
             && let Some(Err(error)) = stop.run_until_cancelled(finish_all(&metadata)).await
         {
@@ -98,7 +98,7 @@ async fn finish(metadata: &MetadataAccess, check: &CredentialCheck, departures: 
     }
     let mut outcomes = Vec::new();
     while !attempts.is_empty() {
-        let batch = attempts.split_off(attempts.len().saturating_sub(SPACES_AT_ONCE));
+        let batch = attempts.split_off(attempts.len().saturating_sub(CONCURRENT_SPACES));
         outcomes.extend(join_all(batch).await);
     }
     outcomes.into_iter().collect()
@@ -113,7 +113,7 @@ async fn finish_with_team(
 ) -> Result<()> {
     let now_ms = metadata.earliest_ms();
     let read = metadata.read_system(move |view| {
-        let mut holders = BTreeSet::new();
+        let mut grantees = BTreeSet::new();
         let mut obsolete = Vec::new();
         // Somebody else may have finished some, and those people may have got new shares since.
         for noted in departure::in_space(view, space)? {
@@ -121,19 +121,19 @@ async fn finish_with_team(
                 continue;
             }
             if team::membership(view, team, noted.user)?.is_none() {
-                holders.insert(noted.user);
+                grantees.insert(noted.user);
                 obsolete.push(noted);
             } else if noted.noted_ms.saturating_add(ABANDONED_AFTER_MS) <= now_ms {
                 obsolete.push(noted);
             }
         }
-        Ok((query::user(view, space)?, holders, obsolete))
+        Ok((query::user(view, space)?, grantees, obsolete))
     });
-    let (owner, holders, obsolete) = read.await?;
+    let (owner, grantees, obsolete) = read.await?;
     if let Some(owner) = owner
-        && !holders.is_empty()
+        && !grantees.is_empty()
     {
-        let leavers = Leavers { metadata: metadata.clone(), teams: vec![team], holders };
+        let leavers = Leavers { metadata: metadata.clone(), teams: vec![team], grantees };
         leavers.end_shares_if_member(&Principal::new(owner, check.clone()), &[]).await?;
     }
     for departures in obsolete.chunks(NOTES_MAX) {

@@ -38,27 +38,27 @@ pub(super) struct OpenedLink {
 pub struct LinkAccess {
     pub link: LinkRecord,
     /// The shared entry, with its present path.
-    pub top: Entry,
+    pub shared_entry: Entry,
     /// The owner, in whose name everything is done.
     pub(super) actor: Actor,
 }
 
 impl ShareService {
-    /// Admits a visitor by a link's token. `unlocked` is the proof that `unlock` returned.
-    pub async fn access(&self, token: &str, unlocked: Option<&str>) -> Result<LinkAccess> {
+    /// Admits a visitor by a link's token. `unlock_proof` is the proof that `unlock` returned.
+    pub async fn access(&self, token: &str, unlock_proof: Option<&str>) -> Result<LinkAccess> {
         let OpenedLink { mut actor, stored } = self.open(token).await?;
         let link = stored.link;
         if let Some(phc) = &link.password {
             let is_unlocked = |proof| self.key.is_unlocked(link.link, phc, proof, self.metadata.latest_time());
-            if !unlocked.is_some_and(is_unlocked) {
+            if !unlock_proof.is_some_and(is_unlocked) {
                 return Err(ShareError::PasswordRequired);
             }
         }
-        let top = stored.entry.ok_or_else(no_such_link)?;
+        let shared_entry = stored.entry.ok_or_else(no_such_link)?;
         if link.role != LinkRole::View {
             self.recheck_before_commit(&mut actor.principal, token, &link);
         }
-        Ok(LinkAccess { link, top, actor })
+        Ok(LinkAccess { link, shared_entry, actor })
     }
 
     /// Adds a check to `principal`, so that it can commit only while the link is valid and has the same owner, role and
@@ -90,8 +90,8 @@ impl ShareService {
                 self.link_in_drive_of(holder.ok_or_else(no_such_link)?, link).await?.ok_or_else(no_such_link)?
             }
         };
-        let is_the_one: bool = stored.link.secret_hash.ct_eq(&token.hash()).into();
-        if !is_the_one {
+        let is_secret_valid: bool = stored.link.secret_hash.ct_eq(&token.hash()).into();
+        if !is_secret_valid {
             return Err(no_such_link());
         }
         if stored.link.expires_ms.is_some_and(|expires_ms| self.metadata.latest_time().has_reached(expires_ms)) {
@@ -111,7 +111,7 @@ impl ShareService {
     /// Returns the entry at a path below the shared one. The empty path is the shared entry itself.
     pub async fn entry(&self, access: &LinkAccess, path: TreePath) -> Result<Entry> {
         access.require_read_access()?;
-        Ok(self.drive.entry_below(&access.actor, access.top.record.id, path).await?)
+        Ok(self.drive.entry_below(&access.actor, access.shared_entry.record.id, path).await?)
     }
 
     /// Returns a page of a folder. `after` is where the previous one ended.
@@ -127,18 +127,18 @@ impl ShareService {
             return Ok(self.drive.list(&access.actor, At::Entry(folder.record.id), false, limit).await?);
         };
         // The position must belong to a listing of this folder, not to changes or to another folder.
-        let is_here = position.folder == folder.record.id && !position.recursive;
-        if !is_here || !matches!(position.stage, Stage::Listing { .. }) {
+        let is_same_folder = position.folder == folder.record.id && !position.recursive;
+        if !is_same_folder || !matches!(position.stage, Stage::Listing { .. }) {
             return Err(Error::CursorReset.into());
         }
         Ok(self.drive.next_page(&access.actor, position, limit).await?)
     }
 
-    /// Returns a file to read. `counts` says whether this counts as a download; resuming a download does not.
-    pub async fn file(&self, access: &LinkAccess, path: TreePath, counts: bool) -> Result<StoredFile> {
+    /// Returns a file to read. `counts_as_download` says whether this counts as a download; resuming a download does not.
+    pub async fn file(&self, access: &LinkAccess, path: TreePath, counts_as_download: bool) -> Result<StoredFile> {
         let entry = self.entry(access, path).await?;
         let file = self.drive.file(&access.actor, At::Entry(entry.record.id), None).await?;
-        if counts {
+        if counts_as_download {
             self.drive.count_download(&access.actor, access.link.link).await?;
         }
         Ok(file)
@@ -150,11 +150,11 @@ impl ShareService {
         access: &LinkAccess,
         path: TreePath,
         only: Vec<TreePath>,
-        counts: bool,
+        counts_as_download: bool,
     ) -> Result<WholeFolder> {
         let entry = self.entry(access, path).await?;
         let folder = self.drive.whole_folder(&access.actor, At::Entry(entry.record.id), only).await?;
-        if counts {
+        if counts_as_download {
             self.drive.count_download(&access.actor, access.link.link).await?;
         }
         Ok(folder)
@@ -191,31 +191,31 @@ pub struct LinkUpload {
 }
 
 impl ShareService {
-    pub async fn put_file(&self, access: &LinkAccess, arriving: LinkUpload, pieces: Pieces) -> Result<Entry> {
+    pub async fn put_file(&self, access: &LinkAccess, upload: LinkUpload, pieces: Pieces) -> Result<Entry> {
         let UploadRule { mode, autorename } = UploadRule::for_link(access)?;
         let target = FileTarget {
-            path: self.drive.path_below(&access.actor, access.top.record.id, arriving.path).await?,
+            path: self.drive.path_below(&access.actor, access.shared_entry.record.id, upload.path).await?,
             revises: None,
             mode: mode.into(),
             autorename,
             client_modified_ms: None,
-            media_type: arriving.media_type,
+            media_type: upload.media_type,
             attributes: Attributes::default(),
         };
-        let claims = FileClaims { bytes: arriving.bytes, ..FileClaims::default() };
+        let claims = FileClaims { bytes: upload.bytes, ..FileClaims::default() };
         Ok(self.drive.put_file(&access.actor, target, claims, pieces).await?.into())
     }
 
     /// Begins the upload of a file in pieces. Does not reserve quota: a visitor who announces much and sends nothing
     /// would use up the owner's space for a week.
-    pub async fn begin_upload(&self, access: &LinkAccess, arriving: LinkUpload) -> Result<UploadId> {
+    pub async fn begin_upload(&self, access: &LinkAccess, upload: LinkUpload) -> Result<UploadId> {
         let UploadRule { mode, autorename } = UploadRule::for_link(access)?;
-        self.drive.check_space(&access.actor, arriving.bytes).await?;
+        self.drive.check_space(&access.actor, upload.bytes).await?;
         let details = SessionDetails {
             mode,
             autorename,
-            media_type: arriving.media_type,
-            visitor: Some(LinkDestination { link: access.link.link, path: name::path_text(&arriving.path) }),
+            media_type: upload.media_type,
+            visitor: Some(LinkDestination { link: access.link.link, path: name::path_text(&upload.path) }),
             ..SessionDetails::default()
         };
         let session = NewSession { details, kind: SessionKind::Sequential, bytes: None };
@@ -226,10 +226,10 @@ impl ShareService {
     pub async fn upload(&self, access: &LinkAccess, session: UploadId) -> Result<Session> {
         UploadRule::for_link(access)?;
         let mut session = self.drive.session(&access.actor, session).await?;
-        let place = session.details.visitor.as_ref().filter(|place| place.link == access.link.link);
-        let place = place.ok_or(Error::Refused(Refusal::NoSuchSession))?;
-        let path = name::tree_path(&place.path).map_err(Error::from)?;
-        let path = self.drive.path_below(&access.actor, access.top.record.id, path).await?;
+        let destination = session.details.visitor.as_ref().filter(|destination| destination.link == access.link.link);
+        let destination = destination.ok_or(Error::Refused(Refusal::NoSuchSession))?;
+        let path = name::tree_path(&destination.path).map_err(Error::from)?;
+        let path = self.drive.path_below(&access.actor, access.shared_entry.record.id, path).await?;
         session.details.path = Some(name::path_text(&path));
         Ok(session)
     }

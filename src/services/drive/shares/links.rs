@@ -69,21 +69,21 @@ impl ShareService {
         };
         // The record must name the owner whose id is in the token, also after a transfer. If a manager creates the
         // link, the device field names them.
-        let owner = Actor { deputy: None, ..actor.clone() };
+        let owner = Actor { acting_as_owner: None, ..actor.clone() };
         self.drive.create_link(&owner, link.clone()).await?;
         audit(actor, "create share link", id);
         Ok(OwnedLink { link, entry: Some(entry), token: Some(token.into_text()) })
     }
 
-    /// Returns a page of the actor's links. If `of` is set, lists only the links to that entry.
+    /// Returns a page of the actor's links. If `entry_filter` is set, lists only the links to that entry.
     pub async fn list(
         &self,
         actor: &Actor,
-        of: Option<At>,
+        entry_filter: Option<At>,
         after: Option<LinkId>,
         limit: usize,
     ) -> Result<OwnedLinkPage> {
-        let entry = match of {
+        let entry = match entry_filter {
             Some(at) => Some(self.drive.entry(actor, at).await?.record.id),
             None => None,
         };

@@ -43,7 +43,7 @@ pub struct SharedRoot {
 pub struct FolderMember {
     pub id: UserId,
     /// The name of the user, or of the team.
-    pub user: String,
+    pub name: String,
     pub is_team: bool,
     pub member: MemberRecord,
 }
@@ -82,7 +82,7 @@ impl ShareService {
         let members = self.drive.members(actor, folder).await?;
         let stored = members.into_iter().find(|(user, _)| *user == member.id);
         let (_, record) = stored.ok_or(Error::Refused(Refusal::NotAMember))?;
-        Ok(FolderMember { id: member.id, user: member.name, is_team: false, member: record })
+        Ok(FolderMember { id: member.id, name: member.name, is_team: false, member: record })
     }
 
     /// Returns the users and teams that are members, except deleted ones.
@@ -93,10 +93,10 @@ impl ShareService {
             let mut named = Vec::with_capacity(members.len());
             for &(id, member) in &members {
                 let found = match account::query::user(view, id)? {
-                    Some(user) => Some((user.name, false)),
+                    Some(name) => Some((name.name, false)),
                     None => team::team(view, id)?.map(|team| (team.name, true)),
                 };
-                named.extend(found.map(|(user, is_team)| FolderMember { id, user, is_team, member }));
+                named.extend(found.map(|(name, is_team)| FolderMember { id, name, is_team, member }));
             }
             Ok(named)
         });
@@ -105,10 +105,13 @@ impl ShareService {
 
     /// Returns for each entry how many members [`Self::members`] would list. A missing entry has none.
     pub async fn count_members(&self, actor: &Actor, entries: Vec<At>) -> Result<Vec<usize>> {
-        let each = self.drive.members_of_each(actor, entries).await?;
-        let (mut existing, teams) = self.users_and_teams(each.iter().flatten().copied().collect()).await?;
+        let members_per_entry = self.drive.members_of_each(actor, entries).await?;
+        let (mut existing, teams) = self.users_and_teams(members_per_entry.iter().flatten().copied().collect()).await?;
         existing.extend(teams);
-        Ok(each.iter().map(|users| users.iter().filter(|user| existing.contains_key(*user)).count()).collect())
+        Ok(members_per_entry
+            .iter()
+            .map(|users| users.iter().filter(|user| existing.contains_key(*user)).count())
+            .collect())
     }
 
     /// Removes a member. A user who is removed from a whole team space also loses what is shared with them inside it.
@@ -141,42 +144,45 @@ impl ShareService {
         Ok(())
     }
 
-    /// Returns `who` as an actor in the folder, if they or one of their teams are a member.
-    pub async fn enter(&self, who: &Principal, device: &str, root: SharedRoot) -> Result<Actor> {
-        let departures = self.finish_departures(who, vec![root]);
-        let (actor, ()) = futures::try_join!(self.actor_without_check(who, device, root), departures)?;
+    /// Returns `caller` as an actor in the folder, if they or one of their teams are a member.
+    pub async fn enter(&self, caller: &Principal, device: &str, root: SharedRoot) -> Result<Actor> {
+        let departures = self.finish_departures(caller, vec![root]);
+        let (actor, ()) = futures::try_join!(self.actor_without_check(caller, device, root), departures)?;
         let actor = actor.ok_or(Error::Refused(Refusal::NotAMember))?;
         // An owner does not become a guest by being in the team.
-        let teams = if who.user == root.owner { Vec::new() } else { self.teams().teams_of_user(who.user).await? };
+        let teams =
+            if caller.user == root.owner { Vec::new() } else { self.teams().teams_of_user(caller.user).await? };
         match self.drive.best_membership(&actor, teams).await? {
-            Membership::Stands { team, member, .. } => Ok(with_membership(actor, team, member.role)),
-            Membership::Away | Membership::Gone => Err(Error::Refused(Refusal::NotAMember).into()),
+            Membership::Active { team, member, .. } => Ok(with_membership(actor, team, member.role)),
+            Membership::Trashed | Membership::NotAMember => Err(Error::Refused(Refusal::NotAMember).into()),
         }
     }
 
     /// Ends those of these shares that the user lost by leaving a team while the share's space was unavailable.
-    async fn finish_departures(&self, who: &Principal, roots: Vec<SharedRoot>) -> Result<()> {
+    async fn finish_departures(&self, caller: &Principal, roots: Vec<SharedRoot>) -> Result<()> {
         let owners = roots.into_iter().filter(|root| root.folder != EntryId::ROOT).map(|root| root.owner).collect();
-        Ok(postponed::finish_for_user(&self.metadata, &who.credential_check, who.user, owners).await?)
+        Ok(postponed::finish_for_user(&self.metadata, &caller.credential_check, caller.user, owners).await?)
     }
 
-    pub async fn leave(&self, who: &Actor, root: SharedRoot) -> Result<()> {
-        let actor = self.actor_without_check(&who.principal, &who.device, root).await?;
+    pub async fn leave(&self, caller: &Actor, root: SharedRoot) -> Result<()> {
+        let actor = self.actor_without_check(&caller.principal, &caller.device, root).await?;
         let actor = actor.ok_or(Error::Refused(Refusal::NotAMember))?;
         if root.folder == EntryId::ROOT {
             // Leaving ends the shares inside, as a removal does. Otherwise a member could keep them by leaving first.
             let space = Actor { member: None, ..actor.clone() };
-            Box::pin(self.remove_inside(&space, who.principal.user)).await?;
+            Box::pin(self.remove_inside(&space, caller.principal.user)).await?;
         }
-        match self.drive.remove_member(&actor, root.folder, who.principal.user).await {
-            Err(Error::Refused(Refusal::NotAMember)) if self.enter(&who.principal, &who.device, root).await.is_ok() => {
+        match self.drive.remove_member(&actor, root.folder, caller.principal.user).await {
+            Err(Error::Refused(Refusal::NotAMember))
+                if self.enter(&caller.principal, &caller.device, root).await.is_ok() =>
+            {
                 return Err(ShareError::Denied(
                     Reason::SharedWithTeam.message("this is shared with a team of yours: only its owner can end that"),
                 ));
             }
-            left => left?,
+            result => result?,
         }
-        audit(who, "leave a shared folder", &actor.principal.name, root.folder, None);
+        audit(caller, "leave a shared folder", &actor.principal.name, root.folder, None);
         Ok(())
     }
 
@@ -194,20 +200,20 @@ impl ShareService {
         Ok(found)
     }
 
-    /// Returns the folders and files that the actor or their teams are members of, from the owner `by` or from all
+    /// Returns the folders and files that the actor or their teams are members of, from the owner `owner_filter` or from all
     /// owners. Each appears once, with the highest role.
-    pub async fn shared_with(&self, actor: &Actor, by: Option<UserId>) -> Result<Vec<SharedWithMe>> {
+    pub async fn shared_with(&self, actor: &Actor, owner_filter: Option<UserId>) -> Result<Vec<SharedWithMe>> {
         let mut rows = Vec::new();
         for ((owner, folder), notes) in self.share_notes(actor.principal.user).await? {
-            if by.is_none_or(|by| by == owner) {
+            if owner_filter.is_none_or(|owner_filter| owner_filter == owner) {
                 rows.push((SharedRoot { owner, folder }, notes));
             }
         }
         self.finish_departures(&actor.principal, rows.iter().map(|row| row.0).collect()).await?;
         let mut found = Vec::new();
         for rows in rows.chunks(LOOKUPS_MAX) {
-            let looked = try_join_all(rows.iter().map(|row| self.resolve_share(actor, row.0, &row.1))).await?;
-            found.extend(looked.into_iter().flatten());
+            let resolved = try_join_all(rows.iter().map(|row| self.resolve_share(actor, row.0, &row.1))).await?;
+            found.extend(resolved.into_iter().flatten());
         }
         Ok(found)
     }
@@ -224,14 +230,14 @@ impl ShareService {
             Some(as_member) => {
                 let teams: Vec<UserId> = notes.iter().filter_map(|note| note.team).collect();
                 match self.drive.best_membership(&as_member, teams).await? {
-                    Membership::Stands { name, member, team, top } => {
+                    Membership::Active { name, member, team, top } => {
                         let owner = as_member.principal.name.clone();
                         let actor = with_membership(as_member, team, member.role);
                         let name = if root.folder == EntryId::ROOT { owner.clone() } else { name };
                         return Ok(Some(SharedWithMe { root, name, owner, member, actor, top: *top }));
                     }
-                    Membership::Away => false,
-                    Membership::Gone => true,
+                    Membership::Trashed => false,
+                    Membership::NotAMember => true,
                 }
             }
         };
@@ -243,22 +249,22 @@ impl ShareService {
         Ok(None)
     }
 
-    /// Returns `who` as an actor in the folder, without checking the membership. Returns `None` if the owner was
+    /// Returns `caller` as an actor in the folder, without checking the membership. Returns `None` if the owner was
     /// deleted or disabled.
-    async fn actor_without_check(&self, who: &Principal, device: &str, root: SharedRoot) -> Result<Option<Actor>> {
-        let owner = self.accounts.principal(root.owner, who.credential_check.clone()).await?;
+    async fn actor_without_check(&self, caller: &Principal, device: &str, root: SharedRoot) -> Result<Option<Actor>> {
+        let owner = self.accounts.principal(root.owner, caller.credential_check.clone()).await?;
         let member =
-            Member { user: who.user, name: who.name.clone(), folder: root.folder, team: None, is_manager: false };
+            Member { user: caller.user, name: caller.name.clone(), folder: root.folder, team: None, is_manager: false };
         Ok(owner.map(|owner| Actor::for_member(owner, member, device)))
     }
 
     /// Returns some users with whom the actor can share and whose names begin with the text, whatever its case.
-    pub async fn suggest(&self, actor: &Actor, beginning: &str) -> Result<Vec<String>> {
-        let me = actor.principal.user;
-        let beginning = beginning.to_lowercase();
+    pub async fn suggest(&self, actor: &Actor, prefix: &str) -> Result<Vec<String>> {
+        let requester = actor.principal.user;
+        let prefix = prefix.to_lowercase();
         let users = self.metadata.read_system(account::space::people).await?;
-        let others = users.into_iter().filter(|user| user.enabled && user.id != me).map(|user| user.name);
-        let names: BTreeSet<String> = others.filter(|name| name.to_lowercase().starts_with(&beginning)).collect();
+        let others = users.into_iter().filter(|user| user.enabled && user.id != requester).map(|user| user.name);
+        let names: BTreeSet<String> = others.filter(|name| name.to_lowercase().starts_with(&prefix)).collect();
         Ok(names.into_iter().take(SUGGESTIONS_MAX).collect())
     }
 
@@ -293,7 +299,7 @@ fn with_membership(actor: Actor, team: Option<UserId>, role: MemberRole) -> Acto
 
 pub(super) fn audit(actor: &Actor, action: &'static str, other: &str, folder: EntryId, role: Option<MemberRole>) {
     let user = actor.admin.as_deref().unwrap_or(actor.user_name());
-    let acts_as_space = actor.admin.is_some() || actor.deputy.is_some();
+    let acts_as_space = actor.admin.is_some() || actor.acting_as_owner.is_some();
     let space = acts_as_space.then_some(actor.principal.name.as_str());
     let role = role.map(tracing::field::debug);
     tracing::info!(target: "onggi::audit", %user, space, action, other, folder = folder.0, role, "shared folder");

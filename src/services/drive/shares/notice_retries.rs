@@ -25,7 +25,7 @@ where
     loop {
         let pause = match (step().await, pauses.next()) {
             (Err(error), Some(pause)) if is_transient(&error) => *pause,
-            (ended, _) => return ended,
+            (result, _) => return result,
         };
         sleep(pause).await;
     }
@@ -37,20 +37,20 @@ where
     F: Future<Output = Result<()>>,
 {
     let mut lost = users.len();
-    let mut in_a_row = 0;
+    let mut consecutive_failures = 0;
     let mut last_error = None::<Error>;
     for &user in users {
         match with_retries(pauses, || store(user)).await {
             Ok(()) => {
                 lost -= 1;
-                in_a_row = 0;
+                consecutive_failures = 0;
             }
             Err(error) => {
-                in_a_row = if is_transient(&error) { in_a_row + 1 } else { 0 };
+                consecutive_failures = if is_transient(&error) { consecutive_failures + 1 } else { 0 };
                 last_error = Some(error);
             }
         }
-        if in_a_row == UNAVAILABLE_IN_A_ROW_MAX {
+        if consecutive_failures == UNAVAILABLE_IN_A_ROW_MAX {
             break;
         }
     }

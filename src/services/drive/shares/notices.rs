@@ -25,10 +25,10 @@ impl ShareService {
         user: UserId,
         role: MemberRole,
     ) -> Result<()> {
-        let is_news = self.mail.has_server()
+        let should_notify = self.mail.has_server()
             && self.drive.members(actor, folder).await?.iter().all(|(member, _)| *member != user);
         self.drive.set_member(actor, folder, user, role).await?;
-        if is_news {
+        if should_notify {
             self.send_share_notices(actor, folder, &[user], &[]).await;
         }
         Ok(())
@@ -76,9 +76,9 @@ impl ShareService {
         } else {
             (String::new(), vec![owner])
         };
-        let names: Vec<String> = access.top.path.split('/').map(|name| segment(name).to_string()).collect();
+        let names: Vec<String> = access.shared_entry.path.split('/').map(|name| segment(name).to_string()).collect();
         let link = format!("/drive{home}{}", names.join("/"));
-        let notice = Notice::Upload { folder: name_of(&access.top), file: name_of(stored), link };
+        let notice = Notice::Upload { folder: name_of(&access.shared_entry), file: name_of(stored), link };
         store_for_each(&users, &[], |user| self.mail.notify(user, notice.clone())).await;
         Ok(())
     }

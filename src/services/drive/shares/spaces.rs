@@ -56,11 +56,11 @@ impl ShareService {
     }
 
     /// Returns the buckets of the spaces that the user is a member of.
-    pub async fn buckets_of_spaces(&self, who: &Principal) -> crate::Result<Vec<BucketRecord>> {
+    pub async fn buckets_of_spaces(&self, principal: &Principal) -> crate::Result<Vec<BucketRecord>> {
         if !self.has_spaces().await? {
             return Ok(Vec::new());
         }
-        let notes = self.share_notes(who.user).await?;
+        let notes = self.share_notes(principal.user).await?;
         let mut buckets = Vec::new();
         for (id, folder) in notes.into_keys() {
             if folder != EntryId::ROOT {
@@ -69,7 +69,7 @@ impl ShareService {
             let found = self.metadata.read_system(move |view| query::user(view, id)).await?;
             let Some(found) = found.filter(|found| found.enabled) else { continue };
             let owner = Principal::new(found, CredentialCheck::none());
-            match self.drive.check_role(&owner, who.user, MemberRole::Viewer).await {
+            match self.drive.check_role(&owner, principal.user, MemberRole::Viewer).await {
                 Err(Error::Refused(Refusal::NotAMember)) => continue,
                 checked => checked?,
             }
@@ -92,8 +92,8 @@ impl ShareService {
     /// second late.
     async fn has_spaces(&self) -> crate::Result<bool> {
         let now = Instant::now();
-        if let Some(known) = self.has_spaces.get(&(), now) {
-            return Ok(known);
+        if let Some(cached) = self.has_spaces.get(&(), now) {
+            return Ok(cached);
         }
         let read = self.metadata.read_system(|view| {
             let from = SystemSpace.team_space(UserId(0));
@@ -136,8 +136,8 @@ impl ShareService {
         members.retain(|(_, member)| member.role == MemberRole::Manager);
         let read = self.metadata.read_system(move |view| {
             let mut people: BTreeSet<UserId> = BTreeSet::new();
-            for (holder, _) in &members {
-                for user in team::members(view, *holder, NOTIFIED_MANAGERS_MAX)?.into_iter().chain([*holder]) {
+            for (grantee, _) in &members {
+                for user in team::members(view, *grantee, NOTIFIED_MANAGERS_MAX)?.into_iter().chain([*grantee]) {
                     if people.len() == NOTIFIED_MANAGERS_MAX {
                         return Ok(people);
                     }

@@ -17,9 +17,9 @@ use super::notice_retries::with_retries;
 use crate::drive::actor::Actor;
 
 const TASKS_MAX: usize = 64;
-const TASKS_OF_USER_MAX: usize = 8;
+const TASKS_PER_USER_MAX: usize = 8;
 /// The pauses between the retries of one step. They add up to a minute, in which a node can restart.
-const PAUSES: &[Duration] =
+const RETRY_DELAYS: &[Duration] =
     &[Duration::from_secs(1), Duration::from_secs(4), Duration::from_secs(15), Duration::from_secs(40)];
 
 /// The running mail tasks, each represented by the user who shared. It is cheap to clone.
@@ -35,7 +35,7 @@ struct Permit {
 impl MailTasks {
     fn try_acquire(&self, user: UserId) -> Option<Permit> {
         let mut users = self.0.lock();
-        if users.len() >= TASKS_MAX || users.iter().filter(|other| **other == user).count() >= TASKS_OF_USER_MAX {
+        if users.len() >= TASKS_MAX || users.iter().filter(|other| **other == user).count() >= TASKS_PER_USER_MAX {
             return None;
         }
         users.push(user);
@@ -46,8 +46,8 @@ impl MailTasks {
 impl Drop for Permit {
     fn drop(&mut self) {
         let mut users = self.tasks.0.lock();
-        if let Some(at) = users.iter().position(|other| *other == self.user) {
-            users.swap_remove(at);
+        if let Some(index) = users.iter().position(|other| *other == self.user) {
+            users.swap_remove(index);
         }
     }
 }
@@ -69,8 +69,8 @@ impl ShareService {
 
     async fn notify_team_members(&self, actor: &Actor, entry: EntryId, id: UserId) {
         let members = || self.metadata.read_system(move |view| team::members(view, id, usize::MAX));
-        match Box::pin(with_retries(PAUSES, members)).await {
-            Ok(users) => self.send_share_notices(actor, entry, &users, PAUSES).await,
+        match Box::pin(with_retries(RETRY_DELAYS, members)).await {
+            Ok(users) => self.send_share_notices(actor, entry, &users, RETRY_DELAYS).await,
             Err(error) => tracing::warn!(%error, "cannot tell a team of a share"),
         }
     }
@@ -78,13 +78,13 @@ impl ShareService {
 
 #[cfg(test)]
 mod tests {
-    use super::{MailTasks, Permit, TASKS_MAX, TASKS_OF_USER_MAX, UserId};
+    use super::{MailTasks, Permit, TASKS_MAX, TASKS_PER_USER_MAX, UserId};
 
     #[test]
     fn one_user_never_takes_all_permits() {
         let tasks = MailTasks::default();
         let mut taken: Vec<Permit> = (0..TASKS_MAX).filter_map(|_| tasks.try_acquire(UserId(1))).collect();
-        assert_eq!(taken.len(), TASKS_OF_USER_MAX);
+        assert_eq!(taken.len(), TASKS_PER_USER_MAX);
         taken.extend((2..200).filter_map(|user| tasks.try_acquire(UserId(user))));
         assert_eq!(taken.len(), TASKS_MAX);
         taken.clear();

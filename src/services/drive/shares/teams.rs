@@ -41,16 +41,16 @@ impl ShareService {
         self.check_shareable(actor, folder, role).await?;
         let note = TeamChange::NoteShare { team: team.id, by: actor.principal.user, folder };
         self.metadata.commit_system(SystemChange::ChangeTeam(note)).await?;
-        let is_news = self.mail.has_server()
-            && self.drive.members(actor, folder).await?.iter().all(|(holder, _)| *holder != team.id);
+        let should_notify = self.mail.has_server()
+            && self.drive.members(actor, folder).await?.iter().all(|(grantee, _)| *grantee != team.id);
         self.drive.set_member(actor, folder, team.id, role).await?;
         audit(actor, "add a team", &team.name, folder, Some(role));
-        if is_news {
+        if should_notify {
             self.notify_team(actor, folder, team.id).await;
         }
-        let stored = self.drive.members(actor, folder).await?.into_iter().find(|(holder, _)| *holder == team.id);
+        let stored = self.drive.members(actor, folder).await?.into_iter().find(|(grantee, _)| *grantee == team.id);
         let (id, member) = stored.ok_or(Error::Refused(Refusal::NotAMember))?;
-        Ok(FolderMember { id, user: team.name, is_team: true, member })
+        Ok(FolderMember { id, name: team.name, is_team: true, member })
     }
 
     /// Removes a team from an entry's members. A team that is removed from a whole space also loses its shares inside
@@ -71,21 +71,21 @@ impl ShareService {
     }
 
     /// Returns some teams whose names begin with the text, whatever its case.
-    pub async fn suggest_teams(&self, beginning: &str) -> Result<Vec<String>> {
-        let beginning = beginning.to_lowercase();
+    pub async fn suggest_teams(&self, prefix: &str) -> Result<Vec<String>> {
+        let prefix = prefix.to_lowercase();
         let names = self.teams().list().await?.into_iter().map(|team| team.name);
-        Ok(names.filter(|name| name.to_lowercase().starts_with(&beginning)).take(SUGGESTIONS_MAX).collect())
+        Ok(names.filter(|name| name.to_lowercase().starts_with(&prefix)).take(SUGGESTIONS_MAX).collect())
     }
 
     /// Returns the names for those ids that belong to a team.
-    pub async fn team_names(&self, numbers: BTreeSet<UserId>) -> Result<Names> {
-        if numbers.is_empty() {
+    pub async fn team_names(&self, ids: BTreeSet<UserId>) -> Result<Names> {
+        if ids.is_empty() {
             return Ok(BTreeMap::new());
         }
         let names = self.metadata.read_system(move |view| {
             let mut names = BTreeMap::new();
-            for number in &numbers {
-                names.extend(team::team(view, *number)?.map(|team| (team.id, team.name)));
+            for id in &ids {
+                names.extend(team::team(view, *id)?.map(|team| (team.id, team.name)));
             }
             Ok(names)
         });
@@ -94,11 +94,11 @@ impl ShareService {
 
     /// Returns the names of the users among the ids, and the names of the teams. Deleted users and teams are in neither
     /// map.
-    pub async fn users_and_teams(&self, numbers: BTreeSet<UserId>) -> Result<(Names, Names)> {
-        if numbers.is_empty() {
+    pub async fn users_and_teams(&self, ids: BTreeSet<UserId>) -> Result<(Names, Names)> {
+        if ids.is_empty() {
             return Ok((Names::new(), Names::new()));
         }
-        futures::try_join!(self.names(numbers.clone()), self.team_names(numbers))
+        futures::try_join!(self.names(ids.clone()), self.team_names(ids))
     }
 
     pub(super) fn teams(&self) -> TeamService {
@@ -107,18 +107,18 @@ impl ShareService {
 
     /// Returns the notes of the user and of their teams, by owner and folder. The user's own folders are left out.
     pub(super) async fn share_notes(&self, user: UserId) -> crate::Result<BTreeMap<(UserId, EntryId), Vec<ShareNote>>> {
-        let me = user.owner_key();
-        let own = self.metadata.read_owner(me, move |view| shared_folder::shared(view, me));
-        let of_teams = self.metadata.read_system(move |view| {
+        let owner_key = user.owner_key();
+        let own = self.metadata.read_owner(owner_key, move |view| shared_folder::shared(view, owner_key));
+        let team_notes = self.metadata.read_system(move |view| {
             let mut rows: Vec<(Option<UserId>, Shared)> = Vec::new();
             for (id, _) in team::teams_of(view, user)? {
                 rows.extend(team::shares(view, id)?.into_iter().map(|row| (Some(id), row)));
             }
             Ok(rows)
         });
-        let (own, of_teams) = futures::try_join!(own, of_teams)?;
+        let (own, team_notes) = futures::try_join!(own, team_notes)?;
         let mut notes = BTreeMap::<(UserId, EntryId), Vec<ShareNote>>::new();
-        for (team, row) in own.into_iter().map(|row| (None, row)).chain(of_teams) {
+        for (team, row) in own.into_iter().map(|row| (None, row)).chain(team_notes) {
             if row.by != user {
                 notes.entry((row.by, row.folder)).or_default().push(ShareNote { team, noted_ms: row.noted_ms });
             }

@@ -61,9 +61,9 @@ impl Profile {
     }
 
     fn convert_to_srgb(&self, pixels: &[u8], from: Layout, to: Layout) -> Option<Vec<u8>> {
-        let own = ColorProfile::new_from_slice(&self.0).ok()?;
+        let source_profile = ColorProfile::new_from_slice(&self.0).ok()?;
         let srgb = ColorProfile::new_srgb();
-        let transform = own.create_transform_8bit(from, &srgb, to, TransformOptions::default()).ok()?;
+        let transform = source_profile.create_transform_8bit(from, &srgb, to, TransformOptions::default()).ok()?;
         let mut converted = vec![0; pixels.len() / from.channels() * to.channels()];
         transform.transform(pixels, &mut converted).ok()?;
         Some(converted)

@@ -117,13 +117,15 @@ fn picture_thumbnail(bytes: &[u8], edge: u32) -> Result<Vec<u8>> {
         None => (picture, None),
     };
     picture.apply_orientation(orientation);
-    let mut made = Vec::new();
+    let mut encoded = Vec::new();
     let with_alpha = picture.has_alpha().then(|| picture.to_rgba8());
     match with_alpha.filter(|pixels| pixels.pixels().any(|pixel| pixel[3] < u8::MAX)) {
-        Some(pixels) => encode(&pixels.into(), profile, PngEncoder::new(&mut made))?,
-        None => encode(&picture.into_rgb8().into(), profile, JpegEncoder::new_with_quality(&mut made, JPEG_QUALITY))?,
+        Some(pixels) => encode(&pixels.into(), profile, PngEncoder::new(&mut encoded))?,
+        None => {
+            encode(&picture.into_rgb8().into(), profile, JpegEncoder::new_with_quality(&mut encoded, JPEG_QUALITY))?
+        }
     }
-    Ok(made)
+    Ok(encoded)
 }
 
 fn encode(picture: &DynamicImage, profile: Option<Vec<u8>>, mut encoder: impl ImageEncoder) -> Result<()> {

@@ -33,7 +33,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
 /// The first pause after a sweep that could not reach all groups, as at startup. It doubles up to `SWEEP_INTERVAL`.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 /// The number of revisions that one read checks.
-const REVISIONS_AT_ONCE: usize = 200;
+const REVISIONS_PER_READ: usize = 200;
 /// A disk that hangs blocks at most this many threads, and blocks a request for at most `WAIT_MAX`.
 const THREADS_MAX: usize = 4;
 const WAIT_MAX: Duration = Duration::from_secs(2);
@@ -58,7 +58,7 @@ struct Folder {
     sweeper: tokio::sync::Mutex<()>,
     threads: Arc<Semaphore>,
     /// Whether a request has timed out waiting for the disk, and the disk has finished no work since.
-    is_late: AtomicBool,
+    is_stalled: AtomicBool,
 }
 
 /// The revision that a thumbnail was made from.
@@ -80,7 +80,7 @@ impl Original {
     /// restored.
     fn is_gone(self, view: &dyn MetadataView) -> onggi_cluster::Result<bool> {
         let space = space(self.tree.0, self.tree.1);
-        let Some((record, _)) = tree::query::wherever(view, space, self.entry)? else { return Ok(true) };
+        let Some((record, _)) = tree::query::find_anywhere(view, space, self.entry)? else { return Ok(true) };
         Ok(tree::query::revision(view, space, &record, self.rev)?.is_none())
     }
 }
@@ -99,8 +99,8 @@ impl ThumbnailDiskCache {
     /// Creates the cache. Its folder is created when it is first needed, if the parent exists.
     pub fn new(path: PathBuf, budget: DiskBudget) -> Self {
         let threads = Arc::new(Semaphore::new(THREADS_MAX));
-        let (used_bytes, sweeper, is_late) = Default::default();
-        Self(Arc::new(Folder { path, budget, used_bytes, sweeper, threads, is_late }))
+        let (used_bytes, sweeper, is_stalled) = Default::default();
+        Self(Arc::new(Folder { path, budget, used_bytes, sweeper, threads, is_stalled }))
     }
 
     async fn blocking<T: Send + 'static>(
@@ -112,7 +112,7 @@ impl ThumbnailDiskCache {
         spawn_blocking(move || {
             let _permit = permit;
             let outcome = work(&folder);
-            folder.is_late.store(false, Ordering::Relaxed);
+            folder.is_stalled.store(false, Ordering::Relaxed);
             outcome
         })
         .await?
@@ -124,10 +124,10 @@ impl ThumbnailDiskCache {
         &self,
         work: impl FnOnce(&Folder) -> Result<T, BoxError> + Send + 'static,
     ) -> Result<T, BoxError> {
-        let was_late = self.0.is_late.load(Ordering::Relaxed);
-        let outcome = timeout(if was_late { Duration::ZERO } else { WAIT_MAX }, self.blocking(work)).await;
-        if outcome.is_err() && !was_late {
-            self.0.is_late.store(true, Ordering::Relaxed);
+        let was_stalled = self.0.is_stalled.load(Ordering::Relaxed);
+        let outcome = timeout(if was_stalled { Duration::ZERO } else { WAIT_MAX }, self.blocking(work)).await;
+        if outcome.is_err() && !was_stalled {
+            self.0.is_stalled.store(true, Ordering::Relaxed);
         }
         outcome?
     }
@@ -163,7 +163,7 @@ impl ThumbnailDiskCache {
     }
 
     pub(super) async fn run_cleanup(self, drive: DriveService) {
-        let _turn = self.0.sweeper.lock().await;
+        let _guard = self.0.sweeper.lock().await;
         let mut retry = RETRY_MIN;
         loop {
             match self.sweep(&drive).await {
@@ -184,23 +184,23 @@ impl ThumbnailDiskCache {
     /// unchecked.
     async fn sweep(&self, drive: &DriveService) -> Result<(), BoxError> {
         let names = self.blocking(|folder| Ok(folder.trim(&mut folder.used_bytes.lock(), 0)?)).await?;
-        let mut kept: Vec<_> =
+        let mut cached: Vec<_> =
             names.into_iter().filter_map(|name| Some((Original::from_file_name(&name)?, name))).collect();
-        kept.sort_unstable();
+        cached.sort_unstable();
         let mut outcome = Ok(());
-        for of_tree in kept.chunk_by(|(one, _), (other, _)| one.tree == other.tree) {
-            outcome = self.sweep_tree(drive, of_tree).await.and(outcome);
+        for tree_files in cached.chunk_by(|(one, _), (other, _)| one.tree == other.tree) {
+            outcome = self.sweep_tree(drive, tree_files).await.and(outcome);
         }
         outcome
     }
 
-    async fn sweep_tree(&self, drive: &DriveService, kept: &[(Original, String)]) -> Result<(), BoxError> {
-        for some in kept.chunks(REVISIONS_AT_ONCE) {
-            let owner = some[0].0.tree.0;
-            let some = some.to_vec();
+    async fn sweep_tree(&self, drive: &DriveService, cached: &[(Original, String)]) -> Result<(), BoxError> {
+        for batch in cached.chunks(REVISIONS_PER_READ) {
+            let owner = batch[0].0.tree.0;
+            let batch = batch.to_vec();
             let gone = drive.metadata.read_owner(owner, move |view| {
                 let mut gone = Vec::new();
-                for (original, name) in &some {
+                for (original, name) in &batch {
                     gone.extend(original.is_gone(view)?.then(|| name.clone()));
                 }
                 Ok(gone)
@@ -252,23 +252,23 @@ impl Folder {
         for entry in ignore_not_found(fs::read_dir(&self.path))?.into_iter().flatten() {
             let entry = entry?;
             let name = entry.file_name().into_string().ok().filter(|name| Original::from_file_name(name).is_some());
-            if let (Some(name), Some(about)) = (name, ignore_not_found(entry.metadata())?) {
-                files.push((about.modified()?, about.len().max(1).next_multiple_of(BLOCK_BYTES), name));
+            if let (Some(name), Some(metadata)) = (name, ignore_not_found(entry.metadata())?) {
+                files.push((metadata.modified()?, metadata.len().max(1).next_multiple_of(BLOCK_BYTES), name));
             }
         }
         files.sort_unstable();
         let mut total = files.iter().map(|(_, bytes, _)| bytes).sum::<u64>();
-        let mut left = Vec::new();
+        let mut remaining = Vec::new();
         for (_, bytes, name) in files {
             if total + wanted_bytes > self.budget.bytes_max {
                 self.remove(&name)?;
                 total -= bytes;
             } else {
-                left.push(name);
+                remaining.push(name);
             }
         }
         *used = Some(total);
-        Ok(left)
+        Ok(remaining)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {

@@ -48,7 +48,7 @@ type Tasks = HashMap<u64, (UserId, AbortOnDropHandle<()>)>;
 enum EarlierCopy {
     Nothing,
     Hidden(EntryId),
-    Arrived,
+    Linked,
 }
 
 fn run_of(job: &TransferRecord) -> TransferRun {
@@ -92,9 +92,9 @@ impl TransferService {
                 continue;
             }
             // A transfer that may have sealed its source never waits.
-            let has_turn = !job.state.is_copying()
+            let may_start = !job.state.is_copying()
                 || tasks.len() < CONCURRENT_TRANSFERS_MAX && tasks.values().all(|(from, _)| *from != job.from);
-            if has_turn {
+            if may_start {
                 let start = || {
                     let work = count_panic("folder transfers", self.clone().run_transfer(job.id));
                     (job.from, AbortOnDropHandle::new(tokio::spawn(work)))
@@ -126,28 +126,32 @@ impl TransferService {
         let Some(job) = job.filter(|job| job.state.is_running()) else { return Ok(false) };
         let state = if job.state.is_copying() { TransferState::Copying } else { job.state };
         let mut job = self.replace(TransferRecord { run: job.run + 1, state, ..job }).await?;
-        let begun = job.clone();
+        let job_at_start = job.clone();
         let owners = self.owners(&job).await?;
-        let side = |user: UserId| TransferSide::open(&self.drive, owners.get(&user).cloned(), run_of(&begun));
+        let side = |user: UserId| TransferSide::open(&self.drive, owners.get(&user).cloned(), run_of(&job_at_start));
         let from = side(job.from).await?;
         let to = side(job.to).await?;
         let interrupted = async {
-            let mut claimed = Instant::now();
+            let mut claimed_at = Instant::now();
             loop {
                 sleep(POLL_INTERVAL).await;
-                let now = self.drive.metadata.read_system(move |view| transfer::transfer(view, id)).await;
-                let Ok(Some(now)) = now else { continue };
-                let is_cancelled = matches!(now.state, TransferState::Stopping(_)) && now.state != begun.state;
+                let current = self.drive.metadata.read_system(move |view| transfer::transfer(view, id)).await;
+                let Ok(Some(current)) = current else { continue };
+                let is_cancelled =
+                    matches!(current.state, TransferState::Stopping(_)) && current.state != job_at_start.state;
                 // The next attempt obeys a new quota, and notices a user who was disabled.
-                if is_cancelled || now.run != begun.run || self.owners(&now).await.is_ok_and(|now| now != owners) {
+                if is_cancelled
+                    || current.run != job_at_start.run
+                    || self.owners(&current).await.is_ok_and(|current| current != owners)
+                {
                     return;
                 }
                 // Renew the claim, because copying one file may take longer than an idle copy is kept.
-                if claimed.elapsed() >= CLAIM_INTERVAL
-                    && let Some(copy) = now.copy
-                    && let Ok(Some(to)) = side(now.to).await
+                if claimed_at.elapsed() >= CLAIM_INTERVAL
+                    && let Some(copy) = current.copy
+                    && let Ok(Some(to)) = side(current.to).await
                 {
-                    claimed = Instant::now();
+                    claimed_at = Instant::now();
                     let _ = to.step(TransferStep::Claim { copy }).await;
                 }
             }
@@ -196,7 +200,7 @@ impl TransferService {
             (Some(to), Some(copy)) => claim(to, copy).await?,
             _ => EarlierCopy::Nothing,
         };
-        if earlier == EarlierCopy::Arrived {
+        if earlier == EarlierCopy::Linked {
             if let (None, Some(to)) = (&from, &to) {
                 to.inherit_links(job.from).await?;
             }
@@ -227,7 +231,7 @@ impl TransferService {
                 self.begin_copy(job, &from, &to).await?
             }
             EarlierCopy::Hidden(copy) => copy,
-            EarlierCopy::Nothing | EarlierCopy::Arrived => self.begin_copy(job, &from, &to).await?,
+            EarlierCopy::Nothing | EarlierCopy::Linked => self.begin_copy(job, &from, &to).await?,
         };
         let mirror = Mirror { from, to, folder: job.folder, copy };
         if Box::pin(self.copy_and_link(job, &mirror)).await? {
@@ -260,10 +264,10 @@ impl TransferService {
             if bytes_with_history(totals) > bytes_max {
                 return Ok(false);
             }
-            let begun = Instant::now();
+            let pass_started = Instant::now();
             mirror.pass(since).await?;
             since = Some(seq);
-            if begun.elapsed() < QUICK_PASS {
+            if pass_started.elapsed() < QUICK_PASS {
                 break;
             }
         }
@@ -276,12 +280,12 @@ impl TransferService {
         let keeps_shares = self.keeps_shares(job.giver, &mirror.to.actor.principal).await?;
         self.set_state(job, TransferState::Switching).await?;
         mirror.from.step(TransferStep::Seal).await?;
-        let sealed = Instant::now();
+        let sealed_at = Instant::now();
         let arrival = loop {
             match Box::pin(self.complete_sealed_copy(mirror, since, bytes_max, keeps_shares)).await {
                 Ok(Some(arrival)) => break arrival,
                 Ok(None) => return Ok(false),
-                Err(error) if end_for_error(&error).is_none() && sealed.elapsed() < SEALED_RETRY_TIME => {
+                Err(error) if end_for_error(&error).is_none() && sealed_at.elapsed() < SEALED_RETRY_TIME => {
                     tracing::debug!(%error, transfer = job.id, "cannot complete the copy of a sealed folder yet");
                 }
                 // No attempt has linked the copy, so this is safe even while the target does not answer.
@@ -353,7 +357,7 @@ async fn claim(to: &TransferSide, copy: EntryId) -> Result<EarlierCopy> {
     match to.step(TransferStep::Claim { copy }).await {
         Ok(_) => Ok(EarlierCopy::Hidden(copy)),
         Err(Error::Refused(Refusal::NoSuchCopy)) => {
-            Ok(if to.has_linked(copy).await? { EarlierCopy::Arrived } else { EarlierCopy::Nothing })
+            Ok(if to.has_linked(copy).await? { EarlierCopy::Linked } else { EarlierCopy::Nothing })
         }
         Err(error) => Err(error),
     }

@@ -29,7 +29,7 @@ use crate::error::{Error, Result};
 const CONCURRENT_COPIES: usize = 8;
 const PAGE: usize = 500;
 /// The most attachments in one command. Each has up to 8 KiB.
-const ATTACHMENTS: usize = 100;
+const ATTACHMENTS_PER_COMMAND: usize = 100;
 /// The most revisions that a file may have, because its history is compared in memory.
 const REVISIONS_MAX: u64 = 50_000;
 /// The most attempts to read a file whose revisions are removed in the meantime.
@@ -63,8 +63,8 @@ impl Mirror {
     /// Runs one pass over the folder. `since` is the seq at which the last complete pass began. Without it, everything
     /// is compared.
     pub async fn pass(&self, since: Option<u64>) -> Result<()> {
-        let mut open = vec![Pair { source: self.folder, copy: self.copy, since }];
-        while let Some(pair) = open.pop() {
+        let mut pending = vec![Pair { source: self.folder, copy: self.copy, since }];
+        while let Some(pair) = pending.pop() {
             self.prune(pair).await?;
             let mut after: Option<String> = None;
             loop {
@@ -74,8 +74,8 @@ impl Mirror {
                 let mut page = page.await?;
                 page.entries.retain(|(_, record)| pair.since.is_none_or(|since| last_change(record) > since));
                 let copies = stream::iter(page.entries).map(|(name, record)| self.copy_entry(pair, name, record));
-                let below: Vec<Option<Pair>> = copies.buffer_unordered(CONCURRENT_COPIES).try_collect().await?;
-                open.extend(below.into_iter().flatten());
+                let subfolders: Vec<Option<Pair>> = copies.buffer_unordered(CONCURRENT_COPIES).try_collect().await?;
+                pending.extend(subfolders.into_iter().flatten());
                 after = page.next;
                 if after.is_none() {
                     break;
@@ -96,16 +96,16 @@ impl Mirror {
             if entries.is_empty() {
                 return Ok(());
             }
-            let spare = self.from.read(move |view, tree| {
-                let mut spare = Vec::new();
+            let extra = self.from.read(move |view, tree| {
+                let mut extra = Vec::new();
                 for (name, record) in &entries {
                     if view.get(&tree.entry(pair.source, name, record.is_folder()))?.is_none() {
-                        spare.push(record.id);
+                        extra.push(record.id);
                     }
                 }
-                Ok(spare)
+                Ok(extra)
             });
-            for entry in spare.await? {
+            for entry in extra.await? {
                 self.discard(entry).await?;
             }
             after = page.next;
@@ -117,38 +117,41 @@ impl Mirror {
 
     /// Copies one entry. For a folder, it creates only the folder itself, and returns the pair whose contents are still
     /// to be copied.
-    async fn copy_entry(&self, pair: Pair, spelled: String, record: EntryRecord) -> Result<Option<Pair>> {
-        let place =
-            ArrivingEntry { parent: pair.copy, name: name::normalize_part(&spelled), created_ms: record.created_ms };
+    async fn copy_entry(&self, pair: Pair, stored_name: String, record: EntryRecord) -> Result<Option<Pair>> {
+        let destination = ArrivingEntry {
+            parent: pair.copy,
+            name: name::normalize_part(&stored_name),
+            created_ms: record.created_ms,
+        };
         if record.is_folder() {
             // A folder that was moved here may have taken the name of another one.
             let since = pair.since.filter(|since| record.changed_seq <= *since);
-            return Box::pin(self.copy_subfolder(place, record.id, since)).await.map(Some);
+            return Box::pin(self.copy_subfolder(destination, record.id, since)).await.map(Some);
         }
         let mut reads = 1;
         loop {
-            match Box::pin(self.copy_file(&place, record.id)).await {
+            match Box::pin(self.copy_file(&destination, record.id)).await {
                 Err(Error::Vanished) if reads < READS_MAX => reads += 1,
                 copied => return copied.map(|()| None),
             }
         }
     }
 
-    async fn copy_subfolder(&self, place: ArrivingEntry, source: EntryId, since: Option<u64>) -> Result<Pair> {
-        if let Some(there) = self.occupant(&place).await? {
-            if there.record.is_folder() && there.name == place.name.name {
-                return Ok(Pair { source, copy: there.record.id, since });
+    async fn copy_subfolder(&self, destination: ArrivingEntry, source: EntryId, since: Option<u64>) -> Result<Pair> {
+        if let Some(existing) = self.occupant(&destination).await? {
+            if existing.record.is_folder() && existing.name == destination.name.name {
+                return Ok(Pair { source, copy: existing.record.id, since });
             }
-            self.discard(there.record.id).await?;
+            self.discard(existing.record.id).await?;
         }
-        match self.to.step(TransferStep::AddFolder { copy: self.copy, place }).await? {
-            Outcome::EntryChanged(made) => Ok(Pair { source, copy: made.entry.id, since: None }),
+        match self.to.step(TransferStep::AddFolder { copy: self.copy, place: destination }).await? {
+            Outcome::EntryChanged(created) => Ok(Pair { source, copy: created.entry.id, since: None }),
             outcome => Err(Error::unexpected(outcome)),
         }
     }
 
     /// Adds the revisions that the copy lacks. If an earlier revision has changed, the file is copied again.
-    async fn copy_file(&self, place: &ArrivingEntry, entry: EntryId) -> Result<()> {
+    async fn copy_file(&self, destination: &ArrivingEntry, entry: EntryId) -> Result<()> {
         let Some(source) = self.from.read(move |view, tree| read_stored_entry(view, tree, entry)).await? else {
             return Ok(());
         };
@@ -156,19 +159,19 @@ impl Mirror {
             return Err(Error::Refused(Refusal::TooManyEntries { limit: REVISIONS_MAX }));
         }
         let mut copied = 0;
-        if let Some(there) = self.occupant(place).await? {
-            if there.name == place.name.name && starts_with_revisions(&source.revisions, &there.revisions) {
-                copied = there.revisions.len();
+        if let Some(existing) = self.occupant(destination).await? {
+            if existing.name == destination.name.name && starts_with_revisions(&source.revisions, &existing.revisions) {
+                copied = existing.revisions.len();
             } else {
-                self.discard(there.record.id).await?;
+                self.discard(existing.record.id).await?;
             }
         }
         for revision in source.revisions.into_iter().skip(copied) {
             let content = self.copy_content(entry, revision.rev).await?;
             let copy = self.copy;
-            let place = place.clone();
+            let destination = destination.clone();
             let revision = portable(&revision);
-            self.to.step(TransferStep::AddRevision { copy, place, content, revision }).await?;
+            self.to.step(TransferStep::AddRevision { copy, place: destination, content, revision }).await?;
         }
         Ok(())
     }
@@ -176,7 +179,7 @@ impl Mirror {
     /// Copies the bytes of a revision to the target. Fails with `Vanished` if the revision was removed.
     async fn copy_content(&self, entry: EntryId, rev: u64) -> Result<NewContent> {
         let found = self.from.read(move |view, tree| {
-            let Some((record, _)) = tree::query::wherever(view, tree, entry)? else { return Ok(None) };
+            let Some((record, _)) = tree::query::find_anywhere(view, tree, entry)? else { return Ok(None) };
             let revision = tree::query::revision(view, tree, &record, rev)?;
             revision.map(|revision| stored_content(view, tree.0.owner, &revision)).transpose()
         });
@@ -192,9 +195,9 @@ impl Mirror {
         Ok(writer.finish().await?)
     }
 
-    async fn occupant(&self, place: &ArrivingEntry) -> Result<Option<Stored>> {
-        let parent = place.parent;
-        let key = place.name.key.clone();
+    async fn occupant(&self, destination: &ArrivingEntry) -> Result<Option<Stored>> {
+        let parent = destination.parent;
+        let key = destination.name.key.clone();
         let found = self.to.read(move |view, tree| match tree::query::occupant(view, tree, parent, &key)? {
             Some(entry) => read_stored_entry(view, tree, entry),
             None => Ok(None),
@@ -203,8 +206,8 @@ impl Mirror {
     }
 
     async fn discard(&self, entry: EntryId) -> Result<()> {
-        let waste = self.to.begin(TransferStep::Discard { copy: self.copy, entry }).await?;
-        self.to.drop_copy(waste).await
+        let discarded = self.to.begin(TransferStep::Discard { copy: self.copy, entry }).await?;
+        self.to.drop_copy(discarded).await
     }
 
     /// Copies the attachments of all entries. The source must be sealed, and the copy equal to it.
@@ -213,7 +216,7 @@ impl Mirror {
         let mut from = Vec::<u8>::new();
         loop {
             let page = self.from.read(move |view, tree| {
-                let page = attachment::attachments(view, tree, &from, ATTACHMENTS)?;
+                let page = attachment::attachments(view, tree, &from, ATTACHMENTS_PER_COMMAND)?;
                 let mut inside = Vec::new();
                 for (entry, attached) in page.attachments {
                     inside.extend(names_below(view, tree, folder, entry)?.map(|names| (names, attached)));
@@ -279,9 +282,9 @@ impl Mirror {
             let mut entries = Vec::with_capacity(paths.len());
             for path in &paths {
                 let mut entry = copy;
-                for spelled in path {
-                    match tree::query::occupant(view, tree, entry, &name::folded(spelled))? {
-                        Some(below) => entry = below,
+                for stored_name in path {
+                    match tree::query::occupant(view, tree, entry, &name::folded(stored_name))? {
+                        Some(child) => entry = child,
                         None => return Ok(None),
                     }
                 }
@@ -303,7 +306,7 @@ fn read_stored_entry(
     tree: TreeSpace,
     entry: EntryId,
 ) -> onggi_cluster::Result<Option<Stored>> {
-    let Some((record, PlaceRecord::Live { name, .. })) = tree::query::wherever(view, tree, entry)? else {
+    let Some((record, PlaceRecord::Live { name, .. })) = tree::query::find_anywhere(view, tree, entry)? else {
         return Ok(None);
     };
     let mut revisions = Vec::new();
@@ -323,9 +326,9 @@ fn portable(revision: &RevisionRecord) -> RevisionRecord {
     portable
 }
 
-/// Returns whether `history` starts with the revisions of `beginning`. It is false for a folder, which has no
+/// Returns whether `history` starts with the revisions of `prefix`. It is false for a folder, which has no
 /// revisions.
-fn starts_with_revisions(history: &[RevisionRecord], beginning: &[RevisionRecord]) -> bool {
-    (1..=history.len()).contains(&beginning.len())
-        && history.iter().zip(beginning).all(|(one, other)| portable(one) == portable(other))
+fn starts_with_revisions(history: &[RevisionRecord], prefix: &[RevisionRecord]) -> bool {
+    (1..=history.len()).contains(&prefix.len())
+        && history.iter().zip(prefix).all(|(one, other)| portable(one) == portable(other))
 }

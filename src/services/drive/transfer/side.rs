@@ -110,11 +110,11 @@ impl TransferSide {
 
     /// Returns whether a copy was linked into this tree. Linking is the only way in which a copy gets a place record.
     pub async fn has_linked(&self, copy: EntryId) -> Result<bool> {
-        Ok(self.read(move |view, tree| tree::query::wherever(view, tree, copy)).await?.is_some())
+        Ok(self.read(move |view, tree| tree::query::find_anywhere(view, tree, copy)).await?.is_some())
     }
 
-    /// Forwards to this drive those of its links whose tokens still resolve to the deleted drive of `gone`.
-    pub async fn inherit_links(&self, gone: UserId) -> Result<()> {
+    /// Forwards to this drive those of its links whose tokens still resolve to the deleted drive of `deleted_user`.
+    pub async fn inherit_links(&self, deleted_user: UserId) -> Result<()> {
         let metadata = &self.drive.metadata;
         let mut after = None;
         loop {
@@ -124,7 +124,7 @@ impl TransferSide {
             let links = metadata.read_system(move |view| {
                 let mut links = Vec::new();
                 for link in &page {
-                    if transfer::link_holder(view, link.link)?.unwrap_or(link.created_by.user) == gone {
+                    if transfer::link_holder(view, link.link)?.unwrap_or(link.created_by.user) == deleted_user {
                         links.push(link.link);
                     }
                 }
@@ -132,7 +132,7 @@ impl TransferSide {
             });
             let links = links.await?;
             if !links.is_empty() {
-                let forward = TransferChange::ForwardLinks { from: gone, to: self.user(), links };
+                let forward = TransferChange::ForwardLinks { from: deleted_user, to: self.user(), links };
                 metadata.commit_system(SystemChange::Transfer(forward)).await?;
             }
         }

@@ -22,7 +22,7 @@ use crate::rocks::{ColumnFamily, KeyRange};
 #[derive(Clone, Default)]
 pub struct MemoryDatabase {
     state: Arc<Mutex<State>>,
-    pub witness: StepListener,
+    pub listener: StepListener,
 }
 
 #[derive(Default)]
@@ -50,20 +50,20 @@ pub enum Change {
 
 impl MemoryDatabase {
     /// Returns a copy of the database as the next process would find it after `crash`. `self` is not changed.
-    pub fn after_crash(&self, crash: Crash, dice: &mut dyn FnMut() -> u64) -> Self {
+    pub fn after_crash(&self, crash: Crash, random: &mut dyn FnMut() -> u64) -> Self {
         let state = self.state.lock();
         let kept = match crash {
             Crash::Kill | Crash::KeepAll => state.unsynced.len(),
             Crash::LoseAll => 0,
             // A log is replayed up to the first damage.
-            Crash::SomeWrites | Crash::SomeSectors => (dice() % (state.unsynced.len() as u64 + 1)) as usize,
+            Crash::SomeWrites | Crash::SomeSectors => (random() % (state.unsynced.len() as u64 + 1)) as usize,
         };
-        let mut left = state.durable.clone();
-        state.unsynced[..kept].iter().flatten().for_each(|change| left.apply(change));
+        let mut families = state.durable.clone();
+        state.unsynced[..kept].iter().flatten().for_each(|change| families.apply(change));
         let sync_time = state.sync_time;
         drop(state);
         // Replayed changes are flushed when the database is opened.
-        Self::from_families(left, sync_time)
+        Self::from_families(families, sync_time)
     }
 
     /// Like `after_crash`, but as if the database had flushed everything by itself right before.
@@ -71,9 +71,9 @@ impl MemoryDatabase {
         Self::from_families(self.families(), self.sync_time())
     }
 
-    fn from_families(left: Families, sync_time: Duration) -> Self {
-        let state = State { current: left.clone(), durable: left, unsynced: Vec::new(), sync_time };
-        Self { state: Arc::new(Mutex::new(state)), witness: StepListener::default() }
+    fn from_families(families: Families, sync_time: Duration) -> Self {
+        let state = State { current: families.clone(), durable: families, unsynced: Vec::new(), sync_time };
+        Self { state: Arc::new(Mutex::new(state)), listener: StepListener::default() }
     }
 
     /// Returns a hash of all current records.
@@ -95,7 +95,7 @@ impl MemoryDatabase {
     pub(super) fn write(&self, changes: Vec<Change>) {
         // All changes of a batch are logged, or none is (`WriteBatch`).
         let is_logged = changes.first().is_some_and(|change| change.family().is_logged());
-        self.witness.notify(if is_logged { "write to the log" } else { "write beside the log" });
+        self.listener.notify(if is_logged { "write to the log" } else { "write beside the log" });
         let mut state = self.state.lock();
         changes.iter().for_each(|change| state.current.apply(change));
         if is_logged {
@@ -104,13 +104,13 @@ impl MemoryDatabase {
     }
 
     pub(super) fn sync(&self) {
-        self.witness.notify("sync the log");
+        self.listener.notify("sync the log");
         let state = &mut *self.state.lock();
         state.unsynced.drain(..).flatten().for_each(|change| state.durable.apply(&change));
     }
 
     pub(super) fn flush(&self) {
-        self.witness.notify("flush");
+        self.listener.notify("flush");
         let mut state = self.state.lock();
         state.unsynced.clear();
         state.durable = state.current.clone();
@@ -152,9 +152,9 @@ impl Families {
                 records.remove(key);
             }
             Change::DeleteRange { from, to, .. } => {
-                let gone = records.range::<Bytes, _>((Bound::Included(from), Bound::Excluded(to)));
-                let gone: Vec<Bytes> = gone.map(|(key, _)| key.clone()).collect();
-                gone.iter().for_each(|key| drop(records.remove(key)));
+                let deleted = records.range::<Bytes, _>((Bound::Included(from), Bound::Excluded(to)));
+                let deleted: Vec<Bytes> = deleted.map(|(key, _)| key.clone()).collect();
+                deleted.iter().for_each(|key| drop(records.remove(key)));
             }
         }
     }

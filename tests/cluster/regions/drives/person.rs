@@ -97,7 +97,7 @@ impl Person {
 
     /// Uploads a new file, or a new revision of the file that was seen.
     async fn store(&mut self, path: &str) {
-        let Some(seen) = self.look(path).await else { return };
+        let Some(seen) = self.lookup(path).await else { return };
         let condition = match seen["type"].as_str() {
             Some("file") => format!("mode=update&rev={}", seen["rev"].as_str().unwrap()),
             Some(_) => return,
@@ -106,19 +106,19 @@ impl Person {
         let body = self.body(10..60_000);
         let path = format!("/files/upload?{condition}&path={path}");
         let asked = ApiRequest { method: Method::POST, path, headers: Vec::new(), body: body.clone() };
-        let answer = self.client.ask(&asked).await;
-        self.sent(&body, done(&asked, answer), hash_of(&seen));
+        let answer = self.client.send_once(&asked).await;
+        self.record_upload(&body, classify_response(&asked, answer), hash_of(&seen));
     }
 
     async fn store_in_pieces(&mut self, path: &str) {
         let body = self.body(300_000..2_500_000);
         let (asked, answer) = self.client.store_in_pieces(&json!({ "path": path }), &body, &mut self.random).await;
-        self.sent(&body, done(&asked, Some(answer)), None);
+        self.record_upload(&body, classify_response(&asked, Some(answer)), None);
     }
 
     /// Deletes a file or folder, if nothing in it has changed since it was seen.
     async fn delete(&mut self, path: &str) {
-        let Some(seen) = self.look(path).await else { return };
+        let Some(seen) = self.lookup(path).await else { return };
         let version = match seen["type"].as_str() {
             Some("file") => &seen["rev"],
             Some(_) => &seen["etag"],
@@ -147,7 +147,7 @@ impl Person {
     }
 
     /// Returns the entry at a path, JSON null if there is no entry, or `None` if there was no response.
-    async fn look(&self, path: &str) -> Option<Value> {
+    async fn lookup(&self, path: &str) -> Option<Value> {
         match self.change("metadata", json!({ "path": path })).await {
             Done::Yes(entry) => Some(entry),
             Done::No => Some(Value::Null),
@@ -157,11 +157,11 @@ impl Person {
 
     async fn change(&self, operation: &str, document: Value) -> Done {
         let asked = ApiRequest::call(operation, &document);
-        done(&asked, self.client.ask(&asked).await)
+        classify_response(&asked, self.client.send_once(&asked).await)
     }
 
     /// Records an upload. `replaced` is the hash of the previous content.
-    fn sent(&self, body: &Bytes, done: Done, replaced: Option<String>) {
+    fn record_upload(&self, body: &Bytes, done: Done, replaced: Option<String>) {
         let hash = content_hash(body);
         let mut known = self.contents.known();
         known.sent.insert(hash.clone());
@@ -190,7 +190,7 @@ enum Done {
 }
 
 /// Classifies a response. 404 and 409 are expected, because other users may have moved, deleted or replaced the entry.
-fn done(asked: &ApiRequest, answer: Option<Response<Bytes>>) -> Done {
+fn classify_response(asked: &ApiRequest, answer: Option<Response<Bytes>>) -> Done {
     match answer {
         None => Done::Perhaps,
         Some(answer) if matches!(answer.status().as_u16(), 404 | 409) => Done::No,

@@ -109,7 +109,9 @@ pub fn attachments(view: &dyn MetadataView, account: UserId, policies: &[String]
     }
     let mut all: Vec<String> = terms_of_identities(view, account)?.into_iter().map(|(term, _)| term).collect();
     all.sort_unstable();
-    Ok(wanted.map(|term| all.partition_point(|one| *one <= term) - all.partition_point(|one| *one < term)).collect())
+    Ok(wanted
+        .map(|term| all.partition_point(|other| *other <= term) - all.partition_point(|other| *other < term))
+        .collect())
 }
 
 pub(super) fn count_identities(view: &dyn MetadataView, account: UserId) -> Result<u64> {
@@ -159,8 +161,8 @@ pub(super) fn ensure(draft: &mut Draft<'_>, account: UserId) -> Result<bool> {
     if draft.level < Level(3) {
         return Ok(true);
     }
-    let standing: Option<IamIndexRecord> = draft.get(&SystemSpace.iam_index(account))?;
-    let mut index = match standing {
+    let existing: Option<IamIndexRecord> = draft.get(&SystemSpace.iam_index(account))?;
+    let mut index = match existing {
         Some(index) if index.unindexed_from.is_none() => return Ok(true),
         Some(index) => index,
         // A restore leaves the rows of the outdated index behind, so they are deleted first.
@@ -204,9 +206,9 @@ pub(super) fn delete(draft: &mut Draft<'_>, account: UserId) -> Result<bool> {
 
 /// Writes the identity with this stored name, or deletes it.
 pub(super) fn store(draft: &mut Draft<'_>, account: UserId, name: &str, next: Option<&IamUserRecord>) -> Result<()> {
-    let place = SystemSpace.iam_user(account, name);
+    let record_key = SystemSpace.iam_user(account, name);
     if let Some(index) = complete_index(draft.view(), account)? {
-        let before: Option<IamUserRecord> = draft.get(&place)?;
+        let before: Option<IamUserRecord> = draft.get(&record_key)?;
         let old = before.as_ref().map(terms).unwrap_or_default();
         let new = next.map(terms).unwrap_or_default();
         for term in old.iter().filter(|term| !new.contains(term)) {
@@ -221,18 +223,18 @@ pub(super) fn store(draft: &mut Draft<'_>, account: UserId, name: &str, next: Op
         }
     }
     match next {
-        Some(identity) => draft.put(place, identity),
-        None => draft.delete(place),
+        Some(identity) => draft.put(record_key, identity),
+        None => draft.delete(record_key),
     }
     Ok(())
 }
 
 pub(super) fn add_key(draft: &mut Draft<'_>, limited: &LimitedKeyRecord) -> Result<()> {
-    let place = SystemSpace.iam_index(limited.key.user);
-    if let Some(index) = draft.get::<IamIndexRecord>(&place)?
+    let record_key = SystemSpace.iam_index(limited.key.user);
+    if let Some(index) = draft.get::<IamIndexRecord>(&record_key)?
         && mark_key(draft, limited)?
     {
-        draft.put(place, &IamIndexRecord { keys: index.keys + 1, ..index });
+        draft.put(record_key, &IamIndexRecord { keys: index.keys + 1, ..index });
     }
     Ok(())
 }
@@ -247,13 +249,13 @@ fn mark_key(draft: &mut Draft<'_>, limited: &LimitedKeyRecord) -> Result<bool> {
 
 pub(super) fn remove_key(draft: &mut Draft<'_>, limited: &LimitedKeyRecord) -> Result<()> {
     let row = row_of_key(limited);
-    let place = SystemSpace.iam_index(limited.key.user);
+    let record_key = SystemSpace.iam_index(limited.key.user);
     if !draft.exists(&row)? {
         return Ok(());
     }
     draft.delete(row);
-    if let Some(index) = draft.get::<IamIndexRecord>(&place)? {
-        draft.put(place, &IamIndexRecord { keys: index.keys.saturating_sub(1), ..index });
+    if let Some(index) = draft.get::<IamIndexRecord>(&record_key)? {
+        draft.put(record_key, &IamIndexRecord { keys: index.keys.saturating_sub(1), ..index });
     }
     Ok(())
 }

@@ -37,7 +37,7 @@ fn account_at(level: Level) -> TestGroup {
     group
 }
 
-fn found(group: &TestGroup, term: Term<'_>) -> Vec<String> {
+fn lookup_in_index(group: &TestGroup, term: Term<'_>) -> Vec<String> {
     find(&group.records, ANN, term, "", usize::MAX).unwrap()
 }
 
@@ -46,11 +46,11 @@ fn is_indexed(group: &TestGroup) -> bool {
 }
 
 fn check_answers(group: &TestGroup) {
-    assert_eq!(found(group, Term::LinkedTo("group/all")), ["ada", "kim", "zoe"]);
-    assert_eq!(found(group, Term::Unpinned), ["role/old"]);
-    assert_eq!(found(group, Term::Id("AIDA0")).len(), 9);
-    assert_eq!(found(group, Term::KeyOf(Some("ada"))), ["A"]);
-    assert_eq!(found(group, Term::KeyOf(None)), ["P"]);
+    assert_eq!(lookup_in_index(group, Term::LinkedTo("group/all")), ["ada", "kim", "zoe"]);
+    assert_eq!(lookup_in_index(group, Term::Unpinned), ["role/old"]);
+    assert_eq!(lookup_in_index(group, Term::Id("AIDA0")).len(), 9);
+    assert_eq!(lookup_in_index(group, Term::KeyOf(Some("ada"))), ["A"]);
+    assert_eq!(lookup_in_index(group, Term::KeyOf(None)), ["P"]);
     let policies = ["policy/p", "policy/q", "group/all"].map(str::to_owned);
     assert_eq!(attachments(&group.records, ANN, &policies).unwrap(), [1, 0, 3]);
     let first = list_linked(&group.records, ANN, "group/all", "", 2).unwrap();
@@ -84,10 +84,11 @@ fn the_index_follows_changes() {
     assert_eq!(change(&mut group, "ada", rename("eve")), Outcome::Done);
     assert_eq!(change(&mut group, "group/all", rename("group/we")), Outcome::Done);
     assert_eq!(change(&mut group, "eve", IamChange::Unlink { from: "group/we".to_owned() }), Outcome::Done);
-    assert_eq!(found(&group, Term::LinkedTo("group/we")), ["kim", "zoe"]);
-    assert_eq!(found(&group, Term::LinkedTo("policy/p")), ["group/we"]);
+    assert_eq!(lookup_in_index(&group, Term::LinkedTo("group/we")), ["kim", "zoe"]);
+    assert_eq!(lookup_in_index(&group, Term::LinkedTo("policy/p")), ["group/we"]);
     assert!(
-        found(&group, Term::LinkedTo("group/all")).is_empty() && found(&group, Term::KeyOf(Some("ada"))).is_empty()
+        lookup_in_index(&group, Term::LinkedTo("group/all")).is_empty()
+            && lookup_in_index(&group, Term::KeyOf(Some("ada"))).is_empty()
     );
     for in_use in ["eve", "policy/p"] {
         assert_eq!(change(&mut group, in_use, IamChange::Delete), Outcome::Refused(Refusal::IamUserInUse));
@@ -151,7 +152,7 @@ fn an_older_account_with_very_many_keys_is_indexed_renamed_and_deleted_in_steps(
         }
     });
     assert_eq!((renamed, iam_user(&group.records, ANN, "kim").unwrap()), (Outcome::Done, None));
-    assert_eq!(found(&group, Term::KeyOf(Some("kit"))).len(), IAM_KEYS);
+    assert_eq!(lookup_in_index(&group, Term::KeyOf(Some("kit"))).len(), IAM_KEYS);
     assert_eq!(super::index::count_keys(&group.records, ANN).unwrap(), IAM_KEYS as u64 + 2);
     assert_eq!(super::index::count_identities(&group.records, ANN).unwrap(), 9);
 
@@ -174,8 +175,8 @@ fn a_group_of_large_members_is_renamed_in_steps() {
     };
     commit_all(&mut group, (0..250).flat_map(member));
     assert_eq!(in_steps(&mut group, &renaming("group/all", "group/we"), |_| {}), Outcome::Done);
-    assert_eq!(found(&group, Term::LinkedTo("group/we")).len(), 253);
-    assert_eq!(found(&group, Term::LinkedTo("policy/p")), ["group/we"]);
+    assert_eq!(lookup_in_index(&group, Term::LinkedTo("group/we")).len(), 253);
+    assert_eq!(lookup_in_index(&group, Term::LinkedTo("policy/p")), ["group/we"]);
 }
 
 #[test]

@@ -81,14 +81,14 @@ pub fn list_identities(view: &dyn MetadataView, account: UserId, list: &ListIden
 /// Returns the key ranges of one kind of identity. Users have no prefix, so they lie around the ranges of the other
 /// kinds.
 fn ranges_of(account: UserId, kind: &str) -> Vec<KeyRange> {
-    let of = |kind| KeyRange::from_prefix(SystemSpace.iam_user(account, kind));
+    let prefix_range = |kind| KeyRange::from_prefix(SystemSpace.iam_user(account, kind));
     if !kind.is_empty() {
-        return vec![of(kind)];
+        return vec![prefix_range(kind)];
     }
-    let all = of(kind);
-    let groups = of(GROUP);
-    let policies = of(MANAGED_POLICY);
-    let roles = of(ROLE);
+    let all = prefix_range(kind);
+    let groups = prefix_range(GROUP);
+    let policies = prefix_range(MANAGED_POLICY);
+    let roles = prefix_range(ROLE);
     let ends = [(all.from, groups.from), (groups.to, policies.from), (policies.to, roles.from), (roles.to, all.to)];
     ends.into_iter().map(|(from, to)| KeyRange { from, to }).collect()
 }

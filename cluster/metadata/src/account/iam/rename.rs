@@ -27,19 +27,19 @@ pub(super) fn rename(draft: &mut Draft<'_>, account: UserId, user: IamUserRecord
         }
         Some(_) | None => {}
     }
-    let former = user.name.clone();
+    let old_name = user.name.clone();
     index::store(draft, account, name, Some(&IamUserRecord { name: name.to_owned(), ..user }))?;
-    if !move_keys(draft, account, &former, name)? || !move_members(draft, account, &former, name)? {
+    if !move_keys(draft, account, &old_name, name)? || !move_members(draft, account, &old_name, name)? {
         return Ok(Outcome::Unfinished);
     }
-    index::store(draft, account, &former, None)?;
+    index::store(draft, account, &old_name, None)?;
     Ok(Outcome::Done)
 }
 
 /// Moves one batch of access keys to the new name. Returns true if none is left.
-fn move_keys(draft: &mut Draft<'_>, account: UserId, former: &str, name: &str) -> Result<bool> {
+fn move_keys(draft: &mut Draft<'_>, account: UserId, old_name: &str, name: &str) -> Result<bool> {
     let mut moved = 0;
-    for access_key in find(draft.view(), account, Term::KeyOf(Some(former)), "", draft.batch_size())? {
+    for access_key in find(draft.view(), account, Term::KeyOf(Some(old_name)), "", draft.batch_size())? {
         let Some(key) = limited_key(draft.view(), &access_key)? else { continue };
         index::remove_key(draft, &key)?;
         let rights = match key.rights {
@@ -55,15 +55,15 @@ fn move_keys(draft: &mut Draft<'_>, account: UserId, former: &str, name: &str) -
 }
 
 /// Points one batch of members to the new name. Returns true if none is left.
-fn move_members(draft: &mut Draft<'_>, account: UserId, former: &str, name: &str) -> Result<bool> {
+fn move_members(draft: &mut Draft<'_>, account: UserId, old_name: &str, name: &str) -> Result<bool> {
     let mut moved = 0;
     let mut bytes = 0;
-    for linked in find(draft.view(), account, Term::LinkedTo(former), "", draft.batch_size())? {
+    for linked in find(draft.view(), account, Term::LinkedTo(old_name), "", draft.batch_size())? {
         if bytes >= MEMBER_BYTES_MAX {
             return Ok(false);
         }
         let Some(mut member) = iam_user(draft.view(), account, &linked)? else { continue };
-        member.links.iter_mut().filter(|link| link.as_str() == former).for_each(|link| name.clone_into(link));
+        member.links.iter_mut().filter(|link| link.as_str() == old_name).for_each(|link| name.clone_into(link));
         index::store(draft, account, &linked, Some(&member))?;
         (moved, bytes) = (moved + 1, bytes + member.to_bytes_at(draft.level).len());
     }

@@ -1,5 +1,5 @@
 use super::{
-    Plan, TEAMS_OF_USER_MAX, TeamChange, TeamName, members, missing, plan, shares, team, team_by_key, teams_of,
+    Plan, TEAMS_PER_USER_MAX, TeamChange, TeamName, members, missing, plan, shares, team, team_by_key, teams_of,
 };
 use crate::backup::RestoreCluster;
 use crate::id::{EntryId, UserId};
@@ -94,11 +94,11 @@ fn only_unused_teams_of_groups_give_way_to_a_restore() {
 #[test]
 fn too_many_groups_are_left_out_and_too_many_teams_refused() {
     let mut group = group();
-    let names: Vec<String> = (0..=TEAMS_OF_USER_MAX).map(|number| format!("g{number}")).collect();
+    let names: Vec<String> = (0..=TEAMS_PER_USER_MAX).map(|number| format!("g{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    assert_eq!(follow(&mut group, &names).len(), TEAMS_OF_USER_MAX);
+    assert_eq!(follow(&mut group, &names).len(), TEAMS_PER_USER_MAX);
     let choir = create(&mut group, "choir");
-    let too_many = Refusal::InTooManyTeams { max: TEAMS_OF_USER_MAX as u64 };
+    let too_many = Refusal::InTooManyTeams { max: TEAMS_PER_USER_MAX as u64 };
     assert_eq!(commit(&mut group, TeamChange::AddToTeam { team: choir, user: ANN }), Outcome::Refused(too_many));
     assert_eq!(follow(&mut group, &["other"]), ["other"]);
 }

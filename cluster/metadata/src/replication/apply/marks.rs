@@ -152,15 +152,15 @@ fn begin_repair(bucket: &mut BucketDraft<'_, '_>, destination: &Destination, ran
     let Some(number) = destination_ids(bucket, destination).first().copied() else {
         return Ok(());
     };
-    let place = bucket.space.resync(number);
-    let running: Option<ResyncRecord> = bucket.draft.get(&place)?;
+    let resync_key = bucket.space.resync(number);
+    let running: Option<ResyncRecord> = bucket.draft.get(&resync_key)?;
     let repair = match &running {
         Some(running) => running.repair.map(|repair| repair.union(range)),
         None => Some(range),
     };
     let with_replicas = range.has_replicas() || running.is_some_and(|running| running.with_replicas);
     let record = ResyncRecord { begun_ms: bucket.draft.time_ms, with_replicas, after: None, versions: 0, repair };
-    bucket.draft.put(place, &record);
+    bucket.draft.put(resync_key, &record);
     Ok(())
 }
 

@@ -87,11 +87,11 @@ impl BucketDraft<'_, '_> {
 
     /// Deletes the row and returns it, if it still exists.
     pub(crate) fn take_row(&mut self, destination: DestinationId, clock: u64) -> Result<Option<OutboxRecord>> {
-        let place = self.space.outbox_row(destination, clock);
-        let Some(row) = self.draft.get::<OutboxRecord>(&place)? else {
+        let row_key = self.space.outbox_row(destination, clock);
+        let Some(row) = self.draft.get::<OutboxRecord>(&row_key)? else {
             return Ok(None);
         };
-        self.draft.delete(place);
+        self.draft.delete(row_key);
         self.update_outbox_counts(destination, |counts| {
             counts.rows = counts.rows.saturating_sub(1);
             counts.bytes = counts.bytes.saturating_sub(row.bytes);
@@ -104,8 +104,8 @@ impl BucketDraft<'_, '_> {
         destination: DestinationId,
         change: impl FnOnce(&mut OutboxCounts),
     ) -> Result<()> {
-        let place = self.space.outbox_counts(destination);
-        let mut counts: OutboxCounts = self.draft.get(&place)?.unwrap_or_default();
+        let counts_key = self.space.outbox_counts(destination);
+        let mut counts: OutboxCounts = self.draft.get(&counts_key)?.unwrap_or_default();
         change(&mut counts);
         if counts.rows == 0 {
             // Nothing is waiting for the destination.
@@ -114,9 +114,9 @@ impl BucketDraft<'_, '_> {
         }
         counts.rows_max = counts.rows_max.max(counts.rows);
         if counts == OutboxCounts::default() {
-            self.draft.delete(place)
+            self.draft.delete(counts_key)
         } else {
-            self.draft.put(place, &counts)
+            self.draft.put(counts_key, &counts)
         }
         Ok(())
     }

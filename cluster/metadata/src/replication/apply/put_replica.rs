@@ -35,10 +35,10 @@ pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> 
     bucket.draft.observe_clock(clock);
 
     let selector = VersionSelector::Id(replica.version);
-    let standing = object::query::version(bucket.draft.view(), owner, put.bucket, &replica.key, selector)?;
+    let existing = object::query::version(bucket.draft.view(), owner, put.bucket, &replica.key, selector)?;
     let absence = bucket.absence(replica.version)?;
-    if standing.is_some() || absence == Some(Absence::Removed) {
-        if let (Some((mut version, _)), Some(object)) = (standing, &replica.object) {
+    if existing.is_some() || absence == Some(Absence::Removed) {
+        if let (Some((mut version, _)), Some(object)) = (existing, &replica.object) {
             let tags = ReplicaTags { clock: replica.tags_clock, tags: object.tags.clone() };
             if version.take_later_tags(&tags) {
                 bucket.replace_in_place(&replica.key, &version)?;

@@ -24,7 +24,7 @@ use crate::replication::{
 
 /// How long an absent version is remembered. A sender repeats itself if an answer was lost, and a version may arrive
 /// this long after its tags.
-const KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
+const ABSENCE_KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 
 /// Expired records that are deleted with each new one. More than one, so that they do not pile up.
 const CLEARED_MAX: usize = 4;
@@ -58,29 +58,29 @@ impl BucketDraft<'_, '_> {
         }
     }
 
-    fn remember(&mut self, version: VersionId, why: Absence) -> Result<()> {
-        for place in self.old_absences()? {
-            self.draft.delete(place);
+    fn remember(&mut self, version: VersionId, absence: Absence) -> Result<()> {
+        for row_key in self.old_absences()? {
+            self.draft.delete(row_key);
         }
-        let record = AbsentVersionRecord { since_ms: self.draft.time_ms, why };
+        let record = AbsentVersionRecord { since_ms: self.draft.time_ms, why: absence };
         self.draft.put(self.space.absent_version(version), &record);
         Ok(())
     }
 
     fn forgotten_before(&self) -> u64 {
-        self.draft.earliest_ms.saturating_sub(KEPT_MS)
+        self.draft.earliest_ms.saturating_sub(ABSENCE_KEPT_MS)
     }
 
     fn old_absences(&self) -> Result<Vec<Vec<u8>>> {
         let mut old = Vec::new();
         let before_ms = self.forgotten_before();
         // Sorted by version, and so nearly by time: all records after a young one are young.
-        self.draft.view().scan(self.space.absent_versions().bounds(), &mut |place, value| {
+        self.draft.view().scan(self.space.absent_versions().bounds(), &mut |row_key, value| {
             let is_old = AbsentVersionRecord::from_bytes(value).is_ok_and(|record| record.since_ms < before_ms);
             if !is_old || old.len() == CLEARED_MAX {
                 return ControlFlow::Break(());
             }
-            old.push(place.to_vec());
+            old.push(row_key.to_vec());
             ControlFlow::Continue(())
         })?;
         Ok(old)
@@ -97,13 +97,13 @@ const DROPPED_MAX: usize = 10_000;
 /// Turns up to `rows` dead letters back into outbox rows.
 pub(crate) fn replay(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, rows: u32) -> Decision<Outcome> {
     let limit = rows as usize;
-    let letters = query::dead_letters(bucket.draft.view(), bucket.space, destination, limit + 1)?;
-    let more = letters.len() > limit;
-    for (clock, letter) in letters.into_iter().take(limit) {
-        if let Some(mut version) = take_dead_letter(bucket, destination, clock, &letter.row)? {
-            let row = NewOutboxRow { clock: bucket.draft.next_clock(), tags: letter.row.tags };
-            bucket.enqueue(&letter.row.key, &mut version, &[destination], row)?;
-            bucket.replace_in_place(&letter.row.key, &version)?;
+    let dead_letters = query::dead_letters(bucket.draft.view(), bucket.space, destination, limit + 1)?;
+    let more = dead_letters.len() > limit;
+    for (clock, dead_letter) in dead_letters.into_iter().take(limit) {
+        if let Some(mut version) = take_dead_letter(bucket, destination, clock, &dead_letter.row)? {
+            let row = NewOutboxRow { clock: bucket.draft.next_clock(), tags: dead_letter.row.tags };
+            bucket.enqueue(&dead_letter.row.key, &mut version, &[destination], row)?;
+            bucket.replace_in_place(&dead_letter.row.key, &version)?;
         }
     }
     Ok(Outcome::Refilled { more })
@@ -116,11 +116,11 @@ pub(crate) fn drop_orphaned_dead_letters(bucket: &mut BucketDraft<'_, '_>) -> Re
         if bucket.has_destination(destination) {
             continue;
         }
-        let letters = query::dead_letters(bucket.draft.view(), bucket.space, destination, left)?;
-        left -= letters.len();
-        for (clock, letter) in letters {
-            if let Some(version) = take_dead_letter(bucket, destination, clock, &letter.row)? {
-                bucket.replace_in_place(&letter.row.key, &version)?;
+        let dead_letters = query::dead_letters(bucket.draft.view(), bucket.space, destination, left)?;
+        left -= dead_letters.len();
+        for (clock, dead_letter) in dead_letters {
+            if let Some(version) = take_dead_letter(bucket, destination, clock, &dead_letter.row)? {
+                bucket.replace_in_place(&dead_letter.row.key, &version)?;
             }
         }
     }
@@ -180,8 +180,8 @@ fn settle_row(bucket: &mut BucketDraft<'_, '_>, settled: &Settled) -> Decision<(
     version.replication.state.settle(result);
     bucket.replace_in_place(&row.key, &version)?;
     if let Settlement::GivenUp { reason } = result {
-        let letter = DeadLetterRecord { row, reason: reason.clone(), given_up_ms: bucket.draft.time_ms };
-        bucket.draft.put(bucket.space.dead_letter(*destination, *clock), &letter);
+        let dead_letter = DeadLetterRecord { row, reason: reason.clone(), given_up_ms: bucket.draft.time_ms };
+        bucket.draft.put(bucket.space.dead_letter(*destination, *clock), &dead_letter);
         bucket.update_outbox_counts(*destination, |counts| counts.dead_letters += 1)?;
     }
     Ok(())
@@ -205,8 +205,8 @@ pub(crate) fn begin(
     destination: DestinationId,
     with_replicas: bool,
 ) -> Decision<Outcome> {
-    let filled = bucket.rules.as_ref().and_then(|rules| rules.refill_id(destination));
-    let destination = filled.ok_or(Refusal::NoSuchDestination)?;
+    let refill_id = bucket.rules.as_ref().and_then(|rules| rules.refill_id(destination));
+    let destination = refill_id.ok_or(Refusal::NoSuchDestination)?;
     // The versions of a repair that is replaced are still needed.
     let running: Option<ResyncRecord> = bucket.draft.get(&bucket.space.resync(destination))?;
     let repairs_replicas = running.is_some_and(|running| running.repair.is_some() && running.with_replicas);
@@ -217,8 +217,8 @@ pub(crate) fn begin(
 }
 
 fn step(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, versions: u32) -> Decision<Outcome> {
-    let place = bucket.space.resync(destination);
-    let Some(mut resync) = bucket.draft.get::<ResyncRecord>(&place)? else {
+    let resync_key = bucket.space.resync(destination);
+    let Some(mut resync) = bucket.draft.get::<ResyncRecord>(&resync_key)? else {
         return Ok(Outcome::Refilled { more: false });
     };
     let list = ListVersions {
@@ -250,9 +250,9 @@ fn step(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, versions: 
     let more = page.next.is_some();
     match page.next {
         Some(VersionsAfter { key, version }) => {
-            bucket.draft.put(place, &ResyncRecord { after: Some((key, version)), ..resync })
+            bucket.draft.put(resync_key, &ResyncRecord { after: Some((key, version)), ..resync })
         }
-        None => bucket.draft.delete(place),
+        None => bucket.draft.delete(resync_key),
     }
     Ok(Outcome::Refilled { more })
 }

@@ -31,12 +31,12 @@ pub fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplication) -
     let mut record = ReplicationRecord { role: set.role.clone(), rules: set.rules.clone(), ..before.clone() };
     let view = bucket.draft.view();
     let space = bucket.space;
-    let lacking: Vec<_> = query::outbox_counts(view, space)?.into_iter().map(|(id, _)| id).collect();
-    let mut filled = Vec::new();
+    let with_backlog: Vec<_> = query::outbox_counts(view, space)?.into_iter().map(|(id, _)| id).collect();
+    let mut refilling = Vec::new();
     for known in &record.destinations {
-        filled.extend(query::resync(view, space, known.id)?.map(|_| known.id));
+        refilling.extend(query::resync(view, space, known.id)?.map(|_| known.id));
     }
-    number_destinations(&mut record, |id| lacking.contains(&id) || filled.contains(&id));
+    number_destinations(&mut record, |id| with_backlog.contains(&id) || refilling.contains(&id));
     let to_fill = record.newly_filled(&before);
     bucket.draft.put(bucket.space.replication(), &record);
     bucket.rules = Some(record);
@@ -58,9 +58,9 @@ fn number_destinations(record: &mut ReplicationRecord, is_needed: impl Fn(Destin
             continue;
         }
         // A renamed rule keeps its number and rows.
-        let left = destinations.iter_mut().find(|known| known.destination == rule.destination && !has_rule(known));
-        if let Some(left) = left {
-            left.rule.clone_from(&rule.id);
+        let orphaned = destinations.iter_mut().find(|known| known.destination == rule.destination && !has_rule(known));
+        if let Some(orphaned) = orphaned {
+            orphaned.rule.clone_from(&rule.id);
             continue;
         }
         *last_destination += 1;
@@ -96,8 +96,8 @@ impl ReplicationRecord {
     /// Returns the one ID of this destination under which a refill runs, so that each version is checked once,
     /// whichever rules send it.
     pub(crate) fn refill_id(&self, id: DestinationId) -> Option<DestinationId> {
-        let sought = self.destination(id)?;
-        self.destinations.iter().find(|known| known.destination == *sought).map(|known| known.id)
+        let destination_bucket = self.destination(id)?;
+        self.destinations.iter().find(|known| known.destination == *destination_bucket).map(|known| known.id)
     }
 
     /// Returns the destinations that get existing versions under these rules, but did not under the rules `before`.
@@ -126,8 +126,8 @@ impl ReplicationRecord {
 
     /// Returns whether any rule sends the version to the destination of `id`.
     pub fn sends_to(&self, id: DestinationId, key: &str, kind: &VersionKind) -> bool {
-        let sought = self.destination(id);
-        self.destinations_for(key, kind).into_iter().any(|wanted| self.destination(wanted) == sought)
+        let destination_bucket = self.destination(id);
+        self.destinations_for(key, kind).into_iter().any(|wanted| self.destination(wanted) == destination_bucket)
     }
 
     /// Returns the destinations of a version that was just written.

@@ -24,8 +24,8 @@ pub(crate) fn kept_revision_copy(kept: &KeptRevision) -> TreeChange {
 /// Returns the same change with paths from the root.
 pub(crate) fn with_root_paths(tree: &TreeDraft<'_, '_>, folder: EntryId, change: &TreeChange) -> Decision<TreeChange> {
     let above = query::path_to(tree.bucket.draft.view(), tree.space, folder)?.ok_or(Refusal::NoSuchEntry)?;
-    let mut placed = change.clone();
-    let path = match &mut placed {
+    let mut rooted = change.clone();
+    let path = match &mut rooted {
         TreeChange::PutFile(put) => Some(&mut put.path),
         TreeChange::FinishSession(finish) => Some(&mut finish.path),
         TreeChange::CreateFolder { path, .. } => Some(path),
@@ -36,5 +36,5 @@ pub(crate) fn with_root_paths(tree: &TreeDraft<'_, '_>, folder: EntryId, change:
     if let Some(path) = path {
         path.splice(0..0, above);
     }
-    Ok(placed)
+    Ok(rooted)
 }

@@ -52,13 +52,13 @@ pub(crate) fn release(tree: &mut TreeDraft<'_, '_>, device: &str, allowed_until_
 
 /// Returns the deletes of the author's device in its current window, or an empty count if a new window begins.
 fn current_window(tree: &TreeDraft<'_, '_>) -> Result<DeviceDeletes> {
-    let beginning = new_window(tree, &tree.author.device)?;
+    let fresh_window = new_window(tree, &tree.author.device)?;
     let known = query::brake(tree.bucket.draft.view(), tree.space)?.devices;
     let known = known.into_iter().find(|known| known.device == tree.author.device);
     Ok(match known {
         Some(known) if known.held_ms.is_some() || tree.bucket.draft.earliest_ms < known.since_ms + WINDOW_MS => known,
-        Some(known) => DeviceDeletes { allowed_until_ms: known.allowed_until_ms, ..beginning },
-        None => beginning,
+        Some(known) => DeviceDeletes { allowed_until_ms: known.allowed_until_ms, ..fresh_window },
+        None => fresh_window,
     })
 }
 

@@ -182,10 +182,10 @@ fn check_target(
         return Err(Refusal::PathTooDeep.into());
     }
     let mut route = Route::root();
-    let mut is_there = true;
+    let mut parent_exists = true;
     for name in parents {
         let Some(found) = tree.child(&route, name)? else {
-            is_there = false;
+            parent_exists = false;
             break;
         };
         route = found.into_route()?;
@@ -193,12 +193,12 @@ fn check_target(
     if route.contains(from) {
         return Err(Refusal::IntoItself.into());
     }
-    if is_there
-        && let Some(standing) = tree.child(&route, name)?
+    if parent_exists
+        && let Some(existing) = tree.child(&route, name)?
         && free_name(tree, &route, rename)?.is_none()
     {
-        let entry = standing.record.id;
-        let is_folder = standing.record.is_folder();
+        let entry = existing.record.id;
+        let is_folder = existing.record.is_folder();
         return Err(Refusal::EntryExists { entry, is_folder }.into());
     }
     Ok(())
@@ -259,7 +259,7 @@ fn add_to_copy(tree: &mut TreeDraft<'_, '_>, copy: &mut CopyRecord, entry: &Copi
 /// Returns the revision to copy, wherever the file is by now. If that revision was removed since, it returns the newest
 /// one, and `None` if the file was permanently deleted.
 fn revision_to_copy(tree: &TreeDraft<'_, '_>, original: EntryId, rev: u64) -> Result<Option<RevisionRecord>> {
-    let Some((record, _)) = query::wherever(tree.bucket.draft.view(), tree.space, original)? else {
+    let Some((record, _)) = query::find_anywhere(tree.bucket.draft.view(), tree.space, original)? else {
         return Ok(None);
     };
     let stored = tree.stored_revision(&record, rev)?;
@@ -267,11 +267,11 @@ fn revision_to_copy(tree: &TreeDraft<'_, '_>, original: EntryId, rev: u64) -> Re
 }
 
 /// Adds to the totals of the copy and of every open folder.
-fn count(copy: &mut CopyRecord, coming: Totals) -> Result<()> {
+fn count(copy: &mut CopyRecord, added: Totals) -> Result<()> {
     let below = copy.open.iter_mut().map(|folder| &mut folder.entry);
     for entry in std::iter::once(&mut copy.folder).chain(below) {
         if let EntryKind::Folder(folder) = &mut entry.kind {
-            folder.totals = TotalsChange::adding(coming).added_to(folder.totals)?;
+            folder.totals = TotalsChange::adding(added).added_to(folder.totals)?;
         }
     }
     Ok(())

@@ -80,7 +80,7 @@ pub(super) fn check_before_change(tree: &TreeDraft<'_, '_>, change: &TreeChange)
     let view = tree.bucket.draft.view();
     // Find the entry of a change that leaves no trace in the folders above it, and whether the change concerns the
     // entry's history.
-    let (entry, is_of_history) = match change {
+    let (entry, changes_history) = match change {
         TreeChange::Transfer { .. } => return Ok(Guard::Nothing),
         TreeChange::MarkRevision { entry, .. }
         | TreeChange::SetModified { entry, .. }
@@ -98,7 +98,7 @@ pub(super) fn check_before_change(tree: &TreeDraft<'_, '_>, change: &TreeChange)
     Ok(match (departure.is_sealed, inside) {
         (true, Some(_)) => return Err(Refusal::FolderSealed.into()),
         (true, None) => Guard::Unchanged(Box::new(tree.find(&At::Entry(departure.folder))?.record)),
-        (false, Some(entry)) if is_of_history => Guard::Mark(entry),
+        (false, Some(entry)) if changes_history => Guard::Mark(entry),
         (false, _) => Guard::Nothing,
     })
 }
@@ -107,8 +107,12 @@ pub(super) fn check_after_change(tree: &mut TreeDraft<'_, '_>, guard: Guard) -> 
     match guard {
         Guard::Nothing => Ok(()),
         Guard::Unchanged(before) => {
-            let now = query::find(tree.bucket.draft.view(), tree.space, &At::Entry(before.id))?;
-            if now.is_some_and(|now| now.record == *before) { Ok(()) } else { Err(Refusal::FolderSealed.into()) }
+            let current = query::find(tree.bucket.draft.view(), tree.space, &At::Entry(before.id))?;
+            if current.is_some_and(|current| current.record == *before) {
+                Ok(())
+            } else {
+                Err(Refusal::FolderSealed.into())
+            }
         }
         Guard::Mark(entry) => Ok(mark(tree, entry)?),
     }

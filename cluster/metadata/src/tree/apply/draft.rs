@@ -29,9 +29,9 @@ pub(crate) struct TreeDraft<'d, 'a> {
     pub(crate) record: TreeRecord,
     pub(crate) author: Author,
     /// Entries that the command may still measure (`path_limits`).
-    pub(super) measurable: usize,
-    /// See `query::Past::recalled`.
-    pub(super) recalled: Cell<usize>,
+    pub(super) measure_budget: usize,
+    /// See `query::Past::places_read`.
+    pub(super) places_read: Cell<usize>,
     /// Whether a move, copy or upload may continue the file that has just left its name (`save`).
     pub(super) detects_saves: bool,
     /// Bytes that this command adds even if they exceed the quota.
@@ -87,9 +87,9 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
             before: record.clone(),
             record,
             author: author.clone(),
-            measurable: MEASURED_MAX,
+            measure_budget: MEASURED_MAX,
             bytes_beyond_quota: 0,
-            recalled: Cell::new(0),
+            places_read: Cell::new(0),
         })
     }
 
@@ -206,12 +206,12 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
 
     /// Records the change in every folder from the root down to here.
     pub(crate) fn update_ancestors(&mut self, route: &Route, change: TotalsChange) -> Result<()> {
-        route.folders().iter().try_for_each(|spot| self.touch_folder(spot, change))
+        route.folders().iter().try_for_each(|ancestor| self.touch_folder(ancestor, change))
     }
 
-    pub(crate) fn touch_folder(&mut self, spot: &RouteFolder, change: TotalsChange) -> Result<()> {
-        let key = self.space.entry(spot.parent, &spot.name, true);
-        let missing = || Error::new(ErrorKind::Corrupt, format!("folder {:?} has no record", spot.id));
+    pub(crate) fn touch_folder(&mut self, ancestor: &RouteFolder, change: TotalsChange) -> Result<()> {
+        let key = self.space.entry(ancestor.parent, &ancestor.name, true);
+        let missing = || Error::new(ErrorKind::Corrupt, format!("folder {:?} has no record", ancestor.id));
         let mut record: EntryRecord = self.bucket.draft.get(&key)?.ok_or_else(missing)?;
         if let EntryKind::Folder(folder) = &mut record.kind {
             folder.subtree_seq = folder.subtree_seq.max(self.record.seq);
@@ -282,9 +282,9 @@ impl TotalsChange {
     }
 }
 
-fn adjusted_total(what: &str, count: u64, before: u64, after: u64) -> Result<u64> {
+fn adjusted_total(total_name: &str, count: u64, before: u64, after: u64) -> Result<u64> {
     count
         .checked_add(after)
         .and_then(|count| count.checked_sub(before))
-        .ok_or_else(|| Error::new(ErrorKind::Corrupt, format!("total of {what}: {count} - {before} + {after}")))
+        .ok_or_else(|| Error::new(ErrorKind::Corrupt, format!("total of {total_name}: {count} - {before} + {after}")))
 }

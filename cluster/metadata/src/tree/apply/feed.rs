@@ -18,10 +18,10 @@ const TRIMMED_MAX: u32 = 10_000;
 /// Forgets vacated places that were left before a time. The rows of entries stay: each entry has only one.
 pub(crate) fn trim(tree: &mut TreeDraft<'_, '_>, before_ms: u64, limit: u32) -> Decision<Outcome> {
     let limit = limit.min(TRIMMED_MAX) as usize;
-    let in_steps = tree.bucket.draft.level >= Level(3);
-    let rows_max = if in_steps { TRIMMED_MAX as usize } else { usize::MAX };
+    let is_incremental = tree.bucket.draft.level >= Level(3);
+    let rows_max = if is_incremental { TRIMMED_MAX as usize } else { usize::MAX };
     let oldest = query::vacated_places(tree.bucket.draft.view(), tree.space, limit, rows_max)?;
-    let mut more = oldest.places.len() == limit || oldest.is_cut;
+    let mut more = oldest.places.len() == limit || oldest.is_truncated;
     let mut seq = oldest.read_through;
     for (parent, key, vacated) in oldest.places {
         if vacated.time_ms >= before_ms {
@@ -32,7 +32,7 @@ pub(crate) fn trim(tree: &mut TreeDraft<'_, '_>, before_ms: u64, limit: u32) -> 
         tree.bucket.draft.delete(tree.space.change(vacated.seq));
         tree.record.feed_floor = vacated.seq;
     }
-    if in_steps {
+    if is_incremental {
         tree.bucket.draft.put(tree.space.feed_trim(), &FeedTrimRecord { seq });
     }
     tree.trim_moments(before_ms, limit)?;
@@ -80,8 +80,8 @@ impl TreeDraft<'_, '_> {
     pub(crate) fn vacate(&mut self, found: &LocatedEntry) -> Result<u64> {
         let parent = found.route.folder();
         let folded = &found.name.key;
-        let place = self.space.vacated(parent, folded);
-        if let Some(before) = self.bucket.draft.get::<VacatedRecord>(&place)? {
+        let vacated_key = self.space.vacated(parent, folded);
+        if let Some(before) = self.bucket.draft.get::<VacatedRecord>(&vacated_key)? {
             self.bucket.draft.delete(self.space.change(before.seq));
         }
         let seq = self.next_seq();
@@ -93,7 +93,7 @@ impl TreeDraft<'_, '_> {
             was_folder: found.record.is_folder(),
             by: Some(self.author.clone()),
         };
-        self.bucket.draft.put(place, &vacated);
+        self.bucket.draft.put(vacated_key, &vacated);
         self.record_former_place(found.record.id, FormerPlace::Folder { parent, name: found.name.clone() }, seq)?;
         self.bucket.draft.put(self.space.change(seq), &ChangeRecord::Vacated { parent, key: folded.clone() });
         Ok(seq)

@@ -24,24 +24,24 @@ pub(crate) fn finish_session(tree: &mut TreeDraft<'_, '_>, finish: &FinishSessio
     }
     let parts = tree.session_parts(&session)?;
     check_complete(&session, finish, &parts)?;
-    let wanted = WriteIntent {
+    let intent = WriteIntent {
         path: &finish.path,
         mode: &finish.mode,
         rename: finish.rename.as_ref(),
         bytes: finish.bytes,
         content_hash: finish.file.content_hash,
     };
-    let (found, is_new) = match target::find(tree, &wanted)? {
+    let (found, is_new) = match target::find(tree, &intent)? {
         Target::Unchanged(found) => {
             upload::apply::remove_parts(&mut tree.bucket, session.session, &parts)?;
             (found, false)
         }
-        Target::Write(place) => {
+        Target::Write(slot) => {
             // `write_file` counts these bytes again, as those of the revision.
             tree.bucket.change.bytes -= signed(session.received);
             let content = join(tree, &session, &parts)?;
             let revision = tree.revision(&finish.file, content, finish.bytes);
-            (tree.write_file(place, revision)?, true)
+            (tree.write_file(slot, revision)?, true)
         }
     };
     tree.end_session(&session)?;
@@ -114,22 +114,22 @@ pub(crate) fn complete_upload(tree: &mut TreeDraft<'_, '_>, complete: &CompleteF
         checksum_type: complete.checksum_type,
         expected_bytes: complete.expected_bytes,
     };
-    let Some(standing) = upload::complete::find_upload(&tree.bucket, &completion)? else {
+    let Some(open_upload) = upload::complete::find_upload(&tree.bucket, &completion)? else {
         return upload::complete::replay(&tree.bucket, &completion);
     };
-    let wanted = WriteIntent {
+    let intent = WriteIntent {
         path: &complete.path,
         mode: &complete.mode,
         rename: complete.rename.as_ref(),
         bytes: 0,
         content_hash: None,
     };
-    let place = match target::find(tree, &wanted)? {
+    let slot = match target::find(tree, &intent)? {
         // Does not happen without a content hash, and a further revision with the same contents would do no harm.
-        Target::Unchanged(found) => FileSlot::Over(found),
-        Target::Write(place) => place,
+        Target::Unchanged(found) => FileSlot::Existing(found),
+        Target::Write(slot) => slot,
     };
-    let object = upload::complete::assemble(&mut tree.bucket, standing, &completion)?;
+    let object = upload::complete::assemble(&mut tree.bucket, open_upload, &completion)?;
     let reserved = upload::apply::end_reserve(&mut tree.bucket, complete.upload)?;
     tree.record.reserved_bytes = tree.record.reserved_bytes.saturating_sub(reserved);
     let file = NewFile {
@@ -141,7 +141,7 @@ pub(crate) fn complete_upload(tree: &mut TreeDraft<'_, '_>, complete: &CompleteF
         client_modified_ms: complete.client_modified_ms,
     };
     let revision = tree.revision(&file, object.content, object.bytes);
-    let found = tree.write_file(place, revision)?;
+    let found = tree.write_file(slot, revision)?;
     let written = written(&found)?;
     upload::complete::remember(&mut tree.bucket, &completion, &written)?;
     Ok(Outcome::ObjectWritten(written))

@@ -40,9 +40,9 @@ pub(crate) fn remove(tree: &mut TreeDraft<'_, '_>, link: LinkId) -> Decision<Out
 /// Counts a download. It is decided in `apply`, so that the last allowed download is granted only once.
 pub(crate) fn count_download(tree: &mut TreeDraft<'_, '_>, link: LinkId) -> Decision<Outcome> {
     let mut record = existing_link(tree, link)?;
-    let is_over = record.expires_ms.is_some_and(|expires_ms| expires_ms <= tree.time_ms());
+    let is_expired = record.expires_ms.is_some_and(|expires_ms| expires_ms <= tree.time_ms());
     let is_used_up = record.downloads_max.is_some_and(|downloads_max| record.downloads >= downloads_max);
-    if is_over || is_used_up {
+    if is_expired || is_used_up {
         return Err(Refusal::LinkExpired.into());
     }
     record.downloads += 1;

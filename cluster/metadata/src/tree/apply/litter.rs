@@ -20,7 +20,7 @@ use crate::tree::{ChangeRecord, EntryName, EntryRecord, FormerPlace, RevisionRec
 /// Entries and revisions that are removed at once. Anything larger goes to the trash.
 const ROWS_MAX: u32 = 1_000;
 /// How many files of a folder, rows of the feed and revisions of a file are looked at.
-const NEARBY: usize = 8;
+const LOOKUPS_MAX: usize = 8;
 /// If an entry has moved more often than this, its oldest former places may have been forgotten.
 const MOVES_MAX: usize = 16;
 
@@ -46,7 +46,7 @@ pub(crate) fn delete_permanently(tree: &mut TreeDraft<'_, '_>, found: LocatedEnt
 fn skips_trash(tree: &TreeDraft<'_, '_>, found: &LocatedEntry) -> Result<bool> {
     let totals = found.record.totals();
     let record = &found.record;
-    if totals.files > NEARBY as u64 || totals.folders > 1 || totals.revisions > u64::from(ROWS_MAX / 2) {
+    if totals.files > LOOKUPS_MAX as u64 || totals.folders > 1 || totals.revisions > u64::from(ROWS_MAX / 2) {
         return Ok(false);
     }
     if !record.is_folder() {
@@ -71,7 +71,7 @@ fn skips_trash(tree: &TreeDraft<'_, '_>, found: &LocatedEntry) -> Result<bool> {
     if !was_always_helper(tree, &found.name, record.id)? {
         return Ok(false);
     }
-    for (name, file) in query::named_children(tree.bucket.draft.view(), tree.space, record.id, &[], NEARBY)? {
+    for (name, file) in query::named_children(tree.bucket.draft.view(), tree.space, record.id, &[], LOOKUPS_MAX)? {
         if comments::has_any(tree, file.id)? || !is_disposable_file(tree, (record.id, true), &name, &file)? {
             return Ok(false);
         }
@@ -107,7 +107,7 @@ fn is_disposable_file(
         if !is_its_backup || is_temporary(&original.name.name) {
             continue;
         }
-        let earlier = query::revisions(view, tree.space, id, None, NEARBY)?;
+        let earlier = query::revisions(view, tree.space, id, None, LOOKUPS_MAX)?;
         if earlier.iter().chain([&saved.head]).any(|revision| has_same_contents(revision, &file.head)) {
             return Ok(true);
         }
@@ -118,7 +118,7 @@ fn is_disposable_file(
 /// Returns the entry that had this name before, and the entries that changed last.
 fn candidate_originals(tree: &TreeDraft<'_, '_>, folder: EntryId, name: &EntryName) -> Result<Vec<EntryId>> {
     let mut entries = Vec::from_iter(tree.last_vacated(folder, &name.key)?.map(|last| last.entry));
-    for seq in (1..=tree.record.seq).rev().take(NEARBY) {
+    for seq in (1..=tree.record.seq).rev().take(LOOKUPS_MAX) {
         if let Some(ChangeRecord::Entry(entry)) = tree.bucket.draft.get(&tree.space.change(seq))? {
             entries.push(entry);
         }
@@ -139,9 +139,9 @@ fn was_always_helper(tree: &TreeDraft<'_, '_>, name: &EntryName, entry: EntryId)
         return Ok(false);
     }
     let places = query::former_places(tree.bucket.draft.view(), tree.space, entry)?;
-    let is_of_helper = |place: &FormerPlace| match place {
+    let has_helper_name = |place: &FormerPlace| match place {
         FormerPlace::Folder { name, .. } => is_helper(&name.name),
         FormerPlace::Trash => true,
     };
-    Ok(places.len() <= MOVES_MAX && places.iter().all(|(_, former)| is_of_helper(&former.place)))
+    Ok(places.len() <= MOVES_MAX && places.iter().all(|(_, former)| has_helper_name(&former.place)))
 }

@@ -26,11 +26,11 @@ pub(crate) fn set(tree: &mut TreeDraft<'_, '_>, folder: EntryId, user: UserId, r
         return Err(Refusal::NotAFolder.into());
     }
     let members = query::members(tree.bucket.draft.view(), tree.space, folder)?;
-    let standing = members.iter().find(|(member, _)| *member == user);
-    if standing.is_none() && members.len() >= MEMBERS_MAX {
+    let existing = members.iter().find(|(member, _)| *member == user);
+    if existing.is_none() && members.len() >= MEMBERS_MAX {
         return Err(Refusal::TooManyEntries { limit: MEMBERS_MAX as u64 }.into());
     }
-    let since_ms = standing.map_or(tree.time_ms(), |(_, member)| member.since_ms);
+    let since_ms = existing.map_or(tree.time_ms(), |(_, member)| member.since_ms);
     tree.bucket.draft.put(tree.space.member(folder, user), &MemberRecord { role, since_ms });
     Ok(Outcome::Done)
 }
@@ -72,9 +72,9 @@ pub(crate) fn authorize_change(
     if !folder.is_editor() {
         return Err(Refusal::RoleForbids.into());
     }
-    let within = SharedScope { tree, folder: &folder };
+    let scope = SharedScope { tree, folder: &folder };
     let change =
-        if folder.is_file() { within.file_change(change.clone()) } else { within.folder_change(change.clone()) }?;
+        if folder.is_file() { scope.file_change(change.clone()) } else { scope.folder_change(change.clone()) }?;
     Ok(AuthorizedTreeChange { change, folder: Some(folder) })
 }
 
@@ -198,12 +198,12 @@ impl TreeDraft<'_, '_> {
 // decide about access.
 
 /// The most entries that one user may share with another, so that nobody can flood somebody else's list.
-const SHARED_BY_ONE_MAX: usize = 1_000;
+const SHARES_PER_USER_MAX: usize = 1_000;
 
 pub(crate) fn note_shared(draft: &mut Draft<'_>, owner: OwnerKey, by: UserId, folder: EntryId) -> Decision<Outcome> {
     let key = OwnerSpace(owner).shared(by, folder);
-    if !draft.exists(&key)? && shared_folder::shared_by(draft.view(), owner, by)?.len() >= SHARED_BY_ONE_MAX {
-        return Err(Refusal::TooManyEntries { limit: SHARED_BY_ONE_MAX as u64 }.into());
+    if !draft.exists(&key)? && shared_folder::shared_by(draft.view(), owner, by)?.len() >= SHARES_PER_USER_MAX {
+        return Err(Refusal::TooManyEntries { limit: SHARES_PER_USER_MAX as u64 }.into());
     }
     draft.put(key, &SharedRecord { noted_ms: draft.time_ms });
     Ok(Outcome::Done)
@@ -217,8 +217,8 @@ pub(crate) fn forget_shared(
     noted_ms: u64,
 ) -> Decision<Outcome> {
     let key = OwnerSpace(owner).shared(by, folder);
-    let standing: Option<SharedRecord> = draft.get(&key)?;
-    if standing == Some(SharedRecord { noted_ms }) {
+    let existing: Option<SharedRecord> = draft.get(&key)?;
+    if existing == Some(SharedRecord { noted_ms }) {
         draft.delete(key);
     }
     Ok(Outcome::Done)

@@ -36,7 +36,7 @@ impl PathSize {
     /// Returns the size of the path of an entry with this name in the last folder of `route`.
     pub(super) fn at(route: &Route, name: &EntryName) -> Self {
         let above = route.folders().iter().skip(1);
-        above.fold(Self::default().below(&name.name), |size, spot| size.below(&spot.name))
+        above.fold(Self::default().below(&name.name), |size, ancestor| size.below(&ancestor.name))
     }
 
     /// Returns the size of the same path with one more name in front.
@@ -74,7 +74,7 @@ impl TreeDraft<'_, '_> {
         };
         let view = self.bucket.draft.view();
         let space = self.space;
-        let bounds = measure(view, space, entry, limit.less(path)?, &mut self.measurable)?;
+        let bounds = measure(view, space, entry, limit.less(path)?, &mut self.measure_budget)?;
         let is_finished = bounds.last().is_none_or(|(_, bound)| bound.unmeasured_from.is_none());
         let rows = bounds.into_iter().map(|(folder, bound)| (space.path_bound(folder), bound.to_bytes_at(level)));
         if !is_finished {
@@ -92,14 +92,14 @@ impl TreeDraft<'_, '_> {
         let (below, _) = known_paths(self.bucket.draft.view(), self.space, entry)?;
         let mut size = below.below(&name.name);
         // The root never moves, and so needs no bound.
-        for spot in route.folders().iter().skip(1).rev() {
-            let key = self.space.path_bound(spot.id);
+        for ancestor in route.folders().iter().skip(1).rev() {
+            let key = self.space.path_bound(ancestor.id);
             if let Some(bound) = self.bucket.draft.get::<PathBoundRecord>(&key)?
                 && !size.fits(bound.below)
             {
                 self.bucket.draft.put(key, &PathBoundRecord { below: bound.below.at_least(size), ..bound });
             }
-            size = size.below(&spot.name);
+            size = size.below(&ancestor.name);
         }
         Ok(())
     }
@@ -126,7 +126,7 @@ fn known_paths(
         Some(PathBoundRecord { below, unmeasured_from: None }) => {
             (PathSize { names: names.min(below.names), bytes: bytes.min(below.bytes) }, None)
         }
-        under_way => (PathSize { names, bytes }, under_way),
+        in_progress => (PathSize { names, bytes }, in_progress),
     })
 }
 
@@ -138,29 +138,29 @@ struct Measuring<'v> {
     /// The bound of the entries before `at`.
     below: PathSize,
     /// The name of the entry at the cursor.
-    at: String,
+    current_name: String,
     cursor: Cursor<'v>,
 }
 
 impl<'v> Measuring<'v> {
-    /// Begins to measure a folder. It resumes the measurement `under_way`, unless the bound found so far exceeds
+    /// Begins to measure a folder. It resumes the measurement `in_progress`, unless the bound found so far exceeds
     /// `limit`.
     fn begin(
         view: &'v dyn MetadataView,
         space: TreeSpace,
         folder: EntryId,
         limit: PathSize,
-        under_way: Option<PathBoundRecord>,
+        in_progress: Option<PathBoundRecord>,
     ) -> Self {
-        let known = under_way.filter(|bound| bound.below.fits(limit)).unwrap_or_default();
-        let at = known.unmeasured_from.unwrap_or_default();
-        let cursor = Cursor::new(view, space.entries_of(folder).starting_at(space.entry_named(folder, &at)));
-        Self { folder, limit, below: known.below, at, cursor }
+        let known = in_progress.filter(|bound| bound.below.fits(limit)).unwrap_or_default();
+        let current_name = known.unmeasured_from.unwrap_or_default();
+        let cursor = Cursor::new(view, space.entries_of(folder).starting_at(space.entry_named(folder, &current_name)));
+        Self { folder, limit, below: known.below, current_name, cursor }
     }
 
     /// Counts the entry at the cursor, whose own paths have this bound.
     fn pass(&mut self, bound: PathSize) {
-        self.below = self.below.at_least(bound.below(&self.at));
+        self.below = self.below.at_least(bound.below(&self.current_name));
         self.cursor.advance();
     }
 }
@@ -176,9 +176,9 @@ fn measure(
 ) -> Decision<Vec<(EntryId, PathBoundRecord)>> {
     let mut bounds = Vec::new();
     let mut open = Vec::new();
-    let (bound, under_way) = known_paths(view, space, top)?;
+    let (bound, in_progress) = known_paths(view, space, top)?;
     if !bound.fits(limit) {
-        open.push(Measuring::begin(view, space, top.id, limit, under_way));
+        open.push(Measuring::begin(view, space, top.id, limit, in_progress));
     }
     while let Some(current) = open.last_mut() {
         let Some((name, entry)) = entry_at(&mut current.cursor)? else {
@@ -190,19 +190,19 @@ fn measure(
             }
             continue;
         };
-        current.at = name;
+        current.current_name = name;
         if *entries_left == 0 {
             break;
         }
         *entries_left -= 1;
-        let limit = current.limit.less(PathSize::default().below(&current.at))?;
+        let limit = current.limit.less(PathSize::default().below(&current.current_name))?;
         match known_paths(view, space, &entry)? {
             (bound, _) if bound.fits(limit) => current.pass(bound),
-            (_, under_way) => open.push(Measuring::begin(view, space, entry.id, limit, under_way)),
+            (_, in_progress) => open.push(Measuring::begin(view, space, entry.id, limit, in_progress)),
         }
     }
-    for Measuring { folder, below, at, .. } in open {
-        bounds.push((folder, PathBoundRecord { below, unmeasured_from: Some(at) }));
+    for Measuring { folder, below, current_name, .. } in open {
+        bounds.push((folder, PathBoundRecord { below, unmeasured_from: Some(current_name) }));
     }
     Ok(bounds)
 }

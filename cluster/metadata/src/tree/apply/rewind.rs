@@ -33,8 +33,8 @@ pub(crate) fn rewind(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind) -> Decision<
     let page = query::rewind_page(&past(tree, rewind), since, cursor, limit)?;
     let mut tally = Tally::default();
     for (done, entry) in page.entries.into_iter().enumerate() {
-        let is_over = tree.bucket.draft.is_full() || (done > 0 && past(tree, rewind).is_over_budget());
-        if is_over || !rewind_entry(tree, rewind, cursor.stage, entry.id, &mut tally)? {
+        let must_stop = tree.bucket.draft.is_full() || (done > 0 && past(tree, rewind).is_over_budget());
+        if must_stop || !rewind_entry(tree, rewind, cursor.stage, entry.id, &mut tally)? {
             return Ok(tally.outcome(entry.lost_before, Some(entry.cursor)));
         }
     }
@@ -103,26 +103,27 @@ fn rewind_entry(
 fn past<'t>(tree: &'t TreeDraft<'_, '_>, rewind: &Rewind) -> Past<'t> {
     let view = tree.bucket.draft.view();
     let level = tree.bucket.draft.level;
-    Past { view, space: tree.space, folder: rewind.folder, to_ms: rewind.to_ms, level, recalled: &tree.recalled }
+    Past { view, space: tree.space, folder: rewind.folder, to_ms: rewind.to_ms, level, places_read: &tree.places_read }
 }
 
 /// Moves an entry back to where it was. The folders above it are moved back first, so that no folder can end up inside
 /// itself.
 fn put_back(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind, entry: EntryId, counts: &mut RewindCounts) -> Decision<()> {
-    let Some(standing) = past(tree, rewind).current_entry(entry)? else {
+    let Some(current) = past(tree, rewind).current_entry(entry)? else {
         return Ok(());
     };
-    let (way, makes_room) = match past(tree, rewind).past_place(entry, &standing)? {
-        PastPlace::Inside(way) => (way, true),
+    let (former_route, displaces_occupant) = match past(tree, rewind).past_place(entry, &current)? {
+        PastPlace::Inside(former_route) => (former_route, true),
         // An entry that has the name there is not part of this rewind, and keeps it.
         PastPlace::Outside(past_place) => (vec![(entry, past_place)], false),
-        PastPlace::Away | PastPlace::Lost => return Ok(()),
+        PastPlace::NotLive | PastPlace::Lost => return Ok(()),
     };
-    for (entry, past_place) in way.into_iter().rev() {
-        let Some(standing) = past(tree, rewind).current_entry(entry)? else {
+    for (entry, past_place) in former_route.into_iter().rev() {
+        let Some(current) = past(tree, rewind).current_entry(entry)? else {
             return Ok(());
         };
-        if !standing.is_at(&past_place) && !place_entry(tree, rewind, standing, &past_place, makes_room, counts)? {
+        if !current.is_at(&past_place) && !place_entry(tree, rewind, current, &past_place, displaces_occupant, counts)?
+        {
             return Ok(());
         }
     }
@@ -133,35 +134,35 @@ fn put_back(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind, entry: EntryId, count
 fn place_entry(
     tree: &mut TreeDraft<'_, '_>,
     rewind: &Rewind,
-    standing: PastEntry,
+    current: PastEntry,
     past_place: &FolderPlace,
-    makes_room: bool,
+    displaces_occupant: bool,
     counts: &mut RewindCounts,
 ) -> Decision<bool> {
-    let id = standing.record.id;
+    let id = current.record.id;
     let route = query::route_of(tree.bucket.draft.view(), tree.space, past_place.parent)?;
     let Some(route) = route.filter(|route| route.depth() <= DEPTH_MAX && !route.contains(id)) else {
         return Ok(false);
     };
     let mut name = past_place.name.clone();
     let occupant = tree.child(&route, &name)?;
-    if let Some(found) = occupant.as_ref().filter(|found| found.record.id != id && !makes_room) {
+    if let Some(found) = occupant.as_ref().filter(|found| found.record.id != id && !displaces_occupant) {
         match free_name(tree, &route, Some(&numbered_rename(&name, found.record.is_folder())))? {
             Some(other) => name = other,
             None => return Ok(false),
         }
     }
-    let former = current_path(tree, &standing)?;
-    tree.check_paths(&standing.record, former, PathSize::at(&route, &name))?;
+    let former = current_path(tree, &current)?;
+    tree.check_paths(&current.record, former, PathSize::at(&route, &name))?;
     match occupant {
         Some(found) if found.record.id == id => {
             respell(tree, found, &name)?;
             counts.moved += 1;
             return Ok(true);
         }
-        Some(found) if makes_room => {
-            let has_room = displace_occupant(tree, rewind, found, counts)?;
-            if !has_room {
+        Some(found) if displaces_occupant => {
+            let is_name_free = displace_occupant(tree, rewind, found, counts)?;
+            if !is_name_free {
                 return Ok(false);
             }
         }
@@ -175,8 +176,8 @@ fn place_entry(
             found.record
         }
         None => {
-            let entries = query::entry_count(&standing.record);
-            let Some(record) = extract_from_trash(tree, standing)? else {
+            let entries = query::entry_count(&current.record);
+            let Some(record) = extract_from_trash(tree, current)? else {
                 return Ok(false);
             };
             counts.restored += entries;
@@ -189,8 +190,8 @@ fn place_entry(
 
 /// Returns the size of the path that an entry has, or had when it was deleted. It is zero for an entry in a deleted
 /// folder.
-fn current_path(tree: &TreeDraft<'_, '_>, standing: &PastEntry) -> Result<PathSize> {
-    let path = match &standing.place {
+fn current_path(tree: &TreeDraft<'_, '_>, current: &PastEntry) -> Result<PathSize> {
+    let path = match &current.place {
         PlaceRecord::Live { parent, name } => {
             query::route_of(tree.bucket.draft.view(), tree.space, *parent)?.map(|route| PathSize::at(&route, name))
         }
@@ -210,7 +211,7 @@ fn displace_occupant(
     let id = found.record.id;
     let past = past(tree, rewind);
     let is_away = match past.current_entry(id)? {
-        Some(standing) => matches!(past.past_place(id, &standing)?, PastPlace::Away),
+        Some(current) => matches!(past.past_place(id, &current)?, PastPlace::NotLive),
         None => false,
     };
     let is_empty = found.record.folder().is_none_or(|folder| folder.totals.files + folder.totals.folders == 0);
@@ -231,8 +232,8 @@ fn displace_occupant(
 }
 
 /// Takes an entry out of the trash, or out of a folder in the trash. Returns `None` if that item is being purged.
-fn extract_from_trash(tree: &mut TreeDraft<'_, '_>, standing: PastEntry) -> Result<Option<EntryRecord>> {
-    let (parent, name) = match standing.place {
+fn extract_from_trash(tree: &mut TreeDraft<'_, '_>, current: PastEntry) -> Result<Option<EntryRecord>> {
+    let (parent, name) = match current.place {
         PlaceRecord::Trashed { seq } => {
             let item = tree.trash_item(seq)?.filter(|item| !item.purging);
             return item.map(|item| tree.leave_trash(item)).transpose();
@@ -240,11 +241,11 @@ fn extract_from_trash(tree: &mut TreeDraft<'_, '_>, standing: PastEntry) -> Resu
         PlaceRecord::Live { parent, name } => (parent, name),
     };
     let mut at = parent;
-    let mut between = Vec::new();
+    let mut ancestors = Vec::new();
     let item = loop {
         match tree.bucket.draft.get(&tree.space.place(at))? {
-            Some(PlaceRecord::Live { parent, name }) if between.len() <= ROUTE_MAX => {
-                between.push(RouteFolder { id: at, parent, name: name.name });
+            Some(PlaceRecord::Live { parent, name }) if ancestors.len() <= ROUTE_MAX => {
+                ancestors.push(RouteFolder { id: at, parent, name: name.name });
                 at = parent;
             }
             Some(PlaceRecord::Trashed { seq }) => break tree.trash_item(seq)?,
@@ -254,17 +255,17 @@ fn extract_from_trash(tree: &mut TreeDraft<'_, '_>, standing: PastEntry) -> Resu
     let Some(mut item) = item.filter(|item| !item.purging) else {
         return Ok(None);
     };
-    let going = TotalsChange::removing(standing.record.totals());
-    tree.unlink(parent, &name, standing.record.is_folder());
-    between.iter().try_for_each(|spot| tree.touch_folder(spot, going))?;
+    let removal = TotalsChange::removing(current.record.totals());
+    tree.unlink(parent, &name, current.record.is_folder());
+    ancestors.iter().try_for_each(|ancestor| tree.touch_folder(ancestor, removal))?;
     if let EntryKind::Folder(folder) = &mut item.entry.kind {
-        folder.totals = going.added_to(folder.totals)?;
+        folder.totals = removal.added_to(folder.totals)?;
     }
     tree.bucket.draft.put(tree.space.trash(item.seq), &item);
-    tree.count_files(standing.record.totals(), 1);
-    tree.change_trash(going)?;
-    tree.record_former_place(standing.record.id, FormerPlace::Folder { parent, name }, tree.record.seq + 1)?;
-    Ok(Some(standing.record))
+    tree.count_files(current.record.totals(), 1);
+    tree.change_trash(removal)?;
+    tree.record_former_place(current.record.id, FormerPlace::Folder { parent, name }, tree.record.seq + 1)?;
+    Ok(Some(current.record))
 }
 
 /// Returns the pattern for a free name beside this one: `stem (1).ext`.
@@ -272,9 +273,9 @@ fn numbered_rename(name: &EntryName, is_folder: bool) -> AutoRename {
     let dots = |text: &str| text.rfind('.').filter(|at| *at > 0 && !is_folder);
     let part = |name: &str, key: &str| EntryName { name: name.to_owned(), key: key.to_owned() };
     let (stem, extension) = match (dots(&name.name), dots(&name.key)) {
-        (Some(of_name), Some(of_key)) => {
-            let (stem, extension) = name.name.split_at(of_name);
-            let (stem_key, extension_key) = name.key.split_at(of_key);
+        (Some(name_dot), Some(key_dot)) => {
+            let (stem, extension) = name.name.split_at(name_dot);
+            let (stem_key, extension_key) = name.key.split_at(key_dot);
             (part(stem, stem_key), part(extension, extension_key))
         }
         _ => (name.clone(), part("", "")),
@@ -292,8 +293,8 @@ impl TreeDraft<'_, '_> {
     /// Records that the entry leaves this place with the change `seq`.
     pub(crate) fn record_former_place(&mut self, entry: EntryId, place: FormerPlace, seq: u64) -> Result<()> {
         let known = query::former_places(self.bucket.draft.view(), self.space, entry)?;
-        let too_many = (known.len() + 1).saturating_sub(FORMER_PLACES_MAX);
-        for (seq, _) in known.iter().take(too_many) {
+        let excess = (known.len() + 1).saturating_sub(FORMER_PLACES_MAX);
+        for (seq, _) in known.iter().take(excess) {
             self.bucket.draft.delete(self.space.stood(entry, *seq));
         }
         let record = FormerPlaceRecord { until_ms: self.time_ms(), place };

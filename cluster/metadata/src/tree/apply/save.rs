@@ -65,14 +65,14 @@ fn save_over_file(
     if from.record.id == file.record.id {
         return Err(Refusal::IntoItself.into());
     }
-    let is_named_so = is_named_as_draft(from, &file.name);
+    let has_draft_name = is_named_as_draft(from, &file.name);
     // Unless `from` has a temporary name, replacing its own backup or a younger file is a plain rename.
-    let may_be_draft = if is_named_so {
+    let may_be_draft = if has_draft_name {
         !is_temporary(&file.name.name)
     } else {
         from.record.id > file.record.id && !is_backup_of(&file.name.name, &from.name.name)
     };
-    if save.is_move && !(may_be_draft && is_fresh_draft(tree, from, is_named_so)?) {
+    if save.is_move && !(may_be_draft && is_fresh_draft(tree, from, has_draft_name)?) {
         return Ok(None);
     }
     take_contents(tree, from, file, save.is_move).map(Some)
@@ -86,19 +86,19 @@ pub(crate) fn save_to_vacated_name(
     name: &EntryName,
     is_move: bool,
 ) -> Decision<Option<LocatedEntry>> {
-    let is_named_so = is_named_as_draft(from, name);
-    if from.record.is_folder() || !(is_named_so || is_move && may_be_named_as_draft(&from.name.name, &name.name)) {
+    let has_draft_name = is_named_as_draft(from, name);
+    if from.record.is_folder() || !(has_draft_name || is_move && may_be_named_as_draft(&from.name.name, &name.name)) {
         return Ok(None);
     }
-    let Some(departed) = find_displaced_file(tree, route, name, true)? else { return Ok(None) };
-    let id = match &departed {
+    let Some(displaced) = find_displaced_file(tree, route, name, true)? else { return Ok(None) };
+    let id = match &displaced {
         DisplacedFile::Trashed(item) => item.entry.id,
         DisplacedFile::Renamed(file) => file.record.id,
     };
-    if from.record.id == id || !is_named_so && from.record.id < id || !is_fresh_draft(tree, from, is_named_so)? {
+    if from.record.id == id || !has_draft_name && from.record.id < id || !is_fresh_draft(tree, from, has_draft_name)? {
         return Ok(None);
     }
-    let file = restore_displaced_file(tree, departed, route, name)?;
+    let file = restore_displaced_file(tree, displaced, route, name)?;
     take_contents(tree, from, file, is_move).map(Some)
 }
 
@@ -122,17 +122,21 @@ pub(crate) fn find_displaced_file(
     let moves_since =
         query::former_places(view, tree.space, last.entry)?.iter().filter(|(seq, _)| *seq > last.seq).count();
     let is_backup_name = |folder: EntryId, backup: &str| {
-        let is_odd = is_random(backup, &name.name);
-        let is_other = has_other_extension(backup, &name.name);
-        let is_unusual = if has_draft { is_odd || is_other } else { is_odd && is_other };
+        let has_random_part = is_random(backup, &name.name);
+        let extension_differs = has_other_extension(backup, &name.name);
+        let is_unusual =
+            if has_draft { has_random_part || extension_differs } else { has_random_part && extension_differs };
         is_backup_of(backup, &name.name) || is_unusual && folder == route.folder()
     };
     if let Some(PlaceRecord::Trashed { seq }) = tree.bucket.draft.get(&tree.space.place(last.entry))? {
-        let is_of_save = |item: &TrashRecord| {
+        let is_part_of_save = |item: &TrashRecord| {
             seq == last.seq
                 || moves_since == 1 && item.by == tree.author && is_backup_name(item.parent, &item.name.name)
         };
-        return Ok(tree.trash_item(seq)?.filter(|item| !item.purging && is_of_save(item)).map(DisplacedFile::Trashed));
+        return Ok(tree
+            .trash_item(seq)?
+            .filter(|item| !item.purging && is_part_of_save(item))
+            .map(DisplacedFile::Trashed));
     }
     let is_backup =
         |file: &LocatedEntry| is_backup_name(file.route.folder(), &file.name.name) || is_in_helper_folder(file);
@@ -143,11 +147,11 @@ pub(crate) fn find_displaced_file(
 /// Puts the file back under its name. A copy takes its backup name.
 pub(crate) fn restore_displaced_file(
     tree: &mut TreeDraft<'_, '_>,
-    departed: DisplacedFile,
+    displaced: DisplacedFile,
     route: &Route,
     name: &EntryName,
 ) -> Decision<LocatedEntry> {
-    let record = match departed {
+    let record = match displaced {
         DisplacedFile::Trashed(item) => tree.leave_trash(item)?,
         DisplacedFile::Renamed(file) => {
             tree.vacate(&file)?;

@@ -145,8 +145,8 @@ fn part_at(offset: u64) -> Decision<u16> {
 /// Stores a part. Returns the size of the one that it replaces.
 fn store_part(tree: &mut TreeDraft<'_, '_>, append: &AppendSession, number: u16) -> Decision<u64> {
     let owner = tree.space.0.owner;
-    let place = tree.space.0.part(append.session, number);
-    let replaced: Option<PartRecord> = tree.bucket.draft.get(&place)?;
+    let part_key = tree.space.0.part(append.session, number);
+    let replaced: Option<PartRecord> = tree.bucket.draft.get(&part_key)?;
     object::references::add_first_reference(tree.bucket.draft, owner, &append.part.content)?;
     let record = PartRecord {
         number,
@@ -156,7 +156,7 @@ fn store_part(tree: &mut TreeDraft<'_, '_>, append: &AppendSession, number: u16)
         content: append.part.content.content.clone(),
         checksum: append.part.checksum.clone(),
     };
-    tree.bucket.draft.put(place, &record);
+    tree.bucket.draft.put(part_key, &record);
     tree.bucket.change.bytes += signed(record.bytes);
     let Some(replaced) = replaced else {
         return Ok(0);
@@ -168,9 +168,9 @@ fn store_part(tree: &mut TreeDraft<'_, '_>, append: &AppendSession, number: u16)
 
 /// Updates the session's reserved quota to the announced bytes that have not arrived yet.
 fn settle_reserve(tree: &mut TreeDraft<'_, '_>, session: &mut SessionRecord) {
-    let still = session.bytes.unwrap_or(0).saturating_sub(session.received);
-    tree.record.reserved_bytes = (tree.record.reserved_bytes + still).saturating_sub(session.reserved);
-    session.reserved = still;
+    let outstanding = session.bytes.unwrap_or(0).saturating_sub(session.received);
+    tree.record.reserved_bytes = (tree.record.reserved_bytes + outstanding).saturating_sub(session.reserved);
+    session.reserved = outstanding;
 }
 
 impl TreeDraft<'_, '_> {

@@ -20,7 +20,7 @@ pub(crate) enum Target {
 #[expect(clippy::large_enum_variant, reason = "it lives for one decision")]
 pub(crate) enum FileSlot {
     /// A new revision of this file.
-    Over(LocatedEntry),
+    Existing(LocatedEntry),
     Free(Route, EntryName),
 }
 
@@ -34,29 +34,29 @@ pub(crate) struct WriteIntent<'c> {
 }
 
 pub(crate) fn put_file(tree: &mut TreeDraft<'_, '_>, put: &PutFile) -> Decision<Outcome> {
-    let wanted = WriteIntent {
+    let intent = WriteIntent {
         path: &put.path,
         mode: &put.mode,
         rename: put.rename.as_ref(),
         bytes: put.content.bytes,
         content_hash: put.file.content_hash,
     };
-    let place = match find(tree, &wanted)? {
+    let slot = match find(tree, &intent)? {
         Target::Unchanged(found) => return Ok(unchanged(found)),
-        Target::Write(place) => place,
+        Target::Write(slot) => slot,
     };
     object::references::add_first_reference(tree.bucket.draft, tree.space.0.owner, &put.content)?;
     let revision = tree.revision(&put.file, put.content.content.clone(), put.content.bytes);
-    Ok(changed(tree.write_file(place, revision)?))
+    Ok(changed(tree.write_file(slot, revision)?))
 }
 
-pub(crate) fn find(tree: &mut TreeDraft<'_, '_>, wanted: &WriteIntent<'_>) -> Decision<Target> {
-    let Some((name, parents)) = wanted.path.split_last() else {
+pub(crate) fn find(tree: &mut TreeDraft<'_, '_>, intent: &WriteIntent<'_>) -> Decision<Target> {
+    let Some((name, parents)) = intent.path.split_last() else {
         return Err(root_exists());
     };
     let route = tree.ensure_folders(parents)?;
     let Some(found) = tree.child(&route, name)? else {
-        match wanted.mode {
+        match intent.mode {
             WriteMode::Add | WriteMode::Overwrite => {}
             WriteMode::Update { .. } => return Err(Refusal::NoSuchEntry.into()),
             WriteMode::Replace(condition) => object::apply::check_condition(condition, None)?,
@@ -65,27 +65,27 @@ pub(crate) fn find(tree: &mut TreeDraft<'_, '_>, wanted: &WriteIntent<'_>) -> De
     };
 
     let exists = Refusal::EntryExists { entry: found.record.id, is_folder: found.record.is_folder() };
-    let refusal = match (&found.record.kind, wanted.mode) {
+    let refusal = match (&found.record.kind, intent.mode) {
         (EntryKind::Folder(_), WriteMode::Replace(_)) => return Err(Refusal::NotAFile.into()),
         (EntryKind::Folder(_), _) => exists,
         (EntryKind::File(file), WriteMode::Replace(condition)) => {
             object::apply::check_condition(condition, Some(&file.head.etag))?;
-            return Ok(Target::Write(FileSlot::Over(found)));
+            return Ok(Target::Write(FileSlot::Existing(found)));
         }
-        (EntryKind::File(file), _) if has_same_content(&file.head, wanted) => return Ok(Target::Unchanged(found)),
-        (EntryKind::File(_), WriteMode::Overwrite) => return Ok(Target::Write(FileSlot::Over(found))),
+        (EntryKind::File(file), _) if has_same_content(&file.head, intent) => return Ok(Target::Unchanged(found)),
+        (EntryKind::File(_), WriteMode::Overwrite) => return Ok(Target::Write(FileSlot::Existing(found))),
         (EntryKind::File(file), WriteMode::Update { rev }) if file.head.rev == *rev => {
-            return Ok(Target::Write(FileSlot::Over(found)));
+            return Ok(Target::Write(FileSlot::Existing(found)));
         }
         (EntryKind::File(file), WriteMode::Update { .. }) => Refusal::StaleRevision { head: file.head.rev },
         (EntryKind::File(_), WriteMode::Add) => exists,
     };
-    let name = free_name(tree, &route, wanted.rename)?.ok_or(refusal)?;
+    let name = free_name(tree, &route, intent.rename)?.ok_or(refusal)?;
     Ok(Target::Write(FileSlot::Free(route, name)))
 }
 
-fn has_same_content(head: &RevisionRecord, wanted: &WriteIntent<'_>) -> bool {
-    head.content_hash.is_some() && head.content_hash == wanted.content_hash && head.bytes == wanted.bytes
+fn has_same_content(head: &RevisionRecord, intent: &WriteIntent<'_>) -> bool {
+    head.content_hash.is_some() && head.content_hash == intent.content_hash && head.bytes == intent.bytes
 }
 
 impl TreeDraft<'_, '_> {
@@ -110,14 +110,14 @@ impl TreeDraft<'_, '_> {
     }
 
     /// Writes contents that already have their reference.
-    pub(crate) fn write_file(&mut self, place: FileSlot, mut revision: RevisionRecord) -> Decision<LocatedEntry> {
+    pub(crate) fn write_file(&mut self, slot: FileSlot, mut revision: RevisionRecord) -> Decision<LocatedEntry> {
         self.bucket.change.versions += 1;
         self.bucket.change.bytes += crate::bucket::draft::signed(revision.bytes);
-        match place {
-            FileSlot::Over(found) => self.write_revision(found, revision),
+        match slot {
+            FileSlot::Existing(found) => self.write_revision(found, revision),
             FileSlot::Free(route, name) => match self.predecessor(&route, &name)? {
-                Some(departed) => {
-                    let found = save::restore_displaced_file(self, departed, &route, &name)?;
+                Some(displaced) => {
+                    let found = save::restore_displaced_file(self, displaced, &route, &name)?;
                     if self.detects_saves {
                         save::keep_private(&found, &mut revision);
                     }
@@ -167,8 +167,8 @@ impl TreeDraft<'_, '_> {
     /// Returns the file that an upload to this free name continues: one that is being saved, or the last one deleted
     /// here.
     fn predecessor(&self, route: &Route, name: &EntryName) -> Result<Option<DisplacedFile>> {
-        if let Some(departed) = save::find_displaced_file(self, route, name, false)? {
-            return Ok(Some(departed));
+        if let Some(displaced) = save::find_displaced_file(self, route, name, false)? {
+            return Ok(Some(displaced));
         }
         let Some(last) = self.last_vacated(route.folder(), &name.key)? else {
             return Ok(None);
@@ -179,8 +179,8 @@ impl TreeDraft<'_, '_> {
         let Some(item) = self.trash_item(seq)? else {
             return Ok(None);
         };
-        let lay_here = item.parent == route.folder() && item.name.key == name.key;
-        if !lay_here || item.purging || item.entry.is_folder() || !save::may_continue(self, &item)? {
+        let was_deleted_here = item.parent == route.folder() && item.name.key == name.key;
+        if !was_deleted_here || item.purging || item.entry.is_folder() || !save::may_continue(self, &item)? {
             return Ok(None);
         }
         Ok(Some(DisplacedFile::Trashed(item)))

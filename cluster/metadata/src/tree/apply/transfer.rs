@@ -30,11 +30,11 @@ pub(super) fn step(tree: &mut TreeDraft<'_, '_>, run: TransferRun, step: &Transf
             Ok(Outcome::CopyBegun { copy: copy.folder.id })
         }
         TransferStep::Claim { copy } => in_copy(tree, run, *copy, |_, _| Ok(Outcome::Done)),
-        TransferStep::AddFolder { copy, place } => {
-            in_copy(tree, run, *copy, |tree, copy| add_folder(tree, copy, place))
+        TransferStep::AddFolder { copy, place: arriving } => {
+            in_copy(tree, run, *copy, |tree, copy| add_folder(tree, copy, arriving))
         }
-        TransferStep::AddRevision { copy, place, content, revision } => {
-            in_copy(tree, run, *copy, |tree, copy| add_revision(tree, copy, place, content, revision))
+        TransferStep::AddRevision { copy, place: arriving, content, revision } => {
+            in_copy(tree, run, *copy, |tree, copy| add_revision(tree, copy, arriving, content, revision))
         }
         TransferStep::Discard { copy, entry } => {
             in_copy(tree, run, *copy, |tree, copy| discard(tree, run, copy, *entry))
@@ -100,27 +100,27 @@ fn in_copy<'d, 'a>(
 
 /// Returns an entry and the folders above it, without the copy itself. Refused unless the entry is in the copy.
 fn check_inside(tree: &TreeDraft<'_, '_>, copy: EntryId, mut entry: EntryId) -> Decision<Vec<RouteFolder>> {
-    let mut spots = Vec::new();
+    let mut ancestors = Vec::new();
     while entry != copy {
         let Some(PlaceRecord::Live { parent, name }) = tree.bucket.draft.get(&tree.space.place(entry))? else {
             return Err(Refusal::NoSuchEntry.into());
         };
-        if spots.len() == DEPTH_MAX {
+        if ancestors.len() == DEPTH_MAX {
             return Err(Refusal::PathTooDeep.into());
         }
-        spots.push(RouteFolder { id: entry, parent, name: name.name });
+        ancestors.push(RouteFolder { id: entry, parent, name: name.name });
         entry = parent;
     }
-    Ok(spots)
+    Ok(ancestors)
 }
 
 /// Changes the totals of a folder in the copy, and of those above it.
 fn count(tree: &mut TreeDraft<'_, '_>, copy: &mut CopyRecord, folder: EntryId, change: TotalsChange) -> Decision<()> {
-    for spot in check_inside(tree, copy.folder.id, folder)? {
-        if !tree.bucket.draft.exists(&tree.space.entry(spot.parent, &spot.name, true))? {
+    for ancestor in check_inside(tree, copy.folder.id, folder)? {
+        if !tree.bucket.draft.exists(&tree.space.entry(ancestor.parent, &ancestor.name, true))? {
             return Err(Refusal::NotAFolder.into());
         }
-        tree.touch_folder(&spot, change)?;
+        tree.touch_folder(&ancestor, change)?;
     }
     if let EntryKind::Folder(top) = &mut copy.folder.kind {
         top.totals = change.added_to(top.totals)?;
@@ -128,35 +128,36 @@ fn count(tree: &mut TreeDraft<'_, '_>, copy: &mut CopyRecord, folder: EntryId, c
     Ok(())
 }
 
-fn add_folder(tree: &mut TreeDraft<'_, '_>, copy: &mut CopyRecord, place: &ArrivingEntry) -> Decision<Outcome> {
-    if let Some((_, taken)) = query::child_by_name(tree.bucket.draft.view(), tree.space, place.parent, &place.name.key)?
+fn add_folder(tree: &mut TreeDraft<'_, '_>, copy: &mut CopyRecord, arriving: &ArrivingEntry) -> Decision<Outcome> {
+    if let Some((_, taken)) =
+        query::child_by_name(tree.bucket.draft.view(), tree.space, arriving.parent, &arriving.name.key)?
     {
         return Err(Refusal::EntryExists { entry: taken.id, is_folder: taken.is_folder() }.into());
     }
-    let entry = EntryRecord { created_ms: place.created_ms, ..empty_folder(tree) };
-    count(tree, copy, place.parent, TotalsChange::adding(entry.totals()))?;
-    tree.write_entry_rows(place.parent, &place.name, &entry);
+    let entry = EntryRecord { created_ms: arriving.created_ms, ..empty_folder(tree) };
+    count(tree, copy, arriving.parent, TotalsChange::adding(entry.totals()))?;
+    tree.write_entry_rows(arriving.parent, &arriving.name, &entry);
     Ok(Outcome::EntryChanged(EntryChanged { path: String::new(), entry, unchanged: false, trashed: None }))
 }
 
 fn add_revision(
     tree: &mut TreeDraft<'_, '_>,
     copy: &mut CopyRecord,
-    place: &ArrivingEntry,
+    arriving: &ArrivingEntry,
     content: &NewContent,
     revision: &RevisionRecord,
 ) -> Decision<Outcome> {
     if content.bytes != revision.bytes {
         return Err(Refusal::SizeMismatch.into());
     }
-    let older = query::child_by_name(tree.bucket.draft.view(), tree.space, place.parent, &place.name.key)?;
+    let older = query::child_by_name(tree.bucket.draft.view(), tree.space, arriving.parent, &arriving.name.key)?;
     let before = older.as_ref().map(|(_, record)| record.totals()).unwrap_or_default();
     let seq = tree.record.seq;
     let head = RevisionRecord { rev: seq + 1, content: content.content.clone(), ..revision.clone() };
     let mut file = FileRecord { head, revisions: 0, revision_bytes: 0 };
     let id = match older {
         None => tree.next_entry(),
-        Some((name, EntryRecord { id, kind: EntryKind::File(old), .. })) if name == place.name => {
+        Some((name, EntryRecord { id, kind: EntryKind::File(old), .. })) if name == arriving.name => {
             file.head.rev = seq.max(old.head.rev) + 1;
             (file.revisions, file.revision_bytes) = (old.revisions + 1, old.revision_bytes + old.head.bytes);
             tree.bucket.draft.put(tree.space.revision(id, old.head.rev), &old.head);
@@ -170,23 +171,23 @@ fn add_revision(
     references::add_first_reference(tree.bucket.draft, tree.space.0.owner, content)?;
     tree.bucket.change.versions += 1;
     tree.bucket.change.bytes += signed(content.bytes);
-    let record = EntryRecord { id, created_ms: place.created_ms, changed_seq: seq, kind: EntryKind::File(file) };
-    count(tree, copy, place.parent, TotalsChange::between(before, record.totals()))?;
-    tree.write_entry_rows(place.parent, &place.name, &record);
+    let record = EntryRecord { id, created_ms: arriving.created_ms, changed_seq: seq, kind: EntryKind::File(file) };
+    count(tree, copy, arriving.parent, TotalsChange::between(before, record.totals()))?;
+    tree.write_entry_rows(arriving.parent, &arriving.name, &record);
     Ok(Outcome::Done)
 }
 
 /// Removes an entry from the copy by moving it into a second hidden copy. There it can be deleted in steps, while the
 /// totals of this copy stay exact.
 fn discard(tree: &mut TreeDraft<'_, '_>, run: TransferRun, copy: &mut CopyRecord, entry: EntryId) -> Decision<Outcome> {
-    let found = query::wherever(tree.bucket.draft.view(), tree.space, entry)?;
+    let found = query::find_anywhere(tree.bucket.draft.view(), tree.space, entry)?;
     let Some((record, PlaceRecord::Live { parent, name })) = found else { return Err(Refusal::NoSuchEntry.into()) };
     count(tree, copy, parent, TotalsChange::removing(record.totals()))?;
     tree.unlink(parent, &name, record.is_folder());
-    let waste = CopyRecord { purging: true, ..empty_copy(tree, run) };
-    tree.write_entry_rows(waste.folder.id, &name, &record);
-    store(tree, &waste);
-    Ok(Outcome::CopyBegun { copy: waste.folder.id })
+    let discarded = CopyRecord { purging: true, ..empty_copy(tree, run) };
+    tree.write_entry_rows(discarded.folder.id, &name, &record);
+    store(tree, &discarded);
+    Ok(Outcome::CopyBegun { copy: discarded.folder.id })
 }
 
 fn arrive(

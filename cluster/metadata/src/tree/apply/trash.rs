@@ -75,10 +75,10 @@ fn former_place(
     rename: Option<&AutoRename>,
 ) -> Decision<(Route, EntryName)> {
     let route = query::route_of(tree.bucket.draft.view(), tree.space, item.parent)?.ok_or(Refusal::ParentGone)?;
-    let Some(standing) = tree.child(&route, &item.name)? else {
+    let Some(existing) = tree.child(&route, &item.name)? else {
         return Ok((route, item.name.clone()));
     };
-    let taken = Refusal::EntryExists { entry: standing.record.id, is_folder: standing.record.is_folder() };
+    let taken = Refusal::EntryExists { entry: existing.record.id, is_folder: existing.record.is_folder() };
     let name = free_name(tree, &route, rename)?.ok_or(taken)?;
     Ok((route, name))
 }
@@ -119,8 +119,8 @@ pub(crate) fn relocate(
     if route.contains(from.record.id) {
         return Err(Refusal::IntoItself.into());
     }
-    let stays = route.folder() == from.route.folder() && name.key == from.name.key;
-    if stays {
+    let is_same_name = route.folder() == from.route.folder() && name.key == from.name.key;
+    if is_same_name {
         return respell(tree, from, name);
     }
     let (route, name) = free_place(tree, to, rename)?;
@@ -193,10 +193,10 @@ pub(crate) fn free_place(
         return Err(root_exists());
     };
     let route = tree.ensure_folders(parents)?;
-    let Some(standing) = tree.child(&route, name)? else {
+    let Some(existing) = tree.child(&route, name)? else {
         return Ok((route, name.clone()));
     };
-    let taken = Refusal::EntryExists { entry: standing.record.id, is_folder: standing.record.is_folder() };
+    let taken = Refusal::EntryExists { entry: existing.record.id, is_folder: existing.record.is_folder() };
     let name = free_name(tree, &route, rename)?.ok_or(taken)?;
     Ok((route, name))
 }

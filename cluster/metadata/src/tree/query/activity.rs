@@ -61,29 +61,29 @@ pub struct Activity {
 pub fn activity(
     view: &dyn MetadataView,
     space: TreeSpace,
-    wanted: Activity,
+    query: Activity,
 ) -> Result<(Vec<ActivityEvent>, Option<u64>)> {
     let view = &Metered::new(view);
-    let asked = FeedScope { view, space, folder: wanted.folder, recursive: true };
+    let scope = FeedScope { view, space, folder: query.folder, recursive: true };
     let mut found = Vec::new();
     let mut last = None;
     let mut seen = 0_usize;
     // Usually every row counts, and one more tells whether there is another page.
-    let mut batch = wanted.limit.min(BATCH_MAX) + 1;
-    let rows_max = if wanted.files_only { wanted.limit.saturating_mul(ROWS_PER_FILE_MAX) } else { ROWS_MAX };
-    let rows_before = if wanted.files_only { file_rows_before } else { feed_rows_before };
+    let mut batch = query.limit.min(BATCH_MAX) + 1;
+    let rows_max = if query.files_only { query.limit.saturating_mul(ROWS_PER_FILE_MAX) } else { ROWS_MAX };
+    let rows_before = if query.files_only { file_rows_before } else { feed_rows_before };
     loop {
-        let rows = rows_before(view, space, last.unwrap_or(wanted.before), batch)?;
+        let rows = rows_before(view, space, last.unwrap_or(query.before), batch)?;
         let is_end = rows.len() < batch;
         for (seq, row) in rows {
-            if found.len() == wanted.limit || seen == rows_max.min(ROWS_MAX) || view.is_over_budget() {
+            if found.len() == query.limit || seen == rows_max.min(ROWS_MAX) || view.is_over_budget() {
                 return Ok((found, last));
             }
             (last, seen) = (Some(seq), seen + 1);
             found.extend(match row {
-                ChangeRecord::Entry(entry) => entry_activity(&asked, entry, wanted.files_only)?,
-                ChangeRecord::Vacated { .. } if wanted.files_only => None,
-                ChangeRecord::Vacated { parent, key } => vacated_activity(&asked, parent, &key, seq)?,
+                ChangeRecord::Entry(entry) => entry_activity(&scope, entry, query.files_only)?,
+                ChangeRecord::Vacated { .. } if query.files_only => None,
+                ChangeRecord::Vacated { parent, key } => vacated_activity(&scope, parent, &key, seq)?,
             });
         }
         if is_end {
@@ -123,19 +123,19 @@ fn last_rows(view: &dyn MetadataView, from: &[u8], to: &[u8], limit: usize) -> R
     rows.into_iter().collect()
 }
 
-fn entry_activity(asked: &FeedScope<'_>, entry: EntryId, files_only: bool) -> Result<Option<ActivityEvent>> {
-    let found = find(asked.view, asked.space, &At::Entry(entry))?;
-    let found = found.filter(|found| found.route.contains(asked.folder) && !(files_only && found.record.is_folder()));
+fn entry_activity(scope: &FeedScope<'_>, entry: EntryId, files_only: bool) -> Result<Option<ActivityEvent>> {
+    let found = find(scope.view, scope.space, &At::Entry(entry))?;
+    let found = found.filter(|found| found.route.contains(scope.folder) && !(files_only && found.record.is_folder()));
     let Some(found) = found else { return Ok(None) };
     let written = found.record.file().map_or(0, |file| file.head.rev);
     let (action, time_ms, by) =
-        match former_places(asked.view, asked.space, entry)?.pop().filter(|(seq, _)| *seq > written) {
+        match former_places(scope.view, scope.space, entry)?.pop().filter(|(seq, _)| *seq > written) {
             None => contents_activity(&found.record),
             Some((seq, former)) => {
                 let action = match former.place {
                     FormerPlace::Trash => Action::Restored,
                     FormerPlace::Folder { parent, name } if parent == found.route.folder() => {
-                        Action::Renamed { from: asked.contained_at(parent, seq)?.then_some(name.name) }
+                        Action::Renamed { from: scope.contained_at(parent, seq)?.then_some(name.name) }
                     }
                     FormerPlace::Folder { .. } => Action::Moved,
                 };
@@ -162,13 +162,13 @@ fn contents_activity(record: &EntryRecord) -> (Action, u64, Option<Author>) {
 
 /// Returns the deletion or the move out of the folder that vacated this place. An entry that is in the folder again, or
 /// still, is skipped, because it has a row of its own.
-fn vacated_activity(asked: &FeedScope<'_>, parent: EntryId, key: &str, seq: u64) -> Result<Option<ActivityEvent>> {
-    let Some(event @ TreeEvent::Removed { entry, time_ms, .. }) = asked.removed(parent, key)? else { return Ok(None) };
-    if let Some(item) = trash_item(asked.view, asked.space, seq)? {
+fn vacated_activity(scope: &FeedScope<'_>, parent: EntryId, key: &str, seq: u64) -> Result<Option<ActivityEvent>> {
+    let Some(event @ TreeEvent::Removed { entry, time_ms, .. }) = scope.removed(parent, key)? else { return Ok(None) };
+    if let Some(item) = trash_item(scope.view, scope.space, seq)? {
         return Ok(Some(ActivityEvent { action: Action::Deleted, time_ms, by: Some(item.by), event }));
     }
-    let now = find(asked.view, asked.space, &At::Entry(entry))?;
-    let is_last_move = former_places(asked.view, asked.space, entry)?.pop().is_some_and(|(last, _)| last == seq);
-    let is_outside = now.is_some_and(|found| !found.route.contains(asked.folder));
+    let current = find(scope.view, scope.space, &At::Entry(entry))?;
+    let is_last_move = former_places(scope.view, scope.space, entry)?.pop().is_some_and(|(last, _)| last == seq);
+    let is_outside = current.is_some_and(|found| !found.route.contains(scope.folder));
     Ok((is_outside && is_last_move).then_some(ActivityEvent { action: Action::MovedOut, time_ms, by: None, event }))
 }

@@ -59,23 +59,23 @@ pub fn version(
     path: &[EntryName],
     selector: VersionSelector,
 ) -> Result<Option<(VersionRecord, bool)>> {
-    let Some(at) = file_at(view, space, path)? else {
+    let Some(file_at_path) = file_at(view, space, path)? else {
         return Ok(None);
     };
-    let Some(file) = at.entry.file() else {
+    let Some(file) = file_at_path.entry.file() else {
         return Ok(None);
     };
-    let id = at.entry.id;
+    let id = file_at_path.entry.id;
     match selector {
         VersionSelector::Null | VersionSelector::Alias(_) => Ok(None),
-        VersionSelector::Latest => Ok(Some((latest(id, file, at.trashed.as_ref()), true))),
+        VersionSelector::Latest => Ok(Some((latest(id, file, file_at_path.trashed.as_ref()), true))),
         VersionSelector::Id(version) => {
-            let latest = latest(id, file, at.trashed.as_ref());
+            let latest = latest(id, file, file_at_path.trashed.as_ref());
             if latest.version == version {
                 return Ok(Some((latest, true)));
             }
             let (rev, entry) = version.revision();
-            let found = if entry == id { revision(view, space, &at.entry, rev)? } else { None };
+            let found = if entry == id { revision(view, space, &file_at_path.entry, rev)? } else { None };
             Ok(found.map(|revision| (revision_as_version(id, revision), false)))
         }
     }
@@ -160,9 +160,9 @@ pub fn list_versions(view: &dyn MetadataView, space: TreeSpace, list: &ListVersi
     let mut page = VersionPage::default();
     let mut bytes_left = PAGE_PATH_BYTES;
     while let Some((key, entry)) = keys.peek()? {
-        let room = list.limit - page.versions.len() - page.common_prefixes.len();
-        let room = room.min(bytes_left.div_ceil(key.len().max(1)));
-        if room == 0 {
+        let capacity = list.limit - page.versions.len() - page.common_prefixes.len();
+        let capacity = capacity.min(bytes_left.div_ceil(key.len().max(1)));
+        if capacity == 0 {
             page.next = last_listed(&page);
             break;
         }
@@ -173,10 +173,10 @@ pub fn list_versions(view: &dyn MetadataView, space: TreeSpace, list: &ListVersi
             continue;
         }
         let before = before_rev.take().filter(|(begun, _)| *begun == key).map(|(_, rev)| rev);
-        let listed = versions_of(view, space, &key, &entry, before, room + 1)?;
-        let is_cut = listed.len() > room;
+        let listed = versions_of(view, space, &key, &entry, before, capacity + 1)?;
+        let is_cut = listed.len() > capacity;
         bytes_left = bytes_left.saturating_sub(listed.len() * key.len());
-        page.versions.extend(listed.into_iter().take(room));
+        page.versions.extend(listed.into_iter().take(capacity));
         if is_cut {
             page.next = last_listed(&page);
             break;

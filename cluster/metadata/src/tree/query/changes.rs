@@ -62,7 +62,7 @@ pub fn changes(
     limit: usize,
 ) -> Result<ChangesPage> {
     let view = &Metered::new(view);
-    let asked = FeedScope { view, space, folder, recursive };
+    let scope = FeedScope { view, space, folder, recursive };
     let first = if after.within.is_some() { after.seq } else { after.seq.saturating_add(1) };
     let mut feed = Cursor::new(view, space.changes().starting_at(space.change(first)));
     let mut page = ChangesPage { events: Vec::new(), next: after.clone(), has_more: false };
@@ -77,8 +77,8 @@ pub fn changes(
         let unfinished = page.next.within.take();
         let within = if page.next.seq == seq { unfinished } else { None };
         let (events, within) = match row {
-            ChangeRecord::Vacated { parent, key } => (asked.removed(parent, &key)?.into_iter().collect(), None),
-            ChangeRecord::Entry(entry) => asked.changed(entry, seq, within, limit - page.events.len())?,
+            ChangeRecord::Vacated { parent, key } => (scope.removed(parent, &key)?.into_iter().collect(), None),
+            ChangeRecord::Entry(entry) => scope.changed(entry, seq, within, limit - page.events.len())?,
         };
         path_bytes += events.iter().map(|event| event.path().len()).sum::<usize>();
         page.events.extend(events);
@@ -141,8 +141,8 @@ impl FeedScope<'_> {
             if at == self.folder || self.folder == EntryId::ROOT {
                 return Ok(true);
             }
-            let since = former_places(self.view, self.space, at)?.into_iter().find(|(until, _)| *until > seq);
-            at = match since.map(|(_, stood)| stood.place) {
+            let place_then = former_places(self.view, self.space, at)?.into_iter().find(|(until, _)| *until > seq);
+            at = match place_then.map(|(_, former)| former.place) {
                 Some(FormerPlace::Folder { parent, .. }) => parent,
                 Some(FormerPlace::Trash) => return Ok(false),
                 None => match record(self.view, &self.space.place(at))? {
@@ -166,12 +166,12 @@ impl FeedScope<'_> {
         let found = find(self.view, self.space, &At::Entry(entry))?.filter(|found| self.covers(&found.route));
         let Some(found) = found else { return Ok((Vec::new(), None)) };
         let path = found.path();
-        let brings_more = self.recursive && found.record.folder().is_some_and(|folder| folder.arrived_whole);
+        let includes_contents = self.recursive && found.record.folder().is_some_and(|folder| folder.arrived_whole);
         let mut events = Vec::new();
         if within.is_none() {
             events.push(TreeEvent::Changed { path: path.clone(), entry: found.record });
         }
-        if !brings_more {
+        if !includes_contents {
             return Ok((events, None));
         }
         let below = Walk {
@@ -202,7 +202,7 @@ pub struct VacatedPage {
     pub read_through: u64,
     /// Whether the limit of rows was reached before the limit of places. `TrimFeed` lets the next page begin after
     /// those rows.
-    pub is_cut: bool,
+    pub is_truncated: bool,
 }
 
 /// Returns the oldest vacated places whose row is still in the feed: `limit` at most, from `rows_max` rows at most.
@@ -210,13 +210,13 @@ pub fn vacated_places(view: &dyn MetadataView, space: TreeSpace, limit: usize, r
     let floor = record::<TreeRecord>(view, &space.tree())?.map_or(0, |tree| tree.feed_floor);
     let read_through = record::<FeedTrimRecord>(view, &space.feed_trim())?.unwrap_or_default().seq.max(floor);
     let mut feed = Cursor::new(view, space.changes().after(space.change(read_through)));
-    let mut page = VacatedPage { places: Vec::new(), read_through, is_cut: false };
+    let mut page = VacatedPage { places: Vec::new(), read_through, is_truncated: false };
     let mut rows = 0;
     while page.places.len() < limit
         && let Some((seq, row)) = take_row(&mut feed)?
     {
         if rows == rows_max {
-            page.is_cut = true;
+            page.is_truncated = true;
             break;
         }
         (rows, page.read_through) = (rows + 1, seq);

@@ -81,14 +81,14 @@ impl<'v> FileKeys<'v> {
                 return Ok(());
             };
             level.cursor.skip_to(space.entries_from(level.folder, name));
-            let Some((standing, entry)) = entry_at(&mut level.cursor)? else {
+            let Some((found_name, entry)) = entry_at(&mut level.cursor)? else {
                 return Ok(());
             };
-            if !entry.is_folder() || standing.as_bytes() != name {
+            if !entry.is_folder() || found_name.as_bytes() != name {
                 return Ok(());
             }
             level.cursor.advance();
-            self.path.push_str(&standing);
+            self.path.push_str(&found_name);
             self.open(entry.id);
         }
         Ok(())

@@ -33,7 +33,7 @@ pub struct LocatedEntry {
 /// The folders from the root to a place.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
-    spots: Vec<RouteFolder>,
+    folders: Vec<RouteFolder>,
 }
 
 /// A folder, with the parent and the name under which its record is stored.
@@ -46,36 +46,36 @@ pub struct RouteFolder {
 
 impl Route {
     pub fn root() -> Self {
-        Self { spots: vec![RouteFolder { id: EntryId::ROOT, parent: EntryId::NONE, name: String::new() }] }
+        Self { folders: vec![RouteFolder { id: EntryId::ROOT, parent: EntryId::NONE, name: String::new() }] }
     }
 
     /// Returns the last folder of the route, which contains the entry.
     pub fn folder(&self) -> EntryId {
-        self.spots.last().map_or(EntryId::NONE, |spot| spot.id)
+        self.folders.last().map_or(EntryId::NONE, |ancestor| ancestor.id)
     }
 
     pub fn depth(&self) -> usize {
-        self.spots.len()
+        self.folders.len()
     }
 
     pub fn contains(&self, entry: EntryId) -> bool {
-        self.spots.iter().any(|spot| spot.id == entry)
+        self.folders.iter().any(|ancestor| ancestor.id == entry)
     }
 
     pub fn folders(&self) -> &[RouteFolder] {
-        &self.spots
+        &self.folders
     }
 
     /// Returns the path of the last folder, with a slash before each name. It is empty for the root.
     pub fn path(&self) -> String {
-        self.spots.iter().skip(1).flat_map(|spot| ["/", &spot.name]).collect()
+        self.folders.iter().skip(1).flat_map(|ancestor| ["/", &ancestor.name]).collect()
     }
 }
 
 impl LocatedEntry {
     /// Returns the entry's path, such as `/A/b.txt`. It is empty for the root.
     pub fn path(&self) -> String {
-        if self.route.spots.is_empty() { String::new() } else { format!("{}/{}", self.route.path(), self.name.name) }
+        if self.route.folders.is_empty() { String::new() } else { format!("{}/{}", self.route.path(), self.name.name) }
     }
 
     /// Returns the route that ends in this folder. Refused for a file.
@@ -84,9 +84,9 @@ impl LocatedEntry {
             return Err(Refusal::NotAFolder);
         }
         let parent = self.route.folder();
-        let mut spots = self.route.spots;
-        spots.push(RouteFolder { id: self.record.id, parent, name: self.name.name });
-        Ok(Route { spots })
+        let mut ancestors = self.route.folders;
+        ancestors.push(RouteFolder { id: self.record.id, parent, name: self.name.name });
+        Ok(Route { folders: ancestors })
     }
 }
 
@@ -139,7 +139,7 @@ fn find_entry(view: &dyn MetadataView, space: TreeSpace, entry: EntryId) -> Resu
 }
 
 /// Returns an entry and its place, also if it is in the trash, or `None` if it was permanently deleted.
-pub fn wherever(
+pub fn find_anywhere(
     view: &dyn MetadataView,
     space: TreeSpace,
     entry: EntryId,
@@ -167,20 +167,20 @@ fn root(view: &dyn MetadataView, space: TreeSpace) -> Result<LocatedEntry> {
 
 /// Returns the route from the root to a folder, or `None` if the folder or one above it is in the trash.
 pub fn route_of(view: &dyn MetadataView, space: TreeSpace, folder: EntryId) -> Result<Option<Route>> {
-    let mut spots = Vec::new();
+    let mut ancestors = Vec::new();
     let mut at = folder;
     while at != EntryId::ROOT {
-        if spots.len() > ROUTE_MAX {
+        if ancestors.len() > ROUTE_MAX {
             return Err(Error::new(ErrorKind::Corrupt, format!("entry {} is too deep, or in a cycle", folder.0)));
         }
         let Some(PlaceRecord::Live { parent, name }) = record(view, &space.place(at))? else {
             return Ok(None);
         };
-        spots.push(RouteFolder { id: at, parent, name: name.name });
+        ancestors.push(RouteFolder { id: at, parent, name: name.name });
         at = parent;
     }
     let mut route = Route::root();
-    route.spots.extend(spots.into_iter().rev());
+    route.folders.extend(ancestors.into_iter().rev());
     Ok(Some(route))
 }
 
@@ -190,9 +190,9 @@ pub(crate) fn path_to(view: &dyn MetadataView, space: TreeSpace, folder: EntryId
         return Ok(None);
     };
     let mut path = TreePath::new();
-    for spot in route.folders().iter().skip(1) {
-        let Some(PlaceRecord::Live { name, .. }) = record(view, &space.place(spot.id))? else {
-            return Err(misplaced(spot.id));
+    for ancestor in route.folders().iter().skip(1) {
+        let Some(PlaceRecord::Live { name, .. }) = record(view, &space.place(ancestor.id))? else {
+            return Err(misplaced(ancestor.id));
         };
         path.push(name);
     }

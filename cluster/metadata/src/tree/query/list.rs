@@ -112,11 +112,11 @@ pub fn all_revisions(
         range = range.starting_at([&space.revision(entry, rev)[..], &[0]].concat());
     }
     let rows = page::<RevisionRecord>(view, &range, limit)?;
-    let of_file = |(key, revision)| match key {
+    let with_entry = |(key, revision)| match key {
         TreeKey::Revision { entry, .. } => Ok((entry, revision)),
         other => Err(Error::new(ErrorKind::Corrupt, format!("unexpected key among revisions: {other:?}"))),
     };
-    rows.into_iter().map(of_file).collect()
+    rows.into_iter().map(with_entry).collect()
 }
 
 /// Returns the revision `rev` of `entry`, whether it is the head or an older one.
@@ -230,11 +230,11 @@ pub fn member(
 /// Returns the members of a folder, in the order of their numbers.
 pub fn members(view: &dyn MetadataView, space: TreeSpace, folder: EntryId) -> Result<Vec<(UserId, MemberRecord)>> {
     let rows = page::<MemberRecord>(view, &space.members_of(folder), usize::MAX)?;
-    let of_user = |(key, member)| match key {
+    let with_user = |(key, member)| match key {
         TreeKey::Member { user, .. } => Ok((user, member)),
         other => Err(Error::new(ErrorKind::Corrupt, format!("unexpected key among members: {other:?}"))),
     };
-    rows.into_iter().map(of_user).collect()
+    rows.into_iter().map(with_user).collect()
 }
 
 /// Returns the members of all folders and files of the tree, each with the entry.

@@ -14,7 +14,7 @@ use crate::id::EntryId;
 use crate::key::{TreeKey, TreeSpace};
 use crate::outcome::RewindCounts;
 use crate::tree::command::RewindStage;
-use crate::tree::query::find::{ROUTE_MAX, route_of, wherever};
+use crate::tree::query::find::{ROUTE_MAX, find_anywhere, route_of};
 use crate::tree::query::list::{page, revisions, trash_item};
 use crate::tree::{EntryName, EntryRecord, FileRecord, FormerPlace, FormerPlaceRecord, PlaceRecord, RevisionRecord};
 use crate::view::MetadataView;
@@ -22,7 +22,7 @@ use crate::view::MetadataView;
 /// Revisions of a file that are read at once.
 const REVISIONS: usize = 16;
 /// Once a step of a rewind has read this many present and former places, it begins no further verdict.
-const RECALLED_MAX: usize = 20_000;
+const PLACES_READ_MAX: usize = 20_000;
 
 /// A folder at an earlier time.
 #[derive(Clone, Copy)]
@@ -33,7 +33,7 @@ pub(crate) struct Past<'v> {
     pub(crate) to_ms: u64,
     pub(crate) level: Level,
     /// The number of places that the step has read so far.
-    pub(crate) recalled: &'v Cell<usize>,
+    pub(crate) places_read: &'v Cell<usize>,
 }
 
 /// An entry and its current place.
@@ -55,7 +55,7 @@ pub(crate) enum PastPlace {
     Inside(Vec<(EntryId, FolderPlace)>),
     Outside(FolderPlace),
     /// The entry did not exist yet, or was in the trash.
-    Away,
+    NotLive,
     /// A folder that the entry was in has been permanently deleted.
     Lost,
 }
@@ -102,7 +102,7 @@ impl Past<'_> {
     /// Returns whether the step has read so much that it must leave the rest to another step. Counting entries is not
     /// enough, because each folder above one may have been moved many times.
     pub(crate) fn is_over_budget(&self) -> bool {
-        self.level >= Level(3) && self.recalled.get() >= RECALLED_MAX
+        self.level >= Level(3) && self.places_read.get() >= PLACES_READ_MAX
     }
 
     /// Returns what a stage of the rewind has to do with an entry, if anything.
@@ -110,24 +110,24 @@ impl Past<'_> {
         if entry == self.folder || entry == EntryId::ROOT {
             return Ok(None);
         }
-        let Some(standing) = self.current_entry(entry)? else {
+        let Some(current) = self.current_entry(entry)? else {
             return Ok(None);
         };
-        let entries = entry_count(&standing.record);
-        Ok(match (stage, self.past_place(entry, &standing)?) {
-            (RewindStage::Trash, PastPlace::Inside(_)) => Some(self.restore(&standing)?),
+        let entries = entry_count(&current.record);
+        Ok(match (stage, self.past_place(entry, &current)?) {
+            (RewindStage::Trash, PastPlace::Inside(_)) => Some(self.restore(&current)?),
             (RewindStage::Trash, PastPlace::Lost) if self.folder == EntryId::ROOT => Some(RewindAction::Lost),
-            (RewindStage::Places, PastPlace::Inside(way))
-                if !way.first().is_some_and(|(_, past_place)| standing.is_at(past_place)) =>
+            (RewindStage::Places, PastPlace::Inside(former_route))
+                if !former_route.first().is_some_and(|(_, past_place)| current.is_at(past_place)) =>
             {
-                Some(if self.is_live(&standing)? { RewindAction::Move } else { RewindAction::Restore { entries } })
+                Some(if self.is_live(&current)? { RewindAction::Move } else { RewindAction::Restore { entries } })
             }
-            (RewindStage::Places, PastPlace::Outside(_)) if self.is_below(&standing)? => Some(RewindAction::Move),
-            (RewindStage::Places, PastPlace::Lost) if self.is_below(&standing)? => Some(RewindAction::Lost),
-            (RewindStage::Arrivals, PastPlace::Away) if self.is_below(&standing)? => {
-                (!self.is_parent_removed(&standing)?).then_some(RewindAction::Remove { entries })
+            (RewindStage::Places, PastPlace::Outside(_)) if self.is_below(&current)? => Some(RewindAction::Move),
+            (RewindStage::Places, PastPlace::Lost) if self.is_below(&current)? => Some(RewindAction::Lost),
+            (RewindStage::Arrivals, PastPlace::NotLive) if self.is_below(&current)? => {
+                (!self.is_parent_removed(&current)?).then_some(RewindAction::Remove { entries })
             }
-            (RewindStage::Contents, PastPlace::Inside(_)) => self.contents(&standing.record)?,
+            (RewindStage::Contents, PastPlace::Inside(_)) => self.contents(&current.record)?,
             _ => None,
         })
     }
@@ -135,55 +135,55 @@ impl Past<'_> {
     /// Returns how many entries leave a folder that is itself to be removed, when this entry moves back.
     pub(crate) fn entries_leaving(&self, entry: EntryId) -> Result<u64> {
         match self.current_entry(entry)? {
-            Some(standing) if self.is_below(&standing)? && self.is_parent_removed(&standing)? => {
-                Ok(entry_count(&standing.record))
+            Some(current) if self.is_below(&current)? && self.is_parent_removed(&current)? => {
+                Ok(entry_count(&current.record))
             }
             _ => Ok(0),
         }
     }
 
     pub(crate) fn current_entry(&self, entry: EntryId) -> Result<Option<PastEntry>> {
-        Ok(wherever(self.view, self.space, entry)?.map(|(record, place)| PastEntry { record, place }))
+        Ok(find_anywhere(self.view, self.space, entry)?.map(|(record, place)| PastEntry { record, place }))
     }
 
-    pub(crate) fn past_place(&self, entry: EntryId, standing: &PastEntry) -> Result<PastPlace> {
-        let PlaceAtTime::At(past_place) = self.place_at_time(standing)? else {
-            return Ok(PastPlace::Away);
+    pub(crate) fn past_place(&self, entry: EntryId, current: &PastEntry) -> Result<PastPlace> {
+        let PlaceAtTime::At(past_place) = self.place_at_time(current)? else {
+            return Ok(PastPlace::NotLive);
         };
-        let mut way = vec![(entry, past_place.clone())];
+        let mut former_route = vec![(entry, past_place.clone())];
         let mut at = past_place.parent;
         while at != self.folder {
             if at == EntryId::ROOT {
                 return Ok(PastPlace::Outside(past_place));
             }
             let Some(above) = self.current_entry(at)? else { return Ok(PastPlace::Lost) };
-            if way.len() > ROUTE_MAX {
+            if former_route.len() > ROUTE_MAX {
                 return Ok(PastPlace::Lost);
             }
             match self.place_at_time(&above)? {
                 PlaceAtTime::At(above) => {
                     let entry = std::mem::replace(&mut at, above.parent);
-                    way.push((entry, above));
+                    former_route.push((entry, above));
                 }
-                PlaceAtTime::Trash => return Ok(PastPlace::Away),
+                PlaceAtTime::Trash => return Ok(PastPlace::NotLive),
                 PlaceAtTime::Absent => return Ok(PastPlace::Lost),
             }
         }
-        Ok(PastPlace::Inside(way))
+        Ok(PastPlace::Inside(former_route))
     }
 
     /// Returns where the entry was at the time, whatever became of the folder that it was in.
-    fn place_at_time(&self, standing: &PastEntry) -> Result<PlaceAtTime> {
-        if standing.record.created_ms > self.to_ms {
+    fn place_at_time(&self, current: &PastEntry) -> Result<PlaceAtTime> {
+        if current.record.created_ms > self.to_ms {
             return Ok(PlaceAtTime::Absent);
         }
-        let known = former_places(self.view, self.space, standing.record.id)?;
-        self.recalled.set(self.recalled.get() + 1 + known.len());
-        let since = known.into_iter().map(|(_, stood)| stood).find(|stood| stood.until_ms > self.to_ms);
-        Ok(match since.map(|stood| stood.place) {
+        let known = former_places(self.view, self.space, current.record.id)?;
+        self.places_read.set(self.places_read.get() + 1 + known.len());
+        let since = known.into_iter().map(|(_, former)| former).find(|former| former.until_ms > self.to_ms);
+        Ok(match since.map(|former| former.place) {
             Some(FormerPlace::Folder { parent, name }) => PlaceAtTime::At(FolderPlace { parent, name }),
             Some(FormerPlace::Trash) => PlaceAtTime::Trash,
-            None => match &standing.place {
+            None => match &current.place {
                 PlaceRecord::Live { parent, name } => {
                     PlaceAtTime::At(FolderPlace { parent: *parent, name: name.clone() })
                 }
@@ -192,23 +192,23 @@ impl Past<'_> {
         })
     }
 
-    fn restore(&self, standing: &PastEntry) -> Result<RewindAction> {
-        if let PlaceRecord::Trashed { seq } = standing.place
+    fn restore(&self, current: &PastEntry) -> Result<RewindAction> {
+        if let PlaceRecord::Trashed { seq } = current.place
             && trash_item(self.view, self.space, seq)?.is_some_and(|item| item.purging)
         {
             return Ok(RewindAction::Lost);
         }
-        Ok(RewindAction::Restore { entries: entry_count(&standing.record) })
+        Ok(RewindAction::Restore { entries: entry_count(&current.record) })
     }
 
     fn contents(&self, record: &EntryRecord) -> Result<Option<RewindAction>> {
         let Some(file) = record.file().filter(|file| file.head.modified_ms > self.to_ms) else {
             return Ok(None);
         };
-        let Some(then) = self.revision_at_time(record.id)? else {
+        let Some(past_revision) = self.revision_at_time(record.id)? else {
             return Ok(Some(RewindAction::Lost));
         };
-        Ok((!has_same_content(file, &then)).then_some(RewindAction::Reset { rev: then.rev }))
+        Ok((!has_same_content(file, &past_revision)).then_some(RewindAction::Reset { rev: past_revision.rev }))
     }
 
     /// Returns the newest remaining revision from before the time.
@@ -217,9 +217,9 @@ impl Past<'_> {
         loop {
             let page = revisions(self.view, self.space, entry, before_rev, REVISIONS)?;
             before_rev = page.last().map(|last| last.rev);
-            let then = page.into_iter().find(|revision| revision.modified_ms <= self.to_ms);
-            if then.is_some() {
-                return Ok(then);
+            let past_revision = page.into_iter().find(|revision| revision.modified_ms <= self.to_ms);
+            if past_revision.is_some() {
+                return Ok(past_revision);
             }
             match before_rev {
                 None => return Ok(None),
@@ -234,27 +234,27 @@ impl Past<'_> {
     fn bisect_revisions(&self, entry: EntryId, before_rev: u64) -> Result<Option<RevisionRecord>> {
         let mut low = 0;
         let mut high = before_rev;
-        let mut then = None;
+        let mut past_revision = None;
         while low < high {
             let middle = low + (high - low) / 2;
             match revisions(self.view, self.space, entry, Some(middle + 1), 1)?.pop() {
                 Some(later) if later.modified_ms > self.to_ms => high = later.rev,
-                earlier => (low, then) = (middle + 1, earlier),
+                earlier => (low, past_revision) = (middle + 1, earlier),
             }
         }
-        Ok(then)
+        Ok(past_revision)
     }
 
-    fn is_live(&self, standing: &PastEntry) -> Result<bool> {
-        match standing.place {
+    fn is_live(&self, current: &PastEntry) -> Result<bool> {
+        match current.place {
             PlaceRecord::Live { parent, .. } => Ok(route_of(self.view, self.space, parent)?.is_some()),
             PlaceRecord::Trashed { .. } => Ok(false),
         }
     }
 
     /// Returns whether the entry is live and below the folder.
-    fn is_below(&self, standing: &PastEntry) -> Result<bool> {
-        match standing.place {
+    fn is_below(&self, current: &PastEntry) -> Result<bool> {
+        match current.place {
             PlaceRecord::Live { parent, .. } => {
                 let route = route_of(self.view, self.space, parent)?;
                 Ok(route.is_some_and(|route| route.contains(self.folder)))
@@ -264,10 +264,10 @@ impl Past<'_> {
     }
 
     /// Returns whether the folder that contains the entry is itself to be removed.
-    fn is_parent_removed(&self, standing: &PastEntry) -> Result<bool> {
-        match standing.place {
+    fn is_parent_removed(&self, current: &PastEntry) -> Result<bool> {
+        match current.place {
             PlaceRecord::Live { parent, .. } if parent != self.folder => match self.current_entry(parent)? {
-                Some(above) => Ok(matches!(self.past_place(parent, &above)?, PastPlace::Away)),
+                Some(above) => Ok(matches!(self.past_place(parent, &above)?, PastPlace::NotLive)),
                 None => Ok(false),
             },
             _ => Ok(false),
@@ -286,9 +286,9 @@ pub(crate) fn entry_count(record: &EntryRecord) -> u64 {
     totals.files + totals.folders
 }
 
-fn has_same_content(file: &FileRecord, then: &RevisionRecord) -> bool {
-    let is_same = file.head.content_hash.is_some() && file.head.content_hash == then.content_hash;
-    file.head.content == then.content || (is_same && file.head.bytes == then.bytes)
+fn has_same_content(file: &FileRecord, past_revision: &RevisionRecord) -> bool {
+    let is_same = file.head.content_hash.is_some() && file.head.content_hash == past_revision.content_hash;
+    file.head.content == past_revision.content || (is_same && file.head.bytes == past_revision.bytes)
 }
 
 /// Returns the former places of an entry, oldest first, each with the seq of the change that ended it.

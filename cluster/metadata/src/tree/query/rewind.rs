@@ -84,8 +84,8 @@ pub fn preview(view: &dyn MetadataView, space: TreeSpace, rewind: &Rewind) -> Re
         Err(refusal) => return Ok(Err(refusal)),
     };
     let cursor = rewind.cursor.unwrap_or_else(|| RewindCursor::begin(RewindStage::Trash, tree.seq));
-    let recalled = &Cell::new(0);
-    let past = Past { view, space, folder: rewind.folder, to_ms: rewind.to_ms, level: Level::NEWEST, recalled };
+    let places_read = &Cell::new(0);
+    let past = Past { view, space, folder: rewind.folder, to_ms: rewind.to_ms, level: Level::NEWEST, places_read };
     let page = rewind_page(&past, since, cursor, rewind.limit as usize)?;
     let mut counts = RewindCounts { lost: page.lost, ..RewindCounts::default() };
     let mut leaving = 0;
@@ -199,8 +199,8 @@ fn is_lost(past: &Past<'_>, since: Since, parent: EntryId, key: &str) -> Result<
         return Ok(false);
     };
     // Only records of format level 3 have an author. Older records are counted as they were before.
-    let is_of_save = vacated.by.is_some() && is_temporary(&vacated.name);
-    if vacated.time_ms <= past.to_ms || vacated.entry.0 > since.last_entry || is_of_save {
+    let is_part_of_save = vacated.by.is_some() && is_temporary(&vacated.name);
+    if vacated.time_ms <= past.to_ms || vacated.entry.0 > since.last_entry || is_part_of_save {
         return Ok(false);
     }
     if record::<PlaceRecord>(past.view, &past.space.place(vacated.entry))?.is_some() {

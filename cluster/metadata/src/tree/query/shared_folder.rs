@@ -22,7 +22,7 @@ pub struct SharedFolder {
     folder: EntryId,
     member: MemberRecord,
     /// The names from the root to the folder.
-    above: TreePath,
+    names: TreePath,
     /// The same path as text, with a slash before each name.
     path: String,
     is_file: bool,
@@ -32,10 +32,10 @@ impl SharedFolder {
     /// Opens a folder for a member. Returns `None` if the user is not a member, or the folder is in the trash.
     pub fn open(view: &dyn MetadataView, space: TreeSpace, folder: EntryId, user: UserId) -> Result<Option<Self>> {
         let Some(member) = member(view, space, folder, user)? else { return Ok(None) };
-        let Some(above) = path_to(view, space, folder)? else { return Ok(None) };
-        let path = above.iter().flat_map(|name| ["/", &name.name]).collect();
+        let Some(names) = path_to(view, space, folder)? else { return Ok(None) };
+        let path = names.iter().flat_map(|name| ["/", &name.name]).collect();
         let is_file = find(view, space, &At::Entry(folder))?.is_some_and(|found| !found.record.is_folder());
-        Ok(Some(Self { space, folder, member, above, path, is_file }))
+        Ok(Some(Self { space, folder, member, names, path, is_file }))
     }
 
     pub fn is_file(&self) -> bool {
@@ -44,7 +44,7 @@ impl SharedFolder {
 
     /// Returns whether a single file is shared, and `path` is its path for members.
     pub fn is_file_at(&self, path: &[EntryName]) -> bool {
-        self.is_file && matches!((path, self.above.last()), ([asked], Some(own)) if asked.key == own.key)
+        self.is_file && matches!((path, self.names.last()), ([asked], Some(own)) if asked.key == own.key)
     }
 
     /// Returns whether the member is an editor or a manager, who may also see the history.
@@ -58,13 +58,13 @@ impl SharedFolder {
 
     /// Returns the name that the owner gave the folder. It is empty for the root.
     pub fn name(&self) -> &str {
-        self.above.last().map_or("", |name| &name.name)
+        self.names.last().map_or("", |name| &name.name)
     }
 
     /// Returns a member's path as a path from the root of the tree. For a shared file, any other name leads below the
     /// file, where nothing is.
     pub fn rooted(&self, path: &[EntryName]) -> TreePath {
-        if self.is_file_at(path) { self.above.clone() } else { [&self.above[..], path].concat() }
+        if self.is_file_at(path) { self.names.clone() } else { [&self.names[..], path].concat() }
     }
 
     pub fn is(&self, found: &LocatedEntry) -> bool {

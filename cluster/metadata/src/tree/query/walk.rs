@@ -1,6 +1,6 @@
 //! Lists the entries below a folder, page by page, in the byte order of S3 keys. A walk resumes by path: it continues
 //! after the place of the last listed entry, even if that entry is gone.
-//! Cost: the page and its depth, and up to `LEFT_OUT_MAX` entries that have changed.
+//! Cost: the page and its depth, and up to `SKIPPED_MAX` entries that have changed.
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::EntryId;
@@ -40,7 +40,7 @@ pub struct Walked {
 }
 
 /// Entries that one page leaves out because they have changed, before it ends early.
-const LEFT_OUT_MAX: usize = 10_000;
+const SKIPPED_MAX: usize = 10_000;
 
 struct Level<'v> {
     folder: EntryId,
@@ -70,22 +70,22 @@ pub fn walk_where(
     let (mut levels, mut path) = begin(view, space, walk)?;
     let mut page = WalkPage::default();
     let mut seen = 0;
-    let mut left_out = 0;
+    let mut skipped = 0;
     let mut page_bytes = 0;
     while let Some(level) = levels.last_mut() {
         let Some((name, record)) = entry_at(&mut level.cursor)? else {
             levels.pop();
             continue;
         };
-        if seen == walk.limit || left_out == LEFT_OUT_MAX || page_bytes >= PAGE_PATH_BYTES {
-            page.next = (seen + left_out > 0).then_some(path);
+        if seen == walk.limit || skipped == SKIPPED_MAX || page_bytes >= PAGE_PATH_BYTES {
+            page.next = (seen + skipped > 0).then_some(path);
             break;
         }
         level.cursor.advance();
         path.truncate(level.path_bytes);
         path.push_str(&name);
         if walk.leaves_out(&record) {
-            left_out += 1;
+            skipped += 1;
             continue;
         }
         seen += 1;
@@ -126,7 +126,9 @@ fn begin<'v>(view: &'v dyn MetadataView, space: TreeSpace, walk: &Walk) -> Resul
             break;
         }
         level.cursor.skip_to(key);
-        let Some((_, record)) = entry_at(&mut level.cursor)?.filter(|(standing, _)| standing == name) else { break };
+        let Some((_, record)) = entry_at(&mut level.cursor)?.filter(|(found_name, _)| found_name == name) else {
+            break;
+        };
         level.cursor.advance();
         if !walk.recursive || walk.leaves_out(&record) {
             break;

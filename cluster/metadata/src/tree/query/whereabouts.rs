@@ -140,12 +140,12 @@ pub fn news(view: &dyn MetadataView, space: TreeSpace, after: u64, limit: usize)
     let rows = page::<ChangeRecord>(view, &range, limit)?;
     let mut news = Vec::new();
     let mut last = None;
-    let is_cut = rows.len() == limit;
+    let is_truncated = rows.len() == limit;
     for (key, row) in rows {
         let TreeKey::Change { seq } = key else {
             return Err(Error::new(ErrorKind::Corrupt, format!("unexpected key in the feed: {key:?}")));
         };
-        last = is_cut.then_some(seq);
+        last = is_truncated.then_some(seq);
         news.extend(match row {
             ChangeRecord::Entry(entry) => Some(News::Changed(entry)),
             ChangeRecord::Vacated { parent, key } => {

@@ -11,7 +11,7 @@ const KEYS: [&str; 12] =
     ["a.txt", "a/b", "a/b.c", "a/c/d", "a-b", "b/c/d/e", "b/x", "ab", "a0", "c/c/c", "ü/ß", "a/c!"];
 
 /// Stores the same keys in a tree and in a bucket.
-fn both(keys: &[usize]) -> (Bed, BucketId) {
+fn tree_and_bucket(keys: &[usize]) -> (Bed, BucketId) {
     let mut bed = Bed::new();
     let create = OwnerChange::create_bucket("plain".to_owned(), String::new());
     let Outcome::BucketCreated { bucket } = bed.group.commit(create) else { panic!("no bucket") };
@@ -46,7 +46,7 @@ proptest! {
 
 /// Compares all pages of the tree's listing with those of the bucket's listing.
 fn list_both(keys: &[usize], mut list: ListObjects) {
-    let (bed, bucket) = both(keys);
+    let (bed, bucket) = tree_and_bucket(keys);
     loop {
         let plain = object::query::list_objects(&bed.group.records, owner(), bucket, &list).unwrap();
         let tree = as_bucket::list_objects(&bed.group.records, space(), &list).unwrap();

@@ -15,7 +15,7 @@ impl Bed {
         }
     }
 
-    fn by(&mut self, device: &str, change: TreeChange) -> Outcome {
+    fn change_from_device(&mut self, device: &str, change: TreeChange) -> Outcome {
         let author = Author { user: UserId::ROOT, device: device.to_owned() };
         self.group.commit(OwnerChange::Tree {
             origin: PathOrigin::Root,
@@ -28,7 +28,7 @@ impl Bed {
 
     fn delete(&mut self, device: &str, at: &str) -> &'static str {
         let delete = TreeChange::Delete { at: At::Path(path(at)), expected_rev: None, brake: BRAKE };
-        let outcome = self.by(device, delete);
+        let outcome = self.change_from_device(device, delete);
         self.check();
         match outcome {
             Outcome::EntryChanged(_) => "deleted",

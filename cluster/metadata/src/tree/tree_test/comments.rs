@@ -31,7 +31,7 @@ fn edit(number: u64, text: &str) -> CommentChange {
     CommentChange::EditComment { number, text: text.to_owned() }
 }
 
-fn by(bed: &mut Bed, user: UserId, file: EntryId, change: CommentChange) -> Result<u64, Refusal> {
+fn change_as_user(bed: &mut Bed, user: UserId, file: EntryId, change: CommentChange) -> Result<u64, Refusal> {
     let author = Author { user, device: String::new() };
     let change = TreeChange::Comment { file, change };
     let folder = bed.entry("in");
@@ -96,12 +96,12 @@ fn authors_change_their_own_and_the_owner_deletes_any() {
         (UserId::ROOT, file, delete(4), Ok(4)),
         (UserId::ROOT, file, delete(4), Err(Refusal::NoSuchComment)),
     ] {
-        assert_eq!(by(&mut bed, user, entry, change.clone()), expected, "{change:?} by {user:?}");
+        assert_eq!(change_as_user(&mut bed, user, entry, change.clone()), expected, "{change:?} by {user:?}");
     }
     assert_eq!(texts(&bed, file), ["edited", "second"]);
     assert_eq!(comment(&bed.group.records, space(), file, 1).unwrap().unwrap().notified.len(), MENTIONS_MAX);
     bed.change(TreeChange::RemoveMember { folder, user: VIEWER });
-    assert_eq!(by(&mut bed, VIEWER, file, edit(1, "late")), Err(Refusal::NotAMember));
+    assert_eq!(change_as_user(&mut bed, VIEWER, file, edit(1, "late")), Err(Refusal::NotAMember));
 }
 
 #[test]
@@ -109,15 +109,15 @@ fn a_file_and_an_author_have_a_limited_number() {
     let (mut bed, file) = shared_bed();
     for user in (7..=10).map(UserId) {
         for token in 0..PER_AUTHOR_MAX {
-            by(&mut bed, user, file, post(token, "a")).unwrap();
+            change_as_user(&mut bed, user, file, post(token, "a")).unwrap();
         }
         let refused = match user {
             UserId(10) => Refusal::TooManyComments { max: PER_FILE_MAX },
             _ => Refusal::TooManyOwnComments { max: PER_AUTHOR_MAX as u64 },
         };
-        assert_eq!(by(&mut bed, user, file, post(PER_AUTHOR_MAX, "a")), Err(refused));
+        assert_eq!(change_as_user(&mut bed, user, file, post(PER_AUTHOR_MAX, "a")), Err(refused));
     }
-    assert_eq!(by(&mut bed, VIEWER, file, post(0, "a")), Ok(1), "a retry is no new comment");
+    assert_eq!(change_as_user(&mut bed, VIEWER, file, post(0, "a")), Ok(1), "a retry is no new comment");
 }
 
 #[test]
@@ -129,13 +129,13 @@ fn an_author_stores_limited_bytes_in_a_tree() {
     // Only the services check the length of a text.
     let nearly_all = "a".repeat((AUTHOR_MEBIBYTES_MAX << 20) as usize - 1_000);
     let more = "b".repeat(1_000);
-    assert_eq!(by(&mut bed, VIEWER, file, post(1, &nearly_all)), Ok(1));
-    assert_eq!(by(&mut bed, VIEWER, other, post(1, "short")), Ok(1));
-    assert_eq!(by(&mut bed, VIEWER, other, post(2, &more)), full);
-    assert_eq!(by(&mut bed, VIEWER, other, edit(1, &more)), full);
-    assert_eq!(by(&mut bed, UserId(8), other, post(2, &more)), Ok(2));
-    assert_eq!(by(&mut bed, VIEWER, file, edit(1, "shorter")), Ok(1));
-    assert_eq!(by(&mut bed, VIEWER, other, edit(1, &more)), Ok(1));
+    assert_eq!(change_as_user(&mut bed, VIEWER, file, post(1, &nearly_all)), Ok(1));
+    assert_eq!(change_as_user(&mut bed, VIEWER, other, post(1, "short")), Ok(1));
+    assert_eq!(change_as_user(&mut bed, VIEWER, other, post(2, &more)), full);
+    assert_eq!(change_as_user(&mut bed, VIEWER, other, edit(1, &more)), full);
+    assert_eq!(change_as_user(&mut bed, UserId(8), other, post(2, &more)), Ok(2));
+    assert_eq!(change_as_user(&mut bed, VIEWER, file, edit(1, "shorter")), Ok(1));
+    assert_eq!(change_as_user(&mut bed, VIEWER, other, edit(1, &more)), Ok(1));
     bed.check();
 }
 
@@ -143,14 +143,14 @@ fn an_author_stores_limited_bytes_in_a_tree() {
 fn they_follow_their_file_until_it_is_purged_in_steps() {
     let (mut bed, file) = shared_bed();
     for token in 0..5 {
-        by(&mut bed, VIEWER, file, post(token, "a")).unwrap();
+        change_as_user(&mut bed, VIEWER, file, post(token, "a")).unwrap();
     }
     bed.put("in/a.txt.tmp", WriteMode::Add, false, 3);
     rename(&mut bed, "in/a.txt", "in/a.txt~");
     rename(&mut bed, "in/a.txt.tmp", "in/a.txt");
     rename(&mut bed, "in/a.txt", "in/b.txt");
     let trashed = trash(&mut bed, "in/b.txt");
-    assert_eq!(by(&mut bed, UserId::ROOT, file, post(9, "in the trash")), Err(Refusal::NoSuchEntry));
+    assert_eq!(change_as_user(&mut bed, UserId::ROOT, file, post(9, "in the trash")), Err(Refusal::NoSuchEntry));
     bed.change(TreeChange::Untrash { trashed, to: None, rename: None });
     bed.change(TreeChange::Copy { from: At::Entry(file), rev: None, to: path("copy.txt"), rename: None });
     let count = |at: &str| texts(&bed, bed.find(at).unwrap().record.id).len();
@@ -172,7 +172,7 @@ fn they_skip_no_trash_pass_to_no_later_file_and_go_with_the_last_revision() {
     let helper = bed.entry("in/.DS_Store");
     let outside = bed.entry("out.txt");
     for entry in [file, helper, outside] {
-        by(&mut bed, UserId::ROOT, entry, post(1, "a")).unwrap();
+        change_as_user(&mut bed, UserId::ROOT, entry, post(1, "a")).unwrap();
     }
     let brake = crate::tree::command::Brake { entries: u64::MAX, percent: 100 };
     bed.change(TreeChange::Delete { at: At::Entry(helper), expected_rev: None, brake });

@@ -55,7 +55,7 @@ impl Bed {
             let Some(rev) = entry.rev else { continue };
             // Files that have been permanently deleted in the meantime are left out.
             let path = copying.at.join("/");
-            match query::wherever(&self.group.records, space(), entry.original).unwrap() {
+            match query::find_anywhere(&self.group.records, space(), entry.original).unwrap() {
                 None => drop(copying.inside.remove(&path)),
                 Some((record, _)) => {
                     let stored = query::revision(&self.group.records, space(), &record, rev).unwrap();
@@ -120,7 +120,7 @@ impl Run {
         }
     }
 
-    pub(crate) fn go_on_copying(&mut self, pick: usize, limit: usize) {
+    pub(crate) fn continue_copy(&mut self, pick: usize, limit: usize) {
         let Some(copying) = self.copies.get_mut(pick) else { return };
         if !copying.is_full {
             assert_eq!(self.bed.fill(copying, limit), Outcome::Done);

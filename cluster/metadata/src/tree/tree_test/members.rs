@@ -9,7 +9,7 @@ const MEMBER: UserId = UserId(7);
 const NO_BRAKE: Brake = Brake { entries: u64::MAX, percent: 100 };
 
 impl Bed {
-    fn let_in(&mut self, folder: EntryId, role: MemberRole) {
+    fn add_member(&mut self, folder: EntryId, role: MemberRole) {
         assert_eq!(self.change(TreeChange::SetMember { folder, user: MEMBER, role }), Outcome::Done);
     }
 
@@ -98,7 +98,7 @@ impl Side {
         let change = match *attempt {
             Attempt::Put { at, overwrite, rename, letter } => {
                 let mode = if overwrite { WriteMode::Overwrite } else { WriteMode::Add };
-                return told(&self.bed.put_by(self.folder, BELOW[at], mode, rename, letter));
+                return path_in_outcome(&self.bed.put_by(self.folder, BELOW[at], mode, rename, letter));
             }
             Attempt::CreateFolder { at, rename } => {
                 TreeChange::CreateFolder { path: path(BELOW[at]), rename: other(rename, at) }
@@ -134,11 +134,11 @@ impl Side {
         if let Outcome::EntryChanged(changed) = &outcome {
             self.trashed.extend(changed.trashed);
         }
-        told(&outcome)
+        path_in_outcome(&outcome)
     }
 }
 
-fn told(outcome: &Outcome) -> Option<String> {
+fn path_in_outcome(outcome: &Outcome) -> Option<String> {
     match outcome {
         Outcome::EntryChanged(changed) => Some(changed.path.clone()),
         Outcome::Refused(_) => None,
@@ -158,7 +158,7 @@ proptest! {
             shared.bed.put(at, WriteMode::Add, false, 3);
         }
         let folder = shared.bed.entry("in");
-        shared.bed.let_in(folder, MemberRole::Editor);
+        shared.bed.add_member(folder, MemberRole::Editor);
         shared.folder = Some(folder);
         let mut alone = Side { bed: Bed::new(), folder: None, trashed: Vec::new() };
         alone.bed.put("a/c.txt", WriteMode::Add, false, 3);
@@ -178,7 +178,7 @@ fn bed(role: MemberRole) -> (Bed, EntryId) {
         bed.put(at, WriteMode::Add, false, 3);
     }
     let folder = bed.entry("in");
-    bed.let_in(folder, role);
+    bed.add_member(folder, role);
     (bed, folder)
 }
 
@@ -239,7 +239,7 @@ fn nothing_comes_to_stand_beside_the_folder() {
 fn viewers_change_nothing_and_editors_take_nothing_away_for_good() {
     let (mut bed, folder) = bed(MemberRole::Viewer);
     assert_eq!(refusal(&bed.change_by(Some(folder), create("x"))), Some(&Refusal::RoleForbids));
-    bed.let_in(folder, MemberRole::Editor);
+    bed.add_member(folder, MemberRole::Editor);
     let entry = bed.entry("in/a.txt");
     let Outcome::EntryChanged(deleted) =
         bed.change_by(Some(folder), TreeChange::Delete { at: At::Entry(entry), expected_rev: None, brake: NO_BRAKE })
@@ -263,7 +263,7 @@ fn viewers_change_nothing_and_editors_take_nothing_away_for_good() {
         assert_eq!(refusal(&outcome), Some(&Refusal::RoleForbids), "{change:?}");
     }
     let back = bed.change_by(Some(folder), TreeChange::Untrash { trashed, to: None, rename: None });
-    assert_eq!(told(&back).as_deref(), Some("/a.txt"));
+    assert_eq!(path_in_outcome(&back).as_deref(), Some("/a.txt"));
 }
 
 #[test]
@@ -271,7 +271,11 @@ fn who_was_let_out_or_left_is_out_wherever_the_folder_is() {
     let (mut bed, folder) = bed(MemberRole::Editor);
     let leave = || TreeChange::RemoveMember { folder, user: MEMBER };
     bed.change(TreeChange::Move { from: At::Entry(folder), to: path("out/deep/er"), rename: None });
-    assert_eq!(told(&bed.change_by(Some(folder), create("x"))).as_deref(), Some("/x"), "the move does not matter");
+    assert_eq!(
+        path_in_outcome(&bed.change_by(Some(folder), create("x"))).as_deref(),
+        Some("/x"),
+        "the move does not matter"
+    );
     let Outcome::EntryChanged(deleted) = bed.change(TreeChange::Trash { at: At::Entry(folder), expected_rev: None })
     else {
         panic!("not deleted");
@@ -307,7 +311,7 @@ fn members_go_with_a_shared_file() {
         let too_early = bed.change(TreeChange::SetMember { folder: entry, user: MEMBER, role: MemberRole::Editor });
         assert_eq!(refusal(&too_early), Some(&Refusal::NotAFolder), "release 0.1.0 decides the same");
         bed.group.level = onggi_types::format::Level(2);
-        bed.let_in(entry, MemberRole::Editor);
+        bed.add_member(entry, MemberRole::Editor);
         let change = match by_trash.then(|| bed.change(TreeChange::Trash { at: At::Entry(entry), expected_rev: None }))
         {
             Some(Outcome::EntryChanged(deleted)) => TreeChange::Purge { trashed: deleted.trashed.unwrap(), limit: 100 },
@@ -383,7 +387,7 @@ fn who_comes_through_a_team_has_its_role_and_cannot_end_its_share() {
         }
     };
     let create = || through_team(TreeChange::CreateFolder { path: path("new"), rename: None });
-    bed.let_in(folder, MemberRole::Editor);
+    bed.add_member(folder, MemberRole::Editor);
     assert_eq!(bed.group.commit(create()), Outcome::Refused(Refusal::NotAMember));
     bed.change(TreeChange::SetMember { folder, user: team, role: MemberRole::Viewer });
     assert_eq!(bed.group.commit(create()), Outcome::Refused(Refusal::RoleForbids));

@@ -78,7 +78,7 @@ impl Bed {
     }
 
     /// Formats the tree with one entry per line, such as `a/b.txt 3`. Folders end with a slash.
-    fn shown(&self) -> String {
+    fn format_entries(&self) -> String {
         let line = |(path, letter): (String, Option<u8>)| match letter {
             Some(letter) => format!("{path} {letter}"),
             None => format!("{path}/"),
@@ -94,7 +94,7 @@ fn deleted_overwritten_moved_and_new_files() {
         bed.put(at, WriteMode::Add, false, letter);
     }
     let then = bed.group.time_ms;
-    let before = bed.shown();
+    let before = bed.format_entries();
     bed.put("d/changed", WriteMode::Overwrite, false, 2);
     bed.put("d/gone", WriteMode::Overwrite, false, 2);
     bed.trash("d/gone");
@@ -105,14 +105,14 @@ fn deleted_overwritten_moved_and_new_files() {
     let after = bed.group.time_ms;
     let counts = RewindCounts { restored: 4, moved: 1, removed: 4, reset: 2, lost: 0 };
     assert_eq!(bed.preview(EntryId::ROOT, then), counts, "entries that leave a folder are not removed with it");
-    let later = bed.shown();
+    let later = bed.format_entries();
     assert_eq!(bed.rewind(EntryId::ROOT, then, 500), counts);
-    assert_eq!(bed.shown(), before);
+    assert_eq!(bed.format_entries(), before);
     let seq = query::tree(&bed.group.records, owner(), TREE).unwrap().unwrap().seq;
     assert_eq!(bed.rewind(EntryId::ROOT, then, 500), RewindCounts::default(), "repeating it changes nothing");
     assert_eq!(query::tree(&bed.group.records, owner(), TREE).unwrap().unwrap().seq, seq);
     bed.rewind(EntryId::ROOT, after, 500);
-    assert_eq!(bed.shown(), later, "a rewind can be rewound");
+    assert_eq!(bed.format_entries(), later, "a rewind can be rewound");
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn a_folder_alone() {
     let folder = bed.entry("renamed");
     bed.rewind(folder, then, 2);
     assert_eq!(
-        bed.shown(),
+        bed.format_entries(),
         "out/, out/a 2, out/b 3, out/b (1) 1, renamed/, renamed/a 1, renamed/b 1, renamed/sub/, renamed/sub/c 1",
         "what is outside, and the folder's own name, stay as they are"
     );
@@ -145,7 +145,7 @@ fn names_that_were_swapped_and_folders_that_changed_places() {
         bed.put(at, WriteMode::Add, false, letter);
     }
     let then = bed.group.time_ms;
-    let before = bed.shown();
+    let before = bed.format_entries();
     bed.move_to("one", "three");
     bed.move_to("two", "one");
     bed.move_to("three", "two");
@@ -156,7 +156,7 @@ fn names_that_were_swapped_and_folders_that_changed_places() {
     bed.move_to("docs old/x.txt", "docs/X.txt");
     bed.trash("docs old");
     bed.rewind(EntryId::ROOT, then, 1);
-    assert_eq!(bed.shown(), before);
+    assert_eq!(bed.format_entries(), before);
 }
 
 #[test]
@@ -166,14 +166,14 @@ fn old_files_come_out_of_a_new_folder_that_was_thrown_away() {
         bed.put(at, WriteMode::Add, false, 1);
     }
     let then = bed.group.time_ms;
-    let before = bed.shown();
+    let before = bed.format_entries();
     bed.folder("new/below");
     bed.move_to("a", "new/below/a");
     bed.move_to("b", "new/b");
     bed.trash("new");
     assert_eq!(bed.preview(EntryId::ROOT, then).restored, 2);
     assert_eq!(bed.rewind(EntryId::ROOT, then, 500).restored, 2);
-    assert_eq!(bed.shown(), before);
+    assert_eq!(bed.format_entries(), before);
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn what_is_gone_for_good_is_said() {
     let expected = RewindCounts { lost: 3, ..RewindCounts::default() };
     assert_eq!(bed.preview(EntryId::ROOT, then), expected);
     assert_eq!(bed.rewind(EntryId::ROOT, then, 500), expected);
-    assert_eq!(bed.shown(), "removed 2", "a file whose old contents are gone stays as it is");
+    assert_eq!(bed.format_entries(), "removed 2", "a file whose old contents are gone stays as it is");
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn what_is_being_purged_is_lost() {
     let expected = RewindCounts { lost: 1, ..RewindCounts::default() };
     assert_eq!(bed.preview(EntryId::ROOT, then), expected);
     assert_eq!(bed.rewind(EntryId::ROOT, then, 500), expected);
-    assert_eq!(bed.shown(), "");
+    assert_eq!(bed.format_entries(), "");
 }
 
 #[test]
@@ -225,16 +225,16 @@ fn a_copy_is_not_there_while_it_is_made() {
     let mut copying = bed.begin("d", "copy", false).unwrap();
     bed.fill_all(&mut copying);
     let then = bed.group.time_ms;
-    let before = bed.shown();
+    let before = bed.format_entries();
     bed.link(&copying).unwrap();
     bed.put("copy/1", WriteMode::Overwrite, false, 2);
     bed.move_to("copy/a", "a");
     let after = bed.group.time_ms;
-    let later = bed.shown();
+    let later = bed.format_entries();
     bed.rewind(EntryId::ROOT, then, 500);
-    assert_eq!(bed.shown(), before);
+    assert_eq!(bed.format_entries(), before);
     bed.rewind(EntryId::ROOT, after, 500);
-    assert_eq!(bed.shown(), later);
+    assert_eq!(bed.format_entries(), later);
 }
 
 #[test]
@@ -248,7 +248,7 @@ fn what_was_moved_very_often() {
         })
         .collect();
     bed.rewind(EntryId::ROOT, times[65], 500);
-    assert_eq!(bed.shown(), "66 1", "only the latest places are remembered");
+    assert_eq!(bed.format_entries(), "66 1", "only the latest places are remembered");
 }
 
 #[test]

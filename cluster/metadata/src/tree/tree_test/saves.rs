@@ -225,7 +225,7 @@ fn another_file_that_takes_the_name_gets_no_link() {
         desk.run(steps);
         assert_ne!(desk.bed.entry("in/a.xlsx"), desk.file, "{steps}");
         assert_eq!(desk.history(), [2], "{steps}");
-        assert!(query::wherever(&desk.bed.group.records, space(), desk.file).unwrap().is_some(), "{steps}");
+        assert!(query::find_anywhere(&desk.bed.group.records, space(), desk.file).unwrap().is_some(), "{steps}");
     }
 }
 

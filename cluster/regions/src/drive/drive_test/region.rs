@@ -131,7 +131,7 @@ impl Files {
     }
 
     /// Deletes an entry permanently, so that it is not in the trash either.
-    pub async fn remove_for_good(&self, at: &str) {
+    pub async fn delete_permanently(&self, at: &str) {
         let trashed = self.trash(at).await.unwrap();
         self.drive.commit(None, TreeChange::Purge { trashed, limit: 1_000 }).await.unwrap();
     }

@@ -162,7 +162,7 @@ fn long_syncs_on_a_disk_that_ends_its_probe_count_only_if_they_hang() {
 fn neither_a_suspended_process_nor_a_busy_disk_is_suspected() {
     let mut history = History::default();
     assert_eq!(history.add(Activity { longest_write: Duration::from_secs(60), ..Activity::default() }), None);
-    let busy = Activity { write_age: 6, served: 30, ..Activity::default() };
+    let busy = Activity { write_age: 6, completed_calls: 30, ..Activity::default() };
     assert!((0..20).all(|_| history.add(busy).is_none()));
     assert_eq!(history.add(Activity { write_age: 9, ..busy }), Some(Duration::from_secs(2)), "unless it is stuck");
 }

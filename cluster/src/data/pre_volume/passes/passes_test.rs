@@ -119,7 +119,7 @@ fn put_record(node: &TestNode, key: &str, layout: &BlobLayout) {
     let record = version(content_of(layout), layout.bytes);
     batch.put(&space(OWNER).object(key), &record.to_bytes());
     node.engine.metadata_store().apply(batch).expect("writes");
-    node.name(layout.blob);
+    node.add_reference(layout.blob);
 }
 
 async fn pass(node: &TestNode) -> bool {

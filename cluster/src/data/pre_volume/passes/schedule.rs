@@ -42,7 +42,7 @@ pub enum PassEnd {
     Clean,
     /// The walk found something missing, and all of it was fetched. Only another walk can show whether that was
     /// everything.
-    Brought,
+    Repaired,
     /// The missing blobs were referenced a moment ago, so they were left alone, and the result is not conclusive.
     TooEarly,
     Failed,
@@ -61,18 +61,18 @@ struct ScheduleState {
 
 #[derive(Default)]
 struct Entry {
-    running: bool,
+    is_running: bool,
     /// When the next pass is due; `None` means immediately. If this is set to `None` during a pass, another one follows
     /// it.
     due: Option<Instant>,
     /// The log entry that an awaited backfill must include, if there is one.
-    wanted: Option<u64>,
+    backfill_index: Option<u64>,
     /// The last entry that was known to be applied: now (`applied`), and when the running pass began
     /// (`running_applied`).
     applied: u64,
     running_applied: u64,
     clean_through: Option<u64>,
-    left: MissingTotals,
+    missing: MissingTotals,
     /// Size of all blobs that the last complete walk found in the records.
     referenced_bytes: Option<u64>,
 }
@@ -96,14 +96,14 @@ impl PassSchedule {
         let entry = groups.entry(group).or_default();
         let complete = entry.clean_through.is_some_and(|through| through >= wanted);
         if !complete && applied >= wanted {
-            let is_new = entry.wanted != Some(wanted);
-            (entry.wanted, entry.applied) = (Some(wanted), applied.max(entry.applied));
+            let is_new = entry.backfill_index != Some(wanted);
+            (entry.backfill_index, entry.applied) = (Some(wanted), applied.max(entry.applied));
             if is_new {
                 entry.due = None;
                 self.inner.wake.notify_one();
             }
         }
-        let MissingTotals { blobs, bytes } = entry.left;
+        let MissingTotals { blobs, bytes } = entry.missing;
         BackfillProgress { complete, blobs_left: blobs, bytes_left: bytes }
     }
 
@@ -111,29 +111,31 @@ impl PassSchedule {
     /// state of all other groups is removed.
     pub fn take(&self, groups: &[GroupId], now: Instant) -> Option<GroupId> {
         let mut entries = self.inner.groups.lock();
-        entries.retain(|group, entry| entry.running || groups.binary_search(group).is_ok());
-        let is_due = |entry: &Entry| !entry.running && entry.due.is_none_or(|due| due <= now);
+        entries.retain(|group, entry| entry.is_running || groups.binary_search(group).is_ok());
+        let is_due = |entry: &Entry| !entry.is_running && entry.due.is_none_or(|due| due <= now);
         // Groups whose backfill is awaited come first.
-        let turn = |group: &GroupId, wanted: bool, entries: &BTreeMap<GroupId, Entry>| {
-            entries.get(group).map_or(!wanted, |entry| is_due(entry) && (!wanted || entry.wanted.is_some()))
+        let is_eligible = |group: &GroupId, only_backfills: bool, entries: &BTreeMap<GroupId, Entry>| {
+            entries
+                .get(group)
+                .map_or(!only_backfills, |entry| is_due(entry) && (!only_backfills || entry.backfill_index.is_some()))
         };
-        let waited_for = groups.iter().find(|group| turn(group, true, &entries));
-        let group = *waited_for.or_else(|| groups.iter().find(|group| turn(group, false, &entries)))?;
+        let backfilling = groups.iter().find(|group| is_eligible(group, true, &entries));
+        let group = *backfilling.or_else(|| groups.iter().find(|group| is_eligible(group, false, &entries)))?;
         let entry = entries.entry(group).or_default();
-        (entry.running, entry.running_applied, entry.due) = (true, entry.applied, Some(now));
+        (entry.is_running, entry.running_applied, entry.due) = (true, entry.applied, Some(now));
         Some(group)
     }
 
     /// Marks all passes as not running, so that groups whose pass panicked can be taken again. No pass may be running.
     pub fn release_all(&self) {
         for entry in self.inner.groups.lock().values_mut() {
-            entry.running = false;
+            entry.is_running = false;
         }
     }
 
-    pub fn set_missing(&self, group: GroupId, left: MissingTotals) {
+    pub fn set_missing(&self, group: GroupId, missing: MissingTotals) {
         if let Some(entry) = self.inner.groups.lock().get_mut(&group) {
-            entry.left = left;
+            entry.missing = missing;
         }
     }
 
@@ -150,7 +152,7 @@ impl PassSchedule {
             Some(GroupFill {
                 group: *group,
                 referenced_bytes: entry.referenced_bytes?,
-                missing_bytes: entry.left.bytes,
+                missing_bytes: entry.missing.bytes,
             })
         };
         self.inner.groups.lock().iter().filter_map(fill).collect()
@@ -158,24 +160,24 @@ impl PassSchedule {
 
     pub fn record_fetched(&self, group: GroupId, bytes: u64) {
         if let Some(entry) = self.inner.groups.lock().get_mut(&group) {
-            entry.left.blobs = entry.left.blobs.saturating_sub(1);
-            entry.left.bytes = entry.left.bytes.saturating_sub(bytes);
+            entry.missing.blobs = entry.missing.blobs.saturating_sub(1);
+            entry.missing.bytes = entry.missing.bytes.saturating_sub(bytes);
         }
     }
 
     pub fn finish_pass(&self, group: GroupId, end: &PassEnd, now: Instant, interval: Duration) {
         let mut groups = self.inner.groups.lock();
         let Some(entry) = groups.get_mut(&group) else { return };
-        entry.running = false;
+        entry.is_running = false;
         if matches!(end, PassEnd::Clean) {
             entry.clean_through = Some(entry.running_applied);
-            if entry.wanted.is_some_and(|wanted| wanted <= entry.running_applied) {
-                entry.wanted = None;
+            if entry.backfill_index.is_some_and(|wanted| wanted <= entry.running_applied) {
+                entry.backfill_index = None;
             }
         }
-        let pause = match (end, entry.wanted) {
+        let pause = match (end, entry.backfill_index) {
             // A walk lists only a limited number of missing blobs.
-            (PassEnd::Brought, _) => Duration::ZERO,
+            (PassEnd::Repaired, _) => Duration::ZERO,
             (PassEnd::Clean | PassEnd::TooEarly | PassEnd::Failed, Some(_)) => BACKFILL_PAUSE,
             (PassEnd::Failed, None) => RETRY_PAUSE,
             (PassEnd::Clean | PassEnd::TooEarly, None) => interval,
@@ -187,8 +189,8 @@ impl PassSchedule {
     /// Returns everything that is known to be missing, in all groups together.
     pub fn missing_totals(&self) -> MissingTotals {
         self.inner.groups.lock().values().fold(MissingTotals::default(), |sum, entry| MissingTotals {
-            blobs: sum.blobs + entry.left.blobs,
-            bytes: sum.bytes + entry.left.bytes,
+            blobs: sum.blobs + entry.missing.blobs,
+            bytes: sum.bytes + entry.missing.bytes,
         })
     }
 
@@ -230,7 +232,7 @@ mod tests {
         let group = GroupId(1);
         for _ in 0..3 {
             assert_eq!(schedule.take(&[group], start), Some(group));
-            schedule.finish_pass(group, &PassEnd::Brought, start, HOUR);
+            schedule.finish_pass(group, &PassEnd::Repaired, start, HOUR);
         }
         assert_eq!(schedule.take(&[group], start), Some(group));
         schedule.finish_pass(group, &PassEnd::Clean, start, HOUR);
@@ -264,13 +266,13 @@ mod tests {
         assert_eq!(schedule.take(&[group], start + BACKFILL_PAUSE), Some(group));
         schedule.set_missing(group, MissingTotals { blobs: 2, bytes: 30 });
         schedule.record_fetched(group, 10);
-        let left = BackfillProgress { complete: false, blobs_left: 1, bytes_left: 20 };
-        assert_eq!(schedule.backfill(group, 15, 10), left);
+        let missing = BackfillProgress { complete: false, blobs_left: 1, bytes_left: 20 };
+        assert_eq!(schedule.backfill(group, 15, 10), missing);
         schedule.finish_pass(group, &PassEnd::TooEarly, start, HOUR);
         assert!(!schedule.backfill(group, 15, 10).complete, "what was just referenced is not known to be here");
         assert_eq!(schedule.take(&[group], start), None, "a moment later");
         assert_eq!(schedule.take(&[group], start + BACKFILL_PAUSE), Some(group));
-        schedule.finish_pass(group, &PassEnd::Brought, start, HOUR);
+        schedule.finish_pass(group, &PassEnd::Repaired, start, HOUR);
         assert_eq!(schedule.take(&[group], start), Some(group), "at once");
         schedule.finish_pass(group, &PassEnd::Clean, start, HOUR);
         assert!(schedule.backfill(group, 15, 10).complete);

@@ -33,7 +33,7 @@ struct Load {
     /// Reads that have not ended.
     pending: usize,
     /// Moving average of the time of a read.
-    usual: Duration,
+    average: Duration,
     /// The longest recent read, and when it was noted.
     longest: Option<(Duration, Instant)>,
     overtaken_at: Option<Instant>,
@@ -45,7 +45,7 @@ impl Loads {
         let loads = self.clone();
         Box::pin(async move {
             loads.0.lock().entry(node).or_default().pending += 1;
-            let _timer = Timer { loads, node, begun: Instant::now() };
+            let _timer = Timer { loads, node, started_at: Instant::now() };
             read.await
         })
     }
@@ -57,7 +57,7 @@ impl Loads {
     /// Returns the position of the node with the fewest pending reads, if the first one seeks and has at least two more.
     pub fn shorter_queue(&self, mut nodes: impl Iterator<Item = NodeId>) -> Option<usize> {
         let loads = self.0.lock();
-        let first = loads.get(&nodes.next()?).filter(|load| load.usual >= SEEKING_READ)?;
+        let first = loads.get(&nodes.next()?).filter(|load| load.average >= SEEKING_READ)?;
         let queues = nodes.map(|node| loads.get(&node).map_or(0, |load| load.pending));
         let (pending, at) = queues.zip(1_usize..).min()?;
         (pending + 2 <= first.pending).then_some(at)
@@ -73,7 +73,7 @@ impl Loads {
     }
 
     pub fn is_busy(&self, node: NodeId) -> bool {
-        self.0.lock().get(&node).is_some_and(|load| load.usual >= BUSY_READ)
+        self.0.lock().get(&node).is_some_and(|load| load.average >= BUSY_READ)
     }
 
     /// Returns whether `needed` of the other nodes are likely to answer in half the time that a read has waited. If all
@@ -95,15 +95,15 @@ impl Load {
 struct Timer {
     loads: Loads,
     node: NodeId,
-    begun: Instant,
+    started_at: Instant,
 }
 
 impl Drop for Timer {
     fn drop(&mut self) {
-        let time = self.begun.elapsed();
+        let time = self.started_at.elapsed();
         if let Some(load) = self.loads.0.lock().get_mut(&self.node) {
             load.pending -= 1;
-            load.usual = (load.usual * 7 + time) / 8;
+            load.average = (load.average * 7 + time) / 8;
             load.longest = Some((time.max(load.longest()), Instant::now()));
         }
     }

@@ -44,15 +44,15 @@ impl ReplicaReads {
             return;
         }
         let recent = inner.recent.get(blob.chunk(chunks.start));
-        let mut places = inner.ranked_shard_sources(&set, recent, if shares_with_parity { 0 } else { PARITY_LAST });
-        places.truncate(set.data_shards.into());
+        let mut sources = inner.ranked_shard_sources(&set, recent, if shares_with_parity { 0 } else { PARITY_LAST });
+        sources.truncate(set.data_shards.into());
         // Remember the shards, so that the reads use the same ones.
-        let shards = ShardSet::new(places.iter().map(|(_, shard)| *shard));
+        let shards = ShardSet::new(sources.iter().map(|(_, shard)| *shard));
         for number in chunks.clone() {
-            inner.recent.note(blob.chunk(number), shards);
+            inner.recent.record(blob.chunk(number), shards);
         }
-        let mut prefetches = Vec::with_capacity(places.len());
-        for (node, shard) in places {
+        let mut prefetches = Vec::with_capacity(sources.len());
+        for (node, shard) in sources {
             prefetches.push(inner.prefetch_at(node, blob.shard(set.shard_number(shard)), chunks.clone()));
         }
         join_all(prefetches).await;
@@ -62,11 +62,11 @@ impl ReplicaReads {
 impl Sources {
     /// Prefetches chunks on one node. `part` is the ID under which that node stores the blob.
     fn prefetch_at(&self, node: NodeId, part: BlobId, chunks: Range<u32>) -> BoxFuture<'static, Result<()>> {
-        let here = (node == self.node).then(|| self.chunks.clone());
+        let local_store = (node == self.node).then(|| self.chunks.clone());
         let remote = self.remote.clone();
         let loads = self.loads.clone();
         let prefetch = async move {
-            let Some(store) = here else { return remote.prefetch(node, part, chunks).await };
+            let Some(store) = local_store else { return remote.prefetch(node, part, chunks).await };
             store.prefetch(part, chunks).await;
             Ok(())
         };

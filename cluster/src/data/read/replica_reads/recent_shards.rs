@@ -43,7 +43,7 @@ struct Chunks {
 }
 
 impl RecentShards {
-    pub fn note(&self, chunk: ChunkId, shards: ShardSet) {
+    pub fn record(&self, chunk: ChunkId, shards: ShardSet) {
         let mut chunks = self.0.lock();
         if chunks.shards.insert(chunk, shards).is_none() {
             chunks.first_reads.push_back((chunk, Instant::now()));
@@ -79,9 +79,9 @@ mod tests {
         let blob = BlobId::new(OwnerKey(1), 2, 3);
         let first = ShardSet::new([0, 9]);
         let later = ShardSet::new([1, 9]);
-        (0..=CHUNKS_MAX as u32).for_each(|number| recent.note(blob.chunk(number), first));
+        (0..=CHUNKS_MAX as u32).for_each(|number| recent.record(blob.chunk(number), first));
         tokio::time::sleep(REMEMBERED_FOR / 2).await;
-        recent.note(blob.chunk(1), later);
+        recent.record(blob.chunk(1), later);
         assert_eq!([0, 1, 2].map(|number| recent.get(blob.chunk(number))), [None, Some(later), Some(first)]);
         tokio::time::sleep(REMEMBERED_FOR / 2).await;
         assert_eq!(recent.get(blob.chunk(1)), None);

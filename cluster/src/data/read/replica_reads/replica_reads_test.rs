@@ -27,12 +27,12 @@ use crate::testing::until;
 const BODY_BYTES: usize = 3 * CHUNK_BYTES as usize + 1000;
 
 /// Stores a blob that is referenced and on all three replicas.
-async fn stored(nodes: &TestNodes) -> (NewContent, Bytes) {
+async fn store_replicated_blob(nodes: &TestNodes) -> (NewContent, Bytes) {
     let body = body(BODY_BYTES, 1);
     let content = nodes.node(1).put(&body).await.expect("is stored");
     let blob = layout_of(&content).blob;
     for id in [1, 2, 3] {
-        nodes.node(id).name(blob);
+        nodes.node(id).add_reference(blob);
         until("every replica has it", async || nodes.node(id).stored(blob).await == body).await;
     }
     (content, body)
@@ -64,7 +64,7 @@ async fn forget(node: &TestNode, content: &NewContent) {
 async fn a_bad_local_copy_is_read_elsewhere_and_repaired() {
     for damage in ["flipped", "truncated", "missing"] {
         let nodes = TestNodes::start(3, 3).await;
-        let (content, body) = stored(&nodes).await;
+        let (content, body) = store_replicated_blob(&nodes).await;
         let node = nodes.node(1);
         match damage {
             "flipped" => flip(node, &body),
@@ -92,7 +92,7 @@ async fn three_disks_take_the_shards_of_five_and_one_of_them_may_fail() {
     let body = body(BODY_BYTES, 1);
     let content = nodes.node(1).put(&body).await.expect("is stored");
     let layout = layout_of(&content);
-    (1..=3).for_each(|id| nodes.node(id).name(layout.blob));
+    (1..=3).for_each(|id| nodes.node(id).add_reference(layout.blob));
 
     // Nodes 4 and 5 leave.
     nodes.set_shards(3, &[1, 2, 3, 4, 5], &[1, 2, 3, 1, 2]);
@@ -148,7 +148,7 @@ async fn with_disks_away_each_shard_is_still_read_once() {
 #[tokio::test(start_paused = true)]
 async fn readers_that_are_short_of_memory_still_read_each_shard_once() {
     let nodes = TestNodes::start(5, 3).await;
-    let (content, body) = in_shards(&nodes, CHUNK_BYTES, 4 * CHUNK_BYTES as usize).await;
+    let (content, body) = store_in_shards(&nodes, CHUNK_BYTES, 4 * CHUNK_BYTES as usize).await;
     nodes.network.stop(NodeId(1));
     let reader = nodes.node(5).data.client();
     let before = reads(&nodes);
@@ -167,7 +167,7 @@ async fn readers_that_are_short_of_memory_still_read_each_shard_once() {
 #[tokio::test(start_paused = true)]
 async fn a_third_of_a_full_chunk_is_one_read() {
     let nodes = TestNodes::start(5, 3).await;
-    let (content, body) = in_shards(&nodes, 4 << 20, (4 << 20) + 100_000).await;
+    let (content, body) = store_in_shards(&nodes, 4 << 20, (4 << 20) + 100_000).await;
     let read = async |range: Range<usize>| {
         let before = reads(&nodes);
         let wanted = range.start as u64..range.end as u64;
@@ -181,7 +181,7 @@ async fn a_third_of_a_full_chunk_is_one_read() {
 }
 
 /// Stores a body as 3 + 2 shards on nodes 1 to 5, in chunks of any size.
-async fn in_shards(nodes: &TestNodes, chunk_bytes: u32, bytes: usize) -> (Content, Bytes) {
+async fn store_in_shards(nodes: &TestNodes, chunk_bytes: u32, bytes: usize) -> (Content, Bytes) {
     nodes.set_shards(3, &[1, 2, 3, 4, 5], &[1, 2, 3, 4, 5]);
     let unique = nodes.node(1).engine.chunk_store().status().appends;
     let blob = BlobId::in_volume(OWNER, 1, VolumeId(1), unique);
@@ -201,7 +201,7 @@ fn reads(nodes: &TestNodes) -> u64 {
 #[tokio::test(start_paused = true)]
 async fn any_range_comes_from_any_node() {
     let nodes = TestNodes::start(4, 3).await;
-    let (content, body) = stored(&nodes).await;
+    let (content, body) = store_replicated_blob(&nodes).await;
     let chunk = u64::from(CHUNK_BYTES);
     for range in [0..1, 5..chunk, chunk - 1..chunk + 1, chunk..content.bytes, content.bytes - 1..content.bytes, 0..0] {
         for id in 1..=4 {
@@ -216,7 +216,7 @@ async fn any_range_comes_from_any_node() {
 #[tokio::test(start_paused = true)]
 async fn what_nobody_can_give_is_an_honest_error() {
     let nodes = TestNodes::start(3, 3).await;
-    let (content, body) = stored(&nodes).await;
+    let (content, body) = store_replicated_blob(&nodes).await;
     let node = nodes.node(1);
     flip(node, &body);
     nodes.network.stop(NodeId(2));
@@ -239,7 +239,7 @@ async fn what_nobody_can_give_is_an_honest_error() {
 #[tokio::test(start_paused = true)]
 async fn a_slow_copy_is_not_waited_for() {
     let nodes = TestNodes::start(3, 3).await;
-    let (content, body) = stored(&nodes).await;
+    let (content, body) = store_replicated_blob(&nodes).await;
     let node = nodes.node(1);
     node.faults.reads_held.store(true, Ordering::Relaxed);
     // A paused clock would not advance while the disk does not respond.
@@ -255,7 +255,7 @@ async fn a_slow_copy_is_not_waited_for() {
 async fn a_slow_shard_is_restored_only_if_the_others_are_faster() {
     const SLOW: Duration = Duration::from_millis(300);
     let nodes = TestNodes::start(6, 3).await;
-    let (content, body) = in_shards(&nodes, CHUNK_BYTES, 8 * CHUNK_BYTES as usize).await;
+    let (content, body) = store_in_shards(&nodes, CHUNK_BYTES, 8 * CHUNK_BYTES as usize).await;
     let read = async || {
         let before = reads(&nodes);
         let begun = Instant::now();
@@ -308,15 +308,15 @@ async fn timed_read(nodes: &TestNodes, id: u64, (content, body): &(Content, Byte
     (reads(nodes) - before, begun.elapsed())
 }
 
-async fn unread(nodes: &TestNodes) -> (Content, Bytes) {
-    in_shards(nodes, 3 * BUSY_SHARD_BYTES, (BUSY_CHUNKS * 3 * BUSY_SHARD_BYTES) as usize).await
+async fn store_unread_body(nodes: &TestNodes) -> (Content, Bytes) {
+    store_in_shards(nodes, 3 * BUSY_SHARD_BYTES, (BUSY_CHUNKS * 3 * BUSY_SHARD_BYTES) as usize).await
 }
 
 /// Stores a body on nodes 1 to 5, after the node `reader` has learned that the other nodes are busy.
-async fn on_busy_disks(nodes: &TestNodes, reader: u64) -> (Content, Bytes) {
+async fn store_on_busy_disks(nodes: &TestNodes, reader: u64) -> (Content, Bytes) {
     queue_reads(nodes, (1..=5).filter(|id| *id != reader), BUSY);
-    timed_read(nodes, reader, &unread(nodes).await).await;
-    unread(nodes).await
+    timed_read(nodes, reader, &store_unread_body(nodes).await).await;
+    store_unread_body(nodes).await
 }
 
 /// Reads the body at node 6, and returns how many reads the nodes with its shards got.
@@ -330,7 +330,8 @@ async fn reads_by_shard(nodes: &TestNodes, stored: &(Content, Bytes)) -> [u64; 5
 #[tokio::test(start_paused = true)]
 async fn disks_with_parity_help_busy_ones_and_are_left_alone_otherwise() {
     let nodes = TestNodes::start(6, 3).await;
-    let stored = [on_busy_disks(&nodes, 6).await, unread(&nodes).await, unread(&nodes).await];
+    let stored =
+        [store_on_busy_disks(&nodes, 6).await, store_unread_body(&nodes).await, store_unread_body(&nodes).await];
     let before = reads(&nodes);
     let begun = Instant::now();
     join_all(stored.iter().map(|stored| timed_read(&nodes, 6, stored))).await;
@@ -342,14 +343,14 @@ async fn disks_with_parity_help_busy_ones_and_are_left_alone_otherwise() {
 
     queue_reads(&nodes, 1..=5, Duration::ZERO);
     timed_read(&nodes, 6, &stored[0]).await;
-    assert_eq!(reads_by_shard(&nodes, &unread(&nodes).await).await[3..], [0, 0]);
+    assert_eq!(reads_by_shard(&nodes, &store_unread_body(&nodes).await).await[3..], [0, 0]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_second_read_takes_the_shards_that_the_first_one_has_cached() {
     let nodes = TestNodes::start(6, 3).await;
-    let without_parity = unread(&nodes).await;
-    let with_parity = unread(&nodes).await;
+    let without_parity = store_unread_body(&nodes).await;
+    let with_parity = store_unread_body(&nodes).await;
     let of_data = reads_by_shard(&nodes, &without_parity).await;
     nodes.network.stop(NodeId(2));
     let first = reads_by_shard(&nodes, &with_parity).await;
@@ -360,7 +361,7 @@ async fn a_second_read_takes_the_shards_that_the_first_one_has_cached() {
     assert_eq!(reads_by_shard(&nodes, &with_parity).await, of_data, "parity costs processor time");
 
     timed_read(&nodes, 6, &without_parity).await;
-    on_busy_disks(&nodes, 6).await;
+    store_on_busy_disks(&nodes, 6).await;
     let parity_reads = || [4, 5].map(|id| nodes.node(id).engine.chunk_store().status().reads).iter().sum::<u64>();
     let before = parity_reads();
     join_all([(); 2].map(|()| timed_read(&nodes, 6, &without_parity))).await;
@@ -370,7 +371,7 @@ async fn a_second_read_takes_the_shards_that_the_first_one_has_cached() {
 #[tokio::test(start_paused = true)]
 async fn a_busy_disk_that_stops_answering_is_not_waited_for() {
     let nodes = TestNodes::start(6, 3).await;
-    let stored = on_busy_disks(&nodes, 6).await;
+    let stored = store_on_busy_disks(&nodes, 6).await;
     queue_reads(&nodes, [2], Duration::from_secs(3600));
     let (count, time) = timed_read(&nodes, 6, &stored).await;
     assert!(count < 4 * u64::from(BUSY_CHUNKS), "{count} reads: parity takes the place of the one shard");
@@ -378,13 +379,17 @@ async fn a_busy_disk_that_stops_answering_is_not_waited_for() {
 
     queue_reads(&nodes, [2], BUSY);
     sleep(Duration::from_secs(1)).await;
-    assert_eq!(reads_by_shard(&nodes, &unread(&nodes).await).await[1], u64::from(BUSY_CHUNKS), "it is asked again");
+    assert_eq!(
+        reads_by_shard(&nodes, &store_unread_body(&nodes).await).await[1],
+        u64::from(BUSY_CHUNKS),
+        "it is asked again"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_shard_that_is_missed_beside_busy_disks_is_repaired() {
     let nodes = TestNodes::start(5, 3).await;
-    let stored = on_busy_disks(&nodes, 2).await;
+    let stored = store_on_busy_disks(&nodes, 2).await;
     let (node, Content::Blob { blob, .. }) = (nodes.node(2), &stored.0) else { panic!("has chunks") };
     node.engine.chunk_store().free(blob.shard(1)).await.expect("frees");
     timed_read(&nodes, 2, &stored).await;
@@ -394,7 +399,7 @@ async fn a_shard_that_is_missed_beside_busy_disks_is_repaired() {
 #[tokio::test(start_paused = true)]
 async fn readers_of_busy_disks_leave_large_pieces_to_those_that_come_later() {
     let nodes = TestNodes::start(6, 3).await;
-    let (content, body) = on_busy_disks(&nodes, 6).await;
+    let (content, body) = store_on_busy_disks(&nodes, 6).await;
     let mut readers = Vec::new();
     for number in 0..8 {
         let mut stream = nodes.node(6).data.client().read(&content, body.len() as u64, 0..body.len() as u64);
@@ -438,7 +443,7 @@ fn lie(nodes: &TestNodes, id: u64) {
 #[tokio::test(start_paused = true)]
 async fn bytes_that_changed_on_their_way_are_never_given_out() {
     let nodes = TestNodes::start(4, 3).await;
-    let (content, body) = stored(&nodes).await;
+    let (content, body) = store_replicated_blob(&nodes).await;
     let small = inline(&nodes, &[1, 2, 3]);
     lie(&nodes, 1);
     lie(&nodes, 2);
@@ -528,11 +533,11 @@ fn prefetch_first(nodes: &TestNodes, id: u64, each: Duration, prefetched: &Prefe
 #[tokio::test(start_paused = true)]
 async fn all_hard_disks_read_runs_and_each_shard_is_read_where_it_was_prefetched() {
     let nodes = TestNodes::start(6, 3).await;
-    timed_read(&nodes, 6, &unread(&nodes).await).await;
+    timed_read(&nodes, 6, &store_unread_body(&nodes).await).await;
     assert_eq!(calls(&nodes, Method::CHUNK_PREFETCH), 0, "these are no hard disks");
 
     nodes.set_ssd(6);
-    let stored = unread(&nodes).await;
+    let stored = store_unread_body(&nodes).await;
     let prefetched = Prefetched::default();
     (1..=5).for_each(|id| prefetch_first(&nodes, id, BUSY, &prefetched));
     let before = calls(&nodes, Method::CHUNK_READ);
@@ -547,7 +552,7 @@ async fn all_hard_disks_read_runs_and_each_shard_is_read_where_it_was_prefetched
 async fn a_run_that_never_ends_does_not_stop_a_download() {
     let nodes = TestNodes::start(6, 3).await;
     nodes.set_ssd(6);
-    let stored = unread(&nodes).await;
+    let stored = store_unread_body(&nodes).await;
     let never = |_: Caller, _: Bytes| -> BoxFuture<'static, Result<Payload>> { Box::pin(std::future::pending()) };
     nodes.network.serve(NodeId(2), Handlers::new().with(Method::CHUNK_PREFETCH, never).with(Method::CHUNK_READ, never));
     let (_, time) = timed_read(&nodes, 6, &stored).await;

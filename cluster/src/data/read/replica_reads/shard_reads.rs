@@ -35,7 +35,7 @@ impl Columns {
 #[derive(Clone)]
 pub struct RowSources {
     pub set: Arc<ReplicaSet>,
-    places: Vec<(NodeId, u8)>,
+    ranked: Vec<(NodeId, u8)>,
     /// A node with a data shard is down or slow, and not just busy, or it would seek for what parity has in memory.
     pub lacks_data: bool,
 }
@@ -46,12 +46,12 @@ impl Sources {
         self: &Arc<Self>,
         set: Arc<ReplicaSet>,
         chunk: ChunkId,
-        size: u32,
+        shard_bytes: u32,
         range: Range<u32>,
     ) -> Result<Bytes> {
-        let reads = (range.start / size..=(range.end - 1) / size).map(|number| {
-            let begin = number * size;
-            let range = range.start.max(begin) - begin..range.end.min(begin + size) - begin;
+        let reads = (range.start / shard_bytes..=(range.end - 1) / shard_bytes).map(|number| {
+            let begin = number * shard_bytes;
+            let range = range.start.max(begin) - begin..range.end.min(begin + shard_bytes) - begin;
             // A chunk has fewer shards than a byte can count.
             self.shard(Columns { set: set.clone(), chunk, range }, number as u8)
         });
@@ -63,15 +63,15 @@ impl Sources {
         let data = || set.holders.iter().take(set.data_shards.into());
         let lacks_data = data().any(|node| !self.is_fast(*node));
         let recent = self.recent.get(chunk);
-        let seeks = self.is_on_hard_disks(&set);
+        let is_on_hard_disks = self.is_on_hard_disks(&set);
         let has_parity_cached = recent.is_some_and(|recent| !(0..set.data_shards).all(|shard| recent.contains(shard)));
-        let is_busy = |node: NodeId| self.loads.is_busy(node) || (seeks && self.loads.pending(node) > 0);
+        let is_busy = |node: NodeId| self.loads.is_busy(node) || (is_on_hard_disks && self.loads.pending(node) > 0);
         if !lacks_data && !has_parity_cached && !data().any(|node| is_busy(*node)) {
             return None;
         }
         // Decoding with parity takes much less time than one seek, so it costs nothing on hard disks.
-        let places = self.ranked_shard_sources(&set, recent, usize::from(!seeks));
-        Some(RowSources { set, places, lacks_data: lacks_data || (seeks && has_parity_cached) })
+        let ranked = self.ranked_shard_sources(&set, recent, usize::from(!is_on_hard_disks));
+        Some(RowSources { set, ranked, lacks_data: lacks_data || (is_on_hard_disks && has_parity_cached) })
     }
 
     /// Returns the nodes and their shards, the best first. `recent` are the shards that are probably cached. The first
@@ -83,33 +83,33 @@ impl Sources {
         parity_cost: usize,
     ) -> Vec<(NodeId, u8)> {
         let is_uncached = |shard: u8| recent.is_some_and(|recent| !recent.contains(shard));
-        let mut places: Vec<(NodeId, u8)> = set.holders.iter().copied().zip(0..).collect();
+        let mut ranked: Vec<(NodeId, u8)> = set.holders.iter().copied().zip(0..).collect();
         let cost = |shard: u8| parity_cost * usize::from((shard + 1).saturating_sub(set.data_shards));
-        places.sort_by_cached_key(|(node, shard)| {
+        ranked.sort_by_cached_key(|(node, shard)| {
             let wait = self.loads.pending(*node) + cost(*shard);
             (!self.is_up(*node), self.remote.is_slow(*node), self.loads.is_lagging(*node), is_uncached(*shard), wait)
         });
-        places
+        ranked
     }
 
     /// Returns the same range of all data shards of a chunk.
     pub(super) async fn read_row(&self, sources: RowSources, chunk: ChunkId, range: Range<u32>) -> Result<Vec<Bytes>> {
-        let RowSources { set, places, .. } = sources;
+        let RowSources { set, ranked, .. } = sources;
         let columns = Columns { set: set.clone(), chunk, range };
         let needed = usize::from(set.data_shards);
-        self.recent.note(chunk, ShardSet::new(places.iter().take(needed).map(|(_, shard)| *shard)));
-        let attempts = shards::attempts(&places, |node, shard| self.shard_at(&columns, node, shard));
+        self.recent.record(chunk, ShardSet::new(ranked.iter().take(needed).map(|(_, shard)| *shard)));
+        let attempts = shards::attempts(&ranked, |node, shard| self.shard_at(&columns, node, shard));
         // One more read helps only if a few disks are slow, and not all.
-        let helps = |next, waited| {
+        let is_worth_hedging = |next, waited| {
             let up: Vec<NodeId> = set.holders.iter().copied().filter(|node| self.is_fast(*node)).collect();
             up.contains(&next)
                 && self.loads.are_faster(&[next], 1, waited)
                 && self.loads.are_faster(&up, needed, waited)
         };
-        let answers = self.hedged(attempts, needed, helps).await;
+        let answers = self.hedged(attempts, needed, is_worth_hedging).await;
         if answers.found.len() == needed {
             let is_found = |shard: &u8| answers.found.iter().any(|(_, (found, _))| found == shard);
-            for (node, shard) in places.iter().take(needed).filter(|(_, shard)| !is_found(shard)) {
+            for (node, shard) in ranked.iter().take(needed).filter(|(_, shard)| !is_found(shard)) {
                 if answers.faults.iter().all(|fault| fault.node != *node) {
                     self.loads.note_overtaken(*node);
                 } else if *node == self.node {
@@ -162,9 +162,9 @@ impl Sources {
     fn restore(self: Arc<Self>, columns: Columns, number: u8) -> BoxFuture<'static, Result<Bytes>> {
         Box::pin(async move {
             let set = columns.set.clone();
-            let here = set.holders.contains(&self.node).then_some(self.node);
+            let local = set.holders.contains(&self.node).then_some(self.node);
             let others = self.remote.by_distance(set.holders.iter().copied().filter(|node| *node != self.node));
-            let mut nodes: Vec<NodeId> = here.into_iter().chain(others).collect();
+            let mut nodes: Vec<NodeId> = local.into_iter().chain(others).collect();
             nodes.sort_by_cached_key(|node| (!self.is_up(*node), self.remote.is_slow(*node)));
             shards::restore(&set, number, nodes, |node, shard| self.shard_at(&columns, node, shard)).await
         })

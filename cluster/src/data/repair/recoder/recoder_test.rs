@@ -71,7 +71,7 @@ async fn bodies_of_any_length_are_read_through_four_codes_and_without_two_disks(
     for (seed, bytes) in (1..).zip([1025, 1031, CHUNK, CHUNK + 1, CHUNK + 2, CHUNK + 7, 3 * CHUNK + 4999]) {
         let body = body(bytes, seed);
         let content = nodes.node(1).put(&body).await.expect("is stored");
-        nodes.all().for_each(|node| node.name(layout_of(&content).blob));
+        nodes.all().for_each(|node| node.add_reference(layout_of(&content).blob));
         stored.push((content, body));
     }
     for (data_shards, target) in [(2, 1..=3), (3, 2..=6), (5, 1..=7), (4, 2..=7)] {
@@ -134,7 +134,7 @@ async fn a_body_that_cannot_be_read_holds_the_recoding_up_only_if_a_record_refer
         nodes.set_volume(&record);
         let blob = layout_of(&nodes.node(1).put(&body(CHUNK, 1)).await.expect("is stored")).blob;
         if is_referenced {
-            nodes.all().for_each(|node| node.name(blob));
+            nodes.all().for_each(|node| node.add_reference(blob));
         }
         for shard in [0, 1] {
             nodes.node(u64::from(shard) + 1).engine.chunk_store().free(blob.shard(shard)).await.expect("frees");
@@ -166,7 +166,7 @@ async fn a_replica_that_is_fetching_a_body_holds_the_recoding_up() {
     let nodes = TestNodes::start(3, 3).await;
     nodes.set_volume(&VolumeRecord::settled(VolumeId(1), numbers([1]), 0));
     let layout = layout_of(&nodes.node(1).put(&body(CHUNK, 1)).await.expect("is stored"));
-    nodes.all().for_each(|node| node.name(layout.blob));
+    nodes.all().for_each(|node| node.add_reference(layout.blob));
     let record = sealed(&VolumeRecord::settled(VolumeId(1), numbers([2]), 0), 2, numbers(1..=3));
     nodes.set_volume(&record);
     RemoteChunks::new(nodes.node(1).peers.clone()).notify_missing(NodeId(2), layout).await.expect("tells");

@@ -247,7 +247,7 @@ async fn a_huge_body_does_not_put_off_its_move_at_its_end() {
     add_volume(&nodes, 2, &[2, 4], 0);
     nodes.network.set_slow(&[SLOW]);
     let layout = BlobLayout::for_body(writer.blob.id(), CHUNK_BYTES.into(), CHUNK_BYTES);
-    let Some(WriteTarget::Replicated(way)) = &mut writer.way else { panic!("the body has no replicas") };
+    let Some(WriteTarget::Replicated(way)) = &mut writer.target else { panic!("the body has no replicas") };
     way.set_sent_bytes(5 << 30);
     let waited = timeout(Duration::from_secs(2), way.sync(layout)).await.expect("gives the disk up");
     assert!(matches!(waited, Ok(ReplicaWaitOutcome::Move(_))));

@@ -1,12 +1,12 @@
 //! Hosts with several disks. A host has at most one replica of a group, and several disks do not need a second host.
 
-use super::{REPLICATION, assert_rules, carried_out, held_by, node, on_host, on_node_1};
+use super::{REPLICATION, apply_plan, assert_rules, held_by, node, on_host, on_node_1};
 use crate::id::NodeId;
 use crate::placement::planner::{GroupView, NodeState, NodeView, plan};
 
 fn steps(nodes: &[NodeView], groups: &mut Vec<GroupView>) -> u64 {
     let planned = plan(nodes, groups, REPLICATION);
-    *groups = carried_out(groups, &planned);
+    *groups = apply_plan(groups, &planned);
     let again = plan(nodes, groups, REPLICATION);
     assert_eq!(again.moves.replicas, 0, "a plan that is carried out changes nothing");
     planned.moves.replicas

@@ -24,11 +24,11 @@ fn settle(nodes: &[NodeView], mut groups: Vec<GroupView>, voters: usize) -> Vec<
     panic!("planning does not end: {nodes:?}");
 }
 
-fn held(nodes: &[NodeView], groups: &[GroupView]) -> Vec<usize> {
+fn replica_counts(nodes: &[NodeView], groups: &[GroupView]) -> Vec<usize> {
     nodes.iter().map(|view| groups.iter().filter(|group| group.voters.contains(&view.node)).count()).collect()
 }
 
-fn leading(nodes: &[NodeView], groups: &[GroupView]) -> Vec<u64> {
+fn nodes_with_leaders(nodes: &[NodeView], groups: &[GroupView]) -> Vec<u64> {
     let leading: BTreeSet<u64> = leaders(nodes, groups).into_values().map(|node| node.0).collect();
     leading.into_iter().collect()
 }
@@ -42,14 +42,14 @@ fn groups_follow_ssds_that_come_fill_up_and_die() {
         ssd.role.tier = Tier::Fast;
         nodes.push(ssd);
         groups = settle(&nodes, groups, 3);
-        assert_eq!((held(&nodes, &groups), leading(&nodes, &groups)), (expected, led_by));
+        assert_eq!((replica_counts(&nodes, &groups), nodes_with_leaders(&nodes, &groups)), (expected, led_by));
     }
     nodes[4].role.tier = Tier::Full;
-    assert_eq!(leading(&nodes, &groups), [6]);
+    assert_eq!(nodes_with_leaders(&nodes, &groups), [6]);
     groups = settle(&nodes, groups, 3);
-    assert_eq!(held(&nodes, &groups), [8, 8, 8, 8, 0, 16]);
+    assert_eq!(replica_counts(&nodes, &groups), [8, 8, 8, 8, 0, 16]);
     nodes[5].up = false;
-    assert_eq!(held(&nodes, &settle(&nodes, groups, 3)), [12, 12, 12, 12, 0, 0]);
+    assert_eq!(replica_counts(&nodes, &settle(&nodes, groups, 3)), [12, 12, 12, 12, 0, 0]);
 }
 
 #[test]
@@ -58,7 +58,10 @@ fn each_host_keeps_its_replicas_on_its_ssd() {
     let groups = settle(&nodes, on_node_1(16), 3);
     (nodes[1].role.tier, nodes[3].role.tier) = (Tier::Fast, Tier::Fast);
     let groups = settle(&nodes, groups, 3);
-    assert_eq!((held(&nodes, &groups), leading(&nodes, &groups)), (vec![0, 16, 0, 16, 8, 8], vec![2, 4]));
+    assert_eq!(
+        (replica_counts(&nodes, &groups), nodes_with_leaders(&nodes, &groups)),
+        (vec![0, 16, 0, 16, 8, 8], vec![2, 4])
+    );
 }
 
 /// Returns the minimum number of voters and of hosts in any group, and the maximum number of a group's voters in one

@@ -2,7 +2,7 @@
 //! large to compute.
 
 use super::minimum::minimum_moves;
-use super::{REPLICATION, assert_rules, carried_out, held_by, node, on_node_1};
+use super::{REPLICATION, apply_plan, assert_rules, held_by, node, on_node_1};
 use crate::id::NodeId;
 use crate::placement::planner::topology::{Topology, shares};
 use crate::placement::planner::{GroupView, NodeState, NodeView, plan};
@@ -29,7 +29,7 @@ fn balanced(count: u64, groups: u32) -> (Vec<NodeView>, Vec<GroupView>) {
     let first = on_node_1(groups);
     let planned = plan(&nodes, &first, REPLICATION);
     assert_rules(&nodes, &first, &planned);
-    let groups = carried_out(&first, &planned);
+    let groups = apply_plan(&first, &planned);
     (nodes, groups)
 }
 
@@ -39,7 +39,7 @@ fn step(nodes: &[NodeView], groups: &mut Vec<GroupView>) -> f64 {
     assert_rules(nodes, groups, &planned);
     let small = nodes.len() < 20;
     let fewest = if small { minimum_moves(nodes, groups, REPLICATION) } else { fewest_moves(nodes, groups) };
-    *groups = carried_out(groups, &planned);
+    *groups = apply_plan(groups, &planned);
     assert!(fewest > 0);
     (planned.moves.replicas as f64 / fewest as f64 - 1.0) * 100.0
 }

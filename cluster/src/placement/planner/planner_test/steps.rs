@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::minimum::minimum_moves;
-use super::{REPLICATION, assert_rules, carried_out, node, on_host, on_node_1};
+use super::{REPLICATION, apply_plan, assert_rules, node, on_host, on_node_1};
 use crate::id::{HostId, NodeId};
 use crate::placement::planner::topology::Topology;
 use crate::placement::planner::{GroupView, NodeState, NodeView, plan};
@@ -134,7 +134,7 @@ proptest! {
             other_groups.reverse();
             prop_assert_eq!(&plan(&other_nodes, &other_groups, REPLICATION), &planned);
 
-            groups = carried_out(&groups, &planned);
+            groups = apply_plan(&groups, &planned);
             let again = plan(&nodes, &groups, REPLICATION);
             prop_assert_eq!(again.moves.replicas, 0);
             prop_assert_eq!(&again.targets, &planned.targets);

@@ -26,7 +26,7 @@ impl Machines {
     }
 
     /// Carries out steps and moves until none is left. Each volume has the size `bytes`, and each disk has 1,000 bytes.
-    fn come_to_rest(&mut self, bytes: u64) {
+    fn converge(&mut self, bytes: u64) {
         for _ in 0..1000 {
             let nodes: Vec<NodeView> = self.disks.iter().map(|disk| disk.node.clone()).collect();
             self.failures = crate::placement::tolerance::tolerated_failures_after(
@@ -74,18 +74,18 @@ impl Machines {
 #[test]
 fn two_metadata_disks_beside_four_hard_disks_get_no_volumes() {
     let mut machines = Machines::new(&[6]).with_role(&[5, 6], METADATA);
-    machines.come_to_rest(1);
+    machines.converge(1);
     assert_eq!((machines.volumes_on(5), machines.volumes_on(6), machines.may_fail()), (0, 0, 1));
 }
 
 #[test]
 fn two_ssds_change_nothing_for_the_volumes_of_four_hard_disks() {
     let mut grown = Machines::new(&[4]);
-    grown.come_to_rest(1);
+    grown.converge(1);
     (0..2).for_each(|_| grown.add_disk(1));
     for machines in [grown, Machines::new(&[6])] {
         let mut machines = machines.with_role(&[5, 6], SSD);
-        machines.come_to_rest(1);
+        machines.converge(1);
         assert_eq!((machines.volumes_on(5), machines.volumes_on(6), machines.may_fail()), (0, 0, 1));
         assert_eq!(machines.shards().into_keys().collect::<Vec<u16>>(), [0, 2]);
     }
@@ -104,22 +104,22 @@ fn where_two_may_fail_ssds_get_shards_only_if_there_are_fewer_than_four_hard_dis
 #[test]
 fn volumes_leave_an_ssd_and_return_only_when_the_hard_disks_fill_up() {
     let mut machines = Machines::new(&[3]);
-    machines.come_to_rest(1);
+    machines.converge(1);
     let mut machines = machines.with_role(&[3], SSD);
-    machines.come_to_rest(1);
+    machines.converge(1);
     assert_eq!((machines.volumes_on(1), machines.volumes_on(3)), (48, 0));
-    machines.come_to_rest(14);
+    machines.converge(14);
     assert_eq!(machines.volumes_on(3), 0, "two thirds are used");
-    machines.come_to_rest(18);
+    machines.converge(18);
     assert!(machines.volumes_on(3) > 0);
 }
 
 #[test]
 fn an_ssd_replaces_a_lost_hard_disk_if_nothing_else_can() {
     let mut machines = Machines::new(&[3]).with_role(&[3], SSD);
-    machines.come_to_rest(1);
+    machines.converge(1);
     machines.disk(2).node.up = false;
-    machines.come_to_rest(1);
+    machines.converge(1);
     assert_eq!((machines.volumes_on(2), machines.may_fail()), (0, 1));
 }
 
@@ -127,14 +127,14 @@ fn an_ssd_replaces_a_lost_hard_disk_if_nothing_else_can() {
 /// begin.
 fn six_of_which_two_become(role: DiskRole) -> (Machines, Vec<SystemChange>) {
     let mut machines = Machines::new(&[6]);
-    machines.come_to_rest(1);
+    machines.converge(1);
     let mut machines = machines.with_role(&[5, 6], role);
-    machines.come_to_rest(1);
+    machines.converge(1);
     assert_eq!(machines.may_fail(), 2);
     let all = machines.sizes_of(1);
     let large = BTreeMap::new();
     let sizes = Sizes { all: &all, large: &large };
-    let begun = begin_recodings(&machines.disks, machines.aim(), &machines.volumes, &sizes);
+    let begun = begin_recodings(&machines.disks, machines.goal(), &machines.volumes, &sizes);
     (machines, begun)
 }
 
@@ -164,7 +164,7 @@ proptest! {
     ) {
         let mut running = Machines::new(&hosts);
         let mut fresh = Machines::new(&hosts);
-        running.come_to_rest(1);
+        running.converge(1);
         let without = running.may_fail();
         for (node, kind) in (1..=running.disks.len() as u64).zip(kinds) {
             // The first directory of a host is never a metadata disk.
@@ -178,7 +178,7 @@ proptest! {
         let has_few_hard_disks = hosts.len() == 1 && (ssds..6).contains(&(fresh.disks.len() - ssds));
         let of_fresh = if has_few_hard_disks { without.min(1) } else { without };
         for (machines, least) in [(&mut running, without), (&mut fresh, of_fresh)] {
-            machines.come_to_rest(1);
+            machines.converge(1);
             prop_assert!(machines.may_fail() >= least);
         }
     }

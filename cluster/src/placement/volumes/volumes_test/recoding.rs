@@ -16,8 +16,8 @@ type Bytes = BTreeMap<VolumeId, u64>;
 impl Machines {
     /// Runs one round of the rebalancer. Returns whether anything changed.
     fn recode_once(&mut self, all: &Bytes, large: &Bytes) -> bool {
-        let mut changes = advance_recodings(&self.disks, self.aim(), &self.volumes);
-        changes.extend(begin_recodings(&self.disks, self.aim(), &self.volumes, &Sizes { all, large }));
+        let mut changes = advance_recodings(&self.disks, self.goal(), &self.volumes);
+        changes.extend(begin_recodings(&self.disks, self.goal(), &self.volumes, &Sizes { all, large }));
         changes.iter().for_each(|change| self.apply(change));
         !changes.is_empty()
     }
@@ -112,7 +112,7 @@ fn a_lost_node_of_a_target_is_replaced_and_without_another_one_the_recoding_wait
     };
     assert_eq!(recoders(&machines).len(), 6);
     let tend = |machines: &mut Machines| {
-        let changes = advance_recodings(&machines.disks, machines.aim(), &machines.volumes);
+        let changes = advance_recodings(&machines.disks, machines.goal(), &machines.volumes);
         changes.iter().for_each(|change| machines.apply(change));
     };
     machines.disk(6).node.up = false;

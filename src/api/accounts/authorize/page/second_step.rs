@@ -35,21 +35,26 @@ button?.addEventListener('click', async () => {
 
 /// Renders the page that asks for the second factor. `error` is the response to a correct password, and says which
 /// factors the user has.
-pub fn ask_for_factor(ask: &AuthorizeRequest, user: &str, sealed_password: &str, error: &AuthError) -> Response {
-    let language = ask.language;
+pub fn ask_for_factor(
+    authorization: &AuthorizeRequest,
+    user: &str,
+    sealed_password: &str,
+    error: &AuthError,
+) -> Response {
+    let language = authorization.language;
     let say = |english, korean| language.say(english, korean);
     let offer = error.0.offer();
     let mut main = format!(
         "<h1>{}</h1><p><b>{}</b>{}</p>",
         say("Second factor", "2단계 인증"),
-        escaped(&ask.client),
+        escaped(&authorization.client),
         say(" asks for access to your files.", "에서 내 파일에 대한 접근을 요청합니다."),
     );
     if matches!(error.0, AccountError::WrongFactor(_)) {
         main.push_str(&alert(language, error.status_and_code().1, &error.message()));
     }
     main.push_str("<form method=\"post\" action=\"/oauth2/authorize\">");
-    for (name, value) in ask.parameters().chain([("username", user), ("sealed_password", sealed_password)]) {
+    for (name, value) in authorization.parameters().chain([("username", user), ("sealed_password", sealed_password)]) {
         let _ = write!(main, "<input type=\"hidden\" name=\"{name}\" value=\"{}\">", escaped(value));
     }
     if let Some(options) = offer.and_then(|offer| offer.passkey_options.as_deref()) {
@@ -75,10 +80,10 @@ pub fn ask_for_factor(ask: &AuthorizeRequest, user: &str, sealed_password: &str,
          <button>{}</button></form>",
         say("Sign in and allow", "로그인하고 허용"),
     );
-    if let Some(cancel) = ask.cancel_url() {
+    if let Some(cancel) = authorization.cancel_url() {
         let _ = write!(main, "<p><a href=\"{}\">{}</a></p>", escaped(&cancel), say("Cancel", "취소"));
     }
-    let target = ask.redirect.as_ref().map(|uri| format!(" {}", uri.csp_source())).unwrap_or_default();
+    let target = authorization.redirect.as_ref().map(|uri| format!(" {}", uri.csp_source())).unwrap_or_default();
     let form_action = format!("'self'{target}");
     let body = body(language, &main);
     let page = Page { title: "Onggi", style: STYLE, form_action: &form_action, body: &body };

@@ -52,13 +52,14 @@ fn check_namespace(headers: &HeaderMap, actor: &Actor) -> Result<(), RouteError>
     let Some(root) = headers.get(PATH_ROOT) else { return Ok(()) };
     let root: Value = serde_json::from_slice(root.as_bytes())
         .map_err(|_| DriveError::invalid("Dropbox-API-Path-Root must be JSON, like `{\".tag\": \"home\"}`"))?;
-    let own = actor.principal.user.0.to_string();
+    let own_namespace = actor.principal.user.0.to_string();
     let kind = root.get(".tag").unwrap_or(&root).as_str().unwrap_or_default();
     match kind {
         "home" => Ok(()),
-        "root" | "namespace_id" if root.get(kind).and_then(Value::as_str) == Some(&own) => Ok(()),
+        "root" | "namespace_id" if root.get(kind).and_then(Value::as_str) == Some(&own_namespace) => Ok(()),
         "root" => {
-            let info = json!({ ".tag": "user", "root_namespace_id": own, "home_namespace_id": own });
+            let info =
+                json!({ ".tag": "user", "root_namespace_id": own_namespace, "home_namespace_id": own_namespace });
             Err(RouteError::PathRoot(tagged("invalid_root", info)))
         }
         _ => Err(RouteError::PathRoot(tag("no_permission"))),
@@ -95,11 +96,11 @@ pub fn in_header<T: DeserializeOwned>(head: &Parts) -> Result<T, RouteError> {
 
 fn parse<T: DeserializeOwned>(route: &Extensions, bytes: &[u8]) -> Result<T, RouteError> {
     let route = route.get::<MatchedPath>().and_then(|path| path.as_str().strip_prefix("/2/")).unwrap_or_default();
-    let given = match request::parse(bytes)? {
+    let arguments = match request::parse(bytes)? {
         Value::Null => json!({}),
-        given => given,
+        arguments => arguments,
     };
-    Ok(ARGUMENTS.parse_for_route(route, given)?)
+    Ok(ARGUMENTS.parse_for_route(route, arguments)?)
 }
 
 /// Parses the target of a read: an entry by path or ID, or the revision that `rev:…` names.

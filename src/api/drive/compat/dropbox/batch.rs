@@ -33,70 +33,75 @@ pub struct FolderBatch {
 pub async fn delete(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<Batch<Delete>>,
+    Argument(arguments): Argument<Batch<Delete>>,
 ) -> Result<Json<Value>> {
-    check_batch_size(asked.entries.len())?;
-    let mut done = Vec::new();
-    for entry in &asked.entries {
-        done.push(match entries::trash(&api, &actor, entry).await {
+    check_batch_size(arguments.entries.len())?;
+    let mut results = Vec::new();
+    for entry in &arguments.entries {
+        results.push(match entries::trash(&api, &actor, entry).await {
             Ok((_, entry)) => json!({ ".tag": "success", "metadata": route_error::entry_metadata(&entry) }),
             Err(error) => failure_entry(error, |error| error)?,
         });
     }
-    Ok(complete(done))
+    Ok(complete(results))
 }
 
 pub async fn create_folders(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<FolderBatch>,
+    Argument(arguments): Argument<FolderBatch>,
 ) -> Result<Json<Value>> {
-    check_batch_size(asked.paths.len())?;
-    let mut done = Vec::new();
-    for path in &asked.paths {
-        done.push(match entries::make_folder(&api, &actor, path, asked.autorename).await {
+    check_batch_size(arguments.paths.len())?;
+    let mut results = Vec::new();
+    for path in &arguments.paths {
+        results.push(match entries::make_folder(&api, &actor, path, arguments.autorename).await {
             Ok(entry) => json!({ ".tag": "success", "metadata": without_tag(route_error::entry_metadata(&entry)) }),
             Err(error) => failure_entry(error, |error| error)?,
         });
     }
-    Ok(complete(done))
+    Ok(complete(results))
 }
 
 pub async fn move_entries(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<Batch<RelocationPath>>,
+    Argument(arguments): Argument<Batch<RelocationPath>>,
 ) -> Result<Json<Value>> {
-    relocate(&api, &actor, &asked, true).await
+    relocate(&api, &actor, &arguments, true).await
 }
 
 pub async fn copy_entries(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<Batch<RelocationPath>>,
+    Argument(arguments): Argument<Batch<RelocationPath>>,
 ) -> Result<Json<Value>> {
-    relocate(&api, &actor, &asked, false).await
+    relocate(&api, &actor, &arguments, false).await
 }
 
-async fn relocate(api: &DriveApi, actor: &Actor, asked: &Batch<RelocationPath>, moves: bool) -> Result<Json<Value>> {
-    check_batch_size(asked.entries.len())?;
-    let mut done = Vec::new();
-    for relocation in &asked.entries {
-        done.push(match entries::relocate(api, actor, relocation, asked.autorename, moves).await {
+async fn relocate(
+    api: &DriveApi,
+    actor: &Actor,
+    arguments: &Batch<RelocationPath>,
+    is_move: bool,
+) -> Result<Json<Value>> {
+    check_batch_size(arguments.entries.len())?;
+    let mut results = Vec::new();
+    for relocation in &arguments.entries {
+        results.push(match entries::relocate(api, actor, relocation, arguments.autorename, is_move).await {
             Ok(entry) => json!({ ".tag": "success", "success": route_error::entry_metadata(&entry) }),
             Err(error) => failure_entry(error, |error| tagged("relocation_error", error))?,
         });
     }
-    Ok(complete(done))
+    Ok(complete(results))
 }
 
 /// Returns the result for an entry that was refused. A server fault fails the whole batch instead, and the client
 /// repeats the rest.
-fn failure_entry(error: RouteError, within: impl Fn(Value) -> Value) -> Result<Value> {
+fn failure_entry(error: RouteError, wrap: impl Fn(Value) -> Value) -> Result<Value> {
     match error {
-        RouteError::Tagged(error) => Ok(json!({ ".tag": "failure", "failure": within(error) })),
+        RouteError::Tagged(error) => Ok(json!({ ".tag": "failure", "failure": wrap(error) })),
         RouteError::Other(error) if error.status.is_client_error() => {
-            Ok(json!({ ".tag": "failure", "failure": within(tag("other")) }))
+            Ok(json!({ ".tag": "failure", "failure": wrap(tag("other")) }))
         }
         fault => Err(fault),
     }

@@ -34,11 +34,11 @@ pub struct Download {
 pub async fn download(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    HeaderArgument(asked): HeaderArgument<Download>,
+    HeaderArgument(arguments): HeaderArgument<Download>,
     headers: HeaderMap,
 ) -> Result<Response> {
-    let (at, of_path) = parse_read_target(&asked.path).map_err(lookup("path"))?;
-    let rev = asked.rev.as_deref().map(entries::rev_number).transpose()?.or(of_path);
+    let (at, rev_in_path) = parse_read_target(&arguments.path).map_err(lookup("path"))?;
+    let rev = arguments.rev.as_deref().map(entries::rev_number).transpose()?.or(rev_in_path);
     let mut file = api.drive().file(&actor, at, rev).await.map_err(DriveError::from).map_err(lookup("path"))?;
     // Programs compare the hash with that of the bytes that they received.
     api.drive().fill_content_hash(&actor, &file.entry, &mut file.revision).await?;
@@ -59,9 +59,9 @@ pub struct DownloadZip {
 pub async fn download_zip(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    HeaderArgument(asked): HeaderArgument<DownloadZip>,
+    HeaderArgument(arguments): HeaderArgument<DownloadZip>,
 ) -> Result<Response> {
-    let at = at(&asked.path).map_err(lookup("path"))?;
+    let at = at(&arguments.path).map_err(lookup("path"))?;
     let folder = api.drive().whole_folder(&actor, at, Vec::new()).await.map_err(|error| zip_error(error.into()))?;
     let result = html::header_value(&json!({ "metadata": route_error::entry_metadata(&folder.entry) }));
     let mut response = crate::operations::download::zip_response(&api, &actor, folder).await?;
@@ -83,7 +83,7 @@ fn zip_error(error: DriveError) -> RouteError {
 // is enabled.
 
 /// The lifetime of a temporary link, as in Dropbox.
-const LIFE: Duration = Duration::from_secs(4 * 60 * 60);
+const LINK_LIFETIME: Duration = Duration::from_secs(4 * 60 * 60);
 
 #[derive(Deserialize)]
 pub struct Asked {
@@ -102,20 +102,20 @@ pub async fn get_temporary_link(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
     Origin(origin): Origin,
-    Argument(asked): Argument<Asked>,
+    Argument(arguments): Argument<Asked>,
 ) -> Result<Json<Value>> {
-    let (at, rev) = parse_read_target(&asked.path).map_err(lookup("path"))?;
+    let (at, rev) = parse_read_target(&arguments.path).map_err(lookup("path"))?;
     let file = api.drive().file(&actor, at, rev).await.map_err(DriveError::from).map_err(lookup("path"))?;
     let user = actor.principal.user.0;
     let entry = file.entry.record.id.0;
-    let expires = api.accounts().latest_time().after(LIFE) / 1000;
+    let expires = api.accounts().latest_time().after(LINK_LIFETIME) / 1000;
     let link = Link { user, entry, rev: file.revision.rev, expires };
     let sealed = api.temporary_links().seal(&serde_json::to_vec(&link).unwrap_or_default());
-    let mut shown = route_error::revision_metadata(&file.entry, &file.revision);
-    if let Some(fields) = shown.as_object_mut() {
+    let mut metadata = route_error::revision_metadata(&file.entry, &file.revision);
+    if let Some(fields) = metadata.as_object_mut() {
         fields.remove(".tag");
     }
-    Ok(Json(json!({ "metadata": shown, "link": format!("{}/t/{sealed}", origin) })))
+    Ok(Json(json!({ "metadata": metadata, "link": format!("{}/t/{sealed}", origin) })))
 }
 
 /// Serves `GET /t/{link}`, the download of a temporary link.
@@ -127,7 +127,7 @@ pub async fn send(
     let gone = || DriveError::not_found("the link does not exist or has expired");
     let opened = api.temporary_links().open(&sealed).and_then(|bytes| serde_json::from_slice::<Link>(&bytes).ok());
     let now = api.accounts().latest_time();
-    let link = opened.filter(|link| now.is_within(link.expires * 1000, LIFE)).ok_or_else(gone)?;
+    let link = opened.filter(|link| now.is_within(link.expires * 1000, LINK_LIFETIME)).ok_or_else(gone)?;
     let principal = api.accounts().principal(UserId(link.user), CredentialCheck::none()).await;
     let principal = principal.map_err(AuthError)?.ok_or_else(gone)?;
     ticket::admit(Sender::VisitorOf(principal.user)).await?;

@@ -44,16 +44,16 @@ pub struct Delete {
 pub async fn get_metadata(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<GetMetadata>,
+    Argument(arguments): Argument<GetMetadata>,
 ) -> Result<Json<Value>> {
-    match parse_read_target(&asked.path).map_err(lookup("path"))? {
+    match parse_read_target(&arguments.path).map_err(lookup("path"))? {
         (at, None) => {
             let found = api.drive().entry(&actor, at.clone()).await;
             if let (true, Err(Error::Refused(Refusal::NoSuchEntry)), At::Path(path)) =
-                (asked.include_deleted, &found, at)
-                && let Some(was) = api.drive().find_trashed_path(&actor, path).await?
+                (arguments.include_deleted, &found, at)
+                && let Some(old_path) = api.drive().find_trashed_path(&actor, path).await?
             {
-                return Ok(Json(route_error::deleted_metadata(&was)));
+                return Ok(Json(route_error::deleted_metadata(&old_path)));
             }
             let mut entry = found.map_err(DriveError::from).map_err(lookup("path"))?;
             api.drive().fill_content_hashes(&actor, [&mut entry]).await?;
@@ -71,40 +71,40 @@ pub async fn get_metadata(
 pub async fn create_folder(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<CreateFolder>,
+    Argument(arguments): Argument<CreateFolder>,
 ) -> Result<Json<Value>> {
-    Ok(metadata_response(&make_folder(&api, &actor, &asked.path, asked.autorename).await?))
+    Ok(metadata_response(&make_folder(&api, &actor, &arguments.path, arguments.autorename).await?))
 }
 
 pub async fn make_folder(api: &DriveApi, actor: &Actor, path: &str, autorename: bool) -> Result<Entry> {
     let path = name::tree_path(path).map_err(DriveError::from).map_err(write("path"))?;
-    let made = api.drive().create_folder(actor, path, autorename).await;
-    made.map_err(DriveError::from).map_err(write("path"))
+    let created = api.drive().create_folder(actor, path, autorename).await;
+    created.map_err(DriveError::from).map_err(write("path"))
 }
 
 pub async fn delete(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<Delete>,
+    Argument(arguments): Argument<Delete>,
 ) -> Result<Json<Value>> {
-    trash(&api, &actor, &asked).await.map(|(_, entry)| metadata_response(&entry))
+    trash(&api, &actor, &arguments).await.map(|(_, entry)| metadata_response(&entry))
 }
 
 pub async fn permanently_delete(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<Delete>,
+    Argument(arguments): Argument<Delete>,
 ) -> Result<Json<Value>> {
-    if let (Some(trashed), _) = trash(&api, &actor, &asked).await? {
+    if let (Some(trashed), _) = trash(&api, &actor, &arguments).await? {
         api.drive().purge(&actor, trashed).await?;
     }
     Ok(Json(Value::Null))
 }
 
 /// Moves an entry to the trash. Returns its number in the trash, and the entry as it was.
-pub async fn trash(api: &DriveApi, actor: &Actor, asked: &Delete) -> Result<(Option<u64>, Entry)> {
-    let at = at(&asked.path).map_err(lookup("path_lookup"))?;
-    let rev = asked.parent_rev.as_deref().map(rev_number).transpose()?;
+pub async fn trash(api: &DriveApi, actor: &Actor, arguments: &Delete) -> Result<(Option<u64>, Entry)> {
+    let at = at(&arguments.path).map_err(lookup("path_lookup"))?;
+    let rev = arguments.parent_rev.as_deref().map(rev_number).transpose()?;
     let changed = api.drive().trash_entry(actor, at, rev).await.map_err(|error| {
         let error = DriveError::from(error);
         match (error.code, lookup_error(&error)) {
@@ -140,37 +140,37 @@ impl Relocation {
 pub async fn move_entry(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<Relocation>,
+    Argument(arguments): Argument<Relocation>,
 ) -> Result<Json<Value>> {
-    let (asked, autorename) = asked.split();
-    Ok(metadata_response(&relocate(&api, &actor, &asked, autorename, true).await?))
+    let (arguments, autorename) = arguments.split();
+    Ok(metadata_response(&relocate(&api, &actor, &arguments, autorename, true).await?))
 }
 
 pub async fn copy_entry(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<Relocation>,
+    Argument(arguments): Argument<Relocation>,
 ) -> Result<Json<Value>> {
-    let (asked, autorename) = asked.split();
-    Ok(metadata_response(&relocate(&api, &actor, &asked, autorename, false).await?))
+    let (arguments, autorename) = arguments.split();
+    Ok(metadata_response(&relocate(&api, &actor, &arguments, autorename, false).await?))
 }
 
-/// Moves an entry, or copies it if `moves` is false.
+/// Moves an entry, or copies it if `is_move` is false.
 pub async fn relocate(
     api: &DriveApi,
     actor: &Actor,
-    asked: &RelocationPath,
+    arguments: &RelocationPath,
     autorename: bool,
-    moves: bool,
+    is_move: bool,
 ) -> Result<Entry> {
-    let from = at(&asked.from_path).map_err(lookup("from_lookup"))?;
-    let to = name::tree_path(&asked.to_path).map_err(DriveError::from).map_err(write("to"))?;
-    let done = if moves {
+    let from = at(&arguments.from_path).map_err(lookup("from_lookup"))?;
+    let to = name::tree_path(&arguments.to_path).map_err(DriveError::from).map_err(write("to"))?;
+    let result = if is_move {
         api.drive().move_entry(actor, from, to, autorename).await
     } else {
         api.drive().copy_entry(actor, from, None, to, autorename).await
     };
-    let mut entry = done.map_err(|error| relocation_failed(error.into()))?;
+    let mut entry = result.map_err(|error| relocation_failed(error.into()))?;
     api.drive().fill_content_hashes(actor, [&mut entry]).await?;
     Ok(entry)
 }
@@ -205,18 +205,18 @@ pub struct ListRevisions {
 pub async fn list_revisions(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<ListRevisions>,
+    Argument(arguments): Argument<ListRevisions>,
 ) -> Result<Json<Value>> {
-    let at = at(&asked.path).map_err(lookup("path"))?;
-    let before_rev = asked.before_rev.as_deref().map(rev_number).transpose()?;
-    let limit = asked.limit.unwrap_or(REVISIONS).clamp(1, REVISIONS_MAX);
+    let at = at(&arguments.path).map_err(lookup("path"))?;
+    let before_rev = arguments.before_rev.as_deref().map(rev_number).transpose()?;
+    let limit = arguments.limit.unwrap_or(REVISIONS).clamp(1, REVISIONS_MAX);
     let found = api.drive().revisions(&actor, at, before_rev, limit).await;
     let found = found.map_err(DriveError::from).map_err(lookup("path"))?;
     let entries: Vec<Value> = found
         .revisions
         .iter()
         .map(|revision| {
-            let mut file = route_error::revision_metadata(&found.of.entry, revision);
+            let mut file = route_error::revision_metadata(&found.file.entry, revision);
             // This is a `FileMetadata`, not a member of a union.
             if let Some(file) = file.as_object_mut() {
                 file.remove(".tag");
@@ -224,7 +224,7 @@ pub async fn list_revisions(
             file
         })
         .collect();
-    Ok(Json(json!({ "is_deleted": found.of.trashed.is_some(), "entries": entries, "has_more": found.has_more })))
+    Ok(Json(json!({ "is_deleted": found.file.trashed.is_some(), "entries": entries, "has_more": found.has_more })))
 }
 
 #[derive(Deserialize)]
@@ -236,11 +236,11 @@ pub struct Restore {
 pub async fn restore(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<Restore>,
+    Argument(arguments): Argument<Restore>,
 ) -> Result<Json<Value>> {
-    let at = at(&asked.path).map_err(lookup("path_lookup"))?;
+    let at = at(&arguments.path).map_err(lookup("path_lookup"))?;
     let invalid = || RouteError::Tagged(tag("invalid_revision"));
-    let rev = rev_number(&asked.rev).map_err(|_| invalid())?;
+    let rev = rev_number(&arguments.rev).map_err(|_| invalid())?;
     match api.drive().restore(&actor, at, rev).await {
         Ok(mut entry) => {
             api.drive().fill_content_hashes(&actor, [&mut entry]).await?;

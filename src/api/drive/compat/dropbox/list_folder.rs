@@ -40,11 +40,11 @@ pub struct ListFolder {
 pub async fn list_folder(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<ListFolder>,
+    Argument(arguments): Argument<ListFolder>,
 ) -> Result<Json<Value>> {
-    let at = at(&asked.path).map_err(lookup("path"))?;
-    let limit = asked.limit.unwrap_or(PAGE_ENTRIES).clamp(1, PAGE_ENTRIES_MAX);
-    let page = api.drive().list(&actor, at, asked.recursive, limit).await;
+    let at = at(&arguments.path).map_err(lookup("path"))?;
+    let limit = arguments.limit.unwrap_or(PAGE_ENTRIES).clamp(1, PAGE_ENTRIES_MAX);
+    let page = api.drive().list(&actor, at, arguments.recursive, limit).await;
     page_json(&api, &actor, page.map_err(DriveError::from).map_err(lookup("path"))?).await
 }
 
@@ -56,10 +56,10 @@ pub struct Continue {
 pub async fn list_folder_continue(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<Continue>,
+    Argument(arguments): Argument<Continue>,
 ) -> Result<Json<Value>> {
     let reset = || RouteError::Tagged(tag("reset"));
-    let position = api.cursors().open_for(actor.principal.user, &asked.cursor).ok_or_else(reset)?;
+    let position = api.cursors().open_for(actor.principal.user, &arguments.cursor).ok_or_else(reset)?;
     match api.drive().next_page(&actor, position, PAGE_ENTRIES).await {
         Ok(page) => page_json(&api, &actor, page).await,
         Err(Error::CursorReset) => Err(reset()),
@@ -70,10 +70,10 @@ pub async fn list_folder_continue(
 pub async fn get_latest_cursor(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<ListFolder>,
+    Argument(arguments): Argument<ListFolder>,
 ) -> Result<Json<Value>> {
-    let at = at(&asked.path).map_err(lookup("path"))?;
-    let latest = api.drive().latest_position(&actor, at, asked.recursive).await;
+    let at = at(&arguments.path).map_err(lookup("path"))?;
+    let latest = api.drive().latest_position(&actor, at, arguments.recursive).await;
     let position = latest.map_err(DriveError::from).map_err(lookup("path"))?;
     Ok(Json(json!({ "cursor": api.cursors().seal(actor.principal.user, &position) })))
 }
@@ -89,10 +89,10 @@ pub struct Longpoll {
 pub async fn longpoll(
     State(api): State<DriveApi>,
     Extension(slot): Extension<RequestSlot>,
-    Argument(asked): Argument<Longpoll>,
+    Argument(arguments): Argument<Longpoll>,
 ) -> Result<Response> {
-    let (user, position) = api.cursors().open(&asked.cursor).ok_or_else(|| RouteError::Tagged(tag("reset")))?;
-    let seconds = asked.timeout.unwrap_or(WAIT_SECONDS).clamp(1, WAIT_SECONDS_MAX);
+    let (user, position) = api.cursors().open(&arguments.cursor).ok_or_else(|| RouteError::Tagged(tag("reset")))?;
+    let seconds = arguments.timeout.unwrap_or(WAIT_SECONDS).clamp(1, WAIT_SECONDS_MAX);
     let drive = api.drive().clone();
     let slot = slot.wait(user).map_err(DriveError::from)?;
     let waiting = async move {
@@ -151,15 +151,15 @@ struct Cursor {
 pub async fn search(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<Asked>,
+    Argument(arguments): Argument<Asked>,
 ) -> Result<Json<Value>> {
-    let options = asked.options.unwrap_or_default();
+    let options = arguments.options.unwrap_or_default();
     let at = at(options.path.as_deref().unwrap_or("")).map_err(lookup("path"))?;
     let folder = api.drive().entry(&actor, at).await.map_err(DriveError::from).map_err(lookup("path"))?.record.id;
     let limit = options.max_results.unwrap_or(MATCHES).clamp(1, MATCHES_MAX);
     let extensions = options.file_extensions.unwrap_or_default();
     let user = actor.principal.user.0;
-    let search = Cursor { user, folder: folder.0, words: asked.query, extensions, after: None, limit };
+    let search = Cursor { user, folder: folder.0, words: arguments.query, extensions, after: None, limit };
     page(&api, &actor, search).await
 }
 
@@ -171,12 +171,12 @@ pub struct SearchContinue {
 pub async fn search_continue(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<SearchContinue>,
+    Argument(arguments): Argument<SearchContinue>,
 ) -> Result<Json<Value>> {
-    let opened = api.searches().open(&asked.cursor).and_then(|bytes| serde_json::from_slice::<Cursor>(&bytes).ok());
-    let ours = opened.filter(|cursor| UserId(cursor.user) == actor.principal.user);
-    let not_ours = || RouteError::Tagged(tagged("invalid_argument", json!("the cursor is not valid")));
-    page(&api, &actor, ours.ok_or_else(not_ours)?).await
+    let opened = api.searches().open(&arguments.cursor).and_then(|bytes| serde_json::from_slice::<Cursor>(&bytes).ok());
+    let own_cursor = opened.filter(|cursor| UserId(cursor.user) == actor.principal.user);
+    let invalid_cursor = || RouteError::Tagged(tagged("invalid_argument", json!("the cursor is not valid")));
+    page(&api, &actor, own_cursor.ok_or_else(invalid_cursor)?).await
 }
 
 async fn page(api: &DriveApi, actor: &Actor, cursor: Cursor) -> Result<Json<Value>> {

@@ -93,11 +93,11 @@ pub fn write_error(error: &DriveError) -> Option<Value> {
 /// Returns the `error_summary`: all tags, from the outermost to the innermost.
 fn summary(error: &Value) -> String {
     let mut summary = String::new();
-    let mut at = error;
-    while let Some(tag) = at.get(".tag").and_then(Value::as_str) {
+    let mut current = error;
+    while let Some(tag) = current.get(".tag").and_then(Value::as_str) {
         summary += tag;
         summary.push('/');
-        at = at.get(tag).or_else(|| at.get("reason")).unwrap_or(&Value::Null);
+        current = current.get(tag).or_else(|| current.get("reason")).unwrap_or(&Value::Null);
     }
     summary + ".."
 }

@@ -72,17 +72,17 @@ pub async fn create(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
     Origin(origin): Origin,
-    Argument(asked): Argument<Create>,
+    Argument(arguments): Argument<Create>,
 ) -> Result<Json<Value>> {
-    let at = at(&asked.path).map_err(lookup("path"))?;
-    let settings = asked.settings.unwrap_or_default();
+    let at = at(&arguments.path).map_err(lookup("path"))?;
+    let settings = arguments.settings.unwrap_or_default();
     let role = match tag_of(&settings.access) {
         Some("editor") => LinkRole::Edit,
         None | Some("viewer" | "default" | "max") => LinkRole::View,
         Some(_) => return Err(refused_settings()),
     };
-    let made = api.shares().create(&actor, at, role, settings.terms(false)?).await;
-    let shared = made.map_err(DriveError::from).map_err(lookup("path"))?;
+    let created = api.shares().create(&actor, at, role, settings.terms(false)?).await;
+    let shared = created.map_err(DriveError::from).map_err(lookup("path"))?;
     Ok(Json(link_metadata(&shared, &origin)))
 }
 
@@ -90,30 +90,30 @@ pub async fn list(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
     Origin(origin): Origin,
-    Argument(asked): Argument<List>,
+    Argument(arguments): Argument<List>,
 ) -> Result<Json<Value>> {
-    let mut of = asked.path.as_deref().map(at).transpose().map_err(lookup("path"))?;
-    let after = asked.cursor.as_deref().map(links::link_id).transpose()?;
-    let mut leads_to = None;
-    if asked.direct_only != Some(true)
-        && let Some(at) = of.take()
+    let mut entry_filter = arguments.path.as_deref().map(at).transpose().map_err(lookup("path"))?;
+    let after = arguments.cursor.as_deref().map(links::link_id).transpose()?;
+    let mut target_path = None;
+    if arguments.direct_only != Some(true)
+        && let Some(at) = entry_filter.take()
     {
         let found = api.drive().entry(&actor, at).await;
-        leads_to = Some(found.map_err(DriveError::from).map_err(lookup("path"))?.path);
+        target_path = Some(found.map_err(DriveError::from).map_err(lookup("path"))?.path);
     }
-    let listed = api.shares().list(&actor, of, after, PAGE_LINKS).await;
+    let listed = api.shares().list(&actor, entry_filter, after, PAGE_LINKS).await;
     let page = listed.map_err(DriveError::from).map_err(lookup("path"))?;
     // A link to an entry in the trash has no metadata, and works again when the entry is restored.
     let existing = page.links.iter().filter(|shared| {
         let entry = shared.entry.as_ref();
-        entry.is_some_and(|entry| leads_to.as_ref().is_none_or(|path| is_within(path, &entry.path)))
+        entry.is_some_and(|entry| target_path.as_ref().is_none_or(|path| is_within(path, &entry.path)))
     });
-    let shown: Vec<Value> = existing.map(|shared| link_metadata(shared, &origin)).collect();
-    let mut answer = json!({ "links": shown, "has_more": page.next.is_some() });
+    let link_list: Vec<Value> = existing.map(|shared| link_metadata(shared, &origin)).collect();
+    let mut response = json!({ "links": link_list, "has_more": page.next.is_some() });
     if let Some(next) = page.next {
-        answer["cursor"] = json!(links::id_text(next));
+        response["cursor"] = json!(links::id_text(next));
     }
-    Ok(Json(answer))
+    Ok(Json(response))
 }
 
 /// Whether `path` is `folder` or below it.
@@ -126,13 +126,13 @@ pub async fn modify(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
     Origin(origin): Origin,
-    Argument(asked): Argument<Modify>,
+    Argument(arguments): Argument<Modify>,
 ) -> Result<Json<Value>> {
-    if asked.settings.access.is_some() {
+    if arguments.settings.access.is_some() {
         return Err(refused_settings());
     }
-    let link = link_id_from_url(&api, &asked.url)?;
-    let changed = api.shares().update(&actor, link, asked.settings.terms(asked.remove_expiration)?).await;
+    let link = link_id_from_url(&api, &arguments.url)?;
+    let changed = api.shares().update(&actor, link, arguments.settings.terms(arguments.remove_expiration)?).await;
     let shared = changed.map_err(not_found)?;
     Ok(Json(link_metadata(&shared, &origin)))
 }
@@ -140,9 +140,9 @@ pub async fn modify(
 pub async fn revoke(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<Url>,
+    Argument(arguments): Argument<Url>,
 ) -> Result<Json<Value>> {
-    let link = link_id_from_url(&api, &asked.url)?;
+    let link = link_id_from_url(&api, &arguments.url)?;
     api.shares().revoke(&actor, link).await.map_err(not_found)?;
     Ok(Json(Value::Null))
 }
@@ -157,22 +157,22 @@ impl Settings {
     /// Converts the settings to link terms. Restrictions that Onggi's links do not support are refused, because the
     /// link would give more access than requested.
     fn terms(self, without_expiry: bool) -> Result<LinkTerms> {
-        let is_narrower = !matches!(tag_of(&self.audience), None | Some("public"))
+        let has_unsupported_restriction = !matches!(tag_of(&self.audience), None | Some("public"))
             || !matches!(tag_of(&self.requested_visibility), None | Some("public" | "password"))
             || self.allow_download == Some(false);
         let asks_password =
             self.require_password == Some(true) || tag_of(&self.requested_visibility) == Some("password");
-        if is_narrower || (asks_password && self.link_password.is_none()) {
+        if has_unsupported_restriction || (asks_password && self.link_password.is_none()) {
             return Err(refused_settings());
         }
-        let no_time = || {
+        let invalid_time = || {
             DriveError::invalid(
                 Reason::InvalidExpiry { example: "2026-11-22T20:00:00Z" }
                     .message("`expires` must be a time like 2026-11-22T20:00:00Z"),
             )
         };
         let expires_ms = match self.expires {
-            Some(text) => Some(Some(text_form::parse_time(&text).ok_or_else(no_time)?)),
+            Some(text) => Some(Some(text_form::parse_time(&text).ok_or_else(invalid_time)?)),
             None => without_expiry.then_some(None),
         };
         let password = match self.link_password {
@@ -205,18 +205,18 @@ fn not_found(error: ShareError) -> RouteError {
 }
 
 fn link_metadata(shared: &OwnedLink, origin: &str) -> Value {
-    let mut shown =
+    let mut metadata =
         shared.entry.as_ref().map_or_else(|| json!({ ".tag": "file", "name": "" }), route_error::entry_metadata);
     let link = &shared.link;
-    if let Some(fields) = shown.as_object_mut() {
+    if let Some(fields) = metadata.as_object_mut() {
         fields.remove("path_display");
     }
-    shown["url"] = json!(links::url(shared, origin).unwrap_or_default());
+    metadata["url"] = json!(links::url(shared, origin).unwrap_or_default());
     if let Some(expires_ms) = link.expires_ms {
-        shown["expires"] = json!(text_form::time_in_seconds(expires_ms));
+        metadata["expires"] = json!(text_form::time_in_seconds(expires_ms));
     }
     let visibility = if link.password.is_some() { "password" } else { "public" };
-    shown["link_permissions"] = json!({
+    metadata["link_permissions"] = json!({
         "can_revoke": true,
         "resolved_visibility": tag(visibility),
         "requested_visibility": tag(visibility),
@@ -230,5 +230,5 @@ fn link_metadata(shared: &OwnedLink, origin: &str) -> Value {
         "allow_comments": false,
         "team_restricts_comments": false,
     });
-    shown
+    metadata
 }

@@ -70,9 +70,9 @@ impl Commit {
             return Err(DriveError::invalid("`strict_conflict` and `autorename` cannot be combined"));
         }
         let path = name::tree_path(&self.path)?;
-        let no_time = || DriveError::invalid("`client_modified` must be a time like 2026-11-22T20:00:00Z");
+        let invalid_time = || DriveError::invalid("`client_modified` must be a time like 2026-11-22T20:00:00Z");
         let client_modified_ms = match &self.client_modified {
-            Some(text) => Some(text_form::parse_time(text).ok_or_else(no_time)?),
+            Some(text) => Some(text_form::parse_time(text).ok_or_else(invalid_time)?),
             None => None,
         };
         Ok(FileTarget {
@@ -94,12 +94,12 @@ impl Commit {
         changed: &EntryChanged,
     ) -> std::result::Result<(), DriveError> {
         let head = changed.entry.file().map(|file| file.head.rev);
-        let was_asked_for = match target.mode {
+        let is_expected_overwrite = match target.mode {
             WriteMode::Add => false,
             WriteMode::Update { rev } => Some(rev) == head,
             WriteMode::Overwrite | WriteMode::Replace(_) => true,
         };
-        if !self.strict_conflict || !changed.unchanged || was_asked_for {
+        if !self.strict_conflict || !changed.unchanged || is_expected_overwrite {
             return Ok(());
         }
         Err(DriveError::conflict("exists", "the file already has these contents").with("what", "file"))
@@ -108,16 +108,16 @@ impl Commit {
 
 pub async fn upload(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, request: Request) -> Result<Json<Value>> {
     let (head, body) = request.into_parts();
-    let asked: Commit = in_header(&head)?;
-    let target = asked.target().map_err(|error| path_failed(error, ""))?;
+    let arguments: Commit = in_header(&head)?;
+    let target = arguments.target().map_err(|error| path_failed(error, ""))?;
     let claims = FileClaims {
         bytes: request::content_length(&head.headers),
-        content_hash: asked.content_hash.as_deref().map(content_hash).transpose()?,
+        content_hash: arguments.content_hash.as_deref().map(content_hash).transpose()?,
         md5: None,
     };
     let stored = api.drive().put_file(&actor, target.clone(), claims, request::pieces(body)).await;
     let changed = stored.map_err(|error| upload_failed(error, ""))?;
-    asked.check_strict_conflict(&target, &changed).map_err(|error| path_failed(error, ""))?;
+    arguments.check_strict_conflict(&target, &changed).map_err(|error| path_failed(error, ""))?;
     Ok(Json(route_error::entry_metadata(&Entry::from(changed))))
 }
 
@@ -143,7 +143,7 @@ const BATCH_MAX: u64 = 1000;
 
 /// The most sessions that are processed concurrently. Each waits for the disk, and one sync serves all that are
 /// waiting.
-const AT_ONCE_MAX: usize = 64;
+const CONCURRENT_SESSIONS_MAX: usize = 64;
 
 #[derive(Deserialize)]
 pub struct StartBatch {
@@ -155,13 +155,13 @@ pub struct StartBatch {
 pub async fn start_batch(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<StartBatch>,
+    Argument(arguments): Argument<StartBatch>,
 ) -> Result<Json<Value>> {
-    if !(1..=BATCH_MAX).contains(&asked.num_sessions) {
+    if !(1..=BATCH_MAX).contains(&arguments.num_sessions) {
         return Err(DriveError::invalid(format!("a batch has 1 to {BATCH_MAX} sessions")).into());
     }
-    let begin = |_| create(&api, &actor, kind(&asked.session_type));
-    let sessions = futures::stream::iter(0..asked.num_sessions).map(begin).buffered(AT_ONCE_MAX);
+    let begin = |_| create(&api, &actor, kind(&arguments.session_type));
+    let sessions = futures::stream::iter(0..arguments.num_sessions).map(begin).buffered(CONCURRENT_SESSIONS_MAX);
     let sessions: Vec<String> = sessions.map_ok(|session| session.to_string()).try_collect().await?;
     Ok(Json(json!({ "session_ids": sessions })))
 }
@@ -175,17 +175,17 @@ pub struct FinishBatch {
 pub async fn finish_batch(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(asked): Argument<FinishBatch>,
+    Argument(arguments): Argument<FinishBatch>,
 ) -> Result<Json<Value>> {
     let finish = |finish| finish_batch_entry(&api, &actor, finish);
-    let entries = futures::stream::iter(asked.entries).map(finish).buffered(AT_ONCE_MAX);
+    let entries = futures::stream::iter(arguments.entries).map(finish).buffered(CONCURRENT_SESSIONS_MAX);
     let entries: Vec<Value> = entries.try_collect().await?;
     Ok(Json(json!({ "entries": entries })))
 }
 
 async fn finish_batch_entry(api: &DriveApi, actor: &Actor, finish: Finish) -> Result<Value> {
-    let nothing = HeaderMap::from_iter([(CONTENT_LENGTH, HeaderValue::from_static("0"))]);
-    match finish_one(api, actor, &finish, &nothing, Body::empty()).await {
+    let empty_body_headers = HeaderMap::from_iter([(CONTENT_LENGTH, HeaderValue::from_static("0"))]);
+    match finish_one(api, actor, &finish, &empty_body_headers, Body::empty()).await {
         Ok(mut metadata) => {
             metadata[".tag"] = json!("success");
             Ok(metadata)

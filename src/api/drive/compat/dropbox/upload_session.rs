@@ -62,18 +62,21 @@ pub struct Finish {
 
 pub async fn start(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, request: Request) -> Result<Json<Value>> {
     let (head, body) = request.into_parts();
-    let asked: Start = in_header(&head)?;
-    let kind = kind(&asked.session_type);
+    let arguments: Start = in_header(&head)?;
+    let kind = kind(&arguments.session_type);
     let has_bytes = request::content_length(&head.headers).is_none_or(|length| length > 0);
-    if kind == SessionKind::Concurrent && (has_bytes || asked.close) {
-        let what =
-            if asked.close { "concurrent_session_close_not_allowed" } else { "concurrent_session_data_not_allowed" };
-        return Err(RouteError::Tagged(tag(what)));
+    if kind == SessionKind::Concurrent && (has_bytes || arguments.close) {
+        let error_tag = if arguments.close {
+            "concurrent_session_close_not_allowed"
+        } else {
+            "concurrent_session_data_not_allowed"
+        };
+        return Err(RouteError::Tagged(tag(error_tag)));
     }
     let session = create(&api, &actor, kind).await?;
     if kind == SessionKind::Sequential {
         let session = api.drive().session(&actor, session).await?;
-        let piece = Piece { offset: 0, close: asked.close, content_hash: asked.content_hash.as_deref() };
+        let piece = Piece { offset: 0, close: arguments.close, content_hash: arguments.content_hash.as_deref() };
         append_piece(&api, &actor, &session, piece, &head.headers, body).await.map_err(SessionFailure::into_error)?;
     }
     Ok(Json(json!({ "session_id": session.to_string() })))
@@ -91,43 +94,44 @@ pub fn kind(session_type: &Value) -> SessionKind {
 
 pub async fn append(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, request: Request) -> Result<Json<Value>> {
     let (head, body) = request.into_parts();
-    let asked: Append = in_header(&head)?;
-    let session = open(&api, &actor, &asked.cursor).await.map_err(SessionFailure::into_error)?;
-    let content_hash = asked.content_hash.as_deref();
-    let piece = Piece { offset: asked.cursor.offset, close: asked.close, content_hash };
+    let arguments: Append = in_header(&head)?;
+    let session = open(&api, &actor, &arguments.cursor).await.map_err(SessionFailure::into_error)?;
+    let content_hash = arguments.content_hash.as_deref();
+    let piece = Piece { offset: arguments.cursor.offset, close: arguments.close, content_hash };
     append_piece(&api, &actor, &session, piece, &head.headers, body).await.map_err(SessionFailure::into_error)?;
     Ok(Json(Value::Null))
 }
 
 pub async fn finish(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, request: Request) -> Result<Json<Value>> {
     let (head, body) = request.into_parts();
-    let asked: Finish = in_header(&head)?;
-    let finished = finish_one(&api, &actor, &asked, &head.headers, body).await;
+    let arguments: Finish = in_header(&head)?;
+    let finished = finish_one(&api, &actor, &arguments, &head.headers, body).await;
     finished.map(Json).map_err(SessionFailure::into_finish_error)
 }
 
 pub async fn finish_one(
     api: &DriveApi,
     actor: &Actor,
-    asked: &Finish,
+    arguments: &Finish,
     headers: &HeaderMap,
     body: Body,
 ) -> std::result::Result<Value, SessionFailure> {
-    let mut session = open(api, actor, &asked.cursor).await?;
+    let mut session = open(api, actor, &arguments.cursor).await?;
     if let Some(finished) = session.finished() {
         request::discard(body).await;
         return Ok(route_error::entry_metadata(&Entry::from(finished)));
     }
     if session.record.kind == SessionKind::Sequential {
-        let content_hash = asked.content_hash.as_deref();
-        let piece = Piece { offset: asked.cursor.offset, close: false, content_hash };
+        let content_hash = arguments.content_hash.as_deref();
+        let piece = Piece { offset: arguments.cursor.offset, close: false, content_hash };
         append_piece(api, actor, &session, piece, headers, body).await?;
         session = api.drive().session(actor, session.record.session).await?;
     }
-    let target = asked.commit.target().map_err(|error| SessionFailure::from_write_error(RouteError::Other(error)))?;
+    let target =
+        arguments.commit.target().map_err(|error| SessionFailure::from_write_error(RouteError::Other(error)))?;
     let finished = api.drive().finish_session(actor, &session, &target, &FileClaims::default()).await?;
-    let strictly = asked.commit.check_strict_conflict(&target, &finished);
-    strictly.map_err(|error| SessionFailure::from_write_error(RouteError::Other(error)))?;
+    let conflict_check = arguments.commit.check_strict_conflict(&target, &finished);
+    conflict_check.map_err(|error| SessionFailure::from_write_error(RouteError::Other(error)))?;
     Ok(route_error::entry_metadata(&Entry::from(finished)))
 }
 
@@ -166,10 +170,10 @@ async fn append_piece(
         Some(claimed) => {
             let claimed = PieceChecksum::content_hash(content_hash(claimed).map_err(RouteError::Other)?);
             let checked = session::Piece::new(piece.offset, None, claimed.check(pieces));
-            Some(drive.append(actor, session, session::Piece { whole: true, ..checked }).await?)
+            Some(drive.append(actor, session, session::Piece { is_atomic: true, ..checked }).await?)
         }
     };
-    if let Some(error) = appended.and_then(|appended| appended.broke_off) {
+    if let Some(error) = appended.and_then(|appended| appended.body_error) {
         return Err(error.into());
     }
     if piece.close {

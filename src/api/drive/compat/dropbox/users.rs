@@ -24,8 +24,8 @@ pub struct Echo {
     query: String,
 }
 
-pub async fn check_user(OwnDrive(_): OwnDrive, Argument(asked): Argument<Echo>) -> Json<Value> {
-    Json(json!({ "result": asked.query }))
+pub async fn check_user(OwnDrive(_): OwnDrive, Argument(arguments): Argument<Echo>) -> Json<Value> {
+    Json(json!({ "result": arguments.query }))
 }
 
 pub async fn get_current_account(OwnDrive(actor): OwnDrive) -> Json<Value> {
@@ -45,8 +45,11 @@ pub struct AccountArgument {
 }
 
 /// Returns only the caller's own account. Other accounts are not accessible, and whether they exist is not revealed.
-pub async fn get_account(OwnDrive(actor): OwnDrive, Argument(asked): Argument<AccountArgument>) -> Result<Json<Value>> {
-    if asked.account_id != account_id(actor.principal.user) {
+pub async fn get_account(
+    OwnDrive(actor): OwnDrive,
+    Argument(arguments): Argument<AccountArgument>,
+) -> Result<Json<Value>> {
+    if arguments.account_id != account_id(actor.principal.user) {
         return Err(RouteError::Tagged(tag("no_account")));
     }
     let mut account = basic(&actor);

@@ -33,8 +33,8 @@ pub async fn start_page_token(
     uri: Uri,
 ) -> Result<Json<StartPageToken>> {
     argument::check_query("changes.getStartPageToken", &uri)?;
-    let now = api.drive().latest_position(&actor, At::Entry(EntryId::ROOT), true).await?;
-    let start_page_token = api.cursors().seal(actor.principal.user, &now);
+    let position = api.drive().latest_position(&actor, At::Entry(EntryId::ROOT), true).await?;
+    let start_page_token = api.cursors().seal(actor.principal.user, &position);
     Ok(Json(StartPageToken { kind: "drive#startPageToken", start_page_token }))
 }
 
@@ -73,7 +73,7 @@ struct Change {
 impl Change {
     fn new(existing: EntryState) -> Self {
         let (entry, file) = match existing {
-            EntryState::There { entry, parent } => (entry.record.id, Some(GoogleFile::new(&entry, Some(parent)))),
+            EntryState::Live { entry, parent } => (entry.record.id, Some(GoogleFile::new(&entry, Some(parent)))),
             EntryState::Trashed(item) => (item.entry.id, Some(GoogleFile::in_trash(&item))),
             EntryState::Gone(entry) => (entry, None),
         };
@@ -83,13 +83,13 @@ impl Change {
 }
 
 pub async fn list(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, uri: Uri) -> Result<Json<ChangeList>> {
-    let asked: ListQuery = argument::query("changes.list", &uri)?;
-    let limit = asked.page_size.unwrap_or(PAGE_CHANGES).clamp(1, PAGE_CHANGES_MAX);
-    let position = listing::open_cursor(&api, &actor, &asked.page_token)?;
+    let parameters: ListQuery = argument::query("changes.list", &uri)?;
+    let limit = parameters.page_size.unwrap_or(PAGE_CHANGES).clamp(1, PAGE_CHANGES_MAX);
+    let position = listing::open_cursor(&api, &actor, &parameters.page_token)?;
     let page = api.drive().next_entry_changes(&actor, position, limit).await?;
     let next = api.cursors().seal(actor.principal.user, &page.next);
     let (next_page_token, new_start_page_token) = if page.has_more { (Some(next), None) } else { (None, Some(next)) };
-    let with_removed = asked.include_removed.unwrap_or(true);
+    let with_removed = parameters.include_removed.unwrap_or(true);
     let changes = page.states.into_iter().map(Change::new).filter(|change| with_removed || !change.removed);
     Ok(Json(ChangeList { kind: "drive#changeList", changes: changes.collect(), next_page_token, new_start_page_token }))
 }

@@ -28,7 +28,7 @@ use onggi_services::drive::new_file::FileClaims;
 const PAGE_FILES: usize = 100;
 const PAGE_FILES_MAX: usize = 1000;
 /// The most pages of a sorted list, because all of them are in memory together.
-const PAGES_IN_ORDER_MAX: usize = 20;
+const SORTED_PAGES_MAX: usize = 20;
 
 pub async fn get(
     State(api): State<DriveApi>,
@@ -48,16 +48,16 @@ pub async fn get(
 
 /// Handles `POST`, which creates a file. googleapiclient also sends a `GET` this way if its URL has more than 2,048
 /// characters, with the query as the body.
-pub async fn create_or_list(api: State<DriveApi>, by: OwnDrive, request: Request) -> Result<Response> {
+pub async fn create_or_list(api: State<DriveApi>, own_drive: OwnDrive, request: Request) -> Result<Response> {
     let (head, body) = request.into_parts();
     let body = request::document(body).await?;
     if request::text(&head.headers, "x-http-method-override") == Some("GET") {
         let uri = Uri::try_from([&b"/?"[..], &body[..]].concat());
         let uri = uri.map_err(|_| DriveError::invalid("the body is not a valid query"))?;
-        return Ok(list(api, by, uri).await?.into_response());
+        return Ok(list(api, own_drive, uri).await?.into_response());
     }
     argument::check_query("files.create", &head.uri)?;
-    Ok(create(api, by, argument::file(&body)?).await?.into_response())
+    Ok(create(api, own_drive, argument::file(&body)?).await?.into_response())
 }
 
 /// Creates a folder or an empty file.
@@ -97,7 +97,7 @@ pub async fn update(
 ) -> Result<Json<GoogleFile>> {
     let (head, body) = request.into_parts();
     let id = entry_id(&id)?;
-    let asked: UpdateQuery = argument::query("files.update", &head.uri)?;
+    let parameters: UpdateQuery = argument::query("files.update", &head.uri)?;
     let mut metadata = argument::file(&request::document(body).await?)?;
     if metadata.trashed == Some(false)
         && let Some(trashed) = api.drive().trash_number(&actor, id).await?
@@ -105,7 +105,7 @@ pub async fn update(
         api.drive().untrash(&actor, trashed, None).await?;
     }
     let (entry, parent) = live_entry(&api, &actor, id).await?;
-    metadata.relocate(&asked, parent)?;
+    metadata.relocate(&parameters, parent)?;
     metadata.check_content_fields_unchanged(&entry)?;
     let path = metadata.path(&api, &actor, Some(&entry)).await?;
     let entry = move_to_path(&api, &actor, entry, &path).await?;
@@ -119,7 +119,7 @@ pub async fn update(
 /// An entry that is not in the trash, and its parent folder.
 pub async fn live_entry(api: &DriveApi, actor: &Actor, id: EntryId) -> Result<(Entry, EntryId)> {
     match api.drive().entry_state(actor, id).await? {
-        EntryState::There { entry, parent } => Ok((entry, parent)),
+        EntryState::Live { entry, parent } => Ok((entry, parent)),
         EntryState::Trashed(_) | EntryState::Gone(_) => Err(Error::Refused(Refusal::NoSuchEntry).into()),
     }
 }
@@ -172,19 +172,19 @@ impl FileList {
 }
 
 pub async fn list(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, uri: Uri) -> Result<Json<FileList>> {
-    let asked: ListQuery = argument::query("files.list", &uri)?;
+    let parameters: ListQuery = argument::query("files.list", &uri)?;
     let not_understood = |term: String| DriveError::invalid(format!("not supported: {term}"));
-    let query = FileQuery::parse(&asked.q).map_err(not_understood)?;
-    let limit = asked.page_size.unwrap_or(PAGE_FILES).clamp(1, PAGE_FILES_MAX);
-    let token = asked.page_token.as_deref();
-    let Some(order) = asked.order_by.as_deref().filter(|order| !order.is_empty()) else {
+    let query = FileQuery::parse(&parameters.q).map_err(not_understood)?;
+    let limit = parameters.page_size.unwrap_or(PAGE_FILES).clamp(1, PAGE_FILES_MAX);
+    let token = parameters.page_token.as_deref();
+    let Some(order) = parameters.order_by.as_deref().filter(|order| !order.is_empty()) else {
         return page(&api, &actor, &query, token, limit).await.map(Json);
     };
     let order = Order::parse(order).map_err(not_understood)?;
-    let not_ours = || DriveError::invalid("the page token is not valid");
+    let invalid_token = || DriveError::invalid("the page token is not valid");
     let after = token.map(|token| {
-        let place = api.searches().open(token).and_then(|bytes| serde_json::from_slice::<FileSortKey>(&bytes).ok());
-        place.ok_or_else(not_ours)
+        let sort_key = api.searches().open(token).and_then(|bytes| serde_json::from_slice::<FileSortKey>(&bytes).ok());
+        sort_key.ok_or_else(invalid_token)
     });
     let files = all_matching(&api, &actor, &query).await?;
     let (files, end) = order.page(files, after.transpose()?.as_ref(), limit);
@@ -196,7 +196,7 @@ pub async fn list(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, uri: U
 async fn all_matching(api: &DriveApi, actor: &Actor, query: &FileQuery) -> Result<Vec<GoogleFile>> {
     let mut files = Vec::new();
     let mut next = None;
-    for _ in 0..PAGES_IN_ORDER_MAX {
+    for _ in 0..SORTED_PAGES_MAX {
         let page = page(api, actor, query, next.as_deref(), PAGE_FILES_MAX).await?;
         files.extend(page.files);
         next = page.next_page_token;
@@ -204,8 +204,8 @@ async fn all_matching(api: &DriveApi, actor: &Actor, query: &FileQuery) -> Resul
             return Ok(files);
         }
     }
-    let looked_at = PAGES_IN_ORDER_MAX * PAGE_FILES_MAX;
-    let message = format!("more than {looked_at} files cannot be sorted: list one folder, or leave out `orderBy`");
+    let files_max = SORTED_PAGES_MAX * PAGE_FILES_MAX;
+    let message = format!("more than {files_max} files cannot be sorted: list one folder, or leave out `orderBy`");
     Err(DriveError::invalid(message).into())
 }
 
@@ -229,9 +229,9 @@ async fn page(api: &DriveApi, actor: &Actor, query: &FileQuery, token: Option<&s
     };
     let next =
         matches!(page.next.stage, Stage::Listing { .. }).then(|| api.cursors().seal(actor.principal.user, &page.next));
-    let within = parent.map(|_| page.next.folder);
+    let parent_id = parent.map(|_| page.next.folder);
     let files = page.items.iter().filter_map(|item| match item {
-        Item::Entry(entry) => Some(GoogleFile::new(entry, within)),
+        Item::Entry(entry) => Some(GoogleFile::new(entry, parent_id)),
         Item::Removed { .. } => None,
     });
     let files = files.filter(|file| query.is_met(file)).collect();
@@ -252,8 +252,8 @@ async fn list_trash(
     let has_more = items.len() > limit;
     items.truncate(limit);
     let next = if has_more { items.last().map(|last| last.seq.to_string()) } else { None };
-    let stood_there = |item: &&TrashRecord| parent.is_none_or(|parent| *parent == At::Entry(item.parent));
-    let files = items.iter().filter(|item| !item.purging).filter(stood_there).map(GoogleFile::in_trash);
+    let was_in_parent = |item: &&TrashRecord| parent.is_none_or(|parent| *parent == At::Entry(item.parent));
+    let files = items.iter().filter(|item| !item.purging).filter(was_in_parent).map(GoogleFile::in_trash);
     let files = files.filter(|file| query.is_met(file)).collect();
     Ok(FileList::new(files, next))
 }

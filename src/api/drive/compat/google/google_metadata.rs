@@ -53,10 +53,10 @@ impl GoogleMetadata {
 
     /// Applies `addParents` and `removeParents` from the query of an update. `existing` is the folder that the file is
     /// in.
-    pub fn relocate(&mut self, asked: &UpdateQuery, existing: EntryId) -> Result<()> {
-        self.parents.extend(ids(asked.add_parents.as_ref()).map(str::to_owned));
+    pub fn relocate(&mut self, query: &UpdateQuery, existing: EntryId) -> Result<()> {
+        self.parents.extend(ids(query.add_parents.as_ref()).map(str::to_owned));
         self.check()?;
-        let leaves = ids(asked.remove_parents.as_ref()).any(|id| entry_id(id).is_ok_and(|id| id == existing));
+        let leaves = ids(query.remove_parents.as_ref()).any(|id| entry_id(id).is_ok_and(|id| id == existing));
         if leaves && self.parents.is_empty() && self.path.is_none() {
             return Err(DriveError::invalid("a file must be in a folder: name the new one in `addParents`").into());
         }
@@ -66,17 +66,18 @@ impl GoogleMetadata {
     /// Refuses a change of the type or the modification time, which can only be changed together with the contents.
     /// Unchanged values are accepted.
     pub fn check_content_fields_unchanged(&self, existing: &Entry) -> Result<()> {
-        let shown = GoogleFile::new(existing, None);
-        let not_alone = |what: &str| {
-            let message = format!("`{what}` can only be changed together with the contents: see docs/files/clients.md");
+        let current = GoogleFile::new(existing, None);
+        let needs_contents = |field: &str| {
+            let message =
+                format!("`{field}` can only be changed together with the contents: see docs/files/clients.md");
             Err(DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", message).into())
         };
-        if self.mime_type.as_ref().is_some_and(|mime_type| *mime_type != shown.mime_type) {
-            return not_alone("mimeType");
+        if self.mime_type.as_ref().is_some_and(|mime_type| *mime_type != current.mime_type) {
+            return needs_contents("mimeType");
         }
-        let same_time = |time: &String| text_form::parse_time(time).map(text_form::time) == shown.modified_time;
+        let same_time = |time: &String| text_form::parse_time(time).map(text_form::time) == current.modified_time;
         if self.modified_time.as_ref().is_some_and(|time| !same_time(time)) {
-            return not_alone("modifiedTime");
+            return needs_contents("modifiedTime");
         }
         Ok(())
     }

@@ -45,7 +45,7 @@ enum TextField {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TextOperator {
-    Is,
+    Equals,
     Contains,
 }
 
@@ -57,7 +57,7 @@ enum TimeField {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TimeOperator {
-    Is,
+    Equals,
     Before,
     After,
 }
@@ -108,8 +108,8 @@ impl Condition {
         match self {
             Self::Parent(_) | Self::Trashed(_) => true,
             Self::Text(..) | Self::Time(..) => false,
-            Self::Not(one) => one.selects_location(),
-            Self::Any(some) | Self::All(some) => some.iter().any(Self::selects_location),
+            Self::Not(condition) => condition.selects_location(),
+            Self::Any(alternatives) | Self::All(alternatives) => alternatives.iter().any(Self::selects_location),
         }
     }
 
@@ -117,23 +117,23 @@ impl Condition {
         match self {
             // These decide what is listed, so all files match.
             Self::Parent(_) | Self::Trashed(_) => true,
-            Self::Text(TextField::Name, TextOperator::Is, text) => text == folded_name,
+            Self::Text(TextField::Name, TextOperator::Equals, text) => text == folded_name,
             Self::Text(TextField::Name, TextOperator::Contains, text) => folded_name.contains(text.as_str()),
-            Self::Text(TextField::MimeType, TextOperator::Is, text) => *text == file.mime_type,
+            Self::Text(TextField::MimeType, TextOperator::Equals, text) => *text == file.mime_type,
             Self::Text(TextField::MimeType, TextOperator::Contains, text) => file.mime_type.contains(text.as_str()),
             Self::Time(field, operator, time) => {
                 // A folder has no modification time: its creation time counts.
                 let modified = if *field == TimeField::Modified { file.modified_time.as_ref() } else { None };
-                let of_file = modified.unwrap_or(&file.created_time);
+                let file_time = modified.unwrap_or(&file.created_time);
                 match operator {
-                    TimeOperator::Is => of_file == time,
-                    TimeOperator::Before => of_file < time,
-                    TimeOperator::After => of_file > time,
+                    TimeOperator::Equals => file_time == time,
+                    TimeOperator::Before => file_time < time,
+                    TimeOperator::After => file_time > time,
                 }
             }
-            Self::Not(one) => !one.is_met(file, folded_name),
-            Self::Any(some) => some.iter().any(|one| one.is_met(file, folded_name)),
-            Self::All(all) => all.iter().all(|one| one.is_met(file, folded_name)),
+            Self::Not(condition) => !condition.is_met(file, folded_name),
+            Self::Any(alternatives) => alternatives.iter().any(|condition| condition.is_met(file, folded_name)),
+            Self::All(all) => all.iter().all(|condition| condition.is_met(file, folded_name)),
         }
     }
 
@@ -151,11 +151,11 @@ struct Parser<'t> {
 
 impl<'t> Parser<'t> {
     fn parse_or(&mut self) -> Result<Condition, String> {
-        let mut some = vec![self.parse_and()?];
+        let mut alternatives = vec![self.parse_and()?];
         while self.eat_word("or") {
-            some.push(self.parse_and()?);
+            alternatives.push(self.parse_and()?);
         }
-        Ok(if some.len() == 1 { some.remove(0) } else { Condition::Any(some) })
+        Ok(if alternatives.len() == 1 { alternatives.remove(0) } else { Condition::Any(alternatives) })
     }
 
     fn parse_and(&mut self) -> Result<Condition, String> {
@@ -173,7 +173,7 @@ impl<'t> Parser<'t> {
             return Err(not_understood.to_owned());
         }
         self.depth += 1;
-        let one = if self.eat_word("not") {
+        let condition = if self.eat_word("not") {
             Condition::Not(Box::new(self.parse_unary()?))
         } else if let Some(inside) = self.rest.strip_prefix('(') {
             self.rest = inside;
@@ -184,7 +184,7 @@ impl<'t> Parser<'t> {
             self.term().ok_or_else(|| not_understood.to_owned())?
         };
         self.depth -= 1;
-        Ok(one)
+        Ok(condition)
     }
 
     fn term(&mut self) -> Option<Condition> {
@@ -215,13 +215,13 @@ impl<'t> Parser<'t> {
             "createdTime" => return time(TimeField::Created, operator, &value),
             _ => return None,
         };
-        let is = match operator {
-            "=" | "!=" => TextOperator::Is,
+        let text_operator = match operator {
+            "=" | "!=" => TextOperator::Equals,
             "contains" => TextOperator::Contains,
             _ => return None,
         };
         let value = if field == TextField::Name { name::folded(&value) } else { value };
-        Some(Condition::Text(field, is, value).negated_if(is_negated))
+        Some(Condition::Text(field, text_operator, value).negated_if(is_negated))
     }
 
     fn eat_word(&mut self, word: &str) -> bool {
@@ -267,17 +267,17 @@ impl<'t> Parser<'t> {
 
 /// Parses a comparison with a time in RFC 3339. A time without a time zone is UTC.
 fn time(field: TimeField, operator: &str, value: &str) -> Option<Condition> {
-    let moment = text_form::parse_time(value).or_else(|| text_form::parse_time(&format!("{value}Z")))?;
+    let time_ms = text_form::parse_time(value).or_else(|| text_form::parse_time(&format!("{value}Z")))?;
     let (operator, is_negated) = match operator {
-        "=" => (TimeOperator::Is, false),
-        "!=" => (TimeOperator::Is, true),
+        "=" => (TimeOperator::Equals, false),
+        "!=" => (TimeOperator::Equals, true),
         "<" => (TimeOperator::Before, false),
         ">=" => (TimeOperator::Before, true),
         ">" => (TimeOperator::After, false),
         "<=" => (TimeOperator::After, true),
         _ => return None,
     };
-    Some(Condition::Time(field, operator, text_form::time(moment)).negated_if(is_negated))
+    Some(Condition::Time(field, operator, text_form::time(time_ms)).negated_if(is_negated))
 }
 
 // The order of `files.list` (`orderBy`): every page sorts all files, and begins after the last file of the previous
@@ -334,14 +334,14 @@ impl Order {
         after: Option<&FileSortKey>,
         limit: usize,
     ) -> (Vec<GoogleFile>, Option<FileSortKey>) {
-        let mut placed: Vec<(FileSortKey, GoogleFile)> =
+        let mut keyed: Vec<(FileSortKey, GoogleFile)> =
             files.into_iter().map(|file| (self.sort_key(&file), file)).collect();
-        placed.retain(|(place, _)| after.is_none_or(|after| self.compare(place, after).is_gt()));
-        placed.sort_by(|(one, _), (other, _)| self.compare(one, other));
-        let has_more = placed.len() > limit;
-        placed.truncate(limit);
-        let (places, files): (Vec<FileSortKey>, Vec<GoogleFile>) = placed.into_iter().unzip();
-        (files, if has_more { places.into_iter().last() } else { None })
+        keyed.retain(|(key, _)| after.is_none_or(|after| self.compare(key, after).is_gt()));
+        keyed.sort_by(|(one, _), (other, _)| self.compare(one, other));
+        let has_more = keyed.len() > limit;
+        keyed.truncate(limit);
+        let (keys, files): (Vec<FileSortKey>, Vec<GoogleFile>) = keyed.into_iter().unzip();
+        (files, if has_more { keys.into_iter().last() } else { None })
     }
 
     /// Returns a file's sort key. Its parts are formatted so that they can be compared as text.

@@ -66,9 +66,9 @@ pub async fn list(
     Path(id): Path<String>,
     uri: Uri,
 ) -> Result<Json<RevisionList>> {
-    let asked: ListQuery = argument::query("revisions.list", &uri)?;
-    let before = asked.page_token.as_deref().map(request::revision).transpose()?;
-    let limit = asked.page_size.unwrap_or(PAGE_REVISIONS).clamp(1, PAGE_REVISIONS_MAX);
+    let parameters: ListQuery = argument::query("revisions.list", &uri)?;
+    let before = parameters.page_token.as_deref().map(request::revision).transpose()?;
+    let limit = parameters.page_size.unwrap_or(PAGE_REVISIONS).clamp(1, PAGE_REVISIONS_MAX);
     let found = api.drive().revisions(&actor, entry_at(&id)?, before, limit).await?;
     let last = found.revisions.last().map(|revision| text_form::revision(revision.rev));
     Ok(Json(RevisionList {
@@ -85,9 +85,9 @@ pub async fn get(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response> {
-    let for_bytes = argument::asks_for_bytes("revisions.get", &uri)?;
+    let wants_content = argument::asks_for_bytes("revisions.get", &uri)?;
     let file = api.drive().file(&actor, entry_at(&id)?, Some(request::revision(&rev)?)).await?;
-    if for_bytes {
+    if wants_content {
         return Ok(download::file_response(api.drive(), &file, &headers).await?);
     }
     Ok(Json(GoogleRevision::new(&file.revision)).into_response())
@@ -104,10 +104,10 @@ pub async fn update(
     OwnDrive(actor): OwnDrive,
     Path((id, rev)): Path<(String, String)>,
     uri: Uri,
-    Revision(asked): Revision<UpdateRevision>,
+    Revision(parameters): Revision<UpdateRevision>,
 ) -> Result<Json<GoogleRevision>> {
     argument::check_query("revisions.update", &uri)?;
     let rev = request::revision(&rev)?;
-    let revision = api.drive().mark_revision(&actor, entry_at(&id)?, rev, asked.keep_forever, None).await?;
+    let revision = api.drive().mark_revision(&actor, entry_at(&id)?, rev, parameters.keep_forever, None).await?;
     Ok(Json(GoogleRevision::new(&revision)))
 }

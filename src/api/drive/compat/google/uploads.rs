@@ -24,7 +24,7 @@ use onggi_services::drive::session_details::Revised;
 /// The path of Google's upload sessions. They are separate from native sessions, because the response to the last piece
 /// is in Google's format.
 pub const SESSIONS: &str = "/upload/drive/v3/sessions";
-const BEGUN: Sessions<'_> = Sessions { below: SESSIONS, kind: SessionKind::Sequential, revises: None };
+const BEGUN: Sessions<'_> = Sessions { base_path: SESSIONS, kind: SessionKind::Sequential, revises: None };
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -36,11 +36,11 @@ pub struct UploadQuery {
 pub async fn create(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, request: Request) -> Result<Response> {
     let (head, body) = request.into_parts();
     argument::check_query("files.create", &head.uri)?;
-    let (metadata, sent) = receive(&head, body).await?;
+    let (metadata, uploaded) = receive(&head, body).await?;
     let file = metadata.for_new_file(metadata.path(&api, &actor, None).await?);
-    match sent {
+    match uploaded {
         None => Ok(upload::begin(&api, &actor, &head, &file, BEGUN).await?),
-        Some(sent) => Ok(file_response(&upload::store(&api, &actor, &file, None, sent).await?)),
+        Some(uploaded) => Ok(file_response(&upload::store(&api, &actor, &file, None, uploaded).await?)),
     }
 }
 
@@ -52,22 +52,22 @@ pub async fn update(
     request: Request,
 ) -> Result<Response> {
     let (head, body) = request.into_parts();
-    let asked: UpdateQuery = argument::query("files.update", &head.uri)?;
+    let parameters: UpdateQuery = argument::query("files.update", &head.uri)?;
     let (existing, parent) = live_entry(&api, &actor, entry_id(&id)?).await?;
-    let (mut metadata, sent) = receive(&head, body).await?;
-    metadata.relocate(&asked, parent)?;
+    let (mut metadata, uploaded) = receive(&head, body).await?;
+    metadata.relocate(&parameters, parent)?;
     // Do this before the contents arrive, to refuse an impossible request at once.
     let path = metadata.path(&api, &actor, Some(&existing)).await?;
-    match sent {
+    match uploaded {
         None => {
             let moves_to = Some(path).filter(|path| *path != existing.path);
             let revises = Some(Revised { entry: existing.record.id, path: existing.path });
             let sessions = Sessions { revises, ..BEGUN };
             Ok(upload::begin(&api, &actor, &head, &metadata.for_revision(moves_to), sessions).await?)
         }
-        Some(sent) => {
+        Some(uploaded) => {
             let file = metadata.for_revision(Some(existing.path));
-            let stored = upload::store(&api, &actor, &file, Some(existing.record.id), sent).await?;
+            let stored = upload::store(&api, &actor, &file, Some(existing.record.id), uploaded).await?;
             // The file may have been moved meanwhile. It stays in that folder unless the request names one.
             let path = metadata.path(&api, &actor, Some(&stored)).await?;
             Ok(file_response(&move_to_path(&api, &actor, stored, &path).await?))
@@ -103,17 +103,17 @@ async fn move_once(api: &DriveApi, actor: &Actor, finished: Entry, path: &str) -
 /// The metadata of a file, and the file itself if it is in the same request.
 async fn receive(head: &Parts, body: Body) -> Result<(GoogleMetadata, Option<UploadedFile>)> {
     let UploadQuery { upload_type } = request::query(&head.uri)?;
-    let (metadata, sent) = match upload_type.as_deref() {
+    let (metadata, uploaded) = match upload_type.as_deref() {
         None | Some("media") => (GoogleMetadata::default(), Some(upload::media(head, body))),
         Some("multipart") => {
-            let (document, sent) = upload::related(head, body).await?;
-            (argument::file(&document)?, Some(sent))
+            let (document, uploaded) = upload::related(head, body).await?;
+            (argument::file(&document)?, Some(uploaded))
         }
         Some("resumable") => (argument::file(&request::document(body).await?)?, None),
         Some(other) => return Err(upload::unknown_type(other).into()),
     };
     metadata.check_not_trashed()?;
-    Ok((metadata, sent))
+    Ok((metadata, uploaded))
 }
 
 fn file_response(entry: &Entry) -> Response {

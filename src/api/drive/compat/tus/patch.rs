@@ -50,14 +50,16 @@ pub async fn patch(
 /// `POST` with X-HTTP-Method-Override, for proxies that block other methods.
 pub async fn overridden(
     api: State<DriveApi>,
-    by: OwnDrive,
+    own_drive: OwnDrive,
     session: Path<String>,
     request: Request,
 ) -> Result<Response> {
     match request::text(request.headers(), "x-http-method-override") {
-        Some("PATCH") => patch(api, by, session, request).await,
-        Some("HEAD") => crate::compat::tus::uploads::progress(api, by, session, request.headers().clone()).await,
-        Some("DELETE") => crate::compat::tus::uploads::terminate(api, by, session, request.headers().clone()).await,
+        Some("PATCH") => patch(api, own_drive, session, request).await,
+        Some("HEAD") => crate::compat::tus::uploads::progress(api, own_drive, session, request.headers().clone()).await,
+        Some("DELETE") => {
+            crate::compat::tus::uploads::terminate(api, own_drive, session, request.headers().clone()).await
+        }
         _ => Err(DriveError::new(StatusCode::METHOD_NOT_ALLOWED, "invalid", "continue an upload with PATCH").into()),
     }
 }
@@ -82,10 +84,10 @@ pub async fn receive(
         Some(checksum) => {
             let claim = reply::parse_checksum(checksum);
             let claim = claim.ok_or_else(|| DriveError::invalid("Upload-Checksum is not valid or not supported"))?;
-            Piece { whole: true, ..Piece::new(offset, bytes, claim.check(pieces)) }
+            Piece { is_atomic: true, ..Piece::new(offset, bytes, claim.check(pieces)) }
         }
     };
-    if let Some(error) = drive.append(actor, &session, piece).await?.broke_off {
+    if let Some(error) = drive.append(actor, &session, piece).await?.body_error {
         return Err(broken_body_error(error));
     }
     finish_if_whole(api, actor, drive.session(actor, session.record.session).await?).await

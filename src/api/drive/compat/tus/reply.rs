@@ -169,10 +169,10 @@ pub fn parse_checksum(header: &str) -> Option<PieceChecksum> {
 // Upload-Metadata: keys and values in base64, separated by commas (tus 1.0, "Creation").
 
 pub fn details(headers: &HeaderMap) -> error::Result<SessionDetails> {
-    let said = request::text(headers, METADATA.as_str());
-    UPLOAD_METADATA.check(said.unwrap_or("")).map_err(Error::from)?;
-    let details = file_metadata(said.unwrap_or(""))?.details(None)?;
-    Ok(SessionDetails { upload_metadata: said.map(str::to_owned), ..details })
+    let header = request::text(headers, METADATA.as_str());
+    UPLOAD_METADATA.check(header.unwrap_or("")).map_err(Error::from)?;
+    let details = file_metadata(header.unwrap_or(""))?.details(None)?;
+    Ok(SessionDetails { upload_metadata: header.map(str::to_owned), ..details })
 }
 
 /// Converts `Upload-Metadata`. Its key `path` is the path of the file or, if it ends in a slash, the folder for

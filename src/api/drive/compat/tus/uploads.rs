@@ -123,17 +123,17 @@ pub async fn concatenate(api: &DriveApi, actor: &Actor, head: &Parts, text: Stri
     if reply::length(&head.headers)?.is_some() || head.headers.contains_key(DEFER_LENGTH) {
         return Err(DriveError::invalid("a final upload must not have Upload-Length or Upload-Defer-Length").into());
     }
-    let said = details(&head.headers)?;
+    let requested = details(&head.headers)?;
     let partials = partials(api, actor, &text).await?;
     let bytes = partials.iter().try_fold(0, |sum: u64, partial| sum.checked_add(partial.record.received));
     if bytes.is_none_or(|bytes| bytes > BYTES_MAX) {
         return Err(reply::too_large());
     }
-    let details = SessionDetails { concatenation: Some(Concatenation::Final { text }), ..said };
+    let details = SessionDetails { concatenation: Some(Concatenation::Final { text }), ..requested };
     let target = file_metadata::target(&details)?;
-    let whole = api.drive().concatenate(actor, partials, details, target).await?;
-    let location = reply::location(head, whole.record.session);
-    Ok(reply::with_location(reply::session_response(StatusCode::CREATED, &whole), location))
+    let combined = api.drive().concatenate(actor, partials, details, target).await?;
+    let location = reply::location(head, combined.record.session);
+    Ok(reply::with_location(reply::session_response(StatusCode::CREATED, &combined), location))
 }
 
 /// Returns the partial uploads in their order. An upload may occur several times.

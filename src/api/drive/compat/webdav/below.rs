@@ -28,15 +28,15 @@ impl WalkRoot {
     /// Returns the shares below a path of WebDAV.
     pub async fn shares(mounts: Mounts<'_>, path: &str) -> Result<Vec<Self>> {
         let folder = format!("{}/", path.trim_end_matches('/'));
-        let mut tops = Vec::new();
+        let mut roots = Vec::new();
         for mount in mounts.all().await? {
             if mount.path.starts_with(&folder) {
                 let actor = mount.shared.actor.clone();
                 let entry = mount.shared.top.clone();
-                tops.push(Self { actor, home: EntryHome::Shared(mount), entry });
+                roots.push(Self { actor, home: EntryHome::Shared(mount), entry });
             }
         }
-        Ok(tops)
+        Ok(roots)
     }
 
     /// Returns the pages of the entry's children. Nothing is read before the stream is polled.

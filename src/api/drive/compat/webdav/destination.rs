@@ -14,19 +14,21 @@ const PROXY_HEADERS: [&str; 6] =
 /// trusted, because a client that forges them only fools itself. `assumes_proxy` is for a request that may have passed
 /// a proxy which adds no header.
 pub fn is_this_server(destination: &Uri, host: &str, headers: &HeaderMap, assumes_proxy: bool) -> bool {
-    let Some(there) = destination.authority() else { return true };
+    let Some(authority) = destination.authority() else { return true };
     let is_proxied = assumes_proxy || PROXY_HEADERS.iter().any(|name| headers.contains_key(*name));
-    let port = there.port_u16().unwrap_or(if destination.scheme_str() == Some("http") { 80 } else { 443 });
+    let port = authority.port_u16().unwrap_or(if destination.scheme_str() == Some("http") { 80 } else { 443 });
     // Proxies drop or change the port.
-    let is_it = |here: &Authority| {
-        here.host().trim_end_matches('.').eq_ignore_ascii_case(there.host().trim_end_matches('.'))
-            && (is_proxied || here.port_u16().is_none_or(|own| own == port))
+    let is_same_server = |candidate: &Authority| {
+        candidate.host().trim_end_matches('.').eq_ignore_ascii_case(authority.host().trim_end_matches('.'))
+            && (is_proxied || candidate.port_u16().is_none_or(|own_port| own_port == port))
     };
     let forwarded = forwarded_hosts(headers);
     let Ok(host) = host.parse::<Authority>() else { return true };
     // A proxy that puts its own name for this server in place of the client's leaves nothing to compare.
-    let is_inner = host.host().parse::<IpAddr>().is_ok() || !host.host().contains('.') || host.port().is_some();
-    is_it(&host) || forwarded.iter().any(is_it) || is_proxied && forwarded.is_empty() && is_inner
+    let is_internal_name = host.host().parse::<IpAddr>().is_ok() || !host.host().contains('.') || host.port().is_some();
+    is_same_server(&host)
+        || forwarded.iter().any(is_same_server)
+        || is_proxied && forwarded.is_empty() && is_internal_name
 }
 
 fn forwarded_hosts(headers: &HeaderMap) -> Vec<Authority> {

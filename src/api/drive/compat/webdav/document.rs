@@ -85,26 +85,30 @@ fn read(text: &str) -> Option<Node> {
     let mut reader = NsReader::from_str(text);
     reader.config_mut().expand_empty_elements = true;
     // An artificial parent of the root.
-    let mut open = vec![Node { texts: vec![String::new()], ..Node::default() }];
+    let mut open_elements = vec![Node { texts: vec![String::new()], ..Node::default() }];
     loop {
         match reader.read_resolved_event().ok()? {
             (ResolveResult::Unknown(_), _) | (_, Event::DocType(_)) => return None,
-            (_, Event::Start(_)) if open.len() > DEPTH_MAX => return None,
+            (_, Event::Start(_)) if open_elements.len() > DEPTH_MAX => return None,
             (ResolveResult::Bound(namespace), Event::Start(start)) => {
-                open.push(node_from_start_tag(namespace.as_ref(), &start)?)
+                open_elements.push(node_from_start_tag(namespace.as_ref(), &start)?)
             }
-            (ResolveResult::Unbound, Event::Start(start)) => open.push(node_from_start_tag("", &start)?),
+            (ResolveResult::Unbound, Event::Start(start)) => open_elements.push(node_from_start_tag("", &start)?),
             (_, Event::End(_)) => {
-                let node = open.pop()?;
-                let parent = open.last_mut()?;
+                let node = open_elements.pop()?;
+                let parent = open_elements.last_mut()?;
                 parent.children.push(node);
                 parent.texts.push(String::new());
             }
-            (_, Event::Text(text)) => open.last_mut()?.add_text(&text.xml10_content())?,
-            (_, Event::CData(text)) => open.last_mut()?.add_text(&text.xml10_content())?,
-            (_, Event::GeneralRef(name)) => open.last_mut()?.add_text(&resolve(&name)?.to_string())?,
+            (_, Event::Text(text)) => open_elements.last_mut()?.add_text(&text.xml10_content())?,
+            (_, Event::CData(text)) => open_elements.last_mut()?.add_text(&text.xml10_content())?,
+            (_, Event::GeneralRef(name)) => open_elements.last_mut()?.add_text(&resolve(&name)?.to_string())?,
             (_, Event::Eof) => {
-                return open.pop().filter(|top| open.is_empty() && top.children.len() == 1)?.children.pop();
+                return open_elements
+                    .pop()
+                    .filter(|top| open_elements.is_empty() && top.children.len() == 1)?
+                    .children
+                    .pop();
             }
             _ => {}
         }

@@ -44,14 +44,14 @@ pub fn row_stream(members: Vec<Row>) -> BoxStream<'static, onggi_services::Resul
 
 /// Responds to a PROPFIND. `own` is the resource that the request names. Its `members` are not read if the depth is 0.
 pub async fn propfind_response(
-    asked: &DavRequest<'_>,
+    request: &DavRequest<'_>,
     body: Body,
     own: Row,
     members: BoxStream<'static, onggi_services::Result<Row>>,
 ) -> Result<Response> {
     let (names, has_values) = properties::requested_properties(body).await?;
-    let base = escaped(asked.head.uri.path().trim_end_matches('/'));
-    let members = if asked.header("depth") == Some("0") { row_stream(Vec::new()) } else { members };
+    let base = escaped(request.head.uri.path().trim_end_matches('/'));
+    let members = if request.header("depth") == Some("0") { row_stream(Vec::new()) } else { members };
     let rows = stream::iter([Ok(own)]).chain(members).map_ok(move |row| {
         let mut found = String::new();
         let mut missing = String::new();
@@ -60,7 +60,7 @@ pub async fn propfind_response(
         {
             found += &element(name, if has_values { value } else { "" });
         }
-        for name in names.iter().flatten().filter(|name| row.values.iter().all(|(has, _)| has != *name)) {
+        for name in names.iter().flatten().filter(|name| row.values.iter().all(|(present, _)| present != *name)) {
             missing += &element(name, "");
         }
         let name = if row.name.is_empty() { String::new() } else { format!("/{}", segment(&row.name)) };

@@ -40,7 +40,7 @@ pub const SUPPORTED: &str = "<d:lockentry><d:lockscope><d:exclusive/></d:locksco
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ChangeKind {
     /// The request changes the contents or properties of the entry.
-    Change,
+    Modify,
     /// The request adds, removes or replaces the entry, with everything below it. That changes its folder too.
     Replace,
 }
@@ -183,7 +183,7 @@ impl DavRequest<'_> {
     }
 
     pub(super) async fn locks(&self) -> Result<Vec<DavLock>> {
-        Ok(self.drive.locks(&self.actor).await?.seen)
+        Ok(self.drive.locks(&self.actor).await?.visible)
     }
 
     /// Checks the `If` header, which is about `subject` unless it names another address, and that the request holds the
@@ -205,12 +205,12 @@ impl DavRequest<'_> {
     pub(super) async fn check_held(&self, touched: &[(&TreePath, ChangeKind)]) -> Result<()> {
         let locks = self.locks().await?;
         let own = self.submitted_locks(&locks);
-        for (path, touch) in touched {
+        for (path, kind) in touched {
             let path = lock_path(path);
             let is_near =
                 |lock: &DavLock| depth_below(&path, &lock.path).is_some() || depth_below(&lock.path, &path) == Some(1);
-            let in_the_way =
-                locks.iter().filter(|lock| covers(lock, &path) || *touch == ChangeKind::Replace && is_near(lock));
+            let conflicting =
+                locks.iter().filter(|lock| covers(lock, &path) || *kind == ChangeKind::Replace && is_near(lock));
             let is_held = |lock: &DavLock| {
                 if lock.is_shared {
                     own.iter().any(|own| covers(own, &lock.path))
@@ -218,7 +218,7 @@ impl DavRequest<'_> {
                     own.iter().any(|own| own.token == lock.token)
                 }
             };
-            if !in_the_way.into_iter().all(is_held) {
+            if !conflicting.into_iter().all(is_held) {
                 return Err(locked());
             }
         }
@@ -227,19 +227,19 @@ impl DavRequest<'_> {
 
     async fn is_list_met(&self, list: &IfList<'_>, subject: &TreePath) -> Result<bool> {
         let parse = |uri: Uri| DavResource::parse(uri.path(), &self.mounts.user.principal.name);
-        let place = match list.address.map(|address| address.parse().map(parse)) {
+        let target = match list.address.map(|address| address.parse().map(parse)) {
             None => Some((self.clone(), subject.clone())),
             Some(Ok(Ok(DavResource::Entry { path, .. }))) => self.resolve(path).await?,
             Some(_) => None,
         };
-        let Some((there, path)) = place else { return Ok(false) };
-        let entry = there.entry(&path).await?;
-        let locks = there.locks().await?;
+        let Some((resolved, path)) = target else { return Ok(false) };
+        let entry = resolved.entry(&path).await?;
+        let locks = resolved.locks().await?;
         let text = lock_path(&path);
         // A new entry changes its folder, so the folder's lock counts for it.
-        let is_here = |lock: &DavLock| covers(lock, &text) || depth_below(&lock.path, &text) == Some(1);
+        let applies = |lock: &DavLock| covers(lock, &text) || depth_below(&lock.path, &text) == Some(1);
         let is_true = |condition: &str| match condition.split_at(1) {
-            ("<", token) => locks.iter().any(|lock| is_here(lock) && token_text(lock) == token),
+            ("<", token) => locks.iter().any(|lock| applies(lock) && token_text(lock) == token),
             (_, tag) => entry.as_ref().is_some_and(|entry| properties::matches_etag(entry, tag)),
         };
         Ok(list.conditions.iter().all(|(must_hold, condition)| is_true(condition) == *must_hold))
@@ -250,9 +250,9 @@ impl DavRequest<'_> {
     async fn change_locks(&self, change: impl Fn(&mut Locks) -> Result<()>) -> Result<Vec<DavLock>> {
         for _ in 0..ATTEMPTS_MAX {
             let mut locks = self.drive.locks(&self.actor).await?;
-            let before = locks.seen.clone();
+            let before = locks.visible.clone();
             change(&mut locks)?;
-            let after = locks.seen.clone();
+            let after = locks.visible.clone();
             if after == before || self.drive.set_locks(&self.actor, locks).await? {
                 return Ok(after);
             }
@@ -266,7 +266,7 @@ impl DavRequest<'_> {
         if self.head.headers.contains_key("if") {
             let path = lock_path(path);
             let end = |locks: &mut Locks| {
-                locks.seen.retain(|lock| depth_below(&path, &lock.path).is_none());
+                locks.visible.retain(|lock| depth_below(&path, &lock.path).is_none());
                 Ok(())
             };
             self.change_locks(end).await?;
@@ -275,43 +275,45 @@ impl DavRequest<'_> {
     }
 }
 
-pub async fn lock(asked: &DavRequest<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
+pub async fn lock(request: &DavRequest<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
     let document = request::document(body).await?;
     let text = name::path_text(&path);
     let key = lock_path(&path);
-    let wanted = asked.header("timeout").and_then(|all| all.split(',').next()?.strip_prefix("Second-")?.parse().ok());
-    let expires_ms = unix_ms(SystemTime::now()) + wanted.unwrap_or(SECONDS_MAX).clamp(1, SECONDS_MAX) * 1000;
-    let standing = asked.entry(&path).await?;
-    asked.check_preconditions(standing.as_ref())?;
+    let requested_seconds =
+        request.header("timeout").and_then(|all| all.split(',').next()?.strip_prefix("Second-")?.parse().ok());
+    let expires_ms = unix_ms(SystemTime::now()) + requested_seconds.unwrap_or(SECONDS_MAX).clamp(1, SECONDS_MAX) * 1000;
+    let existing = request.entry(&path).await?;
+    request.check_preconditions(existing.as_ref())?;
     if document.trim_ascii().is_empty() {
         let renew = |locks: &mut Locks| {
-            let own = asked.submitted_locks(&locks.seen);
-            let own = locks.seen.iter_mut().find(|lock| covers(lock, &key) && own.contains(lock));
+            let own = request.submitted_locks(&locks.visible);
+            let own = locks.visible.iter_mut().find(|lock| covers(lock, &key) && own.contains(lock));
             own.ok_or_else(|| precondition_failed("there is no such lock here"))?.expires_ms = expires_ms;
             Ok(())
         };
-        let own = asked.submitted_locks(&asked.change_locks(renew).await?);
-        return Ok(lock_response(StatusCode::OK, &discovery(&own, base, &asked.home(), &text)));
+        let own = request.submitted_locks(&request.change_locks(renew).await?);
+        return Ok(lock_response(StatusCode::OK, &discovery(&own, base, &request.home(), &text)));
     }
     let info = Node::parse(&document, "lockinfo")?;
     let new = DavLock {
-        token: new_token(asked.user()),
+        token: new_token(request.user()),
         path: key,
-        is_deep: asked.header("depth") != Some("0"),
+        is_deep: request.header("depth") != Some("0"),
         is_shared: info.child("lockscope").is_some_and(|scope| scope.child("shared").is_some()),
         owner: info.child("owner").map(Node::content).unwrap_or_default(),
         expires_ms,
     };
-    let is_missing = standing.is_none();
-    asked.check_locks(&path, is_missing.then_some((&path, ChangeKind::Replace)).as_slice()).await?;
+    let is_missing = existing.is_none();
+    request.check_locks(&path, is_missing.then_some((&path, ChangeKind::Replace)).as_slice()).await?;
     if is_missing {
-        let target = upload::target(asked, path, None, (false, true)).await?;
-        let made = asked.drive.put_file(&asked.actor, target, FileClaims::default(), stream::empty().boxed()).await;
-        upload::upload_response(asked, made, true)?;
+        let target = upload::target(request, path, None, (false, true)).await?;
+        let created =
+            request.drive.put_file(&request.actor, target, FileClaims::default(), stream::empty().boxed()).await;
+        upload::upload_response(request, created, true)?;
     }
     let add = |locks: &mut Locks| {
-        let is_in_the_way = |lock: &DavLock| covers(lock, &new.path) || covers(&new, &lock.path);
-        if locks.seen.iter().any(|lock| is_in_the_way(lock) && !(lock.is_shared && new.is_shared)) {
+        let overlaps = |lock: &DavLock| covers(lock, &new.path) || covers(&new, &lock.path);
+        if locks.visible.iter().any(|lock| overlaps(lock) && !(lock.is_shared && new.is_shared)) {
             return Err(locked());
         }
         if locks.is_full() {
@@ -321,13 +323,13 @@ pub async fn lock(asked: &DavRequest<'_>, base: &str, path: TreePath, body: Body
                 format!("a drive can have {DAV_LOCKS} locks, and its members half of them"),
             ));
         }
-        locks.seen.push(new.clone());
+        locks.visible.push(new.clone());
         Ok(())
     };
-    asked.change_locks(add).await?;
+    request.change_locks(add).await?;
     let token = format!("<{}>", token_text(&new));
     let status = if is_missing { StatusCode::CREATED } else { StatusCode::OK };
-    let mut response = lock_response(status, &discovery(&[new], base, &asked.home(), &text));
+    let mut response = lock_response(status, &discovery(&[new], base, &request.home(), &text));
     insert(response.headers_mut(), HeaderName::from_static("lock-token"), token);
     Ok(response)
 }
@@ -339,20 +341,21 @@ fn lock_response(status: StatusCode, locks: &str) -> Response {
     (status, [(CONTENT_TYPE, XML)], document).into_response()
 }
 
-pub async fn unlock(asked: &DavRequest<'_>, path: TreePath) -> Result<Response> {
-    let token = asked.header("lock-token").ok_or_else(|| DriveError::invalid("the header Lock-Token is missing"))?;
+pub async fn unlock(request: &DavRequest<'_>, path: TreePath) -> Result<Response> {
+    let token = request.header("lock-token").ok_or_else(|| DriveError::invalid("the header Lock-Token is missing"))?;
     let token = token.trim_matches(['<', '>']);
     let path = lock_path(&path);
     let end = |locks: &mut Locks| {
-        let at = locks.seen.iter().position(|lock| covers(lock, &path) && token_text(lock) == token);
-        let lock = locks.seen.remove(at.ok_or_else(|| DriveError::conflict("conflict", "there is no such lock here"))?);
+        let index = locks.visible.iter().position(|lock| covers(lock, &path) && token_text(lock) == token);
+        let lock =
+            locks.visible.remove(index.ok_or_else(|| DriveError::conflict("conflict", "there is no such lock here"))?);
         // The owner of a drive can end the lock of a member who is away.
-        if !is_held_by(&lock, asked.user()) && asked.actor.principal.user != asked.user() {
+        if !is_held_by(&lock, request.user()) && request.actor.principal.user != request.user() {
             return Err(DriveError::new(StatusCode::FORBIDDEN, "denied", "the lock belongs to another user"));
         }
         Ok(())
     };
-    asked.change_locks(end).await?;
+    request.change_locks(end).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

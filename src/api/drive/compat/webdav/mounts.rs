@@ -36,7 +36,7 @@ const BESIDE_SPACE: &str = "shared";
 const ENTRY_BITS: u32 = 40;
 const VIRTUAL_FOLDER: u64 = 1;
 /// The number of values of those higher bits. Clients store a `fileid` as a signed 64-bit number.
-const PLACES: u64 = 1 << (63 - ENTRY_BITS);
+const HOME_NUMBERS: u64 = 1 << (63 - ENTRY_BITS);
 
 /// The most temporary files that are listed beside an owner's shares.
 const DRAFTS_LISTED_MAX: usize = 200;
@@ -91,7 +91,7 @@ pub enum ResolvedPath {
     /// A share, with the path as its members see it.
     Shared(Arc<Mount>, TreePath),
     /// A path below a virtual folder, where nothing exists and nothing can be created.
-    Nowhere,
+    Missing,
 }
 
 #[derive(Clone, Copy)]
@@ -131,7 +131,7 @@ impl Mount {
 
     pub fn number(&self) -> u64 {
         let root = self.shared.root;
-        VIRTUAL_FOLDER + 1 + hash(&format!("{} {}", root.owner.0, root.folder.0)) % (PLACES - VIRTUAL_FOLDER - 1)
+        VIRTUAL_FOLDER + 1 + hash(&format!("{} {}", root.owner.0, root.folder.0)) % (HOME_NUMBERS - VIRTUAL_FOLDER - 1)
     }
 }
 
@@ -152,22 +152,22 @@ impl EntryHome {
     }
 
     pub fn file_id(&self, entry: &Entry) -> u64 {
-        let place = match self {
+        let home_number = match self {
             Self::Own => 0,
             Self::Index => VIRTUAL_FOLDER,
             Self::Shared(mount) => mount.number(),
         };
-        place << ENTRY_BITS | entry.record.id.0
+        home_number << ENTRY_BITS | entry.record.id.0
     }
 
     /// Returns the entry with this `fileid`, if the id belongs to this home.
     pub fn entry_of(&self, id: u64) -> Option<EntryId> {
-        let is_here = match self {
+        let is_in_home = match self {
             Self::Own => id >> ENTRY_BITS == 0,
             Self::Index => false,
             Self::Shared(mount) => id >> ENTRY_BITS == mount.number(),
         };
-        is_here.then_some(EntryId(id % (1 << ENTRY_BITS)))
+        is_in_home.then_some(EntryId(id % (1 << ENTRY_BITS)))
     }
 
     /// Returns the entry's `oc:id`. It stays the same when the entry is moved, so that clients move their copy too.
@@ -268,7 +268,7 @@ impl Mounts<'_> {
         let is_named =
             |name: &EntryName| name.key == second.key || name::labelled(name, true, BESIDE_SPACE).key == second.key;
         let Some((owner, name)) = owners.into_iter().find(|(_, name)| is_named(name)) else {
-            return Ok(ResolvedPath::Nowhere);
+            return Ok(ResolvedPath::Missing);
         };
         let mut shares = self.api.shares().shared_with(self.user, Some(owner)).await?;
         let (space, name) = take_space(&top, name, &mut shares);
@@ -276,7 +276,7 @@ impl Mounts<'_> {
             return Ok(ResolvedPath::Shared(space, path[2..].to_vec()));
         }
         if name.key != second.key {
-            return Ok(ResolvedPath::Nowhere);
+            return Ok(ResolvedPath::Missing);
         }
         let folder = name::path_text(&[top, name]);
         let hidden = self.api.drive().hidden_shares(self.user, &shares).await?;
@@ -284,7 +284,7 @@ impl Mounts<'_> {
         let mounts = mount_shares(&folder, shares.into_iter().zip(kinds).collect())?;
         let Some(share) = path.get(2) else {
             return if mounts.is_empty() {
-                Ok(ResolvedPath::Nowhere)
+                Ok(ResolvedPath::Missing)
             } else {
                 Ok(ResolvedPath::Index(self.owner_index(folder, owner, mounts).await?.into()))
             };
@@ -293,11 +293,12 @@ impl Mounts<'_> {
             let inside = [name::tree_path(&mount.shared.top.path)?, path[3..].to_vec()].concat();
             return Ok(ResolvedPath::Shared(mount.clone(), inside));
         }
-        let is_for = |file: &str| {
+        let belongs_to_file = |file: &str| {
             is_draft_of(&share.name, file) || is_backup_of(&share.name, file) || is_random(&share.name, file)
         };
-        let Some(file) = mounts.iter().find(|mount| mount.is_editable_file() && is_for(&mount.name.name)) else {
-            return Ok(ResolvedPath::Nowhere);
+        let Some(file) = mounts.iter().find(|mount| mount.is_editable_file() && belongs_to_file(&mount.name.name))
+        else {
+            return Ok(ResolvedPath::Missing);
         };
         let drafts = self.drafts(&folder, &file.shared)?;
         let inside = [drafts.name.clone()].into_iter().chain(path[2..].iter().cloned()).collect();
@@ -321,9 +322,9 @@ impl Mounts<'_> {
 
     /// Returns an owner's folder as a program sees it in the middle of a save.
     async fn owner_index(self, folder: String, owner: UserId, mounts: Vec<Arc<Mount>>) -> Result<VirtualFolder> {
-        let shown = mounts.iter().filter(|mount| mount.kind == MountKind::Share);
+        let visible = mounts.iter().filter(|mount| mount.kind == MountKind::Share);
         let mut members: Vec<_> =
-            shown.map(|mount| (mount.shared.top.clone(), EntryHome::Shared(mount.clone()))).collect();
+            visible.map(|mount| (mount.shared.top.clone(), EntryHome::Shared(mount.clone()))).collect();
         if let Some(file) = mounts.iter().find(|mount| mount.is_editable_file()) {
             let drafts = self.drafts(&folder, &file.shared)?;
             let at = At::Path(vec![drafts.name.clone()]);
@@ -361,13 +362,13 @@ impl Mounts<'_> {
 
     /// Returns the share that has the entry with this `fileid`, if it is in one, and the entry's id there.
     pub async fn resolve_file_id(self, id: u64) -> Result<(Option<Arc<Mount>>, EntryId)> {
-        let place = id >> ENTRY_BITS;
+        let home_number = id >> ENTRY_BITS;
         let entry = EntryId(id % (1 << ENTRY_BITS));
-        if place == 0 {
+        if home_number == 0 {
             return Ok((None, entry));
         }
         let mut mounts = self.all().await?;
-        mounts.retain(|mount| mount.number() == place);
+        mounts.retain(|mount| mount.number() == home_number);
         match &mounts[..] {
             [] => Err(Error::Refused(Refusal::NoSuchEntry).into()),
             [mount] => Ok((Some(mount.clone()), entry)),

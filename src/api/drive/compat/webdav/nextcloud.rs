@@ -46,8 +46,8 @@ async fn status() -> Json<Value> {
     }))
 }
 
-async fn ocs(State(api): State<DriveApi>, Path((version, what)): Path<(String, String)>, request: Request) -> Response {
-    let data = match what.as_str() {
+async fn ocs(State(api): State<DriveApi>, Path((version, call)): Path<(String, String)>, request: Request) -> Response {
+    let data = match call.as_str() {
         "capabilities" => Ok(capabilities()),
         "user" => user(&api, request).await,
         _ => Err(DriveError::not_found("there is no such call")),

@@ -72,28 +72,28 @@ pub async fn handle(State(api): State<DriveApi>, request: Request) -> Response {
 
 async fn preview(api: &DriveApi, head: &Parts) -> Result<Response> {
     let user = actor(api, head).await?;
-    let asked = DavRequest::new(api, head, &user);
+    let request = DavRequest::new(api, head, &user);
     let preview = Preview::from_request(head)?;
     let missing = || DriveError::not_found("there is no such file");
-    let (there, at) = match (&preview.file_id, &preview.file) {
+    let (resolved, at) = match (&preview.file_id, &preview.file) {
         (Some(id), _) => {
             // The Android app sends `oc:id`, which begins with the `fileid`.
             let number = id.split(|c: char| !c.is_ascii_digit()).next().and_then(|digits| digits.parse::<u64>().ok());
-            let (mount, entry) = asked.mounts.resolve_file_id(number.ok_or_else(missing)?).await?;
-            (asked.within(mount), At::Entry(entry))
+            let (mount, entry) = request.mounts.resolve_file_id(number.ok_or_else(missing)?).await?;
+            (request.within(mount), At::Entry(entry))
         }
         (None, Some(path)) => {
             let path = name::tree_path(&format!("/{}", path.trim_start_matches('/')))?;
-            let (there, path) = asked.resolve(path).await?.ok_or_else(missing)?;
-            (there, At::Path(path))
+            let (resolved, path) = request.resolve(path).await?.ok_or_else(missing)?;
+            (resolved, At::Path(path))
         }
         (None, None) => return Err(DriveError::invalid("a preview needs `fileId` or `file`")),
     };
     let file = match at {
         At::Entry(entry) if head.uri.path() == IN_TRASH => {
-            api.drive().file_including_trash(&there.actor, entry).await?
+            api.drive().file_including_trash(&resolved.actor, entry).await?
         }
-        at => api.drive().file(&there.actor, at, None).await?,
+        at => api.drive().file(&resolved.actor, at, None).await?,
     };
-    thumbnail::thumbnail_response(api, &there.actor, &file, preview.edge(), &head.headers).await
+    thumbnail::thumbnail_response(api, &resolved.actor, &file, preview.edge(), &head.headers).await
 }

@@ -44,7 +44,7 @@ pub const BEGIN: &str = concat!(
 pub const END: &str = "</d:multistatus>";
 /// The limit for all property names in one request, because they are repeated for each entry.
 const NAMES_BYTES_MAX: usize = 8 << 10;
-const ENTRIES_AT_ONCE: usize = 16;
+const ENTRIES_PER_CHUNK: usize = 16;
 /// The properties that are returned if the request names none.
 const DEFAULT_PROPERTIES: [&str; 9] = [
     "lockdiscovery",
@@ -132,9 +132,9 @@ pub fn encoded(path: &str) -> String {
 /// Reads the body of a PROPFIND. Returns the names that it asks for, if any, and whether it wants their values.
 pub async fn requested_properties(body: Body) -> Result<(Option<Vec<Name>>, bool)> {
     let document = request::document(body).await?;
-    let asked_for = (!document.trim_ascii().is_empty()).then(|| Node::parse(&document, "propfind")).transpose()?;
-    let has_values = asked_for.as_ref().is_none_or(|asked_for| asked_for.child("propname").is_none());
-    Ok((asked_for.as_ref().map_or(Ok(None), names_in)?, has_values))
+    let propfind = (!document.trim_ascii().is_empty()).then(|| Node::parse(&document, "propfind")).transpose()?;
+    let has_values = propfind.as_ref().is_none_or(|propfind| propfind.child("propname").is_none());
+    Ok((propfind.as_ref().map_or(Ok(None), names_in)?, has_values))
 }
 
 /// Returns the names in the `prop` of an element.
@@ -144,8 +144,8 @@ pub fn names_in(parent: &Node) -> Result<Option<Vec<Name>>> {
 
 /// Returns whether the client is from Nextcloud or ownCloud. Only these clients understand `UNLIMITED`; GNOME would
 /// show it as 18 exabytes.
-fn is_nextcloud_client(asked: &DavRequest<'_>) -> bool {
-    let agent = asked.header("user-agent").unwrap_or("").to_ascii_lowercase();
+fn is_nextcloud_client(request: &DavRequest<'_>) -> bool {
+    let agent = request.header("user-agent").unwrap_or("").to_ascii_lowercase();
     ["mirall", "nextcloud", "owncloud"].iter().any(|name| agent.contains(name))
 }
 
@@ -156,8 +156,8 @@ enum Depth {
     Infinity,
 }
 
-fn depth(asked: &DavRequest<'_>) -> Result<Depth> {
-    match asked.header("depth").map(str::to_ascii_lowercase).as_deref() {
+fn depth(request: &DavRequest<'_>) -> Result<Depth> {
+    match request.header("depth").map(str::to_ascii_lowercase).as_deref() {
         Some("0") => Ok(Depth::Zero),
         Some("1") => Ok(Depth::One),
         Some("infinity") | None => Ok(Depth::Infinity),
@@ -167,57 +167,62 @@ fn depth(asked: &DavRequest<'_>) -> Result<Depth> {
 
 /// Fails if a request with `Depth: infinity` would list too many entries.
 fn check_count(own: u64, shares: &[WalkRoot]) -> Result<()> {
-    let count = own + shares.iter().map(|top| below::count(&top.entry)).sum::<u64>();
+    let count = own + shares.iter().map(|root| below::count(&root.entry)).sum::<u64>();
     let message = format!("Depth: infinity lists up to {LISTED_MAX} entries, and here are {count}: use Depth: 1");
     if count <= LISTED_MAX { Ok(()) } else { Err(DriveError::new(StatusCode::FORBIDDEN, FINITE_DEPTH, message)) }
 }
 
 type Texts = BoxStream<'static, onggi_services::Result<String>>;
 
-pub async fn find(asked: &DavRequest<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
-    let mut answer = PropfindRenderer::new(asked, base, requested_properties(body).await?).await?;
-    let mut entry = asked.existing(&path).await?;
-    let depth = if entry.record.is_folder() { depth(asked)? } else { Depth::Zero };
-    let home = asked.home();
-    let wants_stored = answer.wants_stored(&home);
+pub async fn find(request: &DavRequest<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
+    let mut renderer = PropfindRenderer::new(request, base, requested_properties(body).await?).await?;
+    let mut entry = request.existing(&path).await?;
+    let depth = if entry.record.is_folder() { depth(request)? } else { Depth::Zero };
+    let home = request.home();
+    let wants_stored = renderer.wants_stored(&home);
     let stored =
-        if wants_stored { asked.drive.dav(&asked.actor, entry.record.id).await? } else { DavRecord::default() };
-    let index = if path.is_empty() && asked.mount.is_none() { asked.mounts.index().await? } else { None };
-    answer.shared_bytes = index.as_ref().map_or(0, |index| index.entry.record.totals().bytes);
+        if wants_stored { request.drive.dav(&request.actor, entry.record.id).await? } else { DavRecord::default() };
+    let index = if path.is_empty() && request.mount.is_none() { request.mounts.index().await? } else { None };
+    renderer.shared_bytes = index.as_ref().map_or(0, |index| index.entry.record.totals().bytes);
     if depth == Depth::Zero {
         index.iter().for_each(|index| index.add_to(&mut entry));
-        return Ok(multistatus(format!("{BEGIN}{}{END}", answer.render(&entry, &home, &stored)).into()));
+        return Ok(multistatus(format!("{BEGIN}{}{END}", renderer.render(&entry, &home, &stored)).into()));
     }
-    let answer = Arc::new(answer);
+    let renderer = Arc::new(renderer);
     let recursive = depth == Depth::Infinity;
-    let (mut folder, pages) = asked.drive.children(&asked.actor, entry.record.id, recursive, wants_stored).await?;
-    let shares = if recursive && index.is_some() { WalkRoot::shares(asked.mounts, "/").await? } else { Vec::new() };
+    let (mut folder, pages) = request.drive.children(&request.actor, entry.record.id, recursive, wants_stored).await?;
+    let shares = if recursive && index.is_some() { WalkRoot::shares(request.mounts, "/").await? } else { Vec::new() };
     if recursive {
         check_count(below::count(&folder), &shares)?;
     }
     index.iter().for_each(|index| index.add_to(&mut folder));
-    let mut parts = vec![text(answer.render(&folder, &home, &stored))];
+    let mut parts = vec![text(renderer.render(&folder, &home, &stored))];
     if let Some(index) = &index {
-        parts.push(render_index(asked, &answer, index, if recursive { depth } else { Depth::Zero }, shares));
+        parts.push(render_index(request, &renderer, index, if recursive { depth } else { Depth::Zero }, shares));
     }
-    parts.push(render_pages(answer, home, pages));
+    parts.push(render_pages(renderer, home, pages));
     Ok(streamed(parts))
 }
 
-pub async fn find_in_index(asked: &DavRequest<'_>, base: &str, index: &VirtualFolder, body: Body) -> Result<Response> {
-    let answer = Arc::new(PropfindRenderer::new(asked, base, requested_properties(body).await?).await?);
-    let depth = depth(asked)?;
+pub async fn find_in_index(
+    request: &DavRequest<'_>,
+    base: &str,
+    index: &VirtualFolder,
+    body: Body,
+) -> Result<Response> {
+    let renderer = Arc::new(PropfindRenderer::new(request, base, requested_properties(body).await?).await?);
+    let depth = depth(request)?;
     let shares =
-        if depth == Depth::Infinity { WalkRoot::shares(asked.mounts, &index.entry.path).await? } else { Vec::new() };
+        if depth == Depth::Infinity { WalkRoot::shares(request.mounts, &index.entry.path).await? } else { Vec::new() };
     check_count(0, &shares)?;
-    Ok(streamed(vec![render_index(asked, &answer, index, depth, shares)]))
+    Ok(streamed(vec![render_index(request, &renderer, index, depth, shares)]))
 }
 
 /// Renders a virtual folder and its members. If the depth is infinity, `shares` are all shares below it. They are
 /// listed without their locks and stored properties, which are in the trees of others.
 fn render_index(
-    asked: &DavRequest<'_>,
-    answer: &Arc<PropfindRenderer>,
+    request: &DavRequest<'_>,
+    renderer: &Arc<PropfindRenderer>,
     index: &VirtualFolder,
     depth: Depth,
     shares: Vec<WalkRoot>,
@@ -226,23 +231,25 @@ fn render_index(
     let is_listed =
         |home: &EntryHome| depth == Depth::One || depth == Depth::Infinity && matches!(home, EntryHome::Index);
     rows.extend(index.members.iter().filter(|(_, home)| is_listed(home)).cloned());
-    rows.extend(shares.iter().map(|top| (top.entry.clone(), top.home.clone())));
-    let own = answer.clone();
+    rows.extend(shares.iter().map(|root| (root.entry.clone(), root.home.clone())));
+    let own = renderer.clone();
     let rows = stream::iter(rows).map(move |(entry, home)| Ok(own.render(&entry, &home, &DavRecord::default())));
     let mut parts: Vec<Texts> = vec![rows.boxed()];
-    for top in shares {
-        let pages = top.pages(asked.drive, true, answer.wants_stored(&top.home));
-        parts.push(render_pages(answer.clone(), top.home, pages));
+    for root in shares {
+        let pages = root.pages(request.drive, true, renderer.wants_stored(&root.home));
+        parts.push(render_pages(renderer.clone(), root.home, pages));
     }
     stream::iter(parts).flatten().boxed()
 }
 
-fn render_pages(answer: Arc<PropfindRenderer>, home: EntryHome, pages: ChildrenPages) -> Texts {
+fn render_pages(renderer: Arc<PropfindRenderer>, home: EntryHome, pages: ChildrenPages) -> Texts {
     // A few entries at a time: with many locks, the text of one is long.
-    let entries = pages.map_ok(|page| stream::iter(page).map(Ok)).try_flatten().try_chunks(ENTRIES_AT_ONCE);
+    let entries = pages.map_ok(|page| stream::iter(page).map(Ok)).try_flatten().try_chunks(ENTRIES_PER_CHUNK);
     let pages = entries.map_err(|failed: TryChunksError<_, Error>| failed.1);
     pages
-        .map_ok(move |page| page.iter().map(|(entry, stored)| answer.render(entry, &home, stored)).collect::<String>())
+        .map_ok(move |page| {
+            page.iter().map(|(entry, stored)| renderer.render(entry, &home, stored)).collect::<String>()
+        })
         .boxed()
 }
 
@@ -276,23 +283,24 @@ fn distinct_names<'a>(nodes: impl Iterator<Item = &'a Node>) -> Result<Vec<Name>
 }
 
 /// Handles PROPPATCH, which makes all of its changes or none.
-pub async fn patch(asked: &DavRequest<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
+pub async fn patch(request: &DavRequest<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
     let update = Node::parse(&request::document(body).await?, "propertyupdate")?;
-    let entry = asked.existing(&path).await?;
-    asked.check_preconditions(Some(&entry))?;
-    asked.check_locks(&path, &[(&path, ChangeKind::Change)]).await?;
+    let entry = request.existing(&path).await?;
+    request.check_preconditions(Some(&entry))?;
+    request.check_locks(&path, &[(&path, ChangeKind::Modify)]).await?;
     let mut changes: Vec<(&Node, bool)> = Vec::new();
     for step in update.children.iter().filter(|step| step.is("set") || step.is("remove")) {
         changes.extend(step.child("prop").iter().flat_map(|prop| &prop.children).map(|node| (node, step.is("set"))));
     }
     let names = distinct_names(changes.iter().map(|(node, _)| *node))?;
-    let home = asked.home();
+    let home = request.home();
     // The apps treat any 207 as success, and would show a star that is not stored.
-    if asked.mount.is_some() && matches!(&names[..], [(space, name)] if (space.as_str(), name.as_str()) == STAR) {
+    if request.mount.is_some() && matches!(&names[..], [(space, name)] if (space.as_str(), name.as_str()) == STAR) {
         return Err(forbidden("only your own files can be favourites, not what others share with you"));
     }
-    let is_dated = head(&entry).is_some() && asked.drive.can_set_modified();
-    let date_ms = changes.iter().rev().filter(|(_, is_set)| *is_set && is_dated).find_map(|(node, _)| date_of(node));
+    let can_set_date = head(&entry).is_some() && request.drive.can_set_modified();
+    let date_ms =
+        changes.iter().rev().filter(|(_, is_set)| *is_set && can_set_date).find_map(|(node, _)| date_of(node));
     let is_date = |(space, name): &Name| (space.as_str(), name.as_str()) == NEXTCLOUD_DATE;
     let is_forbidden = |name: &Name| is_computed(name, &home) && !(is_date(name) && date_ms.is_some());
     let is_refused = names.iter().any(is_forbidden);
@@ -303,20 +311,23 @@ pub async fn patch(asked: &DavRequest<'_>, base: &str, path: TreePath, body: Bod
             record.properties.retain(|stored| stored.namespace != namespace || stored.name != name);
             record.properties.extend(is_set.then(|| DavProperty { namespace, name, content: node.content() }));
         }
-        let bytes = record.properties.iter().map(|one| one.namespace.len() + one.name.len() + one.content.len());
-        let too_much = format!("an entry can have {DAV_PROPERTIES_BYTES} bytes of properties");
+        let bytes = record
+            .properties
+            .iter()
+            .map(|property| property.namespace.len() + property.name.len() + property.content.len());
+        let message = format!("an entry can have {DAV_PROPERTIES_BYTES} bytes of properties");
         if bytes.sum::<usize>() <= DAV_PROPERTIES_BYTES {
             Ok(())
         } else {
-            Err(DriveError::new(StatusCode::INSUFFICIENT_STORAGE, "too_large", too_much))
+            Err(DriveError::new(StatusCode::INSUFFICIENT_STORAGE, "too_large", message))
         }
     };
     if !is_refused {
-        change_stored(asked, entry.record.id, apply).await?;
+        change_stored(request, entry.record.id, apply).await?;
         if let Some(date_ms) = date_ms.filter(|date_ms| date_ms / 1000 != modified_ms(&entry) / 1000) {
             // Windows sends its date after each upload, and the ETag of that upload must stay valid.
             let may_end_upload = !names.iter().any(is_date);
-            asked.drive.set_modified(&asked.actor, &entry, date_ms, may_end_upload).await?;
+            request.drive.set_modified(&request.actor, &entry, date_ms, may_end_upload).await?;
         }
     }
     let status = |name: &Name| match (is_forbidden(name), is_refused) {
@@ -339,15 +350,15 @@ fn date_of(node: &Node) -> Option<u64> {
 }
 
 async fn change_stored(
-    asked: &DavRequest<'_>,
+    request: &DavRequest<'_>,
     entry: EntryId,
     change: impl Fn(&mut DavRecord) -> Result<()>,
 ) -> Result<()> {
     for _ in 0..ATTEMPTS_MAX {
-        let before = asked.drive.dav(&asked.actor, entry).await?;
+        let before = request.drive.dav(&request.actor, entry).await?;
         let mut record = before.clone();
         change(&mut record)?;
-        if record == before || asked.drive.set_dav(&asked.actor, entry, record).await? {
+        if record == before || request.drive.set_dav(&request.actor, entry, record).await? {
             return Ok(());
         }
     }
@@ -391,30 +402,30 @@ pub fn element((space, name): &Name, content: &str) -> String {
 }
 
 impl PropfindRenderer {
-    pub(super) async fn new(asked: &DavRequest<'_>, base: &str, wanted: (Option<Vec<Name>>, bool)) -> Result<Self> {
+    pub(super) async fn new(request: &DavRequest<'_>, base: &str, wanted: (Option<Vec<Name>>, bool)) -> Result<Self> {
         let (names, has_values) = wanted;
-        let user = asked.mounts.user;
+        let user = request.mounts.user;
         let is_named = |wanted: &str| names.iter().flatten().any(|(_, name)| name == wanted);
-        let is_in_space = asked.mount.as_ref().is_some_and(|mount| mount.is_space());
-        let charged = if is_in_space { &asked.actor } else { user };
-        let available_bytes = match charged.principal.quota_bytes {
+        let is_in_space = request.mount.as_ref().is_some_and(|mount| mount.is_space());
+        let quota_owner = if is_in_space { &request.actor } else { user };
+        let available_bytes = match quota_owner.principal.quota_bytes {
             Some(quota) if is_named("quota-available-bytes") => {
-                let owner = asked.drive.as_owner(charged.clone(), MemberRole::Viewer).await?;
-                Some(quota.saturating_sub(asked.drive.usage(&owner).await?.total).to_string())
+                let owner = request.drive.as_owner(quota_owner.clone(), MemberRole::Viewer).await?;
+                Some(quota.saturating_sub(request.drive.usage(&owner).await?.total).to_string())
             }
-            _ => is_nextcloud_client(asked).then(|| UNLIMITED.to_string()),
+            _ => is_nextcloud_client(request).then(|| UNLIMITED.to_string()),
         };
-        let locks = if names.is_none() || is_named("lockdiscovery") { asked.locks().await? } else { Vec::new() };
-        let may_share = asked.mount.as_ref().is_none_or(|mount| mount.is_managed());
+        let locks = if names.is_none() || is_named("lockdiscovery") { request.locks().await? } else { Vec::new() };
+        let may_share = request.mount.as_ref().is_none_or(|mount| mount.is_managed());
         let (with_links, members) = if is_named("share-types") && may_share {
-            let owner = asked.drive.as_owner(charged.clone(), MemberRole::Manager).await?;
-            (asked.drive.entries_with_links(&owner).await?, asked.drive.all_members(&owner).await?)
+            let owner = request.drive.as_owner(quota_owner.clone(), MemberRole::Manager).await?;
+            (request.drive.entries_with_links(&owner).await?, request.drive.all_members(&owner).await?)
         } else {
             Default::default()
         };
-        let previews = if is_named("has-preview") { asked.previews() } else { ThumbnailSupport::default() };
-        let holders = members.iter().map(|(_, holder)| *holder).collect();
-        let (users, teams) = asked.mounts.api.shares().users_and_teams(holders).await?;
+        let previews = if is_named("has-preview") { request.previews() } else { ThumbnailSupport::default() };
+        let grantees = members.iter().map(|(_, grantee)| *grantee).collect();
+        let (users, teams) = request.mounts.api.shares().users_and_teams(grantees).await?;
         let with_members = members.iter().filter(|(_, id)| users.contains_key(id)).map(|(entry, _)| *entry).collect();
         let with_teams = members.iter().filter(|(_, id)| teams.contains_key(id)).map(|(entry, _)| *entry).collect();
         let base = base.to_owned();
@@ -430,7 +441,7 @@ impl PropfindRenderer {
             is_in_space,
             shared_bytes: 0,
             locks,
-            has_own_locks: asked.mount.is_none(),
+            has_own_locks: request.mount.is_none(),
             previews,
             with_links,
             with_members,
@@ -443,22 +454,27 @@ impl PropfindRenderer {
     }
 
     pub fn render(&self, entry: &Entry, home: &EntryHome, stored: &DavRecord) -> String {
-        let content = |one: &DavProperty| match (one.namespace.as_str(), one.name.as_str()) {
+        let content = |property: &DavProperty| match (property.namespace.as_str(), property.name.as_str()) {
             STAR => u8::from(has_star(stored)).to_string(),
             // Explorer prefers its own property, which a later upload by another program does not update.
             WINDOWS_DATE if head(entry).is_some() => http_date(modified_ms(entry)),
-            _ => one.content.clone(),
+            _ => property.content.clone(),
         };
-        let stored = stored.properties.iter().map(|one| ((one.namespace.clone(), one.name.clone()), content(one)));
+        let stored = stored
+            .properties
+            .iter()
+            .map(|property| ((property.namespace.clone(), property.name.clone()), content(property)));
         let stored: Vec<(Name, String)> = stored.filter(|(name, _)| !is_computed(name, home)).collect();
-        let usual = || {
+        let default_names = || {
             let computed = DEFAULT_PROPERTIES.into_iter().map(|name| (DAV.to_owned(), name.to_owned()));
             computed.chain(stored.iter().map(|(name, _)| name.clone())).collect()
         };
-        let stored_value = |name: &Name| stored.iter().find(|(of, _)| of == name).map(|(_, content)| content.clone());
+        let stored_value = |name: &Name| {
+            stored.iter().find(|(stored_name, _)| stored_name == name).map(|(_, content)| content.clone())
+        };
         let mut found = String::new();
         let mut missing = String::new();
-        for name in self.names.clone().unwrap_or_else(usual) {
+        for name in self.names.clone().unwrap_or_else(default_names) {
             match stored_value(&name).or_else(|| self.value(entry, home, &name)) {
                 Some(value) => found += &element(&name, if self.has_values { &value } else { "" }),
                 None if self.names.is_some() => missing += &element(&name, ""),

@@ -44,7 +44,7 @@ pub enum Value {
 pub enum Wildcard {
     Any,
     One,
-    Only(char),
+    Literal(char),
 }
 
 #[derive(Debug)]
@@ -88,8 +88,9 @@ fn only_child(node: &Node) -> Result<&Node> {
 
 /// Refuses children that are not in `names`, and a second child of the same name.
 fn check_children(node: &Node, names: &[&str]) -> Result<()> {
-    for (at, child) in node.children.iter().enumerate() {
-        if !names.contains(&child.name.as_str()) || node.children[..at].iter().any(|other| other.name == child.name) {
+    for (index, child) in node.children.iter().enumerate() {
+        if !names.contains(&child.name.as_str()) || node.children[..index].iter().any(|other| other.name == child.name)
+        {
             return Err(unknown(child));
         }
     }
@@ -242,20 +243,20 @@ impl Condition {
         }
     }
 
-    pub fn holds(&self, of: &dyn Fn(Field) -> Value) -> bool {
+    pub fn holds(&self, value_of: &dyn Fn(Field) -> Value) -> bool {
         match self {
-            Self::All(all) => all.iter().all(|one| one.holds(of)),
-            Self::Any(any) => any.iter().any(|one| one.holds(of)),
-            Self::Not(other) => !other.holds(of),
-            Self::Compare(field, orderings, value) => orderings.contains(&of(*field).cmp(value)),
-            Self::Like(field, pattern) => matches!(of(*field), Value::Text(text) if is_like(&text, pattern)),
+            Self::All(all) => all.iter().all(|condition| condition.holds(value_of)),
+            Self::Any(any) => any.iter().any(|condition| condition.holds(value_of)),
+            Self::Not(other) => !other.holds(value_of),
+            Self::Compare(field, orderings, value) => orderings.contains(&value_of(*field).cmp(value)),
+            Self::Like(field, pattern) => matches!(value_of(*field), Value::Text(text) if is_like(&text, pattern)),
         }
     }
 
     /// Returns the number that a field must equal in every match, if the condition states it directly.
     pub fn required_value(&self, wanted: Field) -> Option<u64> {
         match self {
-            Self::All(all) => all.iter().find_map(|one| one.required_value(wanted)),
+            Self::All(all) => all.iter().find_map(|condition| condition.required_value(wanted)),
             Self::Compare(field, orderings, Value::Number(number)) => {
                 (*field == wanted && *orderings == (Ordering::Equal..=Ordering::Equal)).then_some(*number)
             }
@@ -265,7 +266,7 @@ impl Condition {
 
     pub fn reads(&self, wanted: Field) -> bool {
         match self {
-            Self::All(inner) | Self::Any(inner) => inner.iter().any(|one| one.reads(wanted)),
+            Self::All(inner) | Self::Any(inner) => inner.iter().any(|condition| condition.reads(wanted)),
             Self::Not(other) => other.reads(wanted),
             Self::Compare(field, ..) | Self::Like(field, _) => *field == wanted,
         }
@@ -279,8 +280,8 @@ fn pattern(text: &str) -> Vec<Wildcard> {
         pattern.push(match character {
             '%' => Wildcard::Any,
             '_' => Wildcard::One,
-            '\\' => Wildcard::Only(characters.next().unwrap_or('\\')),
-            other => Wildcard::Only(other),
+            '\\' => Wildcard::Literal(characters.next().unwrap_or('\\')),
+            other => Wildcard::Literal(other),
         });
     }
     pattern
@@ -290,16 +291,16 @@ fn pattern(text: &str) -> Vec<Wildcard> {
 /// product of the lengths.
 fn is_like(text: &str, pattern: &[Wildcard]) -> bool {
     let text: Vec<char> = text.chars().collect();
-    let mut at = 0;
+    let mut index = 0;
     let mut next = 0;
     let mut last_any = None;
-    while at < text.len() {
+    while index < text.len() {
         match (pattern.get(next).copied(), last_any) {
-            (Some(Wildcard::Any), _) => (last_any, next) = (Some((at, next + 1)), next + 1),
-            (Some(one), _) if one == Wildcard::One || one == Wildcard::Only(text[at]) => {
-                (at, next) = (at + 1, next + 1)
+            (Some(Wildcard::Any), _) => (last_any, next) = (Some((index, next + 1)), next + 1),
+            (Some(wildcard), _) if wildcard == Wildcard::One || wildcard == Wildcard::Literal(text[index]) => {
+                (index, next) = (index + 1, next + 1)
             }
-            (_, Some((from, after))) => (at, next, last_any) = (from + 1, after, Some((from + 1, after))),
+            (_, Some((from, after))) => (index, next, last_any) = (from + 1, after, Some((from + 1, after))),
             (_, None) => return false,
         }
     }
@@ -314,13 +315,13 @@ mod tests {
     fn finds(condition: &str) -> String {
         let from = "<select><allprop/></select><from><scope><href>/files/ana</href></scope></from>";
         let search = format!("<basicsearch>{from}<where>{condition}</where></basicsearch>");
-        let of = |field: Field| match field {
+        let value_of = |field: Field| match field {
             Field::Name => Value::Text("sea_1.png".to_owned()),
             Field::Modified => Value::Number(1_000_000_000),
             _ => Value::Number(0),
         };
         match Query::from_search(format!("<searchrequest xmlns='DAV:'>{search}</searchrequest>").as_bytes()) {
-            Ok(query) => query.condition.holds(&of).to_string(),
+            Ok(query) => query.condition.holds(&value_of).to_string(),
             Err(error) => error.status.as_str().to_owned(),
         }
     }

@@ -140,11 +140,11 @@ async fn run(api: &DriveApi, number: Option<&str>, request: Request) -> Result<V
         ("GET", None) if head.uri.path().ends_with("/sharees") => call.sharees().await,
         ("GET", None) if call.is_set("shared_with_me") => call.list_received().await,
         ("GET", None) => match call.follow_path().await? {
-            Some((there, at)) => there.list(at).await,
+            Some((target, at)) => target.list(at).await,
             None => Ok(json!([])),
         },
         ("POST", None) => match call.follow_path().await? {
-            Some((there, Some(at))) => there.create(at).await,
+            Some((target, Some(at))) => target.create(at).await,
             Some((_, None)) => Err(DriveError::invalid("`path` is missing")),
             None => Err(forbidden("only its owner, or a manager of its team space, can share this")),
         },
@@ -194,9 +194,9 @@ impl ShareCall<'_> {
     }
 
     async fn list(&self, at: Option<At>) -> Result<Value> {
-        let (of, folder) = match at {
+        let (entry_filter, folder) = match at {
             Some(at) if self.is_set("subfiles") => (None, Some(self.api.drive().entry(&self.actor, at).await?.path)),
-            of => (of, None),
+            entry_filter => (entry_filter, None),
         };
         let is_wanted = |entry: &Entry| {
             let parent = entry.path.rsplit_once('/').filter(|(_, name)| !name.is_empty());
@@ -204,15 +204,15 @@ impl ShareCall<'_> {
                 .as_ref()
                 .is_none_or(|folder| parent.is_some_and(|(parent, _)| parent == folder.trim_end_matches('/')))
         };
-        let mut shown = self.list_members(of.clone(), is_wanted).await?;
+        let mut shares = self.list_members(entry_filter.clone(), is_wanted).await?;
         let mut after = None;
         for _ in 0..LISTED_MAX / PAGE {
-            let page = self.api.shares().list(&self.actor, of.clone(), after, PAGE).await?;
+            let page = self.api.shares().list(&self.actor, entry_filter.clone(), after, PAGE).await?;
             let wanted = page.links.iter().filter(|shared| shared.entry.as_ref().is_some_and(is_wanted));
-            shown.extend(wanted.filter_map(|shared| self.link_json(shared)));
+            shares.extend(wanted.filter_map(|shared| self.link_json(shared)));
             after = page.next;
             if after.is_none() {
-                return Ok(shown.into());
+                return Ok(shares.into());
             }
         }
         Err(DriveError::conflict(
@@ -227,9 +227,9 @@ impl ShareCall<'_> {
             Some(kind @ (WITH_USER | WITH_TEAM)) => return self.add_member(at, kind == WITH_TEAM).await,
             _ => return Err(not_implemented("files can only be shared by a link, or with users and groups")),
         }
-        let made =
+        let created =
             self.api.shares().create(&self.actor, at, self.role()?.unwrap_or(LinkRole::View), self.terms()?).await?;
-        Ok(self.link_json(&made).unwrap_or_default())
+        Ok(self.link_json(&created).unwrap_or_default())
     }
 
     async fn update(&self, shared: OwnedLink) -> Result<Value> {
@@ -263,10 +263,11 @@ impl ShareCall<'_> {
             let end = day.get(..10).and_then(|day| text_form::parse_time(&format!("{day}T23:59:59Z")));
             end.ok_or_else(|| DriveError::invalid("`expireDate` must be a day like 2026-11-22"))
         };
-        let said = |name| self.field(name).map(|value| Some(value).filter(|value| !value.is_empty()));
+        let optional_field = |name| self.field(name).map(|value| Some(value).filter(|value| !value.is_empty()));
         Ok(LinkTerms {
-            expires_ms: said("expireDate").map(|day| day.map(end_of).transpose()).transpose()?,
-            password: said("password").map(|password| password.map(|password| Secret::new(password.to_owned()))),
+            expires_ms: optional_field("expireDate").map(|day| day.map(end_of).transpose()).transpose()?,
+            password: optional_field("password")
+                .map(|password| password.map(|password| Secret::new(password.to_owned()))),
             downloads_max: None,
         })
     }

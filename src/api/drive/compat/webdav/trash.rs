@@ -28,42 +28,42 @@ use crate::operations::download::{self, CACHE_REVALIDATE};
 
 const PAGE: usize = 200;
 
-pub async fn handle(asked: &DavRequest<'_>, names: &[String], body: Body) -> Result<Response> {
-    let drive = asked.drive;
-    let actor = &asked.actor;
-    let method = asked.head.method.as_str();
+pub async fn handle(request: &DavRequest<'_>, names: &[String], body: Body) -> Result<Response> {
+    let drive = request.drive;
+    let actor = &request.actor;
+    let method = request.head.method.as_str();
     let item = match (names, method) {
         ([], "PROPFIND") => {
-            return listing::propfind_response(asked, body, Row::folder(String::new()), rows(asked)).await;
+            return listing::propfind_response(request, body, Row::folder(String::new()), rows(request)).await;
         }
         ([], "DELETE") => {
             return Ok(drive.empty_trash(actor).await.map(|()| StatusCode::NO_CONTENT.into_response())?);
         }
         ([], _) => return Err(not_allowed("the trash takes PROPFIND and DELETE")),
-        ([name], _) => item(asked, name).await?,
+        ([name], _) => item(request, name).await?,
         (_, "MOVE" | "DELETE") => {
             return Err(not_implemented("a deleted folder is restored or purged only as a whole"));
         }
         ([name, below @ ..], _) => {
             let path = below.iter().map(|name| name::entry_name(name).ok()).collect::<Option<_>>();
-            drive.inside_trashed(actor, item(asked, name).await?, path.ok_or_else(not_in_trash)?).await?
+            drive.inside_trashed(actor, item(request, name).await?, path.ok_or_else(not_in_trash)?).await?
         }
     };
     if ["MOVE", "DELETE"].contains(&method) {
-        asked.check_unmodified(item.trashed_ms)?;
+        request.check_unmodified(item.trashed_ms)?;
     }
     match method {
         "PROPFIND" => {
             listing::propfind_response(
-                asked,
+                request,
                 body,
-                row(String::new(), &item, asked.previews()),
-                rows_inside(asked, item.clone()),
+                row(String::new(), &item, request.previews()),
+                rows_inside(request, item.clone()),
             )
             .await
         }
-        "GET" | "HEAD" => get(asked, &item).await,
-        "MOVE" => restore(asked, &item).await,
+        "GET" | "HEAD" => get(request, &item).await,
+        "MOVE" => restore(request, &item).await,
         "DELETE" => Ok(drive.purge(actor, item.seq).await.map(|()| StatusCode::NO_CONTENT.into_response())?),
         _ => Err(not_allowed("an item of the trash takes PROPFIND, GET, MOVE and DELETE")),
     }
@@ -77,15 +77,15 @@ fn not_in_trash() -> DriveError {
     DriveError::not_found("this is not in the trash")
 }
 
-async fn item(asked: &DavRequest<'_>, name: &str) -> Result<TrashRecord> {
+async fn item(request: &DavRequest<'_>, name: &str) -> Result<TrashRecord> {
     let seq = name.rsplit_once(".d").and_then(|(_, seq)| seq.parse::<u64>().ok()).ok_or_else(not_in_trash)?;
-    let found = asked.drive.trash(&asked.actor, Some(seq.saturating_add(1)), 1).await?.pop();
+    let found = request.drive.trash(&request.actor, Some(seq.saturating_add(1)), 1).await?.pop();
     found.filter(|item| name_of(item) == name).ok_or_else(not_in_trash)
 }
 
-fn rows(asked: &DavRequest<'_>) -> BoxStream<'static, onggi_services::Result<Row>> {
-    let start = (asked.drive.clone(), asked.actor.clone(), None);
-    let previews = asked.previews();
+fn rows(request: &DavRequest<'_>) -> BoxStream<'static, onggi_services::Result<Row>> {
+    let start = (request.drive.clone(), request.actor.clone(), None);
+    let previews = request.previews();
     let pages = stream::try_unfold(start, move |(drive, actor, before)| async move {
         let items = drive.trash(&actor, before, PAGE).await?;
         let Some(last) = items.last().map(|item| item.seq) else { return Ok::<_, Error>(None) };
@@ -95,9 +95,9 @@ fn rows(asked: &DavRequest<'_>) -> BoxStream<'static, onggi_services::Result<Row
     pages.try_flatten().boxed()
 }
 
-fn rows_inside(asked: &DavRequest<'_>, item: TrashRecord) -> BoxStream<'static, onggi_services::Result<Row>> {
-    let first = item.entry.is_folder().then(|| (asked.drive.clone(), asked.actor.clone(), item, None));
-    let previews = asked.previews();
+fn rows_inside(request: &DavRequest<'_>, item: TrashRecord) -> BoxStream<'static, onggi_services::Result<Row>> {
+    let first = item.entry.is_folder().then(|| (request.drive.clone(), request.actor.clone(), item, None));
+    let previews = request.previews();
     let pages = stream::try_unfold(first, move |next| async move {
         let Some((drive, actor, item, after)) = next else { return Ok::<_, Error>(None) };
         let page = drive.trashed_children(&actor, &item, after).await?;
@@ -118,7 +118,7 @@ fn rows_inside(asked: &DavRequest<'_>, item: TrashRecord) -> BoxStream<'static, 
 
 fn row(name: String, item: &TrashRecord, previews: ThumbnailSupport) -> Row {
     let own_name = name_text(&item.name.name);
-    let place = name_text(item.path.trim_start_matches('/'));
+    let original_location = name_text(item.path.trim_start_matches('/'));
     let row = match &item.entry.kind {
         EntryKind::Folder(folder) => Row::folder(name).with(OWNCLOUD, "size", folder.totals.bytes),
         EntryKind::File(file) => {
@@ -135,15 +135,15 @@ fn row(name: String, item: &TrashRecord, previews: ThumbnailSupport) -> Row {
         .with(DAV, "displayname", &own_name)
         .with(OWNCLOUD, "fileid", item.entry.id.0)
         .with(NEXTCLOUD, "trashbin-filename", own_name)
-        .with(NEXTCLOUD, "trashbin-title", &place)
-        .with(NEXTCLOUD, "trashbin-original-location", place)
+        .with(NEXTCLOUD, "trashbin-title", &original_location)
+        .with(NEXTCLOUD, "trashbin-original-location", original_location)
         .with(NEXTCLOUD, "trashbin-deletion-time", item.trashed_ms / 1000)
 }
 
-async fn get(asked: &DavRequest<'_>, item: &TrashRecord) -> Result<Response> {
+async fn get(request: &DavRequest<'_>, item: &TrashRecord) -> Result<Response> {
     let file =
         PinnedFile::from_record(&item.entry).ok_or_else(|| not_allowed("a deleted folder is listed with PROPFIND"))?;
-    let mut response = Response::new(Body::from_stream(asked.drive.read_pinned_file(&asked.actor, file).await?));
+    let mut response = Response::new(Body::from_stream(request.drive.read_pinned_file(&request.actor, file).await?));
     download::add_security_headers(&mut response, &item.name.name, None);
     let headers = response.headers_mut();
     headers.insert(CONTENT_LENGTH, file.bytes.into());
@@ -153,12 +153,12 @@ async fn get(asked: &DavRequest<'_>, item: &TrashRecord) -> Result<Response> {
 }
 
 /// Restores an item. If its name was taken in the meantime, the item gets a numbered name.
-async fn restore(asked: &DavRequest<'_>, item: &TrashRecord) -> Result<Response> {
-    if asked.destination_resource()? != DavResource::Restore {
+async fn restore(request: &DavRequest<'_>, item: &TrashRecord) -> Result<Response> {
+    if request.destination_resource()? != DavResource::Restore {
         return Err(forbidden("an item of the trash can only be moved to `restore`"));
     }
     if let Ok(path) = name::tree_path(&item.path) {
-        asked.check_locks(&path, &[(&path, ChangeKind::Replace)]).await?;
+        request.check_locks(&path, &[(&path, ChangeKind::Replace)]).await?;
     }
-    Ok(entries::written_response(asked, &asked.drive.untrash(&asked.actor, item.seq, None).await?, true))
+    Ok(entries::written_response(request, &request.drive.untrash(&request.actor, item.seq, None).await?, true))
 }

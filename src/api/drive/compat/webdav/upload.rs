@@ -41,53 +41,53 @@ const DRAIN_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Reads and discards an upload that has no password. KDE sends a whole file before it reads the response that asks for
 /// a password, and gives up if the connection closes before that.
 pub async fn drain_unauthenticated(headers: &HeaderMap, body: Body) {
-    let is_sent = request::content_length(headers).is_some_and(|bytes| bytes <= DRAIN_BYTES_MAX);
-    if !is_sent || headers.contains_key(EXPECT) {
+    let is_small_enough = request::content_length(headers).is_some_and(|bytes| bytes <= DRAIN_BYTES_MAX);
+    if !is_small_enough || headers.contains_key(EXPECT) {
         return;
     }
     let Ok(_permit) = DRAIN_PERMITS.try_acquire() else { return };
     let mut pieces = request::pieces(body);
-    let mut end = Instant::now() + DRAIN_PAUSE_MAX;
-    while let Ok(Some(Ok(piece))) = timeout_at(end, pieces.next()).await {
+    let mut deadline = Instant::now() + DRAIN_PAUSE_MAX;
+    while let Ok(Some(Ok(piece))) = timeout_at(deadline, pieces.next()).await {
         let earned = Duration::from_secs_f64(piece.len() as f64 / DRAIN_BYTES_PER_SECOND_MIN as f64);
-        end = (end + earned).min(Instant::now() + DRAIN_PAUSE_MAX);
+        deadline = (deadline + earned).min(Instant::now() + DRAIN_PAUSE_MAX);
     }
 }
 
-pub async fn put(asked: &DavRequest<'_>, path: TreePath, body: Body) -> Result<Response> {
-    if ["content-range", "oc-chunked"].iter().any(|name| asked.header(name).is_some()) {
+pub async fn put(request: &DavRequest<'_>, path: TreePath, body: Body) -> Result<Response> {
+    if ["content-range", "oc-chunked"].iter().any(|name| request.header(name).is_some()) {
         return Err(DriveError::invalid("PUT takes a whole file"));
     }
-    let standing = asked.entry(&path).await?;
-    asked.check_preconditions(standing.as_ref())?;
-    asked.check_locks(&path, &[(&path, change_kind(standing.as_ref()))]).await?;
-    let is_conditional = asked.is_conditional();
-    let must_be_new = asked.header("if-none-match") == Some("*");
-    let target = target(asked, path, standing.as_ref(), (is_conditional, must_be_new)).await?;
+    let existing = request.entry(&path).await?;
+    request.check_preconditions(existing.as_ref())?;
+    request.check_locks(&path, &[(&path, change_kind(existing.as_ref()))]).await?;
+    let is_conditional = request.is_conditional();
+    let must_be_new = request.header("if-none-match") == Some("*");
+    let target = target(request, path, existing.as_ref(), (is_conditional, must_be_new)).await?;
     // Finder sends its files in chunked encoding.
-    let expected = asked.header("x-expected-entity-length").and_then(|bytes| bytes.parse().ok());
-    let bytes = request::content_length(&asked.head.headers).or(expected);
-    let claims = FileClaims { bytes, md5: checksum(asked, "MD5")?, content_hash: None };
-    let pieces = match checksum(asked, "SHA1")? {
+    let expected = request.header("x-expected-entity-length").and_then(|bytes| bytes.parse().ok());
+    let bytes = request::content_length(&request.head.headers).or(expected);
+    let claims = FileClaims { bytes, md5: checksum(request, "MD5")?, content_hash: None };
+    let pieces = match checksum(request, "SHA1")? {
         Some(sha1) => with_sha1(request::pieces(body), sha1),
         None => request::pieces(body),
     };
-    upload_response(asked, asked.drive.put_file(&asked.actor, target, claims, pieces).await, standing.is_none())
+    upload_response(request, request.drive.put_file(&request.actor, target, claims, pieces).await, existing.is_none())
 }
 
-pub fn change_kind(standing: Option<&Entry>) -> ChangeKind {
-    if standing.is_some() { ChangeKind::Change } else { ChangeKind::Replace }
+pub fn change_kind(existing: Option<&Entry>) -> ChangeKind {
+    if existing.is_some() { ChangeKind::Modify } else { ChangeKind::Replace }
 }
 
-/// Returns where and how to write the file. `standing` is the existing entry that the conditions were checked against.
+/// Returns where and how to write the file. `existing` is the existing entry that the conditions were checked against.
 pub async fn target(
-    asked: &DavRequest<'_>,
+    request: &DavRequest<'_>,
     path: TreePath,
-    standing: Option<&Entry>,
+    existing: Option<&Entry>,
     (is_conditional, must_be_new): (bool, bool),
 ) -> Result<FileTarget> {
-    let client_modified_ms = asked.header("x-oc-mtime").map(modified_ms).transpose()?;
-    let mode = match standing.map(|entry| &entry.record.kind) {
+    let client_modified_ms = request.header("x-oc-mtime").map(modified_ms).transpose()?;
+    let mode = match existing.map(|entry| &entry.record.kind) {
         Some(EntryKind::Folder(_)) => return Err(not_allowed("a folder has this name")),
         // The other modes would leave the old time if the contents are the same.
         Some(EntryKind::File(file))
@@ -102,9 +102,9 @@ pub async fn target(
         Some(EntryKind::File(file)) if is_conditional => WriteMode::Update { rev: file.head.rev },
         Some(EntryKind::File(_)) => WriteMode::Overwrite,
         // Only a new revision makes a hidden file visible again.
-        None if asked.is_in_mount(MountKind::Hidden) => WriteMode::Replace(WriteCondition::None),
+        None if request.is_in_mount(MountKind::Hidden) => WriteMode::Replace(WriteCondition::None),
         None => {
-            asked.check_parent(&path).await?;
+            request.check_parent(&path).await?;
             if must_be_new { WriteMode::Add } else { WriteMode::Overwrite }
         }
     };
@@ -121,7 +121,7 @@ pub async fn target(
 }
 
 pub fn upload_response(
-    asked: &DavRequest<'_>,
+    request: &DavRequest<'_>,
     outcome: onggi_services::Result<EntryChanged>,
     is_new: bool,
 ) -> Result<Response> {
@@ -134,8 +134,8 @@ pub fn upload_response(
         }
         outcome => outcome?,
     };
-    let mut response = entries::written_response(asked, &changed.into(), is_new);
-    if asked.header("x-oc-mtime").is_some() {
+    let mut response = entries::written_response(request, &changed.into(), is_new);
+    if request.header("x-oc-mtime").is_some() {
         response.headers_mut().insert("x-oc-mtime", HeaderValue::from_static("accepted"));
     }
     Ok(response)
@@ -149,9 +149,9 @@ pub fn modified_ms(seconds: &str) -> Result<u64> {
 }
 
 /// Reads `OC-Checksum: KIND:HEX`, if it is of this kind.
-pub fn checksum<const BYTES: usize>(asked: &DavRequest<'_>, kind: &str) -> Result<Option<[u8; BYTES]>> {
-    let mut claims = asked.header("oc-checksum").unwrap_or("").split(' ').filter_map(|claim| claim.split_once(':'));
-    let Some((_, digits)) = claims.find(|(of, _)| of.eq_ignore_ascii_case(kind)) else { return Ok(None) };
+pub fn checksum<const BYTES: usize>(request: &DavRequest<'_>, kind: &str) -> Result<Option<[u8; BYTES]>> {
+    let mut claims = request.header("oc-checksum").unwrap_or("").split(' ').filter_map(|claim| claim.split_once(':'));
+    let Some((_, digits)) = claims.find(|(algorithm, _)| algorithm.eq_ignore_ascii_case(kind)) else { return Ok(None) };
     let digest = hex::decode(digits).ok().and_then(|digest| digest.try_into().ok());
     digest.map(Some).ok_or_else(|| DriveError::invalid(format!("OC-Checksum has no valid {kind}")))
 }

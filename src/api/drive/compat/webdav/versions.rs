@@ -25,32 +25,33 @@ use crate::operations::download;
 /// Only this many of the newest revisions can be reached.
 const REVISIONS_MAX: usize = 1000;
 
-pub async fn handle(asked: &DavRequest<'_>, file: &str, version: Option<&str>, body: Body) -> Result<Response> {
+pub async fn handle(request: &DavRequest<'_>, file: &str, version: Option<&str>, body: Body) -> Result<Response> {
     let file = file.parse().map_err(|_| DriveError::not_found("there is no file with this id"))?;
-    let (mount, id) = asked.mounts.resolve_file_id(file).await?;
-    let asked = &asked.within(mount);
-    let drive = asked.drive;
-    let actor = &asked.actor;
-    let method = asked.head.method.as_str();
-    let Revisions { of, revisions, .. } = drive.revisions(actor, At::Entry(id), None, REVISIONS_MAX).await?;
+    let (mount, id) = request.mounts.resolve_file_id(file).await?;
+    let request = &request.within(mount);
+    let drive = request.drive;
+    let actor = &request.actor;
+    let method = request.head.method.as_str();
+    let Revisions { file: known_file, revisions, .. } =
+        drive.revisions(actor, At::Entry(id), None, REVISIONS_MAX).await?;
     let mut named = with_version_names(revisions).into_iter();
-    let path = &of.entry.path;
+    let path = &known_file.entry.path;
     let Some(version) = version else {
         if method != "PROPFIND" {
             return Err(not_allowed("the versions of a file take PROPFIND"));
         }
         let rows = named.rev().map(|(name, revision)| row(name, &revision, path)).collect();
-        return listing::propfind_response(asked, body, Row::folder(String::new()), listing::row_stream(rows)).await;
+        return listing::propfind_response(request, body, Row::folder(String::new()), listing::row_stream(rows)).await;
     };
     let (_, revision) =
         named.find(|(name, _)| name == version).ok_or_else(|| DriveError::not_found("there is no such version"))?;
     if ["MOVE", "DELETE"].contains(&method) {
-        asked.check_unmodified(revision.modified_ms)?;
+        request.check_unmodified(revision.modified_ms)?;
     }
     match method {
         "PROPFIND" => {
             listing::propfind_response(
-                asked,
+                request,
                 body,
                 row(String::new(), &revision, path),
                 listing::row_stream(Vec::new()),
@@ -59,15 +60,15 @@ pub async fn handle(asked: &DavRequest<'_>, file: &str, version: Option<&str>, b
         }
         "GET" | "HEAD" => {
             let file = drive.file(actor, At::Entry(id), Some(revision.rev)).await?;
-            Ok(download::file_response(drive, &file, &asked.head.headers).await?)
+            Ok(download::file_response(drive, &file, &request.head.headers).await?)
         }
-        "MOVE" if asked.destination_resource()? == DavResource::Restore => {
+        "MOVE" if request.destination_resource()? == DavResource::Restore => {
             let path = name::tree_path(path)?;
-            asked.check_locks(&path, &[(&path, ChangeKind::Change)]).await?;
-            Ok(entries::written_response(asked, &drive.restore(actor, At::Entry(id), revision.rev).await?, false))
+            request.check_locks(&path, &[(&path, ChangeKind::Modify)]).await?;
+            Ok(entries::written_response(request, &drive.restore(actor, At::Entry(id), revision.rev).await?, false))
         }
         "MOVE" => Err(forbidden("a version can only be moved to `restore`")),
-        "DELETE" if revision.rev == of.head.rev => Err(forbidden("the current version cannot be deleted")),
+        "DELETE" if revision.rev == known_file.head.rev => Err(forbidden("the current version cannot be deleted")),
         "DELETE" => {
             Ok(drive.remove_revision(actor, id, revision.rev).await.map(|_| StatusCode::NO_CONTENT.into_response())?)
         }

@@ -18,7 +18,7 @@ use quick_xml::Reader;
 use quick_xml::escape::unescape;
 use quick_xml::events::{BytesStart, Event};
 
-const CACHE_LIFE: Duration = Duration::from_secs(10 * 60);
+const CACHE_LIFETIME: Duration = Duration::from_secs(10 * 60);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The largest discovery document. OnlyOffice repeats a long address for each action of each type.
 const DOCUMENT_BYTES_MAX: usize = 8 << 20;
@@ -27,13 +27,13 @@ const DOCUMENT_BYTES_MAX: usize = 8 << 20;
 #[derive(Clone)]
 pub struct Editor {
     config: Arc<OfficeConfig>,
-    known: Arc<Mutex<DiscoveryCache>>,
+    cache: Arc<Mutex<DiscoveryCache>>,
 }
 
 #[derive(Default)]
 struct DiscoveryCache {
     actions: Option<Arc<Actions>>,
-    ask_at: Option<Instant>,
+    refresh_at: Option<Instant>,
 }
 
 /// The editor's actions, by lower-case file extension.
@@ -56,7 +56,7 @@ pub struct Action {
 impl Editor {
     /// Returns the editor, or `None` if none is configured.
     pub fn new(config: &OfficeConfig) -> Option<Self> {
-        config.url.as_ref().map(|_| Self { config: Arc::new(config.clone()), known: Arc::default() })
+        config.url.as_ref().map(|_| Self { config: Arc::new(config.clone()), cache: Arc::default() })
     }
 
     pub fn drive_url(&self) -> Option<&str> {
@@ -66,21 +66,21 @@ impl Editor {
     /// Returns the editor's actions, from a cache if possible. Returns `None` until the editor has answered once.
     pub async fn actions(&self) -> Option<Arc<Actions>> {
         {
-            let mut known = self.known.lock();
-            if known.ask_at.is_some_and(|ask_at| Instant::now() < ask_at) {
-                return known.actions.clone();
+            let mut cache = self.cache.lock();
+            if cache.refresh_at.is_some_and(|refresh_at| Instant::now() < refresh_at) {
+                return cache.actions.clone();
             }
             // While one request refreshes the cache, the others use the cached actions.
-            known.ask_at = known.actions.as_ref().map(|_| Instant::now() + ANSWER_TIME_MAX);
+            cache.refresh_at = cache.actions.as_ref().map(|_| Instant::now() + ANSWER_TIME_MAX);
         }
-        let answer = self.discover().await;
-        let mut known = self.known.lock();
-        known.ask_at = Some(Instant::now() + if answer.is_ok() { CACHE_LIFE } else { RETRY_AFTER });
-        match answer {
-            Ok(actions) => known.actions = Some(Arc::new(actions)),
+        let discovered = self.discover().await;
+        let mut cache = self.cache.lock();
+        cache.refresh_at = Some(Instant::now() + if discovered.is_ok() { CACHE_LIFETIME } else { RETRY_AFTER });
+        match discovered {
+            Ok(actions) => cache.actions = Some(Arc::new(actions)),
             Err(error) => tracing::warn!(why = root_cause(&*error), "cannot read the discovery document of office.url"),
         }
-        known.actions.clone()
+        cache.actions.clone()
     }
 
     async fn discover(&self) -> Result<Actions, BoxError> {
@@ -101,13 +101,13 @@ fn parse(document: &str) -> Result<Actions, BoxError> {
             Event::Eof => return Ok(actions),
             _ => continue,
         };
-        let [name, ending, template] = ["name", "ext", "urlsrc"].map(|name| attribute(&element, name));
-        let is_wanted = !ending.is_empty() && ["edit", "view", "view_comment"].contains(&name.as_str());
+        let [name, extension, template] = ["name", "ext", "urlsrc"].map(|name| attribute(&element, name));
+        let is_wanted = !extension.is_empty() && ["edit", "view", "view_comment"].contains(&name.as_str());
         if let Some(action) = Action::new(template)
             && is_wanted
         {
-            let of_type = actions.entry(ending.to_lowercase()).or_default();
-            if name == "edit" { &mut of_type.edit } else { &mut of_type.view }.get_or_insert(action);
+            let type_actions = actions.entry(extension.to_lowercase()).or_default();
+            if name == "edit" { &mut type_actions.edit } else { &mut type_actions.view }.get_or_insert(action);
         }
     }
 }
@@ -132,8 +132,8 @@ impl Action {
     fn new(template: String) -> Option<Self> {
         let uri: Uri = SafeUrl::parse(template.split(['?', '<']).next()?).ok()?.0.parse().ok()?;
         let origin = format!("{}://{}", uri.scheme_str()?, uri.authority()?);
-        let own_port = if uri.scheme_str()? == "https" { ":443" } else { ":80" };
-        let origin = Origin::parse(origin.strip_suffix(own_port).unwrap_or(&origin)).ok()?.0;
+        let default_port = if uri.scheme_str()? == "https" { ":443" } else { ":80" };
+        let origin = Origin::parse(origin.strip_suffix(default_port).unwrap_or(&origin)).ok()?.0;
         Some(Self { template, origin })
     }
 
@@ -183,9 +183,9 @@ mod tests {
             </app></net-zone></wopi-discovery>"#
         );
         let mut lines = String::new();
-        for (ending, of_type) in parse(&document).unwrap() {
-            for (action, saves) in [true, false].map(|may_write| of_type.choose(may_write).unwrap()) {
-                lines += &format!("{ending} {saves} {} {}\n", action.origin, action.address("https://d/1", "ko"));
+        for (extension, type_actions) in parse(&document).unwrap() {
+            for (action, saves) in [true, false].map(|may_write| type_actions.choose(may_write).unwrap()) {
+                lines += &format!("{extension} {saves} {} {}\n", action.origin, action.address("https://d/1", "ko"));
             }
         }
         expect![[r#"

@@ -20,7 +20,7 @@ use crate::request::{self, EntryReference, OwnDrive};
 use crate::router::DriveApi;
 
 /// The lifetime of a token. Editors cannot renew a token, so it lasts for a day of work.
-pub(super) const TOKEN_LIFE_MS: u64 = 10 * 60 * 60 * 1000;
+pub(super) const TOKEN_LIFETIME_MS: u64 = 10 * 60 * 60 * 1000;
 const LANGUAGE_BYTES_MAX: usize = 16;
 const STYLE: &str = ":root{color-scheme:light dark}body{margin:0;font:1rem/1.5 system-ui,sans-serif}\
     iframe{position:fixed;width:100%;height:100%;border:0}p{max-width:30rem;margin:2rem auto;padding:0 1rem}";
@@ -61,10 +61,10 @@ async fn with_editor(api: &DriveApi, head: &Parts) -> Result<Response> {
     let editor = api.editor().ok_or_else(missing)?;
     let actions = editor.actions().await.ok_or_else(unreachable_editor)?;
     let name = entry.path.rsplit('/').next().unwrap_or_default();
-    let of_type = name.rsplit_once('.').and_then(|(_, ending)| actions.get(&ending.to_lowercase()));
+    let type_actions = name.rsplit_once('.').and_then(|(_, extension)| actions.get(&extension.to_lowercase()));
     let may_edit = api.drive().may_edit(&actor).await?;
-    let (action, may_write) = of_type
-        .and_then(|of_type| of_type.choose(may_edit))
+    let (action, may_write) = type_actions
+        .and_then(|type_actions| type_actions.choose(may_edit))
         .ok_or_else(|| DriveError::invalid("the editor does not know this type of file"))?;
     let token = Token {
         user,
@@ -74,7 +74,7 @@ async fn with_editor(api: &DriveApi, head: &Parts) -> Result<Response> {
         entry: entry.record.id,
         created_ms: entry.record.created_ms,
         may_write,
-        expires_ms: api.accounts().latest_time().unix_ms + TOKEN_LIFE_MS,
+        expires_ms: api.accounts().latest_time().unix_ms + TOKEN_LIFETIME_MS,
     };
     let drive = editor.drive_url().map_or_else(|| request::origin(&head.uri, &head.headers), str::to_owned);
     let address = action.address(&format!("{drive}{FILES}/{}", token.file_id()), language(head));

@@ -8,7 +8,7 @@ use onggi_cluster::id::{EntryId, GrantId, UserId};
 use onggi_cluster::metadata::expiry::LatestTime;
 use serde::{Deserialize, Serialize};
 
-use crate::compat::wopi::page::TOKEN_LIFE_MS;
+use crate::compat::wopi::page::TOKEN_LIFETIME_MS;
 use crate::cursor::SealKey;
 
 #[derive(Debug, PartialEq)]
@@ -47,7 +47,7 @@ impl Token {
         let owner = UserId(owner);
         let shared = shared.map(EntryId);
         let entry = EntryId(entry);
-        let is_valid = now.is_within(expires_ms, Duration::from_millis(TOKEN_LIFE_MS));
+        let is_valid = now.is_within(expires_ms, Duration::from_millis(TOKEN_LIFETIME_MS));
         is_valid.then_some(Self { user, grant, owner, shared, entry, created_ms, may_write, expires_ms })
     }
 

@@ -75,25 +75,25 @@ pub struct HitJson {
 pub async fn search_contents(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<SearchContents>,
+    Document(arguments): Document<SearchContents>,
 ) -> Result<Json<FoundContents>> {
     let Some(contents) = api.contents() else {
         let message =
             Reason::ContentSearchOff.message("this server does not search contents: `drive.search_contents` is off");
         return Err(DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", message));
     };
-    QUERY.check(&asked.query).and(QUERY_WORDS.check(&asked.query)).map_err(onggi_services::Error::from)?;
+    QUERY.check(&arguments.query).and(QUERY_WORDS.check(&arguments.query)).map_err(onggi_services::Error::from)?;
     // The cursor is a place in the order of hits, so a forged one finds nothing else.
     let rank = |cursor: &str| Rank::parse(cursor).ok_or_else(|| DriveError::invalid("`cursor` is not of a search"));
-    let wanted = ContentSearchRequest {
-        query: Query::new(&asked.query),
-        folder: asked.path.as_deref().map(request::at).transpose()?,
-        fits: Arc::new(condition(asked.kinds, time(asked.modified_from)?, time(asked.modified_before)?)),
-        after: asked.cursor.as_deref().map(rank).transpose()?,
-        limit: asked.limit.unwrap_or(PAGE_HITS).clamp(1, PAGE_HITS_MAX),
-        waits_for_context: asked.wait_for_context,
+    let search_request = ContentSearchRequest {
+        query: Query::new(&arguments.query),
+        folder: arguments.path.as_deref().map(request::at).transpose()?,
+        filter: Arc::new(condition(arguments.kinds, time(arguments.modified_from)?, time(arguments.modified_before)?)),
+        after: arguments.cursor.as_deref().map(rank).transpose()?,
+        limit: arguments.limit.unwrap_or(PAGE_HITS).clamp(1, PAGE_HITS_MAX),
+        waits_for_context: arguments.wait_for_context,
     };
-    let found = contents.search(api.services(), &actor, wanted).await?;
+    let found = contents.search(api.services(), &actor, search_request).await?;
     let hits = found.hits.into_iter().map(HitJson::from).collect();
     let cursor = found.next.map(Rank::text);
     Ok(Json(FoundContents { hits, has_more: cursor.is_some(), cursor, indexing: found.is_indexing }))

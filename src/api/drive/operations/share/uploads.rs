@@ -64,18 +64,18 @@ pub async fn upload(
     request: Request,
 ) -> Result<Response> {
     let (head, body) = request.into_parts();
-    let asked: Upload = request::query(&head.uri)?;
-    let path = path(&asked.path)?;
-    if path.is_empty() && access.top.record.is_folder() {
+    let arguments: Upload = request::query(&head.uri)?;
+    let path = path(&arguments.path)?;
+    if path.is_empty() && access.shared_entry.record.is_folder() {
         return Err(DriveError::invalid("`path` is required: where to store the file in the shared folder"));
     }
-    match asked.upload_type.as_deref() {
+    match arguments.upload_type.as_deref() {
         None | Some("media") => {
             let shown = shown_path(&path);
             let bytes = request::content_length(&head.headers);
             let media_type = request::content_type(&head.headers).map(str::to_owned);
-            let arriving = LinkUpload { path, bytes, media_type };
-            let stored = api.shares().put_file(&access, arriving, request::pieces(body)).await?;
+            let link_upload = LinkUpload { path, bytes, media_type };
+            let stored = api.shares().put_file(&access, link_upload, request::pieces(body)).await?;
             Ok(finish_visitor_upload(&api, &access, &stored, shown).await)
         }
         Some("resumable") => {
@@ -118,7 +118,8 @@ pub async fn resume(
     request: Request,
 ) -> Result<Response> {
     let session = api.shares().upload(&access, resume_upload::parse(&session)?).await?;
-    let shown = session.details.visitor.as_ref().map(|place| path(&place.path)).transpose()?.unwrap_or_default();
+    let shown =
+        session.details.visitor.as_ref().map(|destination| path(&destination.path)).transpose()?.unwrap_or_default();
     Ok(match resume_upload::resume(&api, access.owner(), session, request).await? {
         Progress::Finished(entry) => finish_visitor_upload(&api, &access, &entry, shown_path(&shown)).await,
         Progress::Incomplete { received } => resume_upload::incomplete(received),
@@ -142,9 +143,9 @@ pub async fn cancel(
 
 async fn finish_visitor_upload(api: &DriveApi, access: &LinkAccess, stored: &Entry, shown: String) -> Response {
     api.shares().send_upload_notice(access, stored).await;
-    let answer = match access.link.role {
+    let uploaded = match access.link.role {
         LinkRole::Drop => SharedUpload::Dropped(Done {}),
         LinkRole::View | LinkRole::Edit => SharedUpload::Stored(SharedEntryJson::new(stored, shown)),
     };
-    private(Json(answer).into_response())
+    private(Json(uploaded).into_response())
 }

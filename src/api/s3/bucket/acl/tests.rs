@@ -22,7 +22,10 @@ fn root() -> Owner {
     Owner { id: canonical_id(OWNER), display_name: "root".to_owned() }
 }
 
-fn asked(headers: &[(&'static str, &str)], ownership: Ownership) -> Result<Option<RequestedAcl>, ErrorCode> {
+fn parse_acl_headers(
+    headers: &[(&'static str, &str)],
+    ownership: Ownership,
+) -> Result<Option<RequestedAcl>, ErrorCode> {
     let header =
         |(name, value): &(&'static str, &str)| (HeaderName::from_static(name), HeaderValue::from_str(value).unwrap());
     let headers: HeaderMap = headers.iter().map(header).collect();
@@ -86,10 +89,10 @@ fn headers_describe_the_whole_list() {
         grant(Grantee::User(UserId(3)), Permission::WriteAcp),
     ];
     let headers = [("x-amz-grant-read", two.as_str()), ("x-amz-grant-write-acp", ana.as_str())];
-    assert_eq!(asked(&headers, Ownership::Unset), Ok(Some(RequestedAcl::Grants(expected))));
-    let canned = |name| asked(&[("x-amz-acl", name)], Ownership::Unset);
+    assert_eq!(parse_acl_headers(&headers, Ownership::Unset), Ok(Some(RequestedAcl::Grants(expected))));
+    let canned = |name| parse_acl_headers(&[("x-amz-acl", name)], Ownership::Unset);
     assert_eq!(canned("public-read"), Ok(Some(RequestedAcl::Canned(CannedAcl::PublicRead))));
-    assert_eq!(asked(&[], Ownership::Unset), Ok(None));
+    assert_eq!(parse_acl_headers(&[], Ownership::Unset), Ok(None));
 }
 
 #[test]
@@ -106,7 +109,7 @@ fn the_first_of_several_errors_is_that_of_amazon_s3() {
         (&[("x-amz-grant-read", "id=1")], open, ErrorCode::InvalidArgument),
         (&[("x-amz-grant-read", "emailAddress=\"a@example.com\"")], open, ErrorCode::MethodNotAllowed),
     ] {
-        assert_eq!(asked(headers, ownership), Err(expected), "{headers:?}");
+        assert_eq!(parse_acl_headers(headers, ownership), Err(expected), "{headers:?}");
     }
 }
 

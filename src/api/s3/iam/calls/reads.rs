@@ -22,11 +22,11 @@ impl Call {
     pub(super) async fn read(&self, services: &Services, caller: &Principal) -> Result<Content> {
         let identity = &services.identity;
         let account = caller.user;
-        if self.verb == "ListUsers" {
+        if self.generic_action == "ListUsers" {
             return self.users(services, caller).await;
         }
         if self.action == "ListVirtualMFADevices" {
-            return Ok(Content::None("VirtualMFADevices"));
+            return Ok(Content::EmptyList("VirtualMFADevices"));
         }
         if self.action == "ListEntitiesForPolicy" {
             return self.entities(services, caller).await;
@@ -35,8 +35,8 @@ impl Call {
             let user = self.owner_of_key(services, caller).await?;
             return Ok(Content::LastUsed(user));
         }
-        let own = caller.iam_user().map_or(caller.name.as_str(), |user| user.name.as_str());
-        let name = self.form.get("UserName").unwrap_or(own);
+        let own_name = caller.iam_user().map_or(caller.name.as_str(), |user| user.name.as_str());
+        let name = self.form.get("UserName").unwrap_or(own_name);
         if self.action == "ListAccessKeys" {
             return self.keys(services, caller, name).await;
         }
@@ -51,7 +51,7 @@ impl Call {
             Some(_) => Ok(name.to_owned()),
             None => Err(IamFault::new(StatusCode::NOT_FOUND, "NoSuchEntity", "There is no such policy")),
         };
-        Ok(match self.verb.as_str() {
+        Ok(match self.generic_action.as_str() {
             "GetUser" if self.subject == Subject::Group => {
                 let members = identity.list_linked(account, &user.name, self.marker(), self.limit(PAGE_MAX)?).await?;
                 Content::Group(caller.clone(), ListedIdentity { user, attachments: 0 }, members)
@@ -65,30 +65,30 @@ impl Call {
             }
             "ListUserTags" => Content::Tags(user.tags),
             "ListGroupsForUser" | "ListAttachedUserPolicies" => {
-                let subject = if self.verb == "ListGroupsForUser" { Subject::Group } else { Subject::Policy };
+                let subject = if self.generic_action == "ListGroupsForUser" { Subject::Group } else { Subject::Policy };
                 let mut linked = identity.identities_named(account, user.links.clone()).await?;
                 linked.retain(|other| Subject::from_kind(&other.kind) == subject);
                 match subject {
                     Subject::Group => Content::groups(caller, linked),
                     _ => {
                         let built_in = user.links.iter().filter_map(|link| link.strip_prefix(BUILT_IN_POLICY));
-                        Content::Attached(caller.clone(), linked, built_in.map(str::to_owned).collect())
+                        Content::AttachedPolicies(caller.clone(), linked, built_in.map(str::to_owned).collect())
                     }
                 }
             }
-            "ListInstanceProfilesForUser" => Content::None("InstanceProfiles"),
-            "ListSSHPublicKeys" => Content::None("SSHPublicKeys"),
-            "ListMFADevices" => Content::None("MFADevices"),
-            "ListSigningCertificates" => Content::None("Certificates"),
-            "ListServiceSpecificCredentials" => Content::None("ServiceSpecificCredentials"),
+            "ListInstanceProfilesForUser" => Content::EmptyList("InstanceProfiles"),
+            "ListSSHPublicKeys" => Content::EmptyList("SSHPublicKeys"),
+            "ListMFADevices" => Content::EmptyList("MFADevices"),
+            "ListSigningCertificates" => Content::EmptyList("Certificates"),
+            "ListServiceSpecificCredentials" => Content::EmptyList("ServiceSpecificCredentials"),
             "GetLoginProfile" | "DeleteLoginProfile" => {
                 return Err(IamFault::new(StatusCode::NOT_FOUND, "NoSuchEntity", "IAM users have no passwords"));
             }
             "ListUserPolicies" => Content::Policies(user.policies),
-            "ListUserVersions" => Content::Versions(user),
+            "ListUserVersions" => Content::PolicyVersions(user),
             "GetUserVersion" => {
                 let version = has_policy(self.required("VersionId")?)?;
-                Content::Version(user, version)
+                Content::PolicyVersion(user, version)
             }
             _ => {
                 let policy = has_policy(self.required("PolicyName")?)?;
@@ -101,9 +101,9 @@ impl Call {
         self.form.get("Marker").unwrap_or("")
     }
 
-    fn limit(&self, usual: usize) -> Result<usize> {
+    fn limit(&self, default_limit: usize) -> Result<usize> {
         match self.form.get("MaxItems").map(str::parse::<usize>) {
-            None => Ok(usual),
+            None => Ok(default_limit),
             Some(Ok(limit @ 1..=PAGE_MAX)) => Ok(limit),
             Some(_) => Err(IamFault::invalid("MaxItems must be a number from 1 to 1000")),
         }
@@ -137,11 +137,16 @@ impl Call {
 
     /// Returns the number of identities that each of the `records` is attached to. Only responses about managed
     /// policies show this number, so it is 0 for other subjects.
-    async fn attachments(&self, services: &Services, caller: &Principal, of: &[IamUserRecord]) -> Result<Vec<usize>> {
+    async fn attachments(
+        &self,
+        services: &Services,
+        caller: &Principal,
+        records: &[IamUserRecord],
+    ) -> Result<Vec<usize>> {
         if self.subject != Subject::Policy {
-            return Ok(vec![0; of.len()]);
+            return Ok(vec![0; records.len()]);
         }
-        let policies: Vec<String> = of.iter().map(|policy| policy.name.clone()).collect();
+        let policies: Vec<String> = records.iter().map(|policy| policy.name.clone()).collect();
         Ok(services.identity.attachments(caller.user, policies).await?)
     }
 
@@ -161,12 +166,13 @@ impl Call {
     /// Lists the users, groups and roles that a managed policy is attached to.
     async fn entities(&self, services: &Services, caller: &Principal) -> Result<Content> {
         let policy = self.subject(caller)?;
-        let only = self.form.get("EntityFilter");
+        let entity_filter = self.form.get("EntityFilter");
         if !policy.starts_with(BUILT_IN_POLICY) {
             services.identity.iam_user(caller.user, &policy).await?;
         }
-        let is_wanted =
-            |other: &IamUserRecord| only.is_none_or(|only| only == format!("{:?}", Subject::from_kind(&other.kind)));
+        let is_wanted = |other: &IamUserRecord| {
+            entity_filter.is_none_or(|entity_filter| entity_filter == format!("{:?}", Subject::from_kind(&other.kind)))
+        };
         let mut linked =
             services.identity.list_linked(caller.user, &policy, self.marker(), self.limit(PAGE_MAX)?).await?;
         linked.identities.retain(is_wanted);

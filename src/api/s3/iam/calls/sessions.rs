@@ -120,12 +120,12 @@ impl Call {
             }
             assume.facts.add("sts:externalid", id);
         }
-        let denied = |what: &str| IamFault::denied(format!("{} may not {what} the role {arn}", caller.arn()));
+        let denied = |verb: &str| IamFault::denied(format!("{} may not {verb} the role {arn}", caller.arn()));
         let Some(account) = account_of_role(services, arn).await? else {
             let all_facts = sender.all_facts();
             let budget = Budget::default();
-            let asker = sender.requester(&all_facts, &budget, caller.user, "");
-            if sender.limits().is_some_and(|limits| limits.deny(asker, &assume)) {
+            let requester = sender.requester(&all_facts, &budget, caller.user, "");
+            if sender.limits().is_some_and(|limits| limits.deny(requester, &assume)) {
                 return Err(denied("assume"));
             }
             // A typo in the account number must not give the session more rights than the role has.
@@ -142,7 +142,7 @@ impl Call {
             let terms = self.session_terms(services, SESSION_TOKEN_SECONDS_MAX).await?;
             let credentials = services.identity.create_session(parent, terms)?;
             let id = caller.identity().map_or_else(|| account_id(caller.user), |identity| identity.id.clone());
-            return Ok(Content::RoleSession { credentials, arn: caller.arn(), id, bearer: None });
+            return Ok(Content::RoleSession { credentials, arn: caller.arn(), id, web_identity: None });
         };
         let role = find_role(services, account, arn, session).await?;
         let role = role.filter(|role| role.trust.admits(sender, account, &assume)).ok_or_else(|| denied("assume"))?;
@@ -158,7 +158,7 @@ impl Call {
         let credentials =
             services.identity.create_session(parent, SessionTerms { role: Some(role.session), tags, ..terms })?;
         self.log(caller, &arn);
-        Ok(Content::RoleSession { credentials, arn, id, bearer: None })
+        Ok(Content::RoleSession { credentials, arn, id, web_identity: None })
     }
 
     /// Runs AssumeRoleWithWebIdentity. The role and the session name are optional, because MinIO's clients send
@@ -167,27 +167,28 @@ impl Call {
         let sign_on = &services.single_sign_on;
         let session = self.session_name("web")?;
         let mut terms = self.session_terms(services, *ROLE_SECONDS.end()).await?;
-        let usual = if sign_on.has_account() { CLAIMS_ROLE } else { OWN_ROLE };
-        let asked = self.required("RoleArn").unwrap_or(usual);
-        let asked = if sign_on.is_claims_role(asked) { CLAIMS_ROLE } else { asked };
-        let bearer = sign_on.web_identity(self.required("WebIdentityToken")?).await?;
-        let (parent, (arn, id)) = if asked == OWN_ROLE {
-            let user = sign_on.user_of(&bearer).await?;
+        let default_role = if sign_on.has_account() { CLAIMS_ROLE } else { OWN_ROLE };
+        let role_arn = self.required("RoleArn").unwrap_or(default_role);
+        let role_arn = if sign_on.is_claims_role(role_arn) { CLAIMS_ROLE } else { role_arn };
+        let web_identity = sign_on.web_identity(self.required("WebIdentityToken")?).await?;
+        let (parent, (arn, id)) = if role_arn == OWN_ROLE {
+            let user = sign_on.user_of(&web_identity).await?;
             access::note_user(&user.name);
             (SessionParent::User(user.id.0), (iam_arn(user.id, "user", "/", &user.name), account_id(user.id)))
         } else {
-            let user = sign_on.known_user_of(&bearer).await?;
-            let (role, seconds_max) = role_for_web_identity(services, sender, (asked, session), &bearer).await?;
+            let user = sign_on.known_user_of(&web_identity).await?;
+            let (role, seconds_max) =
+                role_for_web_identity(services, sender, (role_arn, session), &web_identity).await?;
             self.seconds(SESSION_SECONDS, seconds_max)?;
             let names = session_arn_and_id(terms.role.insert(role));
             (user.map_or(SessionParent::Bearer, |user| SessionParent::User(user.0)), names)
         };
-        terms.claims = Some(bearer.claims.for_session());
+        terms.claims = Some(web_identity.claims.for_session());
         let credentials = services.identity.create_session(parent, terms)?;
-        let issuer = &bearer.issuer;
-        let subject = bearer.claims.subject().escape_debug();
+        let issuer = &web_identity.issuer;
+        let subject = web_identity.claims.subject().escape_debug();
         tracing::info!(target: "onggi::audit", issuer, %subject, arn, "temporary credentials were issued for a token");
-        Ok(Content::RoleSession { credentials, arn, id, bearer: Some(bearer) })
+        Ok(Content::RoleSession { credentials, arn, id, web_identity: Some(web_identity) })
     }
 
     /// Runs AssumeRoleWithLDAPIdentity, an extension of MinIO. The session ends when the person's user is disabled,
@@ -199,7 +200,7 @@ impl Call {
             password: Secret::new(self.required("LDAPPassword")?),
             device: String::new(),
             client: String::new(),
-            second: Default::default(),
+            second_factor: Default::default(),
             // All clients whose address is known only to a proxy share one budget of sign-in attempts.
             address: source.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
         };
@@ -297,10 +298,10 @@ fn require_federation(sender: &RequestSender, caller: &Principal, arn: &str, tag
     condition_keys::add_request_tags(&mut access.facts, tags);
     let facts = sender.all_facts();
     let budget = Budget::default();
-    let asker = sender.requester(&facts, &budget, caller.user, "");
+    let requester = sender.requester(&facts, &budget, caller.user, "");
     let needed: &[Action] =
         if tags.is_empty() { &[Action::GetFederationToken] } else { &[Action::GetFederationToken, Action::TagSession] };
-    match needed.iter().find(|action| !limits.allow(asker, &access.with_action(**action))) {
+    match needed.iter().find(|action| !limits.allow(requester, &access.with_action(**action))) {
         Some(action) => Err(IamFault::denied(format!("{} needs sts:{} on {arn}", caller.arn(), action.name()))),
         None => Ok(()),
     }
@@ -322,10 +323,10 @@ async fn role_for_web_identity(
     services: &Services,
     sender: &RequestSender,
     (arn, session): (&str, &str),
-    bearer: &WebIdentity,
+    web_identity: &WebIdentity,
 ) -> Result<(SessionRole, u32)> {
     if arn == CLAIMS_ROLE {
-        let (account, links) = services.single_sign_on.links_of(bearer).await?;
+        let (account, links) = services.single_sign_on.links_of(web_identity).await?;
         let name = "claims".to_owned();
         let id = "AROACLAIMS".to_owned();
         let session = session.to_owned();
@@ -335,12 +336,12 @@ async fn role_for_web_identity(
     let account = account_of_role(services, arn).await?.ok_or_else(denied)?;
     let role = find_role(services, account, arn, session).await?.ok_or_else(denied)?;
     // If the token has several audiences, conditions see only the audience that was accepted.
-    let mut claims = bearer.claims.pairs();
-    claims.retain(|(name, value)| name != "aud" || *value == bearer.audience);
+    let mut claims = web_identity.claims.pairs();
+    claims.retain(|(name, value)| name != "aud" || *value == web_identity.audience);
     let mut assume = role_access(Action::AssumeRoleWithWebIdentity, arn, session);
     assume.facts.add_named(CLAIM, &claims);
     let budget = Budget::default();
-    if role.trust.admits_bearer(&bearer.issuer, sender.requester(&sender.facts, &budget, account, ""), &assume) {
+    if role.trust.admits_bearer(&web_identity.issuer, sender.requester(&sender.facts, &budget, account, ""), &assume) {
         Ok((role.session, role.seconds_max))
     } else {
         Err(denied())
@@ -349,8 +350,8 @@ async fn role_for_web_identity(
 
 /// Returns the account that the ARN of a role names, if there is such an account.
 async fn account_of_role(services: &Services, arn: &str) -> Result<Option<UserId>> {
-    let named = arn.strip_prefix("arn:aws:iam::").and_then(|rest| parse_account_id(rest.split(':').next()?));
-    match named {
+    let account_in_arn = arn.strip_prefix("arn:aws:iam::").and_then(|rest| parse_account_id(rest.split(':').next()?));
+    match account_in_arn {
         Some(account) if services.policies.all_users_exist(vec![account]).await? => Ok(Some(account)),
         _ => Ok(None),
     }

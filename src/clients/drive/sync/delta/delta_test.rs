@@ -41,12 +41,12 @@ fn a_byte_that_is_put_in_costs_a_chunk_or_two() {
     let mut made = Vec::new();
     let mut sent = 0;
     for run in &runs {
-        assert_eq!(run.at, made.len() as u64);
-        let (source, first) = match run.stored_at {
+        assert_eq!(run.offset, made.len() as u64);
+        let (source, first) = match run.stored_offset {
             Some(first) => (&old, first),
             None => {
                 sent += run.bytes;
-                (&new, run.at)
+                (&new, run.offset)
             }
         };
         made.extend_from_slice(&source[first as usize..(first + run.bytes) as usize]);
@@ -61,6 +61,6 @@ fn without_an_old_revision_all_is_sent() {
     let new = chunks(&contents(9 << 20));
     let all = runs(None, &new);
     assert_eq!(all.len(), 1);
-    assert_eq!((all[0].at, all[0].bytes, all[0].stored_at), (0, 9 << 20, None));
-    assert_eq!(runs(Some(&new), &new)[0].stored_at, Some(0));
+    assert_eq!((all[0].offset, all[0].bytes, all[0].stored_offset), (0, 9 << 20, None));
+    assert_eq!(runs(Some(&new), &new)[0].stored_offset, Some(0));
 }

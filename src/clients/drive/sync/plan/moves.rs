@@ -9,13 +9,13 @@ use crate::sync::tree::{Identity, Local, Remote, Trees, ancestors, is_below, key
 /// Plans the moves that were made in the drive. Local moves are planned only if there are no such moves and the folder
 /// is writable.
 pub(super) fn plan(trees: &Trees) -> Vec<Operation> {
-    let here = TargetSide { folder: local_folder, is_taken: is_taken_locally, make: Action::MakeLocal };
-    let operations = here.repeat_moves(trees, remote_moves(trees), |to| Action::MoveLocal { to });
+    let local_side = TargetSide { folder: local_folder, is_taken: is_taken_locally, make: Action::MakeLocal };
+    let operations = local_side.repeat_moves(trees, remote_moves(trees), |to| Action::MoveLocal { to });
     if !operations.is_empty() || trees.is_read_only {
         return operations;
     }
-    let there = TargetSide { folder: remote_folder, is_taken: is_taken_remotely, make: Action::MakeRemote };
-    there.repeat_moves(trees, local_moves(trees), |to| Action::MoveRemote { to })
+    let remote_side = TargetSide { folder: remote_folder, is_taken: is_taken_remotely, make: Action::MakeRemote };
+    remote_side.repeat_moves(trees, local_moves(trees), |to| Action::MoveRemote { to })
 }
 
 struct Moved {
@@ -89,8 +89,10 @@ fn remote_moves(trees: &Trees) -> Vec<Moved> {
             continue;
         }
         let is_renamed = name_of(&remote.path) != name_of(&synced.remote_path);
-        let is_respelled =
-            to == from && is_renamed && name_of(&local.path) != name_of(&remote.path) && !trees.twins.contains(from);
+        let is_respelled = to == from
+            && is_renamed
+            && name_of(&local.path) != name_of(&remote.path)
+            && !trees.name_collisions.contains(from);
         let is_elsewhere = to != from && !is_taken_locally(trees, to) && !is_below(to, from);
         if is_respelled || is_elsewhere {
             moved.push(Moved { from: from.clone(), to: remote.path.clone() });

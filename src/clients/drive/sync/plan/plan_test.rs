@@ -118,11 +118,11 @@ struct Machine {
 }
 
 impl Machine {
-    fn look(&mut self, drive: &Drive) {
+    fn scan(&mut self, drive: &Drive) {
         self.trees.remote = drive.entries.clone();
         self.trees.local.clear();
         self.trees.unsyncable.clear();
-        self.trees.twins.clear();
+        self.trees.name_collisions.clear();
         let mut paths: Vec<&String> = self.disk.keys().collect();
         paths.sort_by_key(|path| path.split('/').count());
         for path in paths {
@@ -134,7 +134,7 @@ impl Machine {
                 continue;
             }
             if self.trees.local.contains_key(&key) {
-                self.trees.twins.insert(key.clone());
+                self.trees.name_collisions.insert(key.clone());
                 if self.trees.synced.get(&key).is_none_or(|synced| synced.local_path != *path) {
                     continue;
                 }
@@ -143,7 +143,7 @@ impl Machine {
         }
     }
 
-    fn stands(&self, path: &str) -> Option<Local> {
+    fn local_entry_at(&self, path: &str) -> Option<Local> {
         self.disk.get(path).map(|node| local(path, node))
     }
 
@@ -176,7 +176,7 @@ impl Machine {
         let place = &operation.key;
         let seen_here = self.trees.local.get(place).cloned();
         let seen_there = self.trees.remote.get(place).cloned();
-        let as_seen = seen_here.as_ref().is_none_or(|seen| self.stands(&seen.path).as_ref() == Some(seen));
+        let as_seen = seen_here.as_ref().is_none_or(|seen| self.local_entry_at(&seen.path).as_ref() == Some(seen));
         let mut remember: Option<(Local, Remote)> = None;
         let mut forget = false;
         match (&operation.action, seen_here, seen_there) {
@@ -213,7 +213,7 @@ impl Machine {
                 if self.can_make(&path) {
                     *fresh += 1;
                     self.disk.insert(path.clone(), Node { inode: *fresh, contents: None });
-                    remember = self.stands(&path).map(|here| (here, there));
+                    remember = self.local_entry_at(&path).map(|here| (here, there));
                 }
             }
             (Action::MakeRemote, Some(here), _) => {
@@ -226,22 +226,22 @@ impl Machine {
                 if as_seen && (here.is_some() || self.can_make(&path)) {
                     if let Some(old) = here.as_ref().and_then(Local::file) {
                         assert!(drive.kept.contains(&old.hash), "{operation:?} would lose {old:?}");
-                        if self.trees.twins.contains(place) {
+                        if self.trees.name_collisions.contains(place) {
                             drive.behind_twins.insert(old.hash.clone());
                         }
                     }
                     *fresh += 1;
                     let contents = there.file().and_then(|file| file.hash.as_ref()?.parse().ok());
                     self.disk.insert(path.clone(), Node { inode: *fresh, contents });
-                    remember = self.stands(&path).map(|here| (here, there));
+                    remember = self.local_entry_at(&path).map(|here| (here, there));
                 }
             }
-            (Action::Upload { over }, Some(here), _) => {
+            (Action::Upload { base_rev }, Some(here), _) => {
                 if let Some(synced) = self.trees.synced.get_mut(place) {
                     synced.identity = here.identity;
                 }
                 let stored =
-                    as_seen.then(|| drive.put(&here.path, &here.file().unwrap().hash, over.as_deref())).flatten();
+                    as_seen.then(|| drive.put(&here.path, &here.file().unwrap().hash, base_rev.as_deref())).flatten();
                 remember = stored.map(|there| (here, there));
             }
             (Action::RemoveLocal, Some(here), _) => {
@@ -352,7 +352,7 @@ struct World {
 }
 
 impl World {
-    fn happen(&mut self, event: Event) {
+    fn apply_event(&mut self, event: Event) {
         match event {
             Event::Write { machine, path, anew } => {
                 self.fresh += 1;
@@ -401,7 +401,7 @@ impl World {
             }
             Event::Plan { machine } => {
                 let machine = &mut self.machines[machine];
-                machine.look(&self.drive);
+                machine.scan(&self.drive);
                 machine.pending = groups(plan(&machine.trees)).into_iter().flatten().collect();
                 machine.pending.reverse();
             }
@@ -428,7 +428,7 @@ impl World {
 
     /// Runs one round of the sync on a machine. Returns whether there was anything to do.
     fn round(&mut self, machine: usize) -> bool {
-        self.happen(Event::Plan { machine });
+        self.apply_event(Event::Plan { machine });
         let any = !self.machines[machine].pending.is_empty();
         while !self.machines[machine].pending.is_empty() {
             self.step(machine, true);
@@ -484,7 +484,7 @@ proptest! {
     fn machines_converge_and_nothing_is_lost(events in prop::collection::vec(event(), 1..60)) {
         let mut world = World::default();
         for event in events {
-            world.happen(event);
+            world.apply_event(event);
         }
         world.converge();
         world.check();
@@ -501,7 +501,7 @@ fn a_file_is_moved_beside_its_twin_and_back() {
     let begin =
         [write(0, "b"), write(1, "A")].into_iter().chain(killed(1)).chain([Event::Settle { machine: 0 }, to("a")]);
     for event in begin.chain(killed(0)).chain([to("b")]) {
-        world.happen(event);
+        world.apply_event(event);
     }
     world.converge();
     world.check();

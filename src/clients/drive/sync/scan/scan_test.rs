@@ -24,7 +24,7 @@ fn what_cannot_be_synced_is_named_and_left_alone() {
     let mut trees = Trees::default();
     assert!(!scan(dir.path(), "", &Excluded::default(), &mut trees).unwrap());
     assert_eq!(seen(&trees), ["A", "a.txt", "A/b.txt", "a\u{308}.txt"]);
-    assert_eq!(trees.twins.len(), 1);
+    assert_eq!(trees.name_collisions.len(), 1);
     let why: Vec<&str> = trees.unsyncable.values().map(String::as_str).collect();
     expect_test::expect![[r#"
         [
@@ -46,11 +46,11 @@ fn a_stamp_that_is_too_young_proves_nothing() {
     let now = stamp(&std::fs::metadata(&path).unwrap());
     let hashed = |after_ns: i64| LocalFile { stamp: now, hash: "1".into(), hashed_ns: now.changed_ns + after_ns };
     assert_eq!(hashed(1_000_000).proof(), Proof::Nothing);
-    assert_eq!(hashed(3_000_000_000).proof(), Proof::ButForMaps);
+    assert_eq!(hashed(3_000_000_000).proof(), Proof::ExceptMmap);
     let whole_seconds = Stamp { changed_ns: 5_000_000_000, ..now };
     let coarse = |hashed_ns: i64| LocalFile { stamp: whole_seconds, hash: "1".into(), hashed_ns };
     assert_eq!(coarse(6_900_000_000).proof(), Proof::Nothing);
-    assert_eq!(coarse(7_100_000_000).proof(), Proof::ButForMaps);
+    assert_eq!(coarse(7_100_000_000).proof(), Proof::ExceptMmap);
     assert_eq!(coarse(46_000_000_000).proof(), Proof::All);
     // The file is hashed again as soon as its timestamp is old enough to be conclusive.
     let known = |hashed_ns: i64, now_ns: i64| coarse(hashed_ns).is_hash_valid(&whole_seconds, now_ns);

@@ -60,9 +60,9 @@ fn advice(longer: &[Disk<'_>], shorter: &[Disk<'_>]) -> String {
     let kept = names(longer, " and ");
     let other = names(shorter, " and ");
     let flags = names(shorter, " --replace-drive ");
-    let more = entries(longer) - entries(shorter);
+    let extra_entries = entries(longer) - entries(shorter);
     format!(
-        "two halves of the disks have each gone on alone, and their writes cannot be merged. Keep {kept}, with {more} more \
+        "two halves of the disks have each gone on alone, and their writes cannot be merged. Keep {kept}, with {extra_entries} more \
          log entries, unless you know that the writes on {other} matter more. To do so, move the contents of {other} \
          elsewhere, and start once with `--replace-drive {flags}`. The store then LOSES the writes that only those \
          contents have: do not delete them before you have copied out what you need (docs/operate/recover.md)"

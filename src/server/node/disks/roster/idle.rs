@@ -5,14 +5,14 @@ use onggi_types::error::{DiskFault, Error, ErrorKind};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdleReason {
-    pub why: String,
+    pub message: String,
     pub fault: Option<DiskFault>,
 }
 
 impl IdleReason {
     /// Creates a reason without a fault, which `healer` does not try to recover from.
-    pub fn new(why: impl Into<String>) -> Self {
-        Self { why: why.into(), fault: None }
+    pub fn new(message: impl Into<String>) -> Self {
+        Self { message: message.into(), fault: None }
     }
 
     /// Returns whether `healer` will try to bring the disk back.
@@ -23,7 +23,7 @@ impl IdleReason {
 
 impl From<&anyhow::Error> for IdleReason {
     fn from(error: &anyhow::Error) -> Self {
-        Self { why: format!("{error:#}"), fault: fault_of(error) }
+        Self { message: format!("{error:#}"), fault: fault_of(error) }
     }
 }
 

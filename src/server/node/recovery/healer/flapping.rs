@@ -39,7 +39,7 @@ pub struct Hangs {
     /// Whether the store has needed the disk at some time during the present hang.
     was_needed: bool,
     /// When the disk answered again after the present hang.
-    answered: Option<Instant>,
+    answered_at: Option<Instant>,
 }
 
 impl Hangs {
@@ -51,15 +51,15 @@ impl Hangs {
 
     /// Returns whether a disk that answers again may be reopened now. If so, the present hang ends.
     pub fn try_return(&mut self, now: Instant) -> bool {
-        let answered = *self.answered.get_or_insert(now);
+        let answered_at = *self.answered_at.get_or_insert(now);
         if !self.was_needed {
-            if self.counted.are_too_many(now) && now < answered + QUARANTINE {
+            if self.counted.are_too_many(now) && now < answered_at + QUARANTINE {
                 return false;
             }
             self.counted.note(now);
         }
         self.was_needed = false;
-        self.answered = None;
+        self.answered_at = None;
         true
     }
 }

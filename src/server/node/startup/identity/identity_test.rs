@@ -10,7 +10,7 @@ use super::*;
 const CLUSTER: ClusterId = [0xC1; 16];
 const NOW_MS: u64 = 1_790_000_000_000;
 
-fn nothing() -> MembershipRecords {
+fn no_records() -> MembershipRecords {
     MembershipRecords { master_keys: None, authority: None, node: None, nodes: Vec::new() }
 }
 
@@ -33,11 +33,11 @@ fn run_in(
 #[test]
 fn a_founder_stays_who_it_is() {
     let directory = tempfile::tempdir().unwrap();
-    let first = run(directory.path(), [1; 16], nothing(), NOW_MS).unwrap();
+    let first = run(directory.path(), [1; 16], no_records(), NOW_MS).unwrap();
     assert_eq!(first.identity.node, NodeId(1));
-    let again = run(directory.path(), [1; 16], nothing(), NOW_MS + 1).unwrap();
+    let again = run(directory.path(), [1; 16], no_records(), NOW_MS + 1).unwrap();
     assert_eq!(again.identity.credentials, first.identity.credentials);
-    assert_eq!(again.founding, first.founding);
+    assert_eq!(again.founding_authority, first.founding_authority);
     for file in std::fs::read_dir(directory.path().join("peer")).unwrap() {
         let file = file.unwrap();
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600, "{:?}", file.path());
@@ -47,18 +47,18 @@ fn a_founder_stays_who_it_is() {
 #[test]
 fn an_interrupted_founding_goes_on_with_the_same_authority() {
     let directory = tempfile::tempdir().unwrap();
-    let first = run(directory.path(), [1; 16], nothing(), NOW_MS).unwrap();
+    let first = run(directory.path(), [1; 16], no_records(), NOW_MS).unwrap();
     std::fs::remove_file(directory.path().join("peer/node.json")).unwrap();
-    let again = run(directory.path(), [1; 16], nothing(), NOW_MS).unwrap();
-    assert_eq!(again.founding, first.founding);
+    let again = run(directory.path(), [1; 16], no_records(), NOW_MS).unwrap();
+    assert_eq!(again.founding_authority, first.founding_authority);
     assert_eq!(again.identity.credentials.key, first.identity.credentials.key);
 }
 
 #[test]
 fn a_certificate_is_renewed_after_two_thirds_of_its_life() {
     let directory = tempfile::tempdir().unwrap();
-    let first = run(directory.path(), [1; 16], nothing(), NOW_MS).unwrap();
-    let recorded = || MembershipRecords { authority: first.founding.clone(), ..nothing() };
+    let first = run(directory.path(), [1; 16], no_records(), NOW_MS).unwrap();
+    let recorded = || MembershipRecords { authority: first.founding_authority.clone(), ..no_records() };
     let certificate_at = |days: u64| {
         let now_ms = NOW_MS + days * 24 * 60 * 60 * 1000;
         run(directory.path(), [1; 16], recorded(), now_ms).unwrap().identity.credentials.certificate
@@ -72,13 +72,13 @@ fn a_certificate_is_renewed_after_two_thirds_of_its_life() {
 #[test]
 fn lost_files_are_made_again_from_the_records() {
     let directory = tempfile::tempdir().unwrap();
-    let authority = run(directory.path(), [1; 16], nothing(), NOW_MS).unwrap().founding;
+    let authority = run(directory.path(), [1; 16], no_records(), NOW_MS).unwrap().founding_authority;
     std::fs::remove_dir_all(directory.path().join("peer")).unwrap();
     let nodes = vec![node(1, [9; 16], NodeState::Removed), node(5, [1; 16], NodeState::Active)];
     let recorded =
         MembershipRecords { master_keys: None, authority: authority.clone(), node: Some(nodes[1].clone()), nodes };
     let again = run(directory.path(), [1; 16], recorded, NOW_MS).unwrap();
-    assert_eq!((again.identity.node, again.founding), (NodeId(5), None));
+    assert_eq!((again.identity.node, again.founding_authority), (NodeId(5), None));
     assert_eq!(again.peers.into_keys().collect::<Vec<_>>(), [NodeId(5)]);
     assert_eq!(again.identity.credentials.authority, authority.unwrap().certificate);
 }
@@ -104,11 +104,11 @@ fn node(node: u64, disk: DiskId, state: NodeState) -> NodeRecord {
 #[test]
 fn the_others_are_known_before_the_records_are_here() {
     let directory = tempfile::tempdir().unwrap();
-    run(directory.path(), [1; 16], nothing(), NOW_MS).unwrap();
+    run(directory.path(), [1; 16], no_records(), NOW_MS).unwrap();
     let told = [node(2, [2; 16], NodeState::Active), node(3, [3; 16], NodeState::Active)];
     PeerFiles::new(directory.path()).save_nodes(peer_entries(&told)).unwrap();
     let before = NodeRecord { peer_address: "before:1".to_owned(), ..node(2, [2; 16], NodeState::Active) };
-    let recorded = MembershipRecords { nodes: vec![before, node(4, [4; 16], NodeState::Active)], ..nothing() };
+    let recorded = MembershipRecords { nodes: vec![before, node(4, [4; 16], NodeState::Active)], ..no_records() };
     let peers = run(directory.path(), [1; 16], recorded, NOW_MS).unwrap().peers;
     let shown: Vec<_> = peers.iter().map(|(node, entry)| format!("{} {}", node.0, entry.address)).collect();
     assert_eq!(shown, ["2 n2:1", "3 n3:1", "4 n4:1"]);
@@ -118,31 +118,31 @@ fn the_others_are_known_before_the_records_are_here() {
 fn what_must_not_start_says_why() {
     let directory = tempfile::tempdir().unwrap();
     let data_dir = directory.path();
-    run(data_dir, [1; 16], nothing(), NOW_MS).unwrap();
+    run(data_dir, [1; 16], no_records(), NOW_MS).unwrap();
     let refused = |disk, recorded| run(data_dir, disk, recorded, NOW_MS).err().unwrap();
     let gone = node(1, [1; 16], NodeState::Removed);
-    let removed = refused([1; 16], MembershipRecords { node: Some(gone.clone()), nodes: vec![gone], ..nothing() });
+    let removed = refused([1; 16], MembershipRecords { node: Some(gone.clone()), nodes: vec![gone], ..no_records() });
     assert!(removed.contains("disk 1 was removed"), "{removed}");
-    let wiped = refused([2; 16], nothing());
+    let wiped = refused([2; 16], no_records());
     assert!(wiped.contains("has the identity of disk 1 but not its data"), "{wiped}");
     // At its first start, a new disk gets a new cluster id, to which no node belongs yet.
     let of_another = |recorded| run_in([0xC2; 16], data_dir, [2; 16], recorded, NOW_MS).err().unwrap();
-    let new_disk = of_another(nothing());
+    let new_disk = of_another(no_records());
     assert!(new_disk.contains("this disk is empty") && new_disk.contains("drain and remove disk 1"), "{new_disk}");
-    let mixed = of_another(MembershipRecords { nodes: vec![node(1, [2; 16], NodeState::Active)], ..nothing() });
+    let mixed = of_another(MembershipRecords { nodes: vec![node(1, [2; 16], NodeState::Active)], ..no_records() });
     assert!(mixed.contains("mixes two clusters"), "{mixed}");
     std::fs::set_permissions(data_dir.join("peer/node-key.pem"), PermissionsExt::from_mode(0o644)).unwrap();
-    let open = refused([1; 16], nothing());
+    let open = refused([1; 16], no_records());
     assert!(open.contains("chmod 600"), "{open}");
     std::fs::remove_file(data_dir.join("peer/node-key.pem")).unwrap();
-    let lost = refused([1; 16], nothing());
+    let lost = refused([1; 16], no_records());
     assert!(lost.contains("node-key.pem is missing"), "{lost}");
 
     std::fs::remove_dir_all(data_dir.join("peer")).unwrap();
     let stranger =
-        refused([1; 16], MembershipRecords { nodes: vec![node(2, [2; 16], NodeState::Active)], ..nothing() });
+        refused([1; 16], MembershipRecords { nodes: vec![node(2, [2; 16], NodeState::Active)], ..no_records() });
     assert!(stranger.contains("of which it is not a member"), "{stranger}");
     PeerFiles::new(data_dir).begin_join(&CLUSTER).unwrap();
-    let unfinished = refused([1; 16], nothing());
+    let unfinished = refused([1; 16], no_records());
     assert!(unfinished.contains("a join was begun"), "{unfinished}");
 }

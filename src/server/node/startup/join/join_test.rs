@@ -78,7 +78,7 @@ async fn an_interrupted_join_goes_on_as_the_same_node() {
     };
     let open = OpenDisk { identity: &disk, recorded, master_key: &MasterKeys::from(&[7; 32]), now_ms: NOW_MS };
     let established = establish(&data_dir, &open).unwrap();
-    assert_eq!((established.identity.node, established.founding), (NodeId(2), None));
+    assert_eq!((established.identity.node, established.founding_authority), (NodeId(2), None));
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ struct Office {
     link: LinkId,
 }
 
-fn the_box() -> At {
+fn box_folder() -> At {
     At::Path(tree_path("/box").unwrap())
 }
 
@@ -56,20 +56,21 @@ impl Office {
             ));
         }
         services.drive.create_folder(&people[0], tree_path("/box").unwrap(), false).await.unwrap();
-        let shared = services.shares.create(&people[0], the_box(), LinkRole::Drop, Default::default()).await.unwrap();
+        let shared =
+            services.shares.create(&people[0], box_folder(), LinkRole::Drop, Default::default()).await.unwrap();
         Self { _cluster: cluster, services, people, link: shared.link.link }
     }
 
-    async fn give(&self, from: usize, to: usize) -> TransferRecord {
+    async fn begin_transfer(&self, from: usize, to: usize) -> TransferRecord {
         let from = &self.people[from];
         let to = &self.people[to].principal.name;
-        self.services.transfers.give(&from.principal, from, the_box(), to).await.unwrap().record
+        self.services.transfers.give(&from.principal, from, box_folder(), to).await.unwrap().record
     }
 
     /// Runs a transfer until its source is sealed, or until its copy is linked.
     async fn stall(&self, from: usize, to: usize, is_linked: bool) -> TransferRecord {
         let service = &self.services.transfers;
-        let mut job = self.give(from, to).await;
+        let mut job = self.begin_transfer(from, to).await;
         let mut owners = service.owners(&job).await.unwrap();
         let from = TransferSide::open(&service.drive, owners.remove(&job.from), run_of(&job)).await.unwrap().unwrap();
         let to = TransferSide::open(&service.drive, owners.remove(&job.to), run_of(&job)).await.unwrap().unwrap();
@@ -137,7 +138,7 @@ async fn links_return_if_the_target_is_deleted_before_the_source_leaves() {
 async fn a_folder_is_passed_on_only_after_its_links_are_forwarded() {
     let office = Box::pin(Office::start()).await;
     let first = Box::pin(office.stall(0, 1, true)).await;
-    let second = Box::pin(office.give(1, 2)).await;
+    let second = Box::pin(office.begin_transfer(1, 2)).await;
     assert!(matches!(Box::pin(office.services.transfers.attempt(second.id, false)).await, Err(Error::Busy(_))));
     assert_eq!(office.finish(first.id).await.state, DONE);
     assert_eq!(office.finish(second.id).await.state, DONE);
@@ -157,7 +158,7 @@ async fn an_entry_of_a_new_drive_is_not_taken_for_the_copy() {
     let other = drive.create_folder(ben, tree_path("/other").unwrap(), false).await.unwrap();
     assert_eq!(Some(other.record.id), job.copy);
     assert_eq!(office.finish(job.id).await.state, GONE);
-    drive.entry(&office.people[0], the_box()).await.unwrap();
+    drive.entry(&office.people[0], box_folder()).await.unwrap();
 }
 
 #[tokio::test]

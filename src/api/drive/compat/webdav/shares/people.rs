@@ -51,14 +51,14 @@ impl ShareCall<'_> {
     pub(super) async fn handle_member(&self, method: &Method, (entry, member): (Entry, FolderMember)) -> Result<Value> {
         match *method {
             Method::GET => Ok(json!([self.member_json(&entry, &member)])),
-            Method::PUT => self.set_member(&entry, &member.user, member.is_team, member.member.role).await,
+            Method::PUT => self.set_member(&entry, &member.name, member.is_team, member.member.role).await,
             Method::DELETE => {
                 let shares = self.api.shares();
                 let at = At::Entry(entry.record.id);
                 if member.is_team {
-                    shares.remove_team(&self.actor, at, &member.user).await?
+                    shares.remove_team(&self.actor, at, &member.name).await?
                 } else {
-                    shares.remove_member(&self.actor, at, &member.user).await?
+                    shares.remove_member(&self.actor, at, &member.name).await?
                 }
                 Ok(json!([]))
             }
@@ -79,7 +79,7 @@ impl ShareCall<'_> {
         let role = match (self.member_role(entry)?, role) {
             // Managers are shown with the permissions of editors, which clients send back.
             (Some(MemberRole::Editor), MemberRole::Manager) | (None, _) => role,
-            (Some(asked), _) => asked,
+            (Some(requested), _) => requested,
         };
         let shares = self.api.shares();
         let at = At::Entry(entry.record.id);
@@ -104,10 +104,14 @@ impl ShareCall<'_> {
     }
 
     /// Returns the members of one entry, or of all that are wanted.
-    pub(super) async fn list_members(&self, of: Option<At>, is_wanted: impl Fn(&Entry) -> bool) -> Result<Vec<Value>> {
+    pub(super) async fn list_members(
+        &self,
+        entry_filter: Option<At>,
+        is_wanted: impl Fn(&Entry) -> bool,
+    ) -> Result<Vec<Value>> {
         let drive = self.api.drive();
-        let mut shown = Vec::new();
-        let entries: BTreeSet<EntryId> = match of {
+        let mut shares = Vec::new();
+        let entries: BTreeSet<EntryId> = match entry_filter {
             Some(at) => [drive.entry(&self.actor, at).await?.record.id].into(),
             None => drive.all_members(&self.actor).await?.into_iter().map(|(entry, _)| entry).collect(),
         };
@@ -119,10 +123,10 @@ impl ShareCall<'_> {
             };
             if is_wanted(&entry) {
                 let members = self.api.shares().members(&self.actor, At::Entry(id)).await?;
-                shown.extend(members.iter().map(|member| self.member_json(&entry, member)));
+                shares.extend(members.iter().map(|member| self.member_json(&entry, member)));
             }
         }
-        Ok(shown)
+        Ok(shares)
     }
 
     /// Returns what others share with the user: all of it, or what is mounted at `path`.
@@ -138,14 +142,14 @@ impl ShareCall<'_> {
         let teams: BTreeSet<UserId> =
             mounts.iter().filter_map(|mount| mount.shared.actor.member.as_ref()?.team).collect();
         let teams = self.api.shares().team_names(teams).await?;
-        let shown = |mount: Arc<Mount>| {
+        let to_json = |mount: Arc<Mount>| {
             let shared = &mount.shared;
             let home = EntryHome::Shared(mount.clone());
             let mut entry = Entry { path: mount.path.clone(), ..shared.top.clone() };
             entry.record.id = EntryId(home.file_id(&shared.top));
             let team = shared.actor.member.as_ref().and_then(|member| teams.get(&member.team?));
             let name = team.unwrap_or(&user.name).clone();
-            let member = FolderMember { id: user.user, user: name, is_team: team.is_some(), member: shared.member };
+            let member = FolderMember { id: user.user, name, is_team: team.is_some(), member: shared.member };
             let mut share = self.member_json(&entry, &member);
             for field in ["uid_owner", "displayname_owner", "uid_file_owner", "displayname_file_owner"] {
                 share[field] = shared.owner.clone().into();
@@ -153,10 +157,10 @@ impl ShareCall<'_> {
             (share["can_edit"], share["can_delete"]) = (false.into(), false.into());
             share
         };
-        Ok(mounts.into_iter().map(shown).collect())
+        Ok(mounts.into_iter().map(to_json).collect())
     }
 
-    fn member_json(&self, entry: &Entry, FolderMember { id, user, is_team, member }: &FolderMember) -> Value {
+    fn member_json(&self, entry: &Entry, FolderMember { id, name, is_team, member }: &FolderMember) -> Value {
         let permissions = match member.role {
             MemberRole::Viewer => READ,
             MemberRole::Editor | MemberRole::Manager if entry.record.is_folder() => READ | UPDATE | CREATE | DELETE,
@@ -170,8 +174,8 @@ impl ShareCall<'_> {
             "stime": member.since_ms / 1000,
             "expiration": null,
             "token": null,
-            "share_with": user,
-            "share_with_displayname": user,
+            "share_with": name,
+            "share_with_displayname": name,
         });
         self.with_entry(share, entry)
     }
@@ -199,8 +203,8 @@ impl ShareCall<'_> {
             }
             lists
         };
-        let mut answer = lists(false);
-        answer["exact"] = lists(true);
-        Ok(answer)
+        let mut response = lists(false);
+        response["exact"] = lists(true);
+        Ok(response)
     }
 }

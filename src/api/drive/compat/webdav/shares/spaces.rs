@@ -15,13 +15,13 @@ impl ShareCall<'_> {
     /// share that entry.
     pub(super) async fn follow_path(&self) -> Result<Option<(Self, Option<At>)>> {
         let Some(At::Path(path)) = self.at()? else { return Ok(Some((self.clone(), None))) };
-        let spot = self.mounts().resolve(&path).await?;
-        Ok(match spot {
+        let resolved = self.mounts().resolve(&path).await?;
+        Ok(match resolved {
             ResolvedPath::Own => Some((self.clone(), Some(At::Path(path)))),
             ResolvedPath::Shared(mount, inside) if mount.is_managed() => {
                 Some((self.in_space(mount).await?, Some(At::Path(inside))))
             }
-            ResolvedPath::Shared(..) | ResolvedPath::Index(_) | ResolvedPath::Nowhere => None,
+            ResolvedPath::Shared(..) | ResolvedPath::Index(_) | ResolvedPath::Missing => None,
         })
     }
 
