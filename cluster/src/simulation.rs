@@ -8,15 +8,15 @@
 mod client;
 mod clock;
 mod damaged_databases;
-mod dice;
 mod failing_disks;
+mod faults;
 mod full_disks;
 mod idle;
 mod invariants;
-mod journal;
 mod losses;
 mod node;
-mod trouble;
+mod node_logs;
+mod seeded_random;
 mod world;
 mod wrong_clocks;
 
@@ -39,8 +39,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::client::{Client, Records};
 use self::failing_disks::DiskFaults;
+use self::faults::{AllowedFaults, inject_faults, shrink};
 use self::node::Up;
-use self::trouble::{AllowedFaults, inject_faults, shrink};
 use self::world::World;
 use self::wrong_clocks::LockedVersions;
 use crate::peer::memory::Calls;
@@ -171,7 +171,7 @@ fn run(seed: u64, scenario: Scenario) -> Ending {
 }
 
 async fn simulate(seed: u64, scenario: Scenario, shown: &Mutex<Option<World>>) -> Ending {
-    let _journal = journal::begin();
+    let _journal = node_logs::begin();
     let world = World::bootstrap(seed, scenario).await;
     *shown.lock() = Some(world.clone());
     let records = Records::new();
@@ -249,7 +249,7 @@ async fn run_scenario(seed: u64, scenario: Scenario, world: &World, records: &Ar
         failing_disks::check_nothing_is_damaged(world).await;
     }
     if scenario.shrinks {
-        if trouble::refill_needed_nodes(world).await {
+        if faults::refill_needed_nodes(world).await {
             invariants::converge(world).await;
         }
         for (id, up) in world.up() {

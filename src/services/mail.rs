@@ -19,7 +19,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_config::mail::MailConfig;
-use onggi_mail::letter::{Note, sanitize_line};
+use onggi_mail::compose::{Note, sanitize_line};
 use onggi_mail::smtp::Smtp;
 use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};

@@ -6,12 +6,12 @@
 #[cfg(test)]
 mod first_release;
 pub(crate) mod inbound;
-pub(crate) mod intakes;
 pub(crate) mod open_blobs;
 mod quorum;
 mod relocation;
 mod replicated_blob;
 pub(crate) mod volume_choice;
+pub(crate) mod write_rates;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -35,10 +35,10 @@ use crate::data::read::replica_reads::ReplicaReads;
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::RepairQueue;
 use crate::data::replica_map::{ReplicaMap, ReplicaMapWatch, ReplicaSet, ReplicaSetId};
-use crate::data::write::intakes::DiskWriteRates;
 use crate::data::write::open_blobs::OpenBlob;
 use crate::data::write::relocation::Backlog;
 use crate::data::write::replicated_blob::{Replica, ReplicaWaitOutcome, ReplicatedBlob};
+use crate::data::write::write_rates::DiskWriteRates;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
 use crate::id::{BlobId, ChunkId, NodeId, OwnerKey, VolumeId};

@@ -1,13 +1,13 @@
 //! Moves groups to the nodes that the system group has decided on (docs/internals/nodes.md). Five loops run on every
 //! node. Each derives its next step from the records, so that it continues after a crash at any point.
 //! `PlacementUpdater` reads where everything is, `rebalancer` decides where groups should be (if this node leads the
-//! system group), `residents` opens and retires this node's groups, `group_mover` changes the members of groups that
+//! system group), `local_groups` opens and retires this node's groups, `group_mover` changes the members of groups that
 //! this node leads, and `splitter` splits them. `planner` computes the placement.
 
 mod gone_nodes;
 mod group_mover;
+mod local_groups;
 mod rebalancer;
-mod residents;
 mod splitter;
 mod step;
 mod volume_rebalancer;
@@ -30,9 +30,9 @@ use crate::raft::Group;
 
 pub use gone_nodes::GoneNodes;
 pub use group_mover::{GroupMover, HasBytes};
+pub use local_groups::LocalGroups;
 pub use rebalancer::Rebalancer;
 pub use rebalancer::targets;
-pub use residents::LocalGroups;
 pub use splitter::AutoSplit;
 pub use splitter::Splitter;
 pub use volume_rebalancer::VolumeRebalancer;

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::client::Records;
-use super::trouble::AllowedFaults;
+use super::faults::AllowedFaults;
 use super::world::World;
 use super::{Scenario, run_scenario};
 use crate::id::NodeId;

@@ -1,7 +1,7 @@
 //! Writes mail and sends it by SMTP (docs/cookbook/mail.md). This crate has the wording, the message format and the
 //! SMTP client. `services::mail` decides who gets mail, and when.
 
-pub mod letter;
+pub mod compose;
 pub mod problem;
 mod refusal;
 pub mod smtp;

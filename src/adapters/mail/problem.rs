@@ -10,7 +10,7 @@ use onggi_formats::reason::{Message, Reason};
 use onggi_formats::text::Unreadable;
 use onggi_outbound::quoted;
 
-use crate::letter::LINK_PAGE;
+use crate::compose::LINK_PAGE;
 
 pub const UNDECRYPTABLE: &str = "the mail cannot be decrypted";
 

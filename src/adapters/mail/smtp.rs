@@ -22,7 +22,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use crate::MailAddress;
-use crate::letter::MailContent;
+use crate::compose::MailContent;
 use crate::problem;
 use crate::refusal::{Cause, Refusal, Stage};
 

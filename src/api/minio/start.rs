@@ -6,8 +6,8 @@
 //! Invariant: a directory that MinIO wrote is never served as an empty store.
 
 mod environment;
+mod external;
 mod ldap;
-mod outside;
 mod volumes;
 
 use std::ffi::OsString;
@@ -161,7 +161,7 @@ impl Start {
             *inherited = environment.add_defaults(config.variables);
             ignored.extend(config.ignored);
         }
-        let authority = outside::authorities(&certs, &mut settings, &mut ignored)?;
+        let authority = external::authorities(&certs, &mut settings, &mut ignored)?;
         let mut setup = match multi_host {
             None => environment.translate(data_dirs.len(), &mut settings)?,
             Some(multi_host) => {
@@ -179,10 +179,10 @@ impl Start {
              it, or set MINIO_ROOT_USER and MINIO_ROOT_PASSWORD",
             data_dirs[0]
         );
-        setup.has_provider = outside::openid(&mut environment, &mut settings, &mut ignored)?;
+        setup.has_provider = external::openid(&mut environment, &mut settings, &mut ignored)?;
         setup.has_provider |= ldap::translate(&mut environment, &mut settings, &mut ignored)?;
-        outside::web_origin(&mut environment, &mut settings, &mut ignored);
-        outside::audit(&mut environment, &mut settings, &mut ignored)?;
+        external::web_origin(&mut environment, &mut settings, &mut ignored);
+        external::audit(&mut environment, &mut settings, &mut ignored)?;
         let master_key = environment.master_key(&mut setup)?;
         setup.takeover = match &setup.hosts {
             Some(hosts) => Some(Takeover::for_host_list(&directories, hosts.link.clone(), environment.secrets()?)?),

@@ -3,11 +3,11 @@
 //!
 //! Invariant: data is imported only into a store that no client has used, so nothing that was deleted comes back.
 
-pub mod among;
 mod capacity;
 pub mod config;
-pub mod offer;
+pub mod host_list;
 mod record;
+pub mod remote_files;
 pub mod removal;
 
 use std::fs::{File, OpenOptions};
@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use crate::hosts::Link;
 use crate::setup::NewBucket;
 use crate::start::OWN_FOLDER;
-use crate::takeover::among::HostListTakeover;
+use crate::takeover::host_list::HostListTakeover;
 use crate::takeover::record::{Record, TakeoverCounts, Trace};
 
 /// The folder of MinIO's own files.

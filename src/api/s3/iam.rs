@@ -6,8 +6,8 @@
 //!
 //! Invariant: an unknown parameter is refused, because it could be a restriction.
 
-mod answers;
 mod calls;
+mod responses;
 
 use std::time::{Duration, SystemTime};
 
@@ -28,8 +28,8 @@ use crate::auth::signature::sha256_hex;
 use crate::auth::{AuthOptions, Authenticator, SignedRequest, look_up_secret, session_token};
 use crate::condition_keys;
 use crate::error::{ErrorCode, S3Error};
-use crate::iam::answers::Content;
 use crate::iam::calls::{Call, Service, WITH_LDAP, WITH_TOKEN};
+use crate::iam::responses::Content;
 use crate::reply::{self, APPLICATION_XML, Reply, ReplyBody};
 use crate::request_body::Incoming;
 use crate::router::target::virtual_host_bucket;

@@ -6,7 +6,7 @@
 extern crate onggi_cli_support;
 
 mod create;
-mod place;
+mod location;
 mod repository;
 mod restore;
 
@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::place::BackupLocation;
+use crate::location::BackupLocation;
 use crate::repository::{Damaged, Repository, Snapshot, describe, pieces};
 
 /// The number of concurrent requests. Each holds a piece of 8 MiB in memory.

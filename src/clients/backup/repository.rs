@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::JOBS;
-use crate::place::{BackupLocation, PART};
+use crate::location::{BackupLocation, PART};
 
 pub const FORMAT: u32 = 1;
 const RECORDS: &str = "records";

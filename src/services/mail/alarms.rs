@@ -10,7 +10,7 @@ use onggi_cluster::metadata::mail::query::{self, Recipient};
 use onggi_cluster::metadata::mail::{AlarmNews, MailChange, MailKind};
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_formats::http::timestamp::iso_8601;
-use onggi_mail::letter::{Note, sanitize_line};
+use onggi_mail::compose::{Note, sanitize_line};
 use onggi_mail::smtp::Failure;
 use tokio::time::timeout;
 

@@ -15,7 +15,7 @@ use onggi_cluster::metadata::mail::{MailChange, MailKind, MailLanguage, MailNote
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_formats::reason::Reason;
 use onggi_mail::MailAddress;
-use onggi_mail::letter::{LINK_PAGE, Note};
+use onggi_mail::compose::{LINK_PAGE, Note};
 use onggi_observability::access;
 use onggi_tasks::spawn;
 use sha2::{Digest, Sha256};

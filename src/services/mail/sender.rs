@@ -13,7 +13,7 @@ use onggi_cluster::metadata::mail::{
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_formats::reason::{Message, Reason};
 use onggi_mail::MailAddress;
-use onggi_mail::letter::{MailComposer, Note};
+use onggi_mail::compose::{MailComposer, Note};
 use onggi_mail::problem;
 use onggi_mail::smtp::{Failure, Smtp};
 use tokio::time::{sleep, timeout};

@@ -16,8 +16,8 @@ use crate::data::chunk_message as message;
 use crate::data::counters::Counters;
 use crate::data::repair::RepairQueue;
 use crate::data::replica_map::ReplicaMapWatch;
-use crate::data::write::intakes::DiskWriteRates;
 use crate::data::write::open_blobs::ReceivedBlobs;
+use crate::data::write::write_rates::DiskWriteRates;
 use crate::error::{Error, ErrorKind, Result};
 use crate::peer::{CallPath, Caller, Handler, Handlers, InPieces, Method, Payload, concatenate, payload_bytes};
 

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::data::blob_changes::BlobLayout;
 use crate::data::chunk_message;
 use crate::data::testing::test_nodes::{CHUNK_BYTES, GRACE, OWNER, TestNodes, body, layout_of};
-use crate::data::write::intakes::DiskWriteRates;
+use crate::data::write::write_rates::DiskWriteRates;
 use crate::error::{ErrorKind, Result};
 use crate::id::{BlobId, NodeId, VolumeId};
 use crate::metadata::membership::disk_kind::DiskKind;

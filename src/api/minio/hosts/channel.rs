@@ -25,8 +25,8 @@ use tokio::time::timeout;
 
 use crate::admin::json_reply;
 use crate::hosts::PATH;
-use crate::takeover::among::TakeoverStatus;
-use crate::takeover::offer::{FileRequest, FileResponse};
+use crate::takeover::host_list::TakeoverStatus;
+use crate::takeover::remote_files::{FileRequest, FileResponse};
 
 /// The header that carries the request, so that a host can answer before it is able to read bodies.
 const HEADER: &str = "x-onggi-question";

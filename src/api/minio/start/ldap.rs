@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use crate::start::Settings;
 use crate::start::environment::Environment;
-use crate::start::outside::in_memory_file;
+use crate::start::external::in_memory_file;
 
 const ORIGIN: &str = "MINIO_IDENTITY_LDAP_SERVER_ADDR";
 

@@ -20,7 +20,7 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_formats::text::straightened;
 use onggi_observability::access;
 
-use crate::iam::answers::{Content, ListedIdentity};
+use crate::iam::responses::{Content, ListedIdentity};
 use crate::iam::{IamFault, Result};
 use crate::router::Query;
 use onggi_services::access::authorization::RequestSender;

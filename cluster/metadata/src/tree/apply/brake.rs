@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::id::EntryId;
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::TreeDraft;
-use crate::tree::apply::litter::trash_or_delete;
+use crate::tree::apply::leftovers::trash_or_delete;
 use crate::tree::apply::trash::deletable;
 use crate::tree::command::{At, Brake};
 use crate::tree::{DeviceDeletes, query};

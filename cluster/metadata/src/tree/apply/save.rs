@@ -13,7 +13,7 @@ use crate::object;
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::copy::copy_revision;
 use crate::tree::apply::draft::{LocatedEntry, Route, TreeDraft, changed};
-use crate::tree::apply::litter::delete_permanently;
+use crate::tree::apply::leftovers::delete_permanently;
 use crate::tree::apply::trash::root_exists;
 use crate::tree::command::{At, SaveFile, WriteMode};
 use crate::tree::helper_files::{has_other_extension, is_backup_of, is_draft_of, is_helper, is_random, is_temporary};

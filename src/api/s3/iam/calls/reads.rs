@@ -7,8 +7,8 @@ use onggi_cluster::metadata::account::iam::{
     BUILT_IN_POLICY, GROUP, IamUserRecord, ListIdentities, MANAGED_POLICY, ROLE,
 };
 
-use crate::iam::answers::{Content, ListedIdentity};
 use crate::iam::calls::{Call, Subject};
+use crate::iam::responses::{Content, ListedIdentity};
 use crate::iam::{IamFault, Result};
 use onggi_services::{Principal, Services};
 

@@ -25,8 +25,8 @@ use onggi_services::{
 use onggi_types::format::Level;
 
 use crate::condition_keys;
-use crate::iam::answers::Content;
 use crate::iam::calls::{Call, no_such_policy, stored_policy_name};
+use crate::iam::responses::Content;
 use crate::iam::{IamFault, Result};
 
 /// The default duration of a role's session. A call may ask for another duration, up to the role's maximum.

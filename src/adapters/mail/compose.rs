@@ -201,7 +201,7 @@ let advice = if self.language == MailLanguage::Korean { alarm_advice::korean(nam
 mod tests {
     use onggi_metadata::mail::{MailKind, MailLanguage};
 
-    use crate::letter::{MailComposer, Note, SUBJECT_CHARS_MAX};
+    use crate::compose::{MailComposer, Note, SUBJECT_CHARS_MAX};
 
     const ANN: MailComposer<'static> =
         MailComposer { user: "ann", language: MailLanguage::English, origin: "https://a.example" };

@@ -20,8 +20,8 @@ use tokio::task::spawn_blocking;
 use crate::hosts::Link;
 use crate::hosts::channel::{Answer, Question};
 use crate::takeover::config::Config;
-use crate::takeover::offer::{self, FileRequest, FileResponse, RemoteHost};
 use crate::takeover::record::{self, Record, TakeoverCounts, Trace};
+use crate::takeover::remote_files::{self, FileRequest, FileResponse, RemoteHost};
 use crate::takeover::{INTO_USED_STORE, LOG_INTERVAL, RAN_MEANWHILE, State, Takeover, WRONG_SECRETS, has_files};
 
 const POLL: Duration = Duration::from_millis(500);
@@ -102,7 +102,7 @@ impl Takeover {
         let directories = self.directories.clone();
         let read = move || {
             let _held = permit;
-            offer::answer(&directories, &path, request)
+            remote_files::answer(&directories, &path, request)
         };
         spawn_blocking(read).await.ok()
     }
