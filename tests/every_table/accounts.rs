@@ -120,7 +120,7 @@ async fn fill_sign_ins(home: &Store, ann: UserId, ben: UserId) {
     };
     home.commit_system(SystemChange::ChangeIamUser { account: ann, name: "robot".to_owned(), change: create }).await;
     home.commit_system(SystemChange::ChangeFactors(FactorChange::Require { user: ben, is_required: true })).await;
-    let vouched = PersonChange::Vouched {
+    let vouched = PersonChange::SignedIn {
         subject: "https://provider.example cem".to_owned(),
         name: "cem".to_owned(),
         quota_bytes: None,

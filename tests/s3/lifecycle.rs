@@ -75,10 +75,10 @@ async fn rules_are_given_back_until_they_are_removed() {
     rules[1].filter = Some(LifecycleRuleFilter::builder().and(both).build());
     rules[1].noncurrent_version_expiration = Some(noncurrent);
     set(&client, &bucket, rules.clone()).await;
-    let standing = get().await.unwrap();
-    assert_eq!(standing.rules(), rules);
+    let existing = get().await.unwrap();
+    assert_eq!(existing.rules(), rules);
     let size = Some(&TransitionDefaultMinimumObjectSize::AllStorageClasses128K);
-    assert_eq!(standing.transition_default_minimum_object_size(), size);
+    assert_eq!(existing.transition_default_minimum_object_size(), size);
 
     for _ in 0..2 {
         client.delete_bucket_lifecycle().bucket(&bucket).send().await.unwrap();

@@ -95,8 +95,8 @@ async fn what_is_published_is_read_without_credentials() {
 #[tokio::test]
 async fn a_public_access_block_shuts_out_everybody_and_nobody_who_is_named() {
     let (client, bucket, server) = bucket_with_objects().await;
-    let standing = || client.get_public_access_block().bucket(&bucket).send();
-    assert_eq!(code(&standing().await), "NoSuchPublicAccessBlockConfiguration");
+    let existing = || client.get_public_access_block().bucket(&bucket).send();
+    assert_eq!(code(&existing().await), "NoSuchPublicAccessBlockConfiguration");
     set_policy(&client, &bucket, json!([allow("*", json!("s3:GetObject"), keys(&bucket, "open/*"))])).await;
     let read = async || get(&server, &format!("/{bucket}/open/a"), &[]).await.status;
     assert_eq!(read().await, 200);
@@ -105,7 +105,7 @@ async fn a_public_access_block_shuts_out_everybody_and_nobody_who_is_named() {
     let all = all.block_public_policy(true).restrict_public_buckets(true).build();
     let put = client.put_public_access_block().bucket(&bucket).public_access_block_configuration(all.clone());
     put.send().await.unwrap();
-    assert_eq!(standing().await.unwrap().public_access_block_configuration(), Some(&all));
+    assert_eq!(existing().await.unwrap().public_access_block_configuration(), Some(&all));
     assert_eq!(read().await, 403);
     let policy = client.get_bucket_policy().bucket(&bucket).send().await.unwrap().policy.unwrap();
     let again = client.put_bucket_policy().bucket(&bucket).policy(policy).send().await;
@@ -115,7 +115,7 @@ async fn a_public_access_block_shuts_out_everybody_and_nobody_who_is_named() {
         .await;
     other_client().await.get_object().bucket(&bucket).key("open/a").send().await.unwrap();
     client.delete_public_access_block().bucket(&bucket).send().await.unwrap();
-    assert_eq!(code(&standing().await), "NoSuchPublicAccessBlockConfiguration");
+    assert_eq!(code(&existing().await), "NoSuchPublicAccessBlockConfiguration");
 }
 
 /// Terraform sets and removes ownership controls.
@@ -127,16 +127,16 @@ async fn ownership_controls_come_and_go() {
         let controls = OwnershipControls::builder().rules(rule).build().unwrap();
         client.put_bucket_ownership_controls().bucket(&bucket).ownership_controls(controls).send()
     };
-    let standing = || client.get_bucket_ownership_controls().bucket(&bucket).send();
-    assert_eq!(code(&standing().await), "OwnershipControlsNotFoundError");
+    let existing = || client.get_bucket_ownership_controls().bucket(&bucket).send();
+    assert_eq!(code(&existing().await), "OwnershipControlsNotFoundError");
     use ObjectOwnership::{BucketOwnerEnforced, BucketOwnerPreferred, ObjectWriter};
     for ownership in [ObjectWriter, BucketOwnerPreferred, BucketOwnerEnforced] {
         put(ownership.clone()).await.unwrap();
-        let rules = standing().await.unwrap().ownership_controls.unwrap().rules;
+        let rules = existing().await.unwrap().ownership_controls.unwrap().rules;
         assert_eq!(rules[0].object_ownership(), &ownership);
     }
     client.delete_bucket_ownership_controls().bucket(&bucket).send().await.unwrap();
-    assert_eq!(code(&standing().await), "OwnershipControlsNotFoundError");
+    assert_eq!(code(&existing().await), "OwnershipControlsNotFoundError");
 }
 
 #[tokio::test]

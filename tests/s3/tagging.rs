@@ -66,16 +66,16 @@ async fn tags_of_buckets_by_arn() {
         };
         Connection::new(server.address).send(&signer.sign(&wire, Proof::Header).0).await
     };
-    let standing = async || {
+    let existing = async || {
         let tags = client.get_bucket_tagging().bucket(&bucket).send().await.unwrap().tag_set;
         tags.iter().map(|tag| format!("{}={}", tag.key(), tag.value())).collect::<Vec<_>>()
     };
     assert_eq!(send("GET", &bucket, &[], &[]).await.status, 200, "no tags are no error");
     assert_eq!(send("POST", &bucket, &[], &[("a", "1"), ("b", "2")]).await.status, 204);
     assert_eq!(send("POST", &bucket, &[], &[("b", "3"), ("c", "4")]).await.status, 204);
-    assert_eq!(standing().await, ["a=1", "b=3", "c=4"]);
+    assert_eq!(existing().await, ["a=1", "b=3", "c=4"]);
     assert_eq!(send("DELETE", &bucket, &["a", "c", "none"], &[]).await.status, 204);
-    assert_eq!(standing().await, ["b=3"]);
+    assert_eq!(existing().await, ["b=3"]);
     let names: Vec<_> = (0..50).map(|number| format!("k{number}")).collect();
     let fifty: Vec<_> = names.iter().map(|name| (name.as_str(), "")).collect();
     assert_eq!(send("POST", &bucket, &[], &fifty).await.code, "BadRequest", "one too many");

@@ -123,7 +123,7 @@ static TABLE: &[Row] = &[
     row(
         "the user name",
         characters(USER_NAME_CHARACTERS),
-        &["CreateUser.name", "CreateSpace.name", "MirroredUser.name", "Vouched.name", "CreateKeyAsAdmin.maker"],
+        &["CreateUser.name", "CreateSpace.name", "MirroredUser.name", "SignedIn.name", "CreateKeyAsAdmin.maker"],
     ),
     row(
         "the access key",
@@ -163,9 +163,9 @@ static TABLE: &[Row] = &[
     row("the versions of the key", (NAMED_KEY_VERSIONS + 1) * WRAPPED_KEY_BYTES, &["RotateKey.versions"]),
     row("the encryption context", ENCRYPTION_CONTEXT_BYTES, &["SealedKey.context"]),
     // An issuer, and a subject of up to 255 characters (OpenID Connect Core 1.0 §2).
-    row("the subject", 1024, &["Vouched.subject", "LinkSubject.subject", "SetDirectoryGroups.subject"]),
+    row("the subject", 1024, &["SignedIn.subject", "LinkSubject.subject", "SetDirectoryGroups.subject"]),
     row("the name of the directory's group", 4096, &["DirectoryGroup.dn", "DirectoryGroup.names"]),
-    row("the refresh token", REFRESH_TOKEN_BYTES + SEAL_BYTES, &["Vouched.sealed_token", "EndCheck.sealed_token"]),
+    row("the refresh token", REFRESH_TOKEN_BYTES + SEAL_BYTES, &["SignedIn.sealed_token", "EndCheck.sealed_token"]),
     row("the list of IAM groups", IAM_LINKS * IAM_NAME_BYTES, &["SetIamGroups.groups", "LeaveIamGroups.groups"]),
     row("the path of the IAM user", IAM_PATH_BYTES, &["Create.path", "IamUpdate.path"]),
     row(
@@ -245,8 +245,8 @@ static TABLE: &[Row] = &[
     ),
     row("the mail address", 254, &["SetMailAddress.address", "InviteUser.address", "SendMailLink.address"]),
     row("the user name", characters(USER_NAME_CHARACTERS), &["InviteUser.name", "MailNote.by"]),
-    row("the mail", 8 << 10, &["InviteUser.sealed", "SendMailLink.sealed", "MailNote.sealed", "AlarmNews.sealed"]),
-    row("the name of the alarm", characters(255), &["AlarmNews.name"]),
+    row("the mail", 8 << 10, &["InviteUser.sealed", "SendMailLink.sealed", "MailNote.sealed", "AlarmChange.sealed"]),
+    row("the name of the alarm", characters(255), &["AlarmChange.name"]),
     row(
         "the problem",
         FOREIGN_PROBLEM_BYTES,

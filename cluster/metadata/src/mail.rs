@@ -165,7 +165,7 @@ pub enum MailResult {
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]
-pub struct AlarmNews {
+pub struct AlarmChange {
     pub host: u64,
     pub name: String,
     pub is_raised: bool,
@@ -217,7 +217,7 @@ pub enum MailChange {
     ReportMailProblem { problem: String },
     /// Notifies all admins of the alarm changes that are not on record yet.
     #[tag(8)]
-    AnnounceAlarms { news: Vec<AlarmNews> },
+    AnnounceAlarms { news: Vec<AlarmChange> },
     /// The user has opened the web page in this language. Does nothing once the user has chosen one.
     #[tag(9)]
     FollowLanguage { user: UserId, language: MailLanguage },

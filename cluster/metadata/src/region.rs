@@ -97,7 +97,7 @@ pub struct RegionAccountsRecord {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
 pub struct AccountsReport {
     /// The revision of this cluster's accounts that the region has received.
-    pub told: u64,
+    pub sent_revision: u64,
     /// Why the region accepts no users. Empty if it accepts them.
     pub refusal: String,
     /// The first users that were left out there, and why.

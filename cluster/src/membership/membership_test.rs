@@ -55,14 +55,14 @@ async fn a_store_of_one_node_goes_on_record_once() {
     assert_eq!(groups.len(), 17);
     assert!(groups.iter().all(|group| group.voters == [NodeId(1)] && group.target == [NodeId(1)] && group.step == 1));
 
-    let standing = cluster.metadata().read(Route::System, membership::query::authority).await.unwrap().unwrap();
-    assert_eq!(membership.bootstrap(new_node(1), &standing).await.unwrap(), NodeId(1));
+    let existing = cluster.metadata().read(Route::System, membership::query::authority).await.unwrap().unwrap();
+    assert_eq!(membership.bootstrap(new_node(1), &existing).await.unwrap(), NodeId(1));
     assert_eq!(cluster.metadata().read(Route::System, membership::query::groups).await.unwrap(), groups);
 
     let other = membership.bootstrap(new_node(1), &authority()).await.unwrap_err().to_string();
     expect!["the certificate authority in the data directory is not the one on record in the cluster"]
         .assert_eq(&other);
-    let other = membership.bootstrap(new_node(2), &standing).await.unwrap_err().to_string();
+    let other = membership.bootstrap(new_node(2), &existing).await.unwrap_err().to_string();
     expect!["the cluster already has disks, and this disk is not one of them: join with a token instead"]
         .assert_eq(&other);
     cluster.stop().await;
@@ -70,7 +70,7 @@ async fn a_store_of_one_node_goes_on_record_once() {
 
     let engine = engine.open().await;
     let recorded = MembershipRecords::read(engine.metadata_store(), &[1; 16]).unwrap();
-    assert_eq!(recorded.authority, Some(standing));
+    assert_eq!(recorded.authority, Some(existing));
     assert_eq!(recorded.node.map(|record| record.node), Some(NodeId(1)));
     let stranger = MembershipRecords::read(engine.metadata_store(), &[9; 16]).unwrap();
     assert!(stranger.node.is_none() && stranger.nodes.len() == 1);

@@ -20,7 +20,7 @@ use futures::{StreamExt, stream};
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::iam::{GROUP, MANAGED_POLICY};
-use onggi_cluster::metadata::account::person::{self, PersonChange, PersonRecord, Word};
+use onggi_cluster::metadata::account::person::{self, AccessVerdict, PersonChange, PersonRecord};
 use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::names::check_user_name;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
@@ -261,16 +261,16 @@ impl SingleSignOn {
     }
 
     /// Returns whether the groups admit the person, and whether as an admin.
-    fn verdict_for_claims(&self, claims: &Claims) -> Word {
+    fn verdict_for_claims(&self, claims: &Claims) -> AccessVerdict {
         let config = &self.options.config;
         let groups = claims.texts(&config.groups_claim);
         // Keycloak writes the path of a group.
         let is_same = |named: &str, group: &str| named.trim_start_matches('/') == group.trim_start_matches('/');
         let is_in = |named: &[String]| named.iter().any(|named| groups.iter().any(|group| is_same(named, group)));
         if is_in(&config.allowed_groups) || config.allowed_groups.iter().any(|group| group == "*") {
-            Word::In { admin: (!config.admin_groups.is_empty()).then(|| is_in(&config.admin_groups)) }
+            AccessVerdict::Allowed { admin: (!config.admin_groups.is_empty()).then(|| is_in(&config.admin_groups)) }
         } else {
-            Word::Out
+            AccessVerdict::Denied
         }
     }
 
@@ -278,8 +278,8 @@ impl SingleSignOn {
     /// not decide that.
     fn admit(&self, claims: &Claims) -> Result<Option<bool>, SignOnError> {
         match self.verdict_for_claims(claims) {
-            Word::In { admin } => Ok(admin),
-            Word::Out | Word::Unknown => {
+            AccessVerdict::Allowed { admin } => Ok(admin),
+            AccessVerdict::Denied | AccessVerdict::Unknown => {
                 let claim = self.options.config.groups_claim.clone();
                 let text = format!("the claim `{claim}` names no group that may use this server");
                 Err(SignOnError::NotAdmitted(Reason::NoAllowedGroupInClaim { claim }.message(text)))
@@ -323,7 +323,7 @@ impl SingleSignOn {
                 name
             }
         };
-        let change = PersonChange::Vouched {
+        let change = PersonChange::SignedIn {
             sealed_token: self.seal_refresh_token(&subject, refresh)?,
             subject,
             name: name.clone(),
@@ -496,15 +496,15 @@ impl SingleSignOn {
         self.commit(PersonChange::BeginCheck { user, step }).await?;
         let (verdict, refresh) = self.query_provider(&person).await;
         let sealed_token = self.seal_refresh_token(&person.subject, refresh)?;
-        self.commit(PersonChange::EndCheck { user, step: step + 1, sealed_token, word: verdict }).await?;
-        if verdict == Word::Out {
+        self.commit(PersonChange::EndCheck { user, step: step + 1, sealed_token, verdict }).await?;
+        if verdict == AccessVerdict::Denied {
             tracing::info!(target: "onggi::audit", user = user.0, "the identity provider no longer vouches for the user");
         }
         Ok(())
     }
 
     /// Refreshes the person's token at the provider. Returns the result of the check, and the next refresh token.
-    async fn query_provider(&self, person: &PersonRecord) -> (Word, Option<Secret>) {
+    async fn query_provider(&self, person: &PersonRecord) -> (AccessVerdict, Option<Secret>) {
         let opened = person.sealed_token.as_ref().and_then(|sealed| self.secrets.open(&person.subject, sealed).ok());
         let token = opened.and_then(|token| String::from_utf8(token).ok());
         // The token of an earlier provider is not shown to this one.
@@ -513,12 +513,12 @@ impl SingleSignOn {
             .ok()
             .and_then(|main| Some((main, person.subject.strip_prefix(&main.issuer)?.strip_prefix(' ')?)));
         let (Some(token), Some((provider, subject))) = (token, provider_and_subject) else {
-            return (if self.is_overdue(person) { Word::Out } else { Word::Unknown }, None);
+            return (if self.is_overdue(person) { AccessVerdict::Denied } else { AccessVerdict::Unknown }, None);
         };
         let grant = [("grant_type", "refresh_token"), ("refresh_token", &token)];
         let (verdict, refresh) = match provider.exchange(self.client(), &grant).await {
             Ok(issued) => (self.verdict_for_refresh(&issued, subject, person.user).await, issued.refresh),
-            Err(SignOnError::Ended) => (Ok(Word::Out), None),
+            Err(SignOnError::Ended) => (Ok(AccessVerdict::Denied), None),
             Err(why) => (Err(why), None),
         };
         let unknown = |why: SignOnError| {
@@ -531,10 +531,10 @@ impl SingleSignOn {
                     why,
                     "cannot check a person for longer than `oidc.unchecked_max`, who is disabled"
                 );
-                return Word::Out;
+                return AccessVerdict::Denied;
             }
             tracing::warn!(user, why, "cannot check a person, who stays in");
-            Word::Unknown
+            AccessVerdict::Unknown
         };
         (verdict.unwrap_or_else(unknown), refresh)
     }
@@ -549,7 +549,7 @@ impl SingleSignOn {
         issued: &IssuedTokens,
         subject: &str,
         user: UserId,
-    ) -> Result<Word, SignOnError> {
+    ) -> Result<AccessVerdict, SignOnError> {
         let (verdict, claims) = match self.id_claims(issued).await? {
             Some(claims) if claims.subject() != subject => {
                 return Err(SignOnError::Invalid("it is of another person".into()));
@@ -567,7 +567,7 @@ impl SingleSignOn {
                     (self.verdict_for_claims(&claims), claims)
                 } else if !needs_groups {
                     // The groups may be only in the ID token.
-                    (Word::In { admin: None }, claims)
+                    (AccessVerdict::Allowed { admin: None }, claims)
                 } else {
                     return Err(SignOnError::Invalid("the refresh brought neither an ID token nor groups".into()));
                 }
@@ -575,7 +575,7 @@ impl SingleSignOn {
         };
         // Without an ID token, a missing claim proves nothing, because the groups may be only in that token.
         let has_team_info = issued.id_token.is_some() || !self.wants_groups(&claims);
-        if verdict != Word::Out
+        if verdict != AccessVerdict::Denied
             && has_team_info
             && let Err(error) = self.sync_teams(user, &claims).await
         {

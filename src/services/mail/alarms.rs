@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use onggi_cluster::metadata::mail::query::{self, Recipient};
-use onggi_cluster::metadata::mail::{AlarmNews, MailChange, MailKind};
+use onggi_cluster::metadata::mail::{AlarmChange, MailChange, MailKind};
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_formats::http::timestamp::iso_8601;
 use onggi_mail::compose::{Note, sanitize_line};
@@ -99,7 +99,7 @@ impl AlarmWatch {
                 Some(text) => Note::AlarmRaised { host, name, text, time },
                 None => Note::AlarmOver { host, name, time },
             };
-            changes.push(AlarmNews { host, name: alarm.1.clone(), is_raised, sealed: Some(mail.seal(&note)?) });
+            changes.push(AlarmChange { host, name: alarm.1.clone(), is_raised, sealed: Some(mail.seal(&note)?) });
             if is_raised {
                 raised.push(alarm);
                 notes.push(note);
@@ -131,7 +131,7 @@ impl AlarmWatch {
     async fn record_direct_mails(&mut self, mail: &MailService) {
         let mut changes = Vec::new();
         for (host, name) in self.mailed_directly.clone() {
-            changes.push(AlarmNews { host, name, is_raised: true, sealed: None });
+            changes.push(AlarmChange { host, name, is_raised: true, sealed: None });
         }
         if !changes.is_empty() && commit(&mail.metadata, MailChange::AnnounceAlarms { news: changes }).await.is_ok() {
             self.mailed_directly.clear();

@@ -87,7 +87,7 @@ impl RegionService {
             let revision = region::query::accounts_revision(view)?;
             let record = region::query::region_accounts(view, &name)?;
             // A region that does not answer may come back in an earlier state.
-            let is_in_sync = |report: &AccountsReport| report.told == revision && report.refusal.is_empty();
+            let is_in_sync = |report: &AccountsReport| report.sent_revision == revision && report.refusal.is_empty();
             Ok(record.map(|record| RegionAccounts { is_in_sync: is_in_sync(&record.report), record }))
         });
         read.await

@@ -63,7 +63,7 @@ pub struct DirectoryGroup {
 pub enum PersonChange {
     /// The person has signed in. Creates the user if the subject has none; the outcome is `UserCreated` in any case.
     #[tag(0, level = 2)]
-    Vouched {
+    SignedIn {
         subject: String,
         /// The name to give to a new user.
         name: String,
@@ -82,7 +82,7 @@ pub enum PersonChange {
     BeginCheck { user: UserId, step: u64 },
     /// Records the result of a check. Refused unless the record has `step`.
     #[tag(2, level = 2)]
-    EndCheck { user: UserId, step: u64, sealed_token: Option<Bytes>, word: Word },
+    EndCheck { user: UserId, step: u64, sealed_token: Option<Bytes>, verdict: AccessVerdict },
     /// Sets the IAM groups with which temporary credentials are issued.
     #[tag(3, level = 3)]
     SetIamGroups { user: UserId, groups: Vec<String> },
@@ -101,19 +101,19 @@ pub enum PersonChange {
 
 /// The provider's verdict on whether a person still has access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
-pub enum Word {
+pub enum AccessVerdict {
     #[tag(0)]
     Unknown,
     #[tag(1)]
-    In { admin: Option<bool> },
+    Allowed { admin: Option<bool> },
     #[tag(2)]
-    Out,
+    Denied,
 }
 
 pub(crate) fn change(draft: &mut Draft<'_>, change: &PersonChange) -> Decision<Outcome> {
     let now_ms = draft.time_ms;
     match change {
-        PersonChange::Vouched {
+        PersonChange::SignedIn {
             subject,
             name,
             quota_bytes,
@@ -129,7 +129,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &PersonChange) -> Decision<O
             // A token that was issued before the provider's last verdict may still be valid, and must not override the
             // verdict.
             if *issued_ms > person.heard_ms {
-                apply_verdict(draft, &mut person, Word::In { admin: *admin }, *issued_ms)?;
+                apply_verdict(draft, &mut person, AccessVerdict::Allowed { admin: *admin }, *issued_ms)?;
             }
             if sealed_token.is_some() {
                 person.sealed_token.clone_from(sealed_token);
@@ -143,7 +143,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &PersonChange) -> Decision<O
             draft.put(SystemSpace.person(*user), &person);
             Ok(Outcome::Done)
         }
-        PersonChange::EndCheck { user, step, sealed_token, word: verdict } => {
+        PersonChange::EndCheck { user, step, sealed_token, verdict } => {
             let mut person = at_step(draft, *user, *step)?;
             person.sealed_token = sealed_token.clone().or(person.sealed_token);
             let verdict_ms = draft.latest.unix_ms;
@@ -236,12 +236,17 @@ fn at_step(draft: &Draft<'_>, user: UserId, step: u64) -> Decision<PersonRecord>
 }
 
 /// Changes the user according to the verdict that the provider gave at `verdict_ms`.
-fn apply_verdict(draft: &mut Draft<'_>, person: &mut PersonRecord, verdict: Word, verdict_ms: u64) -> Decision<()> {
+fn apply_verdict(
+    draft: &mut Draft<'_>,
+    person: &mut PersonRecord,
+    verdict: AccessVerdict,
+    verdict_ms: u64,
+) -> Decision<()> {
     let before: UserRecord = draft.get(&SystemSpace.user(person.user))?.ok_or(Refusal::NoSuchUser)?;
     let mut user = before.clone();
     match verdict {
-        Word::Unknown => return Ok(()),
-        Word::In { admin } => {
+        AccessVerdict::Unknown => return Ok(()),
+        AccessVerdict::Allowed { admin } => {
             user.enabled |= std::mem::take(&mut person.is_out);
             // A user from another region is not made an admin, because changes from its home region would then be
             // ignored.
@@ -249,7 +254,7 @@ fn apply_verdict(draft: &mut Draft<'_>, person: &mut PersonRecord, verdict: Word
                 user.admin = admin.unwrap_or(user.admin);
             }
         }
-        Word::Out => {
+        AccessVerdict::Denied => {
             person.is_out |= std::mem::take(&mut user.enabled);
             person.sealed_token = None;
             end_sign_ins(draft, person.user)?;
@@ -360,7 +365,7 @@ mod tests {
         let subject = subject.to_owned();
         let name = name.to_owned();
         let sealed_token = None;
-        let change = PersonChange::Vouched {
+        let change = PersonChange::SignedIn {
             subject,
             name,
             quota_bytes: None,
@@ -373,7 +378,7 @@ mod tests {
     }
 
     fn put_out(group: &mut TestGroup) {
-        let change = PersonChange::EndCheck { user: ANN, step: 0, sealed_token: None, word: Word::Out };
+        let change = PersonChange::EndCheck { user: ANN, step: 0, sealed_token: None, verdict: AccessVerdict::Denied };
         assert_eq!(group.commit_system(SystemChange::ChangePerson(change)), Outcome::Done);
     }
 

@@ -79,7 +79,7 @@ mod tests {
         ] {
             assert_eq!(group.commit_system(change), Outcome::Refused(Refusal::NoSuchUser));
         }
-        let adoption = PersonChange::Vouched {
+        let adoption = PersonChange::SignedIn {
             subject: "ldap uid:1".to_owned(),
             name,
             quota_bytes: None,

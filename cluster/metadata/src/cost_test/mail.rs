@@ -1,7 +1,7 @@
 //! The commands about mail.
 
 use super::*;
-use crate::mail::{AlarmNews, MailChange, MailKind, MailResult, query};
+use crate::mail::{AlarmChange, MailChange, MailKind, MailResult, query};
 
 impl Proposal for MailChange {
     fn change(self) -> Change {
@@ -48,5 +48,5 @@ pub(super) fn measure(bed: &mut Bed) {
     bed.flat(MailChange::ChooseMail { user, language: any(), muted: any() });
     bed.flat(note(user));
     bed.flat(MailChange::ReportMailProblem { problem: any() });
-    bed.linear(MailChange::AnnounceAlarms { news: vec![AlarmNews { is_raised: true, ..any() }] });
+    bed.linear(MailChange::AnnounceAlarms { news: vec![AlarmChange { is_raised: true, ..any() }] });
 }

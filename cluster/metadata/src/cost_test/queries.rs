@@ -268,7 +268,7 @@ fn measure_trees(bed: &mut Bed) {
         tree::find_below(view, space, top, &path("001/file"));
         tree::find_anywhere(view, space, file);
         tree::route_of(view, space, nested);
-        tree::whereabouts(view, space, file);
+        tree::entry_state(view, space, file);
         tree::occupant(view, space, wide, "001");
         tree::list_folder(view, space, wide, None, PAGE);
         tree::walk(view, space, &walk);
@@ -289,7 +289,7 @@ fn measure_trees(bed: &mut Bed) {
         tree::activity(view, space, recent);
         tree::activity(view, space, Activity { files_only: false, ..recent });
         tree::changes(view, space, root, true, &ChangesAfter::default(), PAGE);
-        tree::news(view, space, 0, PAGE);
+        tree::feed_events(view, space, 0, PAGE);
         tree::vacated_places(view, space, 1, PAGE);
         tree::preview(view, space, &rewind);
         tree::earliest(view, space);

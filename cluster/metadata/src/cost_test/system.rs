@@ -37,7 +37,7 @@ fn key_of(name: &str) -> SystemChange {
 }
 
 fn sign_in_externally(name: &str) -> SystemChange {
-    SystemChange::ChangePerson(PersonChange::Vouched {
+    SystemChange::ChangePerson(PersonChange::SignedIn {
         subject: name.to_owned(),
         name: name.to_owned(),
         quota_bytes: None,

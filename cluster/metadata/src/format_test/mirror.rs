@@ -44,7 +44,7 @@ pub(super) fn samples() -> Vec<Sample> {
 }
 
 fn report() -> AccountsReport {
-    AccountsReport { told: 300, refusal: "no".to_owned(), left_out: pairs(), left_out_count: 2 }
+    AccountsReport { sent_revision: 300, refusal: "no".to_owned(), left_out: pairs(), left_out_count: 2 }
 }
 
 fn commands() -> Vec<Command> {

@@ -54,8 +54,8 @@ fn the_first_end_counts_and_disabled_rules_do_not() {
     let off = LifecycleRule { enabled: false, ..of("off", Expiration::Days(1)) };
     let early = of("early", Expiration::Date(date));
     let object = ObjectTraits { bytes: 1, tags: &Pairs::new() };
-    let first = |standing: &[&LifecycleRule]| {
-        let rules = rules(standing.iter().map(|rule| (*rule).clone()).collect());
+    let first = |existing: &[&LifecycleRule]| {
+        let rules = rules(existing.iter().map(|rule| (*rule).clone()).collect());
         rules.object_expiry("k", object, WRITTEN_MS).map(|expiry| expiry.rule.to_owned())
     };
     assert_eq!(first(&[&late, &off]).as_deref(), Some("late"));

@@ -1,7 +1,7 @@
 use bytes::Bytes;
 use onggi_types::format::Level;
 
-use super::{AlarmNews, MailChange, MailKind, MailLanguage, MailNote, MailResult, QueuedMailRecord, query};
+use super::{AlarmChange, MailChange, MailKind, MailLanguage, MailNote, MailResult, QueuedMailRecord, query};
 use crate::account::person::PersonChange;
 use crate::account::{PasswordHash, SetPassword};
 use crate::command::{Change, Command};
@@ -145,7 +145,7 @@ fn what_ends_a_link() {
             }
         },
         |group| {
-            group.commit_system(SystemChange::ChangePerson(PersonChange::Vouched {
+            group.commit_system(SystemChange::ChangePerson(PersonChange::SignedIn {
                 subject: "1".to_owned(),
                 name: "ann".to_owned(),
                 quota_bytes: None,
@@ -248,7 +248,7 @@ fn admins_hear_once_of_each_change_of_an_alarm() {
     let mut group = group();
     set_address(&mut group, UserId::ROOT, "root@example.com");
     for is_raised in [false, true, true, false, false] {
-        let news = vec![AlarmNews { host: 1, name: "Full".to_owned(), is_raised, sealed: Some(Bytes::new()) }];
+        let news = vec![AlarmChange { host: 1, name: "Full".to_owned(), is_raised, sealed: Some(Bytes::new()) }];
         commit(&mut group, MailChange::AnnounceAlarms { news });
     }
     assert_eq!(query::queued_mail(&group.records, UserId::ROOT, MailKind::Alarms).unwrap().unwrap().notes.len(), 2);

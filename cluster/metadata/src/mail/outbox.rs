@@ -5,7 +5,7 @@ use crate::apply::{Decision, Draft};
 use crate::id::UserId;
 use crate::key::SystemSpace;
 use crate::mail::{
-    AlarmNews, MailBudgetRecord, MailKind, MailLinkRecord, MailNote, MailResult, QueuedMailRecord, RefusedMail, query,
+    AlarmChange, MailBudgetRecord, MailKind, MailLinkRecord, MailNote, MailResult, QueuedMailRecord, RefusedMail, query,
 };
 
 const MINUTE_MS: u64 = 60_000;
@@ -156,10 +156,10 @@ fn record_result(draft: &mut Draft<'_>, mail: &QueuedMailRecord, result: &MailRe
     Ok(())
 }
 
-pub(super) fn announce(draft: &mut Draft<'_>, alarm_changes: &[AlarmNews]) -> Decision<()> {
+pub(super) fn announce(draft: &mut Draft<'_>, alarm_changes: &[AlarmChange]) -> Decision<()> {
     let mut state = query::mail_state(draft.view())?;
     let admins = query::alarm_recipients(draft.view())?;
-    for AlarmNews { host, name, is_raised, sealed } in alarm_changes {
+    for AlarmChange { host, name, is_raised, sealed } in alarm_changes {
         let alarm = (*host, name.clone());
         match (*is_raised, state.alarms.contains(&alarm)) {
             (true, false) if state.alarms.len() < ALARMS_MAX => state.alarms.push(alarm),

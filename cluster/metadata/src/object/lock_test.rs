@@ -324,10 +324,10 @@ fn is_locked(lock: &ObjectLock, bypass: bool, now_ms: u64) -> bool {
 fn check_kept(before: &VersionRecord, after: Option<&VersionRecord>, step: &Step) {
     let after = after.unwrap_or_else(|| panic!("{step:?} took away {before:?}"));
     assert_eq!((&after.kind, after.modified_ms), (&before.kind, before.modified_ms), "{step:?}");
-    if let Some(standing) = before.lock.retention {
+    if let Some(existing) = before.lock.retention {
         let retention = after.lock.retention.expect("the retention stays");
-        assert_eq!(retention.mode, standing.mode, "{step:?}");
-        assert!(retention.until_s >= standing.until_s, "{step:?} shortened {standing:?}");
+        assert_eq!(retention.mode, existing.mode, "{step:?}");
+        assert!(retention.until_s >= existing.until_s, "{step:?} shortened {existing:?}");
     }
     if !matches!(step, Step::Hold { .. }) {
         assert_eq!(after.lock.legal_hold, before.lock.legal_hold, "{step:?}");

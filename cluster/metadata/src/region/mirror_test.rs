@@ -111,11 +111,11 @@ impl World {
     fn send_users(&mut self, here: char, there: char) -> String {
         let records = &self.clusters[&here].records;
         let from = HomeRevision { home: cluster(here), revision: query::accounts_revision(records).unwrap() };
-        let standing = query::users_between(records, 0..=99).unwrap();
+        let existing = query::users_between(records, 0..=99).unwrap();
         let follows = |user: &&UserRecord| query::is_mirrored(records, user).unwrap();
-        let told: Vec<MirroredUser> = standing.iter().filter(follows).map(|user| mirrored(records, user)).collect();
+        let told: Vec<MirroredUser> = existing.iter().filter(follows).map(|user| mirrored(records, user)).collect();
         let known = query::mirrored_users(&self.clusters[&there].records, &cluster(here), 0..=99).unwrap();
-        let gone = known.iter().filter(|(number, _)| standing.iter().all(|user| user.id != *number));
+        let gone = known.iter().filter(|(number, _)| existing.iter().all(|user| user.id != *number));
         let mut changes: Vec<_> = gone.map(|(number, _)| SystemChange::ForgetUser { from, number: *number }).collect();
         changes.extend(told.into_iter().map(|user| SystemChange::MirrorUser(MirrorUser { from, user })));
         let outcomes = changes.into_iter().map(|change| {

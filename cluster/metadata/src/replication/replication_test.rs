@@ -294,8 +294,8 @@ impl Regions {
             let back = self.removed[region].iter().find(|removed| here.contains_key(removed));
             assert_eq!(back, None, "region {region}: a version came back that was deleted for good");
             for (origin, written) in self.written.iter().enumerate() {
-                let standing = written.iter().filter(|version| everywhere[origin].contains_key(version));
-                for version in standing.filter(|version| !self.removed[region].contains(version)) {
+                let existing = written.iter().filter(|version| everywhere[origin].contains_key(version));
+                for version in existing.filter(|version| !self.removed[region].contains(version)) {
                     assert_eq!(here.get(version), everywhere[origin].get(version), "region {region}, {version}");
                 }
             }

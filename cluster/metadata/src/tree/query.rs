@@ -4,6 +4,7 @@
 mod activity;
 pub mod as_bucket;
 mod changes;
+mod entry_state;
 mod file_keys;
 mod find;
 pub(crate) mod list;
@@ -11,13 +12,13 @@ mod past;
 mod rewind;
 pub mod shared_folder;
 mod walk;
-mod whereabouts;
 
 pub use crate::tree::twins::{
     comparisons, region_drive, region_drives, region_mark, twin, twin_of, twins_beyond, unsettled, waiting_last,
 };
 pub use activity::{Action, Activity, ActivityEvent, activity};
 pub use changes::{ChangesAfter, ChangesPage, TreeEvent, changes};
+pub use entry_state::{EntryState, FeedEvent, LiveEntry, LiveItem, entry_state, feed_events, occupant};
 pub use find::{DEPTH_MAX, LocatedEntry, Route, RouteFolder, find, find_anywhere, find_below, route_of, tree};
 pub use list::{
     FolderPage, all_members, all_revisions, brake, link, links, list_folder, member, members, revision, revisions,
@@ -27,9 +28,8 @@ pub use rewind::{Preview, earliest, preview};
 pub use shared_folder::SharedFolder;
 pub use walk::{OriginalsPage, copies, originals};
 pub use walk::{Walk, WalkPage, Walked, limit_below, walk, walk_where};
-pub use whereabouts::{LiveEntry, LiveItem, News, Whereabouts, news, occupant, whereabouts};
 
-pub use whereabouts::live;
+pub use entry_state::live;
 
 pub(crate) use crate::tree::twins::twins_of;
 pub use changes::{VacatedPage, vacated_places};

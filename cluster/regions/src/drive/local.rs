@@ -25,7 +25,7 @@ use onggi_metadata::replication::source::parts;
 use onggi_metadata::tree::command::{
     AppendSession, At, Below, CreateSession, FinishSession, KeptRevision, PutFile, SeenEntry, TreeChange, WriteMode,
 };
-use onggi_metadata::tree::query::{LiveEntry, LiveItem, Whereabouts, live};
+use onggi_metadata::tree::query::{EntryState, LiveEntry, LiveItem, live};
 use onggi_metadata::tree::twins::{MarkRecord, other_drive_id};
 use onggi_metadata::tree::{self, Author, EntryName, RevisionRecord, SessionKind};
 use onggi_metadata::upload::{NewPart, PartRecord};
@@ -151,14 +151,14 @@ impl LocalDrive {
     /// Returns the entry as the change left it, so that any later change counts as new.
     fn done(&self, parent: EntryId, changed: EntryChanged) -> Planned<DriveChanged> {
         let entry = changed.entry.id;
-        let whereabouts = match changed.trashed {
-            Some(seq) => Whereabouts::Trashed { seq },
+        let entry_state = match changed.trashed {
+            Some(seq) => EntryState::Trashed { seq },
             None => {
                 let name = changed.path.rsplit('/').next().and_then(self.names.parse);
-                Whereabouts::Live(live(parent, name.ok_or(DriveChangeError::Outdated)?, changed.entry))
+                EntryState::Live(live(parent, name.ok_or(DriveChangeError::Outdated)?, changed.entry))
             }
         };
-        Ok(DriveChanged::Done { entry, whereabouts })
+        Ok(DriveChanged::Done { entry, entry_state })
     }
 
     async fn tree_change(&self, change: DriveChange) -> Planned<(Below, TreeChange)> {
@@ -224,8 +224,8 @@ impl LocalDrive {
     }
 
     async fn current_entry(&self, seen: SeenEntry) -> Planned<LiveEntry> {
-        match self.read_state(move |view, space| tree::query::whereabouts(view, space, seen.entry)).await? {
-            Whereabouts::Live(live) => Ok(live),
+        match self.read_state(move |view, space| tree::query::entry_state(view, space, seen.entry)).await? {
+            EntryState::Live(live) => Ok(live),
             _ => Err(DriveChangeError::Outdated),
         }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::id::EntryId;
 use onggi_metadata::key::TreeSpace;
-use onggi_metadata::tree::query::{LiveEntry, Whereabouts};
+use onggi_metadata::tree::query::{EntryState, LiveEntry};
 use onggi_metadata::tree::twins::{OtherDriveId, Side, SideEntry, TwinRecord};
 use onggi_metadata::tree::{self, EntryName};
 use onggi_metadata::view::MetadataView;
@@ -14,7 +14,7 @@ use crate::message::{DriveQuery, DriveSnapshot, FolderPage, Place};
 
 #[derive(Debug, Default)]
 pub struct ReconcileState {
-    pub whereabouts: HashMap<SideEntry, Whereabouts>,
+    pub entry_state: HashMap<SideEntry, EntryState>,
     /// Twins by the number of the entry here.
     pub twins: HashMap<EntryId, TwinRecord>,
     /// Maps the number of an entry there to its number here.
@@ -60,7 +60,7 @@ impl ReconcileState {
     ) -> Result<Self> {
         let mut observed = Self::default();
         if let Some(after) = query.after {
-            observed.has_unread_changes = !tree::query::news(view, space, after, 1)?.0.is_empty();
+            observed.has_unread_changes = !tree::query::feed_events(view, space, after, 1)?.0.is_empty();
         }
         let mut entries: BTreeSet<EntryId> = query.entries.iter().copied().collect();
         for there in &query.twins_of {
@@ -75,12 +75,12 @@ impl ReconcileState {
             entries.extend(occupant);
         }
         for entry in entries {
-            let whereabouts = tree::query::whereabouts(view, space, entry)?;
+            let entry_state = tree::query::entry_state(view, space, entry)?;
             observed.note_twin(view, space, other, entry)?;
-            if let Whereabouts::Live(live) = &whereabouts {
+            if let EntryState::Live(live) = &entry_state {
                 observed.note_twin(view, space, other, live.parent)?;
             }
-            observed.whereabouts.insert(SideEntry::here(entry), whereabouts);
+            observed.entry_state.insert(SideEntry::here(entry), entry_state);
         }
         Ok(observed)
     }
@@ -136,12 +136,12 @@ impl ReconcileState {
     }
 
     pub fn add_there(&mut self, query: &DriveQuery, snapshot: DriveSnapshot) {
-        self.has_unread_changes |= !snapshot.news.is_empty();
+        self.has_unread_changes |= !snapshot.events.is_empty();
         for ((folder, key), occupant) in query.places.iter().zip(snapshot.at) {
             self.occupants.insert((SideEntry::there(*folder), key.clone()), occupant);
         }
-        let whereabouts = snapshot.whereabouts.into_iter();
-        self.whereabouts.extend(whereabouts.map(|(entry, whereabouts)| (SideEntry::there(entry), whereabouts)));
+        let entry_state = snapshot.entry_state.into_iter();
+        self.entry_state.extend(entry_state.map(|(entry, entry_state)| (SideEntry::there(entry), entry_state)));
     }
 
     /// Returns a request for the twins of what was seen there and of its folders, and for entries here that have the
@@ -155,7 +155,7 @@ impl ReconcileState {
     }
 
     pub fn extend(&mut self, more: Self) {
-        self.whereabouts.extend(more.whereabouts);
+        self.entry_state.extend(more.entry_state);
         self.twins.extend(more.twins);
         self.twins_there.extend(more.twins_there);
         self.occupants.extend(more.occupants);
@@ -163,9 +163,9 @@ impl ReconcileState {
     }
 
     fn live_on(&self, side: Side) -> impl Iterator<Item = &LiveEntry> {
-        self.whereabouts.iter().filter(move |(entry, _)| entry.side == side).filter_map(|(_, whereabouts)| {
-            match whereabouts {
-                Whereabouts::Live(live) => Some(live),
+        self.entry_state.iter().filter(move |(entry, _)| entry.side == side).filter_map(|(_, entry_state)| {
+            match entry_state {
+                EntryState::Live(live) => Some(live),
                 _ => None,
             }
         })
@@ -191,8 +191,8 @@ impl ReconcileState {
     }
 
     pub fn live(&self, side: Side, entry: Option<EntryId>) -> Option<&LiveEntry> {
-        match self.whereabouts.get(&SideEntry { side, entry: entry? }) {
-            Some(Whereabouts::Live(live)) => Some(live),
+        match self.entry_state.get(&SideEntry { side, entry: entry? }) {
+            Some(EntryState::Live(live)) => Some(live),
             _ => None,
         }
     }
@@ -229,8 +229,8 @@ const PAGE: usize = 200;
 pub fn read_snapshot(view: &dyn MetadataView, space: TreeSpace, query: &DriveQuery) -> Result<DriveSnapshot> {
     let tree = tree::query::tree(view, space.0.owner, space.0.bucket)?;
     let tree = tree.ok_or_else(|| Error::new(ErrorKind::NotFound, "the drive no longer exists"))?;
-    let (news, cut_at) = match query.after {
-        Some(after) => tree::query::news(view, space, after, PAGE)?,
+    let (events, cut_at) = match query.after {
+        Some(after) => tree::query::feed_events(view, space, after, PAGE)?,
         None => Default::default(),
     };
     let occupants = |(folder, key): &(EntryId, String)| tree::query::occupant(view, space, *folder, key);
@@ -245,14 +245,14 @@ pub fn read_snapshot(view: &dyn MetadataView, space: TreeSpace, query: &DriveQue
     let children = folders.iter().flat_map(|folder| &folder.children).copied();
     let wanted: BTreeSet<EntryId> =
         query.entries.iter().copied().chain(occupants.iter().copied().flatten()).chain(children).collect();
-    let whereabouts = wanted.into_iter().map(|entry| Ok((entry, tree::query::whereabouts(view, space, entry)?)));
+    let entry_state = wanted.into_iter().map(|entry| Ok((entry, tree::query::entry_state(view, space, entry)?)));
     Ok(DriveSnapshot {
         created_ms: tree.created_ms,
         seq: tree.seq,
         feed_floor: tree.feed_floor,
-        news,
+        events,
         news_end: cut_at.unwrap_or(tree.seq),
-        whereabouts: whereabouts.collect::<Result<_>>()?,
+        entry_state: entry_state.collect::<Result<_>>()?,
         at: occupants,
         folders,
     })

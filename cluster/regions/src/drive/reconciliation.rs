@@ -15,7 +15,7 @@ use onggi_metadata::id::{ClusterId, EntryId};
 use onggi_metadata::outcome::{Outcome, Refusal};
 use onggi_metadata::tree;
 use onggi_metadata::tree::command::{NoteTwins, TreeChange};
-use onggi_metadata::tree::query::News;
+use onggi_metadata::tree::query::FeedEvent;
 use onggi_metadata::tree::twins::{
     ComparisonRecord, OtherDriveId, RegionDriveRecord, Side, SideEntry, UnsettledRecord, other_drive_id,
 };
@@ -194,8 +194,8 @@ impl Reconciliation<'_> {
         let ReceivedChanges { here, there, .. } = received;
         let mut wanted = Wanted::new();
         for (side, snapshot) in [(Side::Here, here), (Side::There, there)] {
-            for news in &snapshot.news {
-                let (News::Changed(entry) | News::Left { entry, .. }) = *news;
+            for event in &snapshot.events {
+                let (FeedEvent::Changed(entry) | FeedEvent::Left { entry, .. }) = *event;
                 wanted.insert(SideEntry { side, entry }, Requirements::default());
             }
         }
@@ -391,9 +391,9 @@ impl Reconciliation<'_> {
 
 /// Returns the places that entries have left.
 fn left_places(snapshot: &DriveSnapshot) -> Vec<(EntryId, String)> {
-    let left = snapshot.news.iter().filter_map(|news| match news {
-        News::Left { parent, key, .. } => Some((*parent, key.clone())),
-        News::Changed(_) => None,
+    let left = snapshot.events.iter().filter_map(|event| match event {
+        FeedEvent::Left { parent, key, .. } => Some((*parent, key.clone())),
+        FeedEvent::Changed(_) => None,
     });
     left.collect()
 }

@@ -142,7 +142,7 @@ impl Region {
 
     async fn wait_until_users_sent(&self, region: &'static str) {
         self.wait_until(region, |revision, accounts| {
-            accounts.report.told == revision && accounts.report.refusal.is_empty()
+            accounts.report.sent_revision == revision && accounts.report.refusal.is_empty()
         })
         .await;
     }
@@ -373,7 +373,7 @@ async fn a_user_who_no_longer_follows_has_no_access_until_it_follows_again() {
     here.connect_region("there", &there, true, false).await;
     there.connect_region("here", &here, false, true).await;
     let vouch = |admin, issued_ms| {
-        SystemChange::ChangePerson(PersonChange::Vouched {
+        SystemChange::ChangePerson(PersonChange::SignedIn {
             subject: "https://provider.example ann".to_owned(),
             name: "ann".to_owned(),
             quota_bytes: None,
@@ -417,7 +417,7 @@ async fn a_password_that_the_directory_has_replaced_opens_no_other_region() {
         metadata.read(Route::System, move |view| account::query::password(view, user)).await.unwrap().unwrap().hash
     };
     assert!(hash_there().await == hash);
-    let adopt = PersonChange::Vouched {
+    let adopt = PersonChange::SignedIn {
         subject: format!("{DIRECTORY}1"),
         name: "ann".to_owned(),
         quota_bytes: None,
@@ -502,7 +502,7 @@ async fn a_policy_follows_when_all_whom_it_names_are_there_and_rules_are_kept_in
     let ann_there = there.user("ann").await.unwrap().id;
     assert_ne!(ann_there, ann);
     let metadata = there.cluster.metadata();
-    let standing = async || {
+    let existing = async || {
         let owner = ann_there.owner_key();
         let read = metadata.read(Route::Owner(owner), move |view| {
             let bucket = bucket::query::bucket(view, owner, "photos")?.expect("made").id;
@@ -514,7 +514,7 @@ async fn a_policy_follows_when_all_whom_it_names_are_there_and_rules_are_kept_in
     let marks = async || metadata.read(Route::System, lifecycle::query::lifecycle_marks).await.unwrap();
 
     match_bucket(ann.0.to_string()).await.unwrap();
-    assert_eq!(standing().await, (Some(ann_there.0.to_string()), Some(lifecycle.clone())));
+    assert_eq!(existing().await, (Some(ann_there.0.to_string()), Some(lifecycle.clone())));
     let first_mark = marks().await;
     assert_eq!(first_mark.len(), 1, "the bucket is not marked for lifecycle rules");
     let names_bob = format!("{} {}", ann.0, bob.0);
@@ -522,7 +522,7 @@ async fn a_policy_follows_when_all_whom_it_names_are_there_and_rules_are_kept_in
     for _ in 0..2 {
         let refusal = match_bucket(names_bob.clone()).await.unwrap_err();
         assert!(refusal.to_string().contains("which does not exist here"), "{refusal}");
-        assert_eq!(standing().await, (None, Some(lifecycle.clone())));
+        assert_eq!(existing().await, (None, Some(lifecycle.clone())));
         marked.push(marks().await);
     }
     assert_ne!(marked[0], first_mark, "the mark does not show that the rules have changed");
@@ -531,7 +531,7 @@ async fn a_policy_follows_when_all_whom_it_names_are_there_and_rules_are_kept_in
     here.wait_until_users_sent("there").await;
     match_bucket(names_bob).await.unwrap();
     let bob_there = there.user("bob").await.unwrap().id;
-    assert_eq!(standing().await.0, Some(format!("{} {}", ann_there.0, bob_there.0)));
+    assert_eq!(existing().await.0, Some(format!("{} {}", ann_there.0, bob_there.0)));
     here.stop().await;
     there.stop().await;
 }

@@ -269,8 +269,8 @@ impl MirrorReceiver {
         let owner = user.key_of(bucket);
         let digest = crate::mirror::account::digest(&settings);
         let read = move |view: &dyn MetadataView| record(view, &BucketSpace::new(owner, bucket).mirrored());
-        let told: Option<MirroredBucketRecord> = self.metadata.read(Route::Owner(owner), read).await?;
-        if told.is_some_and(|told| told.digest == digest) {
+        let mirrored_bucket: Option<MirroredBucketRecord> = self.metadata.read(Route::Owner(owner), read).await?;
+        if mirrored_bucket.is_some_and(|mirrored_bucket| mirrored_bucket.digest == digest) {
             return Ok(());
         }
         let has_rules = !settings.lifecycle.rules.is_empty();
@@ -289,8 +289,8 @@ impl MirrorReceiver {
     }
 
     async fn find_or_create_bucket(&self, user: UserId, name: String, location: String) -> Result<BucketId> {
-        if let Some((_, standing)) = self.metadata.find_bucket(user, &name).await? {
-            return Ok(standing.id);
+        if let Some((_, existing)) = self.metadata.find_bucket(user, &name).await? {
+            return Ok(existing.id);
         }
         match self.metadata.create_bucket(user, name.clone(), location).await? {
             Outcome::BucketCreated { bucket } => Ok(bucket),

@@ -231,7 +231,7 @@ impl AccountSync {
         if *agreement != self.agreement {
             return true;
         }
-        let is_behind = report.told != revision || !report.refusal.is_empty();
+        let is_behind = report.sent_revision != revision || !report.refusal.is_empty();
         self.due = match self.compares_at {
             Some(compares_at) if !is_behind => Some(compares_at.max(self.backoff_until)),
             _ => Some(self.backoff_until),
@@ -256,7 +256,7 @@ impl AccountSync {
         if accounts.report.left_out_count > 0 && self.confirmed.is_empty() {
             self.identified_at = None;
         }
-        let sent = if accounts.report.told == HELD_BACK {
+        let sent = if accounts.report.sent_revision == HELD_BACK {
             self.confirmed.clear();
             offer_revision_zero(sender, region).await
         } else {
@@ -277,7 +277,11 @@ impl AccountSync {
                 self.backoff_until = now + self.backoff;
                 self.backoff = (self.backoff * 2).min(PAUSE_MAX);
                 if is_rolled_back(sender, &error, progress.revision).await {
-                    AccountsReport { told: HELD_BACK, refusal: HELD_BACK_TEXT.to_owned(), ..accounts.report.clone() }
+                    AccountsReport {
+                        sent_revision: HELD_BACK,
+                        refusal: HELD_BACK_TEXT.to_owned(),
+                        ..accounts.report.clone()
+                    }
                 } else {
                     AccountsReport { refusal: error.to_string(), ..accounts.report.clone() }
                 }
@@ -452,8 +456,8 @@ impl Page {
 impl Progress {
     fn into_report(self) -> AccountsReport {
         let LeftOut { named, count } = self.left_out;
-        let told = self.revision.unwrap_or(0);
-        AccountsReport { told, refusal: String::new(), left_out: named, left_out_count: count }
+        let sent_revision = self.revision.unwrap_or(0);
+        AccountsReport { sent_revision, refusal: String::new(), left_out: named, left_out_count: count }
     }
 }
 

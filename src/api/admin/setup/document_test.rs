@@ -58,8 +58,8 @@ fn an_empty_variable_lifts_no_limit() {
 
 #[test]
 fn public_read_keeps_the_other_statements() {
-    let after = |is_public: bool, standing: &str| {
-        parse(&format!("[buckets.site]\npublic_read = {is_public}")).unwrap().buckets[0].policy_after(standing)
+    let after = |is_public: bool, existing: &str| {
+        parse(&format!("[buckets.site]\npublic_read = {is_public}")).unwrap().buckets[0].policy_after(existing)
     };
     let deny = r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"s3:DeleteObject","Resource":"arn:aws:s3:::site/*"}}"#;
     let public = after(true, deny).unwrap();

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use onggi_cluster::metadata::account::UserRecord;
-use onggi_cluster::metadata::account::person::{self, PersonChange, PersonRecord, Word};
+use onggi_cluster::metadata::account::person::{self, AccessVerdict, PersonChange, PersonRecord};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_ldap::Connection;
@@ -163,7 +163,7 @@ impl LdapService {
             self.end_iam_groups(result, profile).await?;
             self.sync_user(&CredentialCheck::none(), user.id, profile).await;
             if !is_current(record, user, admin) {
-                self.commit_check(record, Word::In { admin }).await?;
+                self.commit_check(record, AccessVerdict::Allowed { admin }).await?;
                 tracing::info!(target: "onggi::audit", user = %user.name, ?admin, "the directory vouches for the user");
             }
             return Ok(());
@@ -172,7 +172,7 @@ impl LdapService {
             self.remember_groups(user.id, profile).await;
         }
         if user.enabled {
-            self.commit_check(record, Word::Out).await?;
+            self.commit_check(record, AccessVerdict::Denied).await?;
             tracing::info!(target: "onggi::audit", user = %user.name, "the directory no longer vouches for the user");
         }
         Ok(())
@@ -205,11 +205,11 @@ impl LdapService {
         Ok(())
     }
 
-    async fn commit_check(&self, record: &PersonRecord, verdict: Word) -> Result<()> {
+    async fn commit_check(&self, record: &PersonRecord, verdict: AccessVerdict) -> Result<()> {
         let user = record.user;
         let step = record.step;
         self.metadata.commit_system(SystemChange::ChangePerson(PersonChange::BeginCheck { user, step })).await?;
-        let end = PersonChange::EndCheck { user, step: step + 1, sealed_token: None, word: verdict };
+        let end = PersonChange::EndCheck { user, step: step + 1, sealed_token: None, verdict };
         self.metadata.commit_system(SystemChange::ChangePerson(end)).await.map(drop)
     }
 }

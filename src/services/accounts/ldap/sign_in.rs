@@ -244,7 +244,7 @@ impl AccountService {
         subject: String,
         name: String,
     ) -> Result<UserId> {
-        let change = PersonChange::Vouched {
+        let change = PersonChange::SignedIn {
             subject,
             name,
             quota_bytes: ldap.config().quota.map(|quota| quota.0),

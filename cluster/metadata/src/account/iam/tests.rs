@@ -73,8 +73,8 @@ fn an_iam_user_is_deleted_when_it_has_nothing_left() {
         |document: &str| IamChange::PutPolicy(IamPolicy { name: "read".to_owned(), document: document.to_owned() });
     assert_eq!(change(&mut group, "ci", policy("{}")), Outcome::Done);
     assert_eq!(change(&mut group, "ci", policy("[]")), Outcome::Done);
-    let standing = iam_user(&group.records, ANN, "ci").unwrap().unwrap().policies;
-    assert_eq!(standing, [IamPolicy { name: "read".to_owned(), document: "[]".to_owned() }]);
+    let existing = iam_user(&group.records, ANN, "ci").unwrap().unwrap().policies;
+    assert_eq!(existing, [IamPolicy { name: "read".to_owned(), document: "[]".to_owned() }]);
     assert_eq!(change(&mut group, "ci", policy(&"x".repeat(IAM_POLICY_BYTES + 1))), {
         Outcome::Refused(Refusal::IamLimit { max: IAM_POLICY_BYTES as u64 })
     });

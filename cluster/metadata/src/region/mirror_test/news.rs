@@ -38,21 +38,21 @@ fn the_settings_of_a_bucket_follow_when_they_change_at_home() {
         OwnerChange::MirrorBucket { mirror: MirrorBucket { bucket, settings, digest }, policy_level: Level::FIRST }
     };
     let create = || OwnerChange::create_bucket("photos".to_owned(), String::new());
-    let standing = |group: &TestGroup| {
+    let existing = |group: &TestGroup| {
         let record = bucket::query::bucket_by_id(&group.records, owner(), bucket).unwrap().unwrap();
         (record.versioning, record.tags)
     };
     group.commit(create());
     assert_eq!(group.commit(told("one")), Outcome::Done);
-    assert_eq!(standing(&group), (Versioning::Enabled, tags("one")));
+    assert_eq!(existing(&group), (Versioning::Enabled, tags("one")));
     let has_rules = |group: &TestGroup| lifecycle::query::lifecycle(&group.records, owner(), bucket).unwrap().is_some();
     assert!(has_rules(&group));
     group.commit(OwnerChange::SetBucketSetting { bucket, setting: BucketSetting::Tags(tags("here")) });
     // A new leader sends the settings again, because it does not know what was sent before.
     group.commit(told("one"));
-    assert_eq!(standing(&group).1, tags("here"));
+    assert_eq!(existing(&group).1, tags("here"));
     group.commit(told("two"));
-    assert_eq!(standing(&group).1, tags("two"));
+    assert_eq!(existing(&group).1, tags("two"));
     assert!(!has_rules(&group), "the bucket has none at home");
     assert_eq!(bucket::query::bucket_policy(&group.records, owner(), bucket).unwrap().unwrap().document, "two");
     assert_eq!(group.commit(OwnerChange::DeleteBucket { bucket }), Outcome::Done);

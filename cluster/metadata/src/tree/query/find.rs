@@ -149,8 +149,8 @@ pub fn find_anywhere(
     };
     let found = match &place {
         PlaceRecord::Live { parent, name } => {
-            let standing: Option<NameRecord> = record(view, &space.name(*parent, &name.key))?;
-            let is_folder = standing.is_none_or(|standing| standing.is_folder);
+            let existing: Option<NameRecord> = record(view, &space.name(*parent, &name.key))?;
+            let is_folder = existing.is_none_or(|existing| existing.is_folder);
             record(view, &space.entry(*parent, &name.name, is_folder))?
         }
         PlaceRecord::Trashed { seq } => trash_item(view, space, *seq)?.map(|item| item.entry),

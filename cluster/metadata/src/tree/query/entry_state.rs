@@ -1,5 +1,5 @@
 //! Reports where entries are now, and which of them changed, for the synchronisation with another region.
-//! Cost: `whereabouts` is linear in the depth.
+//! Cost: `entry_state` is linear in the depth.
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::field::Field;
@@ -15,7 +15,7 @@ use crate::view::{MetadataView, record};
 
 #[derive(Clone, Debug, PartialEq, Field)]
 #[expect(clippy::large_enum_variant, reason = "almost every entry that is asked for is live")]
-pub enum Whereabouts {
+pub enum EntryState {
     #[tag(1)]
     Live(LiveEntry),
     /// The entry itself was deleted, and can be restored.
@@ -85,7 +85,7 @@ impl LiveEntry {
 
 /// The meaning of a row of the feed.
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
-pub enum News {
+pub enum FeedEvent {
     #[tag(1)]
     Changed(EntryId),
     /// The last entry that left this place. The rows of earlier ones are gone.
@@ -93,17 +93,17 @@ pub enum News {
     Left { entry: EntryId, parent: EntryId, key: String },
 }
 
-pub fn whereabouts(view: &dyn MetadataView, space: TreeSpace, entry: EntryId) -> Result<Whereabouts> {
+pub fn entry_state(view: &dyn MetadataView, space: TreeSpace, entry: EntryId) -> Result<EntryState> {
     if let Some(found) = find(view, space, &At::Entry(entry))? {
-        return Ok(Whereabouts::Live(live(found.route.folder(), found.name, found.record)));
+        return Ok(EntryState::Live(live(found.route.folder(), found.name, found.record)));
     }
     let seq = match record(view, &space.place(entry))? {
         Some(PlaceRecord::Trashed { seq }) => seq,
-        Some(PlaceRecord::Live { parent, .. }) => return Ok(Whereabouts::Buried { parent }),
-        None => return Ok(Whereabouts::Gone),
+        Some(PlaceRecord::Live { parent, .. }) => return Ok(EntryState::Buried { parent }),
+        None => return Ok(EntryState::Gone),
     };
     let item: Option<TrashRecord> = record(view, &space.trash(seq))?;
-    Ok(if item.is_some_and(|item| !item.purging) { Whereabouts::Trashed { seq } } else { Whereabouts::Gone })
+    Ok(if item.is_some_and(|item| !item.purging) { EntryState::Trashed { seq } } else { EntryState::Gone })
 }
 
 pub fn live(parent: EntryId, name: EntryName, record: EntryRecord) -> LiveEntry {
@@ -135,10 +135,15 @@ pub fn occupant(view: &dyn MetadataView, space: TreeSpace, parent: EntryId, key:
 }
 
 /// Reads at most `limit` rows of the feed after `after`. Also returns the seq of the last one, if there may be more.
-pub fn news(view: &dyn MetadataView, space: TreeSpace, after: u64, limit: usize) -> Result<(Vec<News>, Option<u64>)> {
+pub fn feed_events(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    after: u64,
+    limit: usize,
+) -> Result<(Vec<FeedEvent>, Option<u64>)> {
     let range = space.changes().starting_at(space.change(after.saturating_add(1)));
     let rows = page::<ChangeRecord>(view, &range, limit)?;
-    let mut news = Vec::new();
+    let mut events = Vec::new();
     let mut last = None;
     let is_truncated = rows.len() == limit;
     for (key, row) in rows {
@@ -146,13 +151,13 @@ pub fn news(view: &dyn MetadataView, space: TreeSpace, after: u64, limit: usize)
             return Err(Error::new(ErrorKind::Corrupt, format!("unexpected key in the feed: {key:?}")));
         };
         last = is_truncated.then_some(seq);
-        news.extend(match row {
-            ChangeRecord::Entry(entry) => Some(News::Changed(entry)),
+        events.extend(match row {
+            ChangeRecord::Entry(entry) => Some(FeedEvent::Changed(entry)),
             ChangeRecord::Vacated { parent, key } => {
                 let vacated: Option<VacatedRecord> = record(view, &space.vacated(parent, &key))?;
-                vacated.map(|vacated| News::Left { entry: vacated.entry, parent, key })
+                vacated.map(|vacated| FeedEvent::Left { entry: vacated.entry, parent, key })
             }
         });
     }
-    Ok((news, last))
+    Ok((events, last))
 }
