@@ -40,6 +40,7 @@ pub struct Command {
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]
+#[expect(clippy::large_enum_variant, reason = "almost every change is an owner's, and a box would cost an allocation")]
 pub enum Change {
     #[tag(1)]
     System(SystemChange),

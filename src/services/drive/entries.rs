@@ -4,7 +4,7 @@ use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::bucket;
 use onggi_cluster::metadata::outcome::{EntryChanged, Outcome, Refusal};
 use onggi_cluster::metadata::tree::command::{At, AutoRename, TreeChange};
-use onggi_cluster::metadata::tree::query::{EntryState, LocatedEntry, Route, Walk, WalkPage};
+use onggi_cluster::metadata::tree::query::{EntryLocation, LocatedEntry, Route, Walk, WalkPage};
 use onggi_cluster::metadata::tree::{self, EntryRecord, Totals, TrashRecord, TreePath};
 
 use crate::drive::DriveService;
@@ -110,9 +110,9 @@ impl DriveService {
 
     /// Returns the number of an entry in the trash, if it was deleted itself and not with its folder.
     pub async fn trash_number(&self, actor: &Actor, entry: EntryId) -> Result<Option<u64>> {
-        Ok(match self.read(actor, move |view, tree| tree::query::entry_state(view, tree, entry)).await? {
-            EntryState::Trashed { seq } => Some(seq),
-            EntryState::Live(_) | EntryState::Buried { .. } | EntryState::Gone => None,
+        Ok(match self.read(actor, move |view, tree| tree::query::entry_location(view, tree, entry)).await? {
+            EntryLocation::Trashed { seq } => Some(seq),
+            EntryLocation::Live(_) | EntryLocation::Buried { .. } | EntryLocation::Gone => None,
         })
     }
 

@@ -16,7 +16,7 @@ use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::dav::{self, DavRecord};
-use onggi_cluster::metadata::tree::query::{ChangesAfter, EntryState, TreeEvent, Walk};
+use onggi_cluster::metadata::tree::query::{ChangesAfter, EntryLocation, TreeEvent, Walk};
 use onggi_cluster::metadata::tree::{self, TrashRecord};
 use onggi_cluster::metadata::view::MetadataView;
 use parking_lot::Mutex;
@@ -381,9 +381,9 @@ fn entry_state(view: &dyn MetadataView, tree: TreeSpace, entry: EntryId) -> Clus
     if let Some(found) = tree::query::find(view, tree, &At::Entry(entry))? {
         return Ok(EntryState::Live { parent: found.route.folder(), entry: found.into() });
     }
-    let item = match tree::query::entry_state(view, tree, entry)? {
-        EntryState::Trashed { seq } => tree::query::trash_item(view, tree, seq)?,
-        EntryState::Live(_) | EntryState::Buried { .. } | EntryState::Gone => None,
+    let item = match tree::query::entry_location(view, tree, entry)? {
+        EntryLocation::Trashed { seq } => tree::query::trash_item(view, tree, seq)?,
+        EntryLocation::Live(_) | EntryLocation::Buried { .. } | EntryLocation::Gone => None,
     };
     Ok(item.map_or(EntryState::Gone(entry), EntryState::Trashed))
 }

@@ -268,7 +268,7 @@ fn measure_trees(bed: &mut Bed) {
         tree::find_below(view, space, top, &path("001/file"));
         tree::find_anywhere(view, space, file);
         tree::route_of(view, space, nested);
-        tree::entry_state(view, space, file);
+        tree::entry_location(view, space, file);
         tree::occupant(view, space, wide, "001");
         tree::list_folder(view, space, wide, None, PAGE);
         tree::walk(view, space, &walk);

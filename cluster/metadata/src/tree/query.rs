@@ -4,7 +4,7 @@
 mod activity;
 pub mod as_bucket;
 mod changes;
-mod entry_state;
+mod entry_location;
 mod file_keys;
 mod find;
 pub(crate) mod list;
@@ -18,7 +18,7 @@ pub use crate::tree::twins::{
 };
 pub use activity::{Action, Activity, ActivityEvent, activity};
 pub use changes::{ChangesAfter, ChangesPage, TreeEvent, changes};
-pub use entry_state::{EntryState, FeedEvent, LiveEntry, LiveItem, entry_state, feed_events, occupant};
+pub use entry_location::{EntryLocation, FeedEvent, LiveEntry, LiveItem, entry_location, feed_events, occupant};
 pub use find::{DEPTH_MAX, LocatedEntry, Route, RouteFolder, find, find_anywhere, find_below, route_of, tree};
 pub use list::{
     FolderPage, all_members, all_revisions, brake, link, links, list_folder, member, members, revision, revisions,
@@ -29,7 +29,7 @@ pub use shared_folder::SharedFolder;
 pub use walk::{OriginalsPage, copies, originals};
 pub use walk::{Walk, WalkPage, Walked, limit_below, walk, walk_where};
 
-pub use entry_state::live;
+pub use entry_location::live;
 
 pub(crate) use crate::tree::twins::twins_of;
 pub use changes::{VacatedPage, vacated_places};

@@ -25,7 +25,7 @@ use onggi_metadata::replication::source::parts;
 use onggi_metadata::tree::command::{
     AppendSession, At, Below, CreateSession, FinishSession, KeptRevision, PutFile, SeenEntry, TreeChange, WriteMode,
 };
-use onggi_metadata::tree::query::{EntryState, LiveEntry, LiveItem, live};
+use onggi_metadata::tree::query::{EntryLocation, LiveEntry, LiveItem, live};
 use onggi_metadata::tree::twins::{MarkRecord, other_drive_id};
 use onggi_metadata::tree::{self, Author, EntryName, RevisionRecord, SessionKind};
 use onggi_metadata::upload::{NewPart, PartRecord};
@@ -151,14 +151,14 @@ impl LocalDrive {
     /// Returns the entry as the change left it, so that any later change counts as new.
     fn done(&self, parent: EntryId, changed: EntryChanged) -> Planned<DriveChanged> {
         let entry = changed.entry.id;
-        let entry_state = match changed.trashed {
-            Some(seq) => EntryState::Trashed { seq },
+        let entry_location = match changed.trashed {
+            Some(seq) => EntryLocation::Trashed { seq },
             None => {
                 let name = changed.path.rsplit('/').next().and_then(self.names.parse);
-                EntryState::Live(live(parent, name.ok_or(DriveChangeError::Outdated)?, changed.entry))
+                EntryLocation::Live(live(parent, name.ok_or(DriveChangeError::Outdated)?, changed.entry))
             }
         };
-        Ok(DriveChanged::Done { entry, entry_state })
+        Ok(DriveChanged::Done { entry, entry_location })
     }
 
     async fn tree_change(&self, change: DriveChange) -> Planned<(Below, TreeChange)> {
@@ -224,8 +224,8 @@ impl LocalDrive {
     }
 
     async fn current_entry(&self, seen: SeenEntry) -> Planned<LiveEntry> {
-        match self.read_state(move |view, space| tree::query::entry_state(view, space, seen.entry)).await? {
-            EntryState::Live(live) => Ok(live),
+        match self.read_state(move |view, space| tree::query::entry_location(view, space, seen.entry)).await? {
+            EntryLocation::Live(live) => Ok(live),
             _ => Err(DriveChangeError::Outdated),
         }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::id::EntryId;
 use onggi_metadata::key::TreeSpace;
-use onggi_metadata::tree::query::{EntryState, LiveEntry};
+use onggi_metadata::tree::query::{EntryLocation, LiveEntry};
 use onggi_metadata::tree::twins::{OtherDriveId, Side, SideEntry, TwinRecord};
 use onggi_metadata::tree::{self, EntryName};
 use onggi_metadata::view::MetadataView;
@@ -14,7 +14,7 @@ use crate::message::{DriveQuery, DriveSnapshot, FolderPage, Place};
 
 #[derive(Debug, Default)]
 pub struct ReconcileState {
-    pub entry_state: HashMap<SideEntry, EntryState>,
+    pub entry_location: HashMap<SideEntry, EntryLocation>,
     /// Twins by the number of the entry here.
     pub twins: HashMap<EntryId, TwinRecord>,
     /// Maps the number of an entry there to its number here.
@@ -75,12 +75,12 @@ impl ReconcileState {
             entries.extend(occupant);
         }
         for entry in entries {
-            let entry_state = tree::query::entry_state(view, space, entry)?;
+            let entry_location = tree::query::entry_location(view, space, entry)?;
             observed.note_twin(view, space, other, entry)?;
-            if let EntryState::Live(live) = &entry_state {
+            if let EntryLocation::Live(live) = &entry_location {
                 observed.note_twin(view, space, other, live.parent)?;
             }
-            observed.entry_state.insert(SideEntry::here(entry), entry_state);
+            observed.entry_location.insert(SideEntry::here(entry), entry_location);
         }
         Ok(observed)
     }
@@ -140,8 +140,9 @@ impl ReconcileState {
         for ((folder, key), occupant) in query.places.iter().zip(snapshot.at) {
             self.occupants.insert((SideEntry::there(*folder), key.clone()), occupant);
         }
-        let entry_state = snapshot.entry_state.into_iter();
-        self.entry_state.extend(entry_state.map(|(entry, entry_state)| (SideEntry::there(entry), entry_state)));
+        let entry_location = snapshot.entry_location.into_iter();
+        self.entry_location
+            .extend(entry_location.map(|(entry, entry_location)| (SideEntry::there(entry), entry_location)));
     }
 
     /// Returns a request for the twins of what was seen there and of its folders, and for entries here that have the
@@ -155,7 +156,7 @@ impl ReconcileState {
     }
 
     pub fn extend(&mut self, more: Self) {
-        self.entry_state.extend(more.entry_state);
+        self.entry_location.extend(more.entry_location);
         self.twins.extend(more.twins);
         self.twins_there.extend(more.twins_there);
         self.occupants.extend(more.occupants);
@@ -163,9 +164,9 @@ impl ReconcileState {
     }
 
     fn live_on(&self, side: Side) -> impl Iterator<Item = &LiveEntry> {
-        self.entry_state.iter().filter(move |(entry, _)| entry.side == side).filter_map(|(_, entry_state)| {
-            match entry_state {
-                EntryState::Live(live) => Some(live),
+        self.entry_location.iter().filter(move |(entry, _)| entry.side == side).filter_map(|(_, entry_location)| {
+            match entry_location {
+                EntryLocation::Live(live) => Some(live),
                 _ => None,
             }
         })
@@ -191,8 +192,8 @@ impl ReconcileState {
     }
 
     pub fn live(&self, side: Side, entry: Option<EntryId>) -> Option<&LiveEntry> {
-        match self.entry_state.get(&SideEntry { side, entry: entry? }) {
-            Some(EntryState::Live(live)) => Some(live),
+        match self.entry_location.get(&SideEntry { side, entry: entry? }) {
+            Some(EntryLocation::Live(live)) => Some(live),
             _ => None,
         }
     }
@@ -245,14 +246,14 @@ pub fn read_snapshot(view: &dyn MetadataView, space: TreeSpace, query: &DriveQue
     let children = folders.iter().flat_map(|folder| &folder.children).copied();
     let wanted: BTreeSet<EntryId> =
         query.entries.iter().copied().chain(occupants.iter().copied().flatten()).chain(children).collect();
-    let entry_state = wanted.into_iter().map(|entry| Ok((entry, tree::query::entry_state(view, space, entry)?)));
+    let entry_location = wanted.into_iter().map(|entry| Ok((entry, tree::query::entry_location(view, space, entry)?)));
     Ok(DriveSnapshot {
         created_ms: tree.created_ms,
         seq: tree.seq,
         feed_floor: tree.feed_floor,
         events,
         news_end: cut_at.unwrap_or(tree.seq),
-        entry_state: entry_state.collect::<Result<_>>()?,
+        entry_location: entry_location.collect::<Result<_>>()?,
         at: occupants,
         folders,
     })

@@ -3,7 +3,7 @@
 //! Invariant: an entry that exists on one side only, and was never equal on both sides, is not deleted.
 
 use onggi_metadata::id::EntryId;
-use onggi_metadata::tree::query::{EntryState, LiveEntry};
+use onggi_metadata::tree::query::{EntryLocation, LiveEntry};
 use onggi_metadata::tree::twins::{Side, SideEntry, TwinRecord};
 
 use crate::drive::observed_state::{Pair, ReconcileState};
@@ -137,8 +137,9 @@ impl ReconcileState {
     /// Plans for a pair that is live on neither side. An entry that returns later counts as new. Entries below a folder
     /// in the trash return with the folder.
     fn plan_neither_live(&self, pair: Pair, twin: Option<&TwinRecord>) -> Step {
-        let is_deleted =
-            |entry| matches!(self.entry_state.get(&entry), Some(EntryState::Trashed { .. } | EntryState::Gone));
+        let is_deleted = |entry| {
+            matches!(self.entry_location.get(&entry), Some(EntryLocation::Trashed { .. } | EntryLocation::Gone))
+        };
         let is_deleted = pair.entries().any(is_deleted);
         match pair.here.zip(twin) {
             Some((entry, twin)) if is_deleted && !twin.is_dormant() => {
@@ -161,12 +162,12 @@ impl ReconcileState {
             Side::Here => (Side::There, pair.there),
             Side::There => (Side::Here, pair.here),
         };
-        let absent = absent.and_then(|entry| self.entry_state.get(&SideEntry { side: on, entry }));
+        let absent = absent.and_then(|entry| self.entry_location.get(&SideEntry { side: on, entry }));
         if let Some((entry, twin)) = pair.here.zip(twin).filter(|(_, twin)| !self.is_changed(side, live, twin)) {
             return match absent {
                 _ if required.must_exist => Step::RecordTwin { entry, twin: twin.dormant(), then: FollowUp::Recheck },
                 // The folder that contains both decides about them.
-                Some(EntryState::Buried { parent }) if self.is_twin(on, *parent, live.parent) => Step::Settled,
+                Some(EntryLocation::Buried { parent }) if self.is_twin(on, *parent, live.parent) => Step::Settled,
                 _ => Step::Apply(PlannedChange::Remove { on: side, entry: live.clone() }),
             };
         }
@@ -178,7 +179,7 @@ impl ReconcileState {
             return Step::RecordTwin { entry, twin: twin.dormant(), then: FollowUp::Recheck };
         }
         match absent {
-            Some(EntryState::Trashed { seq }) => self
+            Some(EntryLocation::Trashed { seq }) => self
                 .resolve_name_conflict(on, &at, live, false)
                 .unwrap_or(Step::Apply(PlannedChange::Untrash { on, trashed: *seq, at })),
             _ => self

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::id::EntryId;
-use onggi_metadata::tree::query::EntryState;
+use onggi_metadata::tree::query::EntryLocation;
 use onggi_metadata::tree::twins::{
     ComparisonRecord, MarkRecord, OtherDriveId, RegionDriveRecord, Side, SideEntry, TwinRecord, UnsettledRecord,
 };
@@ -120,8 +120,8 @@ pub fn compare_pages(
                 entry,
                 Requirements { must_exist: comparison.keeps, is_rolled_back, ..Requirements::default() },
             );
-            let is_folder = snapshot.entry_state.iter().any(|(id, entry_state)| {
-                id == child && matches!(entry_state, EntryState::Live(live) if live.is_folder())
+            let is_folder = snapshot.entry_location.iter().any(|(id, entry_location)| {
+                id == child && matches!(entry_location, EntryLocation::Live(live) if live.is_folder())
             });
             if comparison.deep && is_folder {
                 comparisons.insert(entry, Some(ComparisonRecord::all(true, comparison.keeps)));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use onggi_metadata::id::EntryId;
-use onggi_metadata::tree::query::{EntryState, LiveEntry};
+use onggi_metadata::tree::query::{EntryLocation, LiveEntry};
 use onggi_metadata::tree::twins::{ComparisonRecord, Side, SideEntry, TwinRecord, UnsettledRecord};
 
 use crate::drive::observed_state::{Pair, ReconcileState};
@@ -88,7 +88,7 @@ impl Round {
             (_, DriveChanged::Refused(problem)) => self.mark_unsettled(pair, &UnsettledRecord::Refused { problem }),
             (
                 PlannedChange::Create { on, from, .. },
-                DriveChanged::Done { entry_state: EntryState::Live(written), .. },
+                DriveChanged::Done { entry_location: EntryLocation::Live(written), .. },
             ) => {
                 self.twins.push(twins(on, &written, &from));
                 if from.is_folder() {
@@ -99,17 +99,20 @@ impl Round {
             }
             (
                 PlannedChange::Write { on, from, .. },
-                DriveChanged::Done { entry_state: EntryState::Live(written), .. },
+                DriveChanged::Done { entry_location: EntryLocation::Live(written), .. },
             ) => {
                 self.twins.push(twins(on, &written, &from));
             }
             // This is recorded immediately: if the entry returns before the next look, that counts as new.
-            (PlannedChange::Remove { .. }, DriveChanged::Done { entry_state: EntryState::Trashed { .. }, .. }) => {
+            (
+                PlannedChange::Remove { .. },
+                DriveChanged::Done { entry_location: EntryLocation::Trashed { .. }, .. },
+            ) => {
                 self.twins.extend(known_twin(observed, pair).map(|(entry, twin)| (entry, Some(twin.dormant()))));
             }
             (
                 PlannedChange::FreeName { on, entry, is_leaving },
-                DriveChanged::Done { entry_state: EntryState::Live(renamed), .. },
+                DriveChanged::Done { entry_location: EntryLocation::Live(renamed), .. },
             ) => {
                 // The other side's change of this entry is still to be made here, so the new name must not count as a
                 // change.

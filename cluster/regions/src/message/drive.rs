@@ -6,7 +6,7 @@ use onggi_metadata::id::{EntryId, UploadId, UserId};
 use onggi_metadata::object::ETag;
 use onggi_metadata::tree::EntryName;
 use onggi_metadata::tree::command::{NewFile, SeenEntry};
-use onggi_metadata::tree::query::{EntryState, FeedEvent};
+use onggi_metadata::tree::query::{EntryLocation, FeedEvent};
 
 /// The user whose drive is meant.
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
@@ -76,7 +76,7 @@ pub struct DriveSnapshot {
     /// Feed position up to which `news` reaches: `seq` if there are no more.
     pub news_end: u64,
     /// State of the requested entries, of those at the requested places, and of those in the folders.
-    pub entry_state: Vec<(EntryId, EntryState)>,
+    pub entry_location: Vec<(EntryId, EntryLocation)>,
     /// One entry for each place, in order.
     pub at: Vec<Option<EntryId>>,
     /// One entry for each folder, in order.
@@ -151,7 +151,7 @@ pub struct DriveChangeResults {
 pub enum DriveChanged {
     /// The entry after the change.
     #[tag(1)]
-    Done { entry: EntryId, entry_state: EntryState },
+    Done { entry: EntryId, entry_location: EntryLocation },
     /// The drive has changed since it was read, so read it again.
     #[tag(2)]
     Outdated,
@@ -243,19 +243,19 @@ mod tests {
     fn seen() -> DriveSnapshot {
         let entry = EntryId(300);
         let parent = EntryId::ROOT;
-        let live = |item| EntryState::Live(LiveEntry { entry, parent, name: name("Ä"), changed_seq: 299, item });
+        let live = |item| EntryLocation::Live(LiveEntry { entry, parent, name: name("Ä"), changed_seq: 299, item });
         DriveSnapshot {
             created_ms: 1_790_000_000_000,
             seq: 300,
             feed_floor: 3,
             events: vec![FeedEvent::Changed(entry), FeedEvent::Left { entry, parent, key: "ä".to_owned() }],
             news_end: 299,
-            entry_state: vec![
+            entry_location: vec![
                 (entry, live(LiveItem::Folder { subtree_seq: 300 })),
                 (entry, live(LiveItem::File { rev: 300, bytes: 70_000, file: file() })),
-                (entry, EntryState::Trashed { seq: 300 }),
-                (entry, EntryState::Buried { parent }),
-                (entry, EntryState::Gone),
+                (entry, EntryLocation::Trashed { seq: 300 }),
+                (entry, EntryLocation::Buried { parent }),
+                (entry, EntryLocation::Gone),
             ],
             at: vec![Some(entry), None],
             folders: vec![FolderPage { children: vec![entry], next: Some("Ä".to_owned()) }],
@@ -293,7 +293,7 @@ mod tests {
             folders: vec![(entry, String::new())],
         };
         let results = vec![
-            DriveChanged::Done { entry, entry_state: EntryState::Gone },
+            DriveChanged::Done { entry, entry_location: EntryLocation::Gone },
             DriveChanged::Outdated,
             DriveChanged::Circle,
             DriveChanged::Refused("full".to_owned()),

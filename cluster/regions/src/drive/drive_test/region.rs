@@ -15,7 +15,7 @@ use onggi_metadata::key::TreeSpace;
 use onggi_metadata::object::{ETag, ObjectHeaders};
 use onggi_metadata::outcome::{EntryChanged, Outcome};
 use onggi_metadata::tree::command::{At, NewFile, PutFile, TreeChange, WriteMode};
-use onggi_metadata::tree::query::{EntryState, LiveItem, Walk, Walked};
+use onggi_metadata::tree::query::{EntryLocation, LiveItem, Walk, Walked};
 use onggi_metadata::tree::{self, EntryRecord, TreePath};
 use onggi_metadata::view::MetadataView;
 
@@ -148,7 +148,7 @@ impl Files {
         let sought = At::Path(path(at));
         let read = move |view: &dyn MetadataView, space| {
             let Some(found) = tree::query::find(view, space, &sought)? else { return Ok(None) };
-            let EntryState::Live(live) = tree::query::entry_state(view, space, found.record.id)? else {
+            let EntryLocation::Live(live) = tree::query::entry_location(view, space, found.record.id)? else {
                 return Ok(None);
             };
             Ok(Some(match live.item {

@@ -1,5 +1,5 @@
 //! Reports where entries are now, and which of them changed, for the synchronisation with another region.
-//! Cost: `entry_state` is linear in the depth.
+//! Cost: `entry_location` is linear in the depth.
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::field::Field;
@@ -15,7 +15,7 @@ use crate::view::{MetadataView, record};
 
 #[derive(Clone, Debug, PartialEq, Field)]
 #[expect(clippy::large_enum_variant, reason = "almost every entry that is asked for is live")]
-pub enum EntryState {
+pub enum EntryLocation {
     #[tag(1)]
     Live(LiveEntry),
     /// The entry itself was deleted, and can be restored.
@@ -93,17 +93,17 @@ pub enum FeedEvent {
     Left { entry: EntryId, parent: EntryId, key: String },
 }
 
-pub fn entry_state(view: &dyn MetadataView, space: TreeSpace, entry: EntryId) -> Result<EntryState> {
+pub fn entry_location(view: &dyn MetadataView, space: TreeSpace, entry: EntryId) -> Result<EntryLocation> {
     if let Some(found) = find(view, space, &At::Entry(entry))? {
-        return Ok(EntryState::Live(live(found.route.folder(), found.name, found.record)));
+        return Ok(EntryLocation::Live(live(found.route.folder(), found.name, found.record)));
     }
     let seq = match record(view, &space.place(entry))? {
         Some(PlaceRecord::Trashed { seq }) => seq,
-        Some(PlaceRecord::Live { parent, .. }) => return Ok(EntryState::Buried { parent }),
-        None => return Ok(EntryState::Gone),
+        Some(PlaceRecord::Live { parent, .. }) => return Ok(EntryLocation::Buried { parent }),
+        None => return Ok(EntryLocation::Gone),
     };
     let item: Option<TrashRecord> = record(view, &space.trash(seq))?;
-    Ok(if item.is_some_and(|item| !item.purging) { EntryState::Trashed { seq } } else { EntryState::Gone })
+    Ok(if item.is_some_and(|item| !item.purging) { EntryLocation::Trashed { seq } } else { EntryLocation::Gone })
 }
 
 pub fn live(parent: EntryId, name: EntryName, record: EntryRecord) -> LiveEntry {
