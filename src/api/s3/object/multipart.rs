@@ -199,7 +199,7 @@ pub async fn begin_upload(services: &Services, request: &mut Request) -> Result<
         acl: None,
         encryption: encryption::from_headers(&request.headers, request.origin)?,
         storage_class: headers::storage_class(&request.headers),
-        origin: origin::from_request(&request)?,
+        origin: origin::from_request(request)?,
     };
     let new = NewObject::for_upload(&options);
     let actor = (&mut request.principal, request.restricted.as_ref());
