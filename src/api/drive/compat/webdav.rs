@@ -416,7 +416,7 @@ mod tests {
         for (address, expected) in [
             ("/remote.php/dav/files/ann%40kiln//a%20b/c+d/", "/remote.php/dav/files/ann%40kiln /a b/c+d"),
             ("/remote.php/webdav/a", "/remote.php/webdav /a"),
-            ("/remote.php/dav/uploads/ann@kiln/7/.file", r#"Transfer { transfer: "7", file: Some(".file") }"#),
+            ("/remote.php/dav/uploads/ann@kiln/7/.file", r#"ChunkedUpload { transfer: "7", file: Some(".file") }"#),
             ("/remote.php/dav/files/bob/a", "403"),
             ("/remote.php/dav/uploads/bob/7", "403"),
             ("/remote.php/dav/trashbin/bob/trash", "403"),
