@@ -406,7 +406,7 @@ impl Destination {
         self.check_space()?;
         if !self.level.has_reached(SystemChange::VOLUMES_LEVEL).await {
             let context = "large objects can be stored again when no machine of the cluster runs release 0.1.0: \
-                           upgrade or remove those that `onggi admin node list` shows";
+                           upgrade those that `onggi admin node list` shows, and replace and remove dead ones";
             return Err(Error::new(ErrorKind::Unavailable, context));
         }
         let mut replicas = self.replicas.clone();
