@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Three nodes on this machine, for a first look at a cluster: how it serves, loses a node, and heals.
+# Three machines on one computer, for a first look at a cluster: how it serves, loses a machine, and heals.
 # `make cluster` runs it.
 #
 #   three_nodes.sh [onggi]      the binary, by default the one on the PATH
 #
-# Ends on Ctrl-C: the nodes stop, and their data goes with them. CLUSTER_DIR keeps the data in a directory of yours;
+# Ends on Ctrl-C: the machines stop, and their data goes with them. CLUSTER_DIR keeps the data in a directory of yours;
 # PORT (9000) is the first of nine ports.
 set -euo pipefail
 
@@ -42,7 +42,7 @@ start() {
         is_up "$node" || break
         sleep 0.1
     done
-    echo "three_nodes: node $node did not start; the end of its log:" >&2
+    echo "three_nodes: machine $node did not start; the end of its log:" >&2
     tail -5 "$directory/n$node.log" >&2
     return 1
 }
@@ -51,7 +51,7 @@ clean_up() {
     trap - EXIT INT TERM
     echo
     echo "stopping"
-    # The second signal ends the time that a node gives to load balancers.
+    # The second signal ends the time that a machine gives to load balancers.
     for _ in 1 2; do
         for node in 1 2 3; do is_up "$node" && kill "${pids[$node]}" || true; done
         sleep 0.3
@@ -65,11 +65,11 @@ clean_up() {
 trap clean_up EXIT
 trap 'exit 0' INT TERM
 
-echo "node 1 founds a cluster"
+echo "machine 1 founds a cluster"
 start 1 --cluster-name try
 for node in 2 3; do
     token=$(admin token create --json | sed -n 's/.*"token": "\(onggi-join-[^"]*\)".*/\1/p')
-    echo "node $node joins"
+    echo "machine $node joins"
     ONGGI_JOIN_TOKEN=$token start "$node" --join "127.0.0.1:$(peer_port 1)"
 done
 echo "the groups get three copies"
@@ -77,7 +77,7 @@ admin cluster rebalance --wait >/dev/null
 
 cat <<TEXT
 
-Three nodes are up. Any of them serves any request:
+Three machines are up. Any of them serves any request:
 
   http://127.0.0.1:$(s3_port 1)   http://127.0.0.1:$(s3_port 2)   http://127.0.0.1:$(s3_port 3)
 
@@ -87,7 +87,7 @@ Paste this into another terminal:
   export ONGGI_ROOT_ACCESS_KEY=$ONGGI_ROOT_ACCESS_KEY ONGGI_ROOT_SECRET_KEY=$ONGGI_ROOT_SECRET_KEY ONGGI_DATA_DIR=$directory/n1
   alias onggi=$binary
 
-  aws --endpoint-url http://127.0.0.1:$(s3_port 1) s3 mb s3://first           # through one node
+  aws --endpoint-url http://127.0.0.1:$(s3_port 1) s3 mb s3://first           # through one machine
   aws --endpoint-url http://127.0.0.1:$(s3_port 3) s3 cp /etc/hosts s3://first/   # through another one
 
   onggi admin --endpoint https://127.0.0.1:$(web_port 1) cluster status --watch    # leave it running in a third terminal
@@ -97,9 +97,9 @@ Or see it in a browser, at https://127.0.0.1:$(web_port 1)/server: sign in as ro
 Break one, and go on:
 
   kill -9 \$(cat $directory/n2.pid)
-  aws --endpoint-url http://127.0.0.1:$(s3_port 3) s3 cp /etc/hosts s3://first/without-node-2
+  aws --endpoint-url http://127.0.0.1:$(s3_port 3) s3 cp /etc/hosts s3://first/without-machine-2
 
-Node 2 is started again $restart_after seconds later (or when you press Enter here), and fetches what it missed. Logs: $directory/n*.log
+Machine 2 is started again $restart_after seconds later (or when you press Enter here), and fetches what it missed. Logs: $directory/n*.log
 Ctrl-C ends it all$([ -n "${CLUSTER_DIR:-}" ] || echo " and deletes the data").
 TEXT
 
@@ -108,12 +108,12 @@ while true; do
         is_up "$node" && continue
         others=$(for other in 1 2 3; do [ "$other" != "$node" ] && is_up "$other" && echo "$other"; done | wc -l)
         if [ "$others" -ge 2 ]; then
-            echo "node $node is gone; the other two go on. It comes back in $restart_after seconds (Enter: now)"
+            echo "machine $node is gone; the other two go on. It comes back in $restart_after seconds (Enter: now)"
         else
-            echo "node $node is gone, and fewer than two are left: requests get 503. It comes back in $restart_after seconds (Enter: now)"
+            echo "machine $node is gone, and fewer than two are left: requests get 503. It comes back in $restart_after seconds (Enter: now)"
         fi
         if [ -t 0 ]; then read -r -t "$restart_after" _ || true; else sleep "$restart_after"; fi
-        start "$node" && echo "node $node is back; \`onggi admin status\` of its endpoint shows what it still fetches"
+        start "$node" && echo "machine $node is back; \`onggi admin status\` of its endpoint shows what it still fetches"
     done
     sleep 1
 done
