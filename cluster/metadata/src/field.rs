@@ -1,5 +1,5 @@
 //! The binary encoding of the fields inside records, commands and outcomes (docs/internals/data-layout.md, "Values").
-//! The version byte of a record is written by `storage_engine::format::Record`.
+//! The version byte of a record is written by `onggi_types::format::Record`.
 //! Invariant: an encoding never changes. A field that needs a different one becomes a new type, in a new version of the
 //! records that contain it.
 

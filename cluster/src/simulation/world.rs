@@ -1,7 +1,7 @@
 //! The nodes of one simulation, the network between them, and everything that they share.
 //!
 //! This module starts and ends processes, and keeps the log of events. The clients are in `client`, the choice of
-//! faults is in `trouble`, and the checks are in `invariants`.
+//! faults is in `faults`, and the checks are in `invariants`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! Uploads whose parts are sent to S3 with presigned URLs, possibly in parallel, and then become a revision in the
-//! drive. This module manages the underlying S3 multipart upload; `s3::presign` makes the signatures.
+//! drive. This module manages the underlying S3 multipart upload; `presign` makes the signatures.
 
 use onggi_cluster::id::UploadId;
 use onggi_cluster::metadata::bucket;

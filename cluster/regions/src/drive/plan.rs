@@ -43,8 +43,8 @@ pub enum PlannedChange {
         at: Place,
         from: LiveEntry,
     },
-    /// Write new contents. `has_rival`: the other side does not know the old contents, so they are kept as a separate
-    /// file.
+    /// Writes new contents. With `has_conflict`, the other side does not know the old contents, so they are kept as a
+    /// separate file.
     Write {
         on: Side,
         replaced: LiveEntry,

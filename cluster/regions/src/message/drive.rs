@@ -73,7 +73,7 @@ pub struct DriveSnapshot {
     /// Rows of the feed up to here may have been deleted.
     pub feed_floor: u64,
     pub events: Vec<FeedEvent>,
-    /// Feed position up to which `news` reaches: `seq` if there are no more.
+    /// The feed position up to which `events` reaches. It is `seq` if there are no more.
     pub news_end: u64,
     /// State of the requested entries, of those at the requested places, and of those in the folders.
     pub entry_location: Vec<(EntryId, EntryLocation)>,

@@ -1,6 +1,6 @@
 //! Takes a split through its steps, on the node that leads the group that is being split: first in the log of the
-//! group, then in the map (docs/internals/consensus.md). `residents` opens the new group. The splitter keeps no state:
-//! the leader checks how far the split is, and makes the next step. Each step may be repeated.
+//! group, then in the map (docs/internals/consensus.md). `local_groups` opens the new group. The splitter keeps no
+//! state: the leader checks how far the split is, and makes the next step. Each step may be repeated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

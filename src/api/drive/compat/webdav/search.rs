@@ -118,7 +118,7 @@ async fn find(request: &DavRequest<'_>, query: &Query, scope: &Scope) -> Result<
             }
         }
     } else if query.condition.required_value(Field::IsFavourite) == Some(1) {
-        // Only the user's own drive has stars, and it comes first in `tops`.
+        // Only the user's own drive has stars, and it comes first in `roots`.
         let mut next = scope.roots.first().filter(|root| matches!(root.home, EntryHome::Own)).map(|_| EntryId(0));
         while let Some(from) = next {
             let (starred, after) = request.drive.starred(request.mounts.user, from, ENTRIES_PER_PAGE).await?;
