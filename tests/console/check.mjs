@@ -52,7 +52,7 @@ function installed() {
   // The page shares its Korean refusals with the server.
   cpSync(join(page, '../../foundation/formats/language'), join(room, 'foundation/formats/language'), { recursive: true })
   const env = { ...process.env, ONGGI_CONSOLE_OUT: out, ONGGI_CONSOLE_DOCS: join(page, '../../../docs') }
-  const npm = (...command) => execFileSync('npm', command, { cwd: sources, stdio: ['ignore', 'ignore', 'inherit'], env })
+  const npm = (...command) => execFileSync('npm', command, { cwd: sources, stdio: ['ignore', lints ? 'inherit' : 'ignore', 'inherit'], env })
   npm('ci', '--ignore-scripts')
   return { sources, npm }
 }
