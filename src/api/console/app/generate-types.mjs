@@ -6,7 +6,7 @@ import { pathToFileURL } from 'node:url'
 import openapiTS, { astToString } from 'openapi-typescript'
 
 /** Each description in `docs` becomes `src/api/generated/NAME.ts`, which `src/api/request.ts` imports. */
-const DESCRIPTIONS = { drive: 'files/openapi.json' }
+const DESCRIPTIONS = { drive: 'files/openapi.json', admin: 'reference/admin-openapi.json' }
 
 // tests/console/check.mjs checks a copy of the sources, outside the repository.
 const docs = process.env.ONGGI_CONSOLE_DOCS ?? join(import.meta.dirname, '../../../../docs')

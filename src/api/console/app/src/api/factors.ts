@@ -1,6 +1,6 @@
 // API calls for second factors, and the browser's part of passkeys.
 import { ApiError, call } from './http'
-import { request, type Schema } from './request'
+import { request, type AdminSchema, type Schema } from './request'
 import type { Second } from './session'
 
 /** How a user whose password was right can go on, besides with a recovery code. */
@@ -24,8 +24,8 @@ export const offerOf = (error: unknown): Offer | null => (error instanceof ApiEr
 
 /** Without a name, these are about everybody. */
 const ofAdmin = (name?: string) => `/admin/v1${name === undefined ? '' : `/users/${encodeURIComponent(name)}`}/second-factor`
-export const demand = (name?: string) => call<{ required: boolean; authenticator?: boolean; passkeys?: number }>('GET', ofAdmin(name))
-export const setDemand = (name: string | undefined, required: boolean) => call('PATCH', ofAdmin(name), { required })
+export const demand = (name?: string) => call<Pick<AdminSchema['SecondFactors'], 'required'> & Partial<AdminSchema['UserFactors']>>('GET', ofAdmin(name))
+export const setDemand = (name: string | undefined, required: boolean) => call('PATCH', ofAdmin(name), { required } satisfies AdminSchema['RequireFactor'])
 export const reset = (name: string) => call('DELETE', ofAdmin(name))
 
 export const knowsPasskeys = location.protocol === 'https:' && 'PublicKeyCredential' in window

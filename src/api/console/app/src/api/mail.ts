@@ -1,6 +1,6 @@
 // API calls about mail: a person's own settings, mailed links, and those of administrators.
 import { call } from './http'
-import { request, type Schema } from './request'
+import { request, type AdminSchema, type Schema } from './request'
 import type { Second } from './session'
 
 export type MailLanguage = Schema['LanguageOfMail']
@@ -14,23 +14,8 @@ export const languages = [
 
 export type MailSettings = Schema['MailSettings']
 export type MailLink = Schema['MailLink']
-
-export interface MailStatus {
-  server: string | null
-  waiting: number
-  problem: string | null
-  sent: number
-  refused: number
-  refusals: { time_ms: number; problem: string }[]
-}
-
-export interface Invitation {
-  address: string
-  name?: string
-  admin: boolean
-  quota_bytes: number | null
-  language: MailLanguage
-}
+export type MailStatus = AdminSchema['MailStatus']
+export type Invitation = AdminSchema['Invite'] & { language: MailLanguage }
 
 export const settings = () => request('GET', '/account/mail')
 export const choose = (body: Schema['ChooseMail']) => request('POST', '/account/mail', { body })
@@ -43,8 +28,8 @@ export const useLink = (token: string, password: string) => request('POST', '/ac
 const ofUser = (name: string) => `/admin/v1/users/${encodeURIComponent(name)}/mail`
 
 export const status = () => call<MailStatus>('GET', '/admin/v1/mail')
-export const sendTest = (address: string) => call('POST', '/admin/v1/mail/test', { address })
+export const sendTest = (address: string) => call('POST', '/admin/v1/mail/test', { address } satisfies AdminSchema['Addressee'])
 /** There is a `link` only without a mail server. */
-export const invite = (invitation: Invitation) => call<{ name: string; link: string | null }>('POST', '/admin/v1/mail/invitations', invitation)
-export const addressOf = async (name: string) => (await call<{ address: string | null }>('GET', ofUser(name))).address
-export const setAddress = (name: string, address: string | null) => call('POST', ofUser(name), { address })
+export const invite = (invitation: Invitation) => call<AdminSchema['Invited']>('POST', '/admin/v1/mail/invitations', invitation)
+export const addressOf = async (name: string) => (await call<AdminSchema['MailRecipient']>('GET', ofUser(name))).address
+export const setAddress = (name: string, address: string | null) => call('POST', ofUser(name), { address } satisfies AdminSchema['Addressee'])

@@ -1,5 +1,6 @@
 // Calls the server with the types of its OpenAPI description (generate-types.mjs), so that a changed route or field in
 // Rust fails the page's type check.
+import type * as admin from './generated/admin'
 import type * as drive from './generated/drive'
 import { call, type Method } from './http'
 
@@ -7,6 +8,8 @@ type Paths = drive.paths
 
 /** The documents of the drive API, by their names in the description. */
 export type Schema = drive.components['schemas']
+/** The documents of the admin API. Its calls name the one that they send and the one that they get. */
+export type AdminSchema = admin.components['schemas']
 
 /** The paths that have an operation with this method. */
 export type Route<M extends Method> = { [P in keyof Paths]: Paths[P][Lowercase<M>] extends object ? P : never }[keyof Paths]
