@@ -113,7 +113,9 @@ test('the server refuses in Korean, too', async () => {
   const read = (path) => readFileSync(join(import.meta.dirname, '../../..', path), 'utf8')
   const sources = (folder) => readdirSync(join(import.meta.dirname, '../../..', folder), { recursive: true }).filter((name) => name.endsWith('.rs')).map((name) => `${folder}/${name}`)
   const table = 'src/foundation/formats/reason.rs'
-  const server = sources('src').filter((path) => path !== table && !path.includes('node_modules')).map(read).join()
+  // The file of the table converts some errors itself. Its tests do not count as uses.
+  const code = (path) => (path === table ? read(path).split('#[cfg(test)]\nmod tests')[0] : read(path))
+  const server = sources('src').filter((path) => !path.includes('node_modules')).map(code).join()
   const reasons = [...read(table).matchAll(/^ {4}"\w+" => (\w+)/gm)].map((match) => match[1])
   assert.deepEqual([reasons.length > 20, reasons.filter((reason) => !new RegExp(`Reason::${reason}\\b`).test(server))], [true, []])
 })
