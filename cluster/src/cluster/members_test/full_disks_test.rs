@@ -17,10 +17,10 @@ fn body() -> Bytes {
     Bytes::from_static(b"small")
 }
 
-/// Returns three nodes that all have one object, with its bucket and group.
-async fn with_object() -> (Nodes, BucketId, GroupId) {
-    // Without volumes, small bodies stay inline on full disks, so that it is the group that refuses them.
-    let mut nodes = Nodes::found_at(Level::FIRST).await;
+/// Returns three nodes that all have one object, with its bucket and group. The first level has no volumes, so small
+/// bodies stay inline on full disks, and it is the group that refuses them.
+async fn with_object(level: Level) -> (Nodes, BucketId, GroupId) {
+    let mut nodes = Nodes::found_at(level).await;
     let bucket = make_bucket(nodes.on(FIRST)).await;
     put(nodes.on(FIRST), bucket, "kept", &body()).await.unwrap();
     for node in [NodeId(2), NodeId(3)] {
@@ -58,7 +58,7 @@ async fn check_until_space_is_free(mut nodes: Nodes, bucket: BucketId) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_disk_that_first_notices_a_full_file_system_keeps_its_groups() {
-    let (nodes, bucket, group) = with_object().await;
+    let (nodes, bucket, group) = with_object(Level::FIRST).await;
     let leader = nodes.wait_for_leader(group).await;
     nodes.set_full(leader, true);
     sleep(Duration::from_millis(1200)).await;
@@ -72,7 +72,7 @@ async fn the_disk_that_first_notices_a_full_file_system_keeps_its_groups() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_is_elected_on_nearly_full_disks_serves_reads() {
-    let (nodes, bucket, group) = with_object().await;
+    let (nodes, bucket, group) = with_object(Level::FIRST).await;
     for node in ALL {
         nodes.faults[&node].nearly_full.store(true, Ordering::Relaxed);
         nodes.on(node).engine().disk().health().refresh().unwrap();
@@ -80,5 +80,21 @@ async fn a_leader_that_is_elected_on_nearly_full_disks_serves_reads() {
     let leader = nodes.wait_for_leader(group).await;
     let successor = ALL.into_iter().find(|node| *node != leader).unwrap();
     nodes.on(leader).groups().find(group).unwrap().transfer_leader(successor, WAIT_MAX).await.unwrap();
+    check_until_space_is_free(nodes, bucket).await;
+}
+
+/// Until a node has polled the free space of the others, it expects that another volume can take the body, and answers
+/// `Unavailable`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_with_volumes_refuses_as_full_once_it_has_polled_its_disks() {
+    let (nodes, bucket, _) = with_object(Level::NEWEST).await;
+    nodes.wait_for_three_copies().await;
+    for node in ALL {
+        nodes.faults[&node].nearly_full.store(true, Ordering::Relaxed);
+        nodes.on(node).engine().disk().health().refresh().unwrap();
+    }
+    let is_full =
+        |node: NodeId| nodes.on(node).data().check_space().is_err_and(|error| error.kind() == ErrorKind::Full);
+    nodes.wait("every node knows that the disks are full", || ALL.into_iter().all(is_full)).await;
     check_until_space_is_free(nodes, bucket).await;
 }
