@@ -26,7 +26,7 @@ pub fn referenced_in(up: &Up, group: GroupId) -> Option<Blobs> {
 }
 
 /// Returns a description of a blob that is missing or should have been removed, or `None` if all blobs are where they
-/// belong.
+/// belong or no node is up.
 pub async fn unsettled(world: &World) -> Option<String> {
     let up = world.up();
     let (_, first) = up.first()?;

@@ -40,7 +40,7 @@ impl Replicas {
 }
 
 /// Returns a description of something that has not converged yet, or `None` if every group is on its target nodes and
-/// has a leader.
+/// has a leader, or if no node is up.
 pub fn unsettled(world: &World) -> Option<String> {
     let up = world.up();
     let (_, first) = up.first()?;
