@@ -441,7 +441,7 @@ fn read(path: &Path) -> Option<Source> {
 }
 
 #[test]
-fn every_rule_finds_what_it_is_for() {
+fn every_rule_finds_its_violation() {
     let planted = [
         ("src/server/gateway/a.rs", "fn no_header() {}", "header"),
         ("cluster/src/data/a.rs", "//! A.\nuse crate::raft::Group;", "data is below raft"),
@@ -470,7 +470,7 @@ fn every_rule_finds_what_it_is_for() {
 }
 
 #[test]
-fn what_is_fine_passes() {
+fn clean_code_passes() {
     let fine = [
         ("cluster/src/data/a.rs", "//! A.\n// like crate::raft\nuse crate::peer::Peers;\nlet x = crate::raft_id;"),
         ("src/server/node/a.rs", "//! A.\njobs.spawn(\n    \"name\", state, run);\ncommand.spawn()?;"),

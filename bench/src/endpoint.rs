@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_reached_is_refused() {
+    fn unusable_endpoints_are_refused() {
         for url in ["127.0.0.1:9000", "ftp://a:b@127.0.0.1", "http://only-access@127.0.0.1", "https://a:b@127.0.0.1"] {
             assert!(Endpoint::parse(url, None).is_err(), "{url}");
         }

@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn the_code_of_the_operator_limits_the_shards() {
+    fn the_configured_erasure_code_limits_the_shards() {
         let most = |code| DataOptions { code, ..options(0, 4 << 20) }.data_shards_max(4 << 20);
         assert_eq!([Code::Auto, Code::Copies, Code::Shards(2)].map(most), [8, 0, 2]);
     }

@@ -103,7 +103,7 @@ mod tests {
     use crate::testing::TestEngine;
 
     #[tokio::test]
-    async fn records_of_owners_who_are_elsewhere_are_not_shown() {
+    async fn records_of_owners_in_other_groups_are_hidden() {
         let directory = TestEngine::new();
         let engine = directory.open().await;
         let store = engine.metadata_store();

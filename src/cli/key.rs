@@ -161,7 +161,7 @@ mod tests {
     use super::parse_expiry;
 
     #[test]
-    fn ends_of_keys() {
+    fn key_expiry_arguments_are_parsed() {
         assert_eq!(parse_expiry("2030-01-31"), Ok(1_896_134_400_000));
         let now = OffsetDateTime::now_utc().unix_timestamp() as u64 * 1000;
         let in_a_day = parse_expiry(" 24h ").unwrap();

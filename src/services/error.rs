@@ -392,7 +392,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_unavailable_takes_the_turn_of_the_log() {
+    fn only_unavailable_errors_use_the_log_throttle() {
         let is_logged = |error: Error| {
             let throttle = LogThrottle::default();
             let mut is_turn_left = false;

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_is_good_for_a_moment() {
+    fn an_entry_expires_quickly() {
         let cache = ShortCache::<String, u32>::default();
         let start = Instant::now();
         cache.put(start, "a".to_owned(), 1);
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn it_does_not_grow_without_end() {
+    fn the_cache_is_bounded() {
         let cache = ShortCache::<String, u32>::default();
         let start = Instant::now();
         (0..2 * ENTRIES_MAX).for_each(|number| cache.put(start, number.to_string(), 1));

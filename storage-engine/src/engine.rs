@@ -263,7 +263,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_was_stored_is_there_after_a_close_and_an_open() {
+    async fn stored_data_survives_a_close_and_an_open() {
         let directory = tempfile::tempdir().expect("directory");
         let options = EngineOptions::new(directory.path().join("data"));
         let chunk = BlobId::new(OwnerKey(1), 1, 1).chunk(0);

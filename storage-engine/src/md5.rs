@@ -483,7 +483,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_that_breaks_off_is_let_go_without_another_one() {
+    async fn an_aborted_body_is_released_without_waiting_for_another_one() {
         let mut md5 = Md5Stream::with_hashers(Hashers::start(1));
         md5.update(bytes(BATCH_BYTES, 1)).await.expect("hashes");
         let body = md5.body.clone();

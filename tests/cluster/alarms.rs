@@ -63,7 +63,7 @@ fn is_expected(line: &str) -> bool {
 }
 
 #[test]
-fn what_is_not_on_the_list_is_an_alarm() {
+fn unexpected_log_lines_are_alarms() {
     let log = "2026-01-01T00:00:00Z  WARN onggi_cluster::peer::health: a disk is down node=3\n\
                2026-01-01T00:00:00Z ERROR onggi_cluster::data::repair: no disk has an intact copy\n\
                2026-01-01T00:00:00Z  INFO onggi::node: stopping\n\

@@ -27,7 +27,7 @@ const ARRIVAL: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(200);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_node_that_slept_over_a_split_reads_nothing_old() {
+async fn a_node_that_missed_a_split_reads_nothing_stale() {
     let mut fleet = block_in_place(|| Fleet::three_nodes(FleetOptions { groups: 1, ..FleetOptions::PLAIN }));
     let mut buckets = Vec::new();
     for bucket in BUCKETS {

@@ -57,7 +57,7 @@ fn grantees_and_permissions(grants: &[Grant]) -> Vec<(String, String)> {
 
 /// Terraform reads the ACL of every bucket, and many clients set the default one.
 #[tokio::test]
-async fn everything_is_its_owners_alone_until_it_is_opened() {
+async fn everything_is_private_to_its_owner_by_default() {
     let (client, bucket) = test_bucket().await;
     assert_eq!(put(&client, &bucket, "k", None).await, "ok");
     let of_bucket = client.get_bucket_acl().bucket(&bucket).send().await.unwrap();
@@ -86,7 +86,7 @@ async fn everything_is_its_owners_alone_until_it_is_opened() {
 
 /// Mastodon, and plugins of WordPress and Laravel, send `x-amz-acl: public-read` with each upload.
 #[tokio::test]
-async fn what_is_uploaded_public_read_is_read_by_everybody() {
+async fn a_public_read_object_is_readable_by_everybody() {
     let (client, bucket) = test_bucket().await;
     assert_eq!(put(&client, &bucket, "public", Some(ObjectCannedAcl::PublicRead)).await, "ok");
     assert_eq!(put(&client, &bucket, "private", Some(ObjectCannedAcl::Private)).await, "ok");
@@ -129,7 +129,7 @@ async fn what_is_uploaded_public_read_is_read_by_everybody() {
 }
 
 #[tokio::test]
-async fn each_version_has_its_own_list() {
+async fn each_version_has_its_own_acl() {
     let (client, bucket) = test_bucket().await;
     enable_versioning(&client, &bucket).await;
     let put = async |acl| {
@@ -180,7 +180,7 @@ async fn grants_name_users_and_groups() {
 }
 
 #[tokio::test]
-async fn another_account_with_full_control_of_a_bucket_has_what_lists_give() {
+async fn another_account_with_full_control_of_a_bucket_gets_only_what_acls_grant() {
     let (client, bucket) = test_bucket().await;
     let other = other_client().await;
     let id = other_id().await;
@@ -201,7 +201,7 @@ async fn another_account_with_full_control_of_a_bucket_has_what_lists_give() {
 }
 
 #[tokio::test]
-async fn who_writes_an_object_owns_it_unless_it_is_given_away() {
+async fn the_writer_owns_an_object_unless_ownership_is_handed_over() {
     let (client, bucket, other) = open_bucket().await;
     let owner = async |key: &str| {
         let acl = client.get_object_acl().bucket(&bucket).key(key).send().await.unwrap();
@@ -254,7 +254,7 @@ async fn a_policy_that_lets_others_write_does_not_let_them_publish() {
 }
 
 #[tokio::test]
-async fn the_public_access_block_closes_what_lists_opened() {
+async fn the_public_access_block_overrides_public_acls() {
     let (client, bucket) = test_bucket().await;
     let block = |builder: PublicAccessBlockConfigurationBuilder| {
         client.put_public_access_block().bucket(&bucket).public_access_block_configuration(builder.build()).send()
@@ -279,7 +279,7 @@ async fn the_public_access_block_closes_what_lists_opened() {
 }
 
 #[tokio::test]
-async fn with_an_enforced_owner_lists_are_refused() {
+async fn acls_are_refused_when_the_bucket_owner_is_enforced() {
     let (client, bucket) = test_bucket().await;
     client.put_bucket_acl().bucket(&bucket).acl(BucketCannedAcl::PublicRead).send().await.unwrap();
     let enforced = async || set_ownership(&client, &bucket, ObjectOwnership::BucketOwnerEnforced).await;
@@ -305,7 +305,7 @@ async fn with_an_enforced_owner_lists_are_refused() {
 }
 
 #[tokio::test]
-async fn a_bucket_is_open_from_the_beginning() {
+async fn a_bucket_can_be_created_with_an_open_acl() {
     let client = client().await;
     let bucket = unique("open");
     let create = || client.create_bucket().bucket(&bucket).acl(BucketCannedAcl::PublicRead).send();
@@ -317,7 +317,7 @@ async fn a_bucket_is_open_from_the_beginning() {
 }
 
 #[tokio::test]
-async fn lists_that_are_not_taken() {
+async fn invalid_acls_are_refused() {
     let (client, bucket) = test_bucket().await;
     assert_eq!(put(&client, &bucket, "k", None).await, "ok");
     assert_eq!(put(&client, &bucket, "k", Some(ObjectCannedAcl::from("public"))).await, "InvalidArgument");
@@ -344,7 +344,7 @@ async fn lists_that_are_not_taken() {
 
 /// Files of a drive are shared by links only.
 #[tokio::test]
-async fn a_drive_has_no_lists() {
+async fn a_drive_has_no_acls() {
     let client = client().await;
     let drive = "root--drive";
     // Other tests create the drive too, so an error is ignored.

@@ -91,7 +91,7 @@ async fn buckets_are_listed_in_pages() {
 }
 
 #[tokio::test]
-async fn location_is_what_was_said() {
+async fn the_location_constraint_is_returned() {
     let client = client().await;
     let here = unique("here");
     let there = unique("there");
@@ -109,7 +109,7 @@ async fn location_is_what_was_said() {
 }
 
 #[tokio::test]
-async fn settings_that_cannot_be_made_are_not_there() {
+async fn unsupported_settings_are_reported_as_absent() {
     let (client, bucket) = test_bucket().await;
     assert_eq!(code(&client.get_bucket_policy().bucket(&bucket).send().await), "NoSuchBucketPolicy");
     assert_eq!(code(&client.get_bucket_cors().bucket(&bucket).send().await), "NoSuchCORSConfiguration");
@@ -157,7 +157,7 @@ async fn settings_that_cannot_be_made_are_not_there() {
 }
 
 #[tokio::test]
-async fn a_bucket_has_from_the_beginning_what_it_is_made_with() {
+async fn a_bucket_has_its_creation_settings_from_the_start() {
     let client = client().await;
     let name = unique("made");
     let tag = |value: &str| Tag::builder().key("team").value(value).build().unwrap();

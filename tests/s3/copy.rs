@@ -9,7 +9,7 @@ use aws_sdk_s3::types::{
 use crate::support::{code, pattern, status, test_bucket};
 
 #[tokio::test]
-async fn a_copy_is_the_same_and_lives_on_its_own() {
+async fn a_copy_is_identical_and_independent_of_its_source() {
     let (client, bucket) = test_bucket().await;
     for size in [0, 100, 40_000, 5_000_000] {
         let body = pattern(size, 3);
@@ -146,7 +146,7 @@ async fn parts_are_copied_from_ranges() {
 }
 
 #[tokio::test]
-async fn a_redirect_is_of_one_object() {
+async fn a_redirect_is_not_copied() {
     let (client, bucket) = test_bucket().await;
     let put = client.put_object().bucket(&bucket).key("from").content_type("text/html");
     put.website_redirect_location("/old").send().await.unwrap();

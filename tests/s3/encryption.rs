@@ -233,7 +233,7 @@ async fn an_object_with_a_customer_key_needs_it() {
 }
 
 #[tokio::test]
-async fn a_customer_key_is_not_taken_over_plain_http() {
+async fn a_customer_key_is_refused_over_plain_http() {
     let (server, client, bucket) = tls_bucket().await;
     let plain = client_with(&server.endpoint(), &server.access_key, &server.secret);
     let put = |client: &Client| with_key!(client.put_object().bucket(&bucket).key("k"), Some(&key(1))).send();
@@ -376,7 +376,7 @@ async fn customer_keys_are_refused_where_others_must_read() {
 }
 
 #[tokio::test]
-async fn reduced_redundancy_is_told_back() {
+async fn reduced_redundancy_is_reported_back() {
     let (client, bucket) = test_bucket().await;
     let class = Some(&StorageClass::ReducedRedundancy);
     let put = client.put_object().bucket(&bucket).key("k").storage_class(StorageClass::ReducedRedundancy);

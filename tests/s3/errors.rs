@@ -6,7 +6,7 @@ use aws_sdk_s3::types::{ServerSideEncryption, StorageClass};
 use crate::support::{client_with, code, server, status, test_bucket};
 
 #[tokio::test]
-async fn who_asks_must_be_proven() {
+async fn requests_must_be_authenticated() {
     let (client, bucket) = test_bucket().await;
     client.put_object().bucket(&bucket).key("k").send().await.unwrap();
     let server = server().await;
@@ -20,7 +20,7 @@ async fn who_asks_must_be_proven() {
 
 /// Unsupported settings are refused, not ignored.
 #[tokio::test]
-async fn what_is_not_enforced_is_refused() {
+async fn unsupported_features_are_refused() {
     let (client, bucket) = test_bucket().await;
     let put = || client.put_object().bucket(&bucket).key("k").body(ByteStream::from_static(b"x"));
     let encrypted = put().server_side_encryption(ServerSideEncryption::AwsKmsDsse).send().await;

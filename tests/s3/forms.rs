@@ -88,7 +88,7 @@ async fn a_signed_form_uploads_what_its_policy_allows() {
 }
 
 #[tokio::test]
-async fn the_name_of_the_file_may_stand_in_every_field() {
+async fn the_filename_variable_works_in_every_field() {
     let (client, bucket) = test_bucket().await;
     let server = server().await;
     let any = ["key", "x-amz-meta-name", "success_action_redirect"]
@@ -111,7 +111,7 @@ async fn the_name_of_the_file_may_stand_in_every_field() {
 }
 
 #[tokio::test]
-async fn a_form_without_a_policy_may_do_what_everybody_may() {
+async fn a_form_without_a_policy_has_anonymous_rights() {
     let (client, bucket) = test_bucket().await;
     let server = server().await;
     let host = server.address.to_string();
@@ -158,7 +158,7 @@ async fn a_form_locks_what_it_uploads() {
 
 /// A file name that is inserted into many fields could make a small form large.
 #[tokio::test]
-async fn a_form_stays_small() {
+async fn the_size_of_a_form_is_limited() {
     let (_client, bucket) = test_bucket().await;
     let server = server().await;
     let value = "${filename}".repeat(1000);

@@ -24,7 +24,7 @@ async fn stored(client: &SharedClient, bucket: &str, key: &str) -> Vec<u8> {
 
 /// The AWS SDK for JavaScript has no body when it presigns an upload, and signs the checksum of an empty one.
 #[tokio::test]
-async fn a_presigned_upload_carries_the_checksum_of_nothing() {
+async fn a_presigned_upload_carries_the_checksum_of_an_empty_body() {
     let (client, bucket) = test_bucket().await;
     let checksum = [("x-amz-checksum-crc32", "AAAAAA=="), ("x-amz-sdk-checksum-algorithm", "CRC32")];
     let put = send(Proof::Query, "PUT", format!("/{bucket}/photo"), &checksum, &[]).await;
@@ -49,7 +49,7 @@ async fn a_presigned_upload_carries_its_condition() {
 
 /// Applications send empty headers for values that they do not have.
 #[tokio::test]
-async fn empty_headers_are_not_there() {
+async fn empty_headers_count_as_absent() {
     let (client, bucket) = test_bucket().await;
     client.put_object().bucket(&bucket).key("k").body(ByteStream::from_static(b"hello")).send().await.unwrap();
     let path = || format!("/{bucket}/k");
@@ -121,7 +121,7 @@ async fn a_condition_holds_however_its_date_is_written() {
 
 /// ClickHouse sends its SSE-C key with every request.
 #[tokio::test]
-async fn a_customer_key_is_passed_over_by_listings_and_deletes() {
+async fn a_customer_key_is_ignored_by_listings_and_deletes() {
     let (client, bucket) = test_bucket().await;
     client.put_object().bucket(&bucket).key("k").send().await.unwrap();
     let key = [

@@ -56,7 +56,7 @@ async fn wait_for_keys(client: &Client, bucket: &str, expected: &[&str]) {
 }
 
 #[tokio::test]
-async fn rules_are_given_back_until_they_are_removed() {
+async fn rules_are_returned_until_they_are_removed() {
     let (client, bucket) = test_bucket().await;
     let get = || client.get_bucket_lifecycle_configuration().bucket(&bucket).send();
     let none = get().await;
@@ -87,7 +87,7 @@ async fn rules_are_given_back_until_they_are_removed() {
 }
 
 #[tokio::test]
-async fn what_nobody_would_do_is_refused() {
+async fn unsupported_rules_are_refused() {
     let (client, bucket) = test_bucket().await;
     let transition = Transition::builder().days(30).storage_class(TransitionStorageClass::Glacier).build();
     let mut moved = rule("", LifecycleExpiration::builder().days(60).build());
@@ -106,7 +106,7 @@ async fn what_nobody_would_do_is_refused() {
 }
 
 #[tokio::test]
-async fn a_date_in_the_past_lets_go_at_once() {
+async fn a_date_in_the_past_expires_objects_at_once() {
     let (client, bucket) = test_bucket().await;
     for key in ["kept", "logs/1", "logs/2"] {
         assert_eq!(put(&client, &bucket, key).await, None);
@@ -122,7 +122,7 @@ async fn a_date_in_the_past_lets_go_at_once() {
 
 /// AWS SDKs send any number of days, even more than a date can hold.
 #[tokio::test]
-async fn copies_and_uploads_in_parts_are_told_when_they_go() {
+async fn copies_and_multipart_uploads_report_their_expiration() {
     let (client, bucket) = test_bucket().await;
     let mut tagged = rule("", LifecycleExpiration::builder().days(i32::MAX).build());
     let tag = Tag::builder().key("goes").value("1").build().unwrap();
@@ -146,7 +146,7 @@ async fn copies_and_uploads_in_parts_are_told_when_they_go() {
 }
 
 #[tokio::test]
-async fn who_uploads_in_parts_is_told_until_when() {
+async fn a_multipart_upload_reports_its_abort_date() {
     let (client, bucket) = test_bucket().await;
     let abort = AbortIncompleteMultipartUpload::builder().days_after_initiation(7).build();
     let mut rule = rule("big/", LifecycleExpiration::builder().days(30).build());

@@ -188,7 +188,7 @@ async fn an_empty_single_part_is_an_empty_object() {
 }
 
 #[tokio::test]
-async fn an_upload_is_aborted_if_it_was_begun_then() {
+async fn an_abort_can_be_conditional_on_the_initiation_time() {
     let (client, bucket) = test_bucket().await;
     let upload = begin(&client, &bucket, "k").await;
     let listed = client.list_multipart_uploads().bucket(&bucket).send().await.unwrap();

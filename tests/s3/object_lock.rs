@@ -215,7 +215,7 @@ async fn a_copy_from_a_drive_is_locked_whatever_its_checksum() {
 }
 
 #[tokio::test]
-async fn where_nothing_can_be_locked_nothing_seems_to_be() {
+async fn lock_requests_are_refused_on_a_bucket_without_object_lock() {
     let (client, bucket) = test_bucket().await;
     let put = || client.put_object().bucket(&bucket).key("k").body(ByteStream::from_static(b"x"));
     let held = put().object_lock_legal_hold_status(ObjectLockLegalHoldStatus::On).send().await;

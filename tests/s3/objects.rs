@@ -24,7 +24,7 @@ const SIZES: [usize; 11] = [
 ];
 
 #[tokio::test]
-async fn bytes_come_back_at_every_size() {
+async fn objects_of_every_size_round_trip() {
     let (client, bucket) = test_bucket().await;
     for size in SIZES {
         let body = pattern(size, size as u64);
@@ -71,7 +71,7 @@ async fn ranges_around_every_boundary() {
 }
 
 #[tokio::test]
-async fn headers_come_back() {
+async fn headers_round_trip() {
     let (client, bucket) = test_bucket().await;
     client
         .put_object()

@@ -64,7 +64,7 @@ async fn bucket_with_objects() -> (SharedClient, String, Arc<Server>) {
 }
 
 #[tokio::test]
-async fn what_is_published_is_read_without_credentials() {
+async fn public_objects_are_read_without_credentials() {
     let (client, bucket, server) = bucket_with_objects().await;
     let read = async |key: &str| get(&server, &format!("/{bucket}/{key}"), &[]).await;
     assert_eq!(read("open/a").await.code, "AccessDenied");
@@ -93,7 +93,7 @@ async fn what_is_published_is_read_without_credentials() {
 }
 
 #[tokio::test]
-async fn a_public_access_block_shuts_out_everybody_and_nobody_who_is_named() {
+async fn a_public_access_block_denies_the_public_but_not_named_users() {
     let (client, bucket, server) = bucket_with_objects().await;
     let existing = || client.get_public_access_block().bucket(&bucket).send();
     assert_eq!(code(&existing().await), "NoSuchPublicAccessBlockConfiguration");
@@ -120,7 +120,7 @@ async fn a_public_access_block_shuts_out_everybody_and_nobody_who_is_named() {
 
 /// Terraform sets and removes ownership controls.
 #[tokio::test]
-async fn ownership_controls_come_and_go() {
+async fn ownership_controls_are_set_and_deleted() {
     let (client, bucket) = test_bucket().await;
     let put = |ownership| {
         let rule = OwnershipControlsRule::builder().object_ownership(ownership).build().unwrap();
@@ -158,7 +158,7 @@ async fn a_bucket_is_open_to_a_network() {
 }
 
 #[tokio::test]
-async fn headers_are_neither_conditions_nor_proofs() {
+async fn headers_cannot_forge_conditions_or_credentials() {
     let (client, bucket, server) = bucket_with_objects().await;
     let mut read = allow("*", json!("s3:GetObject"), keys(&bucket, "*"));
     read["Condition"] = json!({"Bool": {"aws:SecureTransport": "true"}});
@@ -228,7 +228,7 @@ async fn another_user_writes_where_they_may() {
 }
 
 #[tokio::test]
-async fn other_accounts_are_not_told_what_is_the_owners() {
+async fn other_accounts_do_not_see_details_that_are_for_the_owner() {
     let (client, bucket, server) = bucket_with_objects().await;
     let outsider = other_client().await;
     let account = other_account().await;
@@ -264,7 +264,7 @@ async fn other_accounts_are_not_told_what_is_the_owners() {
 
 /// Otherwise a user who may write one key could read every other key by copying it there.
 #[tokio::test]
-async fn a_copy_reads_in_the_name_of_who_asks() {
+async fn a_copy_reads_its_source_as_the_requester() {
     let (client, bucket, _server) = bucket_with_objects().await;
     let outsider = other_client().await;
     let account = other_account().await;
@@ -339,7 +339,7 @@ async fn the_quota_of_the_owner_counts_and_a_disabled_owner_admits_nobody() {
 }
 
 #[tokio::test]
-async fn who_began_an_upload_may_look_at_it_and_abort_it() {
+async fn the_initiator_of_an_upload_may_list_and_abort_it() {
     let (client, bucket, _server) = bucket_with_objects().await;
     let outsider = other_client().await;
     let write = allow(&other_account().await, json!("s3:PutObject"), keys(&bucket, "*"));
@@ -376,7 +376,7 @@ async fn who_began_an_upload_may_look_at_it_and_abort_it() {
 
 /// Terraform and CDK modules deny plain HTTP to everybody, and this test's server uses plain HTTP.
 #[tokio::test]
-async fn what_is_denied_to_everybody_is_denied_to_the_owner() {
+async fn a_deny_for_everybody_applies_to_the_owner() {
     let (client, bucket, _server) = bucket_with_objects().await;
     let everywhere = json!([format!("arn:aws:s3:::{bucket}"), format!("arn:aws:s3:::{bucket}/*")]);
     let deny = |condition: Value| json!([{"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": everywhere, "Condition": condition}]);
@@ -418,7 +418,7 @@ async fn an_owner_with_a_denied_prefix_is_still_the_owner() {
 }
 
 #[tokio::test]
-async fn homes_and_uploads_by_condition() {
+async fn conditions_restrict_home_prefixes_and_uploads() {
     let (client, bucket, _server) = bucket_with_objects().await;
     let outsider = other_client().await;
     let mut home = allow(&other_account().await, json!("s3:PutObject"), keys(&bucket, "home/${aws:username}/*"));
@@ -434,7 +434,7 @@ async fn homes_and_uploads_by_condition() {
 }
 
 #[tokio::test]
-async fn policies_that_are_not_taken() {
+async fn invalid_policies_are_refused() {
     let (client, bucket, _server) = bucket_with_objects().await;
     let set = async |bucket: &str, policy: String| {
         let outcome = client.put_bucket_policy().bucket(bucket).policy(policy).send().await;

@@ -78,7 +78,7 @@ async fn the_body_is_asked_for_only_when_it_is_wanted() {
 }
 
 #[tokio::test]
-async fn half_a_body_stores_nothing() {
+async fn a_truncated_body_stores_nothing() {
     for bytes in [1000, 100_000] {
         let (client, bucket, path) = presigned_put("k").await;
         let server = server().await;

@@ -62,7 +62,7 @@ fn result_text<T, E: ProvideErrorMetadata, R>(outcome: &Result<T, SdkError<E, R>
 }
 
 #[tokio::test]
-async fn rules_are_given_back_until_they_are_removed() {
+async fn rules_are_returned_until_they_are_removed() {
     let (client, bucket) = test_bucket().await;
     enable_versioning(&client, &bucket).await;
     let get = || client.get_bucket_replication().bucket(&bucket).send();
@@ -107,7 +107,7 @@ async fn both_buckets_must_have_versioning() {
 }
 
 #[tokio::test]
-async fn destinations_that_are_none() {
+async fn invalid_destinations_are_refused() {
     let (client, bucket) = test_bucket().await;
     enable_versioning(&client, &bucket).await;
     let other = other_client().await;
@@ -142,7 +142,7 @@ async fn destinations_that_are_none() {
 }
 
 #[tokio::test]
-async fn objects_say_whether_a_rule_asks_for_them() {
+async fn objects_report_their_replication_status() {
     let (client, bucket) = test_bucket().await;
     enable_versioning(&client, &bucket).await;
     let write = async |key: &str| {
@@ -165,7 +165,7 @@ async fn objects_say_whether_a_rule_asks_for_them() {
 /// A bucket with Object Lock cannot be a replication source, because changes of locks would not be replicated. It can
 /// be a destination, and its own rules then lock the versions that arrive.
 #[tokio::test]
-async fn a_bucket_with_object_lock_follows_and_is_not_followed() {
+async fn a_bucket_with_object_lock_can_be_a_destination_but_no_source() {
     let (client, plain) = test_bucket().await;
     enable_versioning(&client, &plain).await;
     let locked = unique("locked");

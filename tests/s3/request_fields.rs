@@ -64,7 +64,7 @@ fn is_refusal(request: &Wire, answer: &Answer) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_done_is_refused() {
+async fn unsupported_request_fields_are_refused() {
     let world = World::new().await;
     let before = world.state();
     let mut requests = Vec::new();

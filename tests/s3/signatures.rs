@@ -96,7 +96,7 @@ async fn no_changed_request_is_accepted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_is_anonymous_and_nobody_is_somebody_else() {
+async fn every_operation_refuses_anonymous_requests_and_other_users() {
     let world = World::new().await;
     let before = world.state();
     let mut connection = Connection::new(world.server.address);

@@ -94,7 +94,7 @@ async fn a_bucket_is_a_website() {
 }
 
 #[tokio::test]
-async fn a_website_can_be_elsewhere() {
+async fn a_website_can_redirect_to_another_host() {
     let client = client().await;
     client.create_bucket().bucket("www.site.test").send().await.unwrap();
     let all = RedirectAllRequestsTo::builder().host_name("site.example").build().unwrap();

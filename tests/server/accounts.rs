@@ -83,7 +83,7 @@ async fn a_user_name_is_the_same_in_any_case() {
 }
 
 #[tokio::test]
-async fn wrong_requests_for_tokens_are_told_apart() {
+async fn invalid_token_requests_get_distinct_errors() {
     let node = Node::start(&[]);
     create_user(&node, "ana");
     let cases: [(&[(&str, &str)], &str); 7] = [
@@ -166,7 +166,7 @@ async fn an_access_key_that_a_user_made_opens_their_buckets_until_it_is_deleted(
 }
 
 #[tokio::test]
-async fn a_page_has_a_cookie_and_shows_that_it_is_ours() {
+async fn a_browser_session_needs_its_cookie_and_csrf_token() {
     let node = Node::start(&[]);
     create_user(&node, "ana");
     let credentials = Some(json!({"user": "ana", "password": PASSWORD}));
@@ -203,7 +203,7 @@ async fn a_page_has_a_cookie_and_shows_that_it_is_ours() {
 }
 
 #[tokio::test]
-async fn a_new_password_ends_what_was_got_with_the_old_one() {
+async fn a_new_password_revokes_credentials_obtained_with_the_old_one() {
     let node = Node::start(&[]);
     create_user(&node, "ana");
     let one = sign_in(&node, "ana", PASSWORD).await;
@@ -244,7 +244,7 @@ async fn a_new_password_ends_what_was_got_with_the_old_one() {
 
 /// This applies to every node, whichever node ran the command.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_is_disabled_is_soon_out_everywhere() {
+async fn a_disabled_user_soon_loses_access_everywhere() {
     let directory = TempDir::new().unwrap();
     let (_, [first, second, third]) = three_nodes(&directory);
     create_user(&first, "ana");
@@ -273,7 +273,7 @@ async fn whoever_is_disabled_is_soon_out_everywhere() {
 }
 
 #[tokio::test]
-async fn whoever_is_wrong_too_often_has_to_wait() {
+async fn too_many_failed_sign_ins_are_throttled() {
     let node = Node::start(&[]);
     create_user(&node, "ana");
     create_user(&node, "bob");
@@ -301,7 +301,7 @@ async fn whoever_is_wrong_too_often_has_to_wait() {
 }
 
 #[tokio::test]
-async fn nothing_that_opens_a_door_is_on_the_drive_or_in_the_log() {
+async fn no_credential_is_on_the_disk_or_in_the_log() {
     let directory = TempDir::new().unwrap();
     let data_dir = directory.path().join("data");
     let log = directory.path().join("log");

@@ -100,7 +100,7 @@ async fn an_admin_gets_in_by_the_web_page() {
 
 /// The secret of a deleted key is not accepted as a password either.
 #[tokio::test]
-async fn the_first_password_ends_with_the_first_key() {
+async fn the_first_password_is_revoked_with_the_first_key() {
     let node = Node::start(&[]);
     let new = node.admin_json(&["key", "create", "root"]);
     let access_key = new["access_key"].as_str().unwrap();

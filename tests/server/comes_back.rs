@@ -21,7 +21,7 @@ async fn wait_until_done(node: &Node, method: Method, path: &str) {
 
 /// The other nodes call the old address, and the node can record its new address only through them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn at_another_address() {
+async fn a_node_returns_at_another_address() {
     let directory = TempDir::new().unwrap();
     let mut places = ["first", "second", "third"].map(|name| Place::new(&directory, name));
     let first = places[0].start();
@@ -53,7 +53,7 @@ async fn at_another_address() {
 
 /// The node was down when it was removed, so its disk has no record of that.
 #[test]
-fn after_it_was_removed() {
+fn a_node_returns_after_it_was_removed() {
     let directory = TempDir::new().unwrap();
     let [first, second] = ["first", "second"].map(|name| Place::new(&directory, name));
     let member = first.start();
@@ -65,7 +65,7 @@ fn after_it_was_removed() {
 
 /// The node has lost log entries that it had acknowledged to the other nodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_an_old_copy_of_its_disk() {
+async fn a_node_returns_from_an_old_copy_of_its_disk() {
     let directory = TempDir::new().unwrap();
     let (places, [first, _second, mut third]) = three_nodes(&directory);
     let data_dir = &places[2].data_dir;
@@ -103,7 +103,7 @@ fn copy(from: &Path, to: &Path) {
 
 /// The old copy forms a majority with a node that was down and never had the changes.
 #[test]
-fn with_changes_that_the_others_have_lost() {
+fn a_node_returns_with_changes_that_the_others_have_lost() {
     let directory = TempDir::new().unwrap();
     let (places, [first, second, third]) = three_nodes(&directory);
     let old = directory.path().join("old");
@@ -139,7 +139,7 @@ fn with_changes_that_the_others_have_lost() {
 }
 
 #[test]
-fn as_a_clone_or_as_the_founder_of_another_cluster() {
+fn a_node_returns_as_a_clone_or_as_the_founder_of_another_cluster() {
     let directory = TempDir::new().unwrap();
     let (places, [first, _second, third]) = three_nodes(&directory);
     let clone = Place::new(&directory, "clone");

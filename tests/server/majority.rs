@@ -34,7 +34,7 @@ fn admin_json(place: &Place, arguments: &[&str]) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_a_majority_says_whom_it_waits_for() {
+async fn a_node_without_a_majority_names_the_nodes_that_it_waits_for() {
     let directory = TempDir::new().unwrap();
     let (places, nodes) = three_nodes(&directory);
     assert!(s3(&nodes[0], Method::PUT, "/bucket", b"").await.status().is_success());

@@ -22,7 +22,7 @@ use crate::node::{Node, error_of, server};
 use crate::place::Place;
 
 #[test]
-fn a_node_alone_is_on_record_as_a_cluster_of_one() {
+fn a_single_node_is_registered_as_a_cluster_of_one() {
     let node = Node::start(&["--cluster-name", "jar", "--zone", "rack-1"]);
     let status = node.admin_json(&["cluster", "status"]);
     assert_eq!(status["name"], "jar");
@@ -74,7 +74,7 @@ fn tokens_are_shown_once_listed_and_revoked() {
 }
 
 #[test]
-fn what_would_lose_data_is_refused() {
+fn operations_that_would_lose_data_are_refused() {
     let node = Node::start(&[]);
     let changed = node.admin_json(&["node", "set-weight", "1", "50"]);
     assert_eq!(changed["nodes"][0]["weight"], 50);
@@ -147,7 +147,7 @@ fn a_join_that_cannot_be_begun_says_why() {
 
 /// A loopback address works only for nodes on one machine, because on any other machine it refers to that machine.
 #[test]
-fn a_loopback_address_does_not_go_on_record_among_other_machines() {
+fn a_loopback_address_is_not_registered_in_a_cluster_of_several_machines() {
     let directory = TempDir::new().unwrap();
     let advertise = |address: &str| format!("cluster.peer_advertise={address}");
     for (of_the_first, of_the_second, expected) in [
@@ -169,7 +169,7 @@ fn a_loopback_address_does_not_go_on_record_among_other_machines() {
 }
 
 #[test]
-fn a_token_that_has_expired_is_said_to() {
+fn an_expired_token_is_reported_as_expired() {
     let directory = TempDir::new().unwrap();
     let first = Place::new(&directory, "first");
     let second = Place::new(&directory, "second");

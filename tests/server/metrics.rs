@@ -42,7 +42,7 @@ async fn every_metric_is_explained_and_every_explained_one_exists() {
 }
 
 #[tokio::test]
-async fn clients_hold_repairs_back_and_operators_do_not() {
+async fn client_traffic_throttles_repairs_and_admin_traffic_does_not() {
     let node = Node::start(&[]);
     let is_idle = async || {
         let text = get(&node, &format!("{}/metrics", node.web)).await.unwrap();
@@ -65,7 +65,7 @@ async fn clients_hold_repairs_back_and_operators_do_not() {
 
 /// Every metric in the page's section "Wake somebody" has an alert rule.
 #[test]
-fn every_metric_that_wakes_somebody_has_an_alert() {
+fn every_critical_metric_has_an_alert() {
     let section = MONITOR_PAGE.split("## Wake somebody").nth(1).unwrap().split("\n## ").next().unwrap();
     let wakes = metrics_in(section.lines().filter_map(|line| line.split('|').nth(1)));
     let watched = metrics_in(ALERTS.split("onggi-ticket").next().unwrap().lines());

@@ -102,7 +102,7 @@ async fn put(client: &Client, key: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_target_gets_every_event_whatever_happens_to_both() {
+async fn a_target_gets_every_event_despite_failures_on_both_sides() {
     let directory = TempDir::new().unwrap();
     let node = Node::start_in(directory.path(), &LOCAL);
     let (target, url) = Target::start().await;

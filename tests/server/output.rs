@@ -33,7 +33,7 @@ fn commands_end_quietly_when_nobody_reads() {
 }
 
 #[test]
-fn a_node_whose_log_nobody_reads_serves_on() {
+fn a_node_whose_log_nobody_reads_keeps_serving() {
     let directory = tempfile::tempdir().unwrap();
     let data_dir = directory.path().join("data");
     let mut command = server(&data_dir);
@@ -45,7 +45,7 @@ fn a_node_whose_log_nobody_reads_serves_on() {
 }
 
 #[test]
-fn errors_are_json_for_those_who_want_it() {
+fn errors_are_json_on_request() {
     let node = Node::start(&[]);
     let nobody = tempfile::tempdir().unwrap();
     let home = nobody.path().to_str().unwrap();

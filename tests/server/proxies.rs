@@ -38,7 +38,7 @@ fn lines(log: &Path) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn the_access_log_names_who_asked() {
+async fn the_access_log_names_the_real_client() {
     let directory = TempDir::new().unwrap();
     let data_dir = directory.path().join("data");
     let log = directory.path().join("log");
@@ -74,7 +74,7 @@ async fn the_access_log_names_who_asked() {
 }
 
 #[tokio::test]
-async fn a_trusted_proxy_must_say_for_whom_it_connects() {
+async fn a_trusted_proxy_must_name_its_client() {
     let node = Node::start(&BALANCER);
     let mut received = Vec::new();
     let _ = put_bucket(&node, "", SECRET_KEY).read_to_end(&mut received);

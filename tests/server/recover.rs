@@ -89,7 +89,7 @@ async fn root_gets_a_new_key_and_password_through_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_node_that_is_left_serves_alone_and_gets_company_again() {
+async fn the_surviving_node_serves_alone_and_is_joined_by_new_nodes() {
     let directory = TempDir::new().unwrap();
     let file = |name: &str| directory.path().join(name);
     let places = ["first", "second", "third", "fourth", "fifth"].map(|name| Place::new(&directory, name));

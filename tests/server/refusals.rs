@@ -11,7 +11,7 @@ use crate::node::Node;
 use crate::slow_put::{begin_put, begin_put_as, begin_put_until_asked, status_line};
 
 #[tokio::test]
-async fn a_body_over_the_quota() {
+async fn a_body_over_the_quota_is_refused() {
     let node = Node::start(&[]);
     node.admin_ok(&["user", "create", "ana", "--quota", "1MiB"]);
     let key = node.admin_json(&["key", "create", "ana"]);
@@ -31,7 +31,7 @@ async fn a_body_over_the_quota() {
 }
 
 #[tokio::test]
-async fn more_requests_than_are_worked_on() {
+async fn requests_over_the_limit_are_refused_with_a_retry_delay() {
     let node = Node::start(&["--set", "gateway.requests_max=1"]);
     assert_eq!(s3(&node, Method::PUT, "/bucket", b"").await.status(), StatusCode::OK);
     let body = [5; 1000];

@@ -111,7 +111,7 @@ fn a_token_is_for_one_region_for_a_while() {
 }
 
 #[test]
-fn a_server_does_not_call_itself_unless_it_is_told_to() {
+fn loopback_regions_need_an_allowed_network() {
     let open = cluster("open");
     let strict = Node::start(&["--cluster-name", "strict"]);
     let key = "`regions.allowed_networks`";
@@ -126,7 +126,7 @@ fn a_server_does_not_call_itself_unless_it_is_told_to() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_get_nothing_and_browsers_the_page() {
+async fn unknown_peers_get_nothing_and_browsers_get_the_console() {
     let home = cluster("home");
     let RegionToken(token) = RegionToken::parse(&token(&home)).unwrap();
     let cluster = token.cluster;

@@ -12,7 +12,7 @@ const SYNC_UNIT: &str = include_str!("../../docs/operate/examples/onggi-drive-sy
 const DOCUMENTED_BINARY: &str = "/usr/bin/onggi";
 
 #[test]
-fn systemd_has_nothing_to_say_about_the_units() {
+fn systemd_has_no_warnings_about_the_units() {
     [UNIT, SYNC_UNIT].into_iter().for_each(check);
 }
 

@@ -36,7 +36,7 @@ tags = { env = "prod" }
 "#;
 
 #[tokio::test]
-async fn what_is_declared_holds_once_the_node_is_ready() {
+async fn the_declared_setup_is_applied_once_the_node_is_ready() {
     let directory = TempDir::new().unwrap();
     let data_dir = directory.path().join("data");
     let file = directory.path().join("setup.toml");

@@ -89,7 +89,7 @@ async fn unfinished_documents_of_one_user_leave_memory_to_another() {
 }
 
 #[tokio::test]
-async fn a_stalled_request_of_the_heaviest_user_gives_way_to_a_large_upload() {
+async fn a_stalled_request_of_the_heaviest_user_is_evicted_for_a_large_upload() {
     let node = Node::start(&["--set", "memory_bytes=512MiB"]);
     node.admin_ok(&["user", "create", "ana"]);
     let ana = Ana::for_node(&node).await;
@@ -123,7 +123,7 @@ async fn a_members_own_rate_limit_holds_in_a_team_space() {
 }
 
 #[tokio::test]
-async fn rate_limits_hold_at_each_door_and_go_with_their_subject() {
+async fn rate_limits_hold_in_every_api_and_are_deleted_with_their_subject() {
     let node = Node::start(&[]);
     let drive = Client::for_user(&node, "ana").await;
     let ana = Ana::for_node(&node).await;

@@ -44,7 +44,7 @@ async fn the_first_credentials_are_in_a_file_and_not_in_a_log() {
 
 /// With `--welcome`, which `make run` uses, the credentials are printed as lines to paste.
 #[test]
-fn a_welcome_has_the_credentials() {
+fn the_welcome_flag_prints_the_credentials() {
     let directory = TempDir::new().unwrap();
     let data_dir = directory.path().join("data");
     let mut command = server(&data_dir);
@@ -56,7 +56,7 @@ fn a_welcome_has_the_credentials() {
 }
 
 #[test]
-fn sighup_reads_again_what_can_be_and_names_the_rest() {
+fn sighup_reloads_the_reloadable_settings_and_names_the_rest() {
     let directory = TempDir::new().unwrap();
     let data_dir = directory.path().join("data");
     let file = directory.path().join("onggi.toml");

@@ -66,7 +66,7 @@ async fn both_sides_follow_each_other() {
 }
 
 #[tokio::test]
-async fn who_changes_the_same_loses_nothing() {
+async fn concurrent_edits_of_one_file_lose_nothing() {
     let node = Node::start(&[]);
     let _ana = Client::for_user(&node, "ana").await;
     let one = Machine::for_user(&node, "ana", "one");
@@ -95,7 +95,7 @@ async fn who_changes_the_same_loses_nothing() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_seen_is_not_deleted() {
+async fn files_that_cannot_be_seen_are_not_deleted() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let one = Machine::for_user(&node, "ana", "one");
@@ -144,7 +144,7 @@ async fn a_file_that_is_saved_under_other_names_stays_the_same_file() {
 }
 
 #[tokio::test]
-async fn a_link_leads_nowhere() {
+async fn symlinks_are_not_followed() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let one = Machine::for_user(&node, "ana", "one");
@@ -165,7 +165,7 @@ async fn a_link_leads_nowhere() {
 }
 
 #[tokio::test]
-async fn dates_come_along_and_temporary_files_do_not() {
+async fn dates_are_synced_and_temporary_files_are_not() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let one = Machine::for_user(&node, "ana", "one");
@@ -182,7 +182,7 @@ async fn dates_come_along_and_temporary_files_do_not() {
 }
 
 #[tokio::test]
-async fn it_waits_for_a_drive_that_does_not_answer_yet() {
+async fn a_sync_waits_for_a_drive_that_does_not_answer_yet() {
     let directory = tempfile::tempdir().unwrap();
     let data_dir = directory.path().join("data");
     let node = Node::start_in(&data_dir, &[]);

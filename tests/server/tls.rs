@@ -37,7 +37,7 @@ async fn the_local_authority_is_trusted_by_its_file_alone() {
 }
 
 #[tokio::test]
-async fn clients_at_the_wrong_port_are_told_so() {
+async fn clients_at_the_wrong_port_get_a_hint() {
     let node = Node::start(&["--tls"]);
     // On the web port, the path that lists buckets is the path of the web page.
     let request = signed(Method::GET, &format!("{}/", node.web), b"", ACCESS_KEY, SECRET_KEY);

@@ -34,7 +34,7 @@ async fn long_poll(client: &Client<'_>, path: &str, cursor: &Value, seconds: u64
 }
 
 #[tokio::test]
-async fn who_waits_keeps_nobody_from_working() {
+async fn waiting_requests_do_not_block_other_requests() {
     let node = Node::start(&["--set", "gateway.requests_max=4", "--set", "gateway.waiting_per_user_max=6"]);
     let ana = Client::for_user(&node, "ana").await;
     let bob = Client::for_user(&node, "bob").await;

@@ -24,7 +24,7 @@ async fn wait_until_it_says_that_it_stops(node: &Node) {
 }
 
 #[tokio::test]
-async fn a_node_that_stops_says_so_and_serves_on_until_a_second_signal() {
+async fn a_stopping_node_reports_it_and_serves_until_a_second_signal() {
     let directory = TempDir::new().unwrap();
     let [first, second, third] = ["first", "second", "third"].map(|name| Place::new(&directory, name));
     let first = first.start();

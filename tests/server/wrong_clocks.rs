@@ -60,7 +60,7 @@ fn kill(node: Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_machine_of_three_steps_aside_while_its_clock_is_far_off() {
+async fn one_machine_of_three_stops_serving_while_its_clock_is_far_off() {
     let directory = TempDir::new().unwrap();
     let Some(clock) = Clock::new(directory.path().join("offset")) else { return };
     let places = ["first", "second", "third"].map(|name| Place::new(&directory, name));

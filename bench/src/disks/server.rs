@@ -426,7 +426,7 @@ mod tests {
     use super::{are_groups_on_ssds, has_all_copies};
 
     #[test]
-    fn groups_are_on_the_ssds_when_these_have_and_lead_all_of_them() {
+    fn groups_count_as_on_the_ssds_when_ssds_hold_and_lead_all_of_them() {
         let of = |disks: &[(&str, u64, u64)]| {
             let disks =
                 disks.iter().map(|(kind, groups, led)| json!({"kind": kind, "groups": groups, "groups_led": led}));

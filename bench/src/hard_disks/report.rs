@@ -133,7 +133,7 @@ mod tests {
     use super::{Figures, Product, Results};
 
     #[test]
-    fn the_servers_of_a_load_stand_together_and_a_ratio_needs_both() {
+    fn results_are_grouped_by_workload_and_a_ratio_needs_both_servers() {
         let figures = |per_second: f64| Figures {
             per_second,
             mib_per_second: 1.0,

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_short_way_forward_is_no_seek() {
+    fn only_a_short_forward_gap_costs_no_seek() {
         let head = 10 * BYTES;
         for (offset, microseconds, seeks) in [
             (head, 1000, 0),

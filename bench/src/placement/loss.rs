@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_formula_is_what_walks_take() {
+    fn the_formula_agrees_with_random_walks() {
         for (replicas, failed, failure_rate, repair_rate) in
             [(1, 1, 0.1, 1.0), (3, 2, 0.1, 1.0), (3, 3, 0.2, 1.0), (5, 3, 0.2, 1.0)]
         {

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_one_of_a_version_and_no_copy_takes_it() {
+    fn an_acl_belongs_to_one_version_and_is_not_copied() {
         let mut group = group();
         group.commit(put("a", Acl::private(OTHER_USER)));
         let (source_version, acl) = version(&group, "a");
@@ -181,7 +181,7 @@ mod tests {
     /// Wildcards in an old policy, or in a policy from another region, must not grant more than they did when the
     /// policy was set.
     #[test]
-    fn a_policy_knows_how_old_it_is() {
+    fn a_policy_records_the_format_level_at_which_it_was_set() {
         let mut group = TestGroup::new();
         group.commit(OwnerChange::create_bucket("b".to_owned(), String::new()));
         let level = |group: &TestGroup| {

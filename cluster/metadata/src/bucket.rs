@@ -407,7 +407,7 @@ mod tests {
     use crate::test_group::{TestGroup, owner};
 
     #[test]
-    fn a_policy_is_one_of_objects_and_goes_with_its_bucket() {
+    fn only_an_object_bucket_takes_a_policy_and_it_is_deleted_with_the_bucket() {
         let mut group = TestGroup::new();
         let bucket = BucketId(1);
         let set = |setting| OwnerChange::SetBucketSetting { bucket, setting };

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_grant_ends_on_time_and_if_it_is_dated_far_ahead() {
+    fn a_grant_expires_on_time_or_when_it_is_dated_far_ahead() {
         let at = |minute: u64| LatestTime { unix_ms: minute * 60_000 };
         let hour = Duration::from_secs(3600);
         let expires_ms = at(1000).after(hour);

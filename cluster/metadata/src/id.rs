@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_form_comes_back_and_nothing_else_parses() {
+    fn text_form_round_trips_and_nothing_else_parses() {
         let id = VersionId::new(0x0123_4567_89ab_cdef, 7);
         assert_eq!(VersionId::parse(&id.to_string()), Some(id));
         for bad in ["", "null", "0123", &"g".repeat(32), &"A".repeat(32), &"0".repeat(33)] {

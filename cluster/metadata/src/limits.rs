@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_longer_is_refused_and_told_why() {
+    fn an_overlong_text_is_refused_with_the_reason() {
         for row in TABLE {
             for field in row.fields {
                 assert_eq!(check_text(field, row.bytes), Ok(()));

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_new_key_opens_all_and_the_old_one_nothing_new() {
+    fn the_new_key_decrypts_everything_and_the_old_one_nothing_new() {
         let keys = MasterKeys::from(&[1; 32]);
         let stored = SecretBox::new(&keys);
         let signed = SecretBox::new(keys.derived("tokens").without_earlier());

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_loses_no_version_and_is_disabled_before_it_goes() {
+    fn a_key_loses_no_version_and_is_disabled_before_it_is_deleted() {
         let mut group = TestGroup::new();
         let mut change = |change| group.commit_system(SystemChange::ChangeNamedKey { name: "k".to_owned(), change });
         let create = || KeyChange::CreateKey { user: None, outside: None, wrapped: "a".into() };

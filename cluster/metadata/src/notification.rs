@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_or_a_whole_family() {
+    fn an_event_pattern_matches_one_name_or_a_whole_family() {
         let named = |pattern: &str| EventKind::ALL.iter().filter(|kind| kind.is_named_by(pattern)).count();
         for (pattern, count) in [
             ("s3:ObjectCreated:*", 4),
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn prefix_and_suffix_choose() {
+    fn prefix_and_suffix_filter_keys() {
         let jpg = rule(&["s3:ObjectCreated:*"], "in/", ".jpg");
         assert!(jpg.matches(EventKind::Copy, "in/a.jpg"));
         assert!(!jpg.matches(EventKind::Delete, "in/a.jpg"));
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_overlap_if_one_event_would_be_told_twice() {
+    fn rules_overlap_if_one_event_would_be_sent_twice() {
         let created = &["s3:ObjectCreated:*"][..];
         let put = &["s3:ObjectCreated:Put"][..];
         let removed = &["s3:ObjectRemoved:*"][..];
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_stand_in_arns() {
+    fn targets_are_named_by_arns() {
         let target =
             |arn: &str| NotificationRule { arn: arn.to_owned(), ..rule(&[], "", "") }.target().map(str::to_owned);
         assert_eq!(target("arn:minio:sqs::my-hook_1:webhook").as_deref(), Some("my-hook_1"));

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_needs_its_subject_and_goes_with_it() {
+    fn a_rate_limit_needs_its_subject_and_is_deleted_with_it() {
         let mut group = TestGroup::new();
         group.commit_system(initialization());
         let key = |text: &str| RateSubject::AccessKey(text.to_owned());

@@ -169,7 +169,7 @@ fn only_a_retry_that_may_be_forgotten_is_refused() {
 }
 
 #[test]
-fn versions_go_up_also_when_the_clock_goes_back() {
+fn version_ids_rise_even_when_the_clock_goes_back() {
     let mut group = TestGroup::new();
     let create = group.command(create_bucket("b"));
     group.apply(&[create]);

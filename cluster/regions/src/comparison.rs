@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_only_there_or_different_is_told_apart() {
+    fn missing_extra_and_different_versions_are_distinguished() {
         let wanted = |version| (version, true);
         let local = vec![
             wanted(known("a", 9)),
@@ -235,7 +235,7 @@ mod tests {
 
     /// This holds whichever side has more versions between two keys.
     #[test]
-    fn a_page_ends_where_one_side_has_said_all() {
+    fn a_page_ends_where_the_shorter_listing_ends() {
         let local = || LocalVersions { versions: vec![(known("a", 3), true), (known("c", 1), true)], has_more: true };
         let remote = |more| ComparedVersions { versions: vec![known("a", 3), known("a", 2), known("a", 1)], more };
         let page = compare(local(), remote(true));

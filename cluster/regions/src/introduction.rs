@@ -64,7 +64,7 @@ mod tests {
     use onggi_metadata::region::NewRegion;
 
     #[test]
-    fn what_cannot_be_a_region_is_told() {
+    fn an_invalid_region_is_refused_with_the_reason() {
         let good = NewRegion {
             name: "eu".to_owned(),
             cluster: [1; 16],

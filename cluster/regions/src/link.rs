@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_text_is_cut_between_letters_and_a_leader_is_nobodys_business() {
+    fn a_long_text_is_cut_between_characters_and_not_leader_becomes_unavailable() {
         let error = Error::new(ErrorKind::NotLeader, "ö".repeat(TEXT_BYTES_MAX) + "x");
         let failure = RegionFailure::from(&error);
         assert_eq!((failure.kind, failure.text.len()), (ErrorKind::Unavailable, TEXT_BYTES_MAX));

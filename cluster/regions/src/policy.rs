@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_policy_that_is_restricted_here_opens_nothing_there_and_keeps_its_denials() {
+    fn a_locally_restricted_policy_grants_nothing_remotely_and_keeps_its_denials() {
         let restricted = |document: &str| {
             let access = BucketPolicyRecord { document: document.to_owned(), ..BucketPolicyRecord::default() };
             assert_eq!(sent_policy(access.clone()), document);

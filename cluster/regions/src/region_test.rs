@@ -355,7 +355,7 @@ fn remote_destination() -> Destination {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn versions_of_all_sizes_arrive_over_a_faulty_wire() {
+async fn versions_of_all_sizes_arrive_over_a_faulty_network() {
     let here = Region::new().await;
     let there_region = Region::new().await;
     here.replicate(remote_destination(), Wire::to(&there_region, true)).await;
@@ -382,7 +382,7 @@ async fn versions_of_all_sizes_arrive_over_a_faulty_wire() {
 
 /// The link is cut in the middle of a large version. Pieces that had arrived are not sent again.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_missed_follows_and_pieces_are_sent_once() {
+async fn missed_versions_are_caught_up_and_pieces_are_sent_once() {
     let here = Region::new().await;
     let there_region = Region::new().await;
     let wire = Wire::to(&there_region, false);
@@ -412,7 +412,7 @@ async fn what_was_missed_follows_and_pieces_are_sent_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_within_the_cluster_names_the_same_bytes() {
+async fn a_copy_within_the_cluster_references_the_same_bytes() {
     let region = Region::new().await;
     region.replicate(Destination { region: String::new(), bucket: "c".to_owned() }, Arc::new(NoRegions)).await;
     region.put("small", 100).await;
@@ -433,7 +433,7 @@ async fn a_copy_within_the_cluster_names_the_same_bytes() {
 
 /// The outbox rows are kept, the status shows the reason, and replication continues once the problem is fixed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_destination_that_takes_nothing_says_why() {
+async fn a_destination_that_refuses_versions_gives_the_reason() {
     let here = Region::new().await;
     let there_region = Region::new().await;
     let missing = Destination { bucket: "d".to_owned(), ..remote_destination() };
@@ -464,7 +464,7 @@ async fn a_destination_that_takes_nothing_says_why() {
 }
 
 #[test]
-fn methods_have_names_of_their_own() {
+fn method_names_are_unique() {
     for method in RegionMethod::ALL {
         assert_eq!(RegionMethod::parse(method.name()), Some(method));
     }

@@ -182,7 +182,7 @@ mod tests {
 
     /// The other cases are tested from outside (`tests/server/durability/full_disk.rs`).
     #[test]
-    fn what_a_tree_gets_is_stored_and_what_it_loses_is_not() {
+    fn tree_changes_are_classified_by_write_purpose() {
         let copy = EntryId(2);
         let entries: Vec<CopiedEntry> = Vec::new();
         assert_eq!(in_tree(TreeChange::FillCopy { copy, entries }), [WritePurpose::AddReference; 2]);

@@ -51,7 +51,7 @@ async fn changes_are_not_retried_on_a_stopped_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_that_is_refused_for_a_passing_fault_of_the_disk_is_no_internal_error() {
+async fn a_change_that_is_refused_for_a_transient_disk_fault_is_no_internal_error() {
     let kinds = [
         (EngineErrorKind::Full, ErrorKind::Full),
         (EngineErrorKind::Exhausted, ErrorKind::Overloaded),
@@ -117,7 +117,7 @@ async fn every_owner_has_a_group_of_its_own_range() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bytes_come_back_whatever_their_size() {
+async fn bodies_of_any_size_are_read_back() {
     let engine = TestEngine::new();
     let cluster = start(&engine).await;
     let data = cluster.data();
@@ -188,7 +188,7 @@ async fn a_failed_disk_acknowledges_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crowd_of_writers_gets_smaller_chunks_and_one_writer_full_ones() {
+async fn many_writers_get_smaller_chunks_and_a_single_writer_full_ones() {
     let engine = TestEngine::new();
     let cluster = start(&engine).await;
     let data = cluster.data();

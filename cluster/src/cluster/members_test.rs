@@ -305,7 +305,7 @@ async fn one_node_with_data_becomes_three_and_any_of_them_serves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_cut_off_knows_it_whoever_led() {
+async fn a_partitioned_node_detects_it_whichever_node_led() {
     let mut nodes = Nodes::bootstrap().await;
     let all = [1, 2, 3].map(NodeId);
     for node in [NodeId(2), NodeId(3)] {
@@ -334,7 +334,7 @@ async fn a_node_that_is_cut_off_knows_it_whoever_led() {
 
 /// The node that counts what is left to copy may be another one than the node that runs the rebalancer.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_hears_from_the_rebalancer_who_is_gone() {
+async fn every_node_learns_from_the_rebalancer_which_nodes_are_gone() {
     let mut nodes = Nodes::bootstrap_with(Level::NEWEST, Duration::from_secs(1)).await;
     for node in [NodeId(2), NodeId(3)] {
         nodes.admit(node).await;
@@ -355,7 +355,7 @@ async fn every_node_hears_from_the_rebalancer_who_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_the_group_serves_it_from_afar() {
+async fn a_node_without_a_replica_serves_the_group_remotely() {
     let mut nodes = Nodes::bootstrap().await;
     let bucket = make_bucket(nodes.on(FIRST)).await;
     nodes.admit(NodeId(2)).await;

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_chunk_is_what_is_left() {
+    fn the_last_chunk_holds_the_remainder() {
         for (bytes, chunks, last) in [(1, 1, 1), (10, 1, 10), (11, 2, 1), (20, 2, 10), (29, 3, 9)] {
             let layout = layout(bytes, 10);
             assert_eq!((layout.chunks(), layout.bytes_of_chunk(chunks - 1)), (chunks, last), "{bytes}");
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_is_what_is_absent_or_of_another_length() {
+    fn a_chunk_is_missing_if_it_is_absent_or_has_another_length() {
         let layout = layout(25, 10);
         assert_eq!(layout.missing(&[]), [0, 1, 2]);
         assert!(layout.missing(&[(0, 10), (1, 10), (2, 5)]).is_empty());

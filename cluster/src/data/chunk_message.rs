@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sent_comes_back() {
+    fn messages_round_trip() {
         let chunk = blob().chunk(7);
         let pieces = [Bytes::from_static(b"chu"), Bytes::from_static(b"nk")];
         let request = append_request(chunk, chunk_checksum(chunk, &pieces), &pieces);
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_byte_or_an_answer_to_another_question_is_corrupt() {
+    fn a_changed_byte_or_a_response_to_another_request_is_corrupt() {
         let bytes = Bytes::from_static(b"chunk");
         let chunk = blob().chunk(7);
         let checksum = chunk_checksum(chunk, std::slice::from_ref(&bytes));

@@ -185,7 +185,7 @@ mod tests {
     use crate::data::counters::RateMeter;
 
     #[test]
-    fn what_is_long_ago_does_not_count() {
+    fn old_samples_do_not_count_in_the_rate() {
         let start = Instant::now();
         let meter = RateMeter::new(start);
         let at = |seconds| start + Duration::from_secs(seconds);

@@ -61,7 +61,7 @@ async fn a_client_of_any_host_is_noticed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_host_that_does_not_say_is_busy_unless_it_is_down() {
+async fn a_host_that_does_not_report_counts_as_busy_unless_it_is_down() {
     let machines = Machines::new();
     machines.network.serve(NodeId(2), Handlers::new());
     assert!(!machines.are_idle_soon().await);
@@ -70,7 +70,7 @@ async fn a_host_that_does_not_say_is_busy_unless_it_is_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_disk_is_reported_by_the_one_beside_it() {
+async fn a_failed_disk_is_reported_by_another_disk_of_its_host() {
     let machines = Machines::new();
     machines.network.stop(NodeId(4));
     machines.are_idle_soon().await;
@@ -81,7 +81,7 @@ async fn a_failed_disk_is_reported_by_the_one_beside_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_is_asked_while_nobody_wants_to_know_and_old_answers_do_not_count() {
+async fn hosts_are_polled_only_on_demand_and_stale_responses_do_not_count() {
     let machines = Machines::new();
     assert!(machines.are_idle_soon().await);
     sleep(2 * POLL_DURATION).await;
@@ -92,7 +92,7 @@ async fn nobody_is_asked_while_nobody_wants_to_know_and_old_answers_do_not_count
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_question_is_no_repair() {
+async fn a_status_request_does_not_count_as_repair() {
     let machines = Machines::new();
     machines.hosts.note_repair();
     machines.serve(1, 30, 5).await;

@@ -176,21 +176,21 @@ mod tests {
     }
 
     #[test]
-    fn delays_that_remain_at_the_least_share_become_the_usual_ones() {
+    fn delays_that_remain_at_the_least_share_become_the_baseline() {
         let shares = Host::with_history().seconds(40, true, |_| 50);
         assert_eq!(shares[1..10], [PERCENT_MIN; 9]);
         assert_eq!(shares[30..], [100; 10]);
     }
 
     #[test]
-    fn an_election_before_the_repair_does_not_become_usual() {
+    fn an_election_before_the_repair_does_not_enter_the_baseline() {
         let mut host = Host::with_history();
         host.seconds(2, false, |_| 800);
         assert_eq!(host.seconds(1, true, |_| 20), [50]);
     }
 
     #[test]
-    fn without_a_history_the_usual_time_is_measured_at_the_least_share() {
+    fn without_a_history_the_baseline_is_measured_at_the_least_share() {
         assert_eq!(Host::new().seconds(7, true, |_| 10), [50, 25, 25, 25, 25, 30, 35]);
     }
 

@@ -48,7 +48,7 @@ async fn call(membership: &Membership, from: Caller, payload: Bytes) -> std::res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_of_one_node_goes_on_record_once() {
+async fn a_store_of_one_node_is_registered_once() {
     let engine = TestEngine::new();
     let (cluster, membership) = founded(&engine).await;
     let groups = cluster.metadata().read(Route::System, membership::query::groups).await.unwrap();
@@ -78,7 +78,7 @@ async fn a_store_of_one_node_goes_on_record_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_invited_node_gets_what_makes_it_a_member() {
+async fn an_invited_node_receives_everything_that_a_member_needs() {
     let engine = TestEngine::new();
     let (cluster, membership) = founded(&engine).await;
     let invitation = membership.invite(Duration::from_secs(3600), Some("b".to_owned())).await.unwrap();
@@ -102,7 +102,7 @@ async fn an_invited_node_gets_what_makes_it_a_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_refused_says_why() {
+async fn refusals_give_their_reason() {
     let engine = TestEngine::new();
     let (cluster, membership) = founded(&engine).await;
     let hour = Duration::from_secs(3600);
@@ -155,7 +155,7 @@ async fn a_member_reports_what_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_release_that_is_too_old_is_told_so_and_keeps_its_token() {
+async fn a_release_that_is_too_old_is_refused_with_the_reason_and_keeps_its_token() {
     let engine = TestEngine::new();
     let (cluster, membership) = founded(&engine).await;
     let token = TokenId([1; 16]);

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_comes_back() {
+    fn a_token_round_trips() {
         let token = token();
         let text = token.to_text();
         assert!(text.len() < TEXT_BYTES_MAX / 3, "{} bytes", text.len());

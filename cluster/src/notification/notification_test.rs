@@ -137,7 +137,7 @@ async fn neither_an_event_nor_a_target_holds_up_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_target_is_left_alone_as_it_asks() {
+async fn a_target_gets_the_backoff_that_it_asks_for() {
     let engine = TestEngine::new();
     let (cluster, bucket) = cluster_with_notifications(&engine).await;
     let receivers = Arc::new(Receivers::default());
@@ -166,7 +166,7 @@ async fn a_target_is_left_alone_as_it_asks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mute_target_holds_no_more_connections_for_more_owners() {
+async fn an_unresponsive_target_holds_no_more_connections_for_more_owners() {
     let engine = TestEngine::new();
     let cluster = start(&engine).await;
     let receivers = Arc::new(Receivers::default());

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_says_counts_until_its_record_changes() {
+    fn an_announced_address_counts_until_the_record_of_the_node_changes() {
         let book = AddressBook::new(entries("old:1"));
         let address = || book.get(NodeId(2)).expect("is a member").address;
         book.announce(NodeId(2), "new:1");
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_is_not_taken_up() {
+    fn an_unknown_node_is_not_added() {
         let book = AddressBook::new(entries("old:1"));
         book.announce(NodeId(3), "new:1");
         assert_eq!(book.nodes(), [NodeId(2)]);

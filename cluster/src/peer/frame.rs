@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_too_long_or_no_frame_is_refused_before_it_is_read() {
+    async fn an_overlong_or_malformed_frame_is_refused_before_it_is_read() {
         assert!(read(b"\0\0\0\x65").await.is_err());
         assert!(read(b"\xff\xff\xff\xff").await.is_err());
         assert!(read(b"GET / HTTP/1.1\r\n\r\n").await.is_err());
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_error_comes_back() {
+    fn every_kind_of_error_round_trips() {
         for number in 1..=9 {
             assert_eq!(error_number(error_kind(number)), number);
         }

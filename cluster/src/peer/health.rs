@@ -172,7 +172,7 @@ mod tests {
     use crate::peer::health::{PeerError, PeerHealth, clock_offset_ms, decode_ping_answer, encode_ping_answer};
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_peer_that_was_asked_is_silent() {
+    async fn silence_is_counted_only_from_an_unanswered_request() {
         let health = PeerHealth::new(NodeId(2));
         let step = Duration::from_secs(3);
         tokio::time::advance(step).await;
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_round_trip_follows_slowly() {
+    fn the_round_trip_time_is_smoothed() {
         let health = PeerHealth::new(NodeId(2));
         assert_eq!(health.round_trip(), None);
         health.record_round_trip(Duration::from_micros(800));

@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_was_not_sent_did_surely_not_happen() {
+    async fn an_unsent_call_fails_as_certainly_not_applied() {
         let pending = Arc::new(PendingCalls::default());
         let unsent = pending.add(1).expect("room");
         let sent = pending.add(1).expect("room");
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_finds_its_caller_and_a_late_one_nobody() {
+    async fn a_response_reaches_its_caller_and_a_late_one_is_dropped() {
         let pending = Arc::new(PendingCalls::default());
         let first = pending.add(10).expect("room");
         let second = pending.add(20).expect("room");
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn they_are_bounded() {
+    fn pending_calls_are_bounded() {
         let pending = Arc::new(PendingCalls::default());
         let waiting: Vec<_> = (0..CALLS_IN_FLIGHT_MAX).map(|_| pending.add(0).expect("room")).collect();
         assert!(pending.add(0).is_none());

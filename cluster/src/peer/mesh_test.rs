@@ -234,7 +234,7 @@ async fn control_calls_are_handled_in_the_order_in_which_they_were_made() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_belong_ends_its_connection_and_no_other() {
+async fn a_protocol_violation_closes_its_connection_and_no_other() {
     let cluster = Cluster::start(handlers()).await;
     let frames: [&[u8]; 5] = [
         b"\xff\xff\xff\xff",
@@ -259,7 +259,7 @@ async fn what_does_not_belong_ends_its_connection_and_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_that_say_nothing_are_closed() {
+async fn silent_connections_are_closed() {
     let limits = PeerLimits { handshake_timeout: Duration::from_secs(1), ..lenient_limits() };
     let cluster = Cluster::start_with(handlers(), limits).await;
     // Open as many connections as may be in their handshake at once, and send nothing on them.
@@ -290,7 +290,7 @@ async fn a_connection_that_stops_in_a_frame_is_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_that_reads_no_answers_is_not_worked_for_without_bound() {
+async fn work_for_a_caller_that_reads_no_responses_is_bounded() {
     let working = Arc::new(AtomicUsize::new(0));
     let most = Arc::new(AtomicUsize::new(0));
     let at_work = working.clone();
@@ -400,7 +400,7 @@ async fn a_node_that_connects_again_and_again_loses_its_oldest_connections_only(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_node_works_on_when_it_stops_is_still_answered() {
+async fn calls_in_progress_are_still_answered_when_a_node_stops() {
     let begun = Arc::new(Notify::new());
     let finish = Arc::new(Notify::new());
     let slow = handler({
@@ -426,7 +426,7 @@ async fn what_a_node_works_on_when_it_stops_is_still_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_taken_off_the_book_is_cut_off() {
+async fn a_node_that_is_removed_from_the_address_book_is_disconnected() {
     let cluster = Cluster::start(handlers()).await;
     let Dialed { mut reader, .. } = cluster.dial_as_anna(Class::Control).await;
     let entry = cluster.book.get(BERTA).expect("is there");

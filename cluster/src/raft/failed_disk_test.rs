@@ -57,7 +57,7 @@ fn others_lead_a_busy_group_whose_leader_has_a_failed_disk() {
 
 /// Without other voters, the error reports the failure instead of asking the caller to retry elsewhere.
 #[test]
-fn alone_it_says_that_its_disk_failed() {
+fn a_sole_voter_reports_that_its_disk_failed() {
     simulate(1, async || {
         let nodes = Nodes::start(NetworkOptions::default()).await;
         create_user(nodes.system(ANNA), "before").await.expect("commits");

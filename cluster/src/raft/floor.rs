@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn who_begins_with_nothing_takes_only_what_is_behind_it() {
+    fn an_empty_replica_accepts_only_entries_and_snapshots_past_its_floor() {
         let floor = Floor::new(GroupId(3), 7, true);
         assert!(floor.admit_entries(None, None, &entries(0)).is_err());
         assert!(floor.admit_entries(None, None, &entries(7)).is_err());
@@ -218,13 +218,13 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_looks_for_what_is_here_learns_that_nothing_is() {
+    fn a_probe_of_the_leader_is_admitted_by_an_empty_replica() {
         let floor = Floor::new(GroupId(3), 7, true);
         assert!(floor.admit_entries(None, Some(&log_id(4)), &entries(5)).is_ok());
     }
 
     #[test]
-    fn learners_stay_behind_and_a_change_of_voters_is_taken_as_done() {
+    fn a_split_off_group_drops_learners_and_completes_a_joint_membership() {
         let joint = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])];
         let parent = StoredMembership::new(Some(FIRST), Membership::new_with_defaults(joint, [9]));
         let first = first_position(&parent);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_confirmed_counts_within_a_term_and_a_membership() {
+    fn confirmations_count_only_within_one_term_and_membership() {
         let confirmations = Confirmations::default();
         let stream = confirmations.for_member(GroupId(1), NodeId(2));
         let heartbeat = confirmations.for_member(GroupId(1), NodeId(2));
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_leader_must_not_have_replaced_what_is_applied() {
+    fn a_later_leader_must_not_have_replaced_applied_entries() {
         let refusals = Refusals::default();
         let applied = Some(log_id(7));
         let later = |index| LogId { leader_id: LeaderId { term: 2, node_id: 2 }, index };
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_that_goes_back_has_lost_nothing() {
+    async fn a_leader_that_probes_backwards_is_not_taken_for_a_lost_log() {
         let refusals = Refusals::default();
         for index in (0..20).rev() {
             refusals.record_refusal(3, index);

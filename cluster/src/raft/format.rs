@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_comes_back() {
+    fn all_raft_records_round_trip() {
         let vote = VoteRecord(Vote { leader_id: LeaderId { term: 300, node_id: 7 }, committed: true });
         assert_eq!(VoteRecord::from_bytes(&vote.to_bytes()).expect("decodes"), vote);
 

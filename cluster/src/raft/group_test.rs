@@ -51,7 +51,7 @@ async fn system_state_machine(engine: &StorageEngine) -> StateMachine {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_that_was_stopped_says_that_nothing_happened() {
+async fn a_stopped_group_reports_that_nothing_was_applied() {
     let directory = TestEngine::new();
     let cluster = start(&directory).await;
     let system = cluster.groups().system().clone();
@@ -145,7 +145,7 @@ async fn a_snapshot_installed_elsewhere_gives_the_same_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_install_that_was_cut_short_is_done_again() {
+async fn an_interrupted_install_is_repeated() {
     let directory = TestEngine::new();
     let cluster = start(&directory).await;
     initialize(&cluster).await;

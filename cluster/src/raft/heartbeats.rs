@@ -300,7 +300,7 @@ mod tests {
     use crate::raft::heartbeats::ElectionTimer;
 
     #[tokio::test(start_paused = true)]
-    async fn it_ends_between_its_bounds_and_sooner_after_an_attempt() {
+    async fn the_election_timer_expires_within_its_bounds_and_sooner_after_an_attempt() {
         let min = Duration::from_millis(750);
         let max = Duration::from_millis(1500);
         for _ in 0..50 {
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_waits_for_nobody_and_has_heard_nobody() {
+    async fn the_election_timer_of_a_leader_never_expires_and_has_no_recent_leader() {
         let min = Duration::from_millis(750);
         let max = Duration::from_millis(1500);
         let timer = ElectionTimer::new(min, max);

@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn opens_for_the_only_voter_once_an_entry_of_its_own_is_applied() {
+    fn the_gate_opens_for_the_sole_voter_once_its_own_entry_is_applied() {
         let gate = started(0, 0);
         assert!(!gate.is_sole_voter(), "closed at the start");
         gate.applied(Some(&log_id(1, 6)), &member(0, &[2]));
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn what_this_node_proposed_in_an_earlier_run_opens_nothing_whenever_it_comes() {
+    fn entries_that_this_node_proposed_in_an_earlier_run_never_open_the_gate() {
         // This node founded the group alone, voted for itself in term 1, left the group, and follows another leader
         // into it again.
         let gate = ReadGate::new(NodeId(1));
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn replaying_the_log_before_the_start_opens_nothing() {
+    fn replaying_the_log_before_the_start_does_not_open_the_gate() {
         let gate = ReadGate::new(NodeId(1));
         gate.applied(Some(&log_id(1, 5)), &member(0, &[1]));
         assert!(!gate.is_sole_voter());
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn closes_when_a_second_voter_is_appended_not_when_it_is_applied() {
+    fn the_gate_closes_when_a_second_voter_is_appended_not_when_it_is_applied() {
         let gate = started(0, 0);
         gate.applied(Some(&log_id(1, 1)), &member(0, &[1]));
         assert!(gate.is_sole_voter());
@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn an_install_closes_it() {
+    fn a_snapshot_install_closes_the_gate() {
         let gate = started(0, 0);
         gate.applied(Some(&log_id(1, 1)), &member(0, &[1]));
         gate.begin_install();

@@ -294,7 +294,7 @@ mod tests {
     use crate::raft::options::RaftOptions;
 
     #[test]
-    fn the_log_waits_for_members_that_need_it_but_not_for_ever() {
+    fn the_purge_waits_a_limited_time_for_lagging_members() {
         let options = RaftOptions { log_entries_kept: 10, log_entries_max: 1000, ..RaftOptions::default() };
         for (purged, flushed, last, members, expected) in [
             (0, 500, 510, &[510, 505][..], false),

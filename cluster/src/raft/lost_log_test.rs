@@ -31,7 +31,7 @@ async fn replica(nodes: &Nodes, node: NodeId) -> StoredReplica {
 }
 
 #[test]
-fn it_votes_neither_for_a_shorter_log_nor_for_itself() {
+fn a_node_that_lost_its_log_votes_neither_for_a_shorter_log_nor_for_itself() {
     // The first entry of the log makes Anna the only voter.
     for has_first_entry in [false, true] {
         simulate(1, async || {
@@ -58,7 +58,7 @@ fn it_votes_neither_for_a_shorter_log_nor_for_itself() {
 }
 
 #[test]
-fn a_leader_that_has_its_old_confirmations_sends_everything_again() {
+fn a_leader_with_stale_confirmations_sends_everything_again() {
     simulate(1, async || {
         let mut nodes = Nodes::start_as_voters().await;
         let users = BTreeSet::from(["early".to_owned()]);

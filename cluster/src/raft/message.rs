@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_comes_back_with_its_bytes() {
+    fn a_block_round_trips() {
         let block = SnapshotBlock { group: GROUP, transfer: 9, offset: 300, bytes: Bytes::from_static(b"block") };
         let payload: Bytes = block.to_payload().concat().into();
         assert_eq!(payload.as_ref(), b"\x01\x07\x09\xAC\x02block");

@@ -73,7 +73,7 @@ fn a_follower_answers_a_read_with_everything_acknowledged_before() {
 }
 
 #[test]
-fn whoever_waits_for_more_to_be_applied_is_woken_by_it() {
+fn waiters_for_a_later_applied_index_are_woken() {
     simulate(1, async || {
         let nodes = Nodes::start_as_voters().await;
         create_user(nodes.system(ANNA), "before").await.expect("commits");
@@ -417,7 +417,7 @@ fn a_group_is_retired_and_comes_back() {
 /// A replica can lag so far behind that it still counts former voters. A node that has left the group and deleted its
 /// log must not help to elect it.
 #[test]
-fn who_left_and_comes_back_votes_for_no_lesser_log() {
+fn a_voter_that_left_and_rejoined_votes_for_no_shorter_log() {
     simulate(1, async || {
         let mut nodes = Nodes::start_as_voters().await;
         let map = PartitionMap::even(4);
@@ -505,7 +505,7 @@ fn a_follower_of_an_idle_group_learns_what_was_committed_while_it_was_away() {
 }
 
 #[test]
-fn a_leader_that_sent_leadership_to_nobody_is_replaced() {
+fn a_leader_that_transferred_leadership_to_a_dead_node_is_replaced() {
     simulate(1, async || {
         let mut nodes = Nodes::start_as_voters().await;
         nodes.kill(CLARA).await;

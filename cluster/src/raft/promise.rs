@@ -66,7 +66,7 @@ mod tests {
     use crate::raft::options::LeaderId;
 
     #[test]
-    fn a_log_that_has_less_gets_no_vote() {
+    fn a_shorter_log_gets_no_vote() {
         let log_id = |term, index| LogId { leader_id: LeaderId { term, node_id: 1 }, index };
         let promise = VoteRestriction(Some(log_id(3, 20)));
         for less in [None, Some(log_id(3, 19)), Some(log_id(2, 90))] {

@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_snapshot_comes_no_faster_than_repair_may() {
+    async fn a_snapshot_is_received_no_faster_than_the_repair_rate() {
         let engine = TestEngine::new();
         let receiver = receiver(&engine, 1 << 20).await;
         let block = Bytes::from(vec![7; 100 << 10]);
@@ -379,7 +379,7 @@ mod tests {
 
     /// The call is cancelled, as after a broken connection or a timeout.
     #[tokio::test]
-    async fn a_sender_that_goes_away_at_the_beginning_is_in_nobodys_way() {
+    async fn a_sender_that_is_cancelled_at_the_start_does_not_block_the_next() {
         let engine = TestEngine::new();
         let receiver = receiver(&engine, 64 << 20).await;
         for _ in 0..20 {

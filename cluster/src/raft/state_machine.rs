@@ -325,7 +325,7 @@ mod tests {
     use crate::testing::TestEngine;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn an_older_release_decides_nothing_on_a_state_of_newer_forms() {
+    async fn an_older_release_applies_nothing_to_a_state_in_newer_formats() {
         let directory = TestEngine::new();
         let engine = directory.open().await;
         let run = |newest, applied: AppliedRecord, proposed| {

@@ -28,7 +28,7 @@ fn names(range: std::ops::Range<u32>) -> BTreeSet<String> {
 }
 
 #[test]
-fn the_last_replica_goes_on_alone_and_gets_others_again() {
+fn the_last_replica_takes_over_alone_and_gains_new_replicas() {
     simulate(1, async || {
         let mut nodes = Nodes::start_as_voters().await;
         create_users_somewhere(&nodes, &ALL, names(0..10)).await;
@@ -65,7 +65,7 @@ fn the_last_replica_goes_on_alone_and_gets_others_again() {
 }
 
 #[test]
-fn nothing_is_taken_over_where_the_log_went_on() {
+fn a_takeover_is_refused_if_the_log_has_advanced() {
     simulate(1, async || {
         let mut nodes = Nodes::start_as_voters().await;
         nodes.kill(ANNA).await;

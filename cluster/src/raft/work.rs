@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn the_middle_of_many_operations_is_close_however_they_come() {
+    fn the_median_owner_of_many_operations_is_close_in_any_order() {
         for owners in [2, 3, 16, 100_000] {
             let scene = WorkScript::new();
             let each = 600_000 / owners;
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_is_divided_only_if_no_place_between_users_is_good_enough() {
+    fn a_user_is_split_only_if_no_boundary_between_users_is_good_enough() {
         // The key of user 1 is below that of user 2.
         let key = |user: u64, bucket: u64| UserId(user).key_of(BucketId::spread(bucket));
         let middle = |of_first: u64| {
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_minute_goes_by_slowly_and_leaves_nothing() {
+    fn operation_counts_decay_over_a_minute_to_zero() {
         let scene = WorkScript::new();
         scene.add(10, &[600]);
         let operations = [10, 59, 60, 75, 90, 119, 120, 500].map(|seconds| scene.lately(seconds).operations);
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_left_the_group_does_not_count() {
+    fn owners_that_left_the_group_do_not_count() {
         let scene = WorkScript::new();
         scene.add(0, &[100, 20, 30, 50]);
         let range = RangeRecord { first: OwnerKey(1), last: OwnerKey(3) };

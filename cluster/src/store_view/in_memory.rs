@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn gives_up_at_a_long_scan_and_at_what_is_on_the_disk_only() {
+    async fn an_in_memory_view_gives_up_on_long_scans_and_uncached_records() {
         let directory = TestEngine::new();
         {
             let engine = directory.open().await;

@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_stays_text_in_the_uri() {
+    fn a_name_is_escaped_in_the_uri() {
         let expected = "otpauth://totp/Onggi:a%2Db%3Fc?secret=GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ&issuer=Onggi";
         assert_eq!(uri(SECRET, "a:b?c"), expected);
     }

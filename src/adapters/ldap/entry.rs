@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn values_have_no_order_and_names_no_case() {
+    fn values_are_unordered_and_attribute_names_ignore_case() {
         let ann = person("entryUUID=1 uid=a.lee uid=ann mail=b@a mail=a@a").unwrap();
         assert_eq!(person("MAIL=a@a Uid=ann ENTRYUUID;binary=1 mail=b@a UID=a.lee").unwrap(), ann);
         assert_eq!(ann.names, ["ann", "a.lee"]);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_admitted_who_could_not_be_locked_out() {
+    fn an_entry_without_an_id_or_a_lock_state_is_refused() {
         assert!(person("uid=ann").is_err());
         let of_domain = "objectGUID=ab objectSid=SID-user sAMAccountName=ann uid=other primaryGroupID=513";
         assert!(person(of_domain).is_err());

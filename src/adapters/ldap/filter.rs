@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_stay_values() {
+    fn filter_values_are_escaped() {
         assert_eq!(fill_template("uid=%s", "*)(uid=\0\\", ""), r"(uid=\2a\29\28uid=\00\5c)");
         assert_eq!(
             fill_template("(|(a=%s)(b=%d))", "%d", r"cn=Kim\, %s (서울)"),

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_has_many_forms() {
+    fn all_time_formats_are_parsed() {
         let forms = ["19700102013000Z", "197001020130Z", "1970010201,5Z", "197001021030+0900", "19700101203000.0-05"];
         assert_eq!(forms.map(generalized_time_ms), [Some(DAY_MS + 90 * MINUTE_MS); 5]);
         assert_eq!(["", "Z", "19700102013000", "19701302013000Z", "1970년월Z"].map(generalized_time_ms), [None; 5]);

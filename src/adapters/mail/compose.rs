@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn names_stay_text() {
+    fn names_are_escaped() {
         let letter = ANN.compose(
             &[mention("a\r\nBcc: \u{202e}=?utf-8?q?x?=", "see\nhttps://b.example")],
             Some((MailKind::Mentions, 2)),

@@ -38,7 +38,7 @@ mod tests {
     use crate::MailAddress;
 
     #[test]
-    fn an_address_is_one_address() {
+    fn an_address_cannot_name_several_recipients() {
         assert_eq!(MailAddress::parse(" o'hara+x@example.com\n").unwrap().text(), "o'hara+x@example.com");
         for bad in ["", "ann", "a@b\r\nBcc: c@d", "a@b,c@d", "Ann <a@b>", "\"a b\"@c", "a@[127.0.0.1]", "안@b.kr"] {
             assert!(MailAddress::parse(bad).is_err(), "{bad}");

@@ -84,7 +84,7 @@ mod tests {
     use super::{UNDECRYPTABLE, describe, diagnose, no_response};
 
     #[test]
-    fn a_stored_problem_is_translated_and_keeps_the_words_of_others() {
+    fn a_stored_problem_is_translated_and_keeps_quoted_server_text() {
         let not_utf8 = format!("read /p: {}", Unreadable::NotUtf8 { line: 3 });
         let problems = [
             (describe("[::1]:25", &no_response(Duration::from_secs(20))), "[::1]:25: 20초 안에 응답이 없습니다."),

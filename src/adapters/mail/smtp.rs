@@ -235,7 +235,7 @@ mod tests {
 
     /// `problem::diagnose` knows these by the words of the library.
     #[tokio::test]
-    async fn a_refusal_of_the_server_is_said_in_korean() {
+    async fn a_refusal_of_the_server_is_translated_into_korean() {
         let greetings = [
             ("554 no service\r\n", "메일 서버가 거부했습니다 (554): no service"),
             ("421 busy\r\n", "메일 서버가 일시적으로 거부했습니다 (421): busy"),

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_would_change_its_meaning_is_changed_and_always_alike() {
+    fn a_policy_is_rewritten_deterministically_and_only_to_keep_its_meaning() {
         assert_eq!(
             (translate_statement("Allow", json!("s3:PutObject")), translate_statement("Allow", json!("s3:Get*"))),
             (None, None)

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn all_objects_of_a_bucket_stand_for_the_bucket_too() {
+    fn a_resource_for_all_objects_also_covers_the_bucket() {
         let of = |effect: &str, action: &str, name: &str| json!({"Effect": effect, "Action": action, "Resource": format!("arn:aws:s3:::{name}")});
         let denied = json!([of("Allow", "s3:*", "*"), of("Deny", "s3:*", "jars/*")]);
         assert!(!may(&denied, Action::PutBucketPolicy, "jars", "") && may(&denied, Action::ListBucket, "pots", ""));

@@ -104,14 +104,14 @@ fn contents(data: &MinioData) -> String {
 }
 
 #[test]
-fn it_reads_what_minio_served_from_half_of_the_disks() {
+fn objects_that_minio_served_are_read_from_half_of_the_disks() {
     for disks in RELEASES.map(Disks::from_zip) {
         assert_eq!(contents(&disks.open(&["d4", "lost", "d1"])), disks.served());
     }
 }
 
 #[test]
-fn it_reads_the_layout_of_before_2020() {
+fn the_layout_from_before_2020_is_read() {
     let disks = Disks::from_zip(include_bytes!("fixtures/legacy.zip"));
     fs::rename(disks.path("d1/jars/streaming/xl.json"), disks.path("d1/jars/streaming/xl.meta")).unwrap();
     // Some releases move the parts when they migrate a version.
@@ -219,7 +219,7 @@ fn the_older_form_of_xl_meta_is_read() {
 }
 
 #[test]
-fn what_cannot_be_read_is_named() {
+fn unreadable_objects_are_named() {
     let disks = Disks::from_zip(RELEASES[0]);
     let data = MinioData::open(&disks.paths(&ALL), Secrets::default()).unwrap();
     for (key, why) in [("sse-c", "SSE-C"), ("tiered", "tier COLD"), ("sse-s3.log", "KMS key `kiln`")] {

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_encodings_that_people_save() {
+    fn common_text_encodings_are_decoded() {
         let korean = "3월 회의록을 보냅니다, 똠방각하";
         let western = "Ärger über Größe im café";
         let little = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();

@@ -134,7 +134,7 @@ mod tests {
     use crate::console_session::browser_name;
 
     #[test]
-    fn names() {
+    fn browser_names_are_derived_from_the_user_agent() {
         let of = |agent| browser_name(Some(agent));
         assert_eq!(of("Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0"), "Firefox on Linux");
         let edge =

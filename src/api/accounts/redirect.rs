@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn only_loopback_and_what_is_registered() {
+    fn only_loopback_and_registered_redirect_uris_are_allowed() {
         for good in [
             "http://127.0.0.1:5000/",
             "http://localhost",
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_policy_names() {
+    fn a_redirect_uri_becomes_a_csp_source() {
         let source = |uri: &str| parse(uri).unwrap().csp_source();
         assert_eq!(source("http://127.0.0.1:5000/x?y"), "http://127.0.0.1:5000");
         assert_eq!(source("http://localhost?x"), "http://localhost");

@@ -129,7 +129,7 @@ mod tests {
     use crate::request_body::{BYTES_MAX, Form, json, refuse_other_sites};
 
     #[test]
-    fn a_parameter_comes_once() {
+    fn a_repeated_parameter_is_refused() {
         let form = Form::parse(b"a=1+2%26&b=&c=1&c=1");
         assert_eq!(form.get("a").unwrap(), Some("1 2&"));
         assert_eq!(form.get("b").unwrap(), None);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_json_is_json() {
+    async fn a_json_body_needs_the_json_content_type() {
         let read = async |content_type: &str| {
             let request = Request::builder().header(CONTENT_TYPE, content_type).body(Body::from("[1]")).unwrap();
             json::<Vec<u32>>(request).await.is_ok()

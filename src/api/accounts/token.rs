@@ -217,7 +217,7 @@ mod tests {
     use onggi_services::accounts::AccountError;
 
     #[test]
-    fn codes() {
+    fn errors_map_to_oauth_codes() {
         let answer = |error: AccountError| OauthError::from(error).status_and_code();
         assert_eq!(answer(AccountError::WrongPassword), (StatusCode::BAD_REQUEST, "invalid_grant"));
         assert_eq!(answer(AccountError::Disabled), (StatusCode::BAD_REQUEST, "invalid_grant"));

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_browser_gets_an_encoding_that_it_takes() {
+    async fn the_browser_gets_an_encoding_that_it_accepts() {
         check("/index.html", "gzip, deflate, br, zstd", expect!["200 text/html; charset=utf-8 gzip no-cache"]).await;
         check("/index.html", "br;q=0, gzip;q=0.5", expect!["200 text/html; charset=utf-8 gzip no-cache"]).await;
         check("/index.html", "br, gzip;q=0", expect!["200 text/html; charset=utf-8 - no-cache"]).await;
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_pages_own_files_are_there() {
+    async fn only_the_assets_of_the_console_are_served() {
         let below = format!("/assets/{}", BUILD.version);
         let absent = format!("{below}/absent.js");
         let above = format!("{below}/../../index.html");
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_known_file_is_not_sent_again() {
+    async fn a_cached_file_is_not_sent_again() {
         let first = requested("/index.html", &[("accept-encoding", "gzip")]).await;
         let etag = first.headers()["etag"].to_str().expect("an ETag");
         let again = [("accept-encoding", "gzip"), ("if-none-match", &format!("\"other\", W/{etag}"))];

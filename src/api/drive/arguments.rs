@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_taken_and_dropped() {
+    fn no_argument_is_silently_ignored() {
         for (arguments, expected) in [
             (json!({ "path": "/a", "quietly": true, "colour": null }), r#"{"path":"/a"}"#),
             (json!({ "colour": "red" }), "501 `colour` is not supported: see docs/files/clients.md"),
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_is_held_to_the_same_table() {
+    fn query_parameters_are_checked_against_the_same_table() {
         let check = |query: &str| {
             let uri = format!("/find?{query}").parse().unwrap();
             Arguments::new(TABLE).check_query(&["Options", "Find"], &uri).map_err(|error| error.status.as_u16())

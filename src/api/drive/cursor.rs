@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn comes_back_as_it_was() {
+    fn a_cursor_round_trips() {
         let key = CursorKey::derive(&[7; 32]);
         let changes = |within| Position { stage: Stage::Changes { seq: 7, within }, ..cursor() };
         for position in [cursor(), changes(None), changes(Some("A/".into()))] {
@@ -164,13 +164,13 @@ mod tests {
 
     /// Clients keep cursors for months.
     #[test]
-    fn stays_readable() {
+    fn old_cursors_stay_readable() {
         expect!["Z_VNmruAAA5nxgno1Dq-gwEFA7wFAQCQvwUHQS9iLnR4dA"]
             .assert_eq(&CursorKey::derive(&[7; 32]).seal(UserId(5), &cursor()));
     }
 
     #[test]
-    fn cannot_be_made_or_changed() {
+    fn a_cursor_cannot_be_forged_or_changed() {
         let key = SealKey::derive(&[7; 32], "test");
         let text = key.seal(b"what it says");
         assert_eq!(key.open(&text).as_deref(), Some(&b"what it says"[..]));

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_program_switches_on() {
+    fn errors_have_machine_readable_codes_and_details() {
         let refused = |refusal| shown(Error::Refused(refusal));
         assert_eq!(refused(Refusal::NoSuchEntry), r#"404 not_found {"reason":"no_such_entry"}"#);
         assert_eq!(
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_turned_away_hears_when_to_come_back() {
+    fn a_refused_client_gets_a_retry_delay() {
         let after = |error: DriveError| error.into_response().headers().get(RETRY_AFTER).cloned();
         let wait = Duration::from_millis(61_500);
         assert_eq!(after(AuthError(AccountError::TooManyAttempts { retry_after: wait }).into()).unwrap(), "62");

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn the_query_says_the_same() {
+    fn the_query_string_carries_the_same_metadata() {
         let uri = "/files/upload?path=%2Fa+b&autorename=true&client_modified=2026-11-22T20:00:00Z".parse().unwrap();
         let metadata: FileMetadata = request::query(&uri).unwrap();
         let details = metadata.details(None).unwrap();

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn spaces_come_while_there_is_nothing_to_tell() {
+    async fn keepalive_spaces_are_sent_while_nothing_changes() {
         assert_eq!(answered(1, Ok(false)).await.unwrap(), r#"{"changes":false}"#);
         assert_eq!(answered(70, Ok(true)).await.unwrap(), r#"  {"changes":true}"#);
         assert!(answered(1, Err(Error::Vanished)).await.is_none());

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_google_clients_send() {
+    fn ranges_that_google_clients_send_are_parsed() {
         let piece = |first, last, total| Some(UploadRange::Piece { first, last, total });
         assert_eq!(UploadRange::parse("bytes 0-262143/1000000"), piece(0, 262_143, Some(1_000_000)));
         assert_eq!(UploadRange::parse("bytes 262144-999999/1000000"), piece(262_144, 999_999, Some(1_000_000)));
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused() {
+    fn malformed_ranges_are_refused() {
         for bad in [
             "",
             "bytes",
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_stored_is_said_in_bytes_from_zero() {
+    fn stored_bytes_are_reported_as_a_range_from_zero() {
         assert_eq!(stored_range(0), None);
         assert_eq!(stored_range(262_144).unwrap(), "bytes=0-262143");
     }

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_near_is_not_called_and_private_networks_are() {
+    async fn loopback_and_link_local_addresses_are_refused_and_private_networks_allowed() {
         let strict = endpoints(&[]);
         let open = endpoints(&["0.0.0.0/0", "::/0"]);
         for near in [
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn where_networks_are_named_nothing_else_is_called() {
+    async fn configured_networks_are_the_only_ones_allowed() {
         let endpoints = endpoints(&["10.1.0.0/16", "127.0.0.2/32", "2001:db8::/32"]);
         for named in ["10.1.255.1", "127.0.0.2", "[::ffff:10.1.0.1]", "[64:ff9b::10.1.0.1]", "[2001:db8::1]"] {
             assert!(endpoints.resolve_url(&format!("https://{named}:9001")).await.is_ok(), "{named}");

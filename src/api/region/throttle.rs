@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn pieces_keep_their_distance_and_idle_time_is_not_saved_up() {
+    async fn pieces_are_paced_and_idle_time_is_not_saved_up() {
         let throttle = Throttle::new(Some(1000));
         advance(Duration::from_secs(60)).await;
         let start = Instant::now();
@@ -111,7 +111,7 @@ mod tests {
 
     /// The limit is independent of the number of concurrent calls and of who started them.
     #[tokio::test(start_paused = true)]
-    async fn all_that_goes_to_a_region_shares_its_limit_and_moves() {
+    async fn all_traffic_to_a_region_shares_its_limit_and_makes_progress() {
         let throttles = Throttles::default();
         let start = Instant::now();
         let longest = Mutex::new(Duration::ZERO);

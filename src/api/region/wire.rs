@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_call_is_read_however_it_was_cut() {
+    async fn a_call_is_read_however_it_was_fragmented() {
         assert_eq!(&encode_head(&Bytes::from_static(b"head")).unwrap()[..], b"\0\0\0\x04head");
         let expected = (Bytes::from_static(b"head"), b"bytes".to_vec());
         for pieces in [
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_faults_of_an_older_release_are_known_by_their_text() {
+    async fn the_faults_of_an_older_release_are_recognized_by_their_text() {
         let stale = "the region has already sent newer data about its users";
         for (kind, text, fault) in [
             (ErrorKind::Unavailable, "this release has no such call", Some(RegionFault::UnknownMethod)),

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_in_the_order_of_the_rfc() {
+    fn read_conditions_are_evaluated_in_the_order_of_the_rfc() {
         use ReadDecision::{Failed, NotModified, Proceed};
         assert_eq!(decide(&[]), Proceed);
         assert_eq!(decide(&[("if-match", OURS)]), Proceed);

@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_repeated_has_an_end() {
+    fn echoed_values_are_truncated() {
         let long = "ü".repeat(100_000);
         let error = S3Error::invalid_argument(format!("Unknown {long}"), "x-amz-a", &long).resource(&long);
         let xml = error.to_xml("1", "2");

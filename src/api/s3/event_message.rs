@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_has_what_was_written() {
+    fn a_write_event_describes_the_written_object() {
         let mut event = event(EventKind::Put, "a b/ü+.jpg");
         event.record.version = Some(VersionId::new(1, 2));
         event.record.bytes = Some(5);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delete_has_what_is_known() {
+    fn a_delete_event_has_only_the_known_fields() {
         let message = event_message(&event(EventKind::Delete, "k"), "");
         assert_eq!(message["Records"][0]["eventName"], "ObjectRemoved:Delete");
         assert_eq!(message["Records"][0]["s3"]["object"], json!({"key": "k", "sequencer": "00000000019b0000"}));
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_events_the_later_one_has_the_greater_text() {
+    fn the_later_of_two_events_has_the_greater_sequencer() {
         let sequencer = |clock| {
             let event = Event { clock, ..event(EventKind::Put, "k") };
             event_message(&event, "")["Records"][0]["s3"]["object"]["sequencer"].as_str().unwrap().to_owned()

@@ -178,7 +178,7 @@ mod tests {
     use crate::router::Query;
 
     #[test]
-    fn stored_headers_come_back() {
+    fn stored_headers_round_trip() {
         let mut request = HeaderMap::new();
         for (name, value) in [
             ("content-type", "text/plain; charset=utf-8"),
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_stored_is_the_default_type_alone() {
+    fn without_stored_headers_only_the_default_content_type_is_sent() {
         let mut reply = HeaderMap::new();
         write_object_headers(&object_headers(&HeaderMap::new()).unwrap(), &mut reply);
         assert_eq!(reply.len(), 1);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_settings_are_not_there() {
+    fn empty_headers_count_as_absent() {
         let mut headers = HeaderMap::new();
         for name in ["if-match", "range", "x-amz-acl", "x-amz-storage-class", "x-amz-checksum-mode"] {
             headers.insert(name, HeaderValue::from_static(" "));
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn overrides_replace_and_cannot_split() {
+    fn overrides_replace_headers_and_cannot_split_the_response() {
         let mut reply = HeaderMap::new();
         write_object_headers(&object_headers(&HeaderMap::new()).unwrap(), &mut reply);
         let query = Query::parse("response-content-type=text%2Fhtml&response-expires=never").unwrap();
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_refused() {
+    fn malformed_headers_are_refused() {
         let refused = |name: &'static str, value: &[u8]| {
             let mut headers = HeaderMap::new();
             headers.insert(name, HeaderValue::from_bytes(value).unwrap());

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_come_back() {
+    fn continuation_tokens_round_trip() {
         assert_eq!(parse_token(&token("a/ü\0")).unwrap(), "a/ü\0");
         assert!(parse_token("not a token!").is_err());
     }

@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_for_is_what_is_shown() {
+    fn lock_headers_round_trip() {
         let asked = headers(&[
             ("x-amz-object-lock-mode", "COMPLIANCE"),
             ("x-amz-object-lock-retain-until-date", YEAR_2100),
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_lock_is_refused() {
+    fn an_incomplete_lock_is_refused() {
         let mode = "x-amz-object-lock-mode";
         let until = "x-amz-object-lock-retain-until-date";
         for asked in [
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_that_are_none_are_refused() {
+    fn invalid_default_retentions_are_refused() {
         let code = |rule: &str| {
             let enabled = "<ObjectLockEnabled>Enabled</ObjectLockEnabled>";
             let document = format!("<ObjectLockConfiguration>{enabled}<Rule>{rule}</Rule></ObjectLockConfiguration>");

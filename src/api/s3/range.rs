@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood_is_ignored() {
+    fn unsupported_ranges_are_ignored() {
         for header in [
             "",
             "bytes",
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn copy_ranges_are_closed_and_within() {
+    fn copy_ranges_must_be_closed_and_within_the_object() {
         assert_eq!(copy_source_range("bytes=0-9", 10).unwrap(), 0..10);
         for bad in ["bytes=0-10", "bytes=0-", "bytes=-1", "bytes=2-1", "0-1", "bytes=0-1,2-3"] {
             assert!(copy_source_range(bad, 10).is_err(), "{bad}");

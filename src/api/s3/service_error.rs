@@ -305,7 +305,7 @@ mod tests {
     use onggi_services::BucketName;
 
     #[test]
-    fn who_names_a_bucket_is_told_the_rule() {
+    fn an_invalid_bucket_name_is_refused_with_the_rule() {
         let error = S3Error::from(BucketName::parse("qb").expect_err("two characters"));
         assert_eq!(error.message, "The specified bucket is not valid: it must have 3 to 63 characters.");
     }

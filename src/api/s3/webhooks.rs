@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_that_is_never_ready_ends() {
+    async fn a_connection_that_is_never_ready_times_out() {
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}/", silent.local_addr().unwrap());
         let endpoints = Endpoints::new(&["127.0.0.0/8".parse().unwrap()], "notifications.allowed_networks");
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_says_when_it_takes_more() {
+    fn a_target_can_ask_for_a_retry_delay() {
         let judged = |status: u16, retry_after: &str| {
             let headers = HeaderMap::from_iter([(RETRY_AFTER, retry_after.parse().unwrap())]);
             delivery_result(StatusCode::from_u16(status).unwrap(), &headers)

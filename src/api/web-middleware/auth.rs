@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn one_proof_at_most() {
+    fn a_request_has_at_most_one_credential() {
         let mut headers = HeaderMap::new();
         assert_eq!(single_header(&headers, AUTHORIZATION).unwrap(), None);
         headers.append(AUTHORIZATION, HeaderValue::from_static("Bearer a"));
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_of_ours_is_never_theirs() {
+    fn a_server_fault_is_never_reported_as_a_client_error() {
         let answer = |error: AccountError| {
             let error = AuthError(error);
             (error.status_and_code().0.as_u16(), error.retry_after().map(|wait| wait.as_millis()))

@@ -120,7 +120,7 @@ mod tests {
     use crate::html::{Page, escaped, header_value};
 
     #[test]
-    fn what_came_from_outside_stays_text() {
+    fn untrusted_text_is_escaped() {
         assert_eq!(escaped("<script>'\"&"), "&lt;script&gt;&#39;&quot;&amp;");
     }
 
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn every_character_comes_back() {
+    fn every_character_round_trips() {
         let value = json!({"path": "/Größe/사과 🍎\u{7f}.txt", "quote": "\"\\\n"});
         let header = header_value(&value).unwrap();
         let text = header.to_str().unwrap();

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_left_out() {
+    fn unknown_figures_are_left_out() {
         let moves = Moves { groups_left: 4, bytes_left: Some(3 << 20), ..Moves::default() };
         assert_eq!(left(&moves), "4 groups, 3.0 MiB");
         assert_eq!(

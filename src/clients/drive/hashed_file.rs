@@ -91,7 +91,7 @@ mod tests {
     const BLOCK: usize = BLOCK_BYTES as usize;
 
     #[test]
-    fn the_hash_is_the_drives() {
+    fn the_hash_matches_the_content_hash_of_the_drive() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a");
         for bytes in [0, 1, BLOCK - 1, BLOCK, BLOCK + 1, 9 << 20] {
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_between_two_readings_is_noticed_whatever_its_date_says() {
+    fn a_change_between_two_reads_is_noticed_whatever_the_mtime() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a");
         let end = (2 * BLOCK + 5) as u64;

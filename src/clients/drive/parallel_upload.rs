@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_stored_is_not_sent_again() {
+    fn stored_pieces_are_not_sent_again() {
         const P: u64 = PIECE_BYTES;
         let starts = |bytes, stored: &[(u64, u64)]| {
             let stored: Vec<Range<u64>> = stored.iter().map(|(first, end)| *first..*end).collect();

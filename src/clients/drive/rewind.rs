@@ -101,7 +101,7 @@ mod tests {
     use crate::rewind::{parse_future_time, parse_past_time};
 
     #[test]
-    fn a_distance_becomes_a_date_and_a_date_stays() {
+    fn a_relative_time_becomes_a_date_and_a_date_is_unchanged() {
         let before = parse_past_time("2h").unwrap();
         let after = parse_future_time("7d").unwrap();
         assert!(before.ends_with('Z') && before < after, "{before} {after}");

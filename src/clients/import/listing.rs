@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_of_one_millisecond_keep_their_order_and_are_known_again() {
+    fn versions_of_one_millisecond_keep_their_order_and_are_recognized_again() {
         let source_versions = ["c", "a", "b"].map(|id| entry(id, 5000));
         let ids: Vec<_> = pair_up(&source_versions, &[]).0.iter().map(|pair| pair.origin.version).collect();
         assert!(ids.is_sorted());
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_uuid_stays_and_is_known_again_also_from_an_earlier_release() {
+    fn a_uuid_is_kept_and_recognized_again_even_from_an_earlier_release() {
         let source_versions = [entry("0f1e2d3c-4b5a-4978-8796-a5b4c3d2e1f0", 5000)];
         let origin = pair_up(&source_versions, &[]).0[0].origin;
         assert_eq!(origin.alias().unwrap().to_string(), source_versions[0].id);

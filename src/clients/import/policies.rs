@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_that_allows_more_or_denies_less_is_another() {
+    fn a_policy_that_allows_more_or_denies_less_is_not_equivalent() {
         let read = bucket_statement("Allow", &["s3:GetObject"]);
         let plain = as_stored(std::slice::from_ref(&read));
         assert_eq!(
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_earlier_release_imported_is_updated() {
+    fn policies_that_an_earlier_release_imported_are_updated() {
         let keys = json!({ "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*" });
         let denial = bucket_statement("Deny", &["s3:DeleteObject", "s3:DeleteObjectVersion"]);
         let existing = json!({ "Statement": [keys, bucket_statement("Allow", &["s3:*"]), denial] }).to_string();

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_made_is_read_back() {
+    fn created_credentials_are_read_back() {
         let directory = tempfile::tempdir().unwrap();
         assert!(read(&path(directory.path())).unwrap().is_none());
         let made = create(directory.path()).unwrap();
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_recovered_takes_the_place_of_what_was_lost() {
+    fn recovered_credentials_replace_the_lost_ones() {
         let directory = tempfile::tempdir().unwrap();
         let lost = create(directory.path()).unwrap();
         let new = KeyPair::generate();
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn both_or_none_and_of_a_decent_length() {
+    fn both_keys_or_neither_must_be_set_and_long_enough() {
         let check = |access_key: Option<&str>, secret_key: Option<&str>| {
             parse(access_key.map(str::to_string), secret_key.map(str::to_string)).map(|found| found.is_some())
         };

@@ -139,7 +139,7 @@ fn awaits_body(slot: &RequestSlot) -> bool {
 }
 
 #[test]
-fn what_goes_over_the_bound_is_refused_until_one_ends() {
+fn requests_over_the_limit_are_refused_until_one_ends() {
     let admission = admission(2, 1, 1);
     let first = admission.admit(Arc::<Line>::default(), ARRIVAL).unwrap();
     let _second = admission.admit(Arc::<Line>::default(), ARRIVAL).unwrap();
@@ -151,7 +151,7 @@ fn what_goes_over_the_bound_is_refused_until_one_ends() {
 }
 
 #[test]
-fn who_waits_lets_others_work() {
+fn a_waiting_request_frees_its_slot_for_others() {
     let admission = admission(1, 3, 2);
     let line = Arc::new(Line::default());
     let wait = |user| admission.admit(line.clone(), ARRIVAL).unwrap().wait(UserId(user));
@@ -167,7 +167,7 @@ fn who_waits_lets_others_work() {
 }
 
 #[test]
-fn who_may_not_wait_is_still_worked_on() {
+fn a_request_that_may_not_wait_keeps_its_slot() {
     let admission = admission(1, 1, 1);
     let _waiting = admission.admit(Arc::<Line>::default(), ARRIVAL).unwrap().wait(UserId(1)).unwrap();
     let slot = admission.admit(Arc::<Line>::default(), ARRIVAL).unwrap();
@@ -176,7 +176,7 @@ fn who_may_not_wait_is_still_worked_on() {
 }
 
 #[tokio::test]
-async fn the_heaviest_is_refused_whatever_is_short() {
+async fn the_heaviest_party_is_refused_whichever_resource_is_short() {
     let usual = GatewayConfig::default;
     for (gateway, served, short) in [
         (GatewayConfig { requests_max: count(16), ..usual() }, 14, Overload::Slots),
@@ -191,7 +191,7 @@ async fn the_heaviest_is_refused_whatever_is_short() {
 }
 
 #[tokio::test]
-async fn strangers_keep_out_no_user_at_their_address() {
+async fn anonymous_clients_do_not_lock_out_a_user_at_the_same_address() {
     let admission = admission(16, 1, 1);
     let (of_strangers, refusal) = flood(&admission, || async { ticket::await_body() }).await;
     assert_eq!((of_strangers.len(), refusal), (14, Overload::Slots));
@@ -254,7 +254,7 @@ async fn visitors_who_are_refused_cost_the_owner_neither_requests_nor_bytes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_longest_stall_of_the_heaviest_party_gives_way_and_progress_does_not() {
+async fn the_longest_stall_of_the_heaviest_party_is_evicted_and_active_requests_are_not() {
     let admission = listener(&GatewayConfig::default());
     let (of_ana, _) = flood(&admission, || upload(ANA, 1 << 30)).await;
     let (of_bob, _) = flood(&admission, || upload(BOB, 1 << 30)).await;
@@ -286,7 +286,7 @@ async fn a_full_listener_closes_a_stalled_download_but_not_for_its_own_party() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_crowd_of_a_busy_party_does_not_end_the_paused_download_of_a_light_one() {
+async fn many_requests_of_a_busy_party_do_not_evict_the_paused_download_of_a_light_one() {
     let admission = admission(16, 1, 1);
     let line = Arc::new(Line::default());
     let paused = stream(&admission, &line, ticket::admit(BOB)).await.unwrap();
@@ -312,7 +312,7 @@ async fn a_connection_is_not_closed_while_the_node_works_on_one_of_its_streams()
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_connection_gives_way_to_a_party_without_any() {
+async fn an_idle_connection_is_evicted_for_a_party_without_any() {
     let admission = listener(&GatewayConfig { connections_max: count(1), ..GatewayConfig::default() });
     let line = Arc::new(Line { is_idle: true, ..Line::default() });
     stream(&admission, &line, ticket::admit(ANA)).await.unwrap();

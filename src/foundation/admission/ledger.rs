@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn growth_keeps_its_party_out_and_no_other() {
+    fn a_growing_charge_blocks_its_own_party_and_no_other() {
         let ledger = Ledger::new(320, 1);
         let mut charge = ledger.take_one(ANA).unwrap();
         charge.grow(1000);

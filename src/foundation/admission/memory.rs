@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_machine_tells_kibibytes() {
+    fn meminfo_is_read_in_kibibytes() {
         assert_eq!(machine_bytes(&|_: &Path| Some("MemTotal:     2048 kB\nMemFree: 1 kB\n".to_owned())), Some(2 * MIB));
     }
 

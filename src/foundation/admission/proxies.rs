@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_else_is_believed() {
+    fn headers_from_untrusted_peers_are_ignored() {
         let given = [("x-forwarded-for", "1.1.1.1"), ("forwarded", "for=1.1.1.2"), ("x-forwarded-proto", "https")];
         let stranger = "192.0.2.9".parse().unwrap();
         let named = proxies(&["10.0.0.0/24"], ForwardedHeader::XForwardedFor);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn the_header_of_the_standard() {
+    fn the_standard_forwarded_header_is_parsed() {
         let proxies = proxies(&["10.0.0.0/24"], ForwardedHeader::Forwarded);
         for (given, is) in [
             ("for=192.0.2.1;proto=https;by=10.0.0.5", "192.0.2.1 tls"),
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_balancer_of_connections_may_stand_before_one_of_requests() {
+    fn a_tcp_balancer_may_be_in_front_of_an_http_proxy() {
         let proxies = proxies(&["10.0.0.0/24"], ForwardedHeader::XForwardedFor);
         let client = |proxy_reported: &str| {
             let headers = headers(&[("x-forwarded-for", "1.1.1.1")]);

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_later_request_overtakes_the_crowd_of_a_busy_party() {
+    async fn a_later_request_overtakes_the_backlog_of_a_busy_party() {
         const CROWD: usize = 10_000;
         let turns = Arc::new(Turns::new());
         let started = Arc::new(AtomicUsize::new(0));

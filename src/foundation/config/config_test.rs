@@ -137,7 +137,7 @@ fn settings_that_clash_are_refused() {
 }
 
 #[test]
-fn proxies_are_named_or_not_believed() {
+fn only_listed_proxies_are_trusted() {
     check_error(
         "",
         &["ONGGI_GATEWAY_FORWARDED_HEADER=x-real-ip"],
@@ -159,7 +159,7 @@ fn proxies_are_named_or_not_believed() {
 }
 
 #[test]
-fn a_node_is_reached_by_others() {
+fn invalid_zone_weight_and_peer_address_are_reported() {
     check_error(
         "[cluster]\nzone = \"a b\"\nweight = 20000\n",
         &["ONGGI_CLUSTER_PEER_LISTEN=0.0.0.0:9002"],
@@ -202,7 +202,7 @@ fn a_variable_that_is_no_setting_is_refused() {
 }
 
 #[test]
-fn what_differs_is_named_by_its_key() {
+fn changed_settings_are_named_by_their_keys() {
     let one = load("", &[], &[]).unwrap();
     let other = load("[s3]\nregion = \"x\"\n[observability]\nlog = \"warn\"\n", &[], &[]).unwrap();
     assert_eq!(one.differences(&other), ["s3.region", "observability.log"]);
@@ -210,7 +210,7 @@ fn what_differs_is_named_by_its_key() {
 }
 
 #[test]
-fn variables_that_are_not_ours_are_left_alone() {
+fn unrelated_variables_are_ignored() {
     let others = [
         "PATH=/bin",
         "ONGGI_ROOT_SECRET_KEY=x",

@@ -88,7 +88,7 @@ mod tests {
     use crate::setting::HostPort;
 
     #[test]
-    fn only_loopback_goes_without_tls_unasked() {
+    fn only_loopback_goes_without_tls_by_default() {
         let of = |server: &str| Security::Auto.resolve_for(&HostPort(server.to_owned()));
         assert_eq!(["localhost:25", "127.0.0.1:587", "[::1]:25"].map(of), [Security::Plain; 3]);
         assert_eq!(["localhost.example:25", "192.0.2.1:587"].map(of), [Security::StartTls; 2]);

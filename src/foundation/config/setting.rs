@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn text_comes_back() {
+    fn setting_values_round_trip_as_text() {
         comes_back("64MiB", ByteSize::mib(64));
         comes_back("1GiB", ByteSize::gib(1));
         comes_back("1500B", ByteSize(1_500));
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_clear_meaning_is_refused() {
+    fn ambiguous_values_are_refused() {
         for bad in ["", "s", "5", "5 weeks", "-1s", "1.5h", "99999999999999999999s", "18446744073709551615d"] {
             assert!(Duration::parse(bad).is_err(), "{bad}");
         }

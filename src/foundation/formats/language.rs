@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_diagnosis_translates_its_causes_and_keeps_the_words_of_others() {
+    fn a_diagnosis_translates_its_causes_and_keeps_foreign_text() {
         let at = |address: &str, cause| Reason::FailedAt { address: address.into(), cause }.message("");
         let causes = vec![
             at("ldap://a", Reason::NetworkError { cause: "no; yes".into() }.message("")),

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_certain_is_refused_with_the_cause() {
+    fn an_ambiguous_encoding_is_refused_with_the_cause() {
         assert_eq!(read(b"a\ncaf\xe9\n"), Err(Unreadable::NotUtf8 { line: 2 }));
         assert_eq!(read(b"secrets\0"), Err(Unreadable::Binary));
         assert_eq!(read(b"{\\rtf1\\ansi *.env}"), Err(Unreadable::RichText));
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_and_spaces_are_mended_only_outside_of_strings() {
+    fn quotes_and_spaces_are_corrected_only_outside_of_strings() {
         assert_eq!(straightened("\u{feff}{\u{a0}“a”:\u{200b} „it’s“}"), "{ \"a\": \"it’s\"}");
         let valid = "{\"a\": \"“b”\u{a0}\\\" ‘c’\\\\\", \"d\": \"'“\"}\r\n";
         assert_eq!(straightened(valid), valid);
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn one_is_not_several() {
+    fn counts_use_singular_and_plural() {
         assert_eq!([0, 1, 2].map(|count| counted(count, "file", "files")), ["0 files", "1 file", "2 files"]);
     }
 }

@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_exact_name_wins_and_a_doubtful_one_finds_nobody() {
+    fn the_exact_name_wins_and_an_ambiguous_one_finds_nobody() {
         let found = |typed: &str| find_by_name(vec!["ana", "Ana", "Ben", "zoë"], typed, |name| *name);
         assert_eq!(["ana", " Ana ", "ANA"].map(found), [Some("ana"), Some("Ana"), None]);
         assert_eq!(["ben\u{a0}", "ZOE\u{308}", "zoe"].map(found), [Some("Ben"), Some("zoë"), None]);

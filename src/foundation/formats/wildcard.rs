@@ -77,7 +77,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 5_000, ..ProptestConfig::default() })]
 
         #[test]
-        fn as_defined(pattern in "[abé/*?]{0,8}", text in "[abé/*?]{0,10}") {
+        fn matching_follows_the_definition(pattern in "[abé/*?]{0,8}", text in "[abé/*?]{0,10}") {
             let chars = |text: &str| text.chars().collect::<Vec<_>>();
             prop_assert_eq!(matches(&pattern, &text), matches_by_definition(&chars(&pattern), &chars(&text)));
         }

@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn each_request_has_its_own() {
+    async fn each_request_has_its_own_note() {
         let notes = [(); 2].map(|()| Arc::<Mutex<Note>>::default());
         let [first, second] = &notes;
         let ask = async |user: &str, access_key: &str| {

@@ -255,7 +255,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_destination_that_is_away_gets_what_fitted_and_the_rest_is_counted() {
+    async fn an_unreachable_destination_gets_what_was_buffered_and_drops_are_counted() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("later/audit.log");
         let queue = Queue::new("audit_file", Destination::File(path.clone()));

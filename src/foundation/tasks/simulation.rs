@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_rolls_the_same() {
+    fn the_same_seed_gives_the_same_random_numbers() {
         let rolls = |seed| run(seed, || [(); 4].map(|()| next_random()));
         assert_eq!(rolls(7), rolls(7));
         assert_ne!(rolls(7), rolls(8));
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_in_such_work_is_the_caller_s() {
+    fn a_panic_in_simulated_blocking_work_reaches_the_caller() {
         let failed = simulate(1, async || spawn_waiting(|| panic!("as planned")).await.is_err());
         assert!(failed);
     }

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_follows_from_the_cause_and_never_from_words() {
+    fn a_fault_follows_from_the_cause_and_never_from_the_message() {
         let no_descriptor = || io::Error::from_raw_os_error(libc::EMFILE);
         let refused = Error::new(ErrorKind::DiskFailed, "disk failed earlier");
         let wrapped = io::Error::other(refused.with_source(Error::io("open extent", no_descriptor())));

@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_of_an_id_come_back() {
+    fn parts_of_an_id_round_trip() {
         let owner = OwnerKey::for_user(7);
         let blob = BlobId::new(owner, 1_790_000_000_123, 42);
         assert_eq!((blob.owner(), blob.created_ms()), (owner, 1_790_000_000_123));

@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_says_nothing_is_idle_and_who_begins_must_go_on() {
+    async fn a_silent_connection_is_idle_and_a_started_request_must_progress() {
         let activity = Activity::new();
         let bounds = bounds(75, 60);
         let (mut client, server) = duplex(100);

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_is_known_may_ask() {
+    fn an_allowed_origin_passes_the_preflight() {
         let cors = cors("http://localhost:8080,https://app.example");
         let response_headers = cors.preflight(&preflight(PAGE, "/files/tus/1")).unwrap();
         assert_eq!(response_headers.status(), StatusCode::NO_CONTENT);
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn others_may_not_and_nobody_may_everywhere() {
+    fn other_origins_and_other_paths_get_no_cors_headers() {
         let cors = cors(PAGE);
         for origin in ["https://app.example:444", "http://app.example", "https://app.example.evil", "null", "*", ""] {
             assert!(cors.preflight(&preflight(origin, "/files/list")).is_none(), "{origin}");

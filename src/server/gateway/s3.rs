@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_of_s3_are_known_and_no_others() {
+    fn only_s3_requests_are_recognized() {
         let signed_for_s3 =
             "AWS4-HMAC-SHA256 Credential=OG1/20260101/us-east-1/s3/aws4_request, SignedHeaders=host, Signature=0";
         let signed_for_admins = "AWS4-HMAC-SHA256 Credential=OG1/20260101/us-east-1/onggi-admin/aws4_request, SignedHeaders=host, Signature=0";

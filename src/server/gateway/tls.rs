@@ -281,7 +281,7 @@ mod tests {
     use crate::tls::expiry_of;
 
     #[test]
-    fn the_end_of_a_certificate_is_read_in_both_forms() {
+    fn the_expiry_of_a_certificate_is_read_in_both_forms() {
         for end in [datetime!(2031-02-03 04:05:06 UTC), datetime!(2061-02-03 04:05:06 UTC)] {
             let mut params = CertificateParams::new(["n1.example".to_string()]).unwrap();
             params.not_after = end;

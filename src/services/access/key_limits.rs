@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn an_identity_has_no_principal_and_gets_nothing_from_other_services() {
+    fn an_identity_policy_has_no_principal_and_grants_nothing_of_other_services() {
         let parse = |changes: Value| {
             let mut statement = json!({"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::jars*"});
             statement.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());

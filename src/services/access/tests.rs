@@ -64,7 +64,7 @@ fn allowed_users(access: &BucketAccess, action: Action, object: Option<&Acl>) ->
 }
 
 #[test]
-fn nothing_is_open_that_nobody_opened() {
+fn everything_is_private_by_default() {
     let access = with_acl(None);
     for action in Action::ALL {
         assert_eq!(allowed_users(&access, *action, None), "owner", "{action:?}");
@@ -134,7 +134,7 @@ fn each_permission_gives_its_own_actions() {
 }
 
 #[test]
-fn who_wrote_an_object_keeps_its_list_even_without_a_grant() {
+fn the_writer_of_an_object_controls_its_acl_even_without_a_grant() {
     let acl = Acl { owner: ANA, grants: vec![] };
     let bucket = with_acl(None);
     assert_eq!(allowed_users(&bucket, Action::GetObject, Some(&acl)), "owner");
@@ -256,7 +256,7 @@ fn another_account_opens_objects_only_where_the_owner_lets_it() {
 }
 
 #[test]
-fn what_has_no_effect_is_not_shown() {
+fn grants_without_effect_are_not_shown() {
     let acl = with_acl(None).acl_of_new_object(Some(ANA), &canned("public-read")).unwrap();
     let shown = |access: BucketAccess| access.effective_acl(acl.as_ref());
     assert_eq!(shown(with_acl(None)).grants.len(), 2);

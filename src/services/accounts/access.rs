@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_opens_what_it_was_made_for() {
+    fn a_token_is_valid_only_for_its_purpose() {
         let kinds =
             [TokenKind::Access, TokenKind::Refresh, TokenKind::AppPassword, TokenKind::Code, TokenKind::Console];
         let opens = |kind: GrantKind| {
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_page_of_ours_knows_the_csrf_text() {
+    fn only_our_own_page_knows_the_csrf_token() {
         let cookie = token(TokenKind::Console);
         assert!(check_csrf(&cookie, None).is_ok());
         assert!(check_csrf(&cookie, Some(&cookie.csrf())).is_ok());

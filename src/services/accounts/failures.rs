@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_name_has_a_budget_that_fills_up_again() {
+    fn a_user_name_has_a_failure_budget_that_refills() {
         let now = Instant::now();
         let failures = FailureLimiter::new(now);
         for attempt in 0..10 {
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_customer_has_is_one_address() {
+    fn an_ipv6_subnet_counts_as_one_address() {
         let parse = |text: &str| network(text.parse().unwrap());
         assert_eq!(parse("2001:db8:1:2:3::4"), parse("2001:db8:1:2:ffff::"));
         assert_ne!(parse("2001:db8:1:2::"), parse("2001:db8:1:3::"));

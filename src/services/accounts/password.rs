@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_comes_too_late_is_told_so() {
+    async fn a_check_that_waits_too_long_is_refused_as_busy() {
         let hasher =
             PasswordHasher { running_permits: Arc::new(Semaphore::new(0)), queue_permits: Arc::new(Semaphore::new(1)) };
         let waiting = tokio::spawn({

@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_says_whose_it_is() {
+    fn a_token_names_its_user() {
         for kind in TokenKind::ALL {
             let token = Token::generate(kind, UserId(7), GrantId(u64::MAX));
             let text = token.clone().into_text();
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_else_is_a_token() {
+    fn malformed_tokens_are_refused() {
         let text = Token::generate(TokenKind::Code, UserId(1), GrantId(1)).into_text();
         let text = text.expose();
         let with_padding = format!("{text}=");

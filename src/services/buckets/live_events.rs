@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watcher_gets_what_it_asked_for_and_nothing_of_other_owners() {
+    fn a_watcher_gets_matching_events_and_none_of_other_owners() {
         let live = LiveEvents::default();
         let wanted = put(1, "jars", "in/a.jpg");
         live.page(&watch(1), None);
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watcher_that_falls_behind_is_told() {
+    fn a_watcher_that_falls_behind_is_notified() {
         let live = LiveEvents::default();
         live.page(&watch(1), None);
         (0..BUFFER_BYTES_MAX / EVENT_BYTES).for_each(|_| live.add(put(1, "jars", "in/a.jpg")));

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_what_was_meant() {
+    async fn only_bytes_that_match_their_checksum_pass() {
         let crc = || PieceChecksum::Checksum {
             hasher: Box::new(ChecksumHasher::new(ChecksumAlgorithm::Crc32)),
             value: vec![0xcb, 0xf4, 0x39, 0x26],

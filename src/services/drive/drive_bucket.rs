@@ -297,7 +297,7 @@ mod tests {
     use crate::drive::drive_bucket::DriveKeys;
 
     #[test]
-    fn a_key_says_whose_it_is_and_each_user_and_cluster_has_another() {
+    fn a_key_names_its_user_and_differs_for_each_user_and_cluster() {
         let keys = DriveKeys::derive(&[1; 32]);
         let key = keys.key_of(UserId(7));
         assert_eq!(key.access_key, "OGD-0000000000000007");

@@ -420,7 +420,7 @@ mod tests {
     use crate::drive::feed::ChangeNotifier;
 
     #[tokio::test]
-    async fn only_who_waits_for_this_tree_is_woken_and_remembered() {
+    async fn only_waiters_for_this_tree_are_woken_and_remembered() {
         let notifier = ChangeNotifier::default();
         let two = notifier.subscribe(OwnerKey(2));
         {

@@ -252,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stay_readable() {
+    fn old_session_details_stay_readable() {
         let details = SessionDetails {
             path: Some("/A/b.txt".into()),
             mode: SessionMode::Update { rev: 300 },

@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn one_tree_never_takes_all_places() {
+    fn one_tree_never_takes_all_permits() {
         let permits = FolderPermits::default();
         let mut taken: Vec<FolderPermit> = Vec::new();
         for owner in 0.. {
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_share_the_room_for_names() {
+    fn folders_share_the_memory_budget_for_names() {
         let permits = FolderPermits::default();
         let mut first = permits.try_acquire(OwnerKey(1)).unwrap();
         first.reserve_members(&permits, TOTAL_MEMBERS_MAX - 1).unwrap();

@@ -178,7 +178,7 @@ mod tests {
     use crate::mail::alarms::{AlarmSnapshot, AlarmWatch};
 
     #[test]
-    fn only_a_change_that_lasts_counts_and_silence_ends_nothing() {
+    fn only_a_lasting_change_counts_and_missing_reports_clear_no_alarm() {
         let mut watch = AlarmWatch::new(Duration::from_secs(60));
         let start = Instant::now();
         let announced = BTreeSet::from([(2, "Full".to_owned()), (3, "Full".to_owned())]);

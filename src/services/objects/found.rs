@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_an_upload_are_seen() {
+    fn parts_of_a_multipart_upload_are_visible() {
         let upload = found(Some(2));
         assert_eq!(upload.part_count(), Some(2));
         assert_eq!([1, 2, 3].map(|part| upload.part_range(part)), [Some(0..10), Some(10..15), None]);
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_of_a_single_put_are_not() {
+    fn pieces_of_a_single_put_are_not_visible_as_parts() {
         let replica = found(None);
         assert_eq!(replica.part_count(), None);
         assert_eq!([1, 2].map(|part| replica.part_range(part)), [Some(0..15), None]);
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_has_its_place_in_the_whole() {
+    fn a_part_knows_its_offset_in_the_object() {
         let manifest = ManifestRecord { parts: vec![(1, 10), (4, 5)] };
         assert_eq!(range_of_part(&manifest, 0), Some(0..10));
         assert_eq!(range_of_part(&manifest, 1), Some(10..15));

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn who_cannot_wait_goes_on_and_holds_up_nobody() {
+    fn work_with_a_deadline_proceeds_and_delays_no_other_work() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let mut limit = RateLimit::new(1000, start);

@@ -45,7 +45,7 @@ fn blob(number: u64) -> BlobId {
 }
 
 #[tokio::test]
-async fn what_was_synced_is_read_back_after_a_restart() {
+async fn synced_chunks_are_read_back_after_a_restart() {
     let directory = tempfile::tempdir().expect("directory");
     let rocks = rocks(directory.path());
     let (store, _) = open(directory.path(), rocks.clone());
@@ -132,7 +132,7 @@ async fn waiters_share_syncs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_background_gives_space_back_and_stops_when_told() {
+async fn the_background_job_reclaims_space_and_stops_on_request() {
     let directory = tempfile::tempdir().expect("directory");
     let (store, _) = open(directory.path(), rocks(directory.path()));
     let stop = CancellationToken::new();
@@ -177,7 +177,7 @@ async fn a_stop_begins_no_scrub_that_is_due() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_scrub_gives_way_to_repairs_and_still_ends() {
+async fn a_scrub_yields_to_repairs_and_still_ends() {
     let directory = tempfile::tempdir().expect("directory");
     let (store, _) = open(directory.path(), rocks(directory.path()));
     tokio::spawn(store.background().run(CancellationToken::new()));
@@ -201,7 +201,7 @@ async fn a_scrub_gives_way_to_repairs_and_still_ends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_scrub_gives_way_to_clients_only_on_a_hard_disk() {
+async fn a_scrub_yields_to_clients_only_on_a_hard_disk() {
     for (rotates, is_read, expected) in [(true, true, 9..14), (true, false, 1..4), (false, true, 1..4)] {
         let directory = tempfile::tempdir().expect("directory");
         let (store, _) = open_on(directory.path(), rocks(directory.path()), rotates);

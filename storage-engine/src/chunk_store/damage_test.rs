@@ -250,7 +250,7 @@ fn a_chunk_that_was_repaired_is_whole_after_a_crash() {
 }
 
 #[test]
-fn what_the_disk_does_not_give_at_a_start_is_there_when_it_does() {
+fn chunks_that_were_unreadable_at_a_start_are_served_once_they_are_readable() {
     let mut bed = TestBed::new(1);
     bed.append(&[PAYLOAD_BYTES; 3]).expect("append");
     bed.sync().expect("sync");

@@ -92,7 +92,7 @@ fn a_chunk_freed_before_it_was_durable_stays_free() {
 }
 
 #[test]
-fn the_collector_moves_what_is_still_there() {
+fn the_collector_moves_live_chunks() {
     let bench = Bench::new();
     bench.commit(place(2, 0), Origin::Moved { from: place(1, 0) });
     bench.check(expect![[r#"

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_of_another_place_is_not_a_frame() {
+    fn a_header_from_another_position_is_not_a_frame() {
         let bytes = frame().encode(&place());
         assert_eq!(FrameHeader::decode(&bytes, &FramePosition { offset: 8192, ..place() }), None);
         assert_eq!(FrameHeader::decode(&bytes, &FramePosition { extent: ExtentId(8), ..place() }), None);

@@ -45,7 +45,7 @@ fn collect(bed: &TestBed, collector: &mut GarbageCollector) -> u64 {
 }
 
 #[test]
-fn a_full_disk_takes_again_what_was_freed_here_and_there() {
+fn a_full_disk_reuses_scattered_freed_space() {
     for (bytes, every, has_holes) in [(200_000, 3, true), (200_000, 3, false), (9_000, 3, true), (9_000, 20, true)] {
         let mut bed = bed(6_000_000, has_holes);
         let chunks = fill(&mut bed, bytes);
@@ -118,7 +118,7 @@ fn a_crash_at_any_step_of_reclaiming_loses_nothing_and_the_space_still_comes_bac
 }
 
 #[test]
-fn a_note_that_outlived_its_extent_makes_no_hole_in_the_next_one() {
+fn a_hole_record_that_outlived_its_extent_punches_no_hole_in_the_next_one() {
     let mut bed = bed(6_000_000, true);
     bed.append(&[100_000]).expect("append");
     bed.sync().expect("sync");

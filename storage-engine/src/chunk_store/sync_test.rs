@@ -159,7 +159,7 @@ fn a_failed_sync_releases_nobody_with_success() {
 }
 
 #[test]
-fn a_failure_elsewhere_during_a_sync_takes_its_success_away() {
+fn a_failure_elsewhere_during_a_sync_fails_the_sync() {
     let bench = Bench::new();
     let waiter = bench.sync(bench.write(0));
     bench.began.recv_timeout(LATE).expect("sync began");

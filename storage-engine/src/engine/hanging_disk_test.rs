@@ -93,7 +93,7 @@ fn is_disk_error(error: &Error) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_waits_for_the_log_gets_an_error() {
+async fn waiters_for_the_log_get_an_error() {
     let bench = Bench::new().await;
     bench.log_hangs.store(true, Ordering::SeqCst);
     let mut first = bench.append(0);
@@ -144,7 +144,7 @@ async fn the_only_disk_may_take_any_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_waits_for_a_chunk_gets_an_error() {
+async fn waiters_for_a_chunk_get_an_error() {
     let bench = Bench::new().await;
     let chunks = bench.engine.chunk_store();
     let chunk = BlobId::new(OwnerKey(1), 1, 1).chunk(0);

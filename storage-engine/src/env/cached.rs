@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_in_memory_is_read_and_the_disk_is_not_asked_for_the_rest() {
+    fn only_cached_bytes_are_read_and_the_disk_is_not_touched() {
         let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
         let path = directory.path().join("extent");
         let whole = (0..300_000).map(|at| (at / 7) as u8).collect::<Vec<u8>>();

@@ -85,7 +85,7 @@ async fn damage_before_the_sync_mark_is_noticed() {
 
 /// The in-memory database gives the same guarantees, so a simulation finds the same bugs as the real database would.
 #[test]
-fn the_same_in_memory() {
+fn the_in_memory_store_survives_crashes_in_the_same_way() {
     let came_back_short: u64 = (0..40).map(|seed| simulation::run(seed, || crash_in_memory(seed))).sum();
     assert!(came_back_short > 100, "only {came_back_short} crashes lost anything");
 }

@@ -210,7 +210,7 @@ mod tests {
     use crate::log_store::group_log::Tail;
 
     #[test]
-    fn only_written_entries_leave() {
+    fn only_written_entries_are_evicted() {
         let mut tail = Tail::starting_at(5);
         for sequence in 1..=4 {
             tail.push(sequence, Bytes::from_static(b"entry"));

@@ -70,7 +70,7 @@ async fn a_panic_of_the_writer_fails_the_disk() {
 
 /// A database that is still open cannot be opened again.
 #[tokio::test]
-async fn a_store_that_is_dropped_has_let_go_of_its_files() {
+async fn a_dropped_store_has_released_its_files() {
     let bench = Bench::new();
     for index in 0..50 {
         let store = bench.open();
@@ -128,7 +128,7 @@ async fn a_hole_is_refused_and_leaves_the_log_as_it_was() {
 }
 
 #[tokio::test]
-async fn a_log_goes_on_behind_a_purge_past_its_end() {
+async fn a_log_continues_after_a_purge_past_its_end() {
     let bench = Bench::new();
     let store = bench.open();
     append(&store, 1, entries(0..3, "a")).await.expect("appends");
@@ -244,7 +244,7 @@ async fn a_log_that_ends_before_its_sync_mark_is_refused() {
 }
 
 #[tokio::test]
-async fn a_forgotten_log_begins_anew_and_keeps_its_vote_and_promise() {
+async fn a_deleted_log_starts_empty_and_keeps_its_vote_and_promise() {
     let bench = Bench::new();
     let store = bench.open();
     append(&store, 1, entries(0..5, "a")).await.expect("appends");

@@ -47,7 +47,7 @@ async fn the_flushed_position_follows_a_flush() {
 }
 
 #[tokio::test]
-async fn a_range_of_records_goes_at_once() {
+async fn a_range_of_records_is_deleted_at_once() {
     let directory = tempfile::tempdir().expect("directory");
     let store = open(&directory);
     let mut batch = store.batch();

@@ -123,7 +123,7 @@ fn durability(cf: ColumnFamily) -> Durability {
 }
 
 #[test]
-fn a_full_disk_gets_back_payloads_that_were_deleted_here_and_there() {
+fn a_full_disk_reclaims_scattered_deleted_payloads() {
     let mut bench = Bench::new(PAYLOADS);
     bench.delete((0..3072).step_by(4 + 1));
     assert_eq!((bench.settle(), bench.used_mib()), (0, 48), "with plenty of space, so little is not worth it");
@@ -167,7 +167,7 @@ fn deletes_before_a_restart_are_found_when_space_runs_out() {
 }
 
 #[test]
-fn a_purged_log_goes_when_nothing_more_is_written() {
+fn a_purged_log_is_reclaimed_when_nothing_more_is_written() {
     let mut bench = Bench::new(ColumnFamily::RaftLog);
     let mut batch = bench.rocks.batch();
     batch.delete_keys(ColumnFamily::RaftLog, &key(0), &key(3), 2304);

@@ -121,7 +121,7 @@ fn nothing_counts_as_flushed_while_the_database_is_read_only() {
 }
 
 #[test]
-fn what_follows_a_torn_frame_never_comes_back() {
+fn data_after_a_torn_frame_never_comes_back() {
     let Some(directory) = directory() else { return };
     let path = directory.path().join("journal");
     drop(open(directory.path(), PLENTY).unwrap());

@@ -43,7 +43,7 @@ fn entries(mut scan: Scan<'_>) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 #[test]
-fn it_answers_as_rocksdb_does() {
+fn the_memory_backend_answers_as_rocksdb_does() {
     for seed in 0..8 {
         simulation::run(seed, || {
             let directory = tempfile::tempdir().expect("directory");
@@ -136,7 +136,7 @@ fn keys_after_crash(crash: Crash, dice: u64) -> String {
 }
 
 #[test]
-fn a_crash_leaves_what_was_synced_and_a_part_of_the_rest_from_its_begin() {
+fn a_crash_leaves_the_synced_writes_and_a_prefix_of_the_rest() {
     assert_eq!(keys_after_crash(Crash::Kill, 0), "1 synced, 2 logged, 3 logged, flushed");
     assert_eq!(keys_after_crash(Crash::LoseAll, 0), "1 synced, flushed");
     assert_eq!(keys_after_crash(Crash::SomeWrites, 0), "1 synced, flushed");

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn replay_does_not_go_on_behind_zeros() {
+    fn replay_stops_at_zeros() {
         let crashed = tempfile::tempdir().expect("directory");
         let directory = tempfile::tempdir().expect("directory");
         let rocks = open(directory.path());

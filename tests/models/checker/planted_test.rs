@@ -65,7 +65,7 @@ fn a_stale_read() {
 }
 
 #[test]
-fn a_read_that_goes_back_while_the_write_is_still_on_its_way() {
+fn a_read_that_goes_back_while_the_write_is_in_flight() {
     let history = |first, second| {
         let mut history = History::new(Keeps::Latest);
         add(&mut history, 0, 5, put(1), Reply::Done);
@@ -91,7 +91,7 @@ fn a_lost_acknowledged_write() {
 }
 
 #[test]
-fn an_unknown_write_that_was_seen_is_there_for_good() {
+fn a_write_with_unknown_outcome_that_was_read_must_stay() {
     let steps = |last| {
         [(put(1), Reply::Unknown), (Action::Read, Reply::Absent), (Action::Read, Reply::Holds(1)), (Action::Read, last)]
     };
@@ -133,7 +133,7 @@ fn two_winners_of_a_conditional_put() {
 }
 
 #[test]
-fn a_refusal_without_a_reason() {
+fn a_conditional_write_that_is_refused_without_cause() {
     assert_violation(&in_order(Keeps::Latest, &[(create(1), Reply::Refused)]));
     assert_violation(&in_order(
         Keeps::Latest,
@@ -213,7 +213,7 @@ fn a_key_missing_in_a_listing_and_one_too_many() {
 }
 
 #[test]
-fn what_is_found_is_told() {
+fn a_violation_is_described() {
     let history = in_order(Keeps::Latest, &[(put(1), Reply::Done), (Action::Read, Reply::Holds(7))]);
     let told = check(&history).expect_err("is found").to_string();
     for part in ["key: not linearizable", "after 1 of 2 operations", "client 1 at 10–15: Read → Holds(7)"] {

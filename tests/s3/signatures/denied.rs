@@ -95,7 +95,7 @@ fn accesses(row: &Row, plain: &Wire, version: &str) -> Vec<(Wire, Action)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deny_holds_for_every_operation_at_every_door() {
+async fn a_deny_holds_for_every_operation_and_every_way_to_sign() {
     let world = World::new().await;
     let mut keys = Vec::new();
     for action in Action::ALL {

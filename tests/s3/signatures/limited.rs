@@ -21,7 +21,7 @@ pub async fn limited(world: &World, policy: String) -> Signer {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_reaches_nothing_else() {
+async fn a_limited_key_reaches_nothing_outside_its_policy() {
     let world = World::new().await;
     let reach = AccessKeyScope::new(&["bucket-elsewhere".to_owned()], String::new(), false).unwrap();
     let signer = limited(&world, reach.to_policy()).await;

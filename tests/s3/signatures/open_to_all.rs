@@ -81,7 +81,7 @@ async fn a_policy_opens_a_closed_list_of_operations() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_proof_is_refused_where_none_is_needed() {
+async fn a_wrong_signature_is_refused_even_where_none_is_needed() {
     let world = World::new().await;
     open_to_all(&client_of(&world)).await;
     let rows = world.signed_rows();

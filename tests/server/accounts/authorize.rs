@@ -49,7 +49,7 @@ async fn redeem(node: &Node, code: &str, more: &[(&str, &str)]) -> Answer {
 }
 
 #[tokio::test]
-async fn a_code_is_good_once_for_who_asked_for_it() {
+async fn a_code_works_once_and_only_for_its_client() {
     let node = Node::start(&[]);
     create_user(&node, "ana");
     let wrong_verifier = "b-verifier-of-at-least-forty-three-characters-0";
@@ -101,7 +101,7 @@ async fn a_browser_is_sent_back_to_the_client() {
 }
 
 #[tokio::test]
-async fn the_page_is_still() {
+async fn the_authorization_page_allows_no_scripts() {
     let node = Node::start(&[]);
     let query = form_urlencoded::Serializer::new(String::new())
         .extend_pairs([

@@ -76,7 +76,7 @@ impl<'n> At<'n> {
 }
 
 #[tokio::test]
-async fn files_are_stored_listed_deleted_and_brought_back() {
+async fn files_are_stored_listed_deleted_and_restored() {
     let node = Node::start(&[]);
     let ana = At::new(&node, "ana", "photos", json!({ "versioning": true })).await;
     assert_eq!(ana.create("photos", json!({})).await.error(), (409, "exists".into()));
@@ -128,7 +128,7 @@ async fn files_are_stored_listed_deleted_and_brought_back() {
 }
 
 #[tokio::test]
-async fn a_large_file_comes_in_pieces_and_goes_on_after_a_break() {
+async fn a_large_file_is_uploaded_in_pieces_and_resumes_after_a_break() {
     let node = Node::start(&[]);
     let ana = At::new(&node, "ana", "films", json!({})).await;
     let film = pattern(17 * MIB, 7);
@@ -199,7 +199,7 @@ async fn the_rate_limit_of_a_bucket_refuses_its_settings_with_429() {
 }
 
 #[tokio::test]
-async fn what_s3_refuses_is_refused_on_the_page() {
+async fn the_console_refuses_what_s3_refuses() {
     let node = Node::start(&[]);
     let ana = At::new(&node, "ana", "ledger", json!({ "object_lock": true })).await;
     let setting = async |method: Method, name: &str, document: &str| {

@@ -42,7 +42,7 @@ fn routes() -> Vec<(Method, &'static str, Option<Value>)> {
 }
 
 #[tokio::test]
-async fn nobody_gets_at_an_account_that_is_not_theirs() {
+async fn nobody_reaches_the_account_of_another_user() {
     let node = Node::start(&[]);
     create_user(&node, "ana");
     create_user(&node, "bob");

@@ -29,7 +29,7 @@ fn assert_refused(node: &Node, command: &[&str], reason: &str) {
 }
 
 #[tokio::test]
-async fn a_user_goes_with_all_files_and_the_name_is_free() {
+async fn a_user_is_deleted_with_all_files_and_the_name_is_free() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.txt", "", b"a file").await.ok();
@@ -54,7 +54,7 @@ async fn a_user_goes_with_all_files_and_the_name_is_free() {
 }
 
 #[tokio::test]
-async fn who_only_looked_at_a_drive_can_be_deleted() {
+async fn a_user_with_an_unused_drive_can_be_deleted() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     assert_eq!(ana.paths("/").await, Vec::<String>::new());
@@ -62,7 +62,7 @@ async fn who_only_looked_at_a_drive_can_be_deleted() {
 }
 
 #[tokio::test]
-async fn files_go_to_somebody_else_though_the_node_dies_meanwhile() {
+async fn files_are_transferred_to_another_user_even_if_the_node_dies_meanwhile() {
     let directory = TempDir::new().unwrap();
     let data_dir = directory.path().join("data");
     let node = Node::start_in(&data_dir, &[]);
@@ -99,7 +99,7 @@ async fn files_go_to_somebody_else_though_the_node_dies_meanwhile() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_given_away_stays() {
+async fn files_that_cannot_be_transferred_stay() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.txt", "", b"a file").await.ok();
@@ -144,7 +144,7 @@ async fn operators_make_and_delete_buckets_of_users() {
 }
 
 #[tokio::test]
-async fn no_text_is_stored_that_is_too_long() {
+async fn overlong_texts_are_not_stored() {
     let node = Node::start(&[]);
     let location = "x".repeat(1 << 20);
     let document = format!(

@@ -35,7 +35,7 @@ async fn put_with_retries(client: &Client<'_>, session: &str, bytes: &[u8], firs
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn uploads_go_on_at_another_node() {
+async fn uploads_resume_on_another_node() {
     let directory = TempDir::new().unwrap();
     let ([place, ..], [first, second, third]) = three_nodes(&directory);
     let bytes = pattern(BYTES, 9);

@@ -95,7 +95,7 @@ async fn a_folder_of_any_size_is_copied() {
 }
 
 #[tokio::test]
-async fn a_copy_is_whole_or_not_there() {
+async fn a_copy_is_atomic() {
     let directory = TempDir::new().unwrap();
     let node = Node::start_in(directory.path(), &[]);
     let mut ana = Client::for_user(&node, "ana").await;

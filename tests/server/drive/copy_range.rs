@@ -28,7 +28,7 @@ async fn copy(ana: &Client<'_>, session: &str, file: &Value, first: usize, bytes
 }
 
 #[tokio::test]
-async fn what_is_stored_is_not_sent_again() {
+async fn stored_ranges_are_not_sent_again() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let (file, session) = begin(&ana, BYTES + 4, json!({})).await;
@@ -50,7 +50,7 @@ async fn what_is_stored_is_not_sent_again() {
 }
 
 #[tokio::test]
-async fn only_what_is_there_can_be_copied() {
+async fn only_existing_ranges_can_be_copied() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let (file, session) = begin(&ana, BYTES, json!({})).await;
@@ -72,7 +72,7 @@ async fn only_what_is_there_can_be_copied() {
 }
 
 #[tokio::test]
-async fn a_file_is_what_its_upload_said_or_nothing() {
+async fn a_file_is_stored_only_if_it_matches_what_its_upload_declared() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let (file, session) = begin(&ana, BYTES, json!({ "content_hash": "ab".repeat(32) })).await;

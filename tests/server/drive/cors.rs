@@ -19,7 +19,7 @@ async fn preflight(nobody: &Client<'_>, origin: (&str, &str), path: &str, method
 }
 
 #[tokio::test]
-async fn pages_that_are_named_call_the_drive_with_a_token() {
+async fn allowed_origins_call_the_drive_with_a_token() {
     let node = Node::start(&["--set", "web.origins=https://app.example"]);
     let ana = Client::for_user(&node, "ana").await;
     let nobody = Client { node: &node, token: String::new() };
@@ -56,7 +56,7 @@ async fn pages_that_are_named_call_the_drive_with_a_token() {
 }
 
 #[tokio::test]
-async fn no_cookie_helps_a_page_of_another_origin() {
+async fn cookies_do_not_authenticate_another_origin() {
     let node = Node::start(&["--set", "web.origins=https://app.example"]);
     Client::for_user(&node, "ana").await.put("/a.txt", "", b"abc").await.ok();
     let nobody = Client { node: &node, token: String::new() };
@@ -84,7 +84,7 @@ async fn no_cookie_helps_a_page_of_another_origin() {
 }
 
 #[tokio::test]
-async fn nobody_is_named_at_first() {
+async fn no_origin_is_allowed_by_default() {
     let node = Node::start(&[]);
     let nobody = Client { node: &node, token: String::new() };
     let told = preflight(&nobody, PAGE, "/files/tus/", "POST", "authorization").await;

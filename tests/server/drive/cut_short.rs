@@ -153,7 +153,7 @@ impl Upload {
 }
 
 #[tokio::test]
-async fn what_ends_early_replaces_nothing() {
+async fn a_truncated_upload_replaces_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let data_dir = directory.path().join("data");
     let node = Node::start_in(&data_dir, &[]);

@@ -57,7 +57,7 @@ async fn a_listing_and_its_changes_are_the_state() {
 }
 
 #[tokio::test]
-async fn who_waits_is_woken() {
+async fn a_long_poll_is_woken_by_a_change() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let cursor = ana.call("/files/list/latest_cursor", json!({})).await.ok()["cursor"].clone();
@@ -88,7 +88,7 @@ async fn a_cursor_is_for_one_user() {
 
 /// The stream of events ends when its token becomes invalid.
 #[tokio::test]
-async fn who_is_disabled_is_told_nothing_more() {
+async fn a_disabled_user_gets_no_more_changes() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let cursor = ana.call("/files/list/latest_cursor", json!({})).await.ok()["cursor"].as_str().unwrap().to_owned();

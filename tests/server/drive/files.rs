@@ -74,7 +74,7 @@ async fn a_deleted_file_has_its_revisions_still() {
 }
 
 #[tokio::test]
-async fn downloads_of_ranges_and_of_what_is_known() {
+async fn range_and_conditional_downloads() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let bytes: Vec<u8> = (0..3_000_000u32).map(|at| (at / 7) as u8).collect();
@@ -101,7 +101,7 @@ async fn downloads_of_ranges_and_of_what_is_known() {
 }
 
 #[tokio::test]
-async fn no_door_lets_a_file_run_in_the_pages_name() {
+async fn no_api_lets_a_file_run_scripts_in_the_origin_of_the_console() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let page = ana.put("/page.html", "", b"<script src=/page.js></script>").await.ok();
@@ -130,7 +130,7 @@ async fn no_door_lets_a_file_run_in_the_pages_name() {
 }
 
 #[tokio::test]
-async fn a_browser_asks_again_and_is_not_told_that_another_file_is_the_one_it_knows() {
+async fn a_browser_revalidates_and_another_file_never_matches_its_etag() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let bob = Client::for_user(&node, "bob").await;
@@ -167,7 +167,7 @@ async fn a_browser_asks_again_and_is_not_told_that_another_file_is_the_one_it_kn
 }
 
 #[tokio::test]
-async fn two_parts_in_one_body() {
+async fn a_multipart_body_carries_metadata_and_contents() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let body = "--b\r\nContent-Type: application/json\r\n\r\n{\"path\":\"/x/y.txt\",\"client_modified\":\"2020-01-02T03:04:05Z\"}\r\n--b\r\nContent-Type: text/x-y\r\n\r\nbytes\r\n--b--";

@@ -29,7 +29,7 @@ async fn activity(client: &Client<'_>, query: &str, asked: Value) -> Vec<String>
 }
 
 #[tokio::test]
-async fn activity_tells_what_happened_in_a_folder_and_nothing_else() {
+async fn activity_lists_the_changes_in_a_folder_and_nothing_else() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let ben = Client::for_user(&node, "ben").await;

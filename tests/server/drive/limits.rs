@@ -42,7 +42,7 @@ async fn archives_that_nobody_reads_are_limited_in_number() {
 }
 
 #[tokio::test]
-async fn texts_have_their_limits_at_every_door() {
+async fn text_limits_hold_in_every_api() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let long = "x".repeat(1000);

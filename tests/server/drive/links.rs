@@ -113,7 +113,7 @@ async fn a_link_shows_what_was_shared_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn each_role_may_what_it_says() {
+async fn each_link_role_grants_exactly_its_rights() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     ana.put("/f/a.txt", "", b"first").await.ok();
@@ -187,7 +187,7 @@ async fn a_password_is_asked_for_and_cannot_be_guessed() {
 }
 
 #[tokio::test]
-async fn a_link_ends_with_its_time_its_downloads_and_its_owner() {
+async fn a_link_ends_with_its_expiry_its_download_limit_or_its_owner() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.txt", "", b"0123456789").await.ok();

@@ -42,7 +42,7 @@ async fn held(ana: &Client<'_>) -> Value {
 }
 
 #[tokio::test]
-async fn what_deletes_most_of_a_drive_is_held_and_undone() {
+async fn a_mass_delete_is_blocked_and_can_be_undone() {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start_in(directory.path(), &[]);
     let ana = Client::for_user(&node, "ana").await;

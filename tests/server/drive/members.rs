@@ -122,7 +122,7 @@ async fn a_shared_folder_has_what_roles_allow() {
 
 /// Ids, roots, cursors and upload sessions are not secrets, so knowing them must not give access.
 #[tokio::test]
-async fn nobody_gets_further_than_they_were_let_in() {
+async fn members_reach_nothing_outside_their_share() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let ben = Client::for_user(&node, "ben").await;
@@ -214,7 +214,7 @@ async fn nobody_gets_further_than_they_were_let_in() {
 }
 
 #[tokio::test]
-async fn members_hear_of_changes_and_of_nothing_else() {
+async fn members_see_changes_in_the_share_and_nothing_else() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let ben = Client::for_user(&node, "ben").await;
@@ -303,7 +303,7 @@ async fn a_shared_file_opens_nothing_beside_it() {
 }
 
 #[tokio::test]
-async fn other_users_are_suggested_unless_the_operator_says_no() {
+async fn other_users_are_suggested_unless_the_operator_disables_it() {
     for (setting, expected) in [("true", json!(["Anton"])), ("false", json!([]))] {
         let node = Node::start(&["--set", &format!("drive.suggest_users={setting}")]);
         let ana = Client::for_user(&node, "ana").await;

@@ -265,7 +265,7 @@ async fn a_date_that_is_set_after_the_upload_is_the_date_of_the_file() {
 }
 
 #[tokio::test]
-async fn the_root_tells_of_each_change_in_a_share_and_of_no_other() {
+async fn the_root_reflects_each_change_in_a_share_and_no_other() {
     let node = Node::start(&[]);
     let ana = Dav::for_user(&node, "ana").await;
     let ben = Dav::for_user(&node, "ben").await;
@@ -314,7 +314,7 @@ async fn the_root_tells_of_each_change_in_a_share_and_of_no_other() {
 }
 
 #[tokio::test]
-async fn locks_bind_owner_and_members_and_tell_nothing_of_the_rest() {
+async fn locks_bind_owner_and_members_and_reveal_nothing_outside_the_share() {
     let node = Node::start(&[]);
     let ana = Dav::for_user(&node, "ana").await;
     let ben = Dav::for_user(&node, "ben").await;
@@ -374,7 +374,7 @@ async fn an_infinite_depth_goes_into_shares() {
 }
 
 #[tokio::test]
-async fn a_date_or_another_server_stops_a_change() {
+async fn a_failed_date_condition_or_a_foreign_destination_stops_a_change() {
     let node = Node::start(&[]);
     let ana = Dav::for_user(&node, "ana").await;
     assert_eq!(ana.with("PUT /a", &[("x-oc-mtime", "1000000000")], "first").await.status, 201);

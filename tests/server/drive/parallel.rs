@@ -22,7 +22,7 @@ async fn stored(client: &Client<'_>, session: &str) -> Value {
 }
 
 #[tokio::test]
-async fn pieces_in_any_order_make_a_file_once_also_over_a_crash() {
+async fn pieces_in_any_order_make_a_file_once_even_across_a_crash() {
     let directory = tempfile::tempdir().unwrap();
     let data_dir = directory.path().join("data");
     let node = Node::start_in(&data_dir, &[]);
@@ -86,7 +86,7 @@ async fn pieces_that_come_last_together_make_one_file() {
 
 /// This happens when a command is killed and started again: pieces of the first run are still arriving.
 #[tokio::test]
-async fn pieces_that_come_twice_at_once_are_none_too_many() {
+async fn pieces_that_arrive_twice_at_once_do_not_exceed_the_limit() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let bytes = pattern(BYTES, 1);
@@ -103,7 +103,7 @@ async fn pieces_that_come_twice_at_once_are_none_too_many() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_put_together_is_refused_at_once() {
+async fn pieces_that_cannot_be_assembled_are_refused_at_once() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let bytes = pattern(BYTES, 1);

@@ -72,7 +72,7 @@ async fn parts_go_to_s3_and_become_a_file() {
 }
 
 #[tokio::test]
-async fn addresses_come_in_pages() {
+async fn presigned_urls_come_in_pages() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let asked = json!({ "path": "/a.bin", "size": 1002 * 5 * MIB, "part_size": 5 * MIB });
@@ -84,7 +84,7 @@ async fn addresses_come_in_pages() {
 }
 
 #[tokio::test]
-async fn what_is_given_up_takes_no_part_and_what_does_not_fit_is_not_begun() {
+async fn an_aborted_upload_takes_no_part_and_one_over_the_quota_does_not_start() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.txt", "", b"a").await.ok();

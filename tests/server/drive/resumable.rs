@@ -50,7 +50,7 @@ async fn pieces_make_a_file_once() {
 }
 
 #[tokio::test]
-async fn an_upload_that_is_given_up_is_gone() {
+async fn an_aborted_upload_is_gone() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let session = ana.begin_upload("resumable", BYTES, json!({ "path": "/big.bin" })).await;

@@ -31,7 +31,7 @@ async fn rewind(ana: &Client<'_>, mut asked: Value) -> Value {
 }
 
 #[tokio::test]
-async fn a_drive_goes_back_to_how_it_was_and_forth_again() {
+async fn a_drive_is_rewound_and_the_rewind_is_undone() {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start_in(directory.path(), &[]);
     let ana = Client::for_user(&node, "ana").await;
@@ -70,7 +70,7 @@ async fn a_drive_goes_back_to_how_it_was_and_forth_again() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_rewound_is_said() {
+async fn entries_that_cannot_be_rewound_are_reported() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.txt", "", b"a").await.ok();

@@ -164,7 +164,7 @@ impl OwnedResources {
 }
 
 #[tokio::test]
-async fn every_route_asks_for_a_proof() {
+async fn every_route_needs_authentication() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let over = Client::sign_in(&node, "ana").await;
@@ -200,7 +200,7 @@ async fn every_route_asks_for_a_proof() {
 }
 
 #[tokio::test]
-async fn nobody_gets_at_a_tree_that_is_not_theirs() {
+async fn nobody_reaches_the_tree_of_another_user() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let bob = Client::for_user(&node, "bob").await;
@@ -241,7 +241,7 @@ async fn nobody_gets_at_a_tree_that_is_not_theirs() {
 
 /// In the compatible protocols, ids of ana's entries are looked up in bob's drive.
 #[tokio::test]
-async fn no_other_door_leads_to_a_tree_that_is_not_theirs() {
+async fn no_other_api_reaches_the_tree_of_another_user() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let bob = Client::for_user(&node, "bob").await;

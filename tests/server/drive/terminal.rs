@@ -69,7 +69,7 @@ fn find_file(folder: &Path, is_it: impl Fn(&str) -> bool) -> Option<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_file_goes_and_comes_also_when_the_command_is_killed() {
+async fn a_large_file_is_uploaded_and_downloaded_even_if_the_command_is_killed() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let proxy = LimitedProxy::to(node.web.trim_start_matches("https://"));
@@ -155,7 +155,7 @@ async fn a_large_file_whose_name_is_taken_is_sent_once_at_most() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upload_that_ended_before_does_not_stand_for_a_file_that_is_gone() {
+async fn an_earlier_finished_upload_is_not_reused_for_a_deleted_file() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let proxy = LimitedProxy::to(node.web.trim_start_matches("https://"));
@@ -175,7 +175,7 @@ async fn an_upload_that_ended_before_does_not_stand_for_a_file_that_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn into_the_trash_and_back_and_shared_with_others() {
+async fn files_are_trashed_restored_and_shared() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let machine = Machine::for_user(&node, "ana", "laptop");

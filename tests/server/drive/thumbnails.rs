@@ -104,7 +104,7 @@ async fn pictures_are_made_small_and_upright() {
 }
 
 #[tokio::test]
-async fn a_kept_thumbnail_needs_the_rights_of_its_file() {
+async fn a_cached_thumbnail_needs_the_rights_of_its_file() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let ben = Client::for_user(&node, "ben").await;

@@ -50,7 +50,7 @@ fn run_while(machine: &Machine, arguments: &[&str], mut write: impl FnMut(u64) +
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_stored_of_a_file_is_what_it_held_at_one_moment() {
+async fn an_upload_stores_the_contents_of_a_file_at_one_moment() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let machine = Machine::for_user(&node, "ana", "laptop");
@@ -160,7 +160,7 @@ async fn a_download_has_its_own_date_and_replaces_nothing_unasked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_file_that_cannot_be_taken_does_not_stop_a_folder() {
+async fn one_failed_file_does_not_stop_a_folder() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let machine = Machine::for_user(&node, "ana", "laptop");

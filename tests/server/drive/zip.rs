@@ -67,7 +67,7 @@ async fn a_folder_is_one_archive() {
 }
 
 #[tokio::test]
-async fn an_archive_is_of_the_moment_when_it_was_asked_for() {
+async fn an_archive_is_a_snapshot_of_the_time_of_its_request() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     large_folder(&ana).await;
@@ -82,7 +82,7 @@ async fn an_archive_is_of_the_moment_when_it_was_asked_for() {
 }
 
 #[tokio::test]
-async fn what_is_gone_for_good_breaks_an_archive_off() {
+async fn a_permanently_deleted_file_aborts_an_archive() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     large_folder(&ana).await;

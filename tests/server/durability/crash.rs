@@ -65,7 +65,7 @@ async fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_acknowledged_is_lost_when_power_is() {
+async fn nothing_acknowledged_is_lost_in_a_power_failure() {
     let Some(disk) = Disk::new(8 << 30) else { return };
     let data_dir = disk.path().join("data");
     let mut run = Run::new();

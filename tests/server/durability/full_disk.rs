@@ -21,7 +21,7 @@ pub const BUCKET: &str = "bucket";
 const FLAGS: [&str; 2] = ["--log", "error"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_refuses_writes_reads_on_deletes_and_recovers() {
+async fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_recovers() {
     let Some(disk) = Disk::new(3 << 30) else { return };
     let data_dir = disk.path().join("data");
     let node = Node::start_in(&data_dir, &FLAGS);
@@ -207,7 +207,7 @@ async fn a_leader_with_free_space_spares_the_reserve_of_a_follower_that_it_needs
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transfer_says_that_it_waits_for_space_and_goes_on_when_there_is_some() {
+async fn a_transfer_reports_that_it_waits_for_space_and_then_resumes() {
     let Some(disk) = Disk::new(2 << 30) else { return };
     let node = Node::start_in(&disk.path().join("data"), &FLAGS);
     let ana = DriveClient::for_user(&node, "ana").await;

@@ -48,7 +48,7 @@ async fn put_in_parts(client: &Client, key: &str, value: &Value) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_takes_again_what_was_deleted_and_a_download_goes_on() {
+async fn a_full_disk_reuses_deleted_space_and_a_download_continues() {
     let Some(disk) = Disk::new(2 << 30) else { return };
     let data_dir = disk.path().join("data");
     let node = Node::start_in(&data_dir, &["--log", "error"]);

@@ -79,7 +79,7 @@ fn recover(directory: &TempDir, left: &[PathBuf]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_lost_is_named_left_out_of_a_backup_and_given_up() {
+async fn lost_objects_are_listed_left_out_of_a_backup_and_abandoned() {
     let directory = TempDir::new().unwrap();
     let place = Place::new(&directory, &["a", "b", "c", "d"]);
     let node = place.start();

@@ -34,7 +34,7 @@ fn all_machines_get_new_addresses_at_once() {
 }
 
 #[test]
-fn no_store_is_founded_where_a_disk_was_mounted() {
+fn no_new_store_is_created_on_an_empty_mount_point() {
     let directory = TempDir::new().unwrap();
     let state = directory.path().join("state");
     let point = directory.path().join("disk");

@@ -108,7 +108,7 @@ async fn two_of_four_disks_take_over_by_themselves_or_when_the_others_are_declar
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn half_of_the_disks_go_on_after_a_power_cut_unless_they_are_the_older_half() {
+async fn half_of_the_disks_continue_after_a_power_cut_unless_they_are_the_stale_half() {
     for disks in [2, 4] {
         let directory = TempDir::new().unwrap();
         let place = Place::new(&directory, &SIX[..disks]);

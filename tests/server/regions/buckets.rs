@@ -97,7 +97,7 @@ fn invert(places: &[(PathBuf, u64)]) {
 
 /// The only copy of a version is damaged, and later restored.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_given_up_is_sent_when_an_operator_asks_for_it() {
+async fn dead_letters_are_resent_on_request() {
     let directory = TempDir::new().unwrap();
     let here = Node::start_in(directory.path(), &[&["--cluster-name", "here"], &LOCAL[..]].concat());
     let there = cluster("there");

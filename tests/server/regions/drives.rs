@@ -23,7 +23,7 @@ async fn wait_for_paths(client: &Client<'_>, expected: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn people_go_on_elsewhere_and_come_back() {
+async fn users_fail_over_to_another_region_and_back() {
     let directory = TempDir::new().unwrap();
     let here = home(directory.path());
     let there = cluster("there");

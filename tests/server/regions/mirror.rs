@@ -284,7 +284,7 @@ async fn an_application_fails_over_and_back_with_its_credentials() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_disabled_or_deleted_at_home_is_so_there_and_nobody_is_taken_over() {
+async fn disabling_and_deleting_users_is_mirrored_and_no_local_user_is_taken_over() {
     let here = cluster("here");
     let there = cluster("there");
     connect_regions(&here, &there);

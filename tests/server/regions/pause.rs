@@ -89,7 +89,7 @@ async fn files_that_a_region_fetches_keep_to_its_limit() {
 
 /// Replication is paused in the other region only, and the home region must stop too.
 #[tokio::test(flavor = "multi_thread")]
-async fn drives_rest_whichever_side_pauses() {
+async fn drive_replication_stops_whichever_side_pauses() {
     let here = cluster("here");
     let there = cluster("there");
     let (ana, elsewhere) = drive_in_both(&here, &there).await;

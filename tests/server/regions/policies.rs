@@ -28,7 +28,7 @@ async fn is_denied(client: &Client, key: &str, if_none_match: Option<&str>) -> b
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deny_arrives_as_it_is_or_else_wider() {
+async fn a_deny_is_mirrored_unchanged_or_widened() {
     let here = cluster("here");
     let there = cluster("there");
     let (at_home, elsewhere) = replicated_owner(&here, &there).await;

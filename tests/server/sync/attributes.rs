@@ -53,7 +53,7 @@ async fn a_date_and_the_executable_bit_follow_without_new_contents() {
 }
 
 #[tokio::test]
-async fn put_and_get_carry_them_too() {
+async fn put_and_get_carry_the_date_and_the_executable_bit() {
     let node = Node::start(&[]);
     let _ana = Client::for_user(&node, "ana").await;
     let one = Machine::for_user(&node, "ana", "one");

@@ -71,7 +71,7 @@ async fn the_ignore_file_of_a_subfolder_counts_there_even_after_the_folder_is_de
 }
 
 #[tokio::test]
-async fn what_was_not_chosen_is_neither_fetched_nor_deleted() {
+async fn unselected_folders_are_neither_fetched_nor_deleted() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let one = Machine::for_user(&node, "ana", "one");

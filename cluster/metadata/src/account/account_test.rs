@@ -145,7 +145,7 @@ fn a_refresh_token_that_was_used_twice_ends_the_sign_in() {
 }
 
 #[test]
-fn a_refresh_token_that_was_made_up_ends_nothing() {
+fn a_forged_refresh_token_does_not_end_the_sign_in() {
     check(
         "sign-in 1 token=1 expires=900 at=100
          renew 1 with=7 lineage=98 token=2 access=10
@@ -165,7 +165,7 @@ fn a_refresh_token_that_was_made_up_ends_nothing() {
 }
 
 #[test]
-fn a_lost_answer_is_forgiven_for_a_moment() {
+fn a_refresh_can_be_repeated_briefly_after_a_lost_response() {
     check(
         "sign-in 1 token=1 expires=900 at=100
          renew 1 with=1 token=2 access=10 at=110
@@ -191,7 +191,7 @@ fn a_lost_answer_is_forgiven_for_a_moment() {
 }
 
 #[test]
-fn a_refresh_token_that_stays_can_be_shared() {
+fn a_non_rotating_refresh_token_can_be_shared() {
     check(
         "fixed-sign-in 1 token=1 expires=900 at=100
          renew 1 with=1 access=10 at=110
@@ -255,7 +255,7 @@ fn a_code_becomes_a_sign_in_once() {
 }
 
 #[test]
-fn what_is_no_refresh_token_renews_nothing() {
+fn only_a_refresh_token_renews_a_sign_in() {
     check(
         "app-password 1 token=1 at=100
          renew 1 with=1 token=2 access=10
@@ -300,7 +300,7 @@ fn what_is_no_refresh_token_renews_nothing() {
 }
 
 #[test]
-fn expired_grants_go_when_the_next_one_comes() {
+fn expired_grants_are_removed_when_the_next_one_is_added() {
     check(
         "console 1 expires=200 at=100
          app-password 2
@@ -327,7 +327,7 @@ fn expired_grants_go_when_the_next_one_comes() {
 }
 
 #[test]
-fn every_kind_has_its_bound() {
+fn every_kind_of_grant_has_a_count_limit() {
     let mut group = TestGroup::new();
     let mut create = |id: u64, kind: GrantKind| {
         let now_ms = group.time_ms;
@@ -354,7 +354,7 @@ fn every_kind_has_its_bound() {
 }
 
 #[test]
-fn a_password_is_changed_from_the_one_that_was_checked_and_goes_with_its_user() {
+fn a_password_change_needs_the_checked_hash_and_a_password_is_deleted_with_its_user() {
     let mut group = TestGroup::new();
     group.commit_system(initialization());
     let ann = UserId(2);

@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_code_works_once_and_only_time_forgives_wrong_ones() {
+    fn a_code_works_once_and_failed_attempts_expire_only_with_time() {
         let mut group = group();
         assert_eq!(code(&mut group, Some(7)), Outcome::Done);
         for step in [Some(7), Some(6), None, None, None, None, None, None, None] {
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_demand_ends_only_sign_ins_by_password_and_keeps_the_last_factor() {
+    fn requiring_a_second_factor_ends_only_password_sign_ins_and_protects_the_last_factor() {
         let mut group = group();
         for _ in 0..2 {
             assert_eq!(commit(&mut group, FactorChange::RequireOfAll { is_required: true }), Outcome::Done);

@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subject_keeps_its_user_and_takes_nobody_elses() {
+    fn a_subject_keeps_its_user_and_cannot_take_that_of_another_subject() {
         let mut group = group();
         let taken = Outcome::Refused(Refusal::UserExists);
         assert_eq!(vouch(&mut group, "1", "ann", false, 1), Outcome::UserCreated { user: ANN });
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_later_sign_in_brings_back_whom_the_provider_put_out() {
+    fn only_a_later_sign_in_enables_a_user_whom_the_provider_disabled() {
         let mut group = group();
         vouch(&mut group, "1", "ann", false, 1);
         put_out(&mut group);
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn no_sign_in_brings_back_whom_an_operator_disabled() {
+    fn no_sign_in_enables_a_user_whom_an_operator_disabled() {
         let disable = || SystemChange::UpdateUser { user: ANN, enabled: Some(false), quota_bytes: None };
         for is_operator_first in [true, false] {
             let mut group = group();

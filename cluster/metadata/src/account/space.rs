@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_lets_anybody_in_as_a_space() {
+    fn nobody_can_authenticate_as_a_team_space() {
         let mut group = TestGroup::new();
         let user = UserId(2);
         let name = "sales".to_owned();

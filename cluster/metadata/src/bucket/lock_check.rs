@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn many_markers_are_checked_in_steps_and_no_lock_gets_behind_the_check() {
+    fn many_markers_are_checked_in_steps_and_no_new_lock_escapes_the_check() {
         let mut group = TestGroup::new();
         let locked = Outcome::Refused(Refusal::VersionLocked);
         group.level = Level(3);

@@ -361,7 +361,7 @@ fn buckets(bed: &mut Bed) {
 }
 
 #[test]
-fn a_command_deletes_only_so_many_objects_of_many_parts() {
+fn a_command_deletes_a_limited_number_of_multipart_objects() {
     let mut bed = Bed::new(0);
     let bucket = BucketId(1);
     let space = BucketSpace::new(owner(), bucket);

@@ -59,7 +59,7 @@ pub(super) fn samples() -> Vec<Sample> {
 }
 
 #[test]
-fn an_upload_names_who_began_it_from_the_second_level_on() {
+fn an_upload_records_its_initiator_from_level_2_on() {
     let begun = UploadRecord { initiator: Some(UserId(2)), ..upload() };
     let bytes = begun.to_bytes_at(Level(2));
     assert_eq!(UploadRecord::from_bytes(&bytes).unwrap(), begun);

@@ -229,7 +229,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
 }
 
 #[test]
-fn every_key_comes_back() {
+fn every_key_round_trips() {
     for (bytes, key) in samples() {
         assert_eq!(parse(&bytes).unwrap(), key);
     }
@@ -261,7 +261,7 @@ fn the_bytes_of_keys_never_change() {
 }
 
 #[test]
-fn versions_of_a_key_stand_newest_first_and_apart_from_longer_keys() {
+fn versions_of_a_key_sort_newest_first_and_apart_from_longer_keys() {
     let old = bucket().version("a", VersionId::new(1, 0));
     let new = bucket().version("a", VersionId::new(2, 0));
     let longer = bucket().version("a\0", VersionId::new(9, 0));

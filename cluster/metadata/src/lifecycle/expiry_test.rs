@@ -128,7 +128,7 @@ fn a_version_with_an_alias_expires_too() {
 }
 
 #[test]
-fn an_object_goes_as_its_bucket_deletes() {
+fn expiry_deletes_according_to_the_versioning_of_the_bucket() {
     let check = |versioning, expected: Expect| {
         let mut bucket = Bucket::new(Versioning::Never);
         bucket.put("old");
@@ -172,7 +172,7 @@ fn an_object_goes_as_its_bucket_deletes() {
 }
 
 #[test]
-fn noncurrent_versions_and_what_is_left_of_a_key_go() {
+fn noncurrent_versions_and_expired_delete_markers_are_removed() {
     let mut bucket = Bucket::new(Versioning::Enabled);
     for _ in 0..4 {
         bucket.put("kept");
@@ -201,7 +201,7 @@ fn noncurrent_versions_and_what_is_left_of_a_key_go() {
 }
 
 #[test]
-fn what_was_written_meanwhile_stays() {
+fn a_version_that_was_written_since_the_scan_does_not_expire() {
     let mut bucket = Bucket::new(Versioning::Never);
     bucket.put("k");
     bucket.set_rules(vec![rule(Some(Expiration::Days(1)), None)]);
@@ -234,7 +234,7 @@ fn a_drive_takes_no_rules_and_a_deleted_bucket_leaves_none() {
 }
 
 #[test]
-fn a_mark_changes_with_the_rules_only() {
+fn a_lifecycle_mark_changes_only_with_the_rules() {
     let mut group = TestGroup::new();
     let mut mark = |has_changed| {
         group.commit_system(SystemChange::MarkLifecycle { user: UserId::ROOT, bucket: BUCKET, has_changed });
@@ -280,7 +280,7 @@ proptest! {
     /// The paged scan finds every version that `apply` expires. At the ends of pages, it may also find some additional
     /// delete markers.
     #[test]
-    fn pages_find_what_may_go(steps in steps(), rule in rules(), page in 1usize..6) {
+    fn paged_scans_find_the_versions_that_may_expire(steps in steps(), rule in rules(), page in 1usize..6) {
         const KEYS: [&str; 3] = ["a", "a/b", "b"];
         let mut bucket = Bucket::new(Versioning::Enabled);
         for step in steps {

@@ -47,7 +47,7 @@ fn days_end_at_the_next_midnight() {
 }
 
 #[test]
-fn the_first_end_counts_and_disabled_rules_do_not() {
+fn the_earliest_expiry_wins_and_disabled_rules_are_ignored() {
     let date = WRITTEN_MS / DAY_MS * DAY_MS;
     let of = |id, expiration| LifecycleRule { expiration: Some(expiration), ..rule(id) };
     let late = of("late", Expiration::Days(9));
@@ -78,7 +78,7 @@ fn matched(filter: &LifecycleFilter) -> String {
 }
 
 #[test]
-fn a_filter_wants_all_that_it_names() {
+fn a_filter_needs_all_its_conditions_to_match() {
     let check = |filter: LifecycleFilter, expected: Expect| expected.assert_eq(&matched(&filter));
     let tags = vec![("b".to_owned(), "2".to_owned())];
     let prefix = Some("logs/".to_owned());
@@ -106,7 +106,7 @@ fn the_newest_noncurrent_versions_are_kept() {
 }
 
 #[test]
-fn what_is_locked_or_awaited_elsewhere_stays() {
+fn versions_that_are_locked_or_await_replication_do_not_expire() {
     let rules = rules(vec![LifecycleRule {
         expiration: Some(Expiration::Date(0)),
         noncurrent: Some(NoncurrentExpiration { days: 1, kept: None }),
@@ -156,7 +156,7 @@ fn a_rule() -> impl Strategy<Value = LifecycleRule> {
 
 proptest! {
     #[test]
-    fn nothing_ends_before_its_days_or_a_day_later(from_ms in 0..u64::MAX / 4, days in 1u32..40_000) {
+    fn nothing_expires_early_or_more_than_a_day_late(from_ms in 0..u64::MAX / 4, days in 1u32..40_000) {
         let end = midnight_after(from_ms, days, DAY_MS);
         let full = u64::from(days) * DAY_MS;
         prop_assert!(end > from_ms + full && end <= from_ms + full + DAY_MS);

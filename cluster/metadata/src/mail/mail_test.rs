@@ -106,7 +106,7 @@ fn a_link_is_dated_and_expires_by_the_latest_time() {
 }
 
 #[test]
-fn no_invitation_gives_a_user_away() {
+fn an_invitation_cannot_take_over_a_user() {
     let mut group = group();
     group.commit_system(SystemChange::CreateUser { name: "app".to_owned(), admin: false, quota_bytes: None });
     for name in ["root", "ann", "app"] {
@@ -115,7 +115,7 @@ fn no_invitation_gives_a_user_away() {
 }
 
 #[test]
-fn who_reads_the_alarms_does_not_become_root() {
+fn a_recipient_of_alarms_cannot_reset_the_root_password() {
     let mut group = group();
     let user = UserId::ROOT;
     let change = SetPassword { user, hash: hash(), ends_app_passwords: false, expected: None };
@@ -129,7 +129,7 @@ fn who_reads_the_alarms_does_not_become_root() {
 }
 
 #[test]
-fn what_ends_a_link() {
+fn events_that_invalidate_a_mailed_link() {
     let endings: [fn(&mut TestGroup); 7] = [
         |group| assert!(opens(group, 1)),
         |group| assert_eq!(forget(group, 2), Outcome::Done),
@@ -166,7 +166,7 @@ fn what_ends_a_link() {
 }
 
 #[test]
-fn links_are_limited_and_the_last_one_lives_from_when_it_is_sent() {
+fn links_are_rate_limited_and_the_last_one_is_valid_from_when_it_is_sent() {
     let mut group = group();
     assert!((1..=3).all(|token| forget(&mut group, token) == Outcome::Done));
     assert!(matches!(forget(&mut group, 4), Outcome::Refused(Refusal::TooManyMails { .. })));
@@ -177,7 +177,7 @@ fn links_are_limited_and_the_last_one_lives_from_when_it_is_sent() {
 }
 
 #[test]
-fn a_clock_that_was_ahead_holds_back_no_mail_and_prolongs_no_link() {
+fn a_clock_that_was_ahead_delays_no_mail_and_prolongs_no_link() {
     let mut group = group();
     group.time_ms += 1000 * HOUR_MS;
     assert_eq!(forget(&mut group, 1), Outcome::Done);
@@ -189,7 +189,7 @@ fn a_clock_that_was_ahead_holds_back_no_mail_and_prolongs_no_link() {
 }
 
 #[test]
-fn a_flood_is_a_few_mails_and_crowds_nobody_out() {
+fn a_flood_of_notices_becomes_a_few_mails_and_displaces_no_others() {
     let mut group = group();
     let mut sent = 0;
     for _ in 0..100 {
@@ -207,7 +207,7 @@ fn a_flood_is_a_few_mails_and_crowds_nobody_out() {
 }
 
 #[test]
-fn what_comes_during_an_attempt_stays() {
+fn notes_that_arrive_during_a_delivery_attempt_stay_queued() {
     let mut group = group();
     mention(&mut group, "ben");
     let first = queued(&group, MailKind::Mentions).unwrap();
@@ -244,7 +244,7 @@ fn a_held_mail_is_never_given_up() {
 }
 
 #[test]
-fn admins_hear_once_of_each_change_of_an_alarm() {
+fn admins_get_one_mail_for_each_change_of_an_alarm() {
     let mut group = group();
     set_address(&mut group, UserId::ROOT, "root@example.com");
     for is_raised in [false, true, true, false, false] {

@@ -64,7 +64,7 @@ fn joins(group: &mut TestGroup, node: u8) -> Outcome {
 }
 
 #[test]
-fn the_last_member_that_can_raises_the_level_and_nobody_lowers_it() {
+fn the_upgrade_of_the_last_member_raises_the_level_and_nothing_lowers_it() {
     check(
         "
         joins 1
@@ -96,7 +96,7 @@ fn the_last_member_that_can_raises_the_level_and_nobody_lowers_it() {
 }
 
 #[test]
-fn who_is_removed_holds_nobody_back() {
+fn a_removed_member_does_not_hold_back_the_level() {
     check(
         "
         joins 1
@@ -119,7 +119,7 @@ fn who_is_removed_holds_nobody_back() {
 
 /// Tested with the decisions record, whose newer form contains the level.
 #[test]
-fn a_group_writes_the_newest_forms_that_a_command_of_its_log_came_in() {
+fn a_group_writes_at_the_highest_format_level_of_any_command_in_its_log() {
     let mut group = TestGroup::new();
     let mut version_after = |level| {
         group.level = level;

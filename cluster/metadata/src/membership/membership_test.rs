@@ -231,7 +231,7 @@ fn a_token_admits_one_node_for_a_while() {
 }
 
 #[test]
-fn a_token_is_revoked_before_its_use_and_forgotten_a_week_after_its_end() {
+fn a_token_can_be_revoked_before_use_and_is_deleted_a_week_after_expiry() {
     check(
         "
         found f
@@ -283,7 +283,7 @@ fn a_token_is_revoked_before_its_use_and_forgotten_a_week_after_its_end() {
 }
 
 #[test]
-fn numbers_and_drives_are_never_given_out_again() {
+fn node_numbers_and_disk_ids_are_never_reused() {
     check(
         "
         found f
@@ -331,7 +331,7 @@ fn numbers_and_drives_are_never_given_out_again() {
 }
 
 #[test]
-fn a_node_says_where_it_is_and_the_operator_what_it_takes() {
+fn a_node_sets_its_address_and_the_operator_its_zone_and_weight() {
     check(
         "
         found f zone=a
@@ -356,7 +356,7 @@ fn a_node_says_where_it_is_and_the_operator_what_it_takes() {
 }
 
 #[test]
-fn a_group_goes_from_step_to_step() {
+fn the_placement_of_a_group_changes_in_numbered_steps() {
     check(
         "
         found f
@@ -406,7 +406,7 @@ fn a_group_goes_from_step_to_step() {
 }
 
 #[test]
-fn nothing_leaves_that_the_others_cannot_make_up_for() {
+fn a_node_cannot_be_drained_or_removed_unless_the_others_can_replace_it() {
     check(
         "
         found f
@@ -489,7 +489,7 @@ fn nothing_leaves_that_the_others_cannot_make_up_for() {
 
 /// The node may have become a voter in the meantime, and without it the group might have no majority.
 #[test]
-fn a_node_of_a_target_that_was_given_up_stays_until_the_group_is_somewhere() {
+fn a_node_of_an_abandoned_target_cannot_be_removed_until_the_placement_settles() {
     check(
         "
         found f
@@ -538,7 +538,7 @@ fn a_node_of_a_target_that_was_given_up_stays_until_the_group_is_somewhere() {
 }
 
 #[test]
-fn a_drain_can_be_taken_back() {
+fn a_drain_can_be_cancelled() {
     check(
         "
         found f

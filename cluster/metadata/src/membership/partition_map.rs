@@ -164,7 +164,7 @@ mod tests {
     proptest! {
         /// Every owner is in exactly one range, whose group is the one that the lookup returns.
         #[test]
-        fn ranges_and_look_up_agree(groups in 1u32..200, owner: u64) {
+        fn ranges_and_lookup_agree(groups in 1u32..200, owner: u64) {
             let map = PartitionMap::even(groups);
             prop_assert_eq!(&PartitionMap::from_bytes(&map.to_bytes()).unwrap(), &map);
             let owner = OwnerKey(owner);

@@ -242,7 +242,7 @@ fn a_request_from_before_the_split_is_known_on_both_sides_of_it_and_applied_once
 }
 
 #[test]
-fn versions_go_on_rising_across_the_split() {
+fn version_ids_keep_rising_across_the_split() {
     check(
         "
         1 bucket owner=60 name=b
@@ -274,7 +274,7 @@ fn versions_go_on_rising_across_the_split() {
 }
 
 #[test]
-fn a_split_is_taken_only_by_the_group_and_the_range_that_it_was_made_for() {
+fn a_split_applies_only_to_the_group_and_the_range_that_it_was_made_for() {
     check(
         "
         1 split of=3 child=2 first=0 last=99 boundary=50

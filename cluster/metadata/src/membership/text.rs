@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn loopback_is_another_machine_to_each() {
+    fn loopback_addresses_are_recognized() {
         for loopback in ["127.0.0.1:9002", "127.9.9.9:1", "localhost:1", "[::1]:9002", "[::ffff:127.0.0.1]:1"] {
             assert!(is_loopback(loopback), "{loopback}");
         }

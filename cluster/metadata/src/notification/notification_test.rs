@@ -78,7 +78,7 @@ fn waiting(group: &TestGroup) -> String {
 }
 
 #[test]
-fn each_change_leaves_its_event() {
+fn each_change_queues_its_event() {
     let mut group = notified_group();
     put(&mut group, "in/1");
     put(&mut group, "elsewhere");
@@ -124,7 +124,7 @@ fn each_change_leaves_its_event() {
 }
 
 #[test]
-fn what_expires_is_told_as_such() {
+fn an_expiry_queues_a_lifecycle_event() {
     let mut group = notified_group();
     put(&mut group, "in/1");
     let rule = LifecycleRule {
@@ -157,7 +157,7 @@ fn what_expires_is_told_as_such() {
 }
 
 #[test]
-fn events_outlive_their_bucket_and_go_once() {
+fn events_outlive_their_bucket_and_are_removed_once() {
     let mut group = notified_group();
     put(&mut group, "in/1");
     delete(&mut group, "in/1", VersionSelector::Latest);

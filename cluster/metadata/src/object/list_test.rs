@@ -129,7 +129,7 @@ fn common_prefixes_of_uploads_are_skipped_by_a_seek_each() {
 }
 
 #[test]
-fn a_page_reads_little_more_than_it_shows() {
+fn a_page_reads_little_more_than_it_returns() {
     let view = with_objects();
     let list = ListObjects { limit: 1_000, ..ListObjects::default() };
     let page = list_objects(&view, space().owner, space().bucket, &list).unwrap();

@@ -297,7 +297,7 @@ impl Run {
 }
 
 #[test]
-fn what_arrives_from_elsewhere_is_locked_as_new_versions_are() {
+fn replicated_versions_are_locked_like_new_versions() {
     let mut run = Run::new();
     let default = DefaultRetention { mode: RetentionMode::Compliance, period: RetentionPeriod::Days(1) };
     run.step(&Step::SetDefault(Some(default)));

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn old_renames_are_forgotten_however_tokens_are_made() {
+    fn old_rename_tokens_are_pruned_whether_random_or_ordered() {
         // Random tokens, and tokens that begin with the time.
         let digest = |number: u32| format!("{:x?}", Md5::digest(number.to_be_bytes()));
         for token in [&digest as &dyn Fn(u32) -> String, &|number| format!("{number:08}")] {

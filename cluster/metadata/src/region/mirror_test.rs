@@ -163,7 +163,7 @@ fn mirrored(records: &crate::view::MemoryView, user: &UserRecord) -> MirroredUse
 }
 
 #[test]
-fn a_user_is_there_as_at_home() {
+fn a_mirrored_user_equals_the_user_in_the_home_region() {
     check(
         "ab",
         "
@@ -204,7 +204,7 @@ fn a_user_is_there_as_at_home() {
 }
 
 #[test]
-fn what_was_changed_there_stays_until_the_home_changes_the_user() {
+fn a_change_to_a_mirrored_user_lasts_until_the_home_region_changes_the_user() {
     check(
         "ab",
         "
@@ -261,7 +261,7 @@ fn what_was_changed_there_stays_until_the_home_changes_the_user() {
 
 /// The password may have been changed because a program leaked an app password.
 #[test]
-fn a_new_password_at_home_ends_app_passwords_there() {
+fn a_new_password_in_the_home_region_revokes_app_passwords_in_the_mirror() {
     let mut world = World { clusters: [('a', initialized()), ('b', initialized())].into() };
     world.connect_region('b', 'a');
     for line in ["a user ann", "a tells b"] {
@@ -280,7 +280,7 @@ fn a_new_password_at_home_ends_app_passwords_there() {
 }
 
 #[test]
-fn nobody_is_taken_over() {
+fn mirroring_does_not_take_over_a_local_user() {
     check(
         "ab",
         "
@@ -344,7 +344,7 @@ fn nobody_is_taken_over() {
 }
 
 #[test]
-fn who_is_gone_at_home_leaves_the_buckets_there() {
+fn a_user_deleted_in_the_home_region_keeps_the_buckets_in_the_mirror() {
     check(
         "ab",
         "
@@ -381,7 +381,7 @@ fn who_is_gone_at_home_leaves_the_buckets_there() {
 }
 
 #[test]
-fn users_do_not_go_round() {
+fn users_are_not_mirrored_in_a_cycle() {
     check(
         "abc",
         "
@@ -480,7 +480,7 @@ fn users_of_a_region_that_is_lost_follow_to_a_new_one() {
 }
 
 #[test]
-fn only_who_may_is_heard() {
+fn users_are_accepted_only_from_permitted_regions() {
     check(
         "ab",
         "
@@ -508,7 +508,7 @@ fn only_who_may_is_heard() {
 
 /// Messages may be delayed.
 #[test]
-fn an_older_word_changes_nothing_after_a_newer_one() {
+fn an_older_update_changes_nothing_after_a_newer_one() {
     let mut world = World { clusters: [('a', initialized()), ('b', initialized())].into() };
     world.connect_region('b', 'a');
     let user = |enabled| MirroredUser {

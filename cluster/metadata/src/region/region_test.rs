@@ -75,7 +75,7 @@ fn letter(text: &str) -> [u8; 16] {
 }
 
 #[test]
-fn a_token_makes_one_region_known_once() {
+fn a_token_registers_one_region_once() {
     check(
         "
         admit eu cluster=e token=t

@@ -385,7 +385,7 @@ fn a_lost_region_is_filled_again() {
 }
 
 #[test]
-fn what_is_given_up_says_so_and_can_be_tried_again() {
+fn an_abandoned_version_is_marked_as_failed_and_can_be_retried() {
     let mut regions = Regions::new(2);
     regions.step(&Step::Put { region: 0, key: 0 });
     let destination = DestinationId(1);
@@ -434,7 +434,7 @@ fn state(regions: &Regions, region: usize) -> ReplicationState {
 }
 
 #[test]
-fn what_one_destination_gave_up_stays_so_when_another_has_it() {
+fn a_failure_at_one_destination_remains_when_another_succeeds() {
     let mut regions = Regions::new(3);
     regions.step(&Step::Put { region: 0, key: 0 });
     regions.settle_all(0, &given_up());
@@ -481,7 +481,7 @@ fn a_destination_that_no_rule_names_any_more_fails_nothing() {
 /// Two senders upload the same version in pieces. The slower sender queried the destination before the faster one had
 /// finished.
 #[test]
-fn pieces_that_became_a_version_are_nobody_elses() {
+fn pieces_that_became_a_version_cannot_be_reused() {
     let mut regions = Regions::new(2);
     regions.step(&Step::Put { region: 0, key: 0 });
     let (_, _, row) = regions.outbox(0).remove(0);
@@ -525,7 +525,7 @@ fn pieces_that_became_a_version_are_nobody_elses() {
 
 /// A version is `COMPLETED` when the last destination has it. A refill of a destination sends replicas only on request.
 #[test]
-fn each_destination_counts_and_replicas_stay() {
+fn each_destination_has_its_own_status_and_replicas_are_not_forwarded() {
     let mut regions = Regions::new(3);
     regions.step(&Step::Put { region: 0, key: 0 });
     for (left, has_arrived) in [(2, false), (1, true)] {
@@ -547,7 +547,7 @@ fn each_destination_counts_and_replicas_stay() {
 
 /// The bucket has more records of permanently deleted replicas than one log entry can remove.
 #[test]
-fn a_bucket_goes_however_much_it_remembers() {
+fn a_bucket_can_be_deleted_however_many_replication_records_it_has() {
     let mut group = Regions::new(2).groups.remove(0);
     let space = BucketSpace::new(owner(), BUCKET);
     let removed = AbsentVersionRecord { since_ms: group.time_ms, why: Absence::Removed }.to_bytes();
@@ -563,7 +563,7 @@ fn a_bucket_goes_however_much_it_remembers() {
 
 /// Another region could not read the data without the client's key.
 #[test]
-fn versions_with_a_key_of_the_client_stay_here() {
+fn versions_with_a_customer_key_are_not_replicated() {
     let mut regions = Regions::new(2);
     regions.groups[0].level = Level(2);
     let check = CustomerKeyCheck { salt: [1; 16], mac: [2; 32] };

@@ -3,7 +3,7 @@ use expect_test::expect;
 use super::check;
 
 #[test]
-fn a_bucket_goes_only_when_it_is_empty() {
+fn only_an_empty_bucket_can_be_deleted() {
     check(
         "create b
          create b
@@ -53,7 +53,7 @@ fn a_bucket_goes_only_when_it_is_empty() {
 }
 
 #[test]
-fn uploads_in_progress_go_with_their_bucket() {
+fn uploads_in_progress_are_deleted_with_their_bucket() {
     check(
         "create b
          upload b/k u1

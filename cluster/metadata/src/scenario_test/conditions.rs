@@ -41,7 +41,7 @@ fn writes_are_decided_by_the_latest_version() {
 }
 
 #[test]
-fn a_delete_marker_counts_as_nothing_there() {
+fn a_delete_marker_counts_as_a_missing_object() {
     check(
         "create b
          versioning b enabled
@@ -205,7 +205,7 @@ fn a_bucket_has_a_quota_of_its_own() {
 
 /// Node 1 is the only voter.
 #[test]
-fn bytes_that_those_who_vote_do_not_have_are_not_named() {
+fn a_blob_with_too_few_copies_on_voters_is_refused() {
     check(
         "create b
          upload b/u u1

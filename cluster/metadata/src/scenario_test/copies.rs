@@ -3,7 +3,7 @@ use expect_test::expect;
 use super::check;
 
 #[test]
-fn a_copy_names_the_same_bytes() {
+fn a_copy_references_the_same_bytes() {
     check(
         "create b
          create c
@@ -133,7 +133,7 @@ fn the_source_of_a_copy_must_still_be_there() {
 }
 
 #[test]
-fn a_rename_moves_the_name_alone() {
+fn a_rename_changes_only_the_key() {
     check(
         "create b
          put b/k 40K etag=a

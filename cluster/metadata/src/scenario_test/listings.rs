@@ -51,7 +51,7 @@ fn a_key_and_a_prefix_of_the_same_name_both_appear() {
 }
 
 #[test]
-fn common_prefixes_count_and_pages_go_on_behind_them() {
+fn common_prefixes_count_towards_a_page_and_paging_resumes_after_them() {
     check(
         &format!(
             "{KEYS} list b delimiter=/ limit=2
@@ -100,7 +100,7 @@ fn common_prefixes_count_and_pages_go_on_behind_them() {
 }
 
 #[test]
-fn a_marker_inside_a_common_prefix_has_listed_it_but_start_after_has_not() {
+fn a_marker_inside_a_common_prefix_skips_it_but_start_after_does_not() {
     check(
         &format!(
             "{KEYS} list b delimiter=/ marker=a/1

@@ -61,7 +61,7 @@ pub(super) fn show(lock: &ObjectLock) -> String {
 }
 
 #[test]
-fn nothing_takes_a_locked_version_away_before_its_time() {
+fn nothing_deletes_a_locked_version_before_its_retention_ends() {
     check(
         "create b locked
          put b/k 1 etag=a retain=compliance:1000
@@ -114,7 +114,7 @@ fn nothing_takes_a_locked_version_away_before_its_time() {
 }
 
 #[test]
-fn governance_yields_to_who_may_bypass_it_and_a_legal_hold_to_nobody() {
+fn governance_can_be_bypassed_with_permission_and_a_legal_hold_cannot() {
     check(
         "create b locked
          put b/k 1 etag=a retain=governance:1000
@@ -295,7 +295,7 @@ fn new_versions_get_the_default_of_the_bucket() {
 }
 
 #[test]
-fn a_bucket_gets_object_lock_with_versioning_and_for_ever() {
+fn object_lock_needs_versioning_and_cannot_be_disabled() {
     check(
         "create b
          put b/k 1 etag=a

@@ -3,7 +3,7 @@ use expect_test::expect;
 use super::check;
 
 #[test]
-fn parts_become_an_object_where_they_are() {
+fn parts_become_an_object_without_being_copied() {
     check(
         "create b
          upload b/k u1

@@ -99,7 +99,7 @@ fn enabled_versioning_keeps_every_version_and_marks_deletes() {
 }
 
 #[test]
-fn removing_the_latest_brings_the_next_one_forward() {
+fn removing_the_latest_version_makes_the_next_one_current() {
     check(
         "create b
          put b/k 1 etag=a

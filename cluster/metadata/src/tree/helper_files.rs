@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_programs_are_told_from_names_of_people() {
+    fn helper_file_names_are_distinguished_from_user_file_names() {
         let helpers = "._a.txt .DS_Store ~$plan.docx .~lock.a.odt# lu4711x2ab.tmp ~WRL0001.tmp 34429E5E.tmp \
             a.docx~RF1a2b3c.TMP a.txt.sb-1a2b3c4d-AbC123 .goutputstream-X1Y2Z3 .a.txt.swp";
         helpers.split(' ').for_each(|name| assert!(is_helper(name), "{name}"));

@@ -132,7 +132,7 @@ mod tests {
     proptest! {
         /// Every read through the overlay equals the same read of a state to which the changes were applied.
         #[test]
-        fn reads_as_if_written(
+        fn an_overlay_reads_as_if_its_writes_were_applied(
             base in prop::collection::btree_map(0u8..20, any::<u8>(), 0..12),
             changes in prop::collection::vec((0u8..20, prop::option::of(any::<u8>())), 0..20),
             from in 0u8..20, to in 0u8..20, limit in 1usize..30,

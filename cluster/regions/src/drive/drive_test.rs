@@ -81,7 +81,7 @@ impl Regions {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_done_on_one_side_is_done_on_the_other() {
+async fn changes_on_one_side_are_applied_on_the_other() {
     let regions = Regions::new().await;
     let Regions { home, away, .. } = &regions;
     home.put("a/b/c", "1", false).await;
@@ -132,7 +132,7 @@ async fn what_is_done_on_one_side_is_done_on_the_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_both_sides_did_is_kept() {
+async fn concurrent_changes_of_both_sides_are_kept() {
     let regions = Regions::new().await;
     let Regions { home, away, .. } = &regions;
     for (at, text) in [("f", "1"), ("gone/kept", "2"), ("gone/lost", "4"), ("one/x", "5"), ("two/y", "6"), ("m", "7")] {
@@ -179,7 +179,7 @@ async fn what_both_sides_did_is_kept() {
 
 /// The deletion was planned before the new file was visible.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_that_comes_while_its_folder_is_thrown_away_saves_it() {
+async fn a_new_file_keeps_its_folder_from_a_concurrent_delete() {
     let regions = Regions::new().await;
     regions.home.put("gone/old", "1", false).await;
     regions.settle().await;
@@ -197,7 +197,7 @@ async fn a_file_that_comes_while_its_folder_is_thrown_away_saves_it() {
 
 /// Entries that the restored region lacks were lost, not deleted.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_region_that_was_set_back_to_a_backup_gets_everything_again() {
+async fn a_region_that_was_restored_from_a_backup_gets_everything_again() {
     let mut regions = Regions::new().await;
     regions.home.put("a/old", "1", false).await;
     regions.home.put("moved/old", "8", false).await;
@@ -258,7 +258,7 @@ async fn a_region_that_was_set_back_to_a_backup_gets_everything_again() {
 
 /// The files existed in both regions. A region in which a file was permanently deleted does not fetch it again.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_deleted_for_good_does_not_come_back() {
+async fn permanently_deleted_entries_do_not_come_back() {
     let regions = Regions::new().await;
     let Regions { home, away, .. } = &regions;
     for (at, text) in [("a/b/c", "1"), ("f", "2"), ("g/h", "4"), ("i", "5"), ("stays", "6")] {
@@ -316,7 +316,7 @@ fn texts(tree: &BTreeMap<String, Option<String>>) -> BTreeSet<String> {
 
 /// `ONGGI_TEST_SEED` repeats a run, `ONGGI_TEST_ROUNDS` sets the number of runs.
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_is_done_both_become_the_same_and_nothing_is_lost() {
+async fn any_changes_converge_and_nothing_is_lost() {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let seeds = match number("ONGGI_TEST_SEED") {
         Some(seed) => seed..seed + 1,

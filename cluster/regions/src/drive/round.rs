@@ -206,7 +206,7 @@ mod tests {
     use onggi_metadata::tree::query::LiveItem;
 
     #[test]
-    fn what_was_changed_before_it_stepped_aside_stays_changed() {
+    fn an_entry_that_changed_before_it_was_moved_aside_still_counts_as_changed() {
         let entry = |changed_seq| LiveEntry {
             entry: EntryId(7),
             parent: EntryId::ROOT,

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_region_makes_no_drive_and_no_odd_bucket() {
+    fn a_region_cannot_create_a_drive_or_an_invalid_bucket() {
         let bucket = |name: &str, cors: usize| MatchBucket {
             target: Target { owner: "ann".to_owned(), bucket: name.to_owned() },
             location: String::new(),

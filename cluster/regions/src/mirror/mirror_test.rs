@@ -218,7 +218,7 @@ impl RegionLink for Wire {
 /// There are more than two pages of users, and the link loses responses. Then one user changes, and only that change is
 /// sent.
 #[tokio::test(flavor = "multi_thread")]
-async fn users_arrive_once_and_then_it_is_quiet() {
+async fn users_are_sent_once_and_no_traffic_follows() {
     let here = Region::new(1).await;
     let there = Region::new(2).await;
     let create = async |number| _ = here.create_user(&format!("user-{number}")).await;
@@ -268,7 +268,7 @@ async fn users_arrive_once_and_then_it_is_quiet() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_in_the_way_is_reported_and_tried_again() {
+async fn a_conflict_is_reported_and_retried() {
     let here = Region::new(1).await;
     let there = Region::new(2).await;
     here.connect_region("there", &there, true, false).await;
@@ -434,7 +434,7 @@ async fn a_password_that_the_directory_has_replaced_opens_no_other_region() {
 
 /// Administrators are not sent even if the other side asks for them.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_administrator_is_never_told_of() {
+async fn an_administrator_is_never_mirrored() {
     let here = Region::new(1).await;
     let there = Region::new(2).await;
     here.connect_region("there", &there, true, false).await;
@@ -469,7 +469,7 @@ async fn a_page_without_bounds_is_refused() {
 
 /// User numbers differ between regions.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_follows_when_all_whom_it_names_are_there_and_rules_are_kept_in_any_case() {
+async fn a_policy_is_mirrored_once_all_its_users_exist_and_rules_are_kept_in_any_case() {
     let here = Region::new(1).await;
     let there = Region::new(2).await;
     there.create_user("somebody").await;

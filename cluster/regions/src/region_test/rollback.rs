@@ -135,7 +135,7 @@ async fn a_rollback_is_repaired_while_the_rule_is_disabled() {
 
 /// The first destination keeps a mark that is newer than the version, so it represents the state before the resync.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_resync_has_sent_is_repaired_too() {
+async fn versions_that_a_resync_has_sent_are_repaired_too() {
     let (regions, switch) = regions().await;
     let [here, before_resync, after_resync] = &regions;
     here.put("before the rule", 100).await;

@@ -59,7 +59,7 @@ async fn nothing_waits_behind_a_large_version() {
 
 /// The time to catch up does not depend on how long the region was unreachable.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_region_that_is_back_gets_soon_what_it_missed() {
+async fn a_region_that_is_back_catches_up_soon() {
     let here = Region::new().await;
     let there_region = Region::new().await;
     let wire = Wire::to(&there_region, false);
@@ -77,7 +77,7 @@ async fn a_region_that_is_back_gets_soon_what_it_missed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_lost_here_is_a_dead_letter_whatever_its_size() {
+async fn a_locally_lost_version_is_a_dead_letter_whatever_its_size() {
     let here = Region::new().await;
     let there_region = Region::new().await;
     here.replicate(remote_destination(), Wire::to(&there_region, false)).await;

@@ -54,7 +54,7 @@ async fn put(region: &Region, owner: &str, replica: &Replica, payload: &'static 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_is_taken_only_if_it_is_what_it_says_and_may_come() {
+async fn a_version_is_accepted_only_if_it_is_intact_and_permitted() {
     let region = Region::new().await;
     let good = version(&region, Duration::ZERO, &[]);
 
@@ -95,7 +95,7 @@ async fn it_is_taken_only_if_it_is_what_it_says_and_may_come() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_that_comes_again_brings_later_tags_and_no_earlier_ones() {
+async fn a_resent_version_applies_newer_tags_and_no_older_ones() {
     let region = Region::new().await;
     let first = version(&region, Duration::ZERO, &[("first", 1)]);
     let with_tags = |name: &str, clock: u64| {
@@ -160,7 +160,7 @@ async fn the_outbox_ends_empty_whatever_becomes_of_its_rows() {
 
 /// The destination reports which versions it has before any content is sent.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_resync_sends_what_is_not_there() {
+async fn a_resync_sends_the_missing_versions() {
     let here = Region::new().await;
     let there_region = Region::new().await;
     let wire = Wire::to(&there_region, false);
@@ -215,7 +215,7 @@ async fn wait_until_empty(region: &Region) {
 
 /// The source version or the rule was deleted during the transfer. An upload that a client began is not dropped.
 #[tokio::test(flavor = "multi_thread")]
-async fn pieces_that_nobody_goes_on_with_are_dropped() {
+async fn abandoned_pieces_are_dropped() {
     let region = Region::new().await;
     let replica = version(&region, Duration::ZERO, &[]);
     let receiver = receiver(&region);

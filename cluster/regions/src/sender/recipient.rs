@@ -386,7 +386,7 @@ mod tests {
     use onggi_metadata::replication::DestinationId;
 
     #[tokio::test(start_paused = true)]
-    async fn pauses_grow_to_their_limit_and_end_with_a_success() {
+    async fn the_backoff_grows_to_its_limit_and_ends_with_a_success() {
         let backoff = Backoff::default();
         let destination_key = ((UserId(1), BucketId(1)), DestinationId(1));
         let mut lengths = Vec::new();
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_region_that_is_back_is_not_left_alone_any_longer() {
+    async fn the_backoff_ends_when_a_region_is_back() {
         let backoff = Backoff::default();
         let destination_key = ((UserId(1), BucketId(1)), DestinationId(1));
         assert!(!backoff.needs_probe(destination_key));

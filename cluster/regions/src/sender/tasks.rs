@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_work_runs_once_at_a_time_and_again_after_its_end() {
+    async fn a_task_runs_once_at_a_time_and_can_run_again_after_it_ends() {
         let tasks = SenderTasks::default();
         let bucket = (UserId(1), BucketId(1));
         let here = (bucket, DestinationId(1));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn those_that_run_end_and_no_other_begins() {
+    async fn a_stop_lets_running_tasks_end_and_starts_no_others() {
         let call = |number: usize| {
             let steps = async move {
                 for _ in 0..number {

@@ -52,7 +52,7 @@ async fn run_handshake(
 }
 
 #[tokio::test]
-async fn a_region_is_who_its_own_authority_says() {
+async fn a_region_is_identified_by_its_own_certificate_authority() {
     let [home, eu, us] = [1, 2, 3].map(authority);
     let known = [record("eu", 2, &eu), record("us", 3, &us)];
     let server = tls_of(1, &home);
@@ -63,7 +63,7 @@ async fn a_region_is_who_its_own_authority_says() {
 
 /// The operators of a region have the key of its authority, and can issue any certificate.
 #[tokio::test]
-async fn a_region_on_record_does_not_pass_for_another() {
+async fn a_registered_region_cannot_impersonate_another() {
     let [home, eu] = [1, 2].map(authority);
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::default();
@@ -87,7 +87,7 @@ async fn a_region_on_record_does_not_pass_for_another() {
 }
 
 #[tokio::test]
-async fn strangers_do_not_get_past_the_handshake() {
+async fn unknown_peers_fail_the_handshake() {
     let [home, eu, us] = [1, 2, 3].map(authority);
     let server = tls_of(1, &home);
     let known = [record("eu", 2, &eu)];
@@ -101,7 +101,7 @@ async fn strangers_do_not_get_past_the_handshake() {
 }
 
 #[tokio::test]
-async fn a_token_and_a_node_are_no_regions() {
+async fn certificates_of_tokens_and_nodes_are_not_accepted_as_regions() {
     let [home, eu] = [1, 2].map(authority);
     let server = tls_of(1, &home);
     let known = [record("eu", 2, &eu)];
@@ -120,7 +120,7 @@ async fn a_token_and_a_node_are_no_regions() {
 }
 
 #[test]
-fn a_region_that_was_added_again_is_another() {
+fn a_region_that_was_added_again_has_a_new_identity() {
     let record = record("eu", 2, &authority(2));
     let caller = RegionCaller::from_record(&record);
     assert!(caller.matches_record(&record));

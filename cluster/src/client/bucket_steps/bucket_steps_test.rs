@@ -70,7 +70,7 @@ async fn cluster(engine: &TestEngine) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_comes_and_goes() {
+async fn a_bucket_is_created_and_deleted() {
     let engine = TestEngine::new();
     let cluster = cluster(&engine).await;
     create_user(&cluster, "anna").await;
@@ -87,7 +87,7 @@ async fn a_bucket_comes_and_goes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_creation_that_was_cut_short_is_brought_to_its_end() {
+async fn an_interrupted_creation_is_completed() {
     for done_in_group in [false, true] {
         let engine = TestEngine::new();
         let cluster = cluster(&engine).await;
@@ -103,7 +103,7 @@ async fn a_creation_that_was_cut_short_is_brought_to_its_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_creation_that_was_cut_short_ends_with_the_lock_it_began_with() {
+async fn an_interrupted_creation_keeps_its_object_lock_setting() {
     let engine = TestEngine::new();
     let cluster = cluster(&engine).await;
     reserve(&cluster, true).await;
@@ -115,7 +115,7 @@ async fn a_creation_that_was_cut_short_ends_with_the_lock_it_began_with() {
 
 /// The client lost the response in a crash, and repeats the request.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_creation_that_is_asked_for_again_has_its_settings() {
+async fn a_repeated_creation_has_its_settings() {
     let engine = TestEngine::new();
     let cluster = cluster(&engine).await;
     let reserved = reserve(&cluster, false).await;
@@ -129,7 +129,7 @@ async fn a_creation_that_is_asked_for_again_has_its_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deletion_that_was_cut_short_is_brought_to_its_end() {
+async fn an_interrupted_deletion_is_completed() {
     let engine = TestEngine::new();
     let cluster = cluster(&engine).await;
     let Outcome::BucketCreated { bucket } = create(&cluster).await else { panic!("not created") };

@@ -67,7 +67,7 @@ async fn until_nothing_is_left(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_goes_with_all_files_if_that_is_said() {
+async fn a_user_is_deleted_with_all_files_on_request() {
     let engine = TestEngine::new();
     let cluster = cluster(&engine).await;
     make_bucket(&cluster, "anna--drive", false).await;
@@ -85,7 +85,7 @@ async fn a_user_goes_with_all_files_if_that_is_said() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_drive_keeps_nobody() {
+async fn an_empty_drive_does_not_block_the_removal() {
     let engine = TestEngine::new();
     let cluster = cluster(&engine).await;
     make_bucket(&cluster, "anna--drive", false).await;
@@ -95,7 +95,7 @@ async fn an_empty_drive_keeps_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_locked_keeps_the_user_and_all_other_buckets() {
+async fn a_locked_version_keeps_the_user_and_all_other_buckets() {
     let engine = TestEngine::new();
     let cluster = cluster(&engine).await;
     let archive = make_bucket(&cluster, "archive", true).await;
@@ -112,7 +112,7 @@ async fn what_is_locked_keeps_the_user_and_all_other_buckets() {
 
 /// The node stopped after some of the steps.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removal_that_was_cut_short_goes_on() {
+async fn an_interrupted_removal_resumes() {
     let engine = TestEngine::new();
     let cluster = cluster(&engine).await;
     let photos = make_bucket(&cluster, "photos", false).await;

@@ -94,7 +94,7 @@ fn a_majority_is_followed_at_once_unless_its_clocks_were_reset() {
 }
 
 #[test]
-fn a_machine_that_starts_beside_one_other_takes_what_was_agreed_or_stays_in_doubt() {
+fn a_machine_that_starts_beside_one_other_uses_the_agreed_time_or_stays_uncertain() {
     for machines in [2, 3, 7] {
         let mut machine = Machine::with_machines(machines);
         machine.restart(HOUR, 10 * HOUR);
@@ -184,7 +184,7 @@ fn a_clock_that_is_set_right_after_a_start_ends_the_wait() {
 }
 
 #[test]
-fn minutes_that_were_taken_for_a_reboot_can_be_taken_back() {
+fn minutes_that_were_attributed_to_a_reboot_can_be_corrected() {
     let mut machine = Machine::with_machines(1);
     machine.restart(60_000, 20 * MINUTE);
     machine.run_for(60_000);
@@ -210,7 +210,7 @@ fn a_small_step_waits_only_as_long_as_it_is() {
 }
 
 #[test]
-fn a_machine_whose_partner_is_gone_goes_on_like_the_only_one() {
+fn a_machine_whose_partner_is_gone_behaves_like_a_single_machine() {
     let mut machine = Machine::with_machines(2);
     machine.run_for(HOUR);
     machine.wrong_ms = 60 * DAY;

@@ -33,7 +33,7 @@ async fn count_with_a_hang(mut held: HeldView) -> std::result::Result<u64, Error
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_held_view_moves_only_if_its_reader_cannot_tell() {
+async fn a_held_view_advances_only_if_its_reader_cannot_see_a_difference() {
     let mut nodes = Nodes::bootstrap().await;
     for node in [NodeId(2), NodeId(3)] {
         nodes.admit(node).await;

@@ -136,7 +136,7 @@ impl Nodes {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_are_upgraded_one_at_a_time_and_newer_forms_come_after_the_last() {
+async fn nodes_are_upgraded_one_at_a_time_and_newer_formats_start_after_the_last() {
     let (mut nodes, bucket) = Nodes::three_old().await;
     for node in [FIRST, ALL[1]] {
         nodes.install(node, NEW).await;

@@ -327,7 +327,7 @@ async fn a_group_of_one_node_is_split_and_the_node_starts_again() {
 
 /// A node that has none of the groups uses a partition map that may be out of date, and reads through other nodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outsider_notices_nothing_of_a_split() {
+async fn a_node_outside_the_group_notices_nothing_of_a_split() {
     let mut nodes = Nodes::bootstrap().await;
     let buckets = nodes.make_buckets().await;
     let outsider = NodeId(2);
@@ -470,7 +470,7 @@ async fn the_leader_is_killed_at_any_step() {
 
 /// All nodes are killed in the middle of a split. No data is lost, and the split resumes by itself.
 #[tokio::test(flavor = "multi_thread")]
-async fn everybody_is_killed_at_any_step() {
+async fn all_nodes_are_killed_at_any_step() {
     let (mut nodes, buckets) = Nodes::three_with_buckets().await;
     for (round, after_ms) in [0, 30, 60, 90, 120].into_iter().enumerate() {
         let at = owner(3 * round as u64 + 1);

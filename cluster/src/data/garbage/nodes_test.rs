@@ -46,7 +46,7 @@ async fn a_download_through_another_node_outlasts_the_delete() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_download_begins_between_the_question_for_readers_and_the_freeing() {
+async fn no_download_begins_between_the_check_for_readers_and_the_freeing() {
     let nodes = nodes().await;
     let bytes = body(20 * CHUNK_BYTES as usize, 1);
     let content = nodes.node(1).put(&bytes).await.expect("stores");
@@ -70,7 +70,7 @@ async fn a_node_of_an_older_release_gets_the_whole_grace_period() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_that_broke_off_is_freed_at_once_and_a_finished_one_is_not() {
+async fn an_interrupted_upload_is_freed_at_once_and_a_finished_one_is_not() {
     let nodes = nodes().await;
     let mut writer = nodes.node(2).data.client().blob_writer(OWNER, false);
     writer.push(body(9 * CHUNK_BYTES as usize, 1)).await.expect("sends");
@@ -83,7 +83,7 @@ async fn an_upload_that_broke_off_is_freed_at_once_and_a_finished_one_is_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_moved_blob_goes_early_only_if_it_is_referenced_and_whole_on_the_new_disk() {
+async fn a_moved_blob_is_freed_early_only_if_it_is_referenced_and_whole_on_the_new_disk() {
     let nodes = nodes().await;
     let old = nodes.node(1);
     let new = nodes.node(2).engine.chunk_store();
@@ -110,7 +110,7 @@ async fn a_moved_blob_goes_early_only_if_it_is_referenced_and_whole_on_the_new_d
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_left_keeps_what_its_successor_lacks_and_tells_it() {
+async fn a_former_holder_keeps_what_its_successor_lacks_and_notifies_it() {
     let nodes = nodes().await;
     let bytes = body(2 * CHUNK_BYTES as usize + 5, 1);
     let content = nodes.node(1).put(&bytes).await.expect("stores");

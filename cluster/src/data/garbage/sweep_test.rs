@@ -169,7 +169,7 @@ impl Bench {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn orphans_go_after_the_grace_period_and_referenced_blobs_stay() {
+async fn orphans_are_freed_after_the_grace_period_and_referenced_blobs_stay() {
     let directory = TestEngine::new();
     let bench = Bench::new(&directory).await;
     let orphan = bench.store(1).await;
@@ -203,7 +203,7 @@ async fn a_blob_that_is_still_written_or_just_was_is_left_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_freed_on_what_may_be_an_old_state_and_what_moved_away_goes() {
+async fn nothing_is_freed_on_possibly_stale_state_and_moved_blobs_are_freed() {
     let directory = TestEngine::new();
     let bench = Bench::new(&directory).await;
     let orphan = bench.store(1).await;
@@ -226,7 +226,7 @@ async fn nothing_is_freed_on_what_may_be_an_old_state_and_what_moved_away_goes()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_blob_goes_in_seconds_unless_it_is_being_read() {
+async fn a_deleted_blob_is_freed_in_seconds_unless_it_is_being_read() {
     let directory = TestEngine::new();
     let bench = Bench::new(&directory).await;
     let unread = bench.store(1).await;

@@ -163,7 +163,7 @@ mod tests {
     use crate::peer::NoPeers;
 
     #[test]
-    fn the_bytes_of_the_question_and_of_the_answer() {
+    fn the_bytes_of_the_request_and_of_the_response() {
         let hex = |bytes: Bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let request = Request { group: GroupId(3), wanted: 0x0102 };
         expect!["01038202"].assert_eq(&hex(request.to_bytes()));
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_keeps_its_entry_until_it_is_asked_no_more() {
+    fn a_backfill_request_keeps_its_entry_until_it_is_no_longer_repeated() {
         let backfills = Backfills::new(Arc::new(NoPeers));
         let start = Instant::now();
         let ask =

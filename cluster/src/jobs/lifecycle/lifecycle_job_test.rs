@@ -40,7 +40,7 @@ async fn marks(cluster: &Cluster) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_is_followed_until_it_is_gone() {
+async fn lifecycle_rules_are_applied_until_the_bucket_is_deleted() {
     let engine = TestEngine::new();
     let cluster = start(&engine).await;
     initialize(&cluster).await;
@@ -85,7 +85,7 @@ async fn a_bucket_is_followed_until_it_is_gone() {
 }
 
 #[test]
-fn uploads_of_clients_end_and_those_of_other_regions_do_not() {
+fn uploads_of_clients_expire_and_those_of_other_regions_do_not() {
     let rule = LifecycleRule {
         id: "r".to_owned(),
         enabled: true,

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_whole_then_hours_days_and_months() {
+    fn thinning_keeps_the_last_day_whole_then_one_per_hour_day_and_month() {
         let now_ms = 20_000 * DAY_MS;
         let often: Vec<u64> = (1..=60 * 72).map(|step| step * 20 * 60_000).collect();
         let seldom: Vec<u64> = (61..=1_100).map(|days| days * DAY_MS).collect();
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_stays_left() {
+    fn thinning_is_idempotent() {
         let now_ms = 20_000 * DAY_MS;
         let ages: Vec<u64> = (1..=60 * 72).map(|step| step * 20 * 60_000).collect();
         let once = kept(now_ms, &ages);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn files_do_not_share_spans_and_labels_stay() {
+    fn each_file_is_thinned_separately_and_labelled_revisions_stay() {
         let now_ms = 20_000 * DAY_MS;
         let mut thinning = Thinning::new(now_ms);
         let old = revision(now_ms - 2 * DAY_MS, "");

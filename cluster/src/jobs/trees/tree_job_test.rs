@@ -69,7 +69,7 @@ async fn find(cluster: &Cluster, bucket: BucketId, at: &str) -> EntryId {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_past_its_time_goes() {
+async fn expired_items_are_removed() {
     let engine = TestEngine::new();
     let cluster = start(&engine).await;
     initialize(&cluster).await;
@@ -108,7 +108,7 @@ async fn what_is_past_its_time_goes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_by_parts_lives_as_long_as_parts_come() {
+async fn a_multipart_upload_lives_as_long_as_parts_arrive() {
     let engine = TestEngine::new();
     let cluster = start(&engine).await;
     initialize(&cluster).await;
@@ -158,7 +158,7 @@ async fn an_upload_by_parts_lives_as_long_as_parts_come() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_revision_goes_when_it_was_replaced_long_ago() {
+async fn an_old_revision_is_removed_when_it_was_replaced_long_ago() {
     let engine = TestEngine::new();
     let cluster = start(&engine).await;
     initialize(&cluster).await;

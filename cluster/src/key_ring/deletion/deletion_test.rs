@@ -88,7 +88,7 @@ async fn create_disabled_key(ring: &KeyRing) -> SealedKey {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_behind_the_search_stops_the_deletion() {
+async fn a_lock_that_is_set_behind_the_scan_stops_the_deletion() {
     let engine = TestEngine::new();
     let store = Store::new(&engine).await;
     let searched = store.begin_deletion().await;

@@ -86,7 +86,7 @@ fn a_region_is_a_client_and_a_server_and_its_token_a_client() {
 }
 
 #[test]
-fn another_authority_is_not_believed_even_of_the_same_cluster() {
+fn another_authority_is_not_trusted_even_for_the_same_cluster() {
     let ours = Authority::create(CLUSTER, NOW_MS).unwrap();
     let theirs = Authority::create(CLUSTER, NOW_MS).unwrap();
     let public_key = PeerKey::generate().unwrap().public_key().unwrap();
@@ -95,7 +95,7 @@ fn another_authority_is_not_believed_even_of_the_same_cluster() {
 }
 
 #[test]
-fn the_sealed_authority_goes_on_issuing_elsewhere_and_later() {
+fn the_sealed_authority_issues_certificates_on_another_node_and_later() {
     let record = Authority::create(CLUSTER, NOW_MS).unwrap().seal(&secret_box()).unwrap();
     let opened = Authority::open(CLUSTER, &record, &secret_box()).unwrap();
     assert_eq!(opened.certificate(), &record.certificate);
@@ -111,7 +111,7 @@ fn the_sealed_authority_goes_on_issuing_elsewhere_and_later() {
 }
 
 #[test]
-fn keys_are_not_printed_and_damaged_ones_not_taken() {
+fn keys_are_not_printed_and_damaged_keys_are_refused() {
     let authority = Authority::create(CLUSTER, NOW_MS).unwrap();
     let join = authority.issue_join(TokenId([5; 16]), NOW_MS, NOW_MS + HOUR_MS).unwrap();
     assert_eq!(format!("{authority:?} {join:?} {:?}", join.key), "Authority(…) PeerCredentials(…) PeerKey(…)");

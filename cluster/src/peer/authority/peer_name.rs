@@ -88,7 +88,7 @@ mod tests {
     const CLUSTER: &str = "0123456789abcdef0123456789abcdef";
 
     #[test]
-    fn a_name_comes_back() {
+    fn a_peer_name_round_trips() {
         let cluster = 0x0123_4567_89ab_cdef_0123_4567_89ab_cdef_u128.to_be_bytes();
         for (bearer, text) in [
             (Caller::Node(NodeId(u64::MAX)), format!("node-18446744073709551615.{CLUSTER}.onggi")),
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_nobody() {
+    fn malformed_peer_names_are_refused() {
         for bad in [
             String::new(),
             "onggi".to_owned(),
@@ -130,7 +130,7 @@ mod region_name_tests {
     const CLUSTER: &str = "0123456789abcdef0123456789abcdef";
 
     #[test]
-    fn a_name_comes_back_and_is_no_peer() {
+    fn a_region_name_round_trips_and_is_no_peer_name() {
         let cluster = 0x0123_4567_89ab_cdef_0123_4567_89ab_cdef_u128.to_be_bytes();
         for (token, text) in [
             (None, format!("region.{CLUSTER}.onggi")),
@@ -144,7 +144,7 @@ mod region_name_tests {
     }
 
     #[test]
-    fn anything_else_is_nobody() {
+    fn malformed_region_names_are_refused() {
         for bad in [
             String::new(),
             format!("region.{CLUSTER}"),

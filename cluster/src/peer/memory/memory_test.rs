@@ -43,7 +43,7 @@ async fn a_call_takes_both_delays_and_its_answer_comes_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handler_s_error_comes_back_with_its_kind_and_text() {
+async fn a_handler_error_is_returned_with_its_kind_and_text() {
     let (network, peers) = two_nodes(NetworkOptions::default());
     let full = |_: Caller, _: Bytes| -> BoxFuture<'static, Result<Payload>> {
         Box::pin(async { Err(Error::new(ErrorKind::Full, "the disk is full")) })
@@ -77,7 +77,7 @@ async fn calls_are_handled_in_the_order_of_call_whatever_their_delays_and_polls(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cut_in_either_direction_leaves_the_outcome_open_until_it_heals() {
+async fn a_partition_in_either_direction_leaves_the_outcome_unknown_until_it_heals() {
     let (network, peers) = two_nodes(NetworkOptions::default());
     for (from, to) in [(ANNA, BERTA), (BERTA, ANNA)] {
         network.cut(from, to);
@@ -92,7 +92,7 @@ async fn a_cut_in_either_direction_leaves_the_outcome_open_until_it_heals() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_down_refuses_and_one_that_goes_down_breaks_what_is_on_its_way() {
+async fn a_node_that_is_down_refuses_calls_and_one_that_goes_down_fails_those_in_flight() {
     let (network, peers) = two_nodes(NetworkOptions::default());
     let stuck = |_: Caller, _: Bytes| -> BoxFuture<'static, Result<Payload>> { Box::pin(std::future::pending()) };
     network.serve(BERTA, Handlers::new().with(Method::PING, stuck));

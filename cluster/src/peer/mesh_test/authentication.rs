@@ -16,7 +16,7 @@ use crate::peer::frame::{FRAME_BYTES_MAX, Frame, Outgoing};
 use crate::peer::{AddressBook, Caller, Class, InvitedCall, Method, PeerEntry, Transport, tls};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_shows_no_certificate_gets_no_answer() {
+async fn a_peer_without_a_certificate_gets_no_response() {
     let cluster = Cluster::start(handlers()).await;
     // Without TLS.
     let mut plain = TcpStream::connect(&cluster.berta_address).await.expect("connects");
@@ -63,7 +63,7 @@ async fn certificates_of_another_authority_are_refused_on_both_sides() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_right_certificate_with_a_wrong_hello_is_refused_and_told_why() {
+async fn a_valid_certificate_with_a_wrong_hello_is_refused_with_the_reason() {
     let cluster = Cluster::start(handlers()).await;
     let anna = || credentials(&cluster.authority, ANNA);
     let hello = Hello::new(CLUSTER, ANNA, disk(ANNA), Class::Control, "test");

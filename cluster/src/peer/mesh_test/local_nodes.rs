@@ -16,7 +16,7 @@ use crate::peer::{
 
 /// Carla and Berta share a port, and a process.
 #[tokio::test]
-async fn nodes_of_one_process_share_a_port_and_spare_each_other_the_network() {
+async fn nodes_of_one_process_share_a_port_and_bypass_the_network() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let address = listener.local_addr().expect("address").to_string();
     let carla = NodeId(3);

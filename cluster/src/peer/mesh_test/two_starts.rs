@@ -14,7 +14,7 @@ use crate::peer::{AddressBook, Handlers, Mesh, Method, PeerEntry, Transport};
 
 /// A copy of a data directory has everything that proves the identity of a node.
 #[tokio::test(flavor = "multi_thread")]
-async fn of_a_node_that_runs_twice_one_is_let_in() {
+async fn only_one_instance_of_a_node_that_runs_twice_is_admitted() {
     let cluster = Cluster::start(handlers()).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let entry = PeerEntry { address: listener.local_addr().expect("address").to_string(), disk: disk(BERTA) };
@@ -38,7 +38,7 @@ async fn of_a_node_that_runs_twice_one_is_let_in() {
 
 /// The connections of the earlier process may stay open after a power loss or a network failure.
 #[tokio::test(start_paused = true)]
-async fn a_start_that_fell_silent_makes_way_for_the_next() {
+async fn an_instance_that_fell_silent_is_replaced_by_the_next() {
     let berta = mesh(&authority(CLUSTER), BERTA, AddressBook::new(BTreeMap::new()));
     let server = Server::new(berta, Handlers::new(), CancellationToken::new());
     let first = server.register_connection(ANNA, 1).expect("is let in");

@@ -58,7 +58,7 @@ fn a_replica_is_outdated_if_a_longer_log_has_taken_its_vote() {
 }
 
 #[test]
-fn the_one_that_is_left_takes_over_what_has_no_majority() {
+fn the_sole_survivor_takes_over_groups_without_a_majority() {
     check(
         &["1: 0=1,2,3@7.90 3=1,2,3@2.5 4=1@1.8"],
         &[2, 3],
@@ -71,7 +71,7 @@ fn the_one_that_is_left_takes_over_what_has_no_majority() {
 }
 
 #[test]
-fn of_several_that_are_left_the_one_that_has_most_takes_over() {
+fn the_survivor_with_the_longest_log_takes_over() {
     // A later term beats a longer log.
     check(
         &["1: 3=1,2,3,4,5@2.50", "2: 3=1,2,3,4,5@3.40"],
@@ -90,7 +90,7 @@ fn of_several_that_are_left_the_one_that_has_most_takes_over() {
 }
 
 #[test]
-fn a_majority_that_is_left_needs_no_help() {
+fn a_surviving_majority_needs_no_takeover() {
     check(
         &["1: 3=1,2,3@2.5", "2: 3=1,2,3@2.9"],
         &[3],
@@ -117,7 +117,7 @@ fn a_majority_that_is_left_needs_no_help() {
 }
 
 #[test]
-fn a_higher_vote_is_passed_also_where_the_log_is_short() {
+fn the_new_term_exceeds_a_higher_vote_even_on_a_short_log() {
     let mut voted = report("2: 3=1,2,3,4,5@2.4");
     voted.replicas[0].term = 11;
     expect![[r#"
@@ -127,7 +127,7 @@ fn a_higher_vote_is_passed_also_where_the_log_is_short() {
 }
 
 #[test]
-fn learners_do_not_take_over_and_what_nobody_has_is_named() {
+fn learners_do_not_take_over_and_groups_without_a_replica_are_named() {
     let mut one = report("1: 0=1,2,3@7.90 3=2,3,4@2.5");
     let group = |group, voters: [u64; 3]| PlacedGroup { group, voters: voters.into() };
     one.placed = vec![group(0, [1, 2, 3]), group(3, [2, 3, 4]), group(5, [2, 3, 4])];
@@ -144,7 +144,7 @@ fn learners_do_not_take_over_and_what_nobody_has_is_named() {
 }
 
 #[test]
-fn what_does_not_belong_together_is_refused() {
+fn inconsistent_reports_are_refused() {
     let two = "2: 3=1,2,3@2.5";
     let mut other = report(two);
     other.cluster = "d".into();

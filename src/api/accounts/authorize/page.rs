@@ -178,12 +178,12 @@ mod tests {
     use crate::authorize::page::{alert, sentence};
 
     #[test]
-    fn a_problem_is_said_in_a_sentence() {
+    fn a_problem_is_shown_as_a_sentence() {
         assert_eq!(sentence("the token is not valid"), "The token is not valid.");
     }
 
     #[test]
-    fn a_name_in_a_korean_refusal_stays_text() {
+    fn a_name_in_a_korean_refusal_is_escaped() {
         let message = onggi_formats::reason::Reason::ProviderRefused { error: "<b>{rest}".into() }.message("refused");
         let text = alert(Language::Korean, "denied", &message);
         assert!(text.ends_with(">ID 공급자가 로그인을 거부했습니다. (`&lt;b&gt;{rest}`)</p>"), "{text}");

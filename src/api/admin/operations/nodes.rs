@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_are_counted_by_where_they_are_and_shall_be() {
+    fn copies_are_counted_by_current_and_target_placement() {
         let nodes = nodes(&layout(), &progress(), |_| true);
         let counts: Vec<_> =
             nodes.iter().map(|node| (node.id, node.groups, node.groups_to_come, node.groups_to_go, node.up)).collect();

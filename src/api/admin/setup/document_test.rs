@@ -8,7 +8,7 @@ fn parse(text: &str) -> Result<Document> {
 }
 
 #[test]
-fn values_come_from_the_document_or_from_what_it_names() {
+fn values_come_from_the_document_or_from_its_references() {
     let document = parse(
         "[users.ana]\nquota = “1GiB”\n[iam_users.app]\nowner = 'ana'\n\
          [keys.app]\niam_user = 'app'\nsecret = { file = 'app' }\nexpires = 2020-01-31\n\

@@ -40,7 +40,7 @@ fn a_part_may_have_no_headers_and_a_file_no_bytes() {
 }
 
 #[test]
-fn what_is_cut_off_is_no_file() {
+fn a_truncated_body_is_no_file() {
     for end in 0..CRLF.len() - 2 {
         assert!(parts(&CRLF[..end], 7).is_err(), "cut at {end}");
     }
@@ -56,7 +56,7 @@ fn nothing_follows_the_file() {
 }
 
 #[test]
-fn what_is_refused() {
+fn malformed_bodies_are_refused() {
     assert_eq!(parts(b"--b8\r\n\r\n", 3).unwrap_err(), MultipartError::NoFirstBoundary.to_string());
     assert_eq!(parts(b"--b7\r\n\r\n{}\r\n--b7--", 3).unwrap_err(), MultipartError::NoFile.to_string());
     let long = [b"--b7\r\n\r\n", &vec![b' '; DOCUMENT_BYTES_MAX + 1][..], b"\r\n--b7\r\n\r\n\r\n--b7--"].concat();
@@ -76,7 +76,7 @@ fn boundaries() {
 
 proptest! {
     #[test]
-    fn any_file_comes_back(file in prop::collection::vec(prop::sample::select(b"\r\n-b7x".to_vec()), 0..200), piece_bytes in 1..50usize) {
+    fn files_round_trip(file in prop::collection::vec(prop::sample::select(b"\r\n-b7x".to_vec()), 0..200), piece_bytes in 1..50usize) {
         prop_assume!(find(&[b"\r\n", &file[..]].concat(), b"\r\n--b7").is_none());
         let body = [&b"--b7\r\n\r\n{}\r\n--b7\r\n\r\n"[..], &file, b"\r\n--b7--"].concat();
         prop_assert_eq!(parts(&body, piece_bytes).unwrap().2, file);

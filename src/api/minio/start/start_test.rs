@@ -25,7 +25,7 @@ fn check(command: &str, variables: &[(&str, &str)]) -> String {
 const LOCAL: &str = "minio server /none --address 127.0.0.1:1";
 
 #[test]
-fn only_minios_starts_are_taken() {
+fn only_minio_command_lines_are_recognized() {
     for own in ["onggi server", "onggi server --data-dir d", "onggi admin status", "minio admin status"] {
         assert!(start(own, &[]).is_none(), "{own}");
     }
@@ -53,7 +53,7 @@ fn minios_settings_are_defaults_for_its_variables() {
 }
 
 #[test]
-fn a_kms_key_that_comes_after_the_takeover_is_told_how_to_get_the_rest() {
+fn a_kms_key_that_is_added_after_the_takeover_gets_advice_on_importing_the_rest() {
     let disk = tempfile::tempdir().unwrap();
     for (folder, file) in [(".minio.sys", "format.json"), (".onggi", "master-key")] {
         std::fs::create_dir(disk.path().join(folder)).unwrap();
@@ -110,7 +110,7 @@ fn the_variables_of_the_image_do_not_move_the_data_or_the_ports() {
 }
 
 #[test]
-fn root_gets_no_password_that_nobody_meant_or_that_cannot_be_set() {
+fn root_gets_no_default_or_invalid_password() {
     let data = tempfile::tempdir().unwrap();
     std::fs::write(data.path().join("drive.json"), "").unwrap();
     let command = format!("onggi server {} --address 127.0.0.1:1", data.path().display());
@@ -122,7 +122,7 @@ fn root_gets_no_password_that_nobody_meant_or_that_cannot_be_set() {
 }
 
 #[test]
-fn what_would_have_protected_something_stops_the_start() {
+fn an_unsupported_security_setting_stops_the_start() {
     for (name, value) in [
         ("MINIO_KMS_KES_ENDPOINT", "https://kes.example"),
         ("MINIO_KMS_SECRET_KEY", "key:c2hvcnQ="),

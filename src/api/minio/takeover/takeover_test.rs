@@ -91,7 +91,7 @@ fn only_folders_that_minio_did_not_make_become_buckets() {
 }
 
 #[test]
-fn nothing_is_removed_that_was_not_taken_over_unless_forced() {
+fn files_that_were_not_taken_over_are_removed_only_by_force() {
     let disk = Disk::new(ERASURE, &["jars/k/xl.meta", PART]);
     disk.keep(Record::default());
     assert!(disk.remove(true).contains("no readable record"));
@@ -108,7 +108,7 @@ fn nothing_is_removed_that_was_not_taken_over_unless_forced() {
 }
 
 #[test]
-fn a_removal_goes_on_after_a_kill_and_keeps_the_files_of_others() {
+fn a_removal_resumes_after_a_kill_and_keeps_unrelated_files() {
     let disk = Disk::new(ERASURE, &[PART, "jars/old/xl.json", "jars/old/part.1", "jars/part.2", "other/xl.meta"]);
     std::os::unix::fs::symlink(disk.path("other"), disk.path("jars/link")).unwrap();
     disk.keep(complete());

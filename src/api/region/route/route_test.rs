@@ -136,7 +136,7 @@ async fn start_counting_relay(address: SocketAddr) -> (SocketAddr, Arc<AtomicUsi
 }
 
 #[tokio::test]
-async fn a_call_carries_a_head_and_bytes_and_brings_an_answer_or_a_reason() {
+async fn a_call_carries_a_head_and_a_payload_and_returns_a_response_or_an_error() {
     let pair = Pair::new();
     let route = pair.route(&[pair.serve().await]);
     assert_eq!(route.call("put", message(0, 0)).await.unwrap(), "put head 0");
@@ -164,7 +164,7 @@ async fn a_call_takes_a_few_round_trips_however_much_it_carries() {
 }
 
 #[tokio::test]
-async fn a_region_that_is_down_is_told_at_once_and_another_address_is_found() {
+async fn a_region_that_is_down_fails_fast_and_another_address_is_tried() {
     let pair = Pair::new();
     let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let route = pair.route(&[closed]);
@@ -193,7 +193,7 @@ async fn a_region_that_is_back_is_found_soon_however_long_it_was_away() {
 
 /// The peer's kernel buffers are full and no data moves, as on a link that is cut.
 #[tokio::test]
-async fn a_call_on_a_dead_connection_fails_before_others_that_do_not_move() {
+async fn a_call_on_a_dead_connection_fails_before_the_stall_timeout() {
     let pair = Pair::new();
     let route = pair.route(&[pair.serve().await]);
     let error = route.call("silent", message(64, 1 << 20)).await.unwrap_err();
@@ -202,7 +202,7 @@ async fn a_call_on_a_dead_connection_fails_before_others_that_do_not_move() {
 }
 
 #[tokio::test]
-async fn a_stranger_is_told_that_it_is_one() {
+async fn an_unknown_region_gets_an_error_that_says_so() {
     let pair = Pair::new();
     let stranger = Pair::new();
     let address = pair.serve().await;
@@ -216,7 +216,7 @@ async fn a_stranger_is_told_that_it_is_one() {
 }
 
 #[tokio::test]
-async fn a_call_that_does_not_move_is_given_up() {
+async fn a_stalled_call_times_out() {
     let pair = Pair::new();
     let route = pair.route(&[pair.serve().await]);
     route.call("put", message(0, 0)).await.unwrap();

@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn cache_is_bounded_and_knows_the_secret() {
+    fn the_cache_is_bounded_and_depends_on_the_secret() {
         let keys = SigningKeys::default();
         let credential = |region: String| Credential {
             access_key: "a".to_owned(),

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn scope_must_be_ours() {
+    fn the_credential_scope_must_match_this_server() {
         let credential = |text| Credential::parse(text).unwrap();
         let code = ErrorCode::AuthorizationHeaderMalformed;
         let any = AuthOptions::default();

@@ -186,7 +186,7 @@ mod tests {
     use crate::error::ErrorCode;
 
     #[test]
-    fn a_block_comes_back_as_it_was_set() {
+    fn a_public_access_block_round_trips() {
         let block = PublicAccessBlock { block_public_policy: true, ignore_public_acls: true, ..Default::default() };
         assert_eq!(parse_public_access_block(public_access_block(block).as_bytes()).unwrap(), block);
         let code = |inner: &str| {
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ownership_comes_back_as_it_was_set() {
+    fn ownership_controls_round_trip() {
         for (ownership, name) in OWNERSHIPS {
             let document = ownership_controls(ownership).unwrap();
             assert!(document.contains(&format!("<ObjectOwnership>{name}</ObjectOwnership>")), "{document}");

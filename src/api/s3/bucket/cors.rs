@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn one_star_is_any_text() {
+    fn one_wildcard_matches_any_text() {
         assert!(matches("*", "") && matches("a*", "a") && matches("a*b", "ab") && matches("a*b", "axxb"));
         assert!(!matches("ab*ba", "aba") && !matches("a", "A") && !matches("", "a"));
     }
@@ -417,7 +417,7 @@ mod cors_tests {
     }
 
     #[test]
-    fn refused() {
+    fn invalid_rules_are_refused() {
         let get = "<AllowedMethod>GET</AllowedMethod>";
         let any = "<AllowedOrigin>*</AllowedOrigin>";
         assert_eq!(checked(get), "MalformedXML");

@@ -306,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_of_clients() {
+    fn customer_key_headers() {
         let key = STANDARD.encode([7; 32]);
         let md5 = CustomerKey::new(&[7; 32]).md5;
         let parse = |over_tls, values: [&str; 3]| {

@@ -333,7 +333,7 @@ mod tests {
     use onggi_services::Expiry;
 
     #[test]
-    fn an_expiry_is_told_as_amazon_does() {
+    fn the_expiration_header_matches_amazon_s3() {
         let mut headers = HeaderMap::new();
         write(None, &mut headers);
         assert!(headers.is_empty());

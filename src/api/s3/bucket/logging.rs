@@ -521,7 +521,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_are_given_back() {
+    fn settings_round_trip() {
         for keys in [LogKeys::Simple, LogKeys::ByDayOfRequest, LogKeys::ByDayOfDelivery] {
             let target = Some(LogTarget { bucket: "logs".to_owned(), prefix: "a/ <b>".to_owned(), keys });
             assert_eq!(parse_status(status(target.as_ref()).as_bytes()).unwrap(), target);

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_come_back_as_they_were() {
+    fn rules_round_trip() {
         assert_eq!(check("").unwrap(), []);
         let both = affix("Prefix", " in/") + &affix("suffix", ".jpg");
         let rules = check(&(filtered("s3:ObjectCreated:*", &both) + &filtered("s3:ObjectRemoved:Delete", ""))).unwrap();
@@ -196,7 +196,7 @@ mod tests {
 
     /// Each write reads the whole rule, and its ID is part of each queued event.
     #[test]
-    fn a_rule_stays_small() {
+    fn the_size_of_a_rule_is_limited() {
         let repeated = "<Event>s3:ObjectCreated:*</Event><Event>s3:ObjectRemoved:*</Event>".repeat(1000);
         let rules = check(&rule(&format!("{QUEUE}{repeated}"))).unwrap();
         assert_eq!(rules[0].events, ["s3:ObjectCreated:*", "s3:ObjectRemoved:*"]);
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_would_do_is_refused() {
+    fn unsupported_or_invalid_rules_are_refused() {
         let created = format!("{QUEUE}<Event>s3:ObjectCreated:*</Event>");
         let other_queue = created.replace("orders:webhook", "orders:kafka");
         let many: String =

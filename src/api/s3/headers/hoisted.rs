@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn checksums_of_a_body_that_was_not_there_say_nothing() {
+    fn checksums_of_the_empty_body_at_signing_are_ignored() {
         let query = "x-amz-checksum-crc32=AAAAAA%3D%3D&x-amz-sdk-checksum-algorithm=CRC32&x-amz-checksum-mode=ENABLED";
         assert_eq!(hoisted(Operation::PutObject, query, &[]), "x-amz-checksum-mode: ENABLED");
         assert_eq!(hoisted(Operation::UploadPart, query, &[]), "x-amz-checksum-mode: ENABLED");

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn other_alphabets_come_back_as_encoded_words() {
+    fn non_ascii_values_are_returned_as_encoded_words() {
         let given = headers(&[
             ("x-amz-meta-raw", "Grüße".as_bytes()),
             ("x-amz-meta-latin", b"Gr\xfc\xdfe"),
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn two_kilobytes_in_all() {
+    fn user_metadata_is_limited_to_two_kilobytes() {
         let fits = vec![b'v'; 2044];
         assert!(parse(&headers(&[("x-amz-meta-name", &fits)])).is_ok());
         let over = headers(&[("x-amz-meta-name", &fits), ("x-amz-meta-b", b"")]);
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn words() {
+    fn encoded_words_are_decoded() {
         assert_eq!(decode("plain = ? text"), "plain = ? text");
         assert_eq!(decode("=?UTF-8?Q?Gr=C3=BC=C3=9Fe_an?= Bob"), "Grüße an Bob");
         assert_eq!(decode("=?utf-8*de?b?R3LDvMOfZQ==?="), "Grüße");
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_words_stay() {
+    fn malformed_encoded_words_stay_unchanged() {
         for text in [
             "=?",
             "=?UTF-8?",
@@ -217,7 +217,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(200))]
         #[test]
-        fn any_text_comes_back(text in "[^=]{0,40}") {
+        fn any_text_round_trips(text in "[^=]{0,40}") {
             assert_eq!(decode(&encode(&text)), text);
         }
 

@@ -19,7 +19,7 @@ fn answer(operation: Operation, name: &str, value: &'static str) -> &'static str
 }
 
 #[test]
-fn headers_that_ask_for_what_is_not_there() {
+fn headers_that_request_unsupported_features() {
     let put = |name, value| answer(Operation::PutObject, name, value);
     assert_eq!(put("x-amz-server-side-encryption", "AES256"), "accepted");
     assert_eq!(put("x-amz-server-side-encryption", "aws:kms:dsse"), "NotImplemented");
@@ -33,7 +33,7 @@ fn headers_that_ask_for_what_is_not_there() {
 }
 
 #[test]
-fn headers_that_say_what_is_so_anyway() {
+fn headers_that_request_the_default_behaviour_are_accepted() {
     let put = |name, value| answer(Operation::PutObject, name, value);
     assert_eq!(answer(Operation::UploadPart, "x-amz-acl", "bucket-owner-full-control"), "accepted");
     assert_eq!(put("x-amz-storage-class", "STANDARD"), "accepted");
@@ -43,7 +43,7 @@ fn headers_that_say_what_is_so_anyway() {
 }
 
 #[test]
-fn headers_of_uploads_are_passed_over_where_nothing_is_stored() {
+fn upload_headers_are_ignored_where_nothing_is_stored() {
     use Operation::{AbortMultipartUpload, DeleteObject, DeleteObjects, GetObjectTagging, HeadBucket, ListObjectsV2};
     for (name, value) in [
         ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
@@ -76,7 +76,7 @@ fn a_root_may_have_another_name_but_not_that_of_another_document() {
 }
 
 #[test]
-fn a_feature_that_is_off_asks_for_nothing() {
+fn an_element_that_disables_a_feature_is_accepted() {
     let with = |more: &str| format!("<VersioningConfiguration><Status/>{more}</VersioningConfiguration>");
     let answer = |more| parse(with(more).as_bytes(), "VersioningConfiguration").map_err(|error| error.code);
     assert_eq!(answer("<ExcludeFolders>false</ExcludeFolders><ExcludedPrefixes/>"), answer(""));
@@ -108,7 +108,7 @@ fn document(elements: &[DocumentElement], element: &str, inner: &str) -> String 
 }
 
 #[test]
-fn no_element_is_passed_over_at_any_depth() {
+fn no_element_is_silently_ignored_at_any_depth() {
     for (_, elements) in documents() {
         let root = elements[0].0;
         for (element, taken, refused) in elements {

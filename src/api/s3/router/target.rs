@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_is_not_there() {
+    fn other_s3_control_routes_are_refused() {
         let account = Some("000000000000");
         assert_eq!(routed(&Method::GET, "/v20180820/configuration/publicAccessBlock", account), "MethodNotAllowed");
         let access_point = "/v20180820/tags/arn%3Aaws%3As3%3Aeu-west-1%3A000000000000%3Aaccesspoint%2Fa";

@@ -82,7 +82,7 @@ fn unknown_sub_resources_never_fall_through() {
 }
 
 #[test]
-fn what_clients_send_by_habit_is_ignored() {
+fn harmless_parameters_that_clients_add_are_ignored() {
     assert_eq!(routed("GET", "/bucket?list-type=2&x-id=ListObjectsV2&allow-unordered=true", &[]), "ListObjectsV2");
     assert_eq!(routed("GET", "/bucket/key?x-id=GetObject&X-Amz-Signature=1&response-expires=x", &[]), "GetObject");
     for version in ["v=1628838452", "1628838452,0.5186,0.1988", "1628838452", "v2", "iefix"] {

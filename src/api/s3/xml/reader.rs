@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn refused() {
+    fn malformed_documents_are_refused() {
         let deep = format!("{}{}", "<A>".repeat(1000), "</A>".repeat(1000));
         let wide = format!("<A>{}</A>", "<A/>".repeat(ELEMENTS_MAX));
         let bomb = r#"<!DOCTYPE A [<!ENTITY a "aaaa"><!ENTITY b "&a;&a;">]><A>&b;</A>"#;
@@ -95,7 +95,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(200))]
         #[test]
-        fn what_is_written_is_read(text in "[\\t\\n\\r -~é🎉]{0,40}") {
+        fn written_xml_is_read_back(text in "[\\t\\n\\r -~é🎉]{0,40}") {
             let document = XmlWriter::root("A", |xml| xml.text("B", &text));
             assert_eq!(&read(document.as_bytes()).unwrap().child("B").unwrap().text, &text);
         }

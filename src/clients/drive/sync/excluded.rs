@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_understood_or_stops_the_sync() {
+    fn an_invalid_ignore_file_stops_the_sync() {
         let dir = tempfile::tempdir().unwrap();
         let lines = "\u{feff}secrets.env\r\n.\\build\\cache\\\r\nRE\u{301}SUME\u{301}*\r\n“My\u{a0}Files”\r\n";
         let utf16: Vec<u8> = lines.encode_utf16().flat_map(u16::to_le_bytes).collect();

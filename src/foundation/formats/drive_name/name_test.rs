@@ -14,7 +14,7 @@ fn check_names(names: &[&str], expected: Expect) {
 }
 
 #[test]
-fn names_that_are_one() {
+fn equivalent_names_compare_equal() {
     check_names(
         &[
             "Straße",
@@ -52,7 +52,7 @@ fn names_that_are_one() {
 }
 
 #[test]
-fn names_that_no_system_takes_or_only_some() {
+fn names_that_are_invalid_on_all_or_some_systems() {
     let long = "é".repeat(128);
     check_names(
         &[
@@ -166,7 +166,7 @@ fn paths() {
 
 proptest! {
     #[test]
-    fn composed_or_not_in_any_case_is_one_name(text in "\\PC{1,40}") {
+    fn names_are_equal_across_normalization_and_case(text in "\\PC{1,40}") {
         let name = normalize_part(&text);
         let decomposed = DecomposingNormalizer::new_nfd().normalize(&text).into_owned();
         prop_assert_eq!(&normalize_part(&decomposed).key, &name.key);
@@ -176,7 +176,7 @@ proptest! {
 
     /// An accepted path is accepted again in the form in which it is shown, and has the same meaning.
     #[test]
-    fn what_is_shown_can_be_given_back(text in "(/[\\PC--[/]]{1,20}){1,5}") {
+    fn a_displayed_name_can_be_parsed_again(text in "(/[\\PC--[/]]{1,20}){1,5}") {
         if let Ok(path) = tree_path(&text) {
             prop_assert_eq!(&tree_path(&path_text(&path)).unwrap(), &path);
         }

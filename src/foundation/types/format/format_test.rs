@@ -77,18 +77,18 @@ fn samples() -> impl Strategy<Value = Sample> {
 
 proptest! {
     #[test]
-    fn what_was_written_is_read(sample in samples()) {
+    fn records_round_trip(sample in samples()) {
         prop_assert_eq!(Sample::from_bytes(&sample.to_bytes())?, sample);
     }
 
     #[test]
-    fn a_cut_record_is_an_error(sample in samples(), cut in any::<prop::sample::Index>()) {
+    fn a_truncated_record_is_an_error(sample in samples(), cut in any::<prop::sample::Index>()) {
         let bytes = sample.to_bytes();
         prop_assert!(Sample::from_bytes(&bytes[..cut.index(bytes.len())]).is_err());
     }
 
     #[test]
-    fn any_bytes_are_read_or_refused_and_what_is_read_has_one_form(mut bytes in prop::collection::vec(any::<u8>(), 1..200)) {
+    fn any_bytes_are_canonical_or_refused(mut bytes in prop::collection::vec(any::<u8>(), 1..200)) {
         bytes[0] = Sample::VERSION;
         if let Ok(sample) = Sample::from_bytes(&bytes) {
             prop_assert_eq!(sample.to_bytes(), Bytes::from(bytes));

@@ -235,14 +235,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_small_body_is_read_and_the_connection_goes_on() {
+    async fn a_small_body_is_drained_and_the_connection_is_kept() {
         assert!(!closes(put(body_with_length(1)), 412).await);
         assert!(!closes(put(body_with_length(1)), 200).await);
         assert!(!closes(put(body_with_length(DRAINED_BYTES_MAX)), 503).await);
     }
 
     #[tokio::test]
-    async fn an_answer_before_any_other_body_ends_the_connection() {
+    async fn a_response_before_any_other_body_is_read_closes_the_connection() {
         assert!(closes(put(body_with_length(DRAINED_BYTES_MAX + 1)), 200).await);
         assert!(closes(put(body_with_length(DRAINED_BYTES_MAX + 1)), 412).await);
         let mut held_back = put(body_with_length(1));
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_that_was_read_before_the_refusal_is_no_reason() {
+    async fn a_body_that_was_read_before_the_refusal_keeps_the_connection_open() {
         let (request, unread) = UnreadBody::wrap_request(put(body_with_length(1 << 20)));
         assert_eq!(request.into_body().collect().await.unwrap().to_bytes().len(), 1 << 20);
         let mut response = Response::builder().status(400).body(()).unwrap();
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn ends_when_the_client_has_sent_all() {
+    async fn draining_ends_when_the_client_has_sent_all() {
         let (mut client, mut server) = tokio::io::duplex(1 << 20);
         client.write_all(&[0; 300_000]).await.unwrap();
         drop(client);

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_node_releases_memory_until_nothing_comes_back() {
+    fn an_idle_node_releases_memory_until_no_more_is_freed() {
         let burst = [(300, false), (300, true), (300, true), (300, true)];
         let seconds = burst.into_iter().chain(std::iter::repeat_n((100, true), 30));
         assert_eq!(releases(seconds), [(4, Release::HeapAndBuffers), (7, Release::HeapAndBuffers)]);

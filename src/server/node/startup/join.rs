@@ -190,20 +190,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_that_answers_counts() {
+    async fn the_first_address_that_answers_is_used() {
         let (result, asked) =
             run(|_, calls| if calls < 4 { Err(ErrorKind::Unavailable) } else { Ok(Bytes::new()) }).await;
         assert_eq!((result.is_ok(), asked.as_str()), (true, "abab"));
     }
 
     #[tokio::test]
-    async fn a_refusal_is_not_asked_for_again() {
+    async fn a_refused_join_is_not_retried() {
         let (result, asked) = run(|_, _| Err(ErrorKind::Conflict)).await;
         assert_eq!((result.unwrap_err().as_str(), asked.as_str()), ("a:1 refuses: Conflict", "a"));
     }
 
     #[tokio::test]
-    async fn who_cannot_be_reached_is_named() {
+    async fn unreachable_addresses_are_named() {
         let (result, asked) = run(|_, _| Err(ErrorKind::Unavailable)).await;
         assert_eq!(result.unwrap_err(), "no member answers: a:1: Unavailable; b:1: Unavailable");
         assert_eq!(asked.len(), 20);

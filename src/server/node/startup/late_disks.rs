@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_start_goes_on_only_with_most_disks_and_without_a_takeover() {
+    fn a_start_proceeds_only_with_most_disks_and_without_a_takeover() {
         let directory = tempfile::tempdir().unwrap();
         let disks = ["a", "b", "c"].map(|name| directory.path().join(name));
         let usual = Directories::default();

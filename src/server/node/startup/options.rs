@@ -246,7 +246,7 @@ mod tests {
     use onggi_config::setting::HostPort;
 
     #[test]
-    fn what_listens_everywhere_is_reached_as_peers_do() {
+    fn wildcard_listeners_are_advertised_with_the_peer_host() {
         let bound = |ip: &str| BoundAddresses {
             peer: format!("{ip}:9002").parse().unwrap(),
             web: format!("{ip}:9001").parse().unwrap(),

@@ -101,7 +101,7 @@ mod tests {
     use onggi_services::Secret;
 
     #[test]
-    fn what_is_printed() {
+    fn the_welcome_text() {
         let welcome = Welcome {
             s3: ([127, 0, 0, 1], 9000).into(),
             s3_tls: false,

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words() {
+    fn clock_warnings() {
         let known = |ahead_ms| warning(ClockStatus::Known { ahead_ms });
         assert_eq!(known(9_000), None);
         assert!(known(-7_500_000).unwrap().contains("is 2 h 5 min behind that of the other machines, so it serves no"));

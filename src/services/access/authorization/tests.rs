@@ -24,7 +24,7 @@ fn principal(user: u64, admin: bool) -> Principal {
 }
 
 #[test]
-fn only_the_owner_is_let_in() {
+fn only_the_owner_is_authorized() {
     assert!(authorize(&principal(2, false), UserId(2)).is_ok());
     assert!(matches!(authorize(&principal(3, false), UserId(2)), Err(Error::AccessDenied)));
     assert!(matches!(authorize(&principal(1, true), UserId(2)), Err(Error::AccessDenied)));

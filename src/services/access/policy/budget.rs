@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn no_deny_is_passed_wherever_the_budget_ends() {
+    fn no_deny_is_skipped_wherever_the_budget_ends() {
         for deny in [
             json!({"Resource": ["arn:aws:s3:::jars/*x", "arn:aws:s3:::jars/*ab"]}),
             json!({"NotResource": ["arn:aws:s3:::jars/*x", "arn:aws:s3:::jars/*ac"]}),
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn all_policies_and_all_keys_of_a_request_share_it() {
+    fn all_policies_and_all_keys_of_a_request_share_one_budget() {
         // This statement allows everything, but only after it has tried its first resource at each character of the
         // key.
         let slow = json!({"Resource": [format!("arn:aws:s3:::jars/*{}b", "a".repeat(400)), "arn:aws:s3:::jars/*"]});

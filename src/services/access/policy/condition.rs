@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn where_a_request_comes_from() {
+    fn conditions_on_the_source_of_a_request() {
         let access = on_key(Action::GetObject, "a");
         let outsiders = json!({"StringNotEquals": {"aws:PrincipalAccount": "000000000002"}});
         let allow = |operator: &str, networks: Value| {

@@ -220,7 +220,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_prefix_stands_for_all_that_begin_with_it(
+        fn a_prefix_covers_all_keys_that_begin_with_it(
             pattern in "[ab*?]{0,4}", prefix in "[ab]{0,3}", rest in "[ab]{0,3}",
         ) {
             let is_matched = matches(&pattern, &format!("{prefix}{rest}"));

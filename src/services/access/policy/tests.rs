@@ -79,7 +79,7 @@ fn a_stored_policy_stays_valid_when_a_request_comes_to_need_one_of_its_actions()
 }
 
 #[test]
-fn everybody_reads_what_is_published_and_nothing_else() {
+fn a_public_policy_opens_its_objects_and_nothing_else() {
     check(
         &policy_with_statement(&json!({"Resource": ["arn:aws:s3:::jars/public/*", "arn:aws:s3:::jars/v?.txt"]})),
         &[
@@ -118,7 +118,7 @@ fn everybody_reads_what_is_published_and_nothing_else() {
 }
 
 #[test]
-fn a_deny_wins_wherever_it_stands() {
+fn a_deny_wins_in_any_position() {
     let deny = json!({
         "Effect": "Deny", "Action": "S3:get*", "Resource": "arn:aws:s3:::jars/secret/*",
         "Condition": {"StringNotEquals": {"aws:PrincipalAccount": ["000000000002", "000000000004"]}},
@@ -144,7 +144,7 @@ fn a_deny_wins_wherever_it_stands() {
 }
 
 #[test]
-fn what_is_excepted_is_all_else() {
+fn negated_elements_match_everything_else() {
     let except = json!({"Action": null, "NotAction": ["s3:Get*", "s3:DeleteObject"], "Resource": null,
         "NotResource": "arn:aws:s3:::jars/secret/*"});
     check(
@@ -199,7 +199,7 @@ fn wildcards_of_an_old_policy_allow_no_new_actions() {
 }
 
 #[test]
-fn listings_are_narrowed_by_what_was_asked() {
+fn listings_are_restricted_by_their_request_parameters() {
     let narrowed = |operator: &str, key: &str, value: Value| {
         let condition = json!({operator: {key: value}});
         policy_with_statement(
@@ -272,7 +272,7 @@ fn listings_are_narrowed_by_what_was_asked() {
 }
 
 #[test]
-fn public_is_what_names_nobody() {
+fn a_policy_is_public_if_it_names_no_fixed_principal() {
     let is_public = |changes: Value| parse(&policy_with_statement(&changes)).unwrap().is_public();
     assert!(is_public(json!({})));
     assert!(is_public(json!({"Principal": {"AWS": ["000000000003", "*"]}})));
@@ -292,7 +292,7 @@ fn public_is_what_names_nobody() {
 
 /// Each change affects one element of a policy that is accepted.
 #[test]
-fn what_is_not_enforced_is_refused() {
+fn unsupported_elements_are_refused() {
     assert!(parse(&policy_with_statement(&json!({}))).is_ok());
     let condition = |operator: &str, key: &str, value: &str| json!({"Condition": {operator: {key: value}}});
     let changes = [
@@ -561,7 +561,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 5_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn as_another_evaluator_decides(
+    fn decisions_agree_with_another_evaluator(
         statements in prop::collection::vec(any_statement(), 1..5), asks in prop::collection::vec(any_access(), 8),
     ) {
         let document = json!({"Version": "2012-10-17", "Statement": statements});

@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deny_covers_everybody_here_whom_it_may_cover_there() {
+    fn a_translated_deny_covers_everybody_whom_the_original_may_cover() {
         let team = "arn:aws:iam:::team/cooks";
         let identity = "arn:aws:iam::000000000002:user/app";
         let pins = format!("\0{team} 9\n{identity} AIDA1\n");
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn users_and_the_bucket_are_called_as_they_are_here_and_keys_stay() {
+    fn users_and_the_bucket_get_their_local_names_and_keys_stay() {
         check(
             &allow(&json!("*")),
             expect![[
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_that_names_somebody_else_is_none() {
+    fn a_policy_that_names_an_unknown_user_is_refused() {
         check(
             &allow(&json!({"AWS": ["000000000003", "000000000004"]})),
             expect!["the policy cannot be applied here: nobody is 4"],

@@ -130,7 +130,7 @@ fn which_tokens_may_assume_a_role() {
 }
 
 #[test]
-fn what_is_not_understood_is_refused() {
+fn unsupported_trust_policies_are_refused() {
     for changes in [
         json!({"Principal": "ana"}),
         json!({"Principal": {"AWS": "ana"}}),

@@ -148,7 +148,7 @@ mod tests {
     use super::AbsenceCounts;
 
     #[test]
-    fn some_may_leave_at_once_but_not_most() {
+    fn absences_are_suspicious_if_most_users_vanish_at_once() {
         for (absent, enabled) in [(0, 0), (1, 1), (2, 3), (5, 6), (50, 100)] {
             assert!(
                 !AbsenceCounts { absent, enabled, without_groups: 0 }.has_suspicious_absences(),

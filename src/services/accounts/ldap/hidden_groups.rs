@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hidden_group_keeps_what_it_gave_and_gives_nothing() {
+    fn a_hidden_group_keeps_its_memberships_and_grants_no_new_ones() {
         let list = |names: &str| names.split_whitespace().map(String::from).collect::<Vec<_>>();
         let config = LdapConfig { allowed_groups: list("staff"), admin_groups: list("ops"), ..Default::default() };
         let decide = |shown: &str, hidden: &str, is_locked_out: bool| {

@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn the_claims_must_be_for_us_and_for_now() {
+    fn the_claims_must_have_our_audience_and_be_current() {
         let issuer = Issuer::new();
         let of = |claims: Value| check(&issuer.token(&json!({}), &claims), issuer.key());
         for good in [json!({}), json!({"aud": ["other", "onggi"]}), json!({"exp": NOW_S - 299, "nbf": NOW_S + 300})] {
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_of_another_client_is_not_ours() {
+    fn a_token_of_another_client_is_refused() {
         for (claims, is_ours) in [
             (json!({"aud": "onggi"}), true),
             (json!({"aud": ["onggi", "account"], "azp": "onggi"}), true),

@@ -24,7 +24,7 @@ fn digests_of(bytes: &[u8]) -> ContentDigests {
 }
 
 #[test]
-fn nothing_and_known_values() {
+fn hashes_of_empty_and_known_inputs() {
     let nothing = digests_of(b"");
     assert_eq!(hex::encode(nothing.content_hash), "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
     assert_eq!(hex::encode(nothing.md5.unwrap()), "d41d8cd98f00b204e9800998ecf8427e");
@@ -34,7 +34,7 @@ fn nothing_and_known_values() {
 }
 
 #[test]
-fn a_hash_goes_on_elsewhere() {
+fn a_hash_resumes_from_its_serialized_state() {
     let whole = bytes(2 * BLOCK + 12_345);
     for cut in [0, 1, 63, 64, BLOCK - 1, BLOCK, BLOCK + 100, 2 * BLOCK, whole.len()] {
         let mut hash = ContentHash::default();
@@ -48,7 +48,7 @@ fn a_hash_goes_on_elsewhere() {
 }
 
 #[test]
-fn pieces_side_by_side_make_the_same_file() {
+fn pieces_that_are_hashed_in_parallel_give_the_same_hash() {
     let whole = bytes(3 * BLOCK + 99);
     let pieces: Vec<PieceDigests> = [0..BLOCK, BLOCK..3 * BLOCK, 3 * BLOCK..whole.len()]
         .map(|range| {
@@ -62,7 +62,7 @@ fn pieces_side_by_side_make_the_same_file() {
 
 /// These bytes must never change their meaning, because sessions of one release continue in the next.
 #[test]
-fn a_state_in_bytes() {
+fn the_bytes_of_a_serialized_state() {
     let mut hash = ContentHash::default();
     hash.update(b"the first five");
     let state = hex::encode(hash.to_bytes());
@@ -73,7 +73,7 @@ fn a_state_in_bytes() {
 }
 
 #[test]
-fn what_is_no_state_is_refused() {
+fn an_invalid_state_is_refused() {
     let state = ContentHash::default().to_bytes();
     assert!(ContentHash::from_bytes(&state[..state.len() - 1]).is_err());
     assert!(ContentHash::from_bytes(&[&state[..], &[0]].concat()).is_err());

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_who_has_many_searches_is_refused() {
+    fn only_a_user_with_many_searches_is_refused() {
         let searchers = SearchLimiter::default();
         let ann = UserId(1);
         let mut running: Vec<_> = (0..SEARCHES_PER_USER_MAX).map(|_| searchers.begin(ann).unwrap()).collect();

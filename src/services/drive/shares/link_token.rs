@@ -119,7 +119,7 @@ mod tests {
     const LINK: LinkId = LinkId([7; 16]);
 
     #[test]
-    fn a_token_says_what_it_opens_and_nobody_else_can_make_one() {
+    fn a_token_names_its_link_and_cannot_be_forged() {
         let key = ShareKey::derive(&[1; 32]);
         let text = key.token(UserId(5), LINK).into_text();
         let text = text.expose();

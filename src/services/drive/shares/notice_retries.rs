@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_failure_drops_no_other_notice_and_is_retried_if_it_may_pass() {
+    async fn a_failure_drops_no_other_notice_and_is_retried_if_it_is_transient() {
         let made = attempts(|user, attempt| match (user, attempt) {
             (1, _) => Err(Error::Hashing),
             (2, 1) | (3 | 4, _) => Err(Error::Vanished),

@@ -139,7 +139,7 @@ fn policies_of_groups_and_attached_ones_count() {
 }
 
 #[test]
-fn limited_keys_are_hidden_from_those_who_do_not_know_limits() {
+fn limited_keys_are_hidden_from_readers_that_do_not_support_limits() {
     let mut group = group();
     let limited = || key("K", KeyRights::Policy("{}".to_owned()));
     assert_eq!(group.commit_system(limited()), Outcome::Done);
@@ -185,7 +185,7 @@ fn keys_and_members_follow_a_new_name() {
 }
 
 #[test]
-fn the_maker_of_a_key_is_known_as_long_as_the_key() {
+fn the_creator_of_a_key_is_recorded_for_the_life_of_the_key() {
     let mut group = group();
     for rights in [None, Some(KeyRights::Policy("{}".to_owned()))] {
         let SystemChange::CreateLimitedKey { key: made } = key("K", rights_of_ci()) else { unreachable!() };

@@ -44,7 +44,7 @@ fn follow(group: &mut TestGroup, names: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn groups_change_only_what_came_from_groups() {
+fn group_sync_changes_only_memberships_that_came_from_groups() {
     let mut group = group();
     let choir = create(&mut group, "choir");
     create(&mut group, "board");
@@ -71,7 +71,7 @@ fn groups_become_teams_before_they_have_members() {
 }
 
 #[test]
-fn only_unused_teams_of_groups_give_way_to_a_restore() {
+fn a_restore_replaces_only_unused_teams_that_came_from_groups() {
     let ops = UserId(2);
     let in_use = || Outcome::Refused(Refusal::ClusterInUse);
     let of_group = |name: &str| SystemChange::ChangeTeam(TeamChange::CreateForGroups { groups: vec![named(name)] });

@@ -5,7 +5,7 @@ use expect_test::expect;
 use crate::membership::membership_test::check;
 
 #[test]
-fn a_drive_is_a_node_of_the_host_that_it_was_given_to() {
+fn a_disk_is_a_node_of_the_host_that_it_was_added_to() {
     check(
         "
         found f zone=r1

@@ -61,7 +61,7 @@ fn an_alias_has_one_spelling() {
 }
 
 #[test]
-fn an_alias_is_imported_once_and_goes_with_its_version() {
+fn an_alias_is_imported_once_and_deleted_with_its_version() {
     let mut group = versioned();
     import(&mut group, origin(2, 1));
     import(&mut group, origin(1, 2));

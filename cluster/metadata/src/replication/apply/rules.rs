@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_go_where_the_version_was_and_where_it_shall_be() {
+    fn tag_changes_go_to_the_destinations_of_the_old_and_the_new_tags() {
         let pair = |value: &str| vec![("to".to_owned(), value.to_owned())];
         let two_way = ReplicationRule { replica_modifications: Some(true), ..rule("c", 3, "", &[("to", "a")]) };
         let record = record(vec![rule("a", 1, "", &[("to", "a")]), rule("b", 2, "", &[("to", "b")]), two_way]);
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_rule_has_left_to_send_stays_while_others_send_there() {
+    fn the_backlog_of_a_removed_rule_stays_while_other_rules_use_its_destination() {
         let mut record = record(vec![rule("a", 1, "", &[]), rule("a", 2, "logs/", &[]), rule("b", 3, "", &[])]);
         assert_eq!(numbers(&record), [(1, "a-1", "a"), (2, "a-2", "a"), (3, "b-3", "b")]);
         // One rule is renamed, and another is removed.
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn each_rule_has_rows_of_its_own_and_the_first_those_of_a_resync() {
+    fn each_rule_has_its_own_outbox_rows_and_a_resync_uses_the_first_rule() {
         let (mut group, bucket) = with_bucket();
         let rules = vec![rule("there", 1, "", &[]), rule("there", 2, "logs/", &[])];
         group.commit(OwnerChange::SetReplication(SetReplication { bucket, role: String::new(), rules }));
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_there_is_sent_once_for_each_rule_that_newly_asks_for_it() {
+    fn existing_objects_are_queued_once_for_each_rule_that_newly_asks_for_them() {
         let (mut group, bucket) = with_bucket();
         let existing = |rule: ReplicationRule| ReplicationRule { existing_objects: Some(true), ..rule };
         let off = |rule: ReplicationRule| ReplicationRule { enabled: false, ..rule };

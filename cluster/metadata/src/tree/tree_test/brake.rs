@@ -85,7 +85,7 @@ fn a_device_that_deletes_most_of_a_tree_is_held_until_it_is_released() {
 }
 
 #[test]
-fn what_was_allowed_holds_longer_than_a_minute() {
+fn a_released_device_may_keep_deleting_for_longer_than_a_minute() {
     let mut bed = Bed::new();
     bed.files("a", 9);
     let told: Vec<_> = (0..7).map(|number| bed.delete("laptop", &format!("a/{number}"))).collect();
@@ -111,7 +111,7 @@ fn one_folder_is_one_delete_whatever_is_in_it() {
 }
 
 #[test]
-fn folder_after_folder_is_too_much() {
+fn deleting_many_folders_in_a_row_blocks_the_device() {
     let mut bed = Bed::new();
     for folder in ["a", "b", "c", "d", "e"] {
         bed.files(folder, 4);
@@ -121,7 +121,7 @@ fn folder_after_folder_is_too_much() {
 }
 
 #[test]
-fn few_entries_a_small_share_and_slow_ones_are_not_too_much() {
+fn few_entries_a_small_share_or_slow_deletes_do_not_block_a_device() {
     let mut bed = Bed::new();
     bed.files("few", 5);
     let told: Vec<_> = (0..5).map(|number| bed.delete("laptop", &format!("few/{number}"))).collect();

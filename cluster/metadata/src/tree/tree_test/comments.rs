@@ -71,7 +71,7 @@ fn rename(bed: &mut Bed, from: &str, to: &str) {
 }
 
 #[test]
-fn authors_change_their_own_and_the_owner_deletes_any() {
+fn authors_edit_their_own_comments_and_the_owner_deletes_any() {
     let (mut bed, file) = shared_bed();
     let folder = bed.entry("in");
     let outside = bed.entry("out.txt");
@@ -105,7 +105,7 @@ fn authors_change_their_own_and_the_owner_deletes_any() {
 }
 
 #[test]
-fn a_file_and_an_author_have_a_limited_number() {
+fn comments_are_limited_per_file_and_per_author() {
     let (mut bed, file) = shared_bed();
     for user in (7..=10).map(UserId) {
         for token in 0..PER_AUTHOR_MAX {
@@ -140,7 +140,7 @@ fn an_author_stores_limited_bytes_in_a_tree() {
 }
 
 #[test]
-fn they_follow_their_file_until_it_is_purged_in_steps() {
+fn comments_follow_their_file_until_it_is_purged_in_steps() {
     let (mut bed, file) = shared_bed();
     for token in 0..5 {
         change_as_user(&mut bed, VIEWER, file, post(token, "a")).unwrap();
@@ -166,7 +166,7 @@ fn they_follow_their_file_until_it_is_purged_in_steps() {
 }
 
 #[test]
-fn they_skip_no_trash_pass_to_no_later_file_and_go_with_the_last_revision() {
+fn commented_files_go_to_the_trash_and_comments_end_with_the_last_revision() {
     let (mut bed, file) = shared_bed();
     bed.put("in/.DS_Store", WriteMode::Add, false, 1);
     let helper = bed.entry("in/.DS_Store");

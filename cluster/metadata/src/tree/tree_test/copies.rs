@@ -212,7 +212,7 @@ fn nothing_reaches_a_copy_before_it_is_linked() {
 }
 
 #[test]
-fn what_plainly_cannot_be_is_refused_at_the_start() {
+fn an_impossible_copy_is_refused_at_the_start() {
     let mut bed = bed_with(&["d/a/1", "file"]);
     let exists = |bed: &Bed, at| Refusal::EntryExists { entry: bed.entry(at), is_folder: at != "file" };
     let deep = vec!["x"; DEPTH_MAX + 1].join("/");
@@ -237,7 +237,7 @@ fn what_plainly_cannot_be_is_refused_at_the_start() {
 }
 
 #[test]
-fn its_name_is_settled_when_it_is_linked() {
+fn the_name_of_a_copy_is_chosen_when_it_is_linked() {
     let mut bed = bed_with(&["d/1"]);
     let mut refused = bed.begin("d", "copy", false).unwrap();
     let mut renamed = bed.begin("d", "copy", true).unwrap();
@@ -250,7 +250,7 @@ fn its_name_is_settled_when_it_is_linked() {
 }
 
 #[test]
-fn what_is_gone_for_good_is_left_out() {
+fn permanently_deleted_entries_are_left_out_of_a_copy() {
     let mut bed = bed_with(&["d/1", "d/2/a", "d/3"]);
     let three = bed.entry("d/3");
     let rev = bed.find("d/3").unwrap().record.file().unwrap().head.rev;
@@ -273,7 +273,7 @@ fn what_is_gone_for_good_is_left_out() {
 }
 
 #[test]
-fn a_copy_that_is_given_up_goes_step_by_step() {
+fn an_abandoned_copy_is_removed_in_steps() {
     let mut bed = bed_with(&["d/1", "d/2", "d/a/1", "d/a/2", "d/b"]);
     let bytes = bed.bytes();
     let mut copying = bed.begin("d", "copy", false).unwrap();
@@ -292,7 +292,7 @@ fn a_copy_that_is_given_up_goes_step_by_step() {
 }
 
 #[test]
-fn a_command_copies_so_many_entries_and_a_path_has_its_depth() {
+fn entries_per_command_and_path_depth_are_limited() {
     let mut bed = Bed::new();
     for number in 0..=1_000 {
         bed.change(TreeChange::CreateFolder { path: path(&format!("d/{number}")), rename: None });

@@ -187,7 +187,7 @@ fn create(at: &str) -> TreeChange {
 }
 
 #[test]
-fn ids_of_elsewhere_are_nothing_to_an_editor() {
+fn an_editor_cannot_use_ids_from_outside_the_shared_folder() {
     let (mut bed, folder) = bed(MemberRole::Editor);
     let outside = bed.entry("out/b.txt");
     let parent = bed.entry("out");
@@ -216,7 +216,7 @@ fn ids_of_elsewhere_are_nothing_to_an_editor() {
 
 /// An entry must not become a sibling of the shared folder, even when it is renamed because its name is taken.
 #[test]
-fn nothing_comes_to_stand_beside_the_folder() {
+fn a_member_cannot_create_entries_beside_the_shared_folder() {
     let (mut bed, folder) = bed(MemberRole::Editor);
     let before = bed.live();
     let to = TreePath::new();
@@ -236,7 +236,7 @@ fn nothing_comes_to_stand_beside_the_folder() {
 }
 
 #[test]
-fn viewers_change_nothing_and_editors_take_nothing_away_for_good() {
+fn viewers_change_nothing_and_editors_delete_nothing_permanently() {
     let (mut bed, folder) = bed(MemberRole::Viewer);
     assert_eq!(refusal(&bed.change_by(Some(folder), create("x"))), Some(&Refusal::RoleForbids));
     bed.add_member(folder, MemberRole::Editor);
@@ -267,7 +267,7 @@ fn viewers_change_nothing_and_editors_take_nothing_away_for_good() {
 }
 
 #[test]
-fn who_was_let_out_or_left_is_out_wherever_the_folder_is() {
+fn a_former_member_has_no_access_wherever_the_folder_is() {
     let (mut bed, folder) = bed(MemberRole::Editor);
     let leave = || TreeChange::RemoveMember { folder, user: MEMBER };
     bed.change(TreeChange::Move { from: At::Entry(folder), to: path("out/deep/er"), rename: None });
@@ -324,7 +324,7 @@ fn members_go_with_a_shared_file() {
 }
 
 #[test]
-fn a_row_that_was_noted_again_is_not_forgotten() {
+fn a_stale_command_does_not_remove_a_share_that_was_recorded_again() {
     let mut bed = Bed::new();
     let rows = |bed: &Bed| crate::tree::query::shared_folder::shared(&bed.group.records, owner()).unwrap();
     let note = || OwnerChange::NoteShared { by: MEMBER, folder: EntryId(9) };
@@ -342,7 +342,7 @@ fn a_row_that_was_noted_again_is_not_forgotten() {
 /// Otherwise a client that follows the folder would learn former names, which may be the reason why the files were
 /// deleted.
 #[test]
-fn what_was_deleted_before_it_came_is_not_told() {
+fn the_feed_hides_entries_that_were_deleted_before_their_folder_was_moved_in() {
     let (mut bed, folder) = bed(MemberRole::Viewer);
     let seq = query::tree(&bed.group.records, owner(), TREE).unwrap().unwrap().seq;
     for at in ["in/a.txt", "out/b.txt"] {
@@ -359,7 +359,7 @@ fn what_was_deleted_before_it_came_is_not_told() {
 }
 
 #[test]
-fn nobody_fills_the_list_of_somebody_else() {
+fn nobody_can_flood_the_list_of_shares_of_another_user() {
     let mut bed = Bed::new();
     let mut note = |by, folder| bed.group.commit(OwnerChange::NoteShared { by, folder: EntryId(folder) });
     for folder in 0..1_000 {
@@ -371,7 +371,7 @@ fn nobody_fills_the_list_of_somebody_else() {
 }
 
 #[test]
-fn who_comes_through_a_team_has_its_role_and_cannot_end_its_share() {
+fn a_team_member_has_the_role_of_the_team_and_cannot_end_its_share() {
     let mut bed = Bed::new();
     bed.change(TreeChange::CreateFolder { path: path("in"), rename: None });
     let folder = bed.entry("in");

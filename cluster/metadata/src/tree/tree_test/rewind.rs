@@ -88,7 +88,7 @@ impl Bed {
 }
 
 #[test]
-fn deleted_overwritten_moved_and_new_files() {
+fn a_rewind_undoes_deletes_overwrites_moves_and_new_files() {
     let mut bed = Bed::new();
     for (at, letter) in [("d/kept", 1), ("d/changed", 1), ("d/moved", 1), ("d/gone", 1), ("x/deep/gone", 1)] {
         bed.put(at, WriteMode::Add, false, letter);
@@ -116,7 +116,7 @@ fn deleted_overwritten_moved_and_new_files() {
 }
 
 #[test]
-fn a_folder_alone() {
+fn a_single_folder_can_be_rewound() {
     let mut bed = Bed::new();
     for at in ["in/a", "in/b", "in/sub/c", "out/a", "out/b"] {
         bed.put(at, WriteMode::Add, false, 1);
@@ -139,7 +139,7 @@ fn a_folder_alone() {
 }
 
 #[test]
-fn names_that_were_swapped_and_folders_that_changed_places() {
+fn a_rewind_undoes_swapped_names_and_swapped_folders() {
     let mut bed = Bed::new();
     for (at, letter) in [("one", 1), ("two", 2), ("a/b/c", 3), ("docs/x.txt", 4), ("docs/y.txt", 5)] {
         bed.put(at, WriteMode::Add, false, letter);
@@ -160,7 +160,7 @@ fn names_that_were_swapped_and_folders_that_changed_places() {
 }
 
 #[test]
-fn old_files_come_out_of_a_new_folder_that_was_thrown_away() {
+fn old_files_are_restored_from_a_new_folder_that_was_trashed() {
     let mut bed = Bed::new();
     for at in ["a", "b"] {
         bed.put(at, WriteMode::Add, false, 1);
@@ -177,7 +177,7 @@ fn old_files_come_out_of_a_new_folder_that_was_thrown_away() {
 }
 
 #[test]
-fn what_is_gone_for_good_is_said() {
+fn permanently_deleted_entries_are_reported() {
     let mut bed = Bed::new();
     for at in ["purged", "d/inside", "removed"] {
         bed.put(at, WriteMode::Add, false, 1);
@@ -202,7 +202,7 @@ fn what_is_gone_for_good_is_said() {
 }
 
 #[test]
-fn what_is_being_purged_is_lost() {
+fn entries_that_are_being_purged_count_as_lost() {
     let mut bed = Bed::new();
     for number in 0..3 {
         bed.put(&format!("d/{number}"), WriteMode::Add, false, 1);
@@ -217,7 +217,7 @@ fn what_is_being_purged_is_lost() {
 }
 
 #[test]
-fn a_copy_is_not_there_while_it_is_made() {
+fn an_unfinished_copy_is_invisible_to_a_rewind() {
     let mut bed = Bed::new();
     for at in ["d/1", "d/a/2"] {
         bed.put(at, WriteMode::Add, false, 1);
@@ -238,7 +238,7 @@ fn a_copy_is_not_there_while_it_is_made() {
 }
 
 #[test]
-fn what_was_moved_very_often() {
+fn a_rewind_handles_an_entry_that_was_moved_very_often() {
     let mut bed = Bed::new();
     bed.put("0", WriteMode::Add, false, 1);
     let times: Vec<u64> = (1..=70)
@@ -300,7 +300,7 @@ fn a_step_below_folders_that_were_often_moved_ends_early() {
 }
 
 #[test]
-fn as_far_back_as_is_known() {
+fn a_rewind_reaches_back_only_as_far_as_the_history() {
     let mut bed = Bed::new();
     let rewind = |to_ms, folder| TreeChange::Rewind(Rewind { folder, to_ms, cursor: None, limit: 10 });
     bed.group.time_ms = 5 * MomentRecord::SPAN_MS;
@@ -330,7 +330,7 @@ proptest! {
     /// States at any time can be restored, one after another in any order; clients that follow the feed end with the
     /// same files.
     #[test]
-    fn any_state_comes_back(
+    fn any_earlier_state_can_be_restored(
         steps in prop::collection::vec((steps(), 0..3u64), 1..40),
         picks in prop::collection::vec((any::<prop::sample::Index>(), 1..5u32), 1..4),
     ) {

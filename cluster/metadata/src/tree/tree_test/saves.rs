@@ -178,7 +178,7 @@ fn a_save_through_any_names_keeps_the_file_private() {
 }
 
 #[test]
-fn a_rotated_file_stays_itself() {
+fn a_rotated_file_keeps_its_identity() {
     let mut desk = Desk::new(UserId::ROOT);
     desk.run("put log.1 2; put log 3");
     let log = desk.bed.entry("in/log");
@@ -230,7 +230,7 @@ fn another_file_that_takes_the_name_gets_no_link() {
 }
 
 #[test]
-fn a_file_with_a_past_of_its_own_is_not_merged_into_the_one_that_it_replaces() {
+fn a_file_with_its_own_history_is_not_merged_into_the_one_that_it_replaces() {
     for (steps, to) in [
         ("put b 2; put b 3", "a.xlsx"),
         ("put b 2; link b", "a.xlsx"),
@@ -256,7 +256,7 @@ fn only_helper_files_skip_the_trash() {
 }
 
 #[test]
-fn older_levels_know_no_saves() {
+fn older_levels_do_not_detect_saves() {
     let mut bed = Bed::new();
     bed.group.level = Level(2);
     bed.put("a", WriteMode::Add, false, 1);

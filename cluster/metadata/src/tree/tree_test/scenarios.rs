@@ -49,7 +49,7 @@ fn finish(session: u8, at: &str, bytes: u64) -> TreeChange {
 }
 
 #[test]
-fn new_contents_go_to_the_file_wherever_it_stands() {
+fn new_contents_follow_a_file_that_has_moved() {
     let mut bed = Bed::new();
     let seen = entry(bed.put("a/x.txt", WriteMode::Add, false, 1)).entry.id;
     bed.change(TreeChange::Move { from: At::Entry(seen), to: path("b/y"), rename: None });
@@ -80,7 +80,7 @@ fn new_contents_go_to_the_file_wherever_it_stands() {
 
 /// Another client moved the file after it was read.
 #[test]
-fn what_was_planned_upon_an_older_state_changes_nothing() {
+fn a_change_planned_on_a_stale_state_changes_nothing() {
     let mut bed = Bed::new();
     let seen = entry(bed.put("a/x.txt", WriteMode::Add, false, 1)).entry;
     let moved = entry(bed.change(TreeChange::Move { from: At::Entry(seen.id), to: path("safe"), rename: None })).entry;
@@ -121,7 +121,7 @@ fn ids_survive_moves_and_revisions_name_their_seq() {
 }
 
 #[test]
-fn a_stale_update_is_refused_or_stands_beside() {
+fn a_stale_update_is_refused_or_stored_as_a_conflicted_copy() {
     let mut bed = Bed::new();
     let first = entry(bed.put("n.txt", WriteMode::Add, false, 1));
     let rev = first.entry.file().unwrap().head.rev;
@@ -146,7 +146,7 @@ fn a_stale_update_is_refused_or_stands_beside() {
 }
 
 #[test]
-fn a_session_goes_on_where_it_stands_and_answers_its_end_again() {
+fn a_session_resumes_at_its_offset_and_its_finish_can_be_repeated() {
     let mut bed = Bed::new();
     bed.change(create(1, SessionKind::Sequential, Some(500)));
     assert_eq!(append(&mut bed, 1, 0, 200, false), Outcome::SessionAppended { received: 200 });
@@ -188,7 +188,7 @@ fn pieces_of_a_concurrent_session_come_in_any_order() {
 }
 
 #[test]
-fn what_sessions_declare_is_reserved() {
+fn the_declared_size_of_a_session_is_reserved() {
     let mut bed = Bed::new();
     let quota = Some(1_000);
     let reserved = bed.change_within(quota, create(1, SessionKind::Sequential, Some(900)));
@@ -208,7 +208,7 @@ fn what_sessions_declare_is_reserved() {
 }
 
 #[test]
-fn a_length_that_is_said_late_counts_from_then_on() {
+fn a_length_that_is_declared_late_is_reserved_from_then_on() {
     let mut bed = Bed::new();
     let quota = Some(1_000);
     let declare = |bytes| TreeChange::DeclareSession { session: UploadId([1; 16]), bytes };
@@ -229,7 +229,7 @@ fn a_length_that_is_said_late_counts_from_then_on() {
 }
 
 #[test]
-fn objects_cannot_be_written_around_the_tree() {
+fn object_commands_cannot_bypass_the_tree() {
     let mut bed = Bed::new();
     let put = put_object(TREE, "key");
     let outcome = bed.group.commit(OwnerChange::put_object(put));
@@ -242,7 +242,7 @@ fn objects_cannot_be_written_around_the_tree() {
 }
 
 #[test]
-fn paths_have_a_depth() {
+fn path_depth_is_limited() {
     let mut bed = Bed::new();
     let deep = vec!["d"; DEPTH_MAX].join("/");
     assert_eq!(refusal(&bed.change(TreeChange::CreateFolder { path: path(&deep), rename: None })), None);
@@ -292,7 +292,7 @@ fn link(downloads_max: Option<u64>, expires_ms: Option<u64>, entry: EntryId) -> 
 }
 
 #[test]
-fn a_link_counts_its_downloads_and_ends() {
+fn a_link_counts_its_downloads_and_expires() {
     let mut bed = Bed::new();
     let entry = entry(bed.put("a", WriteMode::Add, false, 1)).entry.id;
     let nowhere = bed.change(TreeChange::CreateLink { link: link(None, None, EntryId(99)) });
@@ -317,7 +317,7 @@ fn a_link_counts_its_downloads_and_ends() {
 }
 
 #[test]
-fn an_upload_of_s3_becomes_a_revision_and_is_answered_again() {
+fn an_s3_upload_becomes_a_revision_and_its_completion_can_be_repeated() {
     let mut bed = Bed::new();
     bed.put("d/f", WriteMode::Add, false, 1);
     let upload = UploadId([8; 16]);

@@ -62,7 +62,7 @@ fn reserved(bed: &Bed) -> u64 {
 }
 
 #[test]
-fn an_upload_by_parts_keeps_its_space_until_it_is_a_file() {
+fn a_multipart_upload_keeps_its_reservation_until_it_is_a_file() {
     let mut bed = Bed::new();
     for _ in 0..2 {
         let begun = bed.change_within(QUOTA, create(1, 900));
@@ -85,7 +85,7 @@ fn an_upload_by_parts_keeps_its_space_until_it_is_a_file() {
 }
 
 #[test]
-fn more_than_was_said_must_fit_beside_what_others_said() {
+fn bytes_beyond_the_declared_size_must_fit_beside_other_reservations() {
     let mut bed = Bed::new();
     bed.change_within(QUOTA, create(1, 100));
     bed.change_within(QUOTA, create(2, 600));
@@ -96,7 +96,7 @@ fn more_than_was_said_must_fit_beside_what_others_said() {
 }
 
 #[test]
-fn an_upload_that_is_given_up_leaves_its_space() {
+fn an_aborted_upload_releases_its_reservation() {
     let mut bed = Bed::new();
     bed.change_within(QUOTA, create(1, 1_000));
     put_part(&mut bed, 1, 1, 300);

@@ -93,7 +93,7 @@ impl Disks {
 }
 
 #[test]
-fn a_disk_that_hangs_or_is_sluggish_is_known_to_all_and_returns() {
+fn a_hanging_or_sluggish_disk_is_reported_to_all_nodes_and_recovers() {
     for (sync_ms, noticed_seconds) in [(12_000, 3), (400, 5)] {
         simulate(1, async || {
             let disks = Disks::start(4).await;

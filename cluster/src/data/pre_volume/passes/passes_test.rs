@@ -149,7 +149,7 @@ async fn has_all(node: &TestNode, objects: &[(BlobLayout, Bytes)]) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_replica_is_filled_and_says_when_it_is_complete() {
+async fn a_new_replica_is_backfilled_and_reports_when_it_is_complete() {
     let nodes = TestNodes::start_without_volumes(3, 2).await;
     let objects = three_objects(&nodes).await;
     nodes.set_replicas(&[1, 2], &[3]);
@@ -223,7 +223,7 @@ async fn a_pass_runs_after_a_start_and_after_a_snapshot_and_not_for_a_lone_repli
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_background_work_does_all_of_it() {
+async fn the_background_job_runs_passes_and_backfills() {
     let nodes = TestNodes::start_without_volumes(3, 2).await;
     let objects = three_objects(&nodes).await;
     let node = nodes.node(3);

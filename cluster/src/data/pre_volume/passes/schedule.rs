@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backfill_is_complete_when_a_walk_behind_the_wanted_entry_finds_nothing() {
+    fn a_backfill_is_complete_when_a_walk_after_the_wanted_entry_finds_nothing() {
         let schedule = PassSchedule::new();
         let start = Instant::now();
         let group = GroupId(1);

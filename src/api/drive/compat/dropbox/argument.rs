@@ -134,7 +134,7 @@ mod tests {
     use crate::compat::dropbox::{upload, upload_session, users};
 
     #[test]
-    fn what_is_called_read_is_read() {
+    fn arguments_that_the_table_lists_as_read_are_parsed() {
         let relocations = fields::<batch::Batch<entries::RelocationPath>>();
         check(
             &ARGUMENTS,

@@ -70,7 +70,7 @@ mod tests {
     use crate::compat::google::{changes, files, revisions, uploads};
 
     #[test]
-    fn what_is_called_read_is_read() {
+    fn arguments_that_the_table_lists_as_read_are_parsed() {
         check(
             &ARGUMENTS,
             &[

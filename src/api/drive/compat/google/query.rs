@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn where_to_look_is_told_apart_from_what_is_asked_of_each_file() {
+    fn the_search_scope_is_separated_from_the_per_file_filter() {
         let query = FileQuery::parse(r"'root' in parents and (name = 'a' and trashed=false)").unwrap();
         assert_eq!((query.parent.as_deref(), query.trashed), (Some("root"), Some(false)));
         let everything = FileQuery::parse(" ").unwrap();
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn what_clients_ask() {
+    fn queries_of_real_clients_are_parsed() {
         for (query, expected) in [
             ("", true),
             (r"name = 'Valentine\'s Day'", true),
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood_is_said() {
+    fn unsupported_queries_are_reported() {
         let deep = format!("{}name = 'x'{}", "(".repeat(100_000), ")".repeat(100_000));
         for bad in [
             "fullText contains 'x'",
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_any_size_are_one_order() {
+    fn pages_of_any_size_give_the_same_order() {
         for limit in 1..5 {
             assert_eq!(ordered("name", limit), "Abcd");
             assert_eq!(ordered("folder,name desc", limit), "dcbA");

@@ -219,7 +219,7 @@ mod tests {
     use crate::compat::tus::reply::{file_metadata, parse_checksum};
 
     #[test]
-    fn what_is_understood() {
+    fn checksum_headers_are_parsed() {
         assert!(parse_checksum("sha1 98O8HYCOBHMq32eZZczDTKeuNEE=").is_some());
         for bad in ["md4 AAAA", "sha1 !", "sha1", ""] {
             assert!(parse_checksum(bad).is_none(), "{bad}");
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn where_the_file_shall_stand() {
+    fn the_metadata_gives_the_target_path() {
         // The base64 values are "a.txt", "/A/" and "/A/b.txt".
         assert_eq!(path("filename YS50eHQ=").as_deref(), Some("/a.txt"));
         assert_eq!(path("filename YS50eHQ=,path L0Ev").as_deref(), Some("/A/a.txt"));

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_understood() {
+    fn concat_headers_are_parsed() {
         assert_eq!(parse_concat_header(&HeaderMap::new()).unwrap(), None);
         assert_eq!(said("partial"), Some(Concatenation::Partial));
         let text = "final;/files/tus/a https://host/files/tus/b";

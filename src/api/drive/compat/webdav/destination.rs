@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_another_server_is_elsewhere() {
+    fn only_a_destination_on_another_server_is_foreign() {
         let via = Some(("via", "1.1 proxy"));
         for (destination, host, header, expected) in [
             ("/a", "a.example", None, true),

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn content_stands_by_itself() {
+    fn element_content_is_serialized_with_its_own_namespaces() {
         let content = |inside: &str| {
             let document = format!("\u{feff}<d:prop xmlns:d='DAV:' xmlns:k='urn:a&amp;b'>{inside}</d:prop>");
             Node::parse(document.as_bytes(), "prop").ok().map(|node| node.content())

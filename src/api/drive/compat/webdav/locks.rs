@@ -364,7 +364,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_header_if() {
+    fn the_if_header_is_parsed() {
         let list = |address, conditions: &[(bool, &'static str)]| IfList { address, conditions: conditions.to_vec() };
         let expected = [list(Some("/ä"), &[(true, "<t"), (false, "[\"e)\"")]), list(Some("/ä"), &[(true, "<u")])];
         assert_eq!(parse_if_header("</ä> (<t> Not [\"e)\"])(<u>)").as_deref(), Some(&expected[..]));

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_ends() {
+    fn a_token_expires() {
         let key = SealKey::derive(&[1; 32], "test");
         let token = Token {
             user: UserId(2),

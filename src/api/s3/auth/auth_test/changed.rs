@@ -157,14 +157,14 @@ async fn check(signed: &WireRequest, changes: &[Change]) {
 }
 
 #[tokio::test]
-async fn signed_in_the_header() {
+async fn changed_requests_with_a_header_signature_are_refused() {
     let signed = signed(&original(), SignatureLocation::Headers);
     check(&signed, OF_THE_REQUEST).await;
     check(&signed, OF_THE_HEADER).await;
 }
 
 #[tokio::test]
-async fn signed_in_the_query() {
+async fn changed_requests_with_a_query_signature_are_refused() {
     let signed = signed(&original(), SignatureLocation::QueryParams);
     check(&signed, OF_THE_REQUEST).await;
     check(&signed, OF_THE_QUERY).await;

@@ -35,7 +35,7 @@ async fn content(mut file: FormFile) -> Result<Vec<u8>, S3Error> {
 }
 
 #[tokio::test]
-async fn fields_then_file_in_any_pieces() {
+async fn fields_and_file_are_parsed_however_the_body_is_split() {
     let body = form(
         &[
             ("Key", "up/${filename}"),
@@ -67,7 +67,7 @@ async fn large_files_pass() {
 }
 
 #[tokio::test]
-async fn refused() {
+async fn malformed_forms_are_refused() {
     let code = async |body: Vec<u8>| read_pieces(vec![Bytes::from(body)]).await.err().map(|error| error.code);
     assert_eq!(code(form(&[("a", "1"), ("A", "2")], "")).await, Some(ErrorCode::InvalidArgument));
     assert_eq!(
@@ -88,7 +88,7 @@ async fn refused() {
 
 /// The sender of a form is not authenticated while its fields are read.
 #[tokio::test(start_paused = true)]
-async fn fields_that_never_come() {
+async fn fields_that_arrive_too_slowly_time_out() {
     let mut headers = HeaderMap::new();
     headers.insert("content-type", HeaderValue::from_static("multipart/form-data; boundary=XX"));
     let drip = futures::stream::unfold((), |()| async {

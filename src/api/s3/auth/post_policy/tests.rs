@@ -99,7 +99,7 @@ async fn any_other_form_is_refused() {
 }
 
 #[tokio::test]
-async fn a_proof_that_is_not_whole_names_what_is_missing() {
+async fn an_incomplete_signature_names_the_missing_field() {
     for missing in ["policy", "AWSAccessKeyId", "signature"] {
         let fields: Vec<_> = BOTO3_V2.into_iter().filter(|(name, _)| *name != missing).collect();
         let refused = authenticate(&fields, "photos", MADE, AuthOptions::default()).await.unwrap_err();

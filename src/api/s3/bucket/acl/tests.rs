@@ -33,7 +33,7 @@ fn parse_acl_headers(
 }
 
 #[test]
-fn a_document_comes_back_as_it_was_set() {
+fn a_document_round_trips() {
     expect![[r#"
         <?xml version="1.0" encoding="UTF-8"?>
         <AccessControlPolicy xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Owner><ID>0000000000000000000000000000000000000000000000000000000000000001</ID><DisplayName>root</DisplayName></Owner><AccessControlList><Grant><Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="CanonicalUser"><ID>0000000000000000000000000000000000000000000000000000000000000001</ID><DisplayName>root</DisplayName></Grantee><Permission>FULL_CONTROL</Permission></Grant></AccessControlList></AccessControlPolicy>"#]]
@@ -80,7 +80,7 @@ fn documents_that_are_refused() {
 }
 
 #[test]
-fn headers_describe_the_whole_list() {
+fn headers_describe_the_whole_acl() {
     let ana = format!("id=\"{}\"", canonical_id(UserId(3)));
     let two = format!("{ana}, uri=http://acs.amazonaws.com/groups/global/AllUsers");
     let expected = vec![

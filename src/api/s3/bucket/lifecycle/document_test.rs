@@ -32,7 +32,7 @@ fn answer_to_action(action: &str) -> String {
 }
 
 #[test]
-fn both_forms_come_back() {
+fn both_forms_round_trip() {
     let second = "<Rule><ID>all of it</ID><Filter><And><Prefix>a b/</Prefix><Tag><Key>k</Key><Value>v</Value></Tag>\
         <ObjectSizeGreaterThan>0</ObjectSizeGreaterThan><ObjectSizeLessThan>9</ObjectSizeLessThan></And></Filter><Status>Enabled</Status>\
         <Expiration><Date>2030-01-01T00:00:00Z</Date></Expiration>\
@@ -52,7 +52,7 @@ fn both_forms_come_back() {
 
 /// Terraform's provider sends these filters, and waits until it reads back identical ones.
 #[test]
-fn filters_come_back_as_they_were() {
+fn filters_round_trip() {
     for filter in [
         "",
         "<Prefix></Prefix>",
@@ -71,7 +71,7 @@ fn filters_come_back_as_they_were() {
 }
 
 #[test]
-fn what_is_wrong_is_said_as_amazon_does() {
+fn invalid_documents_get_the_errors_of_amazon_s3() {
     let rule = "<Rule><ID>r</ID><Filter/><Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule>";
     let old = "<Rule><Prefix/><Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule>";
     let tag = "<Filter><Tag><Key>k</Key><Value>v</Value></Tag></Filter><Status>Enabled</Status>";

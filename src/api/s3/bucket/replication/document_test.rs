@@ -99,7 +99,7 @@ fn filters() {
 }
 
 #[test]
-fn what_is_not_enforced_is_refused_by_name() {
+fn unsupported_elements_are_refused_by_name() {
     let in_destination = |element: &str| {
         let destination = format!("<Destination><Bucket>arn:aws:s3:::there</Bucket>{element}</Destination>");
         answer(&document(&format!("<Rule><Status>Enabled</Status><Prefix/>{destination}</Rule>")))

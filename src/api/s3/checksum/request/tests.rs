@@ -25,7 +25,7 @@ fn outcome<T: std::fmt::Debug>(result: Result<T>) -> String {
 }
 
 #[test]
-fn header_or_trailer_but_one() {
+fn only_one_checksum_header_or_trailer_is_allowed() {
     let parse = |pairs: &[(&str, &str)]| BodyChecksum::parse(&headers(pairs));
     assert_eq!(parse(&[("content-type", "x")]).unwrap(), None);
     let crc =

@@ -25,14 +25,14 @@ fn chunks(contents: &[u8]) -> Chunks {
 }
 
 #[test]
-fn files_are_cut_as_they_always_were() {
+fn chunk_boundaries_stay_stable() {
     let cuts: Vec<u64> = chunks(&contents(12 << 20)).chunks.iter().map(|chunk| chunk.bytes).collect();
     expect_test::expect!["[962765, 1211192, 1380724, 1765382, 1152669, 2614290, 3251600, 244290]"]
         .assert_eq(&format!("{cuts:?}"));
 }
 
 #[test]
-fn a_byte_that_is_put_in_costs_a_chunk_or_two() {
+fn an_inserted_byte_costs_a_chunk_or_two() {
     let old = contents(64 << 20);
     let mut new = old.clone();
     new.insert(1000, 7);

@@ -48,7 +48,7 @@ fn pairs(files: &[(String, String)]) -> Vec<(&str, &str)> {
 }
 
 #[test]
-fn a_file_takes_the_place_of_what_was_seen() {
+fn a_file_replaces_only_the_version_that_was_seen() {
     let fixture = Fixture::new();
     let seen = fixture.write("a.sh", "old");
     fs::set_permissions(fixture.dir.path().join("a.sh"), fs::Permissions::from_mode(0o755)).unwrap();
@@ -69,7 +69,7 @@ fn a_file_takes_the_place_of_what_was_seen() {
 }
 
 #[test]
-fn what_is_written_in_the_last_moment_is_kept_beside() {
+fn a_write_just_before_the_exchange_is_kept_as_a_conflicted_copy() {
     let fixture = Fixture::new();
     let seen = fixture.write("a.txt", "old");
     let new = fixture.disk.hidden("down-1");
@@ -123,7 +123,7 @@ fn a_run_that_was_killed_while_it_removed_something() {
 }
 
 #[test]
-fn nothing_is_reached_through_a_link() {
+fn nothing_is_reached_through_a_symlink() {
     let fixture = Fixture::new();
     let outside = tempfile::tempdir().unwrap();
     symlink(outside.path(), fixture.dir.path().join("out")).unwrap();

@@ -19,7 +19,7 @@ fn tree(rows: &[(&str, Remote)]) -> Tree<Remote> {
 }
 
 #[test]
-fn a_folder_goes_only_with_what_was_seen_in_it() {
+fn a_folder_is_deleted_only_with_the_contents_that_were_seen() {
     let seen = tree(&[("a/b", folder("1")), ("a/c", file("2", "7"))]);
     assert!(is_unchanged(&seen, &seen));
     assert!(is_unchanged(&tree(&[("a/b", folder("1"))]), &seen), "what is gone meanwhile does not matter");
@@ -30,7 +30,7 @@ fn a_folder_goes_only_with_what_was_seen_in_it() {
 }
 
 #[test]
-fn what_is_set_aside_is_forgotten_first() {
+fn the_sync_state_of_an_entry_is_dropped_before_it_is_set_aside() {
     let dir = tempfile::tempdir().unwrap();
     let disk = Disk::open(dir.path(), "laptop").unwrap();
     let pair = Pair { endpoint: "https://drive".into(), user: "ana".into(), folder: "id:1".into(), root: None };
@@ -53,7 +53,7 @@ fn what_is_set_aside_is_forgotten_first() {
 }
 
 #[test]
-fn an_upload_says_what_it_replaces_and_what_it_must_be() {
+fn an_upload_names_the_revision_that_it_replaces_and_its_hash() {
     let stamp = Stamp { modified_ns: 1_500_000_000, ..Stamp::default() };
     let file = LocalFile { stamp, hash: "ab".into(), hashed_ns: 0 };
     let said = |over| new_revision("/a", &file, over, true).unwrap().to_string();

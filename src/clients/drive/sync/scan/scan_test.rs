@@ -11,7 +11,7 @@ fn seen(trees: &Trees) -> Vec<&str> {
 }
 
 #[test]
-fn what_cannot_be_synced_is_named_and_left_alone() {
+fn unsyncable_files_are_named_and_left_alone() {
     let dir = tempfile::tempdir().unwrap();
     for path in ["A/b.txt", "a.txt", "Ä.txt", "con.txt", "ends.", ".onggi-sync/state"] {
         let path = dir.path().join(path);
@@ -59,7 +59,7 @@ fn a_stamp_that_is_too_young_proves_nothing() {
 }
 
 #[test]
-fn what_is_written_to_all_the_time_is_not_read_all_the_time() {
+fn a_constantly_written_file_is_not_read_constantly() {
     let dir = tempfile::tempdir().unwrap();
     let file = std::fs::File::create(dir.path().join("machine.img")).unwrap();
     let mut trees = Trees::default();

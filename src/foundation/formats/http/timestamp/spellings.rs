@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_ambiguous_is_no_date() {
+    fn ambiguous_dates_are_refused() {
         for text in [
             "",
             "yesterday",

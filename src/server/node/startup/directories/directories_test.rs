@@ -72,7 +72,7 @@ impl Fixture {
 }
 
 #[test]
-fn new_ones_are_added_to_those_that_are_members() {
+fn new_directories_are_added_to_the_members() {
     let fixture = Fixture::new();
     assert_eq!(fixture.sort(&["a", "b"]), Ok((vec![], fixture.paths(&["a", "b"]))), "the first one creates a cluster");
     fixture.create_member("a", 1, 1, None);
@@ -120,7 +120,7 @@ fn the_node_of_a_disk_that_was_declared_lost_is_remembered() {
 }
 
 #[test]
-fn disks_of_others_and_copies_are_refused() {
+fn disks_of_other_clusters_and_cloned_disks_are_refused() {
     let fixture = Fixture::new();
     fixture.create_member("a", 1, 1, None);
     fixture.create_member("copy", 1, 1, None);
@@ -140,7 +140,7 @@ fn disks_of_others_and_copies_are_refused() {
 }
 
 #[test]
-fn one_directory_given_twice_or_in_another_is_refused() {
+fn a_directory_that_is_given_twice_or_nested_is_refused() {
     let fixture = Fixture::new();
     std::fs::create_dir_all(fixture.path("a/in")).unwrap();
     fixture.assert_refused(&["a", "a"], "are the same, or one is in the other");

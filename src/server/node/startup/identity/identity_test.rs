@@ -31,7 +31,7 @@ fn run_in(
 }
 
 #[test]
-fn a_founder_stays_who_it_is() {
+fn a_founder_keeps_its_identity() {
     let directory = tempfile::tempdir().unwrap();
     let first = run(directory.path(), [1; 16], no_records(), NOW_MS).unwrap();
     assert_eq!(first.identity.node, NodeId(1));
@@ -45,7 +45,7 @@ fn a_founder_stays_who_it_is() {
 }
 
 #[test]
-fn an_interrupted_founding_goes_on_with_the_same_authority() {
+fn an_interrupted_bootstrap_resumes_with_the_same_authority() {
     let directory = tempfile::tempdir().unwrap();
     let first = run(directory.path(), [1; 16], no_records(), NOW_MS).unwrap();
     std::fs::remove_file(directory.path().join("peer/node.json")).unwrap();
@@ -102,7 +102,7 @@ fn node(node: u64, disk: DiskId, state: NodeState) -> NodeRecord {
 /// The file is written at every change, while the records may be as old as the last flush. The records are therefore
 /// used only for nodes that the file lacks.
 #[test]
-fn the_others_are_known_before_the_records_are_here() {
+fn peers_are_known_before_the_records_have_arrived() {
     let directory = tempfile::tempdir().unwrap();
     run(directory.path(), [1; 16], no_records(), NOW_MS).unwrap();
     let told = [node(2, [2; 16], NodeState::Active), node(3, [3; 16], NodeState::Active)];
@@ -115,7 +115,7 @@ fn the_others_are_known_before_the_records_are_here() {
 }
 
 #[test]
-fn what_must_not_start_says_why() {
+fn a_refused_start_gives_the_reason() {
     let directory = tempfile::tempdir().unwrap();
     let data_dir = directory.path();
     run(data_dir, [1; 16], no_records(), NOW_MS).unwrap();

@@ -50,7 +50,7 @@ async fn refused(data_dir: &Path, token: &JoinToken) -> String {
 }
 
 #[tokio::test]
-async fn an_interrupted_join_goes_on_as_the_same_node() {
+async fn an_interrupted_join_resumes_as_the_same_node() {
     let directory = TempDir::new().unwrap();
     let data_dir = directory.path().join("data");
     let (authority, token) = token(CLUSTER);
@@ -82,7 +82,7 @@ async fn an_interrupted_join_goes_on_as_the_same_node() {
 }
 
 #[tokio::test]
-async fn a_directory_that_is_not_empty_is_not_taken() {
+async fn a_directory_that_is_not_empty_is_refused() {
     let directory = TempDir::new().unwrap();
     let data_dir = directory.path();
     drop(Disk::open(data_dir, &Environment::real(), Some(CLUSTER), Reserve::default()).unwrap());

@@ -62,7 +62,7 @@ async fn upload(drive: &DriveService, actor: &Actor, path: &str, body: &'static 
 }
 
 #[tokio::test]
-async fn they_are_encrypted_and_last_as_long_as_their_revisions() {
+async fn thumbnails_are_encrypted_and_last_as_long_as_their_revisions() {
     let parent = tempfile::tempdir().unwrap();
     let (cluster, drive, ana) = drive_of_ana().await;
     let before = on_disk(parent.path(), 1 << 20, 0);
@@ -119,7 +119,7 @@ async fn a_disk_that_hangs_keeps_few_threads_and_no_request() {
 }
 
 #[test]
-fn the_one_that_was_used_longest_ago_makes_space() {
+fn the_least_recently_used_thumbnail_is_evicted() {
     let parent = tempfile::tempdir().unwrap();
     let of_three = on_disk(parent.path(), 3 * BLOCK_BYTES, 0);
     for number in 1..=3 {

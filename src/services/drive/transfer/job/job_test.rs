@@ -99,7 +99,7 @@ impl Office {
 }
 
 #[tokio::test]
-async fn links_outlive_a_giver_who_is_deleted_before_they_are_forwarded() {
+async fn links_outlive_a_previous_owner_who_is_deleted_before_they_are_forwarded() {
     let office = Box::pin(Office::start()).await;
     let job = Box::pin(office.stall(0, 1, true)).await;
     office.services.identity.delete_user(job.from, true).await.unwrap();
