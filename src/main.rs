@@ -20,7 +20,7 @@ fn main() -> ExitCode {
         );
         return ExitCode::FAILURE;
     }
-    maker::run_if_asked().or_else(extractor::run_if_asked).unwrap_or_else(Cli::main)
+    maker::run_if_requested().or_else(extractor::run_if_requested).unwrap_or_else(Cli::main)
 }
 
 /// Returns whether the processor has the features that `.cargo/config.toml` tells the compiler to use.

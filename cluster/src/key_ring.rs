@@ -62,8 +62,8 @@ pub enum KeyFault {
     Missing(String),
     #[error("the encryption key `{0}` is disabled")]
     Disabled(String),
-    #[error("the encryption key `{name}` cannot be used: {why}")]
-    Refused { name: String, why: String },
+    #[error("the encryption key `{name}` cannot be used: {reason}")]
+    Refused { name: String, reason: String },
     #[error(transparent)]
     Failed(#[from] Error),
 }
@@ -243,7 +243,7 @@ impl KeyRing {
             (None, _) => Ok(&*self.master),
             (Some(_), Some(service)) => Ok(&**service),
             (Some(_), None) => {
-                Err(KeyFault::Refused { name: name.to_owned(), why: "this machine has no `vault.url`".to_owned() })
+                Err(KeyFault::Refused { name: name.to_owned(), reason: "this machine has no `vault.url`".to_owned() })
             }
         }
     }
@@ -256,7 +256,7 @@ async fn unwrap(service: &dyn KeyService, name: &str, wrapped: &[u8]) -> Result<
 
 fn service_error_to_fault(name: &str, error: Error) -> KeyFault {
     match error.kind() {
-        ErrorKind::Conflict => KeyFault::Refused { name: name.to_owned(), why: error.to_string() },
+        ErrorKind::Conflict => KeyFault::Refused { name: name.to_owned(), reason: error.to_string() },
         _ => KeyFault::Failed(error),
     }
 }

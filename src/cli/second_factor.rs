@@ -13,15 +13,15 @@ pub enum FactorCommand {
     /// List the second factors of all users
     List,
     /// Require a second factor. Users who have none are signed out, and must set one up on the web page
-    Require(Whom),
+    Require(FactorScope),
     /// Stop requiring a second factor. The requirement for one user and the requirement for all users are independent
-    Waive(Whom),
+    Waive(FactorScope),
     /// Remove the passkeys, authenticator app and recovery codes of a user, and sign the user out
     Reset { name: String },
 }
 
 #[derive(Debug, Args)]
-pub struct Whom {
+pub struct FactorScope {
     /// Name of the user
     #[arg(required_unless_present = "all")]
     name: Option<String>,
@@ -45,9 +45,9 @@ pub async fn run(client: &AdminClient, command: FactorCommand, json: bool) -> Re
     }
 }
 
-async fn require(client: &AdminClient, scope: Whom, required: bool, json: bool) -> Result<()> {
+async fn require(client: &AdminClient, scope: FactorScope, required: bool, json: bool) -> Result<()> {
     let (path, who) = match scope {
-        Whom { name: Some(name), all: false } => (factor_path(&name), say!("user {name}", "{name} 사용자")),
+        FactorScope { name: Some(name), all: false } => (factor_path(&name), say!("user {name}", "{name} 사용자")),
         _ => ("/second-factor".to_owned(), pick("everybody", "모든 사용자").to_owned()),
     };
     let _: RequireFactor = client.patch(&path, &RequireFactor { required }).await?;

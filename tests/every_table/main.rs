@@ -141,9 +141,9 @@ async fn check_split(home: &Store) {
         Split::Moves => true,
         // The system group records the split in its own tables, which are not backed up.
         Split::Stays => table.backup != Backup::Omitted,
-        Split::Copied | Split::Anew => false,
+        Split::Copied | Split::Recreated => false,
     });
-    for table in key::tables().filter(|table| matches!(table.split, Split::Copied | Split::Anew)) {
+    for table in key::tables().filter(|table| matches!(table.split, Split::Copied | Split::Recreated)) {
         let groups: BTreeSet<u32> = after.rows().filter(|row| row.table() == table).map(|row| row.group.0).collect();
         assert!(groups.contains(&1) && groups.contains(&2), "{} is only in the groups {groups:?}", table.name);
     }

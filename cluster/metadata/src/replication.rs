@@ -183,6 +183,7 @@ pub struct OutboxCounts {
 #[record("absent version record")]
 pub struct AbsentVersionRecord {
     pub since_ms: u64,
+    /// The reason why the version is absent.
     pub why: Absence,
 }
 

@@ -72,7 +72,8 @@ pub struct OfferVersion {
 #[record("version offered")]
 pub enum VersionOffered {
     #[tag(0)]
-    Stands,
+    /// The destination already has the version, or has permanently deleted it.
+    Exists,
     /// `pieces` have already arrived: number, bytes and MD5.
     #[tag(1)]
     Wanted { pieces: Vec<(u16, (u64, [u8; 16]))> },
@@ -353,7 +354,7 @@ mod tests {
             line(&PutVersions { target: target.clone(), versions }),
             line(&VersionsPut { failures: vec![None, Some("no".to_owned())] }),
             line(&OfferVersion { target: target.clone(), replica: replica.clone() }),
-            line(&VersionOffered::Stands),
+            line(&VersionOffered::Exists),
             line(&VersionOffered::Wanted { pieces: vec![(1, (300, md5))] }),
             line(&piece),
             line(&PieceStored { md5 }),

@@ -306,7 +306,7 @@ impl VersionReceiver {
             quota_bytes: target_bucket.quota_bytes,
         };
         match self.commit_change(target_bucket, OwnerChange::PutReplica(put)).await? {
-            Outcome::ReplicaStands => Ok(VersionOffered::Stands),
+            Outcome::ReplicaStands => Ok(VersionOffered::Exists),
             Outcome::ReplicaWanted => self.pieces(target_bucket, offer.replica).await,
             outcome => Err(unexpected(&outcome)),
         }

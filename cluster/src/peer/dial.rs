@@ -46,10 +46,10 @@ pub struct Dialed {
 
 /// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
-#[error("{why}")]
+#[error("{reason}")]
 struct DialError {
     fault: DialFault,
-    why: String,
+    reason: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,14 +72,14 @@ impl DialFault {
 
 impl From<String> for DialError {
     fn from(reason: String) -> Self {
-        Self { fault: DialFault::Other, why: reason }
+        Self { fault: DialFault::Other, reason }
     }
 }
 
 impl From<io::Error> for DialError {
     fn from(error: io::Error) -> Self {
         let fault = if tls::is_expired(&error) { DialFault::Expired } else { DialFault::Other };
-        Self { fault, why: explain(&error) }
+        Self { fault, reason: explain(&error) }
     }
 }
 
@@ -116,11 +116,11 @@ impl Dial<'_> {
         let hello = match reader.next(HELLO_BYTES_MAX).await? {
             Some(Frame::Hello(record)) => Hello::from_bytes(&record).map_err(|error| error.to_string())?,
             Some(Frame::Failure { kind: REMOVED, text, .. }) => {
-                return Err(DialError { fault: DialFault::Removed, why: text });
+                return Err(DialError { fault: DialFault::Removed, reason: text });
             }
             Some(Frame::Failure { kind, text, .. }) => {
                 let fault = if is_already_running(kind, &text) { DialFault::AlreadyRunning } else { DialFault::Other };
-                return Err(DialError { fault, why: format!("the node refuses the connection: {text}") });
+                return Err(DialError { fault, reason: format!("the node refuses the connection: {text}") });
             }
             Some(_) => return Err("the node does not identify itself".to_owned().into()),
             None => return Err("the node closed the connection".to_owned().into()),
@@ -312,9 +312,9 @@ mod tests {
     fn another_cluster_and_another_protocol_are_refused() {
         let hello = Hello::new([1; 16], NodeId(7), [2; 16], Class::Control, "0.1");
         assert_eq!(hello.check(&[1; 16]), Ok(()));
-        assert!(hello.check(&[9; 16]).is_err_and(|why| why.contains("another cluster")));
+        assert!(hello.check(&[9; 16]).is_err_and(|reason| reason.contains("another cluster")));
         let newer = Hello { protocol_min: 2, protocol_max: 3, ..hello.clone() };
-        assert!(newer.check(&[1; 16]).is_err_and(|why| why.contains("protocols 2 to 3")));
+        assert!(newer.check(&[1; 16]).is_err_and(|reason| reason.contains("protocols 2 to 3")));
         assert_eq!(Hello { protocol_max: 3, ..hello }.check(&[1; 16]), Ok(()), "the ranges meet");
     }
 }

@@ -81,7 +81,7 @@ impl HeartbeatTimer {
         async move {
             // Without an answer the next heartbeat tries again.
             let Ok(answer) = answer.await else { return };
-            let Ok(HeartbeatAnswer { astray: out_of_sync }) = HeartbeatAnswer::from_bytes(&answer) else { return };
+            let Ok(HeartbeatAnswer { out_of_sync }) = HeartbeatAnswer::from_bytes(&answer) else { return };
             let Some(groups) = groups.upgrade() else { return };
             for group in out_of_sync.into_iter().filter_map(|group| groups.find(group)) {
                 // Fails only when the group stops.
@@ -102,7 +102,7 @@ fn beats(groups: &GroupSet) -> BTreeMap<NodeId, Vec<Beat>> {
 pub fn answer_heartbeat(groups: &GroupSet, from: NodeId, message: &Heartbeat) -> HeartbeatAnswer {
     let out_of_sync = |beat: &&Beat| groups.find(beat.group).is_some_and(|group| !group.follows(from, beat));
     HeartbeatAnswer {
-        astray: message.beats.iter().filter(out_of_sync).map(|beat| beat.group).collect::<Vec<GroupId>>(),
+        out_of_sync: message.beats.iter().filter(out_of_sync).map(|beat| beat.group).collect::<Vec<GroupId>>(),
     }
 }
 

@@ -282,7 +282,7 @@ pub struct Heartbeat {
 #[derive(Debug, PartialEq, Eq, Field, Record)]
 #[record("heartbeat answer")]
 pub struct HeartbeatAnswer {
-    pub astray: Vec<GroupId>,
+    pub out_of_sync: Vec<GroupId>,
 }
 
 #[cfg(test)]
@@ -448,7 +448,7 @@ mod heartbeat_message_tests {
         let bytes = [1, 2, 0, 3, 0, 0xC8, 1, 0xAC, 2, 7];
         assert_eq!(heartbeat.to_bytes().as_ref(), bytes);
         assert_eq!(Heartbeat::from_bytes(&bytes).expect("decodes"), heartbeat);
-        let answer = HeartbeatAnswer { astray: vec![GroupId(200)] };
+        let answer = HeartbeatAnswer { out_of_sync: vec![GroupId(200)] };
         assert_eq!(answer.to_bytes().as_ref(), [1, 1, 0xC8, 1]);
         assert_eq!(HeartbeatAnswer::from_bytes(&answer.to_bytes()).expect("decodes"), answer);
         assert!(Heartbeat::from_bytes(&[1, 1, 0xFF, 0xFF, 0xFF, 0xFF, 0x1F, 1, 0]).is_err(), "no such group");

@@ -58,8 +58,8 @@ impl Connection {
                 if let Some(person) = self.with_id(id, search_filter.clone()).await? {
                     return Ok(Some(person));
                 }
-                if let Some(namesake) = self.only_person(search_filter).await? {
-                    return Ok(Some(namesake));
+                if let Some(same_name) = self.only_person(search_filter).await? {
+                    return Ok(Some(same_name));
                 }
             }
             self.by_id(id).await

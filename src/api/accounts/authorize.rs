@@ -145,10 +145,10 @@ pub async fn grant_for_provider_user(
     address: PeerAddress,
     language: Language,
 ) -> Response {
-    let asked = AuthorizeRequest::parse(form, &accounts.redirect_uris, language)
+    let parsed = AuthorizeRequest::parse(form, &accounts.redirect_uris, language)
         .and_then(|authorization| Ok((authorization.code_request(form)?, authorization)));
-    let (code_request, authorization) = match asked {
-        Ok(asked) => asked,
+    let (code_request, authorization) = match parsed {
+        Ok(parsed) => parsed,
         Err(problem) => return page::problem(language, problem),
     };
     match accounts

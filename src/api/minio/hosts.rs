@@ -185,7 +185,7 @@ impl Hosts {
                 let status = takeover.and_then(Takeover::status);
                 Ok(status.map(|status| Answer::Takeover(Box::new(status))))
             }
-            Question::File { path, wish: request } => {
+            Question::File { path, request } => {
                 let Some(takeover) = takeover else { return reply::empty(StatusCode::FORBIDDEN) };
                 let Some(response) = takeover.serve_file(path, request).await else {
                     return reply::empty(StatusCode::SERVICE_UNAVAILABLE);

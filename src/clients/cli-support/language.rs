@@ -58,7 +58,7 @@ pub fn is_korean() -> bool {
 /// Selects the user's language for the command's output. Commands that are not translated do not call this.
 pub fn use_user_language() {
     let variable = |name: &str| std::env::var(name).ok();
-    CHOSEN.get_or_init(|| choose(variable, std::io::stdout().is_terminal(), output::is_json_asked()));
+    CHOSEN.get_or_init(|| choose(variable, std::io::stdout().is_terminal(), output::is_json_requested()));
 }
 
 /// Chooses the language. The locale applies only at a terminal, so that scripts which read the output work under any

@@ -131,13 +131,13 @@ pub fn error_json(error: &anyhow::Error) -> Value {
 }
 
 /// Returns whether the command line has `--json`, without parsing it.
-pub fn is_json_asked() -> bool {
+pub fn is_json_requested() -> bool {
     std::env::args_os().take_while(|argument| argument != "--").any(|argument| argument == "--json")
 }
 
 /// Reports a command line that cannot be parsed, or prints the help that it asks for.
 pub fn report_usage_error(error: &clap::Error) -> ExitCode {
-    if error.use_stderr() && is_json_asked() {
+    if error.use_stderr() && is_json_requested() {
         let text = error.render().to_string();
         eprintln!(
             "{}",

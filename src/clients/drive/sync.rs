@@ -244,9 +244,11 @@ impl Sync {
 
     /// Reports new problems. `busy` are files that other programs have been writing to for a long time.
     fn print_problems(&mut self, engine: &Engine, outcome: &Outcome, busy: &[String], watch_problem: Option<&str>) {
-        let failed =
-            outcome.problems.iter().map(|(key, why)| say!("not synced: {key}: {why}", "동기화 안 됨: {key}: {why}"));
-        let unsyncable = engine.unsyncable().map(|(_, why)| say!("not synced: {why}", "동기화 안 됨: {why}"));
+        let failed = outcome
+            .problems
+            .iter()
+            .map(|(key, reason)| say!("not synced: {key}: {reason}", "동기화 안 됨: {key}: {reason}"));
+        let unsyncable = engine.unsyncable().map(|(_, reason)| say!("not synced: {reason}", "동기화 안 됨: {reason}"));
         let busy = busy.iter().map(|path| {
             say!(
                 "not synced yet: {path}: other programs keep writing to it",
@@ -274,7 +276,7 @@ fn incomplete(engine: &Engine, outcome: &Outcome) -> Incomplete {
         .clone()
         .into_iter()
         .chain(engine.unsyncable())
-        .map(|(path, why)| json!({ "path": path, "message": why }))
+        .map(|(path, reason)| json!({ "path": path, "message": reason }))
         .collect::<Vec<_>>();
     let entries = pick(counted(failed.len(), "entry", "entries"), format!("항목 {}개", failed.len()));
     let message = say!("{entries} could not be synced", "{entries}를 동기화하지 못했습니다");

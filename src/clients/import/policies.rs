@@ -195,9 +195,9 @@ mod tests {
         let narrow = as_stored(&[bucket_statement("Allow", &["s3:*"])]);
         let changed = as_stored(&[bucket_statement("Allow", &["s3:GetObject"])]);
         assert!(is_custom("readwrite", &narrow).unwrap() && !is_custom("readwrite", &built_in_rules).unwrap());
-        let standings = [&built_in_rules, &narrow, &changed]
+        let comparisons = [&built_in_rules, &narrow, &changed]
             .map(|existing| compare_with_existing("readwrite", existing, &narrow).unwrap());
-        assert_eq!(standings, [PolicyComparison::Outdated, PolicyComparison::Same, PolicyComparison::Other]);
+        assert_eq!(comparisons, [PolicyComparison::Outdated, PolicyComparison::Same, PolicyComparison::Other]);
         assert_eq!(compare_with_existing("potters", &built_in_rules, &narrow).unwrap(), PolicyComparison::Other);
     }
 

@@ -226,7 +226,7 @@ impl Receiver {
     async fn post(&self, document: String) -> Result<StatusCode, String> {
         let mut head = Request::post(&self.url).header(CONTENT_TYPE, "application/json");
         if let Some(path) = &self.token_file {
-            let token = read_secret(path).await.map_err(|why| why.text)?;
+            let token = read_secret(path).await.map_err(|error| error.text)?;
             head = head.header(AUTHORIZATION, if token.contains(' ') { token } else { format!("Bearer {token}") });
         }
         Ok(self.client.call(head, document).await?.0)

@@ -317,7 +317,7 @@ impl Node {
                     join_token = Some(invitation.token);
                 }
             }
-            member::join_if_asked(&config, first, bound, join_token.as_ref()).await?;
+            member::join_if_requested(&config, first, bound, join_token.as_ref()).await?;
         } else if let (Some(first), Some(token)) = (directories.members.first(), &join_token) {
             member::check_invited_by_own_cluster(&config, first, token)?;
         }

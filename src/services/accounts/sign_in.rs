@@ -148,17 +148,17 @@ impl AccountService {
     /// Checks the password and the second factor of a user who is signed in already.
     pub(super) async fn reauthenticate(
         &self,
-        who: &Principal,
+        principal: &Principal,
         password: Secret,
         second_factor: SecondStep,
         address: IpAddr,
     ) -> Result<PasswordRecord> {
         let device = String::new();
         let client = String::new();
-        let sign_in = SignIn { user: who.name.clone(), password, second_factor, device, client, address };
-        let verified = self.authenticate_for(&who.credential_check, &sign_in, Purpose::Access).await?;
+        let sign_in = SignIn { user: principal.name.clone(), password, second_factor, device, client, address };
+        let verified = self.authenticate_for(&principal.credential_check, &sign_in, Purpose::Access).await?;
         // Another user may have this name in the meantime.
-        if verified.user.id == who.user { Ok(verified.password) } else { Err(AccountError::WrongPassword) }
+        if verified.user.id == principal.user { Ok(verified.password) } else { Err(AccountError::WrongPassword) }
     }
 
     /// Authenticates a user who wants to change their second factors. Returns the user, and the value of `sign_ins` for

@@ -100,7 +100,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (tree.upload_reserve(upload), of_tree(TreeKey::UploadReserve(upload))),
         (tree.link(LinkId([8; 16])), of_tree(TreeKey::Link(LinkId([8; 16])))),
         (tree.member(EntryId(300), UserId(9)), of_tree(TreeKey::Member { folder: EntryId(300), user: UserId(9) })),
-        (tree.stood(entry, 300), of_tree(TreeKey::Stood { entry, seq: 300 })),
+        (tree.former_place(entry, 300), of_tree(TreeKey::Stood { entry, seq: 300 })),
         (tree.dav(entry), of_tree(TreeKey::Dav(entry))),
         (tree.comment(entry, 300), of_tree(TreeKey::Comment { file: entry, number: 300 })),
         (

@@ -15,7 +15,7 @@ keys! {
     GroupSpace => GroupKey {
         /// How far the log is applied; written with every batch.
         0x01 applied = Applied;
-            backup: Omitted, regions: Local, split: Anew, delete: NoOwner, quota: Free, bytes: None, key: None;
+            backup: Omitted, regions: Local, split: Recreated, delete: NoOwner, quota: Free, bytes: None, key: None;
         /// `DecisionsRecord`: the clock, and the number of requests that were decided.
         0x02 decisions = Decisions;
             backup: Omitted, regions: Local, split: Copied, delete: NoOwner, quota: Free, bytes: None, key: None;
@@ -24,7 +24,7 @@ keys! {
             backup: Omitted, regions: Local, split: Copied, delete: NoOwner, quota: Free, bytes: None, key: None;
         /// `RangeRecord`, if the group was split, or was created by a split.
         0x04 range = Range;
-            backup: Omitted, regions: Local, split: Anew, delete: NoOwner, quota: Free, bytes: None, key: None;
+            backup: Omitted, regions: Local, split: Recreated, delete: NoOwner, quota: Free, bytes: None, key: None;
     }
 
     /// Records about an owner as a whole.
@@ -58,7 +58,7 @@ keys! {
         /// `TotalRecord`, under the first key that a user has in a group. It depends on the groups of this cluster, so
         /// backups omit it.
         0x0E total = Total;
-            backup: Omitted, regions: Local, split: Anew, delete: Deleted, quota: Sum, bytes: None, key: None;
+            backup: Omitted, regions: Local, split: Recreated, delete: Deleted, quota: Sum, bytes: None, key: None;
         /// `DeletedUsageRecord`, under the first key that a user has in a group.
         0x0F deleted_usage = DeletedUsage;
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
@@ -186,10 +186,10 @@ keys! {
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         0x4A link = Link(LinkId), links();
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: Sealed;
-        /// Where an entry was until the change `seq`.
-        0x4B stood = Stood { entry: EntryId, seq: u64 },
+        /// `FormerPlaceRecord`: the folder and name, or the trash, where an entry was until the change `seq`.
+        0x4B former_place = Stood { entry: EntryId, seq: u64 },
             /// The former places of an entry, oldest first.
-            stood_of(entry: EntryId);
+            former_places(entry: EntryId);
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         0x4C moment = Moment { span: u64 }, moments();
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
@@ -209,6 +209,7 @@ keys! {
             /// The records for the drives in all other regions.
             region_drives();
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `TwinRecord`: links an entry to its twin, which is the same entry in the drive of another region.
         0x59 twin = Twin { entry: EntryId, other: OtherDriveId },
             /// The twins of an entry in all other drives.
             twins_of(entry: EntryId);

@@ -51,7 +51,7 @@ pub enum Split {
     /// Both halves begin with the records.
     Copied,
     /// Each half writes a record of its own.
-    Anew,
+    Recreated,
     /// The records are in the system group, which is never split.
     Stays,
 }

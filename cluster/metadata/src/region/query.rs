@@ -51,12 +51,12 @@ pub fn accepted_home(view: &dyn MetadataView, name: &str) -> Result<Option<(Regi
 
 /// Returns the regions to which this cluster's users are mirrored, except paused ones.
 pub fn mirror_targets(view: &dyn MetadataView) -> Result<Vec<(String, RegionAccountsRecord)>> {
-    let mut told = Vec::new();
+    let mut targets = Vec::new();
     for region in regions(view)?.into_iter().filter(|region| !region.paused) {
         let accounts = region_accounts(view, region.name())?.filter(|accounts| accounts.sends);
-        told.extend(accounts.map(|accounts| (region.region.name, accounts)));
+        targets.extend(accounts.map(|accounts| (region.region.name, accounts)));
     }
-    Ok(told)
+    Ok(targets)
 }
 
 /// Returns whether the user is mirrored to other regions. Admins are not, nor are users whose home is a region on

@@ -234,8 +234,8 @@ fn no_object_references_the_bytes_of_another_key() {
     assert!(is_written(&commit_in(&mut group, a, copy_to(a))));
 
     let content = NewContent::inline(BlobId::new(ROOT.key_of(a), 1, 2), Bytes::from_static(b"a"));
-    let astray = OwnerChange::put_object(PutObject { content, ..put_object(b, "key") });
-    assert_eq!(commit_in(&mut group, b, astray), Outcome::Refused(Refusal::NoSuchBucket));
+    let misdirected = OwnerChange::put_object(PutObject { content, ..put_object(b, "key") });
+    assert_eq!(commit_in(&mut group, b, misdirected), Outcome::Refused(Refusal::NoSuchBucket));
 }
 
 #[test]

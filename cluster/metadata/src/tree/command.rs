@@ -131,6 +131,7 @@ pub struct SaveFile {
 }
 
 /// Results of comparing this drive with the same one in another region (docs/internals/regions.md).
+/// The twin of an entry is the same entry in the other drive.
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub struct NoteTwins {
     pub other: OtherDriveId,

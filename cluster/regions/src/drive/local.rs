@@ -184,10 +184,10 @@ impl LocalDrive {
                 let path = vec![self.name(&to.name)?];
                 (below(to.folder, Some(seen)), TreeChange::Move { from, to: path, rename: None })
             }
-            DriveChange::StepAside { seen, rival } => {
+            DriveChange::StepAside { seen, conflict_region } => {
                 let LiveEntry { parent, name, item, .. } = self.current_entry(seen).await?;
                 let is_folder = matches!(item, LiveItem::Folder { .. });
-                let rename = (self.names.rename)(&name, is_folder, rival.as_deref());
+                let rename = (self.names.rename)(&name, is_folder, conflict_region.as_deref());
                 let from = At::Entry(seen.entry);
                 let to = vec![rename.name(1)];
                 (below(parent, Some(seen)), TreeChange::Move { from, to, rename: Some(rename) })
@@ -206,13 +206,13 @@ impl LocalDrive {
     /// Returns where a file goes, and which file it replaces.
     fn target(&self, at: Place, replaced: Option<ReplacedFile>) -> Planned<(Below, EntryName, WriteMode)> {
         let name = self.name(&at.name)?;
-        let Some(ReplacedFile { seen, rev, rival }) = replaced else {
+        let Some(ReplacedFile { seen, rev, conflict_region }) = replaced else {
             return Ok((Below { folder: at.folder, seen: None, kept: None }, name, WriteMode::Add));
         };
-        let kept = rival.map(|rival| KeptRevision {
+        let kept = conflict_region.map(|conflict_region| KeptRevision {
             entry: seen.entry,
             rev,
-            rename: (self.names.rename)(&name, false, Some(&rival)),
+            rename: (self.names.rename)(&name, false, Some(&conflict_region)),
         });
         Ok((Below { folder: at.folder, seen: Some(seen), kept }, name, WriteMode::Update { rev }))
     }

@@ -252,7 +252,7 @@ pub fn read_snapshot(view: &dyn MetadataView, space: TreeSpace, query: &DriveQue
         seq: tree.seq,
         feed_floor: tree.feed_floor,
         events,
-        news_end: cut_at.unwrap_or(tree.seq),
+        events_end: cut_at.unwrap_or(tree.seq),
         entry_location: entry_location.collect::<Result<_>>()?,
         at: occupants,
         folders,

@@ -96,7 +96,7 @@ impl Reconciliation<'_> {
                 } else {
                     self.compare_folders(&state).await?
                 }
-            } else if received.here.news_end > record.here || received.there.news_end > record.there {
+            } else if received.here.events_end > record.here || received.there.events_end > record.there {
                 self.process_changes(&state, &received).await?;
             } else if !state.comparisons.is_empty() {
                 self.compare_folders(&state).await?;
@@ -210,7 +210,7 @@ impl Reconciliation<'_> {
         };
         let restored = self.here.read_state(read).await?.into_iter();
         let restored = restored.map(|entry| (entry, Some(ComparisonRecord::all(true, false)))).collect();
-        let reached = Some((here.news_end, there.news_end));
+        let reached = Some((here.events_end, there.events_end));
         self.settle(state, Job { wanted, comparisons: restored, quiet_since: None, reached }).await
     }
 

@@ -109,16 +109,17 @@ impl Transfer<'_> {
             PlannedChange::Create { at, from, .. } if from.is_folder() => DriveChange::MakeFolder { at },
             PlannedChange::Create { on, at, from } => return self.prepare_file(on, at, None, from).await,
             PlannedChange::Write { on, replaced, from, has_conflict } => {
-                let rival = has_conflict.then(|| self.region.to_owned());
+                let conflict_region = has_conflict.then(|| self.region.to_owned());
                 let at = Place { folder: replaced.parent, name: replaced.name.clone() };
-                let replaced = ReplacedFile { seen: replaced.seen(), rev: replaced.rev(), rival };
+                let replaced = ReplacedFile { seen: replaced.seen(), rev: replaced.rev(), conflict_region };
                 return self.prepare_file(on, at, Some(replaced), from).await;
             }
             PlannedChange::Move { entry, to, .. } => DriveChange::Move { seen: entry.seen(), to },
             PlannedChange::Untrash { trashed, at, .. } => DriveChange::Revive { trashed, at },
-            PlannedChange::FreeName { entry, is_leaving, .. } => {
-                DriveChange::StepAside { seen: entry.seen(), rival: (!is_leaving).then(|| self.region.to_owned()) }
-            }
+            PlannedChange::FreeName { entry, is_leaving, .. } => DriveChange::StepAside {
+                seen: entry.seen(),
+                conflict_region: (!is_leaving).then(|| self.region.to_owned()),
+            },
             PlannedChange::Remove { entry, .. } => {
                 let version = match entry.item {
                     LiveItem::Folder { subtree_seq } => subtree_seq,

@@ -74,7 +74,7 @@ pub struct DriveSnapshot {
     pub feed_floor: u64,
     pub events: Vec<FeedEvent>,
     /// The feed position up to which `events` reaches. It is `seq` if there are no more.
-    pub news_end: u64,
+    pub events_end: u64,
     /// State of the requested entries, of those at the requested places, and of those in the folders.
     pub entry_location: Vec<(EntryId, EntryLocation)>,
     /// One entry for each place, in order.
@@ -113,7 +113,7 @@ pub struct ReplacedFile {
     pub rev: u64,
     /// Set if the current contents exist nowhere else: the region that they are from. The same change then keeps them
     /// as a separate file.
-    pub rival: Option<String>,
+    pub conflict_region: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]
@@ -130,7 +130,7 @@ pub enum DriveChange {
     Move { seen: SeenEntry, to: Place },
     /// Renames an entry in its folder, by adding the name of a region or a number.
     #[tag(5)]
-    StepAside { seen: SeenEntry, rival: Option<String> },
+    StepAside { seen: SeenEntry, conflict_region: Option<String> },
     /// Moves an entry to the trash if it has not changed. `version` is a file's current revision or a folder's
     /// `subtree_seq`.
     #[tag(6)]
@@ -249,7 +249,7 @@ mod tests {
             seq: 300,
             feed_floor: 3,
             events: vec![FeedEvent::Changed(entry), FeedEvent::Left { entry, parent, key: "ä".to_owned() }],
-            news_end: 299,
+            events_end: 299,
             entry_location: vec![
                 (entry, live(LiveItem::Folder { subtree_seq: 300 })),
                 (entry, live(LiveItem::File { rev: 300, bytes: 70_000, file: file() })),
@@ -265,16 +265,22 @@ mod tests {
     fn changes() -> Vec<DriveChange> {
         let seen = SeenEntry { entry: EntryId(300), changed_seq: 299 };
         let upload = UploadId([0x55; 16]);
-        let over = |rival| Some(ReplacedFile { seen, rev: 300, rival });
-        let rival = Some("eu".to_owned());
+        let over = |conflict_region| Some(ReplacedFile { seen, rev: 300, conflict_region });
+        let conflict_region = Some("eu".to_owned());
         vec![
             DriveChange::MakeFolder { at: place() },
             DriveChange::PutFile { at: place(), over: None, file: file(), payload: Bytes::from_static(b"body") },
             DriveChange::PutFile { at: place(), over: over(None), file: file(), payload: Bytes::new() },
-            DriveChange::FinishFile { at: place(), over: over(rival.clone()), file: file(), bytes: 70_000, upload },
+            DriveChange::FinishFile {
+                at: place(),
+                over: over(conflict_region.clone()),
+                file: file(),
+                bytes: 70_000,
+                upload,
+            },
             DriveChange::Move { seen, to: place() },
-            DriveChange::StepAside { seen, rival },
-            DriveChange::StepAside { seen, rival: None },
+            DriveChange::StepAside { seen, conflict_region },
+            DriveChange::StepAside { seen, conflict_region: None },
             DriveChange::Remove { seen, version: 300 },
             DriveChange::Revive { trashed: 300, at: place() },
         ]

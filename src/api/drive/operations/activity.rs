@@ -118,9 +118,9 @@ pub struct Star {
 pub async fn star(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Document(asked): Document<Star>,
+    Document(request): Document<Star>,
 ) -> Result<Json<Done>> {
-    api.drive().star(&actor, asked.entry.at()?, asked.starred).await?;
+    api.drive().star(&actor, request.entry.at()?, request.starred).await?;
     Ok(Json(Done {}))
 }
 

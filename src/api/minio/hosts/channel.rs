@@ -40,7 +40,8 @@ pub enum Question {
     /// Asks about one of MinIO's files or folders.
     File {
         path: PathBuf,
-        wish: FileRequest,
+        #[serde(rename = "wish")]
+        request: FileRequest,
     },
     /// Asks for a join token. `earlier` is the id of the token of an interrupted join.
     Invite {

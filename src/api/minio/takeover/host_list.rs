@@ -201,7 +201,7 @@ impl HostListTakeover {
         let mut has_minio_run = false;
         for origin in self.link.others() {
             let answer = self.link.ask_until_answered(&client, &origin, Question::Takeover).await;
-            has_minio_run |= matches!(answer, Answer::Takeover(standing) if standing.has_minio_run);
+            has_minio_run |= matches!(answer, Answer::Takeover(status) if status.has_minio_run);
         }
         Ok(has_minio_run)
     }

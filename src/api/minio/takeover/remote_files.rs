@@ -108,7 +108,7 @@ impl RemoteHost {
     fn ask(&self, path: &Path, request: FileRequest) -> io::Result<FileResponse> {
         let (sender, receiver) = mpsc::sync_channel(1);
         let other = self.clone();
-        let question = Question::File { path: path.to_owned(), wish: request };
+        let question = Question::File { path: path.to_owned(), request };
         // If the runtime shuts down, it drops the task, which ends the wait.
         self.runtime.spawn(async move {
             let answer = other.link.ask_until_answered(&other.client, &other.origin, question).await;

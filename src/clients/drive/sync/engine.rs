@@ -117,9 +117,9 @@ impl Engine {
                 ),
             )
         };
-        let reportable = self.trees.unsyncable.iter().filter(|(_, why)| !why.is_empty());
+        let reportable = self.trees.unsyncable.iter().filter(|(_, reason)| !reason.is_empty());
         reportable
-            .map(|(key, why)| (key.clone(), why.clone()))
+            .map(|(key, reason)| (key.clone(), reason.clone()))
             .chain(self.trees.name_collisions.iter().map(describe_collision))
     }
 
@@ -175,11 +175,11 @@ impl Engine {
         });
         for operation in &operations {
             if self.trees.is_read_only && matches!(operation.action, Action::Upload { .. } | Action::MakeRemote) {
-                let why = pick(
+                let reason = pick(
                     "the folder is shared read-only, so this stays on this machine only",
                     "읽기 전용으로 공유된 폴더여서 이 기기에만 남습니다",
                 );
-                outcome.problems.insert(operation.key.clone(), why.to_owned());
+                outcome.problems.insert(operation.key.clone(), reason.to_owned());
             }
         }
         operations.retain(|operation| !outcome.problems.contains_key(&operation.key));

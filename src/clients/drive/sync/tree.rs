@@ -146,6 +146,7 @@ pub struct Stamp {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Identity {
     pub inode: u64,
+    /// The creation time (birth time) of the file, in nanoseconds.
     pub born_ns: i64,
 }
 

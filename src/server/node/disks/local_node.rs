@@ -142,7 +142,7 @@ impl StartingNode {
         let stopped = || anyhow!("the disk was stopped. {}", node.damage().unwrap_or_default());
         let started = tokio::select! {
             started = member.finish_start() => started.map(drop).map_err(|error| start_error(error, &poison)),
-            why = mesh.wait_until_removed() => Err(anyhow!(member::removal_message(&why))),
+            reason = mesh.wait_until_removed() => Err(anyhow!(member::removal_message(&reason))),
             () = node.stopped.cancelled() => Err(with_disk_fault(stopped(), &poison)),
             copy = copies::wait_until_detected(&node.cluster, &node.data_dir) => Err(copy),
             never = log_waiting(&node) => match never {},

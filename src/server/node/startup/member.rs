@@ -31,7 +31,7 @@ use crate::startup::options::BoundAddresses;
 const JOIN_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Joins a cluster at the first start of a data directory, if the configuration names members.
-pub async fn join_if_asked(
+pub async fn join_if_requested(
     config: &Config,
     data_dir: &Path,
     bound: BoundAddresses,

@@ -193,7 +193,7 @@ async fn copy(
 
 /// Runs the text extraction if this process was started for it, and otherwise returns `None`. Call it before any thread
 /// is started.
-pub fn run_if_asked() -> Option<ExitCode> {
+pub fn run_if_requested() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     (arguments.next()? == COMMAND).then(|| run(arguments.next()).unwrap_or(ExitCode::FAILURE))
 }

@@ -127,14 +127,14 @@ impl ShareService {
     }
 
     /// Deletes a note of the user, unless it was renewed.
-    pub(super) async fn delete_note(&self, who: &Principal, root: SharedRoot, note: ShareNote) -> Result<()> {
+    pub(super) async fn delete_note(&self, principal: &Principal, root: SharedRoot, note: ShareNote) -> Result<()> {
         let by = root.owner;
         let folder = root.folder;
         let noted_ms = note.noted_ms;
         let forgotten = match note.team {
             None => {
                 let forget = OwnerChange::ForgetShared { by, folder, noted_ms };
-                self.metadata.commit(&who.credential_check, who.user.owner_key(), forget)
+                self.metadata.commit(&principal.credential_check, principal.user.owner_key(), forget)
             }
             Some(team) => {
                 let forget = TeamChange::ForgetShare { team, by, folder, noted_ms };

@@ -58,7 +58,7 @@ impl ThumbnailSource {
 
 /// Makes a thumbnail if this process was started for it, and otherwise returns `None`. Call it before any thread is
 /// started, because Landlock confines only the calling thread.
-pub fn run_if_asked() -> Option<ExitCode> {
+pub fn run_if_requested() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     if arguments.next()? != COMMAND {
         return None;

@@ -295,16 +295,16 @@ impl TreeDraft<'_, '_> {
         let known = query::former_places(self.bucket.draft.view(), self.space, entry)?;
         let excess = (known.len() + 1).saturating_sub(FORMER_PLACES_MAX);
         for (seq, _) in known.iter().take(excess) {
-            self.bucket.draft.delete(self.space.stood(entry, *seq));
+            self.bucket.draft.delete(self.space.former_place(entry, *seq));
         }
         let record = FormerPlaceRecord { until_ms: self.time_ms(), place };
-        self.bucket.draft.put(self.space.stood(entry, seq), &record);
+        self.bucket.draft.put(self.space.former_place(entry, seq), &record);
         Ok(())
     }
 
     pub(crate) fn delete_former_places(&mut self, entry: EntryId) -> Result<()> {
         for (seq, _) in query::former_places(self.bucket.draft.view(), self.space, entry)? {
-            self.bucket.draft.delete(self.space.stood(entry, seq));
+            self.bucket.draft.delete(self.space.former_place(entry, seq));
         }
         Ok(())
     }

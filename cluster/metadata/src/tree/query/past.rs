@@ -297,7 +297,7 @@ pub(crate) fn former_places(
     space: TreeSpace,
     entry: EntryId,
 ) -> Result<Vec<(u64, FormerPlaceRecord)>> {
-    let rows = page::<FormerPlaceRecord>(view, &space.stood_of(entry), usize::MAX)?;
+    let rows = page::<FormerPlaceRecord>(view, &space.former_places(entry), usize::MAX)?;
     let numbered = |(key, record)| match key {
         TreeKey::Stood { seq, .. } => Ok((seq, record)),
         other => Err(Error::new(ErrorKind::Corrupt, format!("unexpected key among former places: {other:?}"))),

@@ -160,7 +160,7 @@ mod tests {
                 ("CreateFolderBatchArg", fields::<batch::FolderBatch>()),
                 ("MoveBatchArg", relocations.clone()),
                 ("RelocationBatchArgBase", relocations),
-                ("GetTemporaryLinkArg", fields::<crate::compat::dropbox::download::Asked>()),
+                ("GetTemporaryLinkArg", fields::<crate::compat::dropbox::download::TemporaryLinkArgument>()),
                 ("ListFolderArg", fields::<list_folder::ListFolder>()),
                 ("ListFolderContinueArg", fields::<list_folder::Continue>()),
                 ("ListFolderLongpollArg", fields::<list_folder::Longpoll>()),
@@ -168,7 +168,8 @@ mod tests {
                 ("RestoreArg", fields::<crate::compat::dropbox::entries::Restore>()),
                 (
                     "SearchV2Arg",
-                    [fields::<crate::compat::dropbox::list_folder::Asked>(), vec!["match_field_options"]].concat(),
+                    [fields::<crate::compat::dropbox::list_folder::SearchArgument>(), vec!["match_field_options"]]
+                        .concat(),
                 ),
                 ("SearchOptions", fields::<crate::compat::dropbox::list_folder::Options>()),
                 ("SearchV2ContinueArg", fields::<crate::compat::dropbox::list_folder::SearchContinue>()),

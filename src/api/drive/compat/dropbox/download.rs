@@ -86,7 +86,7 @@ fn zip_error(error: DriveError) -> RouteError {
 const LINK_LIFETIME: Duration = Duration::from_secs(4 * 60 * 60);
 
 #[derive(Deserialize)]
-pub struct Asked {
+pub struct TemporaryLinkArgument {
     path: String,
 }
 
@@ -102,7 +102,7 @@ pub async fn get_temporary_link(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
     Origin(origin): Origin,
-    Argument(arguments): Argument<Asked>,
+    Argument(arguments): Argument<TemporaryLinkArgument>,
 ) -> Result<Json<Value>> {
     let (at, rev) = parse_read_target(&arguments.path).map_err(lookup("path"))?;
     let file = api.drive().file(&actor, at, rev).await.map_err(DriveError::from).map_err(lookup("path"))?;

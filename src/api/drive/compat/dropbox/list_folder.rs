@@ -122,7 +122,7 @@ const MATCHES: usize = 100;
 const MATCHES_MAX: usize = 1000;
 
 #[derive(Deserialize)]
-pub struct Asked {
+pub struct SearchArgument {
     query: String,
     #[serde(default)]
     options: Option<Options>,
@@ -151,7 +151,7 @@ struct Cursor {
 pub async fn search(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
-    Argument(arguments): Argument<Asked>,
+    Argument(arguments): Argument<SearchArgument>,
 ) -> Result<Json<Value>> {
     let options = arguments.options.unwrap_or_default();
     let at = at(options.path.as_deref().unwrap_or("")).map_err(lookup("path"))?;
