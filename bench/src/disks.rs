@@ -7,6 +7,7 @@
 
 mod probes;
 mod rebuilds;
+mod seaweedfs;
 pub mod server;
 
 use std::path::PathBuf;
@@ -21,7 +22,7 @@ use crate::s3::{LoadOptions, Report, StoredObjects, parse_bytes};
 use crate::table::Table;
 use server::{Product, Server, Setup};
 
-const BUCKET: &str = "bench";
+pub const BUCKET: &str = "bench";
 const LOADS: [Load; 3] = [
     Load { name: "4 KiB", bytes: 4 << 10, clients: 64 },
     Load { name: "1 MiB", bytes: 1 << 20, clients: 16 },

@@ -1,4 +1,4 @@
-//! Measures Onggi and MinIO on model hard disks: rates, seeks and flushes, and what clients see while a disk hangs.
+//! Measures Onggi and its peers on model hard disks: rates, seeks and flushes, and what clients see while a disk hangs.
 //! Owns: the loads and their order. Each server gets new disks, so that all their seeks are its own.
 //! Does not own: the model (`timing`), its block device (`device`, `fuse`), the disks' processes (`disk_set`), the
 //! servers (`disks::server`), the table (`report`), the trials of SSDs (`ssds`).
@@ -17,13 +17,13 @@ use anyhow::{Context, anyhow, bail, ensure};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
+use crate::disks::BUCKET;
 use crate::disks::server::{Product, Server, Setup};
 use crate::s3::{LoadOptions, Report, StoredObjects, parse_bytes};
 use disk_set::DiskSet;
 use report::{Figures, Results};
 use timing::Counts;
 
-const BUCKET: &str = "bench";
 const ONE_CLIENT: Load = Load { size: "4 KiB", bytes: 4 << 10, clients: 1 };
 const DURING_HANG: Load = Load { size: "128 KiB", bytes: 128 << 10, clients: 16 };
 const LOADS: [Load; 5] = [
@@ -50,10 +50,13 @@ pub struct HardDisksOptions {
     /// The `minio` binary to compare with. conda-forge has it in the package `minio-server`.
     #[arg(long)]
     minio: Option<PathBuf>,
+    /// The `weed` binary to compare with. conda-forge has it in the package `seaweedfs`.
+    #[arg(long)]
+    seaweedfs: Option<PathBuf>,
     /// Number of hard disks: 8 ms for a seek or flush, 180 MB/s.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(0..=16))]
     disks: u8,
-    /// Number of further disks without any delay, which Linux reports as SSDs. MinIO gets them only with --disks 0.
+    /// Number of further disks without any delay, which Linux reports as SSDs. Peers get them only with --disks 0.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=16))]
     fast: u8,
     /// Directory for the disks' images, which grow to several GiB. It must be much faster than a hard disk.
@@ -74,7 +77,7 @@ pub struct HardDisksOptions {
     hangs: Vec<u8>,
     /// Measure only what the --fast disks bring: small requests, against SSDs in place of the hard disks, and PUTs while the
     /// last fast disk is added and then lost.
-    #[arg(long, conflicts_with_all = ["minio", "sizes", "hangs"])]
+    #[arg(long, conflicts_with_all = ["minio", "seaweedfs", "sizes", "hangs"])]
     ssd_trials: bool,
 }
 
@@ -155,7 +158,12 @@ pub fn run_disk(options: &ModelDiskOptions) -> anyhow::Result<()> {
 
 async fn measure(options: &HardDisksOptions) -> anyhow::Result<Results> {
     let mut binaries = Vec::new();
-    for (product, binary) in [(Product::Onggi, Some(&options.binary)), (Product::Minio, options.minio.as_ref())] {
+    let products = [
+        (Product::Onggi, Some(&options.binary)),
+        (Product::Minio, options.minio.as_ref()),
+        (Product::Seaweedfs, options.seaweedfs.as_ref()),
+    ];
+    for (product, binary) in products {
         let Some(binary) = binary else { continue };
         binaries.push((product, binary.canonicalize().with_context(|| format!("find {}", binary.display()))?));
     }
@@ -171,8 +179,8 @@ async fn measure(options: &HardDisksOptions) -> anyhow::Result<Results> {
     let mut on_ssds = Results::default();
     for trial in trials {
         for (product, binary) in binaries.iter().cloned() {
-            // MinIO spreads every object over all its disks, so a fast one beside hard disks would only widen the code.
-            let fast = if product == Product::Minio && options.disks > 0 { 0 } else { options.fast };
+            // The peers would use a fast disk beside hard disks like any other disk.
+            let fast = if product != Product::Onggi && options.disks > 0 { 0 } else { options.fast };
             if matches!(trial, Trial::PutsDuringHang(disk) | Trial::GetsDuringHang(disk) if disk > options.disks + fast)
             {
                 continue;

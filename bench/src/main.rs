@@ -39,7 +39,8 @@ enum Command {
     Compare(compare::CompareOptions),
     /// Measure a machine with several disks, before and after it loses one, beside MinIO on the same disks.
     Disks(disks::DisksOptions),
-    /// Measure rates, seeks and flushes on model hard disks, beside MinIO, or while one disk hangs. Needs root.
+    /// Measure rates, seeks and flushes on model hard disks, beside MinIO and SeaweedFS, or while one disk hangs. Needs
+    /// root.
     HardDisks(hard_disks::HardDisksOptions),
     /// Run one disk of `hard-disks`.
     #[command(hide = true)]

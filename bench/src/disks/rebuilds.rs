@@ -28,6 +28,7 @@ pub async fn lose_disk_and_wait(server: &Server) -> anyhow::Result<Rebuilt> {
             rebuild_onggi(server, server.monitor.as_ref().context("this release does not report its copies")?).await
         }
         Product::Minio => rebuild_minio(server).await,
+        Product::Seaweedfs => anyhow::bail!("SeaweedFS does not rebuild a disk by itself"),
     }
 }
 

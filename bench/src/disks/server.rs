@@ -17,6 +17,7 @@ use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
+use super::seaweedfs::Backend;
 use crate::endpoint::Endpoint;
 use crate::s3::{Client, Request};
 
@@ -34,6 +35,7 @@ const LOG_LINES: usize = 10;
 pub enum Product {
     Onggi,
     Minio,
+    Seaweedfs,
 }
 
 impl Product {
@@ -42,6 +44,7 @@ impl Product {
         match self {
             Self::Onggi => "onggi",
             Self::Minio => "minio",
+            Self::Seaweedfs => "seaweedfs",
         }
     }
 }
@@ -64,10 +67,24 @@ impl Setup {
         Ok(free.sum::<Result<u64, _>>()?)
     }
 
-    fn command(&self, data_dirs: &[PathBuf], s3: &str, web: &str) -> anyhow::Result<Command> {
+    /// Returns the command of the process that serves S3, and starts the other processes that it needs.
+    async fn prepare(
+        &self,
+        data_dirs: &[PathBuf],
+        s3: &str,
+        web: &str,
+        home: &Path,
+        log: &File,
+    ) -> anyhow::Result<(Command, Option<Backend>)> {
         let mut command = Command::new(&self.binary);
         command.arg("server");
         match self.product {
+            Product::Seaweedfs => {
+                let backend = Backend::start(&self.binary, data_dirs, home, log).await?;
+                let mut gateway = backend.gateway(&data_dirs[0], s3)?;
+                gateway.env("AWS_ACCESS_KEY_ID", ACCESS_KEY).env("AWS_SECRET_ACCESS_KEY", SECRET_KEY);
+                return Ok((gateway, Some(backend)));
+            }
             Product::Onggi => {
                 for data_dir in data_dirs {
                     command.arg("--data-dir").arg(data_dir);
@@ -87,7 +104,7 @@ impl Setup {
                 command.env("MINIO_UPDATE", "off");
             }
         }
-        Ok(command)
+        Ok((command, None))
     }
 }
 
@@ -132,6 +149,8 @@ pub struct Server {
     pub product: Product,
     command: Command,
     process: Child,
+    /// The other processes of SeaweedFS.
+    backend: Option<Backend>,
     data_dirs: Vec<PathBuf>,
     /// The working directory, so that no configuration file is found, with the log.
     home: TempDir,
@@ -150,7 +169,7 @@ impl Server {
         }
         let home = TempDir::new()?;
         let log = File::create(home.path().join("log"))?;
-        let mut command = setup.command(&data_dirs, &s3, &web)?;
+        let (mut command, backend) = setup.prepare(&data_dirs, &s3, &web, home.path(), &log).await?;
         command.current_dir(home.path()).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let process = command.spawn().with_context(|| format!("start {}", setup.binary.display()))?;
         let monitor = (setup.product == Product::Onggi).then(|| Monitor {
@@ -159,7 +178,7 @@ impl Server {
             data_dirs: data_dirs.clone(),
         });
         let endpoint = Endpoint::parse(&format!("http://{ACCESS_KEY}:{SECRET_KEY}@{s3}"), None)?;
-        let mut server = Self { endpoint, monitor, product: setup.product, command, process, data_dirs, home };
+        let mut server = Self { endpoint, monitor, product: setup.product, command, process, backend, data_dirs, home };
         server.wait_until_ready().await?;
         Ok(server)
     }
@@ -284,6 +303,7 @@ impl Drop for Server {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
+        drop(self.backend.take());
         for path in self.data_dirs.iter().flat_map(|data_dir| [data_dir.clone(), lost_dir(data_dir)]) {
             // Most disks have no lost directory. If another one remains, the next start refuses the disk.
             let _ = std::fs::remove_dir_all(path);

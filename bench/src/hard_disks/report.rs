@@ -21,6 +21,7 @@ struct Row {
     load: String,
     onggi: Option<Figures>,
     minio: Option<Figures>,
+    seaweedfs: Option<Figures>,
     /// Onggi with SSDs in place of the hard disks.
     ssds_alone: Option<Figures>,
 }
@@ -74,6 +75,7 @@ impl Results {
         match product {
             Product::Onggi => self.row(load).onggi = Some(figures),
             Product::Minio => self.row(load).minio = Some(figures),
+            Product::Seaweedfs => self.row(load).seaweedfs = Some(figures),
         }
     }
 
@@ -88,7 +90,7 @@ impl Results {
     fn row(&mut self, load: &str) -> &mut Row {
         let index = self.rows.iter().position(|row| row.load == load).unwrap_or(self.rows.len());
         if index == self.rows.len() {
-            self.rows.push(Row { load: load.into(), onggi: None, minio: None, ssds_alone: None });
+            self.rows.push(Row { load: load.into(), onggi: None, minio: None, seaweedfs: None, ssds_alone: None });
         }
         &mut self.rows[index]
     }
@@ -110,16 +112,20 @@ impl Results {
     }
 
     fn text(&self) -> String {
-        let other = if self.rows.iter().any(|row| row.ssds_alone.is_some()) { "÷ SSDs alone" } else { "÷ MinIO" };
-        let heading = ["", "", "op/s", "MiB/s", "seeks/op", "flushes/op", "failed", "longest s", other];
+        let heading = ["", "", "op/s", "MiB/s", "seeks/op", "flushes/op", "failed", "longest s", "Onggi ÷ this"];
         let mut table = Table::new(&heading);
         for row in &self.rows {
-            let ratio =
-                row.onggi.zip(row.minio.or(row.ssds_alone)).map(|(onggi, other)| onggi.per_second / other.per_second);
-            let ratio = ratio.filter(|ratio| ratio.is_finite()).map(|ratio| format!("{ratio:.2}"));
-            let lines = [("Onggi", row.onggi, ratio), ("MinIO", row.minio, None), ("SSDs alone", row.ssds_alone, None)];
-            for (server, figures, ratio) in lines {
+            // The last element is the dividend of the line's ratio.
+            let lines = [
+                ("Onggi", row.onggi, None),
+                ("MinIO", row.minio, row.onggi),
+                ("SeaweedFS", row.seaweedfs, row.onggi),
+                ("SSDs alone", row.ssds_alone, row.onggi),
+            ];
+            for (server, figures, onggi) in lines {
                 let Some(figures) = figures else { continue };
+                let ratio = onggi.map(|onggi| onggi.per_second / figures.per_second);
+                let ratio = ratio.filter(|ratio| ratio.is_finite()).map(|ratio| format!("{ratio:.2}"));
                 let names = [row.load.clone(), server.to_owned()];
                 table.row(names.into_iter().chain(figures.cells()).chain(ratio).collect());
             }
@@ -146,12 +152,14 @@ mod tests {
         results.add(Product::Onggi, "PUT", figures(30.0));
         results.add(Product::Onggi, "GET", figures(7.0));
         results.add(Product::Minio, "PUT", figures(20.0));
+        results.add(Product::Seaweedfs, "PUT", figures(60.0));
         let text = results.text();
         let lines: Vec<String> =
             text.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
         let expected = [
-            "PUT Onggi 30.0 1.0 2.00 – 3 4.00 1.50",
-            "PUT MinIO 20.0 1.0 2.00 – 3 4.00",
+            "PUT Onggi 30.0 1.0 2.00 – 3 4.00",
+            "PUT MinIO 20.0 1.0 2.00 – 3 4.00 1.50",
+            "PUT SeaweedFS 60.0 1.0 2.00 – 3 4.00 0.50",
             "GET Onggi 7.0 1.0 2.00 – 3 4.00",
         ];
         assert_eq!(lines, expected);
