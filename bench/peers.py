@@ -1,0 +1,232 @@
+#!/usr/bin/env python3
+"""Measures Onggi beside MinIO and SeaweedFS with `bench s3`, and prints the tables of docs/reference/performance.md.
+
+Owns: the loads, their order, and the factors. Does not own: starting the stores (`stores.py`).
+Needs root, because it runs everything in a network namespace of its own.
+"""
+
+import argparse
+import json
+import os
+import shutil
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TextIO
+
+import stores
+from stores import Minio, Onggi, Seaweedfs, Store
+
+# Before a round, the stores are replaced by empty ones if they hold more than this. One round adds several GiB.
+STORED_BYTES_MAX = 20 << 30
+WARM_UP_SECONDS = 0.3
+IDLE_WAIT_SECONDS_MAX = 3
+
+
+@dataclass(frozen=True)
+class Load:
+    name: str
+    operation: str
+    size: str
+    clients: int
+    # Objects that are stored before each run.
+    objects: int = 0
+
+    @property
+    def is_write(self) -> bool:
+        return self.operation not in ("get", "list")
+
+
+SMALL_PUT = Load("PUT 4 KiB", "put", "4KiB", 32)
+LARGE_LOADS = [Load("PUT 64 MiB", "put", "64MiB", 2), Load("GET 64 MiB", "get", "64MiB", 2, objects=4)]
+OBJECT_LOADS = [
+    SMALL_PUT,
+    Load("GET 4 KiB", "get", "4KiB", 32, objects=1000),
+    Load("PUT 1 MiB", "put", "1MiB", 8),
+    Load("GET 1 MiB", "get", "1MiB", 8, objects=64),
+    *LARGE_LOADS,
+]
+ALL_LOADS = [
+    *OBJECT_LOADS,
+    Load("multipart PUT 256 MiB", "multipart", "256MiB", 4),
+    Load("LIST", "list", "4KiB", 16, objects=3000),
+    Load("DELETE", "delete", "4KiB", 32, objects=1000),
+]
+
+
+@dataclass(frozen=True)
+class Setup:
+    loads: list[Load]
+    # A factor is the rate of the first store divided by the rate of another store.
+    stores: Callable[[argparse.Namespace], list[Store]]
+
+
+def all_products(binaries: argparse.Namespace, machines: int) -> list[Store]:
+    return [
+        Onggi("Onggi", binaries.onggi, machines, settings=("storage.code=copies",) if machines > 1 else ()),
+        Minio("MinIO", binaries.minio, machines),
+        Seaweedfs("synced SeaweedFS", binaries.seaweedfs, machines, is_synced=True),
+        Seaweedfs("SeaweedFS", binaries.seaweedfs, machines),
+    ]
+
+
+def six_directories(binaries: argparse.Namespace) -> list[Store]:
+    return [Onggi("Onggi", binaries.onggi, disks=6), Minio("MinIO", binaries.minio, disks=6)]
+
+
+def encryption(binaries: argparse.Namespace) -> list[Store]:
+    return [
+        Onggi("Onggi", binaries.onggi),
+        Onggi("Onggi with TLS", binaries.onggi, uses_tls=True),
+        Onggi("Onggi encrypted", binaries.onggi, settings=("storage.encrypt=true",)),
+    ]
+
+
+SETUPS = {
+    "one-disk": Setup(ALL_LOADS, lambda binaries: all_products(binaries, machines=1)),
+    "cluster": Setup(OBJECT_LOADS, lambda binaries: all_products(binaries, machines=3)),
+    "six-directories": Setup(ALL_LOADS, six_directories),
+    "encryption": Setup(LARGE_LOADS, encryption),
+}
+
+
+class Comparison:
+    """The running stores of one setup."""
+
+    def __init__(self, options: argparse.Namespace, raw: TextIO) -> None:
+        self.options = options
+        self.raw = raw
+        self.stores = SETUPS[options.setup].stores(options)
+        self.running = ExitStack()
+        self.used_at_start = 0
+        self.small_puts_per_second: dict[str, float] = {}
+
+    def start_empty_stores(self) -> None:
+        self.running.close()
+        self.used_at_start = shutil.disk_usage(self.options.dir).used
+        for store in self.stores:
+            home = self.running.enter_context(tempfile.TemporaryDirectory(prefix="peers-", dir=self.options.dir))
+            self.running.callback(store.stop)
+            store.start(Path(home))
+        for store in self.stores:
+            store.wait_until_ready()
+            self.small_puts_per_second[store.name] = rate(self.run(store, SMALL_PUT, WARM_UP_SECONDS, machine=0))
+
+    def measure(self, load: Load) -> dict[str, list[float]]:
+        """Returns the rates of each store. Each round has the order A B C C B A, so that drift favours no store."""
+        contenders = [store for store in self.stores if load.is_write or store.is_measured_for_reads]
+        rates: dict[str, list[float]] = {store.name: [] for store in contenders}
+        for round_number in range(self.options.rounds):
+            if shutil.disk_usage(self.options.dir).used - self.used_at_start > STORED_BYTES_MAX:
+                self.start_empty_stores()
+            for store in contenders + contenders[::-1]:
+                # The machines take turns, because a request is faster on the machine that leads its bucket.
+                report = self.run(store, load, self.options.seconds, machine=round_number % store.machines)
+                print(json.dumps({"store": store.name, "load": load.name, "report": report}), file=self.raw, flush=True)
+                rates[store.name].append(rate(report))
+        return rates
+
+    def run(self, store: Store, load: Load, seconds: float, machine: int) -> dict:
+        objects = load.objects
+        if load.operation == "delete":
+            # A fixed number would last a fast store only a moment, or take a slow store too long to prepare.
+            objects = max(objects, int(self.small_puts_per_second[store.name] * seconds))
+        command = [self.options.bench, "s3", "--json", *store.client_arguments(machine), "--operation", load.operation]
+        command += ["--bucket", stores.BUCKET]
+        command += ["--size", load.size, "--concurrency", load.clients, "--objects", objects, "--duration", seconds]
+        wait_until_idle()
+        result = subprocess.run([str(word) for word in command], stdout=subprocess.PIPE, text=True, check=False)
+        if result.returncode != 0:
+            sys.exit(f"{load.name} failed on {store.name}:\n{result.stdout}\n{store.log_tail()}")
+        return json.loads(result.stdout)
+
+
+def rate(report: dict) -> float:
+    return report["kinds"][0]["operations_per_second"]
+
+
+def wait_until_idle() -> None:
+    """Waits for the work that the previous run left, which would count against the next store."""
+    os.sync()
+    deadline = time.monotonic() + IDLE_WAIT_SECONDS_MAX
+    while time.monotonic() < deadline:
+        idle_before, total_before = processor_ticks()
+        time.sleep(0.1)
+        idle, total = processor_ticks()
+        if idle - idle_before >= 0.75 * (total - total_before):
+            return
+
+
+def processor_ticks() -> tuple[int, int]:
+    """Returns the idle ticks and all ticks of the machine."""
+    ticks = [int(field) for field in Path("/proc/stat").read_text().split()[1:9]]
+    return ticks[3], sum(ticks)
+
+
+def figure(value: float) -> str:
+    if value >= 10:
+        return f"{value:,.0f}"
+    return f"{value:.1f}" if value >= 1 else f"{value:.2f}"
+
+
+def factor_cell(own_rates: list[float], peer_rates: list[float] | None) -> str:
+    """The median and the range of the factors. Each half of a round gives one pair of rates."""
+    if peer_rates is None:
+        return ""
+    factors = [own / peer for own, peer in zip(own_rates, peer_rates, strict=True)]
+    return f"{figure(statistics.median(factors))} × ({figure(min(factors))} to {figure(max(factors))})"
+
+
+def print_row(cells: list[str]) -> None:
+    print(f"| {' | '.join(cells)} |", flush=True)
+
+
+def parse_arguments() -> argparse.Namespace:
+    def program(name: str) -> Path:
+        return Path(shutil.which(name) or name).absolute()
+
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("setup", choices=SETUPS)
+    parser.add_argument("--bench", type=program, default="bench")
+    parser.add_argument("--onggi", type=program, default="onggi")
+    parser.add_argument("--minio", type=program, default="minio", help="conda-forge has it in the package minio-server")
+    parser.add_argument("--seaweedfs", type=program, default="weed", help="conda-forge has it in the package seaweedfs")
+    parser.add_argument("--dir", type=Path, default=".", help="directory for the data, on ext4 or XFS with 35 GB free")
+    parser.add_argument("--rounds", type=int, default=3, help="each round measures each store twice")
+    parser.add_argument("--seconds", type=float, default=1, help="duration of each run")
+    parser.add_argument("--load", action="append", choices=[load.name for load in ALL_LOADS], help="measure only this load; may be repeated")
+    parser.add_argument("--raw", type=Path, default=os.devnull, help="file to which the report of each run is appended, as JSON")
+    parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
+    return parser.parse_args()
+
+
+def main() -> None:
+    options = parse_arguments()
+    if not options.in_namespace:
+        os.execvp("unshare", ["unshare", "--net", sys.executable, *sys.argv, "--in-namespace"])
+    stores.set_up_network()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    loads = [load for load in SETUPS[options.setup].loads if not options.load or load.name in options.load]
+    with options.raw.open("a") as raw:
+        comparison = Comparison(options, raw)
+        own, *peers = (store.name for store in comparison.stores)
+        heading = ["Load", "Clients", f"{own}, requests per second", *(f"Beside {peer}" for peer in peers)]
+        print_row(heading)
+        print_row(["---"] * len(heading))
+        with comparison.running:
+            comparison.start_empty_stores()
+            for load in loads:
+                rates = comparison.measure(load)
+                factors = [factor_cell(rates[own], rates.get(peer)) for peer in peers]
+                print_row([load.name, str(load.clients), figure(statistics.median(rates[own])), *factors])
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,235 @@
+"""Onggi, MinIO and SeaweedFS as processes in one network namespace, for `peers.py`.
+
+Owns: the command lines of the stores, and knowing when a store is ready. A "machine" is a process, and a "disk" is a directory.
+"""
+
+import itertools
+import json
+import os
+import subprocess
+import time
+import urllib.request
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+ACCESS_KEY = "bench"
+SECRET_KEY = "bench-secret-key"
+BUCKET = "bench"
+LOOPBACK = "127.0.0.1"
+# In a container, MinIO refuses loopback addresses for a cluster. This address exists only in the namespace.
+MINIO_HOST = "10.77.0.1"
+START_SECONDS_MAX = 120
+# Longer than the interval of 5 s in which Onggi's disks hand over groups.
+STABLE_SECONDS = 6
+
+# Nothing else listens in the namespace. SeaweedFS also takes each of its ports plus 10,000.
+ports = itertools.count(11000)
+http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+def set_up_network() -> None:
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    subprocess.run(["ip", "address", "add", f"{MINIO_HOST}/32", "dev", "lo"], check=True)
+
+
+def fetch(address: str, path: str) -> str:
+    with http.open(f"http://{address}{path}", timeout=5) as response:
+        return response.read().decode()
+
+
+@dataclass
+class Store(ABC):
+    name: str
+    binary: Path
+    machines: int = 1
+    home: Path = field(init=False)
+    s3_addresses: list[str] = field(init=False, default_factory=list)
+    processes: list[subprocess.Popen] = field(init=False, default_factory=list)
+
+    @property
+    def is_measured_for_reads(self) -> bool:
+        return True
+
+    @abstractmethod
+    def start(self, home: Path) -> None:
+        """Starts an empty store, with its data and its log in `home`."""
+
+    @abstractmethod
+    def wait_until_ready(self) -> None:
+        """Returns when the store uses all its machines and disks."""
+
+    def client_arguments(self, machine: int) -> list[str]:
+        """Returns the arguments with which `bench s3` reaches this machine."""
+        return ["--endpoint", f"http://{ACCESS_KEY}:{SECRET_KEY}@{self.s3_addresses[machine]}"]
+
+    def stop(self) -> None:
+        while self.processes:
+            process = self.processes.pop()
+            process.kill()
+            process.wait()
+
+    def log_tail(self) -> str:
+        return "\n".join((self.home / "log").read_text(errors="replace").splitlines()[-40:])
+
+    def spawn(self, arguments: list[str], variables: dict[str, str]) -> None:
+        environment = {"HOME": str(self.home), "PATH": os.environ["PATH"]} | variables
+        with (self.home / "log").open("a") as log:
+            command = [self.binary, *arguments]
+            self.processes.append(subprocess.Popen(command, cwd=self.home, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
+
+    def wait_for(self, condition: Callable[[], object]) -> None:
+        deadline = time.monotonic() + START_SECONDS_MAX
+        last_error = None
+        while time.monotonic() < deadline and all(process.poll() is None for process in self.processes):
+            try:
+                if condition():
+                    return
+            except (OSError, subprocess.CalledProcessError) as error:
+                last_error = error
+            time.sleep(0.25)
+        exit_codes = [process.poll() for process in self.processes]
+        raise SystemExit(f"{self.name} did not become ready (exit codes {exit_codes}, last error {last_error}):\n{self.log_tail()}")
+
+
+@dataclass
+class Onggi(Store):
+    disks: int = 1
+    settings: tuple[str, ...] = ()
+    uses_tls: bool = False
+    first_web_address: str = field(init=False)
+
+    def start(self, home: Path) -> None:
+        self.home = home.absolute()
+        self.s3_addresses = []
+        first_peer_address = ""
+        for machine in range(self.machines):
+            s3, web, peer = (f"{LOOPBACK}:{next(ports)}" for _ in range(3))
+            self.s3_addresses.append(s3)
+            arguments = ["server", "--s3-listen", s3, "--web-listen", web, "--peer-listen", peer]
+            arguments += [f"--data-dir={self.data_dir(machine, disk)}" for disk in range(self.disks)]
+            # Otherwise all directories would count as one disk.
+            arguments += [f"--set={setting}" for setting in ("storage.detect_devices=false", *self.settings)]
+            if self.uses_tls:
+                arguments.append("--tls")
+            if machine == 0:
+                self.first_web_address = web
+                first_peer_address = peer
+            else:
+                self.wait_for(lambda: self.admin("status"))
+                arguments += ["--join", first_peer_address, "--join-token", self.admin("token", "create")["token"]]
+            self.spawn(arguments, self.keys())
+
+    def wait_until_ready(self) -> None:
+        self.wait_for(lambda: self.admin("status"))
+        if self.machines * self.disks == 1:
+            return
+        leaders = None
+        while True:
+            self.wait_for(self.has_all_replicas)
+            previous_leaders = leaders
+            leaders = [group["leader"] for group in self.admin("group", "list")["groups"]]
+            if leaders == previous_leaders:
+                return
+            time.sleep(STABLE_SECONDS)
+
+    def has_all_replicas(self) -> bool:
+        status = self.admin("cluster", "status")
+        replicas = 5 if self.machines * self.disks >= 6 else 3
+        is_moving = status["moves"]["groups_left"] or status["moves"]["volumes_left"]
+        return not is_moving and all(len(group["voters"]) >= replicas for group in status["groups"])
+
+    def client_arguments(self, machine: int) -> list[str]:
+        if not self.uses_tls:
+            return super().client_arguments(machine)
+        endpoint = f"https://{ACCESS_KEY}:{SECRET_KEY}@{self.s3_addresses[machine]}"
+        return ["--endpoint", endpoint, "--ca", str(self.data_dir(machine, 0) / "tls/ca.pem")]
+
+    def data_dir(self, machine: int, disk: int) -> Path:
+        return self.home / f"machine{machine}-disk{disk}"
+
+    def keys(self) -> dict[str, str]:
+        return {"ONGGI_ROOT_ACCESS_KEY": ACCESS_KEY, "ONGGI_ROOT_SECRET_KEY": SECRET_KEY}
+
+    def admin(self, *arguments: str) -> dict:
+        command = [self.binary, "admin", "--endpoint", f"https://{self.first_web_address}", "--data-dir", self.data_dir(0, 0)]
+        result = subprocess.run([*command, *arguments, "--json"], cwd=self.home, env=self.keys(), capture_output=True, check=True)
+        return json.loads(result.stdout)
+
+
+@dataclass
+class Minio(Store):
+    disks: int = 1
+
+    def start(self, home: Path) -> None:
+        self.home = home.absolute()
+        self.s3_addresses = [f"{MINIO_HOST}:{next(ports)}" for _ in range(self.machines)]
+        if self.machines == 1:
+            disks = [f"{self.home}/disk{disk}" for disk in range(self.disks)]
+        else:
+            disks = [f"http://{address}{self.home}/machine{machine}" for machine, address in enumerate(self.s3_addresses)]
+        variables = {"MINIO_ROOT_USER": ACCESS_KEY, "MINIO_ROOT_PASSWORD": SECRET_KEY, "MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
+        # Otherwise MinIO refuses directories on the disk of the root file system.
+        variables["MINIO_CI_CD"] = "1"
+        for address in self.s3_addresses:
+            self.spawn(["server", "--address", address, *disks], variables)
+
+    def wait_until_ready(self) -> None:
+        self.wait_for(lambda: [fetch(address, "/minio/health/cluster") for address in self.s3_addresses])
+
+
+@dataclass
+class Seaweedfs(Store):
+    """Each machine runs a master, a volume server, a filer with LevelDB, and an S3 gateway."""
+
+    # SeaweedFS 4.18 has no setting that syncs an S3 upload: its gateway ignores `fs.configure -fsync`. With `chattr +S`
+    # on its directory, each of its writes returns only when it is on the disk.
+    is_synced: bool = False
+    master_addresses: list[str] = field(init=False)
+    used_ports: list[int] = field(init=False, default_factory=list)
+
+    @property
+    def is_measured_for_reads(self) -> bool:
+        """Syncing makes no difference to reads."""
+        return not self.is_synced
+
+    def start(self, home: Path) -> None:
+        self.home = home.absolute()
+        master_ports = [next(ports) for _ in range(self.machines)]
+        self.master_addresses = [f"{LOOPBACK}:{port}" for port in master_ports]
+        self.s3_addresses = []
+        self.used_ports = []
+        for machine, master_port in enumerate(master_ports):
+            data_dir = self.home / f"machine{machine}"
+            data_dir.mkdir()
+            if self.is_synced:
+                subprocess.run(["chattr", "+S", data_dir], check=True)
+            volume_port, filer_port, s3_port = itertools.islice(ports, 3)
+            self.used_ports += [master_port, volume_port, filer_port, s3_port]
+            self.s3_addresses.append(f"{LOOPBACK}:{s3_port}")
+            arguments = ["-logtostderr", "server", f"-ip={LOOPBACK}", f"-dir={data_dir}", "-master.telemetry=false"]
+            arguments += [f"-master.port={master_port}", f"-volume.port={volume_port}", "-volume.max=100"]
+            arguments += [f"-filer.port={filer_port}", f"-filer.localSocket=filer{machine}.sock"]
+            arguments += ["-s3", f"-s3.port={s3_port}", "-s3.port.iceberg=0", f"-s3.localSocket=s3{machine}.sock"]
+            if self.machines == 1:
+                arguments.append("-master.peers=none")
+            else:
+                # 001 stores two copies, on two machines. The short timeout only speeds up the first election.
+                arguments += [f"-master.peers={','.join(self.master_addresses)}", "-master.defaultReplication=001"]
+                arguments.append("-master.electionTimeout=2s")
+            self.spawn(arguments, {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY})
+
+    def wait_until_ready(self) -> None:
+        self.wait_for(lambda: fetch(self.master_addresses[0], "/dir/status").count('"PublicUrl"') == self.machines)
+        self.wait_for(lambda: [fetch(address, "/healthz") for address in self.s3_addresses])
+        # The master would create these volumes during the first uploads, and would stall them for many seconds.
+        volumes = 7 if self.machines == 1 else 6
+        self.wait_for(lambda: fetch(self.master_addresses[0], f"/vol/grow?collection={BUCKET}&count={volumes}"))
+
+    def stop(self) -> None:
+        super().stop()
+        # SeaweedFS has no option for the place of these sockets.
+        for port in self.used_ports:
+            for socket in Path("/tmp").glob(f"seaweedfs-*-grpc-{port + 10_000}.sock"):
+                socket.unlink()
