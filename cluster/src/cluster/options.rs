@@ -34,7 +34,7 @@ pub struct ClusterOptions {
     pub group_entries_max: u64,
     /// A group whose leader does more operations in a minute than this, for `split_after`, is split between two keys.
     /// 300,000, or 5,000 a second, are a third of what one group can do on a machine with two cores
-    /// (docs/reference/performance.md).
+    /// (docs/internals/benchmarks.md).
     pub group_operations_max: u64,
     /// How long the load must last before a group is split. An upload or a backup that ends sooner causes no split.
     pub split_after: Duration,
