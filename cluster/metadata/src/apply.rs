@@ -185,6 +185,7 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
             volume::join_placement(draft, *volume, *node, *expected_step)
         }
         SystemChange::SetTolerance { failures } => volume::set_tolerance(draft, *failures),
+        SystemChange::SetDomainTolerance { tolerance } => volume::set_domain_tolerance(draft, *tolerance),
         SystemChange::BeginRecoding { volume, data_shards, parity_shards, expected_step } => {
             volume::recoding::begin(draft, *volume, (*data_shards, *parity_shards), *expected_step)
         }

@@ -22,6 +22,7 @@ use crate::notification::NotificationTargetRecord;
 use crate::rate_limit::RateLimitRecord;
 use crate::region::{AccountsReport, HomeRevision, MirrorUser, NewRegion, RegionUpdate};
 use crate::transfer::TransferChange;
+use crate::volume::tolerance::FailureTolerance;
 
 /// Changes decided by the system group.
 #[derive(Clone, Debug, PartialEq, Field, Effects)]
@@ -240,6 +241,10 @@ pub enum SystemChange {
     #[tag(84, level = 3 as TOLERANCE_LEVEL)]
     #[effects(regions = Local)]
     SetTolerance { failures: u16 },
+    /// Replaces `SetTolerance` from its level on. Codes with more than two parity shards need that level too.
+    #[tag(89, level = 4 as DOMAINS_LEVEL)]
+    #[effects(regions = Local)]
+    SetDomainTolerance { tolerance: FailureTolerance },
     #[tag(85, level = 3)]
     #[effects(regions = Local)]
     BeginRecoding { volume: VolumeId, data_shards: u16, parity_shards: u16, expected_step: u64 },

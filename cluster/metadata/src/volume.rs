@@ -4,6 +4,7 @@
 //! shards of a volume than may be lost. Volume numbers are not reused.
 
 pub mod recoding;
+pub mod tolerance;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +19,7 @@ use crate::membership::{self, GroupRecord, NodeRecord, NodeState, RangeRecord};
 use crate::outcome::{Outcome, Refusal};
 use crate::view::{MetadataView, record};
 use crate::volume::recoding::Recoding;
+use crate::volume::tolerance::{FAILURES_MAX, FailureTolerance};
 
 /// The most parts into which the old bytes of a group may be divided, so that they can be spread over many disks.
 pub const OLD_PARTS_MAX: u16 = 16;
@@ -42,10 +44,15 @@ pub struct VolumeRecord {
 }
 
 /// How many disks or hosts may be lost at once (docs/internals/safety.md).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Record)]
 #[record("tolerance record")]
 pub struct ToleranceRecord {
+    /// Counts hosts if there are at least three, and otherwise disks.
     pub failures: u16,
+    /// The figures for each kind of failure domain. Until they are recorded, the planners keep to the layouts that
+    /// format level 3 knows.
+    #[since(level = 4)]
+    pub by_domain: Option<FailureTolerance>,
 }
 
 /// The blobs that a volume has.
@@ -121,22 +128,33 @@ pub fn volume(view: &dyn MetadataView, volume: VolumeId) -> Result<Option<Volume
     record(view, &SystemSpace.volume(volume))
 }
 
-/// Returns how many disks or hosts the cluster is built to lose at once.
-pub fn failures_to_tolerate(view: &dyn MetadataView) -> Result<usize> {
+/// Returns what the cluster is built to lose at once.
+pub fn recorded_tolerance(view: &dyn MetadataView) -> Result<ToleranceRecord> {
     let record: Option<ToleranceRecord> = record(view, &SystemSpace.tolerance())?;
-    Ok(record.map_or(1, |record| record.failures.into()))
+    Ok(record.unwrap_or(ToleranceRecord { failures: 1, by_domain: None }))
 }
 
 // ---- decisions ----
 
 /// The most parity shards of an erasure code.
-pub const PARITY_SHARDS_MAX: usize = 2;
+pub const PARITY_SHARDS_MAX: usize = 4;
+/// The most parity shards, and the most tolerated failures, that a release of format level 3 accepts.
+pub const LEVEL_3_PARITY_SHARDS_MAX: usize = 2;
 
 pub(crate) fn set_tolerance(draft: &mut Draft<'_>, failures: u16) -> Decision<Outcome> {
-    if !(1..=PARITY_SHARDS_MAX).contains(&failures.into()) {
+    if !(1..=LEVEL_3_PARITY_SHARDS_MAX).contains(&failures.into()) {
         return Err(Refusal::InvalidVolume.into());
     }
-    draft.put(SystemSpace.tolerance(), &ToleranceRecord { failures });
+    draft.put(SystemSpace.tolerance(), &ToleranceRecord { failures, by_domain: None });
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn set_domain_tolerance(draft: &mut Draft<'_>, tolerance: FailureTolerance) -> Decision<Outcome> {
+    let FailureTolerance { disks, hosts, zones } = tolerance;
+    if !(1..=FAILURES_MAX).contains(&disks.into()) || hosts > disks || zones > hosts.min(1) {
+        return Err(Refusal::InvalidVolume.into());
+    }
+    draft.put(SystemSpace.tolerance(), &ToleranceRecord { failures: tolerance.failures(), by_domain: Some(tolerance) });
     Ok(Outcome::Done)
 }
 

@@ -10,13 +10,14 @@ use tokio::sync::watch;
 
 use crate::client::disk_roles::{DiskRole, Tier, roles};
 use crate::error::Result;
-use crate::id::{GroupId, NodeId, OwnerKey, VolumeId};
+use crate::id::{GroupId, HostId, NodeId, OwnerKey, VolumeId};
 use crate::metadata::key::SystemSpace;
 use crate::metadata::membership::disk_kind::{DiskKindRecord, disk_kinds};
 use crate::metadata::membership::partition_map::PartitionMap;
-use crate::metadata::membership::{self, GroupRecord, NodeRecord, SplitRecord};
+use crate::metadata::membership::{self, GroupRecord, HOSTS_MIN, NodeRecord, NodeState, SplitRecord};
 use crate::metadata::spread;
 use crate::metadata::view::MetadataView;
+use crate::metadata::volume::tolerance::{FailureTolerance, Location};
 use crate::metadata::volume::{self, VolumeRecord};
 use crate::raft::{GroupKeys, OwnersRange};
 
@@ -30,6 +31,8 @@ pub struct Placement {
     pub volumes: BTreeMap<VolumeId, VolumeRecord>,
     /// How many disks or hosts the cluster is built to lose at once (docs/internals/safety.md).
     pub failures_to_tolerate: usize,
+    /// The figures for each kind of failure domain, once format level 4 has recorded them. See `tolerance`.
+    pub domain_tolerance: Option<FailureTolerance>,
     pub disk_kinds: BTreeMap<NodeId, DiskKindRecord>,
     /// The roles that follow from `disk_kinds`. Disks with the default role are left out.
     pub roles: BTreeMap<NodeId, DiskRole>,
@@ -54,7 +57,17 @@ impl Placement {
         let splits = BTreeMap::new();
         let disk_kinds = BTreeMap::new();
         let roles = BTreeMap::new();
-        Self { map, groups, nodes, splits, volumes: BTreeMap::new(), failures_to_tolerate: 1, disk_kinds, roles }
+        Self {
+            map,
+            groups,
+            nodes,
+            splits,
+            volumes: BTreeMap::new(),
+            failures_to_tolerate: 1,
+            domain_tolerance: None,
+            disk_kinds,
+            roles,
+        }
     }
 
     /// Reads the placement from the system group. Returns `None` if the cluster has no partition map yet.
@@ -66,11 +79,21 @@ impl Placement {
             membership::query::nodes(view)?.into_iter().map(|record| (record.node, record)).collect();
         let splits = membership::query::splits(view)?.into_iter().map(|record| (record.child, record)).collect();
         let volumes = volume::volumes(view)?.into_iter().map(|record| (record.volume, record)).collect();
-        let failures_to_tolerate = volume::failures_to_tolerate(view)?;
+        let tolerance = volume::recorded_tolerance(view)?;
         let disk_kinds: BTreeMap<NodeId, DiskKindRecord> =
             disk_kinds(view)?.into_iter().map(|record| (record.node, record)).collect();
         let roles = roles(&nodes, &disk_kinds);
-        let mut placement = Self { map, groups, nodes, splits, volumes, failures_to_tolerate, disk_kinds, roles };
+        let mut placement = Self {
+            map,
+            groups,
+            nodes,
+            splits,
+            volumes,
+            failures_to_tolerate: tolerance.failures.into(),
+            domain_tolerance: tolerance.by_domain,
+            disk_kinds,
+            roles,
+        };
         placement.add_unrecorded_groups(NodeId::FOUNDER);
         Ok(Some(placement))
     }
@@ -91,6 +114,24 @@ impl Placement {
 
     pub fn group_of(&self, owner: OwnerKey) -> GroupId {
         self.map.group_of(owner)
+    }
+
+    /// Returns the losses that the cluster is built to survive.
+    pub fn tolerance(&self) -> FailureTolerance {
+        self.domain_tolerance.unwrap_or_else(|| {
+            let members = self.nodes.values().filter(|record| record.state != NodeState::Removed);
+            let hosts: BTreeSet<HostId> = members.map(|record| record.host).collect();
+            FailureTolerance::from_failures(self.failures_to_tolerate as u16, hosts.len() >= HOSTS_MIN)
+        })
+    }
+
+    /// Returns the failure domains of each of these nodes. A node without a record counts as a host of its own.
+    pub fn locations(&self, nodes: &[NodeId]) -> Vec<Location<'_>> {
+        let location = |&node: &NodeId| match self.nodes.get(&node) {
+            Some(record) => Location { node, host: record.host, zone: &record.zone },
+            None => Location { node, host: HostId::from_first_node(node), zone: "" },
+        };
+        nodes.iter().map(location).collect()
     }
 
     pub fn role(&self, node: NodeId) -> DiskRole {

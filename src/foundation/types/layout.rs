@@ -9,18 +9,26 @@ pub enum Code {
     #[default]
     Auto,
     Copies,
-    /// This many data shards, within `Code::DATA_SHARDS`, and two parity shards.
-    Shards(u8),
+    /// Exactly this code, within `Code::DATA_SHARDS` and `Code::PARITY_SHARDS`.
+    Shards {
+        data: u8,
+        parity: u8,
+    },
+    /// This many parity shards, and as many data shards as the disks allow. It is MinIO's `EC:N`.
+    Parity(u8),
 }
 
 impl Code {
-    pub const DATA_SHARDS: RangeInclusive<u8> = 2..=8;
+    pub const DATA_SHARDS: RangeInclusive<u8> = 2..=12;
+    pub const PARITY_SHARDS: RangeInclusive<u8> = 2..=4;
+    /// The most data shards of a code that the operator has not asked for.
+    pub const AUTO_DATA_SHARDS_MAX: u8 = 8;
 
     pub fn data_shards_max(self) -> u8 {
         match self {
-            Self::Auto => *Self::DATA_SHARDS.end(),
+            Self::Auto | Self::Parity(_) => *Self::DATA_SHARDS.end(),
             Self::Copies => 0,
-            Self::Shards(data) => data,
+            Self::Shards { data, .. } => data,
         }
     }
 }
@@ -32,6 +40,7 @@ pub enum Tolerance {
     Auto,
     One,
     Two,
+    Three,
 }
 
 /// Whether new buckets get a key of their own (docs/internals/partitions.md).

@@ -133,7 +133,7 @@ fn measure_cluster(bed: &mut Bed) {
         membership::query::group(view, GROUP);
         membership::query::splits(view);
         volume::volume(view, VolumeId(1));
-        volume::failures_to_tolerate(view);
+        volume::recorded_tolerance(view);
         master_keys::stored_record(view);
         named_key::named_key(view, "key");
         named_key::named_keys(view);
