@@ -30,20 +30,21 @@ pub async fn restore(
     let mut sources = shard_sources(set, &nodes);
     sources.retain(|(_, shard)| *shard != wanted);
     let answers = hedged_read(attempts(&sources, read), set.data_shards.into(), Duration::MAX, |_| false).await;
-    reconstruct_shard(require_enough_shards(set, answers)?, set.data_shards, wanted).await
+    let mut restored = reconstruct(require_enough_shards(set, answers)?, set.data_shards, vec![wanted]).await?;
+    Ok(restored.remove(0))
 }
 
 /// Returns the same range of all data shards, from any `data_shards` shards in `answers`.
 pub async fn row(set: &ReplicaSet, answers: Answers<Shard>) -> Result<Vec<Bytes>> {
-    let found = require_enough_shards(set, answers)?;
-    let mut row = Vec::with_capacity(found.len());
-    for wanted in 0..set.data_shards {
-        row.push(match found.iter().find(|(shard, _)| *shard == wanted) {
-            Some((_, bytes)) => bytes.clone(),
-            None => reconstruct_shard(found.clone(), set.data_shards, wanted).await?,
-        });
+    let mut shards = require_enough_shards(set, answers)?;
+    let is_missing = |wanted: &u8| shards.iter().all(|(shard, _)| shard != wanted);
+    let missing: Vec<u8> = (0..set.data_shards).filter(is_missing).collect();
+    if !missing.is_empty() {
+        let restored = reconstruct(shards.clone(), set.data_shards, missing.clone()).await?;
+        shards.extend(missing.into_iter().zip(restored));
     }
-    Ok(row)
+    shards.sort_unstable_by_key(|(shard, _)| *shard);
+    Ok(shards.into_iter().take(set.data_shards.into()).map(|(_, bytes)| bytes).collect())
 }
 
 pub fn attempts(
@@ -66,12 +67,14 @@ fn require_enough_shards(set: &ReplicaSet, Answers { found, faults }: Answers<Sh
     Err(Error::new(kind.unwrap_or(ErrorKind::Unavailable), context))
 }
 
-async fn reconstruct_shard(found: Vec<Shard>, data_shards: u8, wanted: u8) -> Result<Bytes> {
-    // A plain sum takes no longer than a copy, so it runs here. The second parity takes a millisecond, for which small
-    // requests must not wait, and so does new memory for a shard that fits no pooled buffer.
-    let is_sum = found.iter().all(|(shard, _)| *shard <= data_shards) && wanted <= data_shards;
+/// Returns one range for each of `wanted`, in that order.
+async fn reconstruct(found: Vec<Shard>, data_shards: u8, wanted: Vec<u8>) -> Result<Vec<Bytes>> {
+    // The first parity is a plain sum, which takes no longer than a copy, so it runs here. The other parity shards take up
+    // to a millisecond, for which small requests must not wait, and so does new memory for a shard that fits no pooled
+    // buffer.
+    let is_sum = found.iter().map(|(shard, _)| shard).chain(&wanted).all(|shard| *shard <= data_shards);
     let is_quick = is_sum && found.iter().all(|(_, bytes)| bytes.len() <= BUFFER_BYTES);
-    let restore = move || Ok(erasure::restore(&found, data_shards, wanted));
+    let restore = move || Ok(erasure::restore_many(&found, data_shards, &wanted));
     let restored = if is_quick { restore() } else { blocking::run("restore a shard", restore).await }?;
     restored.ok_or_else(|| Error::new(ErrorKind::Corrupt, "the shards of a chunk do not match"))
 }
@@ -103,17 +106,16 @@ mod tests {
     use crate::data::replica_map::ReplicaSetId;
     use crate::id::VolumeId;
 
+    /// Returns a volume with two data shards.
+    fn volume_on(holders: Vec<NodeId>) -> ReplicaSet {
+        let id = ReplicaSetId::Volume(VolumeId(1));
+        ReplicaSet { id, target: holders.clone(), holders, data_shards: 2, recoding: Default::default() }
+    }
+
     /// Requests shard 0 of a 2 + 2 code. `answers` are the responses of nodes 2, 3 and 4.
     async fn ask(answers: [std::result::Result<(), ErrorKind>; 3]) -> std::result::Result<Bytes, ErrorKind> {
         let holders: Vec<NodeId> = (1..=4).map(NodeId).collect();
-        let id = ReplicaSetId::Volume(VolumeId(1));
-        let set = ReplicaSet {
-            id,
-            target: holders.clone(),
-            holders: holders.clone(),
-            data_shards: 2,
-            recoding: Default::default(),
-        };
+        let set = volume_on(holders.clone());
         let shards = erasure::encode(&[Bytes::from_static(b"abcd")], 2, 2);
         let read = |node: NodeId, shard: u8| -> BoxFuture<'static, Result<Bytes>> {
             let answer = answers[node.0 as usize - 2].map(|()| shards[usize::from(shard)].concat().into());
@@ -131,5 +133,22 @@ mod tests {
         assert_eq!(ask([Err(NotFound); 3]).await, Err(NotFound), "it was deleted");
         assert_eq!(ask([Ok(()), Err(NotFound), Err(NotFound)]).await, Err(Corrupt));
         assert_eq!(ask([Err(NotFound), Err(NotFound), Err(Unavailable)]).await, Err(Unavailable));
+    }
+
+    #[tokio::test]
+    async fn any_two_of_six_shards_in_any_order_give_the_row() {
+        let set = volume_on((1..=6).map(NodeId).collect());
+        let shards = erasure::encode(&[Bytes::from_static(b"abcd")], 2, 4);
+        let answer = |shard: u8| {
+            let position = usize::from(shard);
+            (set.holders[position], (shard, Bytes::from(shards[position].concat())))
+        };
+        for first in 0..6 {
+            for second in (0..6).filter(|second| *second != first) {
+                let answers = Answers { found: vec![answer(first), answer(second)], faults: Vec::new() };
+                let data = row(&set, answers).await.expect("two shards are enough");
+                assert_eq!(data, [&b"ab"[..], &b"cd"[..]], "from shards {first} and {second}");
+            }
+        }
     }
 }
