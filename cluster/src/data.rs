@@ -7,7 +7,7 @@ mod chunk_message;
 mod counters;
 mod disks;
 pub(crate) mod encryption;
-mod erasure;
+pub mod erasure;
 mod garbage;
 mod group_state;
 mod node;
