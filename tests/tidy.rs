@@ -47,7 +47,7 @@ const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("cluster/src/client/remote_view.rs", 1),
     ("cluster/src/data/disks/latency.rs", 3),
     ("cluster/src/data/read.rs", 1),
-    ("cluster/src/data/write.rs", 1),
+    ("cluster/src/data/write/local_blob.rs", 1),
     ("cluster/src/data/write/write_rates.rs", 1),
     ("cluster/src/data/write/replicated_blob.rs", 4),
     ("cluster/src/notification.rs", 1),

@@ -66,7 +66,7 @@ pub use repair::RepairRate;
 pub(crate) use repair::holdings::BlobAvailability;
 pub use repair::recoder::FinishRecoding;
 pub use repair::volume_sync::JoinPlacement;
-pub use replica_map::{ReplicaMap, ReplicaMapWatch, ReplicaSet};
+pub use replica_map::{Distance, FailureDomains, ReplicaMap, ReplicaMapWatch, ReplicaSet};
 pub use write::BlobWriter;
 
 #[derive(Clone, Debug)]
@@ -327,8 +327,14 @@ mod tests {
     }
 
     #[test]
-    fn the_configured_erasure_code_limits_the_shards() {
+    fn a_small_chunk_limits_the_shards() {
+        let most = |chunk_kib: usize| options(0, 4 << 20).data_shards_max(chunk_kib << 10);
+        assert_eq!([64, 128, 767, 768].map(most), [1, 2, 11, 12]);
+    }
+
+    #[test]
+    fn the_code_of_the_operator_limits_the_shards() {
         let most = |code| DataOptions { code, ..options(0, 4 << 20) }.data_shards_max(4 << 20);
-        assert_eq!([Code::Auto, Code::Copies, Code::Shards(2)].map(most), [8, 0, 2]);
+        assert_eq!([Code::Auto, Code::Copies, Code::Shards { data: 2, parity: 2 }].map(most), [12, 0, 2]);
     }
 }

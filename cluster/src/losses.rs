@@ -216,13 +216,11 @@ fn replace_lost_holder(
     let is_usable = |record: &&NodeRecord| {
         record.state == NodeState::Active && is_up(record.node) && !volume.holders.contains(&record.node)
     };
-    let holders_on_host = |record: &NodeRecord| {
-        volume
-            .holders
-            .iter()
-            .filter_map(|node| placement.nodes.get(node))
-            .filter(|holder| holder.host == record.host)
-            .count()
+    let survivors: Vec<NodeId> = volume.holders.iter().copied().filter(|node| !lost.contains(node)).collect();
+    let survivors = placement.locations(&survivors);
+    let holders_nearby = |record: &NodeRecord| {
+        let in_zone = survivors.iter().filter(|holder| holder.zone == record.zone).count();
+        (in_zone, survivors.iter().filter(|holder| holder.host == record.host).count())
     };
     // A disk that was the target for this position may have some of its blobs.
     let was_target = |node: NodeId| match volume.data_shards {
@@ -231,8 +229,7 @@ fn replace_lost_holder(
     };
     let tie_breaker = |node: NodeId| onggi_types::id::mix64(node.0 << 32 | u64::from(volume.volume.0));
     let usable = placement.nodes.values().filter(is_usable);
-    let best =
-        usable.min_by_key(|record| (!was_target(record.node), holders_on_host(record), tie_breaker(record.node)));
+    let best = usable.min_by_key(|record| (!was_target(record.node), holders_nearby(record), tie_breaker(record.node)));
     let Some(node) = best.map(|record| record.node) else {
         return Some(Err(Error::new(ErrorKind::Conflict, "too few disks are left: add one, and repeat the command")));
     };

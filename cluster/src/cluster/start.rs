@@ -21,8 +21,8 @@ use crate::cluster::options::{self, ClusterNetwork, ClusterOptions};
 use crate::cluster::start::background::CurrentGroupStates;
 use crate::data::encryption::Encryption;
 use crate::data::{
-    BlobQueues, DataNode, DataNodeOptions, DataOptions, JoinPlacement, LatencyMonitor, RepairRate, ReplicaMap,
-    ReplicaSet, SweepOptions,
+    BlobQueues, DataNode, DataNodeOptions, DataOptions, FailureDomains, JoinPlacement, LatencyMonitor, RepairRate,
+    ReplicaMap, ReplicaSet, SweepOptions,
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
@@ -262,8 +262,9 @@ pub(crate) fn replica_map(placement: &Placement) -> ReplicaMap {
     let nodes: Vec<NodeId> = placement.nodes.keys().copied().collect();
     let groups: Vec<ReplicaSet> = owner_groups.map(ReplicaSet::from).collect();
     let takes_new_blobs = takes_new_blobs(placement);
+    let domains = FailureDomains::new(placement.tolerance(), &placement.locations(&nodes));
     ReplicaMap::new(placement.map.clone(), groups, nodes)
-        .with_failures_to_tolerate(placement.failures_to_tolerate)
+        .with_failure_domains(domains)
         .with_metadata_disks(placement.metadata_disks())
         .with_disk_kinds(placement.disk_kinds.values().map(|record| (record.node, record.kind)))
         .with_volumes(placement.volumes.values())

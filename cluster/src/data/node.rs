@@ -97,7 +97,7 @@ impl DataNode {
         let backfills = Backfills::new(peers.clone());
         let remote = RemoteChunks::new(peers.clone());
         let references = BlobReferences::new(node, peers.clone(), replicas.clone(), states.clone());
-        let large_bytes = data.shard_bytes_min * u64::from(*Code::DATA_SHARDS.end());
+        let large_bytes = data.shard_bytes_min * u64::from(Code::AUTO_DATA_SHARDS_MAX);
         let sizes =
             VolumeSizes::new(node, peers.clone(), chunks.clone(), replicas.clone(), repair_interval, large_bytes);
         let conditions = Conditions::new(ConditionsParts {
@@ -140,6 +140,7 @@ impl DataNode {
             repairs: queues.repairs.clone(),
             counters: counters.clone(),
             background_bodies_max: data.background_bodies_max,
+            code: data.code,
         });
         let client = DataClient::new(
             environment,

@@ -13,6 +13,7 @@ use tokio::sync::Semaphore;
 use super::chunk_message as message;
 use super::chunk_message::ChunkPiece;
 use crate::data::blob_changes::BlobLayout;
+use crate::data::replica_map::FailureDomains;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId};
 use crate::peer::{CallPath, Method, Peers};
@@ -58,11 +59,18 @@ impl RemoteChunks {
         self.peers.round_trip(node)
     }
 
-    /// Returns nodes that are up first, fast disks before slow ones, and near ones before distant ones.
-    pub fn by_distance(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
+    /// Returns nodes that are up first, and fast disks before slow ones. Among those, the host of the node `from` comes
+    /// first, then its zone, and then the shortest round trip.
+    pub fn by_distance(
+        &self,
+        domains: &FailureDomains,
+        from: NodeId,
+        nodes: impl Iterator<Item = NodeId>,
+    ) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = nodes.collect();
         nodes.sort_by_cached_key(|node| {
-            (!self.is_up(*node), self.is_slow(*node), self.round_trip(*node).unwrap_or(Duration::MAX))
+            let round_trip = self.round_trip(*node).unwrap_or(Duration::MAX);
+            (!self.is_up(*node), self.is_slow(*node), domains.distance(from, *node), round_trip)
         });
         nodes
     }

@@ -432,9 +432,10 @@ impl ChunkFetcher {
         Err(Error::caused_by(kind, format!("cannot fetch chunk {chunk:?}"), last_error))
     }
 
-    /// Returns a shard from the node that had it before, or restores it from those of the others.
+    /// Returns a shard from the node that had it before, or restores it from the nearest `data_shards` others.
     async fn shard(&self, chunk: ChunkId, bytes: Option<u32>) -> Result<Bytes> {
-        let set = self.replicas.borrow().set_for_blob(chunk.blob())?;
+        let map = self.replicas.borrow().clone();
+        let set = map.set_for_blob(chunk.blob())?;
         let recoded = || Error::new(ErrorKind::Unavailable, format!("{chunk:?} is a shard of another code"));
         let number = set.shard_position(chunk.blob()).ok_or_else(recoded)?;
         let read = |node: NodeId, shard: u8| -> BoxFuture<'static, Result<Bytes>> {
@@ -455,7 +456,8 @@ impl ChunkFetcher {
         let payload = match copied {
             Some(payload) => payload,
             None => {
-                let others = self.remote.by_distance(set.holders.iter().copied().filter(|node| *node != self.node));
+                let others = set.holders.iter().copied().filter(|node| *node != self.node);
+                let others = self.remote.by_distance(map.domains(), self.node, others);
                 let nodes = [self.node].into_iter().chain(others).collect();
                 shards::restore(&set, number, nodes, read).await?
             }
@@ -472,9 +474,9 @@ impl ChunkFetcher {
         let map = self.replicas.borrow();
         let set = map.set_for_blob(chunk.blob())?;
         let members = set.members().map(|member| member.node).filter(|node| *node != self.node);
-        let members = self.remote.by_distance(members);
+        let members = self.remote.by_distance(map.domains(), self.node, members);
         let others = map.nodes().iter().copied().filter(|node| *node != self.node && !set.contains(*node));
-        Ok(members.into_iter().chain(self.remote.by_distance(others)).collect())
+        Ok(members.into_iter().chain(self.remote.by_distance(map.domains(), self.node, others)).collect())
     }
 }
 

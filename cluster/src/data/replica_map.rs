@@ -2,6 +2,8 @@
 //! owner's group. So are the chunks of release 0.1.0 until they are migrated (`pre_volume`). The data path learns of
 //! changes through a `watch`. `placement` decides the mapping, and the system group records it.
 
+mod failure_domains;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -16,6 +18,8 @@ use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::membership::{GroupRecord, RangeRecord};
 use crate::metadata::volume::recoding::Recoding;
 use crate::metadata::volume::{Holds, VolumeRecord, newcomers, old_part, parity_shards};
+
+pub use failure_domains::{Distance, FailureDomains};
 
 /// The group or volume that a replica set belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,9 +169,9 @@ impl ReplicaSet {
         }
     }
 
-    /// Returns on how many holders data must be durable to survive `failures` failures.
-    pub fn preferred_write_quorum(&self, failures: usize) -> usize {
-        (usize::from(self.data_shards.max(1)) + failures).min(self.holders.len()).max(self.write_quorum())
+    /// Returns how many holders it takes to read the data.
+    pub fn read_quorum(&self) -> usize {
+        self.data_shards.max(1).into()
     }
 
     /// Returns the IDs under which `node` should store its parts of a blob, in the current and the next code.
@@ -212,7 +216,9 @@ pub struct ReplicaMap {
     metadata_disks: Vec<NodeId>,
     /// The recorded kind of each disk.
     kinds: BTreeMap<NodeId, DiskKind>,
-    failures_to_tolerate: usize,
+    domains: FailureDomains,
+    /// The preferred write quorum of each volume, so that no write has to compute it.
+    preferred_write_quorums: BTreeMap<VolumeId, usize>,
 }
 
 /// The volumes of the blobs that some owners had before there were volumes.
@@ -243,7 +249,8 @@ impl ReplicaMap {
             nodes,
             metadata_disks,
             kinds,
-            failures_to_tolerate: 1,
+            domains: FailureDomains::default(),
+            preferred_write_quorums: BTreeMap::new(),
         }
     }
 
@@ -260,7 +267,7 @@ impl ReplicaMap {
     pub fn seeks_to_read(&self, set: &ReplicaSet, is_local_rotational: bool) -> usize {
         let others_rotate = is_local_rotational && !self.kinds.values().any(|kind| *kind == DiskKind::Ssd);
         let is_rotational = |node: NodeId| self.kinds.get(&node).map_or(others_rotate, |kind| *kind == DiskKind::Hdd);
-        set.holders.iter().take(usize::from(set.data_shards.max(1))).filter(|node| is_rotational(**node)).count()
+        set.holders.iter().take(set.read_quorum()).filter(|node| is_rotational(**node)).count()
     }
 
     pub fn with_metadata_disks(self, metadata_disks: Vec<NodeId>) -> Self {
@@ -271,12 +278,25 @@ impl ReplicaMap {
         &self.metadata_disks
     }
 
-    pub fn with_failures_to_tolerate(self, failures_to_tolerate: usize) -> Self {
-        Self { failures_to_tolerate, ..self }
+    pub fn with_failure_domains(self, domains: FailureDomains) -> Self {
+        let preferred_write_quorums =
+            self.volumes().map(|(volume, set)| (volume, domains.preferred_write_quorum(set))).collect();
+        Self { domains, preferred_write_quorums, ..self }
     }
 
-    pub fn failures_to_tolerate(&self) -> usize {
-        self.failures_to_tolerate
+    pub fn domains(&self) -> &FailureDomains {
+        &self.domains
+    }
+
+    /// Returns on how many holders data should be durable before it is acknowledged, as long as they are healthy. It
+    /// then survives every loss that the cluster tolerates.
+    pub fn preferred_write_quorum(&self, set: &ReplicaSet) -> usize {
+        let is_current = |volume: VolumeId| self.volumes.get(&volume).is_some_and(|own| std::ptr::eq(&**own, set));
+        let computed = match set.id {
+            ReplicaSetId::Volume(volume) if is_current(volume) => self.preferred_write_quorums.get(&volume).copied(),
+            _ => None,
+        };
+        computed.unwrap_or_else(|| self.domains.preferred_write_quorum(set))
     }
 
     /// Adds the volumes, which must be in ascending order.
@@ -284,6 +304,7 @@ impl ReplicaMap {
         for record in volumes {
             let set = Arc::new(ReplicaSet::from(record));
             let shards = (set.data_shards, set.parity_shards());
+            self.preferred_write_quorums.insert(record.volume, self.domains.preferred_write_quorum(&set));
             self.volumes.insert(record.volume, set);
             match record.holds {
                 Holds::New => self.writable_volumes.entry(shards).or_default().push(record.volume),

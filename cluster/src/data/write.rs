@@ -6,9 +6,11 @@
 #[cfg(test)]
 mod first_release;
 pub(crate) mod inbound;
+mod local_blob;
 pub(crate) mod open_blobs;
 mod quorum;
 mod relocation;
+mod replica;
 mod replicated_blob;
 pub(crate) mod volume_choice;
 pub(crate) mod write_rates;
@@ -18,11 +20,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use onggi_storage_engine::chunk_store::{Appended, ChunkStore};
+use onggi_storage_engine::chunk_store::ChunkStore;
 use onggi_storage_engine::env::Random;
-use onggi_types::error as engine;
+use onggi_types::layout::Code;
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 
 use crate::data::DataOptions;
 use crate::data::blob_changes::BlobLayout;
@@ -35,13 +36,16 @@ use crate::data::read::replica_reads::ReplicaReads;
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::RepairQueue;
 use crate::data::replica_map::{ReplicaMap, ReplicaMapWatch, ReplicaSet, ReplicaSetId};
+use crate::data::write::local_blob::LocalBlob;
 use crate::data::write::open_blobs::OpenBlob;
 use crate::data::write::relocation::Backlog;
-use crate::data::write::replicated_blob::{Replica, ReplicaWaitOutcome, ReplicatedBlob};
+use crate::data::write::replica::Replica;
+use crate::data::write::replicated_blob::{ReplicaWaitOutcome, ReplicatedBlob};
+use crate::data::write::volume_choice::DiskStatusFn;
 use crate::data::write::write_rates::DiskWriteRates;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
-use crate::id::{BlobId, ChunkId, NodeId, OwnerKey, VolumeId};
+use crate::id::{BlobId, NodeId, OwnerKey, VolumeId};
 use crate::metadata::object::command::NewContent;
 use crate::metadata::segments::stored_bytes;
 use crate::metadata::system_change::SystemChange;
@@ -68,6 +72,8 @@ pub struct BlobWriter {
     /// Plain size of the body so far.
     bytes: u64,
     next_chunk: u32,
+    /// The stored size of the chunks that were sent.
+    sent_bytes: u64,
     /// Where the chunks are written. `None` while the body may still be stored inline.
     target: Option<WriteTarget>,
     /// What is left to copy after a move to another volume.
@@ -110,6 +116,7 @@ impl BlobWriter {
             pending_bytes: 0,
             bytes: 0,
             next_chunk: 0,
+            sent_bytes: 0,
             target: None,
             backlog: None,
             restored_bytes: None,
@@ -127,9 +134,9 @@ impl BlobWriter {
         self
     }
 
-    /// Returns the most memory that the chunks of this body take at once. Parity is never larger than its chunk.
+    /// Returns the most memory that the chunks of this body and their parity take at once.
     pub fn buffer_bytes_max(&self) -> u64 {
-        let parity = if self.destination.data_shards_max() > 0 { APPENDS_IN_FLIGHT_MAX } else { 0 };
+        let parity = APPENDS_IN_FLIGHT_MAX * self.destination.parity_chunks_max();
         (1 + APPENDS_IN_FLIGHT_MAX + parity) as u64 * u64::from(self.options.chunk_bytes)
     }
 
@@ -273,7 +280,7 @@ impl BlobWriter {
         }
         self.target = Some(match self.destination.local_store_if_sole_member(&set) {
             Some(chunks) => WriteTarget::Local(LocalBlob::new(chunks)),
-            None => WriteTarget::Replicated(Box::new(ReplicatedBlob::begin(self.destination.clone(), set, true)?)),
+            None => WriteTarget::Replicated(Box::new(ReplicatedBlob::begin(self.destination.clone(), set)?)),
         });
         Ok(())
     }
@@ -300,6 +307,7 @@ impl BlobWriter {
             self.relocate(other).await?;
         }
         let chunk = self.blob.id().chunk(number);
+        self.sent_bytes += bytes as u64;
         match self.begin(bytes)? {
             WriteTarget::Local(target) => target.append(chunk, payload).await,
             WriteTarget::Replicated(target) => {
@@ -335,6 +343,7 @@ pub struct DestinationParts {
     pub repairs: RepairQueue,
     pub counters: Arc<Counters>,
     pub background_bodies_max: usize,
+    pub code: Code,
 }
 
 pub struct Destination {
@@ -353,6 +362,8 @@ pub struct Destination {
     pub background_permits: Arc<Semaphore>,
     write_rates: DiskWriteRates,
     conditions: Conditions,
+    /// The erasure code that the operator has set.
+    code: Code,
 }
 
 impl Destination {
@@ -371,6 +382,7 @@ impl Destination {
             repairs,
             counters,
             background_bodies_max,
+            code,
         } = parts;
         let background_permits = Arc::new(Semaphore::new(background_bodies_max));
         let blob_counter = AtomicU64::new(random.next_u64());
@@ -389,12 +401,20 @@ impl Destination {
             background_permits,
             write_rates,
             conditions,
+            code,
         }
     }
 
     /// Returns the most data shards of a volume that takes new blobs, or 0 if all have copies.
     pub fn data_shards_max(&self) -> u8 {
         self.replicas.borrow().new_volumes().keys().last().map_or(0, |(data, _)| *data)
+    }
+
+    /// Returns how many times as large as its chunk the parity of a new blob can be, rounded up.
+    fn parity_chunks_max(&self) -> usize {
+        let map = self.replicas.borrow();
+        let codes = map.new_volumes().keys().filter(|(data, _)| *data > 0);
+        codes.map(|(data, parity)| parity.div_ceil(usize::from(*data))).max().unwrap_or(0)
     }
 
     fn has_first_volumes(&self) -> bool {
@@ -421,9 +441,8 @@ impl Destination {
     /// Chooses the volume of a new blob, which is divided into at most `shards_max` shards.
     fn place(&self, shards_max: u64) -> Result<Arc<ReplicaSet>> {
         let map = self.replicas.borrow().clone();
-        let random = || self.random.next_u64();
-        let fast = volume_choice::choose(&map, shards_max, &|node| self.disk_status_unless_slow(node), random);
-        let set = fast.or_else(|_| volume_choice::choose(&map, shards_max, &|node| self.disk_status(node), random))?;
+        let fast = self.choose_volume(&map, shards_max, &|node| self.disk_status_unless_slow(node));
+        let set = fast.or_else(|_| self.choose_volume(&map, shards_max, &|node| self.disk_status(node)))?;
         Ok(self.avoid_unresponsive_disks(&map, &set).unwrap_or(set))
     }
 
@@ -440,16 +459,28 @@ impl Destination {
         self.place(0)
     }
 
-    /// If `set` has an unresponsive disk, returns another volume with the same code that has none. A hung disk counts
-    /// as up for half a minute, in which a client would use up its attempts there.
+    /// If `set` has an unresponsive disk, returns another volume with the same code that has none. If `set` has no write
+    /// quorum without such disks, any volume that has one will do. A hung disk counts as up for half a minute, in which
+    /// a client would use up its attempts there.
     fn avoid_unresponsive_disks(&self, map: &ReplicaMap, set: &ReplicaSet) -> Option<Arc<ReplicaSet>> {
         let is_unresponsive = |node: &NodeId| self.write_rates.is_unresponsive(*node);
         set.holders.iter().find(|node| is_unresponsive(node))?;
         let disk_status =
             |node| if is_unresponsive(&node) { (false, None) } else { self.disk_status_unless_slow(node) };
-        let other = volume_choice::choose(map, set.data_shards.into(), &disk_status, || self.random.next_u64()).ok()?;
+        let other = self.choose_volume(map, set.data_shards.into(), &disk_status).ok()?;
         let code = |set: &ReplicaSet| (set.data_shards, set.holders.len());
-        (code(&other) == code(set) && !other.holders.iter().any(is_unresponsive)).then_some(other)
+        let is_better = code(&other) == code(set) && !other.holders.iter().any(is_unresponsive);
+        let is_blocked = set.holders.iter().filter(|node| !is_unresponsive(node)).count() < set.write_quorum();
+        (is_better || is_blocked).then_some(other)
+    }
+
+    fn choose_volume(
+        &self,
+        map: &ReplicaMap,
+        shards_max: u64,
+        disk_status: DiskStatusFn<'_>,
+    ) -> Result<Arc<ReplicaSet>> {
+        volume_choice::choose(map, self.code, shards_max, disk_status, || self.random.next_u64())
     }
 
     /// Chooses a volume for a small blob. Returns `None` if it should be stored inline in the command.
@@ -462,7 +493,7 @@ impl Destination {
             self.conditions.has_large_database(*node) && !volume_choice::keeps_small_bodies(&map, *node, &disk_status)
         };
         if group.holders.iter().any(is_database_full) {
-            volume_choice::choose(&map, 0, &disk_status, random).ok()
+            self.choose_volume(&map, 0, &disk_status).ok()
         } else {
             volume_choice::choose_for_small(&map, &group, &disk_status, random)
         }
@@ -508,7 +539,7 @@ impl Destination {
 
     /// Returns on how many holders a body should be durable before it is acknowledged, as long as they are healthy.
     fn preferred_write_quorum(&self, set: &ReplicaSet) -> usize {
-        set.preferred_write_quorum(self.replicas.borrow().failures_to_tolerate())
+        self.replicas.borrow().preferred_write_quorum(set)
     }
 
     /// Notifies a node that it lacks part of a blob that is about to be referenced. If the message is lost, the node is
@@ -532,51 +563,6 @@ impl Destination {
             return Replica::Local(self.chunks.clone());
         }
         Replica::Remote { node, chunks: self.remote.clone() }
-    }
-}
-
-// Writes one body to this node's disk only, with a limited number of chunks in flight and one sync at the end.
-
-pub struct LocalBlob {
-    chunks: ChunkStore,
-    appends: JoinSet<engine::Result<Appended>>,
-    appended: Vec<Appended>,
-}
-
-impl LocalBlob {
-    pub fn new(chunks: ChunkStore) -> Self {
-        Self { chunks, appends: JoinSet::new(), appended: Vec::new() }
-    }
-
-    /// Starts appending a chunk. Waits while too many chunks of this body are in flight.
-    pub async fn append(&mut self, chunk: ChunkId, payload: Vec<Bytes>) -> Result<()> {
-        self.wait_for_appends(APPENDS_IN_FLIGHT_MAX - 1).await?;
-        let chunks = self.chunks.clone();
-        self.appends.spawn(async move { chunks.append(chunk, payload).await });
-        Ok(())
-    }
-
-    /// Waits for all appends, and makes the chunks durable.
-    pub async fn finish(mut self) -> Result<()> {
-        self.wait_for_appends(0).await?;
-        Ok(self.chunks.sync(&self.appended).await?)
-    }
-
-    /// Waits until at most `in_flight_max` appends are left.
-    async fn wait_for_appends(&mut self, in_flight_max: usize) -> Result<()> {
-        while self.appends.len() > in_flight_max {
-            let Some(result) = self.appends.join_next().await else { break };
-            let appended = result.map_err(|panic| Error::caused_by(ErrorKind::Internal, "append chunk", panic))??;
-            self.appended.push(appended);
-        }
-        Ok(())
-    }
-}
-
-impl Drop for LocalBlob {
-    fn drop(&mut self) {
-        // An append must not be cancelled. Those in progress end by themselves, and the sweep frees their chunks.
-        self.appends.detach_all();
     }
 }
 

@@ -33,7 +33,7 @@ type Sizes = BTreeMap<VolumeId, u64>;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Blobs {
     All,
-    /// Copies that are large enough for any erasure code.
+    /// Copies that are large enough for any default erasure code.
     Large,
 }
 

@@ -139,6 +139,23 @@ impl ReplicaReads {
         }
     }
 
+    /// Returns all `chunk_bytes` of a chunk, in pieces, and reads no shard twice. The holders in `lacking` are known
+    /// not to have the chunk.
+    pub async fn whole_chunk_in(
+        &self,
+        set: &Arc<ReplicaSet>,
+        lacking: &[NodeId],
+        chunk: ChunkId,
+        chunk_bytes: u32,
+    ) -> Result<Vec<Bytes>> {
+        if set.data_shards > 0 {
+            return self.inner.read_all_shards(set, lacking, chunk, chunk_bytes).await;
+        }
+        let holders: Vec<NodeId> = set.holders.iter().copied().filter(|node| !lacking.contains(node)).collect();
+        let set = Arc::new(ReplicaSet { target: holders.clone(), holders, ..ReplicaSet::clone(set) });
+        Ok(vec![self.chunk_in(set, chunk, chunk_bytes, 0..chunk_bytes).await?])
+    }
+
     /// Returns the replicas of a blob, or `None` if its volume is not known, which the read then reports.
     pub fn replica_set_for(&self, blob: BlobId) -> Option<Arc<ReplicaSet>> {
         self.inner.replicas.borrow().set_for_blob(blob).ok()
@@ -187,11 +204,12 @@ impl ReplicaReads {
 }
 
 impl Sources {
-    /// Returns one attempt for each replica: this node first, then the others by how soon they are likely to answer.
+    /// Returns one attempt for each replica: this node first, then the others by their distance.
     fn attempts<T>(&self, set: &ReplicaSet, work: impl Fn(NodeId) -> BoxFuture<'static, Result<T>>) -> Vec<Attempt<T>> {
         let local = set.contains(self.node).then_some(self.node);
         let others = set.members().map(|member| member.node).filter(|node| *node != self.node);
-        let others = self.remote.by_distance(others);
+        let map = self.replicas.borrow().clone();
+        let others = self.remote.by_distance(map.domains(), self.node, others);
         local.into_iter().chain(others).map(|node| Attempt { node, work: work(node) }).collect()
     }
 
@@ -340,6 +358,9 @@ fn failure_kind(set: &ReplicaSet, faults: &[(NodeId, ErrorKind)]) -> ErrorKind {
         _ => ErrorKind::Unavailable,
     }
 }
+
+#[cfg(test)]
+mod locality_test;
 
 #[cfg(test)]
 mod replica_reads_test;

@@ -80,20 +80,22 @@ impl VolumeSync {
     /// Runs until `stop`. The first comparison begins at once, and so does one whenever this node may have missed a write.
     pub async fn run(self, stop: CancellationToken) {
         let VolumeSyncParts { node, conditions, replicas, interval, .. } = &*self.parts;
-        let tolerance = || replicas.borrow().failures_to_tolerate();
         let mut due = Instant::now();
         let mut unreachable_before = BTreeSet::new();
-        let mut failures = tolerance();
+        let mut map_before = replicas.borrow().clone();
         let mut missed_writes = 0;
         while !stop.is_cancelled() {
             // A node that was down could not report who missed its last writes, and writes under a lower tolerance
             // waited for fewer replicas.
             let unreachable_now = self.unreachable_holders();
-            let failures_now = tolerance();
-            if unreachable_before.difference(&unreachable_now).next().is_some() || failures_now > failures {
+            let map_now = replicas.borrow().clone();
+            if unreachable_before.difference(&unreachable_now).next().is_some()
+                || has_tolerance_risen(&map_before, &map_now, *node)
+            {
                 conditions.note_missed_write(*node);
             }
-            (unreachable_before, failures) = (unreachable_now, failures_now);
+            unreachable_before = unreachable_now;
+            map_before = map_now;
             if conditions.missed_write_count() != missed_writes {
                 due = due.min(Instant::now() + TICK);
             }
@@ -237,7 +239,7 @@ impl VolumeSync {
     fn has_listed_survivors(&self, set: &ReplicaSet, seen: usize) -> bool {
         let VolumeSyncParts { node, peers, replicas, .. } = &*self.parts;
         let up = set.holders.iter().filter(|holder| *holder != node && peers.is_up(**holder)).count();
-        seen >= up && seen + set.preferred_write_quorum(replicas.borrow().failures_to_tolerate()) > set.holders.len()
+        seen >= up && seen + replicas.borrow().preferred_write_quorum(set) > set.holders.len()
     }
 
     /// Fetches what `source` has in these volumes and this node lacks. Returns the volumes that are still incomplete.
@@ -336,6 +338,13 @@ impl VolumeSync {
     }
 }
 
+/// Returns whether the tolerance has changed so that writes to a volume of `node` wait for more holders than before.
+fn has_tolerance_risen(before: &ReplicaMap, now: &ReplicaMap, node: NodeId) -> bool {
+    let waits_for_more = |set: &ReplicaSet| now.preferred_write_quorum(set) > before.preferred_write_quorum(set);
+    before.domains().tolerance() != now.domains().tolerance()
+        && now.volumes().any(|(_, set)| set.contains(node) && waits_for_more(set))
+}
+
 fn bytes_of(chunks: &[StoredChunk]) -> u64 {
     chunks.iter().map(|(_, bytes)| u64::from(*bytes)).sum()
 }
@@ -348,7 +357,24 @@ fn lists_needed(set: &ReplicaSet) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::data::replica_map::FailureDomains;
+    use crate::metadata::membership::partition_map::PartitionMap;
     use crate::metadata::volume::VolumeRecord;
+    use crate::metadata::volume::tolerance::FailureTolerance;
+
+    #[test]
+    fn a_disk_compares_again_only_if_a_new_tolerance_makes_its_writes_wait_for_more() {
+        let volume = VolumeRecord::settled(VolumeId(1), (1..=6).map(NodeId).collect(), 4);
+        let map = |disks, zones| {
+            let domains = FailureDomains::uniform(FailureTolerance { disks, hosts: 1, zones }, 1, &[""; 7]);
+            ReplicaMap::new(PartitionMap::even(1), [], Vec::new()).with_failure_domains(domains).with_volumes([&volume])
+        };
+        let has_risen =
+            |before: ReplicaMap, now: ReplicaMap, node: u64| has_tolerance_risen(&before, &now, NodeId(node));
+        assert!(has_risen(map(1, 0), map(2, 0), 1) && has_risen(map(1, 0), map(1, 1), 1));
+        assert!(!has_risen(map(2, 0), map(1, 0), 1) && !has_risen(map(2, 0), map(2, 1), 1));
+        assert!(!has_risen(map(1, 0), map(2, 0), 7), "it holds nothing");
+    }
 
     #[test]
     fn an_acknowledged_blob_is_on_one_of_the_lists() {
@@ -358,5 +384,6 @@ mod tests {
         };
         assert_eq!([1, 2, 3, 4].map(|holders| lists_needed(&set(holders, 0))), [1, 1, 2, 2]);
         assert_eq!([4, 7].map(|holders| lists_needed(&set(holders, holders as u16 - 2))), [2, 2]);
+        assert_eq!([lists_needed(&set(3, 2)), lists_needed(&set(16, 12))], [1, 4]);
     }
 }

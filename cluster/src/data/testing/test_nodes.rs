@@ -19,7 +19,7 @@ use super::set_clock::SetClock;
 use super::test_replica::{TestLog, TestReplica};
 use crate::data::blob_changes::BlobLayout;
 use crate::data::garbage::SweepOptions;
-use crate::data::replica_map::{ReplicaMap, ReplicaSet, ReplicaSetId};
+use crate::data::replica_map::{FailureDomains, ReplicaMap, ReplicaSet, ReplicaSetId};
 use crate::data::{BlobQueues, DataNode, DataNodeOptions, DataOptions, RepairRate};
 use crate::error::Result;
 use crate::format_level::FormatLevel;
@@ -30,6 +30,7 @@ use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::object::command::NewContent;
 use crate::metadata::object::{Content, ReferenceRecord};
 use crate::metadata::volume::VolumeRecord;
+use crate::metadata::volume::tolerance::FailureTolerance;
 use crate::peer::memory::{Network, NetworkOptions};
 use crate::peer::{Handlers, Peers};
 use crate::testing::TestEngine;
@@ -144,9 +145,20 @@ impl TestNodes {
         self.replicas.send_replace(Arc::new(map.with_disk_kinds(kinds)));
     }
 
-    pub fn tolerate(&self, failures: usize) {
+    pub fn tolerate(&self, failures: u16) {
+        self.set_domains(FailureDomains::new(FailureTolerance::from_failures(failures, false), &[]));
+    }
+
+    /// Puts the nodes on hosts with `disks_per_host` consecutive nodes each. `zones` has the zone of each host. The
+    /// cluster tolerates the loss of any host or any two disks.
+    pub fn set_hosts(&self, disks_per_host: u64, zones: &[&str]) {
+        let tolerance = FailureTolerance { disks: 2, hosts: 1, zones: 0 };
+        self.set_domains(FailureDomains::uniform(tolerance, disks_per_host, zones));
+    }
+
+    fn set_domains(&self, domains: FailureDomains) {
         let map = ReplicaMap::clone(&self.replicas.borrow());
-        self.replicas.send_replace(Arc::new(map.with_failures_to_tolerate(failures)));
+        self.replicas.send_replace(Arc::new(map.with_failure_domains(domains)));
     }
 
     pub fn pass_time(&self, time: Duration) {

@@ -7,7 +7,7 @@ use futures::future::join_all;
 
 use crate::data::DataClient;
 use crate::data::blob_changes::BlobLayout;
-use crate::data::write::replicated_blob::{Chunk, Replica};
+use crate::data::write::replica::{Chunk, Replica};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, NodeId, OwnerKey};
 use crate::metadata::object::command::NewContent;

@@ -4,24 +4,24 @@
 //! Invariant: at most `APPENDS_IN_FLIGHT_MAX` chunks are in flight to each replica, so a body of any size holds that
 //! many.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use onggi_storage_engine::chunk_store::{Appended, ChunkStore};
+use onggi_storage_engine::chunk_store::Appended;
 use onggi_tasks::spawn;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
 use crate::data::blob_changes::BlobLayout;
-use crate::data::chunk_message;
 use crate::data::erasure;
-use crate::data::remote_chunks::RemoteChunks;
 use crate::data::replica_map::{Member, ReplicaSet};
 use crate::data::write::quorum::Quorum;
+use crate::data::write::relocation::{LeftVolume, MOVES_MAX};
+use crate::data::write::replica::{Chunk, Replica};
 use crate::data::write::{APPENDS_IN_FLIGHT_MAX, Destination};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BlobId, ChunkId, NodeId};
+use crate::id::{ChunkId, NodeId};
 use crate::peer::payload_bytes;
 
 /// How often a waiting writer checks whether the replicas are still up.
@@ -67,7 +67,8 @@ pub struct ReplicatedBlob {
     straggler_wait: Duration,
     /// A step panicked. It is not known which replica it was for, so the state of all of them is unreliable.
     has_panicked: bool,
-    may_move: bool,
+    /// The volumes from which the body has moved.
+    left_volumes: Vec<LeftVolume>,
     sent_bytes: u64,
     /// Since when the body has needed a slow disk.
     blocked_since: Option<Instant>,
@@ -95,7 +96,14 @@ enum Step {
 
 impl ReplicatedBlob {
     /// Starts writing a body. Fails with `Unavailable` immediately if too few replicas are up for a write quorum.
-    pub fn begin(destination: Arc<Destination>, set: Arc<ReplicaSet>, may_move: bool) -> Result<Self> {
+    pub fn begin(destination: Arc<Destination>, set: Arc<ReplicaSet>) -> Result<Self> {
+        let blob = Self::new(destination, set, Vec::new());
+        blob.check()?;
+        Ok(blob)
+    }
+
+    /// Like `begin`, for a body that comes from other volumes. If too few replicas are up, its first wait says so.
+    pub fn new(destination: Arc<Destination>, set: Arc<ReplicaSet>, left_volumes: Vec<LeftVolume>) -> Self {
         // No node is listed twice, because volumes in which a node has two shards accept no new blobs.
         let quorum = Quorum::new(set.holders.clone(), set.write_quorum(), set.newcomers().map(|member| member.node));
         let part = |member: Member| {
@@ -117,13 +125,12 @@ impl ReplicatedBlob {
             started_at,
             straggler_wait,
             has_panicked: false,
-            may_move,
+            left_volumes,
             sent_bytes: 0,
             blocked_since: None,
         };
         blob.drop_unavailable_replicas();
-        blob.check()?;
-        Ok(blob)
+        blob
     }
 
     /// Sends a chunk to all replicas. Call `wait_for_capacity` first.
@@ -196,7 +203,7 @@ impl ReplicatedBlob {
 
     /// Returns another volume, if the body has waited long enough for a slow disk that it needs.
     fn relocation_target_if_due(&mut self) -> Option<Arc<ReplicaSet>> {
-        if !self.may_move || self.slow_replicas().is_empty() {
+        if !self.may_move() || self.slow_replicas().is_empty() {
             self.blocked_since = None;
             return None;
         }
@@ -213,23 +220,31 @@ impl ReplicatedBlob {
         let has_slow = self.set.holders.iter().any(|node| self.destination.remote.is_slow(*node));
         // Disks fill evenly, so the others seldom have space for the body twice.
         let lacks_only_space = !has_slow && self.quorum.refusal(self.preferred_quorum) == Some(ErrorKind::Full);
-        if lacks_only_space || !self.may_move || self.has_panicked {
+        if lacks_only_space || !self.may_move() || self.has_panicked {
             return Err(error);
         }
         self.other_volume().map(Some).ok_or(error)
     }
 
+    fn may_move(&self) -> bool {
+        self.left_volumes.len() < MOVES_MAX
+    }
+
     fn other_volume(&self) -> Option<Arc<ReplicaSet>> {
-        let mut remaining = self.quorum.synced_on();
-        remaining.extend(self.quorum.writing().into_iter().map(|replica| self.parts[replica].member.node));
-        let (sources, lost): (Vec<NodeId>, Vec<NodeId>) =
-            self.set.holders.iter().copied().partition(|node| remaining.contains(node));
+        let current = self.as_left_volume();
         // What was sent must be readable without the slow disks.
-        let fast = sources.iter().filter(|node| !self.destination.remote.is_slow(**node)).count();
-        if self.has_sent() && fast < usize::from(self.set.data_shards.max(1)) {
+        let is_source = |node: &&NodeId| !current.lost.contains(node) && !self.destination.remote.is_slow(**node);
+        if self.has_sent() && self.set.holders.iter().filter(is_source).count() < self.set.read_quorum() {
             return None;
         }
-        self.destination.alternative_volume(&self.set, &lost)
+        self.destination.alternative_volume(&current, &self.left_volumes)
+    }
+
+    fn as_left_volume(&self) -> LeftVolume {
+        let mut remaining = self.quorum.synced_on();
+        remaining.extend(self.quorum.writing().into_iter().map(|replica| self.parts[replica].member.node));
+        let lost = self.set.holders.iter().copied().filter(|node| !remaining.contains(node)).collect();
+        LeftVolume { set: self.set.clone(), lost }
     }
 
     pub fn has_sent(&self) -> bool {
@@ -246,10 +261,10 @@ impl ReplicatedBlob {
         self.quorum.writing().into_iter().filter(is_slow).collect()
     }
 
-    /// Prepares a move: drops the slow disks, and lets the others sync the chunks that were sent, which makes them
-    /// readable. Returns the layout of those chunks and their volume. At least one chunk must have been sent.
-    pub async fn prepare_relocation(&mut self, blob: BlobId, chunk_bytes: u32) -> (BlobLayout, Arc<ReplicaSet>) {
-        let layout = BlobLayout { blob, bytes: self.sent_bytes, chunk_bytes };
+    /// Prepares a move: drops the slow disks, and lets the others sync all chunks that were sent, which makes them
+    /// readable. `layout` covers the chunks that were sent without a gap from the start, at least one. Returns the
+    /// volumes that the body has left before, and this one.
+    pub async fn prepare_relocation(&mut self, layout: BlobLayout) -> (Vec<LeftVolume>, LeftVolume) {
         let reason = Error::new(ErrorKind::Unavailable, "the disk is slow");
         self.slow_replicas().into_iter().for_each(|replica| self.drop_replica(replica, &reason));
         while !self.quorum.writing().is_empty() && !self.has_panicked {
@@ -257,7 +272,7 @@ impl ReplicatedBlob {
             self.wait(POLL_INTERVAL).await;
             self.drop_unavailable_replicas();
         }
-        (layout, self.set.clone())
+        (self.left_volumes.clone(), self.as_left_volume())
     }
 
     /// Waits while too many chunks are in flight to a write quorum, and a little for the other replicas.
@@ -328,11 +343,21 @@ impl ReplicatedBlob {
     /// than it should be.
     fn note_if_under_replicated(&self) {
         let Ok(set) = self.destination.set_by_id(self.set.id) else { return };
-        let synced_on = self.quorum.synced_on();
-        let lacking = || set.holders.iter().filter(|node| !synced_on.contains(node));
-        if set.holders.len() - lacking().count() < self.destination.preferred_write_quorum(&set) {
-            lacking().for_each(|node| self.destination.conditions.note_missed_write(*node));
+        // The writer refuses such a body, and the volume may have another code by now.
+        if set.recoding.is_sealed {
+            return;
         }
+        let synced = self.synced_members();
+        let holders = set.members().take(set.holders.len());
+        let lacking: Vec<Member> = holders.filter(|holder| !synced.contains(holder)).collect();
+        if set.holders.len() - lacking.len() < self.destination.preferred_write_quorum(&set) {
+            lacking.iter().for_each(|holder| self.destination.conditions.note_missed_write(holder.node));
+        }
+    }
+
+    fn synced_members(&self) -> Vec<Member> {
+        let synced_on = self.quorum.synced_on();
+        self.parts.iter().map(|part| part.member).filter(|member| synced_on.contains(&member.node)).collect()
     }
 
     /// Waits if one of these replicas gets a shard and is only busy, and returns whether it did. This does not count
@@ -501,9 +526,7 @@ impl ReplicatedBlob {
     fn incomplete_members(&self) -> Vec<Member> {
         // A volume that is being recoded may have another code by now, which has the blob.
         let current = self.destination.set_by_id(self.set.id).ok().filter(|set| !set.recoding.is_sealed);
-        let synced_on = self.quorum.synced_on();
-        let members = self.parts.iter().map(|part| part.member);
-        let synced: Vec<Member> = members.filter(|member| synced_on.contains(&member.node)).collect();
+        let synced = self.synced_members();
         current.as_deref().unwrap_or(&self.set).members().filter(|member| !synced.contains(member)).collect()
     }
 
@@ -511,72 +534,6 @@ impl ReplicatedBlob {
         for member in self.incomplete_members() {
             let part = layout.for_shard(member.shard, self.set.data_shards);
             self.destination.notify_missing(member.node, part).await;
-        }
-    }
-}
-
-// Sends one body to one replica, local or remote, with one retry where that is harmless.
-
-/// Pause before a chunk is sent again. An append is idempotent at the other node, and a second one helps after a broken
-/// connection.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
-
-#[derive(Clone)]
-pub enum Replica {
-    Local(ChunkStore),
-    Remote { node: NodeId, chunks: RemoteChunks },
-}
-
-/// A chunk that is sent to several replicas, which share its bytes.
-pub struct Chunk {
-    id: ChunkId,
-    payload: Vec<Bytes>,
-    /// Computed by the first task that needs it, so that the task of the body does not have to.
-    checksum: OnceLock<u32>,
-}
-
-impl Chunk {
-    pub fn new(id: ChunkId, payload: Vec<Bytes>) -> Arc<Self> {
-        Arc::new(Self { id, payload, checksum: OnceLock::new() })
-    }
-
-    fn checksum(&self) -> u32 {
-        *self.checksum.get_or_init(|| chunk_message::chunk_checksum(self.id, &self.payload))
-    }
-}
-
-impl Replica {
-    /// Appends a chunk. Returns the handle that a local replica needs for its sync; a remote replica keeps that itself.
-    pub async fn append(self, chunk: Arc<Chunk>) -> Result<Option<Appended>> {
-        match self {
-            Self::Local(chunks) => Ok(Some(chunks.append(chunk.id, chunk.payload.clone()).await?)),
-            Self::Remote { node, chunks } => {
-                let first = chunks.append(node, chunk.id, || chunk.checksum(), &chunk.payload).await;
-                match first.as_ref().map_err(|error| error.kind()) {
-                    Err(ErrorKind::Unavailable | ErrorKind::Overloaded | ErrorKind::Corrupt) if chunks.is_up(node) => {
-                        tokio::time::sleep(RETRY_PAUSE).await;
-                        chunks.append(node, chunk.id, || chunk.checksum(), &chunk.payload).await?;
-                    }
-                    _ => first?,
-                }
-                Ok(None)
-            }
-        }
-    }
-
-    /// Makes the body durable on this replica. `appended` are the results of `append` for all chunks.
-    pub async fn sync(self, layout: BlobLayout, appended: Vec<Appended>) -> Result<()> {
-        match self {
-            Self::Local(chunks) => Ok(chunks.sync(&appended).await?),
-            Self::Remote { node, chunks } => chunks.sync(node, layout).await,
-        }
-    }
-
-    /// Returns whether the node seems to be up, which is only an estimate for other nodes.
-    pub fn is_up(&self) -> bool {
-        match self {
-            Self::Local(_) => true,
-            Self::Remote { node, chunks } => chunks.is_up(*node),
         }
     }
 }

@@ -1,9 +1,12 @@
 //! Chooses the volume of a new blob. The code is pure, and the caller supplies the random numbers.
 //!
-//! Invariant: a volume is chosen only if a majority of its holders is up, and enough of these have space for the
+//! Invariant: a volume is chosen only if a write quorum of its holders is up, and enough of these have space for the
 //! failures to tolerate. A volume whose holders can all take the blob is preferred.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
+
+use onggi_types::layout::Code;
 
 use crate::data::disks::free_space::DiskSpace;
 use crate::data::replica_map::{ReplicaMap, ReplicaSet};
@@ -22,30 +25,54 @@ enum Fitness {
     Down,
     /// Too many disks are full.
     Full,
-    /// Not all holders can take the blob now, so repair would have to complete it.
+    /// So many holders are down that the blob would survive fewer losses than it should, until it is repaired.
+    Degraded { free_bytes: u64 },
+    /// The blob gets its full protection, but some holders cannot take it now, or the volume is moving.
     Partial { free_bytes: u64 },
     /// All holders can take the blob. `free_bytes` is that of the fullest disk.
     Healthy { free_bytes: u64 },
 }
 
-/// Returns the volume for a new blob. Of the codes that are possible at the
-/// moment, it prefers the most data shards, up to `shards_max`, and then the most parity. `random` must return
-/// independent random numbers.
+/// Returns the volume for a new blob, with at most `shards_max` data shards. It takes the best code in which the blob
+/// gets its full protection, otherwise the best code that can be written at all, and otherwise copies. `code` is the
+/// operator's setting, and `random` must return independent random numbers.
 pub fn choose(
     map: &ReplicaMap,
+    code: Code,
     shards_max: u64,
     disk_status: DiskStatusFn<'_>,
     mut random: impl FnMut() -> u64,
 ) -> Result<Arc<ReplicaSet>> {
-    let mut result = Err(no_volume());
-    let fitting = map.new_volumes().iter().rev().filter(|((data, _), _)| u64::from(*data) <= shards_max);
-    for (_, volumes) in fitting {
-        result = choose_among(map, volumes, disk_status, &mut random);
-        if result.is_ok() {
-            break;
+    let mut codes: Vec<_> =
+        map.new_volumes().iter().filter(|((data, _), _)| (1..=shards_max).contains(&u64::from(*data))).collect();
+    codes.sort_by_key(|(shards, _)| rank(code, **shards));
+    let mut degraded = None;
+    let mut error = no_volume();
+    for (_, volumes) in codes {
+        match choose_among(map, volumes, disk_status, &mut random) {
+            Ok((Fitness::Degraded { .. }, set)) => degraded = degraded.or(Some(set)),
+            Ok((_, set)) => return Ok(set),
+            Err(refusal) => error = refusal,
         }
     }
-    result
+    match (degraded, map.new_volumes().get(&(0, 0))) {
+        (Some(set), _) => Ok(set),
+        (None, Some(copies)) => choose_among(map, copies, disk_status, &mut random).map(|(_, set)| set),
+        (None, None) => Err(error),
+    }
+}
+
+/// Returns a key that sorts erasure codes, the best first: the operator's code, then codes with at least its parity,
+/// then the cheapest, and then the widest. `data` must not be 0.
+fn rank(code: Code, (data, parity): (u8, usize)) -> (bool, bool, usize, Reverse<u8>) {
+    let (wanted_data, wanted_parity) = match code {
+        Code::Shards { data, parity } => (Some(data), usize::from(parity)),
+        Code::Parity(parity) => (None, usize::from(parity)),
+        Code::Auto | Code::Copies => (None, 0),
+    };
+    let is_wanted = wanted_data == Some(data) && wanted_parity == parity;
+    let overhead_per_mille = 1000 * parity / usize::from(data);
+    (!is_wanted, parity < wanted_parity, overhead_per_mille, Reverse(data))
 }
 
 /// Returns the volume for a body that could also be stored inline in its owner's group, or `None` if inline is better.
@@ -76,7 +103,7 @@ pub fn choose_for_small(
     let drawn = draws.filter_map(|volume| map.set_for_volume(volume).ok()).find(is_better);
     match drawn {
         // The group may refuse the body, so any volume will do.
-        None if !fullest.takes_objects => choose_among(map, volumes, look, &mut random).ok(),
+        None if !fullest.takes_objects => choose_among(map, volumes, look, &mut random).ok().map(|(_, set)| set),
         drawn => drawn,
     }
 }
@@ -96,7 +123,7 @@ fn choose_among(
     volumes: &[VolumeId],
     disk_status: DiskStatusFn<'_>,
     random: &mut impl FnMut() -> u64,
-) -> Result<Arc<ReplicaSet>> {
+) -> Result<(Fitness, Arc<ReplicaSet>)> {
     if volumes.is_empty() {
         return Err(no_volume());
     }
@@ -113,15 +140,17 @@ fn choose_among(
             break;
         }
     }
-    if let Some((_, set)) = found.into_iter().max_by_key(|(fitness, _)| *fitness) {
-        return Ok(set);
+    if let Some(better) = found.into_iter().max_by_key(|(fitness, _)| *fitness) {
+        return Ok(better);
     }
     let all = volumes.iter().filter_map(|volume| map.set_for_volume(*volume).ok());
     let best = all.map(|set| (fitness(map, &set, disk_status), set)).max_by_key(|(fitness, _)| *fitness);
     match best {
-        Some((Fitness::Healthy { .. } | Fitness::Partial { .. }, set)) => Ok(set),
         Some((Fitness::Full, _)) => Err(Error::new(ErrorKind::Full, "all disks are full")),
-        _ => Err(Error::new(ErrorKind::Unavailable, "too many disks are down: no volume can take data")),
+        Some((Fitness::Down, _)) | None => {
+            Err(Error::new(ErrorKind::Unavailable, "too many disks are down: no volume can take data"))
+        }
+        Some(best) => Ok(best),
     }
 }
 
@@ -136,12 +165,14 @@ fn fitness(map: &ReplicaMap, set: &ReplicaSet, look: DiskStatusFn<'_>) -> Fitnes
         None => Some(0),
     };
     let writable: Vec<u64> = up.clone().filter_map(|(_, space)| free(space)).collect();
+    let preferred_quorum = map.preferred_write_quorum(set);
     // A disk that is down is one of the failures that the cluster tolerates. A full one is not.
-    let preferred_quorum = set.preferred_write_quorum(map.failures_to_tolerate()).min(up.clone().count()).max(needed);
+    let degraded_quorum = preferred_quorum.min(up.clone().count()).max(needed);
     let free_bytes = writable.iter().copied().min().unwrap_or(0);
     match writable.len() {
         writable if writable == holders.len() && set.newcomers().next().is_none() => Fitness::Healthy { free_bytes },
         writable if writable >= preferred_quorum => Fitness::Partial { free_bytes },
+        writable if writable >= degraded_quorum => Fitness::Degraded { free_bytes },
         _ if up.count() >= needed => Fitness::Full,
         _ => Fitness::Down,
     }
@@ -150,9 +181,10 @@ fn fitness(map: &ReplicaMap, set: &ReplicaSet, look: DiskStatusFn<'_>) -> Fitnes
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::replica_map::ReplicaSetId;
+    use crate::data::replica_map::{FailureDomains, ReplicaSetId};
     use crate::metadata::membership::partition_map::PartitionMap;
     use crate::metadata::volume::VolumeRecord;
+    use crate::metadata::volume::tolerance::FailureTolerance;
 
     /// The free GiB of each node. 0 means that it is full, and -1 that it is down.
     const DISKS: [i64; 6] = [9, 5, 7, 0, -1, 3];
@@ -194,7 +226,7 @@ mod tests {
                 state = onggi_types::id::mix64(state);
                 state
             };
-            let set = choose(&map, shards_max, &look, random).map_err(|error| error.kind())?;
+            let set = choose(&map, Code::Auto, shards_max, &look, random).map_err(|error| error.kind())?;
             all.insert(set.volume().expect("is a volume").0);
         }
         Ok(all.into_iter().collect())
@@ -217,17 +249,56 @@ mod tests {
 
     #[test]
     fn a_disk_that_is_down_may_be_left_out_and_a_full_one_may_not_where_two_failures_are_tolerated() {
-        let is_chosen =
-            |holders: &[u64]| choose(&map_of(&[holders]).with_failures_to_tolerate(2), 2, &look, || 0).is_ok();
+        let is_chosen = |holders: &[u64]| {
+            let domains = FailureDomains::new(FailureTolerance::from_failures(2, false), &[]);
+            choose(&map_of(&[holders]).with_failure_domains(domains), Code::Auto, 2, &look, || 0).is_ok()
+        };
         assert_eq!([is_chosen(&[1, 2, 5]), is_chosen(&[1, 2, 3, 5])], [true; 2]);
         assert_eq!([is_chosen(&[1, 2, 4]), is_chosen(&[1, 2, 3, 4])], [false; 2]);
+    }
+
+    /// Returns the data shards and the width of the volume that is chosen on four hosts with three disks each.
+    fn chosen_code(code: Code, volumes: &[(u16, &[u64])], down: &[u64]) -> (u8, usize) {
+        let record = |(number, (data_shards, holders)): (u32, &(u16, &[u64]))| {
+            VolumeRecord::settled(VolumeId(number), holders.iter().copied().map(NodeId).collect(), *data_shards)
+        };
+        let records: Vec<VolumeRecord> = (1..).zip(volumes).map(record).collect();
+        let domains = FailureDomains::uniform(FailureTolerance { disks: 2, hosts: 1, zones: 0 }, 3, &[""; 4]);
+        let map = ReplicaMap::new(PartitionMap::even(1), [], Vec::new()).with_failure_domains(domains);
+        let map = map.with_volumes(&records);
+        let disk_status = |node: NodeId| (!down.contains(&node.0), None::<DiskSpace>);
+        let set = choose(&map, code, code.data_shards_max().into(), &disk_status, || 0).expect("is chosen");
+        (set.data_shards, set.holders.len())
+    }
+
+    const COPIES: (u16, &[u64]) = (0, &[1, 4, 7]);
+    const FOUR_AND_TWO: (u16, &[u64]) = (4, &[1, 2, 4, 5, 7, 8]);
+    const SIX_AND_TWO: (u16, &[u64]) = (6, &[1, 2, 4, 5, 7, 8, 10, 11]);
+    const EIGHT_AND_FOUR: (u16, &[u64]) = (8, &[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]);
+
+    #[test]
+    fn full_protection_comes_before_a_wider_code() {
+        let chosen = |down: &[u64]| chosen_code(Code::Auto, &[COPIES, FOUR_AND_TWO, SIX_AND_TWO], down);
+        assert_eq!([chosen(&[]), chosen(&[10]), chosen(&[10, 11, 12])], [(6, 8), (4, 6), (4, 6)]);
+        assert_eq!(chosen(&[2]), (6, 8), "both codes lack a disk");
+        assert_eq!(chosen(&[1, 2, 3]), (0, 3), "no code would have a shard to spare");
+    }
+
+    #[test]
+    fn the_code_of_the_operator_comes_before_the_cheapest_one() {
+        let all = [COPIES, FOUR_AND_TWO, SIX_AND_TWO, EIGHT_AND_FOUR];
+        let eight_and_four = Code::Shards { data: 8, parity: 4 };
+        let codes = [Code::Auto, eight_and_four, Code::Parity(4), Code::Shards { data: 4, parity: 2 }, Code::Copies];
+        assert_eq!(codes.map(|code| chosen_code(code, &all, &[])), [(6, 8), (8, 12), (8, 12), (4, 6), (0, 3)]);
+        assert_eq!(chosen_code(eight_and_four, &all, &[12]), (8, 12), "eleven shards survive any host");
+        assert_eq!(chosen_code(eight_and_four, &all, &[10, 11, 12]), (4, 6));
     }
 
     #[test]
     fn volumes_that_take_no_new_blobs_are_passed_over() {
         let chosen = |taking: &[u32]| {
             let map = map_of(&[&[1, 2], &[1, 2, 3, 6]]).with_new_blobs_in(|volume| taking.contains(&volume.0));
-            let chosen = choose(&map, 2, &look, || 0).map_err(|error| error.kind())?;
+            let chosen = choose(&map, Code::Auto, 2, &look, || 0).map_err(|error| error.kind())?;
             Ok(chosen.id)
         };
         let volume = |number| Ok(ReplicaSetId::Volume(VolumeId(number)));
@@ -310,7 +381,7 @@ mod tests {
     #[test]
     fn without_volumes_nothing_is_chosen() {
         let map = ReplicaMap::new(PartitionMap::even(1), [], Vec::new());
-        assert_eq!(choose(&map, 9, &look, || 1).map_err(|error| error.kind()), Err(ErrorKind::Unavailable));
+        assert_eq!(choose(&map, Code::Auto, 9, &look, || 1).map_err(|error| error.kind()), Err(ErrorKind::Unavailable));
     }
 
     #[test]

@@ -71,7 +71,15 @@ impl Chunks {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Code;
     use crate::id::{BlobId, OwnerKey};
+
+    #[test]
+    fn a_set_has_room_for_every_shard_of_the_widest_code() {
+        let last = Code::DATA_SHARDS.end() + Code::PARITY_SHARDS.end() - 1;
+        let set = ShardSet::new([last]);
+        assert!((0..=last).filter(|shard| set.contains(*shard)).eq([last]));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn the_chunks_that_were_read_first_are_forgotten() {

@@ -74,8 +74,9 @@ impl Sources {
         Some(RowSources { set, ranked, lacks_data: lacks_data || (is_on_hard_disks && has_parity_cached) })
     }
 
-    /// Returns the nodes and their shards, the best first. `recent` are the shards that are probably cached. The first
-    /// parity is read if that saves waiting for more than `parity_cost` reads. The second one costs twice as much.
+    /// Returns the nodes and their shards, the best first. `recent` are the shards that are probably cached. The
+    /// nearest parity is read if that saves waiting for more than `parity_cost` reads. The next one costs twice as
+    /// much, and so on.
     pub(super) fn ranked_shard_sources(
         &self,
         set: &ReplicaSet,
@@ -83,13 +84,42 @@ impl Sources {
         parity_cost: usize,
     ) -> Vec<(NodeId, u8)> {
         let is_uncached = |shard: u8| recent.is_some_and(|recent| !recent.contains(shard));
-        let mut ranked: Vec<(NodeId, u8)> = set.holders.iter().copied().zip(0..).collect();
-        let cost = |shard: u8| parity_cost * usize::from((shard + 1).saturating_sub(set.data_shards));
-        ranked.sort_by_cached_key(|(node, shard)| {
-            let wait = self.loads.pending(*node) + cost(*shard);
+        let map = self.replicas.borrow().clone();
+        let mut sources: Vec<(NodeId, u8)> = set.holders.iter().copied().zip(0..).collect();
+        let data_shards = usize::from(set.data_shards);
+        if let Some(parity) = sources.get_mut(data_shards..) {
+            parity.sort_by_key(|(node, _)| map.domains().distance(self.node, *node));
+        }
+        let mut ranked: Vec<(usize, (NodeId, u8))> = sources.into_iter().enumerate().collect();
+        ranked.sort_by_cached_key(|(index, (node, shard))| {
+            let wait = self.loads.pending(*node) + parity_cost * (index + 1).saturating_sub(data_shards);
             (!self.is_up(*node), self.remote.is_slow(*node), self.loads.is_lagging(*node), is_uncached(*shard), wait)
         });
-        ranked
+        ranked.into_iter().map(|(_, source)| source).collect()
+    }
+
+    /// Returns a whole chunk as its data shards without their padding. The holders in `lacking` are asked last.
+    pub(super) async fn read_all_shards(
+        &self,
+        set: &Arc<ReplicaSet>,
+        lacking: &[NodeId],
+        chunk: ChunkId,
+        chunk_bytes: u32,
+    ) -> Result<Vec<Bytes>> {
+        let mut ranked = self.ranked_shard_sources(set, None, 1);
+        ranked.sort_by_key(|(node, _)| lacking.contains(node));
+        let sources = RowSources { set: set.clone(), ranked, lacks_data: true };
+        let mut shards = self.read_row(sources, chunk, 0..set.part_bytes(chunk_bytes)).await?;
+        let mut remaining = chunk_bytes as usize;
+        for shard in &mut shards {
+            shard.truncate(remaining);
+            remaining -= shard.len();
+        }
+        if remaining > 0 {
+            return Err(Error::new(ErrorKind::Corrupt, format!("the shards of {chunk:?} are too short")));
+        }
+        shards.retain(|shard| !shard.is_empty());
+        Ok(shards)
     }
 
     /// Returns the same range of all data shards of a chunk.
@@ -159,13 +189,28 @@ impl Sources {
         self.chunk_at(node, chunk, columns.range.clone(), ChunkPiece::from_range(chunk, columns.range.clone()))
     }
 
+    /// Returns the holders in the order in which they are asked to restore the shard `number`. A restore is not hedged,
+    /// and the disk of that shard may be silent because its host hangs, so the other disks of that host come last.
+    fn restore_sources(&self, set: &ReplicaSet, number: u8) -> Vec<NodeId> {
+        let map = self.replicas.borrow().clone();
+        let domains = map.domains();
+        let silent_host = set.holders.get(usize::from(number)).map(|node| domains.host_of(*node));
+        let is_suspect = |node: NodeId| {
+            let host = domains.host_of(node);
+            Some(host) == silent_host && host != domains.host_of(self.node)
+        };
+        let local = set.holders.contains(&self.node).then_some(self.node);
+        let others = set.holders.iter().copied().filter(|node| *node != self.node);
+        let mut nodes: Vec<NodeId> =
+            local.into_iter().chain(self.remote.by_distance(domains, self.node, others)).collect();
+        nodes.sort_by_cached_key(|node| (!self.is_up(*node), self.remote.is_slow(*node), is_suspect(*node)));
+        nodes
+    }
+
     fn restore(self: Arc<Self>, columns: Columns, number: u8) -> BoxFuture<'static, Result<Bytes>> {
         Box::pin(async move {
             let set = columns.set.clone();
-            let local = set.holders.contains(&self.node).then_some(self.node);
-            let others = self.remote.by_distance(set.holders.iter().copied().filter(|node| *node != self.node));
-            let mut nodes: Vec<NodeId> = local.into_iter().chain(others).collect();
-            nodes.sort_by_cached_key(|node| (!self.is_up(*node), self.remote.is_slow(*node)));
+            let nodes = self.restore_sources(&set, number);
             shards::restore(&set, number, nodes, |node, shard| self.shard_at(&columns, node, shard)).await
         })
     }

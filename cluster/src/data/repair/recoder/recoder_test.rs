@@ -62,7 +62,7 @@ fn switch(nodes: &TestNodes, record: &VolumeRecord) -> VolumeRecord {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bodies_of_any_length_are_read_through_four_codes_and_without_two_disks() {
+async fn bodies_of_any_length_are_read_through_five_codes_and_without_as_many_disks_as_parity() {
     let nodes = TestNodes::start(8, 8).await;
     let mut record = VolumeRecord::settled(VolumeId(1), numbers([1]), 0);
     nodes.set_volume(&record);
@@ -74,7 +74,7 @@ async fn bodies_of_any_length_are_read_through_four_codes_and_without_two_disks(
         nodes.all().for_each(|node| node.add_reference(layout_of(&content).blob));
         stored.push((content, body));
     }
-    for (data_shards, target) in [(2, 1..=3), (3, 2..=6), (5, 1..=7), (4, 2..=7)] {
+    for (data_shards, target) in [(2, 1..=3), (3, 2..=6), (5, 1..=7), (4, 2..=7), (3, 1..=7)] {
         let (long, long_body) = stored.last().expect("has bodies");
         let mut under_way = nodes.node(8).data.client().read(&long.content, long.bytes, 0..long.bytes);
         let begun = under_way.next().await.expect("has a piece").expect("reads");
@@ -96,6 +96,26 @@ async fn bodies_of_any_length_are_read_through_four_codes_and_without_two_disks(
         }
         nodes.network.heal_all();
     }
+}
+
+/// Two disks are being drained, and each of the others has an old and a new shard.
+#[tokio::test(start_paused = true)]
+async fn a_new_shard_of_a_narrower_code_reads_only_the_old_shards_that_it_depends_on() {
+    let nodes = TestNodes::start(6, 6).await;
+    nodes.set_hosts(2, &[""; 3]);
+    let record = VolumeRecord::settled(VolumeId(1), numbers(1..=6), 4);
+    nodes.set_volume(&record);
+    let body = body(CHUNK, 1);
+    let content = nodes.node(1).put(&body).await.expect("is stored");
+    nodes.all().for_each(|node| node.add_reference(layout_of(&content).blob));
+    let reads = || nodes.all().map(|node| node.engine.chunk_store().status().reads).sum::<u64>();
+    let before = reads();
+    let record = sealed(&record, 2, numbers(3..=6));
+    assert!(recode(&nodes, &record).await);
+    assert_eq!(reads() - before, 2 * 2 + 2 * 4, "two for each data shard, and four for each parity shard");
+    switch(&nodes, &record);
+    (1..=4).for_each(|id| nodes.network.stop(NodeId(id)));
+    assert_eq!(nodes.node(5).read(&content, 0..content.bytes).await.expect("reads"), body);
 }
 
 #[tokio::test(start_paused = true)]

@@ -19,12 +19,12 @@ use crate::peer::{Caller, Handlers, Method, Payload};
 
 const SLOW: NodeId = NodeId(3);
 
-fn add_volume(nodes: &TestNodes, number: u32, holders: &[u64], data_shards: u16) {
+pub(super) fn add_volume(nodes: &TestNodes, number: u32, holders: &[u64], data_shards: u16) {
     let holders: Vec<NodeId> = holders.iter().copied().map(NodeId).collect();
     nodes.set_volume(&VolumeRecord::settled(VolumeId(number), holders, data_shards));
 }
 
-fn hang(nodes: &TestNodes, node: NodeId) {
+pub(super) fn hang(nodes: &TestNodes, node: NodeId) {
     let never = |_: Caller, _: Bytes| -> BoxFuture<'static, Result<Payload>> { Box::pin(std::future::pending()) };
     let methods = [Method::CHUNK_APPEND, Method::CHUNK_SYNC, Method::CHUNK_READ];
     let handlers = methods.into_iter().fold(Handlers::new(), |handlers, method| handlers.with(method, never));
@@ -36,7 +36,7 @@ fn calls_to_slow(nodes: &TestNodes, method: Method) -> u64 {
 }
 
 /// Returns the volumes of the blobs that node 1 is about to free.
-fn freed_volumes(nodes: &TestNodes) -> Vec<u32> {
+pub(super) fn freed_volumes(nodes: &TestNodes) -> Vec<u32> {
     nodes.pass_time(Duration::from_secs(1));
     let freed = nodes.node(1).data.queues().freed.take_due(10);
     let mut volumes: Vec<u32> = freed.iter().map(|freed| freed.blob.volume().expect("is in a volume").0).collect();
