@@ -16,7 +16,7 @@ const FAULTS: [Kind; 7] =
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn one_node_becomes_five_and_three_again_under_load() {
-    let mut proof = Proof::begin(|| Fleet::bootstrap(FleetOptions::PLAIN)).await;
+    let mut proof = Proof::begin(|| Fleet::bootstrap(FleetOptions::PLAIN.with_many_groups())).await;
     proof.pause(1000..2000).await;
     for _ in 0..rounds(1) {
         while proof.fleet.members.len() < 5 {
@@ -54,7 +54,7 @@ async fn one_node_becomes_five_and_three_again_under_load() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn groups_that_move_while_nodes_fail() {
     let found = || {
-        let mut fleet = Fleet::three_nodes(FleetOptions::PLAIN);
+        let mut fleet = Fleet::three_nodes(FleetOptions::PLAIN.with_many_groups());
         fleet.join();
         fleet
     };

@@ -34,8 +34,14 @@ pub struct FleetOptions {
 }
 
 impl FleetOptions {
-    pub const PLAIN: Self = Self { is_equipped: false, disks: 1, groups: 16, flags: &[] };
+    /// Only a few groups move at a time, so a cluster with four of them settles much sooner than one with the default.
+    pub const PLAIN: Self = Self { is_equipped: false, disks: 1, groups: 4, flags: &[] };
     pub const EQUIPPED: Self = Self { is_equipped: true, ..Self::PLAIN };
+
+    /// Returns these options with the default number of groups.
+    pub const fn with_many_groups(self) -> Self {
+        Self { groups: 16, ..self }
+    }
 }
 
 /// Environment of a member.

@@ -7,7 +7,7 @@ use crate::proof::{Proof, rounds};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn three_nodes_under_faults_are_linearizable() {
-    let mut proof = Proof::begin(|| Fleet::three_nodes(FleetOptions::EQUIPPED)).await;
+    let mut proof = Proof::begin(|| Fleet::three_nodes(FleetOptions::EQUIPPED.with_many_groups())).await;
     proof.each_fault(&KINDS).await;
     proof.verify().await;
 }

@@ -23,10 +23,9 @@ use crate::s3_client::pattern;
 use crate::until::until;
 
 const DISKS: usize = 4;
-/// A lost disk is replaced after the shortest allowed delay, and there are few groups, so that they finish moving
-/// sooner.
+/// A lost disk is replaced after the shortest allowed delay.
 const OPTIONS: FleetOptions =
-    FleetOptions { disks: DISKS, groups: 4, flags: &["--set", "cluster.repair_after=10s"], ..FleetOptions::PLAIN };
+    FleetOptions { disks: DISKS, flags: &["--set", "cluster.repair_after=10s"], ..FleetOptions::PLAIN };
 /// Larger bodies are uploaded in parts.
 const PART_BYTES: usize = 5 << 20;
 /// Object sizes: inline, one chunk, two chunks, and two parts.
@@ -94,7 +93,7 @@ async fn a_machine_that_is_added_takes_its_share_of_what_is_stored() {
     // Each node gets its own disk image, because no data moves to a nearly full disk, and the test machine's disk may
     // be nearly full.
     const COUNTED_SOON: FleetOptions =
-        FleetOptions { groups: 4, flags: &["--set", "storage.repair_interval=5s"], ..FleetOptions::EQUIPPED };
+        FleetOptions { flags: &["--set", "storage.repair_interval=5s"], ..FleetOptions::EQUIPPED };
     let mut fleet = block_in_place(|| Fleet::three_nodes(COUNTED_SOON));
     let user = User::create(&fleet).await;
     let mut stored = Stored::new();

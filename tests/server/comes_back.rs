@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use crate::http::s3;
 use crate::membership::disks::wait;
 use crate::node::Node;
-use crate::place::{Place, three_nodes, wait_for_copies};
+use crate::place::{FEW_GROUPS, Place, three_nodes, wait_for_copies};
 use crate::until::until;
 
 /// Retries a request until it succeeds, because with one of three nodes down, a short pause of another node costs the
@@ -23,7 +23,7 @@ async fn wait_until_done(node: &Node, method: Method, path: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_returns_at_another_address() {
     let directory = TempDir::new().unwrap();
-    let mut places = ["first", "second", "third"].map(|name| Place::new(&directory, name));
+    let mut places = ["first", "second", "third"].map(|name| Place::new(&directory, name).with_flags(&FEW_GROUPS));
     let first = places[0].start();
     let second = places[1].join(&first);
     let third = places[2].join(&first);

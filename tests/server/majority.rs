@@ -50,7 +50,7 @@ async fn a_node_without_a_majority_names_the_nodes_that_it_waits_for() {
         let (status, body) = page(&first, "/readyz").await.unwrap();
         let text = String::from_utf8_lossy(&body).into_owned();
         assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{text}");
-        text.contains("no majority of groups 0 to 16") && text.contains(&second.peer) && text.contains("disk 3 (")
+        text.contains("no majority of groups 0 to 4") && text.contains(&second.peer) && text.contains("disk 3 (")
     })
     .await;
     let (_, metrics) = page(&first, "/metrics").await.unwrap();

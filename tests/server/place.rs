@@ -95,9 +95,13 @@ impl Place {
     }
 }
 
+/// The flags of a founder whose test does not need the default of 16 groups. Only a few groups move at a time, so the
+/// cluster settles much sooner.
+pub const FEW_GROUPS: [&str; 2] = ["--set", "cluster.groups=4"];
+
 /// Starts three nodes, each with a replica of every group.
 pub fn three_nodes(directory: &TempDir) -> ([Place; 3], [Node; 3]) {
-    let places = ["first", "second", "third"].map(|name| Place::new(directory, name));
+    let places = ["first", "second", "third"].map(|name| Place::new(directory, name).with_flags(&FEW_GROUPS));
     let first = places[0].start();
     let second = places[1].join(&first);
     let third = places[2].join(&first);

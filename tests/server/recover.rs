@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use crate::accounts::web::sign_in;
 use crate::node::{Node, SECRET_KEY, error_of, onggi};
-use crate::place::{Place, three_nodes, wait_for_copies};
+use crate::place::{FEW_GROUPS, Place, three_nodes, wait_for_copies};
 use crate::s3_client::{pattern, with_retries};
 use crate::until::until;
 
@@ -92,7 +92,8 @@ async fn root_gets_a_new_key_and_password_through_any_node() {
 async fn the_surviving_node_serves_alone_and_is_joined_by_new_nodes() {
     let directory = TempDir::new().unwrap();
     let file = |name: &str| directory.path().join(name);
-    let places = ["first", "second", "third", "fourth", "fifth"].map(|name| Place::new(&directory, name));
+    let places = ["first", "second", "third", "fourth", "fifth"]
+        .map(|name| Place::new(&directory, name).with_flags(&FEW_GROUPS));
     let first = places[0].start();
     first.s3_client().create_bucket().bucket("kept").send().await.unwrap();
     let second = places[1].join(&first);

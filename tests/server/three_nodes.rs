@@ -13,7 +13,7 @@ use aws_sdk_s3::primitives::ByteStream;
 use tempfile::TempDir;
 
 use crate::node::Node;
-use crate::place::{Place, wait_for_copies};
+use crate::place::{FEW_GROUPS, Place, wait_for_copies};
 use crate::s3_client::{pattern, with_retries};
 use crate::until::until;
 
@@ -31,7 +31,7 @@ type Stored = BTreeMap<String, Vec<u8>>;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_node_with_data_becomes_three_and_survives_a_kill() {
     let directory = TempDir::new().unwrap();
-    let places = ["first", "second", "third"].map(|name| Place::new(&directory, name));
+    let places = ["first", "second", "third"].map(|name| Place::new(&directory, name).with_flags(&FEW_GROUPS));
     let first = places[0].start();
     first.s3_client().create_bucket().bucket(BUCKET).send().await.unwrap();
     let mut stored = Stored::new();

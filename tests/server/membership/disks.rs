@@ -23,6 +23,9 @@ use crate::until::until;
 
 /// Joins, elections and moves of groups take seconds; a busy machine may need longer.
 pub const WAIT_MAX: Duration = Duration::from_secs(120);
+/// The number of owner groups, unless a test sets it with a flag. Only a few groups move at a time, so disks settle much
+/// sooner than with the default of 16.
+const GROUPS: usize = 4;
 
 /// One process and its directories.
 pub struct Place {
@@ -49,6 +52,7 @@ impl Place {
         command.args(["--log", "warn", "--set", "observability.access_log=false"]);
         command
             .env("ONGGI_STORAGE_DETECT_DEVICES", "false")
+            .env("ONGGI_CLUSTER_GROUPS", GROUPS.to_string())
             .env("XDG_STATE_HOME", self.data_dirs[0].with_file_name("state"));
         command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);
         command
@@ -124,7 +128,7 @@ async fn either_of_two_disks_may_fail() {
     let directory = TempDir::new().unwrap();
     let place = Place::new(&directory, &["a", "b"]);
     let node = place.start();
-    wait_for_spread(&node, &[(1, 16), (2, 16)]);
+    wait_for_spread(&node, &[(1, GROUPS), (2, GROUPS)]);
     wait_until_safe(&node);
     let nodes = node.admin_json(&["node", "list"]);
     assert_eq!((&nodes["nodes"][1]["host"], &nodes["nodes"][1]["up"]), (&1.into(), &true.into()), "{nodes}");
@@ -133,7 +137,7 @@ async fn either_of_two_disks_may_fail() {
 
     let hidden = hide(&place.data_dirs[1]);
     users.verify(&node, "first").await;
-    wait("one disk goes on alone", || groups_per_node(&node).is_some_and(|held| held == BTreeMap::from([(1, 16)])));
+    wait("one disk goes on alone", || groups_per_node(&node).is_some_and(|held| held == BTreeMap::from([(1, GROUPS)])));
     users.put(&node, "alone").await;
     users.verify(&node, "alone").await;
     let (status, ready) = readyz(&node).await;
@@ -144,7 +148,7 @@ async fn either_of_two_disks_may_fail() {
     assert_eq!(node.terminate().code(), Some(0));
     std::fs::rename(&hidden, &place.data_dirs[1]).unwrap();
     let node = place.start();
-    wait_for_spread(&node, &[(1, 16), (2, 16)]);
+    wait_for_spread(&node, &[(1, GROUPS), (2, GROUPS)]);
     wait_until_safe(&node);
     hide(&place.data_dirs[0]);
     for name in ["first", "alone"] {
@@ -304,7 +308,7 @@ async fn the_status_of_a_rebuild_does_not_count_the_failed_disk() {
     let mut command = place.command();
     command.args(["--set", "storage.repair_bytes_per_second=1MiB"]);
     let node = Node::run(command, &place.data_dirs[0]);
-    wait_for_spread(&node, &[(1, 16), (2, 16), (3, 16)]);
+    wait_for_spread(&node, &[(1, GROUPS), (2, GROUPS), (3, GROUPS)]);
     wait_until_safe(&node);
     let client = with_retries(&Users::create(&node).await.client(&node, 0));
     // Rebuilding these objects takes at least ten seconds.
@@ -335,7 +339,7 @@ async fn a_third_disk_is_added_and_any_of_them_may_fail() {
 
     place.data_dirs.push(directory.path().join("c"));
     let node = place.start();
-    wait_for_spread(&node, &[(1, 16), (2, 16), (3, 16)]);
+    wait_for_spread(&node, &[(1, GROUPS), (2, GROUPS), (3, GROUPS)]);
     wait_until_safe(&node);
     users.verify(&node, "first").await;
     until("every disk has chunks", async || {
@@ -398,7 +402,7 @@ async fn a_disk_is_replaced_and_the_old_node_leaves() {
     let node = place.start();
     wait("the old node has left", || state(&node, 2) == "removed");
     wait_until_safe(&node);
-    wait_for_spread(&node, &[(1, 16), (3, 16), (4, 16)]);
+    wait_for_spread(&node, &[(1, GROUPS), (3, GROUPS), (4, GROUPS)]);
     users.verify(&node, "first").await;
     let file = place.data_dirs[0].join("peer/host.json");
     wait("the host forgets it", || !std::fs::read_to_string(&file).unwrap().contains("given_up"));
@@ -436,7 +440,7 @@ async fn three_hosts_of_two_disks_lose_one() {
     let directory = TempDir::new().unwrap();
     let places = [["1a", "1b"], ["2a", "2b"], ["3a", "3b"]].map(|names| Place::new(&directory, &names));
     let first = places[0].start();
-    wait_for_spread(&first, &[(1, 16), (2, 16)]);
+    wait_for_spread(&first, &[(1, GROUPS), (2, GROUPS)]);
     let users = Users::create(&first).await;
     users.put(&first, "before").await;
     let second = places[1].join(&first);
@@ -483,7 +487,7 @@ async fn three_hosts_of_two_disks_lose_one() {
     wait("its replicas are elsewhere", || {
         let nodes = first.admin_json(&["node", "list"]);
         let emptied = nodes["nodes"].as_array().unwrap().iter().any(|node| node["id"] == failed && node["groups"] == 0);
-        emptied && groups_per_node(&first).is_some_and(|held| held.values().sum::<usize>() == 48)
+        emptied && groups_per_node(&first).is_some_and(|held| held.values().sum::<usize>() == 3 * GROUPS)
     });
     // The removal is refused until the disk's volumes have moved too.
     wait("it is removed", || first.admin(&["node", "remove", &failed.to_string()]).status.success());
