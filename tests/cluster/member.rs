@@ -286,8 +286,8 @@ impl Member {
         command.args(["--set", &format!("cluster.groups={}", self.site.options.groups)]);
         command.args(["--s3-listen", &self.s3, "--peer-listen", &self.peer, "--web-listen", &self.web]);
         command.args(["--log", "warn", "--set", "observability.access_log=false", "--set", "s3.plain_http=true"]);
-        // Sweep soon, so that the tests notice a sweep that deletes too much.
-        command.args(["--set", "storage.sweep_grace=30s", "--set", "storage.sweep_interval=7s"]);
+        // Sweep soon, so that the tests notice a sweep that deletes too much. The flags of a test take precedence.
+        command.env("ONGGI_STORAGE_SWEEP_GRACE", "30s").env("ONGGI_STORAGE_SWEEP_INTERVAL", "7s");
         // Without network namespaces, regions reach each other over loopback.
         command.args(["--set", "regions.allowed_networks=127.0.0.0/8,10.0.0.0/8"]);
         command.args(self.site.options.flags);

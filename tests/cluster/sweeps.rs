@@ -18,13 +18,18 @@ const OBJECTS: usize = 40;
 /// Size of each object, which is stored in one chunk.
 const OBJECT_BYTES: usize = 100_000;
 const DELETED: &str = "deleted";
-/// The sweep grace period with which the members are started.
-const SWEEP_GRACE: Duration = Duration::from_secs(30);
+/// No fault delays an upload here, so the grace period can be shorter than in the other tests.
+const OPTIONS: FleetOptions = FleetOptions {
+    flags: &["--set", "storage.sweep_grace=15s", "--set", "storage.sweep_interval=2s"],
+    ..FleetOptions::PLAIN
+};
+/// The grace period in `OPTIONS`.
+const SWEEP_GRACE: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(500);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn referenced_blobs_stay_on_every_node() {
-    let mut fleet = block_in_place(|| Fleet::three_nodes(FleetOptions::PLAIN));
+async fn what_is_named_stays_on_every_node() {
+    let mut fleet = block_in_place(|| Fleet::three_nodes(OPTIONS));
     let bucket = TestBucket::prepare(&fleet, "kept", Keeps::Latest).await;
     let objects: Vec<String> = (0..OBJECTS).map(|object| object.to_string()).chain([DELETED.to_owned()]).collect();
     for (number, object) in objects.iter().enumerate() {

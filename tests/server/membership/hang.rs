@@ -45,9 +45,18 @@ fn status_has(node: &Node, field: &str, text: &str) -> Option<bool> {
     Some(status[field].to_string().contains(text))
 }
 
+/// Both cases spend most of their time waiting for the same timers, so they run side by side.
+#[test]
+fn a_disk_that_hangs_is_left_out_until_it_answers() {
+    std::thread::scope(|scope| {
+        scope.spawn(a_disk_that_hung_is_opened_again_once_its_call_has_ended);
+        scope.spawn(the_process_stops_and_starts_while_a_disk_hangs);
+    });
+}
+
 /// A store of three disks and a store of two disks wait for the same half minute. If the second store had restarted
 /// itself, it would block on the pipe and report no status.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_hung_is_opened_again_once_its_call_has_ended() {
     let directories = [TempDir::new().unwrap(), TempDir::new().unwrap()];
     let place = Place::new(&directories[0], &["a", "b", "c"]);
@@ -79,7 +88,7 @@ async fn a_disk_that_hung_is_opened_again_once_its_call_has_ended() {
     pair.admin_ok(&["user", "create", "afterwards"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn the_process_stops_and_starts_while_a_disk_hangs() {
     let directory = TempDir::new().unwrap();
     let place = Place::new(&directory, &["a", "b", "c"]);

@@ -107,39 +107,47 @@ async fn two_of_four_disks_take_over_by_themselves_or_when_the_others_are_declar
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn half_of_the_disks_continue_after_a_power_cut_unless_they_are_the_stale_half() {
-    for disks in [2, 4] {
-        let directory = TempDir::new().unwrap();
-        let place = Place::new(&directory, &SIX[..disks]);
-        let (older, newer) = place.data_dirs.split_at(disks / 2);
-        let command = || {
-            let mut command = place.command();
-            command.args(["--set", "cluster.groups=4", "--set", "storage.code=2+2"]);
-            command
-        };
-        let node = Node::run(command(), &newer[0]);
-        wait_until_survives(&node, disks as u64 / 2);
-        let users = Users::create(&node).await;
-        users.put(&node, "first").await;
-        node.kill();
+/// Both cases spend most of their time waiting for the same timers, so they run side by side.
+#[test]
+fn half_of_the_disks_go_on_after_a_power_cut_unless_they_are_the_older_half() {
+    std::thread::scope(|scope| {
+        for disks in [2, 4] {
+            scope.spawn(move || start_with_each_half(disks));
+        }
+    });
+}
 
-        let hidden: Vec<_> = older.iter().map(|data_dir| hide(data_dir)).collect();
-        let node = Node::run(command(), &newer[0]);
-        users.verify(&node, "first").await;
-        users.put(&node, "second").await;
-        node.kill();
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+async fn start_with_each_half(disks: usize) {
+    let directory = TempDir::new().unwrap();
+    let place = Place::new(&directory, &SIX[..disks]);
+    let (older, newer) = place.data_dirs.split_at(disks / 2);
+    let command = || {
+        let mut command = place.command();
+        command.args(["--set", "cluster.groups=4", "--set", "storage.code=2+2"]);
+        command
+    };
+    let node = Node::run(command(), &newer[0]);
+    wait_until_survives(&node, disks as u64 / 2);
+    let users = Users::create(&node).await;
+    users.put(&node, "first").await;
+    node.kill();
 
-        hidden.iter().zip(older).for_each(|(from, to)| std::fs::rename(from, to).unwrap());
-        newer.iter().for_each(|data_dir| drop(hide(data_dir)));
-        let log = directory.path().join("log");
-        let mut waiting = command().stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap();
-        let said = |words| std::fs::read_to_string(&log).unwrap().contains(words);
-        wait("it waits, or goes on", || said("waits for its place") || said("goes on alone"));
-        waiting.kill().unwrap();
-        waiting.wait().unwrap();
-        assert!(!said("goes on alone") && said("may be the older half"));
-    }
+    let hidden: Vec<_> = older.iter().map(|data_dir| hide(data_dir)).collect();
+    let node = Node::run(command(), &newer[0]);
+    users.verify(&node, "first").await;
+    users.put(&node, "second").await;
+    node.kill();
+
+    hidden.iter().zip(older).for_each(|(from, to)| std::fs::rename(from, to).unwrap());
+    newer.iter().for_each(|data_dir| drop(hide(data_dir)));
+    let log = directory.path().join("log");
+    let mut waiting = command().stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap();
+    let said = |words| std::fs::read_to_string(&log).unwrap().contains(words);
+    wait("it waits, or goes on", || said("waits for its place") || said("goes on alone"));
+    waiting.kill().unwrap();
+    waiting.wait().unwrap();
+    assert!(!said("goes on alone") && said("may be the older half"));
 }
 
 #[test]
