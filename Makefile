@@ -109,6 +109,7 @@ simulate:
 soak: simulate
 	@.ci/setup test
 	ONGGI_TEST_ROUNDS=$(ROUNDS) .ci/cargo test --workspace --tests --locked --no-fail-fast -- --skip simulation::whatever
+	ONGGI_TEST_ROUNDS=$(ROUNDS) ONGGI_BIN=$(CARGO_TARGET_DIR)/debug/onggi node tests/console/browser.mjs many
 
 # The web page is committed as it was built: is it what its sources make? And then in a browser.
 test-console:

@@ -4,7 +4,8 @@ import { test } from 'node:test'
 import { program } from './program.mjs'
 import { stage } from './stage.mjs'
 
-const COUNT = 50_000
+// Creating the entries takes most of the time, so the largest folder is left to `make soak`.
+const COUNT = process.env.ONGGI_TEST_ROUNDS ? 50_000 : 10_000
 // A request has 30 seconds, and waits for those of the other lanes.
 const BATCH = 250
 const LANES = 4
@@ -27,7 +28,7 @@ async function fill(post) {
   await Promise.all(Array.from({ length: LANES }, (_, number) => lane(number * BATCH)))
 }
 
-test('fifty thousand entries are there, and only those in sight are drawn', async () => {
+test(`${COUNT} entries are there, and only those in sight are drawn`, async () => {
   const post = await program(browser, node, 'filler')
   await fill(post)
   await ana.page.goto(`${node.web}/drive/many`)

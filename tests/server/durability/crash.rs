@@ -22,8 +22,9 @@ use crate::http::{get, send};
 use crate::node::{Node, server};
 
 const WRITERS: u64 = 6;
-const KILLS: u32 = 16;
-const POWER_LOSSES: u32 = 8;
+/// The rounds of `make test`. Each verifies all that the earlier ones wrote, so long runs are left to `make soak`.
+const KILLS: u32 = 10;
+const POWER_LOSSES: u32 = 6;
 /// Unreferenced chunks are swept while the test runs. The grace period is far longer than the longest load.
 const FLAGS: [&str; 8] = [
     "--set",
