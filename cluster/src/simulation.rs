@@ -8,15 +8,19 @@
 mod client;
 mod clock;
 mod damaged_databases;
+mod domains;
 mod failing_disks;
 mod faults;
 mod full_disks;
 mod idle;
 mod invariants;
+mod lasting_objects;
 mod losses;
 mod node;
 mod node_logs;
+mod outages;
 mod seeded_random;
+mod topologies;
 mod world;
 mod wrong_clocks;
 
@@ -25,7 +29,7 @@ use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, available_parallelism};
 use std::time::Duration;
 
@@ -41,14 +45,20 @@ use self::client::{Client, Records};
 use self::failing_disks::DiskFaults;
 use self::faults::{AllowedFaults, inject_faults, shrink};
 use self::node::Up;
+use self::topologies::{TOPOLOGIES, Topology};
 use self::world::World;
 use self::wrong_clocks::LockedVersions;
 use crate::peer::memory::Calls;
 use crate::testing;
 
-/// The seeds of `make test`. Every kind of accident occurs within 40 seeds, so these meet each kind in two sizes of
-/// cluster. `make soak` runs more.
-const SEEDS: u64 = 80;
+/// The seeds of `make test`, besides one for each of the first topologies. The first 24 have every plain cluster twice,
+/// and the later ones add accidents and disk faults that those lack. `make soak` runs all seeds up to its limit.
+const FIRST_SEEDS: RangeInclusive<u64> = 1..=24;
+const FURTHER_SEEDS: [u64; 6] = [30, 31, 34, 45, 50, 59];
+/// From this seed on, every fourth seed runs the next topology. Otherwise it would repeat the three nodes of the seed
+/// before it.
+const FIRST_TOPOLOGY_SEED: u64 = 101;
+const TOPOLOGY_EVERY: u64 = 4;
 const CLIENTS: u32 = 4;
 const FAULT_TIME: Duration = Duration::from_secs(25);
 /// These seeds inject faults for a shorter time than the others, so that more scenarios fit into a run.
@@ -80,6 +90,8 @@ struct Scenario {
     has_spread_buckets: bool,
     disk_faults: Option<DiskFaults>,
     accident: Option<Accident>,
+    /// The machines and zones of the nodes, in a run that loses whole failure domains.
+    topology: Option<Topology>,
     code: Code,
     allowed: AllowedFaults,
     fault_time: Duration,
@@ -110,10 +122,23 @@ impl Scenario {
             has_spread_buckets: seed % 7 >= 5,
             disk_faults: None,
             accident: None,
+            topology: None,
             code: Code::Auto,
             allowed,
             fault_time,
         };
+        if let Some(topology) = topology_of(seed) {
+            return Self {
+                nodes: topology.disks(),
+                is_one_host: false,
+                shrinks: false,
+                topology: Some(topology),
+                code: topology.code,
+                // Other members would change what is promised.
+                allowed: AllowedFaults { members: false, clocks: false, ..allowed },
+                ..plain
+            };
+        }
         let with = |accident: Accident, allowed, sizes: [(u64, bool); 5]| {
             let (nodes, is_one_host) = sizes[(seed / 40 % 5) as usize];
             // The run with full disks measures space, which moving groups would change.
@@ -143,7 +168,7 @@ impl Scenario {
             (4, true, Code::Auto, DiskFaults::One),
             (6, false, Code::Auto, DiskFaults::Two),
             (3, false, Code::Auto, DiskFaults::One),
-            (4, true, Code::Shards(2), DiskFaults::One),
+            (4, true, Code::Shards { data: 2, parity: 2 }, DiskFaults::One),
             (6, true, Code::Auto, DiskFaults::Two),
             (6, false, Code::Auto, DiskFaults::One),
             (4, true, Code::Auto, DiskFaults::Two),
@@ -155,6 +180,17 @@ impl Scenario {
         };
         Self { nodes, is_one_host, code, disk_faults: Some(disk_faults), allowed, fault_time: FAULT_TIME, ..plain }
     }
+
+    /// Returns whether disks die for good, so that their data has to be rebuilt.
+    fn loses_disks(&self) -> bool {
+        self.disk_faults.is_some() || self.accident == Some(Accident::Losses) || self.topology.is_some()
+    }
+}
+
+fn topology_of(seed: u64) -> Option<Topology> {
+    let distance = seed.checked_sub(FIRST_TOPOLOGY_SEED)?;
+    let topology = TOPOLOGIES[(distance / TOPOLOGY_EVERY) as usize % TOPOLOGIES.len()];
+    distance.is_multiple_of(TOPOLOGY_EVERY).then_some(topology)
 }
 
 fn run(seed: u64, scenario: Scenario) -> Ending {
@@ -209,6 +245,9 @@ async fn run_scenario(seed: u64, scenario: Scenario, world: &World, records: &Ar
     }
     let shrinking = scenario.shrinks.then(|| tokio::spawn(shrink(world.clone())));
     let inject = async {
+        if let Some(topology) = scenario.topology {
+            return outages::survive(world, scenario, topology, client(CLIENTS + 1), &stop).await;
+        }
         let faults = inject_faults(world.clone(), scenario.allowed, scenario.fault_time);
         match scenario.accident {
             Some(Accident::Losses) => {
@@ -330,22 +369,27 @@ fn a_disk_that_is_marked_failed_is_rebuilt_at_once_and_a_silent_one_later() {
 
 #[test]
 fn whatever_happens_nothing_acknowledged_is_lost_and_all_is_well_in_the_end() {
-    let seeds = match number("ONGGI_TEST_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 1..number("ONGGI_TEST_SEEDS").unwrap_or(SEEDS) + 1,
+    let seeds: Vec<u64> = match (number("ONGGI_TEST_SEED"), number("ONGGI_TEST_SEEDS")) {
+        (Some(seed), _) => vec![seed],
+        (None, Some(count)) => (1..=count).collect(),
+        (None, None) => {
+            // The long runs come first, so that no processor waits for one of them in the end.
+            let of_topologies = (0..topologies::IN_SHORT_RUN).map(|index| FIRST_TOPOLOGY_SEED + index * TOPOLOGY_EVERY);
+            of_topologies.chain(FURTHER_SEEDS).chain(FIRST_SEEDS).collect()
+        }
     };
-    let next = AtomicU64::new(seeds.start);
+    let next = AtomicUsize::new(0);
     let processors = available_parallelism().map_or(1, NonZero::get);
     thread::scope(|scope| {
         for _ in 0..processors {
             scope.spawn(|| {
-                while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| seeds.contains(seed)) {
-                    run_in_subprocess(seed);
+                while let Some(seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    run_in_subprocess(*seed);
                 }
             });
         }
     });
-    println!("{} seeds passed", seeds.end - seeds.start);
+    println!("{} seeds passed", seeds.len());
 }
 
 fn number(name: &str) -> Option<u64> {

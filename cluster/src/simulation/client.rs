@@ -244,8 +244,9 @@ impl Client {
 
     /// Checks that a body would survive a loss of power on a majority. Its reference was just acknowledged.
     fn check_durable(&self, owner: Owner, value: Value) {
-        if body(value).len() > INLINE_BYTES_MAX as usize && !is_encrypted(value) {
-            durable_bytes::check(&self.world, owner, &[mark(value, Place::Begin), mark(value, Place::End)]);
+        let bytes = body(value).len();
+        if bytes > INLINE_BYTES_MAX as usize && !is_encrypted(value) {
+            durable_bytes::check(&self.world, owner, bytes, &[mark(value, Place::Begin), mark(value, Place::End)]);
         }
     }
 

@@ -16,7 +16,7 @@ use crate::metadata::membership::{NodeState, NodeUpdate};
 use crate::placement::Safety;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const WAIT_MAX: Duration = Duration::from_secs(240);
+pub const WAIT_MAX: Duration = Duration::from_secs(240);
 /// Bits are not flipped in an extent's header, because a disk with a damaged header is refused at startup.
 const EXTENT_HEADER_BYTES: usize = 4096;
 
@@ -130,20 +130,23 @@ pub async fn replace(world: &World, dead: NodeId) {
     add_disk(world).await;
     let end = world.elapsed() + WAIT_MAX;
     for state in [NodeState::Draining, NodeState::Removed] {
-        loop {
-            world.start_members();
-            let cluster = world.wait_until_up(any_up(world)).await;
-            let has_state = cluster.placement().nodes.get(&dead).is_some_and(|record| record.state == state);
-            if has_state
-                || world.update(&cluster, dead, NodeUpdate { state: Some(state), ..NodeUpdate::default() }).await
-            {
-                break;
-            }
-            assert!(world.elapsed() < end, "node {} does not become {state:?}: {:?}", dead.0, cluster.safety());
-            sleep(Duration::from_secs(1)).await;
-        }
+        set_state(world, dead, state, end).await;
     }
     world.decommission(dead);
+}
+
+/// Asks for the state again and again until it is granted. Panics if that has not happened when `end` has elapsed.
+pub async fn set_state(world: &World, node: NodeId, state: NodeState, end: Duration) {
+    loop {
+        world.start_members();
+        let cluster = world.wait_until_up(any_up(world)).await;
+        let has_state = cluster.placement().nodes.get(&node).is_some_and(|record| record.state == state);
+        if has_state || world.update(&cluster, node, NodeUpdate { state: Some(state), ..NodeUpdate::default() }).await {
+            return;
+        }
+        assert!(world.elapsed() < end, "node {} does not become {state:?}: {:?}", node.0, cluster.safety());
+        sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// Reads everything on every disk, until the flipped bits are repaired or gone with their chunks.

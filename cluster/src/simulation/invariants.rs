@@ -3,16 +3,19 @@
 mod counters;
 pub mod durable_bytes;
 mod failures;
+pub mod limits;
 mod promotions;
 mod referenced_bytes;
 mod replicas;
 mod states;
+mod survivable;
 mod zones;
 
 use std::time::Duration;
 
 use self::promotions::Promotions;
 use self::replicas::Replicas;
+use self::survivable::Survivable;
 use super::world::World;
 
 /// Interval for checking the nodes while there are faults.
@@ -21,6 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// replicas are compared. Both read all records.
 const WALK_EVERY: u32 = 5;
 const COMPARE_EVERY: u32 = 40;
+/// Every `EXAMINE_EVERY` checks, the status is compared with what the disks have.
+const EXAMINE_EVERY: u32 = 20;
 /// The cluster must converge within this time after the last fault. It allows for elections, snapshots, and back-fills
 /// of every group in turn.
 const CONVERGED_WITHIN: Duration = Duration::from_secs(240);
@@ -29,6 +34,7 @@ const CONVERGED_WITHIN: Duration = Duration::from_secs(240);
 pub async fn watch(world: World) {
     let mut replicas = Replicas::default();
     let mut promotions = Promotions::default();
+    let mut survivable = Survivable::default();
     for round in 0_u32.. {
         tokio::time::sleep(POLL_INTERVAL).await;
         let groups = world.groups();
@@ -36,6 +42,9 @@ pub async fn watch(world: World) {
         replicas.check(&groups);
         if round.is_multiple_of(WALK_EVERY) {
             promotions.check(&world).await;
+        }
+        if round.is_multiple_of(EXAMINE_EVERY) {
+            survivable.check(&world).await;
         }
         if round.is_multiple_of(COMPARE_EVERY) {
             states::check_equal_at_equal_index(&world);

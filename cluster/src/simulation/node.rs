@@ -33,7 +33,7 @@ const DATA_DIR: &str = "/drive";
 const CLUSTER: ClusterId = [0xC1; 16];
 const KEY: MasterKey = MasterKey([7; 32]);
 pub const CHUNK_BYTES: u32 = 64 * 1024;
-const SHARD_BYTES_MIN: u64 = 512;
+pub const SHARD_BYTES_MIN: u64 = 512;
 pub const INLINE_BYTES_MAX: u32 = 64;
 /// Longer than any put takes from its last byte to its commit, with clocks that are wrong by up to
 /// `CLOCK_WRONG_MAX_MS`.
@@ -156,20 +156,19 @@ pub async fn open(
         // `World` chooses which buckets are spread.
         spread_buckets: crate::SpreadBuckets::Never,
         code: scenario.code,
+        tolerance: scenario.topology.map(|topology| topology.tolerance).unwrap_or_default(),
         disk_kind: match (scenario.groups, node.0 % 3) {
             // The run with full disks measures space, which moving groups would change.
             _ if scenario.accident == Some(Accident::FullDisks) => DiskKind::Unknown,
             // The run with losses needs six failure domains, and the SSDs of a single host do not count as such.
             _ if scenario.accident == Some(Accident::Losses) && scenario.is_one_host => DiskKind::Unknown,
+            // The codes that are promised for a topology assume disks of one kind.
+            _ if scenario.topology.is_some() => DiskKind::Unknown,
             (2, 2) => DiskKind::Ssd,
             (2, _) => DiskKind::Hdd,
             _ => DiskKind::Unknown,
         },
-        gone_after: if scenario.disk_faults.is_some() || scenario.accident == Some(Accident::Losses) {
-            GONE_AFTER
-        } else {
-            ClusterOptions::default().gone_after
-        },
+        gone_after: if scenario.loses_disks() { GONE_AFTER } else { ClusterOptions::default().gone_after },
         inline_bytes_max: INLINE_BYTES_MAX,
         chunk_bytes: CHUNK_BYTES,
         shard_bytes_min: SHARD_BYTES_MIN,

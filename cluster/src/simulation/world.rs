@@ -23,7 +23,7 @@ use crate::client::bucket_steps::NewBucket;
 use crate::cluster::Cluster;
 use crate::id::{BucketId, GroupId, NodeId, OwnerKey, TokenId, UserId};
 use crate::metadata::command::Change;
-use crate::metadata::membership::{AuthorityRecord, NodeState, NodeUpdate};
+use crate::metadata::membership::{AuthorityRecord, NewNode, NodeState, NodeUpdate};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
@@ -33,6 +33,7 @@ use crate::testing::{initialize, new_node};
 
 /// Time until a node that could not start tries again.
 const START_AGAIN: Duration = Duration::from_secs(1);
+const ADMITTED_WITHIN: Duration = Duration::from_secs(60);
 /// The first nodes begin with earlier releases: node 1 with format level 1, node 2 with level 2.
 const OLD_NODES: u64 = 2;
 /// The number of owners in each group. It is enough to split the group between them, and then to split again.
@@ -67,9 +68,20 @@ pub struct Owner {
     pub bucket: BucketId,
 }
 
+/// Where a new disk is.
+#[derive(Clone, Debug)]
+pub enum Position {
+    /// In the host of this disk.
+    Beside(NodeId),
+    NewHost {
+        zone: String,
+    },
+}
+
 impl World {
     /// Bootstraps a cluster with the system group and the groups of owners. Each group of owners gets some owners with
-    /// a bucket. The nodes are either separate hosts or the disks of one host; in both cases they can fail one by one.
+    /// a bucket. The nodes are separate hosts, the disks of one host, or placed by a topology. In each case they can
+    /// fail one by one.
     pub async fn bootstrap(seed: u64, scenario: Scenario) -> Self {
         let network = Network::new(NetworkOptions { seed, delay: QUICK, ..NetworkOptions::default() });
         if scenario.is_one_host {
@@ -94,11 +106,15 @@ impl World {
         let authority =
             AuthorityRecord { certificate: Bytes::from_static(b"nobody"), sealed_key: Bytes::from_static(b"looks") };
         let membership = first.membership().expect("is a member");
-        membership.bootstrap(new_node(NodeId::FOUNDER), &authority).await.expect("founds");
+        let zone = scenario.topology.map(|topology| topology.zone(0)).unwrap_or_default();
+        membership.bootstrap(NewNode { zone, ..new_node(NodeId::FOUNDER) }, &authority).await.expect("founds");
         world.make_owners(&first).await;
-        for node in 2..=scenario.nodes {
-            assert!(world.admit(&first, NodeId(node)).await);
-            world.start(NodeId(node));
+        for node in (2..=scenario.nodes).map(NodeId) {
+            match scenario.topology {
+                Some(topology) => world.admit_until_known(&first, node, &topology.position(node)).await,
+                None => assert!(world.admit(&first, node).await),
+            }
+            world.start(node);
         }
         for node in 2..=scenario.nodes {
             world.wait_until_up(NodeId(node)).await;
@@ -219,7 +235,11 @@ impl World {
             && !scenario.has_spread_buckets
             && scenario.disk_faults.is_none()
             && scenario.accident.is_none();
-        let newest_level = if is_old { Level(id.0 as u8) } else { Level::NEWEST };
+        let newest_level = match scenario.topology {
+            Some(topology) if topology.begins_at_level_3() && start == 1 && id.0 <= scenario.nodes => Level(3),
+            None if is_old => Level(id.0 as u8),
+            _ => Level::NEWEST,
+        };
         let opening = node::open(id, newest_level, scenario, node.environment(), node.database.clone(), network);
         let world = self.clone();
         node.process = Process::Starting(tokio::spawn(async move {
@@ -337,23 +357,24 @@ impl World {
 
     /// Admits `node` to the cluster. Returns `false` if it is not known whether the node was admitted.
     pub async fn admit(&self, cluster: &Cluster, node: NodeId) -> bool {
-        if self.inner.scenario.is_one_host {
+        let position = if self.inner.scenario.is_one_host {
             let placement = cluster.placement();
             let mut members = placement.nodes.values().filter(|record| record.state != NodeState::Removed);
             // The first node may not have read the records yet.
-            let beside = members.next().map_or(NodeId::FOUNDER, |record| record.node);
-            let admit = SystemChange::AdmitDisk { beside, node: new_node(node) };
-            let admitted = cluster.metadata().commit(Change::System(admit)).await;
-            return admitted.is_ok_and(|outcome| outcome == Outcome::NodeAdmitted { node });
+            Position::Beside(members.next().map_or(NodeId::FOUNDER, |record| record.node))
+        } else {
+            Position::NewHost { zone: String::new() }
+        };
+        admit_at(cluster, node, &position).await
+    }
+
+    /// Admits `node` at this position, and asks again until the outcome is known.
+    pub async fn admit_until_known(&self, cluster: &Cluster, node: NodeId, position: &Position) {
+        let end = self.elapsed() + ADMITTED_WITHIN;
+        while !admit_at(cluster, node, position).await {
+            assert!(self.elapsed() < end, "node {} is not admitted: {position:?}", node.0);
+            tokio::time::sleep(START_AGAIN).await;
         }
-        let token = TokenId([node.0 as u8; 16]);
-        let create = SystemChange::CreateJoinToken { token, expires_ms: u64::MAX, zone: None };
-        let admit = SystemChange::AdmitNode { token, node: new_node(node) };
-        if cluster.metadata().commit(Change::System(create)).await.is_err() {
-            return false;
-        }
-        let admitted = cluster.metadata().commit(Change::System(admit)).await;
-        admitted.is_ok_and(|outcome| outcome == Outcome::NodeAdmitted { node })
     }
 
     pub async fn update(&self, cluster: &Cluster, node: NodeId, update: NodeUpdate) -> bool {
@@ -420,6 +441,23 @@ impl World {
         let members = placement.nodes.values().filter(|record| record.state != NodeState::Removed);
         members.map(|record| record.node).collect()
     }
+}
+
+/// Returns `false` if it is not known whether the node was admitted.
+async fn admit_at(cluster: &Cluster, node: NodeId, position: &Position) -> bool {
+    let admit = match position {
+        Position::Beside(beside) => SystemChange::AdmitDisk { beside: *beside, node: new_node(node) },
+        Position::NewHost { zone } => {
+            let token = TokenId([node.0 as u8; 16]);
+            let create = SystemChange::CreateJoinToken { token, expires_ms: u64::MAX, zone: None };
+            if cluster.metadata().commit(Change::System(create)).await.is_err() {
+                return false;
+            }
+            SystemChange::AdmitNode { token, node: NewNode { zone: zone.clone(), ..new_node(node) } }
+        }
+    };
+    let admitted = cluster.metadata().commit(Change::System(admit)).await;
+    admitted.is_ok_and(|outcome| outcome == Outcome::NodeAdmitted { node })
 }
 
 async fn make_bucket(cluster: &Cluster, user: UserId, number: usize, is_spread: bool) -> BucketId {

@@ -4,15 +4,20 @@
 use onggi_storage_engine::env::simulated_disk::SimulatedDisk;
 
 use crate::metadata::membership::groups::majority;
-use crate::simulation::node::{DiskHealth, Up};
+use crate::metadata::volume::VolumeRecord;
+use crate::simulation::node::{DiskHealth, SHARD_BYTES_MIN, Up};
 use crate::simulation::world::{Owner, World};
 
 /// Checks that enough nodes have stored a body durably. `marks` are byte sequences that occur only in this body.
 ///
 /// Nodes that are down count too, because the bytes are on their disks, and so do disks that lose bytes. Bodies that
-/// may be divided into shards are not checked here, but by reading them after all faults have ended.
-pub fn check(world: &World, owner: Owner, marks: &[[u8; 16]]) {
-    let has_shards = |up: &Up| up.cluster.placement().volumes.values().any(|volume| volume.data_shards > 0);
+/// may be divided into shards are not checked here, but by `survivable`, and by reading them after all faults have
+/// ended.
+pub fn check(world: &World, owner: Owner, bytes: usize, marks: &[[u8; 16]]) {
+    // A small body is written as copies, and gets shards only if its volume is recoded.
+    let is_small = (bytes as u64) < SHARD_BYTES_MIN;
+    let may_divide = |volume: &VolumeRecord| volume.data_shards > 0 && (!is_small || volume.recoding.is_some());
+    let has_shards = |up: &Up| up.cluster.placement().volumes.values().any(may_divide);
     if world.up().iter().any(|(_, up)| has_shards(up)) {
         return;
     }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::replica_map;
-use crate::data::{BlobLayout, Walk};
+use crate::data::{BlobLayout, ReplicaSet, Walk};
 use crate::id::{BlobId, GroupId, NodeId};
 use crate::simulation::node::Up;
 use crate::simulation::world::World;
@@ -23,6 +23,14 @@ pub fn referenced_in(up: &Up, group: GroupId) -> Option<Blobs> {
         referenced.extend(page.into_iter().map(|layout| (layout.blob, layout)));
     }
     Some(referenced)
+}
+
+/// Returns the layout of the copy or shard of a blob that a member of `set` stores under the ID `part`.
+pub fn part_of(set: &ReplicaSet, layout: BlobLayout, part: BlobId) -> BlobLayout {
+    let last = layout.chunks() - 1;
+    let chunk_bytes = set.part_bytes(layout.chunk_bytes);
+    let last_bytes = set.part_bytes(layout.bytes_of_chunk(last));
+    BlobLayout { blob: part, bytes: u64::from(last) * u64::from(chunk_bytes) + u64::from(last_bytes), chunk_bytes }
 }
 
 /// Returns a description of a blob that is missing or should have been removed, or `None` if all blobs are where they
@@ -45,12 +53,7 @@ pub async fn unsettled(world: &World) -> Option<String> {
                 let parts = match map.volume_of(blob) {
                     Some(_) => {
                         let set = map.set_for_blob(blob).expect("is known");
-                        let last = layout.chunks() - 1;
-                        let chunk_bytes = set.part_bytes(layout.chunk_bytes);
-                        let last_bytes = set.part_bytes(layout.bytes_of_chunk(last));
-                        let bytes = u64::from(last) * u64::from(chunk_bytes) + u64::from(last_bytes);
-                        let part = |blob| BlobLayout { blob, bytes, chunk_bytes };
-                        set.members().map(|member| (member.node, part(member.part_of(blob)))).collect()
+                        set.members().map(|member| (member.node, part_of(&set, layout, member.part_of(blob)))).collect()
                     }
                     None => vec![(*id, layout)],
                 };
