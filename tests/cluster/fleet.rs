@@ -15,7 +15,6 @@ use crate::network::Network;
 /// The limit for any wait. Joining, electing and moving all groups takes seconds, but longer on a busy machine.
 pub const WAIT_MAX: Duration = Duration::from_secs(240);
 const POLL: Duration = Duration::from_millis(250);
-const COPIES: usize = 3;
 
 pub struct Fleet {
     // Declared first, so that processes end before their network.
@@ -60,7 +59,15 @@ impl Fleet {
 
     /// Adds a node.
     pub fn join(&mut self) {
-        let created = self.admin(&["token", "create"]);
+        self.join_with(&["token", "create"]);
+    }
+
+    pub fn join_in(&mut self, zone: &str) {
+        self.join_with(&["token", "create", "--zone", zone]);
+    }
+
+    fn join_with(&mut self, token_command: &[&str]) {
+        let created = self.admin(token_command);
         let mut member = self.new_member();
         member.start(Some((created["join"].as_str().unwrap(), created["token"].as_str().unwrap())));
         self.members.push(member);
@@ -96,17 +103,22 @@ impl Fleet {
         }
     }
 
-    /// Waits until no group or volume moves, every owner group has all its voters, and any disk may fail.
+    /// Waits until no group or volume moves, every owner group has all its voters, and as many disks may fail as the
+    /// cluster tolerates by default.
     pub fn wait_until_settled(&self) {
-        self.wait("every group has three voters and none moves", |status| {
+        let machines = self.members.len();
+        let disks = if machines < 3 { self.options.disks } else { machines * self.options.disks.min(2) };
+        let failures: u64 = if disks < 6 { 1 } else { 2 };
+        let voters = 2 * failures as usize + 1;
+        self.wait(&format!("every group has {voters} voters and none moves"), |status| {
             let mut owners = groups(status).filter(|group| group["id"] != 0);
             status["moves"]["groups_left"] == 0
-                && owners.all(|group| group["voters"].as_array().unwrap().len() == COPIES)
+                && owners.all(|group| group["voters"].as_array().unwrap().len() == voters)
         });
         // Volumes move independently of the groups.
-        self.wait_for("any disk may fail and no volume moves", &["status"], |status| {
+        self.wait_for(&format!("{failures} disks may fail and no volume moves"), &["status"], |status| {
             let safety = &status["safety"];
-            safety["disks_may_fail"].as_u64() >= Some(1) && safety["volumes_moving"] == 0
+            safety["disks_may_fail"].as_u64() >= Some(failures) && safety["volumes_moving"] == 0
         });
     }
 
@@ -183,7 +195,7 @@ impl Fleet {
     }
 
     /// Repeats an admin command until `is_so` accepts its answer.
-    fn wait_for(&self, what: &str, arguments: &[&str], is_so: impl Fn(&Value) -> bool) {
+    pub fn wait_for(&self, what: &str, arguments: &[&str], is_so: impl Fn(&Value) -> bool) {
         let begun = Instant::now();
         loop {
             let status = self.admin(arguments);

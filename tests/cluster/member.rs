@@ -270,10 +270,23 @@ impl Member {
         Ok(serde_json::from_slice(&output.stdout).unwrap())
     }
 
+    /// Runs an `onggi admin` command that must succeed, and returns what it prints for people.
+    pub fn admin_text(&self, arguments: &[&str]) -> String {
+        let output = self.text_command(arguments).output().unwrap();
+        assert!(output.status.success(), "{arguments:?}: {}", error_of(&output));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
     pub fn admin_command(&self, arguments: &[&str]) -> Command {
+        let mut command = self.text_command(arguments);
+        command.arg("--json");
+        command
+    }
+
+    fn text_command(&self, arguments: &[&str]) -> Command {
         let mut command = self.program();
         command.args(["admin", "--endpoint", &format!("https://{}", self.web), "--data-dir"]).arg(&self.data_dirs[0]);
-        command.args(arguments).arg("--json");
+        command.args(arguments);
         command
     }
 

@@ -2,6 +2,8 @@
 //! lost then, reads and writes continue, and another disk may fail once the lost copies are rebuilt. A machine that is
 //! added takes its share of the data.
 
+mod codes;
+
 use std::collections::BTreeMap;
 use std::fs::DirEntry;
 use std::path::Path;

@@ -201,3 +201,17 @@ tests:
           - exp_labels: { severity: ticket, instance: n1, name: ldap check }
             exp_annotations: { summary: "the background job ldap check failed on n1: its log says why" }
       - { eval_time: 80m, alertname: OnggiJobFailed }
+
+  - name: the cluster does not survive the loss of a zone for most of an hour
+    interval: 1m
+    input_series:
+      - { series: 'onggi_zones_to_tolerate{instance="n1"}', values: "1x90" }
+      - { series: 'onggi_zones_may_fail{instance="n1"}', values: "1x9 0x50 1x29" }
+    alert_rule_test:
+      - { eval_time: 30m, alertname: OnggiSafetyLow }
+      - eval_time: 50m
+        alertname: OnggiSafetyLow
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations: { summary: "the cluster survives fewer failures than it aims to: `onggi admin status` says how many" }
+      - { eval_time: 70m, alertname: OnggiSafetyLow }

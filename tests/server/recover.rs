@@ -8,12 +8,14 @@ use tempfile::TempDir;
 
 use crate::accounts::web::sign_in;
 use crate::node::{Node, SECRET_KEY, error_of, onggi};
-use crate::place::{FEW_GROUPS, Place, three_nodes, wait_for_copies};
+use crate::place::{Place, three_nodes, wait_for_copies};
 use crate::s3_client::{pattern, with_retries};
 use crate::until::until;
 
 /// Object sizes: empty, inline, one chunk, and several chunks.
 const SIZES: [usize; 4] = [0, 5_000, 200_000, 5_000_000];
+/// One machine of three has every large object only if they are stored as copies.
+const WITH_COPIES: [&str; 4] = ["--set", "cluster.groups=4", "--set", "storage.code=copies"];
 
 fn recover(arguments: &[&str], paths: &[&Path]) -> Output {
     onggi().arg("recover").args(arguments).args(paths).output().unwrap()
@@ -93,7 +95,7 @@ async fn the_surviving_node_serves_alone_and_is_joined_by_new_nodes() {
     let directory = TempDir::new().unwrap();
     let file = |name: &str| directory.path().join(name);
     let places = ["first", "second", "third", "fourth", "fifth"]
-        .map(|name| Place::new(&directory, name).with_flags(&FEW_GROUPS));
+        .map(|name| Place::new(&directory, name).with_flags(&WITH_COPIES));
     let first = places[0].start();
     first.s3_client().create_bucket().bucket("kept").send().await.unwrap();
     let second = places[1].join(&first);

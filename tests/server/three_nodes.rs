@@ -83,6 +83,8 @@ async fn one_node_with_data_becomes_three_and_survives_a_kill() {
     println!("a minority refused the requests within {:?}", begun.elapsed());
     let second = places[1].start();
     put_somewhere(&[first.s3_client(), second.s3_client()], "again", b"again").await;
+    // The first node may still have damaged shards that no read has needed, so the third one has to stand in for it.
+    let _third = places[2].start();
     verify(&second.s3_client(), &stored).await;
 }
 

@@ -34,7 +34,7 @@ use crate::peer::AddressBook;
 use crate::peer::authority::Authority;
 use crate::peer::memory::{Network, NetworkOptions};
 use crate::raft::RaftOptions;
-use crate::testing::{TestEngine, initialize, new_node, put_object};
+use crate::testing::{TestEngine, initialize, new_node, put_object, until};
 
 mod canary_test;
 mod full_disks_test;
@@ -168,14 +168,14 @@ impl Nodes {
         .await;
     }
 
-    /// Waits until every running node knows that all groups are migrated, and that each volume has three copies.
-    async fn wait_for_three_copies(&self) {
+    /// Waits until every running node knows that all groups are migrated, and that each volume is on three disks.
+    async fn wait_for_three_holders(&self) {
         let is_done = |cluster: &Cluster| {
             let placement = cluster.placement();
             placement.groups_in_volumes().len() == placement.groups.len()
                 && placement.volumes.values().all(|volume| volume.is_settled() && volume.holders.len() == 3)
         };
-        self.wait("every volume has three copies", || self.running.values().all(is_done)).await;
+        self.wait("every volume is on three disks", || self.running.values().all(is_done)).await;
     }
 
     async fn wait(&self, what: &str, done: impl Fn() -> bool) {
@@ -430,7 +430,7 @@ async fn a_full_disk_refuses_where_it_leads_and_nowhere_else() {
         nodes.run(node).await;
     }
     nodes.placed_on(&[1, 2, 3]).await;
-    nodes.wait_for_three_copies().await;
+    nodes.wait_for_three_holders().await;
     let group = nodes.on(FIRST).placement().group_of(UserId::ROOT.owner_key());
     let small = Bytes::from_static(b"small");
     let large = Bytes::from(vec![7; 300_000]);
@@ -459,6 +459,9 @@ async fn a_full_disk_refuses_where_it_leads_and_nowhere_else() {
     let follower = all.into_iter().find(|node| !replica(*node).is_leader()).unwrap();
     nodes.set_full(follower, true);
     for node in all {
+        // 2+1 shards need every disk. A writer turns to copies once it has polled the free space of the full one.
+        until("the writer knows the full disk", async || put(nodes.on(node), bucket, "probe", &large).await.is_ok())
+            .await;
         for (name, body) in [("small", &small), ("large", &large)] {
             let key = format!("{name} through {}", node.0);
             put(nodes.on(node), bucket, &key, body).await.unwrap();

@@ -445,7 +445,7 @@ async fn three_hosts_of_two_disks_lose_one() {
     users.put(&first, "before").await;
     let second = places[1].join(&first);
     let third = places[2].join(&first);
-    wait("three replicas on three hosts", || {
+    wait("five voters, of which no host has more than two", || {
         let nodes = first.admin_json(&["node", "list"]);
         let host_of: BTreeMap<u64, u64> = nodes["nodes"]
             .as_array()
@@ -455,18 +455,19 @@ async fn three_hosts_of_two_disks_lose_one() {
             .collect();
         let status = first.admin_json(&["cluster", "status"]);
         let of_owners = status["groups"].as_array().unwrap().iter().filter(|group| group["id"] != 0);
-        let mut all_three = host_of.len() == 6;
+        let mut is_spread = host_of.len() == 6;
         for group in of_owners {
             let voters: Vec<u64> =
                 group["voters"].as_array().unwrap().iter().map(|node| node.as_u64().unwrap()).collect();
-            let mut hosts: Vec<u64> = voters.iter().map(|node| host_of[node]).collect();
-            hosts.sort_unstable();
-            hosts.dedup();
-            all_three &= hosts.len() == 3 && voters.len() == 3 && group["moving"] == false;
+            let on = |host: &u64| voters.iter().filter(|node| host_of[*node] == *host).count();
+            is_spread &= voters.len() == 5 && host_of.values().all(|host| on(host) <= 2) && group["moving"] == false;
         }
-        all_three
+        is_spread
     });
-    wait_until_safe(&first);
+    first.wait_until("two disks or one host may fail", &["status"], |status| {
+        let safety = &status["safety"];
+        safety["disks_may_fail"] == 2 && safety["hosts_may_fail"] == 1 && safety["volumes_moving"] == 0
+    });
     for node in [&first, &second, &third] {
         users.verify(node, "before").await;
     }
@@ -482,7 +483,8 @@ async fn three_hosts_of_two_disks_lose_one() {
     }
     users.put(&second, "without").await;
 
-    // The failed disk's replicas are rebuilt on other disks, and it leaves the cluster.
+    // The failed disk's replicas are rebuilt on other disks, and it leaves the cluster. Five disks tolerate one
+    // failure, so groups go back to three voters.
     first.admin_ok(&["node", "drain", &failed.to_string()]);
     wait("its replicas are elsewhere", || {
         let nodes = first.admin_json(&["node", "list"]);

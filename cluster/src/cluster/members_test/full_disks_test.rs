@@ -88,7 +88,7 @@ async fn a_leader_that_is_elected_on_nearly_full_disks_serves_reads() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_with_volumes_refuses_as_full_once_it_has_polled_its_disks() {
     let (nodes, bucket, _) = with_object(Level::NEWEST).await;
-    nodes.wait_for_three_copies().await;
+    nodes.wait_for_three_holders().await;
     for node in ALL {
         nodes.faults[&node].nearly_full.store(true, Ordering::Relaxed);
         nodes.on(node).engine().disk().health().refresh().unwrap();

@@ -236,7 +236,7 @@ async fn blobs_of_the_first_release_move_with_their_group_until_they_are_migrate
     put(nodes.on(LAST), bucket, "small", &Bytes::from_static(b"small")).await.unwrap();
 
     nodes.install(FIRST, Level::NEWEST).await;
-    nodes.wait_for_three_copies().await;
+    nodes.wait_for_three_holders().await;
     put(nodes.on(LAST), bucket, "new", &body).await.unwrap();
     for node in ALL {
         for key in ["old", "new"] {
