@@ -291,7 +291,7 @@ impl Cluster {
         let nodes =
             nodes.map(|record| NodeView::in_placement(&placement, record, !gone.contains(&record.node))).collect();
         let groups = placement.groups.values().map(GroupView::from_record).collect();
-        let planned = targets(nodes, groups, &placement).await?;
+        let planned = targets(nodes, groups, placement.clone()).await?;
         Ok(Progress::compute(&placement, &planned, &reports))
     }
 
@@ -316,15 +316,19 @@ impl Cluster {
 
     /// Tries to transfer leadership of the groups that this node leads to the voters that are up and have the most of
     /// the log, within `limit`. Call it before stopping a node: a group whose leader disappears has to wait for an
-    /// election.
+    /// election. Voters on other hosts come first, because the other disks of this host may be stopping too.
     pub async fn transfer_leadership(&self, limit: Duration) {
+        let placement = self.placement();
+        let host_of = |node: NodeId| placement.nodes.get(&node).map(|record| record.host);
+        let is_on_this_host = |node: NodeId| host_of(node) == host_of(self.inner.node);
         let led = self.inner.groups.all().into_iter().filter(|group| group.is_leader());
         let transfers = led.filter_map(|group| {
             let is_eligible = |voter: &NodeId| *voter != self.inner.node && self.is_up(*voter) && !self.is_slow(*voter);
             let others = group.voters().into_iter().filter(is_eligible);
             // Under load every voter lacks the last entries. The successor still catches up, since the leader accepts
             // no new ones.
-            let (_, successor) = others.filter_map(|voter| Some((group.entries_behind(voter)?, voter))).min()?;
+            let rank = |voter: NodeId| Some((is_on_this_host(voter), group.entries_behind(voter)?, voter));
+            let (_, _, successor) = others.filter_map(rank).min()?;
             Some(async move { group.transfer_leader(successor, limit).await })
         });
         for error in join_all(transfers).await.into_iter().filter_map(Result::err) {

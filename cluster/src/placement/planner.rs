@@ -1,25 +1,29 @@
 //! Decides which nodes should have which groups, and how many replicas each group has, from the available nodes and the
 //! current placement. The caller says which nodes are up, and the mover takes each group from its voters to its target.
 //!
-//! Invariants: the result is pure, and does not depend on the order of the arguments. No two replicas of a group are on
-//! one host, unless there are fewer than three hosts (`disks`). A group never gets fewer replicas than it has, whatever
-//! fails. Replicas stay in place unless a rule needs them elsewhere. Planning again after a plan was carried out
-//! changes nothing.
+//! Invariants: the result is pure, and does not depend on the order of the arguments. No host gets more replicas of a
+//! group than `voters` allows, unless there are fewer than three hosts (`disks`). A group never gets fewer replicas than
+//! it has, whatever fails. Replicas stay in place unless a rule needs them elsewhere. Planning again after a plan was
+//! carried out changes nothing.
 
 mod balance;
 mod disks;
 mod layout;
 mod leaders;
+mod spread;
 mod topology;
+mod voters;
 
 use std::collections::BTreeMap;
 
-use crate::client::disk_roles::DiskRole;
+use crate::client::disk_roles::{DiskRole, Tier};
 use crate::client::placement::Placement;
 use crate::id::{GroupId, HostId, NodeId};
-use crate::metadata::membership::{self, GroupRecord, NodeRecord};
+use crate::metadata::membership::{self, GroupRecord, HOSTS_MIN, NodeRecord};
 use crate::placement::planner::layout::Layout;
+use crate::placement::planner::spread::Spread;
 use crate::placement::planner::topology::Topology;
+use crate::placement::planner::voters::{Replication, capacity};
 
 pub use disks::{member_hosts, on_disks};
 pub use topology::tie_breaker;
@@ -74,43 +78,90 @@ pub struct Moves {
     pub bytes: u64,
 }
 
+/// Returns where every group should be, from the records and the nodes that are up. It takes seconds in a large cluster.
+pub fn targets(
+    mut nodes: Vec<NodeView>,
+    groups: Vec<GroupView>,
+    placement: &Placement,
+) -> BTreeMap<GroupId, Vec<NodeId>> {
+    // Only groups without bytes may have replicas on several disks of a host.
+    let in_volumes = placement.groups_in_volumes();
+    let has_groups_with_bytes = groups.iter().any(|view| !in_volumes.contains(&view.group));
+    if has_groups_with_bytes {
+        // A group with blobs outside volumes would take its large objects along to a fast disk.
+        for node in &mut nodes {
+            node.role.tier = if node.role.is_metadata_only { Tier::Full } else { Tier::Usual };
+        }
+    }
+    let for_tolerance = Replication::for_tolerance(placement, &nodes);
+    let for_system = for_tolerance.for_system_group(&nodes);
+    let for_owners = if has_groups_with_bytes { Replication::by_hosts(placement) } else { for_tolerance };
+    let mut targets = BTreeMap::new();
+    for groups in classes(placement, groups) {
+        let without_bytes: Vec<GroupView> =
+            groups.iter().filter(|view| in_volumes.contains(&view.group)).cloned().collect();
+        let (system, owners): (Vec<_>, Vec<_>) = groups.into_iter().partition(|view| view.group == GroupId::SYSTEM);
+        targets.extend(plan_with(&nodes, &system, for_system).targets);
+        targets.extend(plan_with(&nodes, &owners, for_owners).targets);
+        targets.extend(on_disks(&nodes, &without_bytes, for_tolerance.voters));
+    }
+    targets
+}
+
 /// Places every group on `replication` hosts, or as many as there are.
 pub fn plan(nodes: &[NodeView], groups: &[GroupView], replication: usize) -> Plan {
+    plan_with(nodes, groups, Replication::one_per_host(replication))
+}
+
+fn plan_with(nodes: &[NodeView], groups: &[GroupView], replication: Replication) -> Plan {
     let topology = Topology::new(nodes);
     let known: BTreeMap<NodeId, &NodeView> = nodes.iter().map(|view| (view.node, view)).collect();
-    let replication = round_down_to_odd(replication);
-    let host_count = topology.hosts().len();
-    let size = round_down_to_odd(replication.min(host_count));
+    let is_cluster = member_hosts(nodes) >= HOSTS_MIN;
+    let usable_capacity =
+        |per_host_max: usize| capacity(nodes.iter().filter(|view| view.takes_replicas()), per_host_max, usize::MAX);
+    let size = replication.most_voters(usable_capacity);
     let mut ordered: Vec<&GroupView> = groups.iter().collect();
     ordered.sort_unstable_by_key(|group| group.group);
 
     let mut targets = BTreeMap::new();
     let mut to_balance = Vec::new();
-    let mut on_all = Vec::new();
+    // The groups that have more replicas than fit on the usable disks, by their limit for each host.
+    let mut too_large: BTreeMap<usize, Vec<&GroupView>> = BTreeMap::new();
     for group in ordered {
+        let size_to_keep = replication.voters_to_keep(group.target.len());
+        let per_host_max = replication.per_host_max(size_to_keep);
         if topology.is_empty() || !has_live_majority(group, &known) {
             // Without a majority no change of members can be agreed on. The group is left as it is, so that its voters
             // can return.
             targets.insert(group.group, sorted(group.target.clone()));
-        } else if host_count == 1 && is_on_two_healthy_disks(group, &known) {
+        } else if topology.hosts().len() == 1 && is_on_two_healthy_disks(group, &known) {
             // A split during a move gives the new group the disks of both places. It keeps them until `disks` decides.
             targets.insert(group.group, sorted(group.target.clone()));
-        } else if size_to_keep(group, replication) > host_count {
-            on_all.push(group);
-        } else {
+        } else if size_to_keep <= size {
             to_balance.push(group);
+        } else if is_cluster && group.target.iter().any(|node| on_host_of(*node, &group.target, &known) > per_host_max)
+        {
+            // Spreading the group would cost it replicas, so it waits until the missing hosts are back.
+            targets.insert(group.group, sorted(group.target.clone()));
+        } else {
+            too_large.entry(per_host_max).or_default().push(group);
         }
     }
-    // With two hosts for three replicas, a group has one replica (see `round_down_to_odd`) and stays on its host. If groups were
-    // spread over both hosts, each failure would stop half of the store, and the third host would move everything
-    // again. So the second host waits for the third.
-    let waits_for_hosts = size == 1 && replication >= 3;
+    // With two hosts for three replicas, a group has one replica (see `Replication::most_voters`) and stays on its host.
+    // If groups were spread over both hosts, each failure would stop half of the store, and the third host would move
+    // everything again. So the second host waits for the third.
+    let waits_for_hosts = size == 1 && replication.voters >= 3;
     if waits_for_hosts {
         targets.extend(place(&topology, &known, &to_balance))
     } else {
-        targets.extend(balanced(&topology, &to_balance, size))
+        targets.extend(balanced(&topology, &to_balance, size, replication.per_host_max(size)))
     }
-    targets.extend(on_every_host(&topology, &known, &on_all, replication));
+    for (per_host_max, groups) in too_large {
+        let placed = balanced(&topology, &groups, usable_capacity(per_host_max), per_host_max);
+        for ((group, target), view) in placed.into_iter().zip(groups) {
+            targets.insert(group, with_remaining_replicas(target, view, &known, replication));
+        }
+    }
     let leaders = leaders::choose(groups, &targets, &topology);
     let moves = count_moves(groups, &targets);
     Plan { targets, leaders, moves }
@@ -139,24 +190,20 @@ pub fn classes(placement: &Placement, groups: Vec<GroupView>) -> Vec<Vec<GroupVi
     [others, heavy].into_iter().filter(|class| !class.is_empty()).collect()
 }
 
-fn balanced(topology: &Topology, groups: &[&GroupView], size: usize) -> Vec<(GroupId, Vec<NodeId>)> {
-    let mut layout = Layout::from_current(topology, groups, size);
+fn balanced(
+    topology: &Topology,
+    groups: &[&GroupView],
+    size: usize,
+    per_host_max: usize,
+) -> Vec<(GroupId, Vec<NodeId>)> {
+    if groups.is_empty() {
+        return Vec::new();
+    }
+    let mut layout = Layout::from_current(topology, groups, Spread::new(topology, size, per_host_max));
     layout.fill();
     balance::rebalance(&mut layout);
     balance::reclaim(&mut layout);
     layout.targets().collect()
-}
-
-/// Returns how many replicas a group keeps, which is never fewer than it has, up to `replication`. An even number,
-/// which no plan creates, is rounded up.
-fn size_to_keep(group: &GroupView, replication: usize) -> usize {
-    group.target.len().min(replication) | 1
-}
-
-/// Rounds down to an odd number of replicas. One more replica needs a larger majority and survives no more failures.
-/// With two voters, the loss of *either* node would stop the group, so on two nodes a group has only one.
-fn round_down_to_odd(count: usize) -> usize {
-    count - usize::from(count > 0 && count.is_multiple_of(2))
 }
 
 fn is_on_two_healthy_disks(group: &GroupView, known: &BTreeMap<NodeId, &NodeView>) -> bool {
@@ -169,30 +216,35 @@ fn has_live_majority(group: &GroupView, known: &BTreeMap<NodeId, &NodeView>) -> 
     group.voters.iter().filter(up).count() * 2 > group.voters.len()
 }
 
-/// Places groups that have more replicas than there are hosts left. Each host gets one replica, and nodes of other
-/// hosts that should be emptied keep the remaining ones. Nodes that still work come first.
-fn on_every_host(
-    topology: &Topology,
+/// Returns how many of `holders` are on the host of `node`.
+fn on_host_of(node: NodeId, holders: &[NodeId], known: &BTreeMap<NodeId, &NodeView>) -> usize {
+    let host_of = |node: &NodeId| known.get(node).map_or(HostId::from_first_node(*node), |view| view.host);
+    let host = host_of(&node);
+    holders.iter().filter(|holder| host_of(holder) == host).count()
+}
+
+/// Completes the `target` of a group that has more replicas than fit on the usable disks. Nodes that are down or should
+/// be emptied keep the remaining ones, and those that still work come first. No host exceeds its limit, so the group
+/// survives the loss of a host as soon as these nodes are back.
+fn with_remaining_replicas(
+    mut target: Vec<NodeId>,
+    group: &GroupView,
     known: &BTreeMap<NodeId, &NodeView>,
-    groups: &[&GroupView],
-    replication: usize,
-) -> Vec<(GroupId, Vec<NodeId>)> {
-    let host_count = topology.hosts().len();
-    let rank = |node: &NodeId| {
+    replication: Replication,
+) -> Vec<NodeId> {
+    let size = replication.voters_to_keep(group.target.len());
+    let is_unusable = |node: &NodeId| known.get(node).is_none_or(|view| !view.takes_replicas());
+    let mut others: Vec<NodeId> = group.target.iter().copied().filter(is_unusable).collect();
+    others.sort_unstable_by_key(|node| {
         let view = known.get(node);
         (view.is_none_or(|view| !view.up), view.map(|view| view.state), *node)
-    };
-    let is_elsewhere =
-        |node: &NodeId| known.get(node).is_none_or(|view| topology.hosts().iter().all(|host| host.host != view.host));
-    let placed = balanced(topology, groups, host_count);
-    let with_others = |((group, mut target), view): ((GroupId, Vec<NodeId>), &&GroupView)| {
-        let mut others: Vec<NodeId> = view.target.iter().copied().filter(is_elsewhere).collect();
-        others.sort_unstable_by_key(rank);
-        others.truncate(size_to_keep(view, replication).saturating_sub(host_count));
-        target.extend(others);
-        (group, sorted(target))
-    };
-    placed.into_iter().zip(groups).map(with_others).collect()
+    });
+    for node in others {
+        if target.len() < size && on_host_of(node, &target, known) < replication.per_host_max(size) {
+            target.push(node);
+        }
+    }
+    sorted(target)
 }
 
 fn count_moves(groups: &[GroupView], targets: &BTreeMap<GroupId, Vec<NodeId>>) -> Moves {
@@ -269,7 +321,7 @@ pub fn place(
         on_host[fullest].extend(unplaced);
         on_host[fullest].sort_unstable_by_key(|group| group.group);
     }
-    let place = |(host, groups): (usize, &Vec<&GroupView>)| balanced(&topology.on_host(host), groups, 1);
+    let place = |(host, groups): (usize, &Vec<&GroupView>)| balanced(&topology.on_host(host), groups, 1, 1);
     on_host.iter().enumerate().flat_map(place).collect()
 }
 

@@ -102,7 +102,6 @@ mod tests {
     use super::*;
     use crate::data::GroupFill;
     use crate::metadata::membership::GroupRecord;
-    use crate::metadata::membership::partition_map::PartitionMap;
 
     fn nodes(numbers: &[u64]) -> Vec<NodeId> {
         numbers.iter().copied().map(NodeId).collect()
@@ -114,16 +113,7 @@ mod tests {
             (group, GroupRecord { target: nodes(target), step: 1, ..GroupRecord::settled(group, nodes(voters)) })
         };
         let groups = groups.iter().map(record).collect();
-        Placement {
-            failures_to_tolerate: 1,
-            map: PartitionMap::even(1),
-            groups,
-            nodes: BTreeMap::new(),
-            splits: BTreeMap::new(),
-            volumes: BTreeMap::new(),
-            disk_kinds: BTreeMap::new(),
-            roles: BTreeMap::new(),
-        }
+        Placement { groups, ..Placement::unknown() }
     }
 
     /// `(group, referenced, missing)`

@@ -13,7 +13,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::blocking;
-use crate::client::disk_roles::Tier;
 use crate::client::placement::Placement;
 use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::Hosts;
@@ -25,7 +24,7 @@ use crate::metadata::system_change::SystemChange;
 use crate::placement::NodeComponents;
 use crate::placement::mover::gone_nodes::{self, GoneNodes};
 use crate::placement::mover::volume_rebalancer::VolumeRebalancer;
-use crate::placement::planner::{GroupView, NodeView, classes, on_disks, plan};
+use crate::placement::planner::{self, GroupView, NodeView};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -161,7 +160,7 @@ impl Rebalancer {
         {
             return Ok(known.targets.clone());
         }
-        let targets = Arc::new(targets(nodes.clone(), groups, placement).await?);
+        let targets = Arc::new(targets(nodes.clone(), groups, placement.clone()).await?);
         self.planned = Some(Planned { placement: placement.clone(), nodes, targets: targets.clone() });
         Ok(targets)
     }
@@ -215,87 +214,7 @@ impl Rebalancer {
     }
 }
 
-// Plans where every group should be, from the records and the nodes that are up, and decides how many replicas each
-// group has. It runs on a blocking thread, because planning takes seconds in a large cluster.
-
-/// The voters of the system group, if there are enough nodes. The group is small, and everything depends on it.
-const SYSTEM_VOTERS_MAX: usize = 5;
-const SYSTEM_VOTERS_MIN: usize = 3;
-
-pub async fn targets(mut nodes: Vec<NodeView>, groups: Vec<GroupView>, placement: &Placement) -> Result<Targets> {
-    // Only groups without bytes may have replicas on several disks of a host.
-    let in_volumes = placement.groups_in_volumes();
-    let voters = 2 * placement.failures_to_tolerate + 1;
-    if groups.iter().any(|view| !in_volumes.contains(&view.group)) {
-        // A group with blobs outside volumes would take its large objects along to a fast disk.
-        for node in &mut nodes {
-            node.role.tier = if node.role.is_metadata_only { Tier::Full } else { Tier::Usual };
-        }
-    }
-    let classes = classes(placement, groups);
-    let plan_all = move || {
-        let mut targets = Targets::new();
-        for groups in classes {
-            let without_bytes: Vec<GroupView> =
-                groups.iter().filter(|view| in_volumes.contains(&view.group)).cloned().collect();
-            let on_disks = on_disks(&nodes, &without_bytes, voters);
-            let (system, owners): (Vec<_>, Vec<_>) = groups.into_iter().partition(|view| view.group == GroupId::SYSTEM);
-            targets.extend(plan(&nodes, &system, system_voters(&nodes)).targets);
-            targets.extend(plan(&nodes, &owners, voters).targets);
-            targets.extend(on_disks);
-        }
-        Ok(targets)
-    };
-    blocking::run("plan the placement of groups", plan_all).await
-}
-
-/// Returns how many voters the system group should have: five, or three if fewer than five nodes take replicas.
-/// Otherwise none of five nodes could ever leave.
-fn system_voters(nodes: &[NodeView]) -> usize {
-    if nodes.iter().filter(|node| node.takes_replicas()).count() < SYSTEM_VOTERS_MAX {
-        SYSTEM_VOTERS_MIN
-    } else {
-        SYSTEM_VOTERS_MAX
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use crate::id::{GroupId, HostId, NodeId};
-    use crate::placement::mover::rebalancer::system_voters;
-    use crate::placement::planner::{GroupView, NodeState, NodeView, plan};
-
-    fn nodes(count: u64, change: impl Fn(&mut NodeView)) -> Vec<NodeView> {
-        let view = |node| NodeView {
-            node: NodeId(node),
-            host: HostId(node),
-            zone: String::new(),
-            weight: 100,
-            state: NodeState::Active,
-            up: true,
-            role: Default::default(),
-        };
-        let mut nodes: Vec<NodeView> = (1..=count).map(view).collect();
-        change(&mut nodes[1]);
-        nodes
-    }
-
-    fn system_target(nodes: &[NodeView], voters: &[u64]) -> Vec<u64> {
-        let voters: Vec<NodeId> = voters.iter().copied().map(NodeId).collect();
-        let system = GroupView { group: GroupId::SYSTEM, target: voters.clone(), voters, leader: None, bytes: 0 };
-        let target = plan(nodes, &[system], system_voters(nodes)).targets.remove(&GroupId::SYSTEM).unwrap_or_default();
-        target.into_iter().map(|node| node.0).collect()
-    }
-
-    #[test]
-    fn the_system_group_has_five_voters_where_there_are_five_nodes_and_lets_one_of_them_go() {
-        assert_eq!(system_target(&nodes(5, |_| ()), &[1, 2, 3]), [1, 2, 3, 4, 5]);
-        let draining = system_target(&nodes(5, |node| node.state = NodeState::Draining), &[1, 2, 3, 4, 5]);
-        assert!(draining.len() == 3 && !draining.contains(&2), "{draining:?}");
-        let gone = system_target(&nodes(5, |node| node.up = false), &[1, 2, 3, 4, 5]);
-        assert!(gone.len() == 3 && !gone.contains(&2), "{gone:?}");
-        // None of three nodes can be spared.
-        let draining = system_target(&nodes(3, |node| node.state = NodeState::Draining), &[1, 2, 3]);
-        assert_eq!(draining, [1, 2, 3]);
-    }
+/// Runs `planner::targets` on a blocking thread, because planning takes seconds in a large cluster.
+pub async fn targets(nodes: Vec<NodeView>, groups: Vec<GroupView>, placement: Arc<Placement>) -> Result<Targets> {
+    blocking::run("plan the placement of groups", move || Ok(planner::targets(nodes, groups, &placement))).await
 }

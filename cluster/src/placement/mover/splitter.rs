@@ -232,7 +232,6 @@ mod tests {
     use crate::metadata::membership::{GroupRecord, SplitRecord};
     use crate::placement::GroupLoad;
     use crate::placement::mover::splitter::{BUSY_CHECKS, BusyGroups, is_too_busy, is_too_large, limit};
-    use crate::placement::mover::targets;
     use crate::placement::planner::{self, GroupView, NodeView};
     use crate::raft::work::{GroupOperations, Middle, SplitPointFinder};
     use crate::testing::node_record;
@@ -242,23 +241,23 @@ mod tests {
     }
 
     /// Carries out the plan for all groups.
-    async fn settle(placement: &mut Placement, nodes: &[NodeView]) {
+    fn settle(placement: &mut Placement, nodes: &[NodeView]) {
         let groups = placement.groups.values().map(GroupView::from_record).collect();
-        let planned = targets(nodes.to_vec(), groups, placement).await.unwrap();
+        let planned = planner::targets(nodes.to_vec(), groups, placement);
         for (group, target) in planned {
             placement.groups.insert(group, GroupRecord::settled(group, target));
         }
     }
 
     /// Each bucket has 60 operations a second, so all together are far below the usual limit.
-    #[tokio::test]
-    async fn twelve_busy_buckets_of_one_user_end_evenly_on_six_nodes() {
+    #[test]
+    fn twelve_busy_buckets_of_one_user_end_evenly_on_six_nodes() {
         let keys: Vec<OwnerKey> = (1..=12).map(|number| UserId::ROOT.key_of(BucketId::spread(number))).collect();
         let mut placement = Placement::single_node(PartitionMap::even(16), NodeId(1));
         placement.nodes = (1..=6).map(|node| (NodeId(node), node_record(NodeId(node)))).collect();
         let nodes: Vec<NodeView> = placement.nodes.values().map(|record| NodeView::from_record(record, true)).collect();
         for child in (17..).map(GroupId) {
-            settle(&mut placement, &nodes).await;
+            settle(&mut placement, &nodes);
             let too_busy = |group: GroupId| {
                 let here: Vec<OwnerKey> =
                     keys.iter().copied().filter(|key| placement.group_of(*key) == group).collect();

@@ -1,18 +1,16 @@
-//! The working state of a plan: which nodes have which groups. It enforces the rules for every placement: a group is on
-//! a host once, and in a zone at most `per_zone_max` times. `balance` chooses among the permitted moves.
+//! The working state of a plan: which nodes have which groups. It keeps every group within the bounds of `spread`, and
+//! `balance` chooses among the permitted moves.
 
 use std::collections::BTreeSet;
 
 use super::GroupView;
 use super::topology::{Topology, tie_breaker};
 use crate::id::{GroupId, NodeId};
-use crate::placement::planner::topology::{Share, shares};
+use crate::placement::planner::spread::{Share, Spread};
 
 pub struct Layout<'a> {
     topology: &'a Topology,
-    /// Number of replicas of each group.
-    replication: usize,
-    per_zone_max: usize,
+    spread: Spread<'a>,
     groups: Vec<Placed>,
     /// Groups on each disk, by their index in `groups`.
     groups_by_disk: Vec<BTreeSet<usize>>,
@@ -31,9 +29,19 @@ struct Placed {
     previous_holders: Vec<usize>,
 }
 
+/// Why a group needs a replica on a disk. A group is filled in the order of the variants, so that no domain stays below
+/// its minimum.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Need {
+    ThisDisk,
+    ItsHost,
+    ItsZone,
+    AnyDisk,
+}
+
 impl<'a> Layout<'a> {
     /// Starts with the current placement, without the replicas that the rules do not permit.
-    pub fn from_current(topology: &'a Topology, groups: &[&GroupView], replication: usize) -> Self {
+    pub fn from_current(topology: &'a Topology, groups: &[&GroupView], spread: Spread<'a>) -> Self {
         let place = |view: &&GroupView| {
             let mut previous_holders: Vec<usize> =
                 view.target.iter().filter_map(|node| topology.index_of(*node)).collect();
@@ -48,20 +56,10 @@ impl<'a> Layout<'a> {
                 groups_by_disk[*disk].insert(number);
             }
         }
-        let shares = shares(topology, groups.len(), replication);
-        let per_zone_max = topology.per_zone_max(replication);
+        let shares = spread.shares(groups.len());
         let loose = vec![BTreeSet::new(); topology.len()];
-        let mut layout = Self {
-            topology,
-            replication,
-            per_zone_max,
-            groups,
-            groups_by_disk,
-            loose,
-            is_loosened: false,
-            copies: 0,
-            shares,
-        };
+        let mut layout =
+            Self { topology, spread, groups, groups_by_disk, loose, is_loosened: false, copies: 0, shares };
         (0..layout.groups.len()).for_each(|group| layout.drop_surplus(group));
         layout
     }
@@ -69,22 +67,19 @@ impl<'a> Layout<'a> {
     /// Adds the missing replicas of every group, on the nodes that are furthest below their share.
     pub fn fill(&mut self) {
         for group in 0..self.groups.len() {
-            while self.groups[group].holders.len() < self.replication {
-                let is_allowed = |disk: &usize| {
-                    self.replicas_on_same_host(group, *disk) == 0
-                        && self.replicas_in_same_zone(group, *disk) < self.per_zone_max
-                };
-                let best = (0..self.topology.len()).filter(is_allowed).min_by(|a, b| {
+            while self.groups[group].holders.len() < self.spread.replicas {
+                let allowed = (0..self.topology.len()).filter_map(|disk| Some((self.need(group, disk)?, disk)));
+                let best = allowed.min_by(|(need_a, a), (need_b, b)| {
                     let fill_a = self.fill_class(*a);
                     let fill_b = self.fill_class(*b);
-                    fill_a
-                        .0
-                        .cmp(&fill_b.0)
+                    need_a
+                        .cmp(need_b)
+                        .then(fill_a.0.cmp(&fill_b.0))
                         .then(fill_a.1.total_cmp(&fill_b.1))
                         .then_with(|| self.tie_breaker(group, *a).cmp(&self.tie_breaker(group, *b)))
                 });
-                // `per_zone_max` leaves room for all replicas, so there is always a disk.
-                let Some(disk) = best else { break };
+                // The bounds leave space for all replicas, so there is always a disk.
+                let Some((_, disk)) = best else { break };
                 self.insert(group, disk);
             }
         }
@@ -156,7 +151,7 @@ impl<'a> Layout<'a> {
         let shortfall: usize =
             pairs().map(|(previous_counts, share)| share.floor.saturating_sub(*previous_counts)).sum();
         let kept: usize = pairs().map(|(previous_counts, share)| share.ceil.min(*previous_counts)).sum();
-        shortfall.max((self.groups.len() * self.replication).saturating_sub(kept))
+        shortfall.max((self.groups.len() * self.spread.replicas).saturating_sub(kept))
     }
 
     /// Returns moves that would each save a copy: from a new place of a group back to a previous one.
@@ -174,10 +169,21 @@ impl<'a> Layout<'a> {
     pub fn may_move(&self, group: usize, from: usize, to: usize) -> bool {
         let source = self.topology.get(from);
         let destination = self.topology.get(to);
+        let Spread { disks, hosts, zones, .. } = &self.spread;
+        let may_change_host = || {
+            self.replicas_on_same_host(group, to) < hosts[destination.host].max
+                && self.replicas_on_same_host(group, from) > hosts[source.host].min
+        };
+        let may_change_zone = || {
+            self.replicas_in_same_zone(group, to) < zones[destination.zone].max
+                && self.replicas_in_same_zone(group, from) > zones[source.zone].min
+        };
         self.holds(group, from)
             && !self.holds(group, to)
-            && (source.host == destination.host || self.replicas_on_same_host(group, to) == 0)
-            && (source.zone == destination.zone || self.replicas_in_same_zone(group, to) < self.per_zone_max)
+            && disks[from].min == 0
+            && disks[to].max > 0
+            && (source.zone == destination.zone || may_change_zone())
+            && (source.host == destination.host || may_change_host())
     }
 
     pub fn move_group(&mut self, group: usize, from: usize, to: usize) {
@@ -193,18 +199,42 @@ impl<'a> Layout<'a> {
         })
     }
 
-    /// Removes replicas that are too many on a host, in a zone, or for the group as a whole, from the fullest disks
-    /// first.
+    /// Returns why the group needs a replica on this disk, or `None` if it may not get one there.
+    fn need(&self, group: usize, disk: usize) -> Option<Need> {
+        let own = self.spread.disks[disk];
+        let host = self.spread.hosts[self.topology.get(disk).host];
+        let zone = self.spread.zones[self.topology.get(disk).zone];
+        let on_host = self.replicas_on_same_host(group, disk);
+        let in_zone = self.replicas_in_same_zone(group, disk);
+        if own.max == 0 || on_host >= host.max || in_zone >= zone.max || self.holds(group, disk) {
+            None
+        } else if own.min > 0 {
+            Some(Need::ThisDisk)
+        } else if on_host < host.min {
+            Some(Need::ItsHost)
+        } else if in_zone < zone.min {
+            Some(Need::ItsZone)
+        } else {
+            Some(Need::AnyDisk)
+        }
+    }
+
+    /// Removes as few replicas as it takes to bring the group within its bounds, from the most crowded domains and the
+    /// fullest disks first.
     fn drop_surplus(&mut self, group: usize) {
         loop {
-            let too_many = self.groups[group].holders.len() > self.replication;
+            let current = &self.groups[group].holders;
+            let surplus = self.spread.surplus(current);
+            if surplus == 0 {
+                return;
+            }
             let overlap =
                 |disk: &usize| (self.replicas_on_same_host(group, *disk), self.replicas_in_same_zone(group, *disk));
-            let surplus = |disk: &usize| {
-                let (on_host, in_zone) = overlap(disk);
-                too_many || on_host > 1 || in_zone > self.per_zone_max
+            let is_surplus = |disk: &usize| {
+                let others: Vec<usize> = current.iter().copied().filter(|holder| holder != disk).collect();
+                self.spread.surplus(&others) < surplus
             };
-            let holders = self.groups[group].holders.iter().copied().filter(surplus);
+            let holders = current.iter().copied().filter(is_surplus);
             let fullest = holders.max_by(|a, b| {
                 overlap(a).cmp(&overlap(b)).then(self.fullness(*a).total_cmp(&self.fullness(*b))).then(a.cmp(b))
             });
@@ -251,14 +281,12 @@ impl<'a> Layout<'a> {
 
     /// Returns the number of replicas that the group has on the host of this disk.
     fn replicas_on_same_host(&self, group: usize, disk: usize) -> usize {
-        let host = self.topology.get(disk).host;
-        self.groups[group].holders.iter().filter(|holder| self.topology.get(**holder).host == host).count()
+        self.topology.on_same_host(&self.groups[group].holders, disk)
     }
 
     /// Returns the number of replicas that the group has in the zone of this disk.
     fn replicas_in_same_zone(&self, group: usize, disk: usize) -> usize {
-        let zone = self.topology.get(disk).zone;
-        self.groups[group].holders.iter().filter(|holder| self.topology.get(**holder).zone == zone).count()
+        self.topology.in_same_zone(&self.groups[group].holders, disk)
     }
 
     fn tie_breaker(&self, group: usize, disk: usize) -> u64 {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::GroupView;
 use super::topology::{Topology, tie_breaker};
 use crate::id::{GroupId, NodeId};
-use crate::placement::planner::topology::Share;
+use crate::placement::planner::spread::Share;
 
 struct LeaderAssignment<'a> {
     /// The nodes that may lead each group.

@@ -2,6 +2,7 @@
 //! to 1,000 nodes.
 
 mod disks;
+mod domains;
 mod kinds;
 mod minimum;
 mod scale;
@@ -12,7 +13,7 @@ use std::collections::BTreeSet;
 use super::topology::Topology;
 use super::{GroupView, NodeState, NodeView, Plan, leaders, plan};
 use crate::id::{GroupId, HostId, NodeId};
-use crate::placement::planner::topology::shares;
+use crate::placement::planner::spread::{Share, Spread};
 
 const REPLICATION: usize = 3;
 
@@ -46,6 +47,11 @@ fn apply_plan(groups: &[GroupView], plan: &Plan) -> Vec<GroupView> {
         GroupView { voters: target.clone(), target, leader, ..group.clone() }
     };
     groups.iter().map(carry).collect()
+}
+
+/// Returns the shares of the disks for groups with one replica on each host.
+fn shares(topology: &Topology, groups: usize, replicas: usize) -> Vec<Share> {
+    Spread::new(topology, replicas, 1).shares(groups)
 }
 
 fn held_by(plan: &Plan, node: NodeId) -> usize {

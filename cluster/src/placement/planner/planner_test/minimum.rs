@@ -3,14 +3,20 @@
 
 use std::collections::VecDeque;
 
-use crate::placement::planner::topology::{Topology, shares};
+use crate::placement::planner::spread::{Bounds, Spread};
+use crate::placement::planner::topology::Topology;
 use crate::placement::planner::{GroupView, NodeView};
 
 /// Returns the number of copies that are needed so that every group has `replicas` replicas, and every disk has its
 /// share, rounded up or down.
 pub fn minimum_moves(nodes: &[NodeView], groups: &[GroupView], replicas: usize) -> u64 {
+    minimum_moves_within(nodes, groups, replicas, 1)
+}
+
+/// Like `minimum_moves`, if a host may have `per_host_max` replicas of a group.
+pub fn minimum_moves_within(nodes: &[NodeView], groups: &[GroupView], replicas: usize, per_host_max: usize) -> u64 {
     let topology = Topology::new(nodes);
-    let per_zone_max = topology.per_zone_max(replicas) as i64;
+    let spread = Spread::new(&topology, replicas, per_host_max);
     let zones = topology.zone_count();
     let hosts = topology.hosts().len();
     // Nodes of the flow: source, sink, groups, each group's zones and hosts, disks.
@@ -21,20 +27,20 @@ pub fn minimum_moves(nodes: &[NodeView], groups: &[GroupView], replicas: usize) 
     let mut flow = Flow::new(disk_at(topology.len()));
     for (number, group) in groups.iter().enumerate() {
         flow.edge(source, group_at(number), replicas as i64, 0);
-        (0..zones).for_each(|zone| flow.edge(group_at(number), group_at(number) + 1 + zone, per_zone_max, 0));
+        for (zone, bounds) in spread.zones.iter().enumerate() {
+            flow.bounded_edge(group_at(number), group_at(number) + 1 + zone, *bounds, 0);
+        }
         let host_at = |host: usize| group_at(number) + 1 + zones + host;
         for (at, host) in topology.hosts().iter().enumerate() {
-            flow.edge(group_at(number) + 1 + host.zone, host_at(at), 1, 0);
+            flow.bounded_edge(group_at(number) + 1 + host.zone, host_at(at), spread.hosts[at], 0);
         }
         for disk in 0..topology.len() {
             let held = group.target.contains(&topology.get(disk).node);
-            flow.edge(host_at(topology.get(disk).host), disk_at(disk), 1, if held { 0 } else { 1 });
+            flow.bounded_edge(host_at(topology.get(disk).host), disk_at(disk), spread.disks[disk], i64::from(!held));
         }
     }
-    for (disk, share) in shares(&topology, groups.len(), replicas).into_iter().enumerate() {
-        // A reward that exceeds all costs enforces the lower bound of this edge.
-        flow.edge(disk_at(disk), sink, share.floor as i64, -FLOOR_REWARD);
-        flow.edge(disk_at(disk), sink, (share.ceil - share.floor) as i64, 0);
+    for (disk, share) in spread.shares(groups.len()).into_iter().enumerate() {
+        flow.bounded_edge(disk_at(disk), sink, Bounds { min: share.floor, max: share.ceil }, 0);
     }
     let (sent, cost) = flow.send_all(source, sink);
     assert_eq!(sent, (groups.len() * replicas) as i64, "the shares can always be reached");
@@ -66,6 +72,15 @@ impl Flow {
         self.edges.push(Edge { to, room, cost });
         self.from[to].push(self.edges.len());
         self.edges.push(Edge { to: from, room: 0, cost: -cost });
+    }
+
+    /// Adds an edge with a lower bound, which a reward that exceeds all costs enforces.
+    fn bounded_edge(&mut self, from: usize, to: usize, bounds: Bounds, cost: i64) {
+        for (room, cost) in [(bounds.min, cost - FLOOR_REWARD), (bounds.max - bounds.min, cost)] {
+            if room > 0 {
+                self.edge(from, to, room as i64, cost);
+            }
+        }
     }
 
     /// Repeatedly sends flow along the cheapest path. It uses Bellman-Ford with a queue, because costs may be negative.

@@ -2,9 +2,9 @@
 //! large to compute.
 
 use super::minimum::minimum_moves;
-use super::{REPLICATION, apply_plan, assert_rules, held_by, node, on_node_1};
+use super::{REPLICATION, apply_plan, assert_rules, held_by, node, on_node_1, shares};
 use crate::id::NodeId;
-use crate::placement::planner::topology::{Topology, shares};
+use crate::placement::planner::topology::Topology;
 use crate::placement::planner::{GroupView, NodeState, NodeView, plan};
 
 /// Returns a lower bound for the copies of any plan: disks below their share need what they lack, and disks above it

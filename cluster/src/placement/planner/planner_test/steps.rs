@@ -11,7 +11,7 @@ use crate::placement::planner::topology::Topology;
 use crate::placement::planner::{GroupView, NodeState, NodeView, plan};
 
 #[derive(Clone, Debug)]
-enum Change {
+pub enum Change {
     Join { zone: usize, weight: u32 },
     Plug { which: usize, weight: u32 },
     Drain { which: usize },
@@ -24,7 +24,7 @@ fn weight() -> impl Strategy<Value = u32> {
     prop_oneof![3 => Just(100), 2 => 20u32..400, 1 => 1u32..2000]
 }
 
-fn change() -> impl Strategy<Value = Change> {
+pub fn change() -> impl Strategy<Value = Change> {
     prop_oneof![
         3 => (0usize..5, weight()).prop_map(|(zone, weight)| Change::Join { zone, weight }),
         2 => (any::<usize>(), weight()).prop_map(|(which, weight)| Change::Plug { which, weight }),
@@ -36,13 +36,13 @@ fn change() -> impl Strategy<Value = Change> {
 }
 
 /// Generates the initial hosts, each with its zone and the weights of its disks.
-fn cluster() -> impl Strategy<Value = Vec<(usize, Vec<u32>)>> {
+pub fn cluster() -> impl Strategy<Value = Vec<(usize, Vec<u32>)>> {
     let disks =
         || prop_oneof![2 => proptest::collection::vec(weight(), 1), 1 => proptest::collection::vec(weight(), 1..5)];
     (1usize..6).prop_flat_map(move |zones| proptest::collection::vec((0..zones, disks()), 3..9))
 }
 
-fn begin(first: &[(usize, Vec<u32>)]) -> Vec<NodeView> {
+pub fn begin(first: &[(usize, Vec<u32>)]) -> Vec<NodeView> {
     let mut nodes: Vec<NodeView> = Vec::new();
     for (zone, disks) in first {
         let host = nodes.len() as u64 + 1;
@@ -53,7 +53,7 @@ fn begin(first: &[(usize, Vec<u32>)]) -> Vec<NodeView> {
     nodes
 }
 
-fn make(change: &Change, nodes: &mut Vec<NodeView>) {
+pub fn make(change: &Change, nodes: &mut Vec<NodeView>) {
     let active: Vec<usize> =
         (0..nodes.len()).filter(|at| nodes[*at].state == NodeState::Active && nodes[*at].up).collect();
     let chosen = |which: usize| active[which % active.len()];
