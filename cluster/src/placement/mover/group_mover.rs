@@ -138,10 +138,14 @@ impl GroupMover {
     /// for them.
     fn observe_members(&self, group: &Group, placement: &Placement) -> ObservedMembers {
         let permanent_learners = if group.id() == GroupId::SYSTEM { members(placement) } else { BTreeSet::new() };
+        let voters = group.voters();
+        let is_down = |node: &NodeId| *node != self.parts.node && !self.parts.peers.is_up(*node);
+        let down = voters.iter().copied().filter(is_down).collect();
         ObservedMembers {
             leader: self.parts.node,
-            voters: group.voters(),
+            voters,
             learners: group.learners(),
+            down,
             is_settled: group.members_are_settled(),
             pending_joint_voters: group.pending_joint_voters(),
             progress: BTreeMap::new(),

@@ -3,11 +3,16 @@
 //!
 //! Invariant: a node becomes a voter only after it has the log and the bytes. The record follows the group, never the
 //! other way round.
+//!
+//! The voters change by joint consensus, which needs a majority of the old voters and one of the new voters. So a group
+//! that moves survives every loss that both of its placements survive. That also holds for the union of two placements
+//! without a common voter, because such a loss takes at most the minority of each.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::NodeId;
 use crate::metadata::membership::GroupRecord;
+use crate::metadata::membership::groups::majority;
 
 /// A learner that is at most this many entries behind has caught up, because one message brings the rest.
 const ENTRIES_BEHIND_MAX: u64 = 512;
@@ -18,6 +23,8 @@ pub struct ObservedMembers {
     pub leader: NodeId,
     pub voters: BTreeSet<NodeId>,
     pub learners: BTreeSet<NodeId>,
+    /// The voters that do not answer.
+    pub down: BTreeSet<NodeId>,
     /// No change of members is in progress.
     pub is_settled: bool,
     /// The voters after a change, if only its joint membership was committed because the node that requested it is
@@ -43,7 +50,7 @@ pub enum Step {
     Nothing,
     AddLearner(NodeId),
     RemoveLearner(NodeId),
-    /// Wait for a learner that has not caught up.
+    /// Wait for a learner that has not caught up, or for a voter without which the target has no majority.
     Wait(NodeId),
     ChangeVoters(BTreeSet<NodeId>),
     /// This node will lose its vote, so a node that keeps its vote takes over.
@@ -73,10 +80,16 @@ pub fn next_step(record: &GroupRecord, observed: &ObservedMembers) -> Step {
         if let Some(node) = target.difference(&observed.voters).find(|node| !has_caught_up(observed, **node)) {
             return Step::Wait(*node);
         }
+        // A change to voters without a live majority could neither be completed nor undone.
+        if let Some(node) = target.intersection(&observed.down).next()
+            && target.difference(&observed.down).count() < majority(target.len())
+        {
+            return Step::Wait(*node);
+        }
         if !target.contains(&observed.leader) {
-            // Leadership goes to a target node that is already a voter. If there is none, the first change makes the
-            // new nodes voters.
-            return match target.intersection(&observed.voters).next() {
+            // Leadership goes to a target node that is already a voter, and is up. If there is none, the first change
+            // makes the new nodes voters.
+            return match target.intersection(&observed.voters).find(|node| !observed.down.contains(node)) {
                 Some(successor) => Step::TransferLeader(*successor),
                 None => Step::ChangeVoters(observed.voters.union(&target).copied().collect()),
             };
@@ -126,6 +139,7 @@ mod tests {
             leader: NodeId(leader),
             voters,
             learners: BTreeSet::new(),
+            down: BTreeSet::new(),
             is_settled: true,
             pending_joint_voters: None,
             progress: BTreeMap::new(),
@@ -189,6 +203,7 @@ mod tests {
             leader: NodeId(2),
             voters: nodes(voters),
             learners: nodes(&[]),
+            down: BTreeSet::new(),
             is_settled: true,
             pending_joint_voters: None,
             progress: BTreeMap::new(),
@@ -205,6 +220,46 @@ mod tests {
         // A group that is meant to shrink is not affected.
         let steps = next_step(&record(&[1, 2, 3], &[2]), &observed(&[2]));
         assert_eq!(steps, Step::Record(record(&[2], &[2])));
+    }
+
+    #[test]
+    fn voters_that_are_down_neither_get_the_leadership_nor_become_a_majority() {
+        let step = |target: &[u64], down: &[u64]| {
+            let observed = ObservedMembers {
+                leader: NodeId(5),
+                voters: nodes(&[1, 2, 3, 4, 5]),
+                learners: nodes(&[]),
+                down: nodes(down),
+                is_settled: true,
+                pending_joint_voters: None,
+                progress: BTreeMap::new(),
+                permanent_learners: nodes(&[]),
+            };
+            next_step(&record(&[1, 2, 3, 4, 5], target), &observed)
+        };
+        assert_eq!(step(&[1, 3, 4], &[1, 2]), Step::TransferLeader(NodeId(3)));
+        assert_eq!(step(&[1, 3, 5], &[1, 2]), Step::ChangeVoters(nodes(&[1, 3, 5])));
+        assert_eq!(step(&[1, 3, 5], &[1, 3]), Step::Wait(NodeId(1)));
+    }
+
+    /// Host 1 has the nodes 10 to 19, and so on.
+    #[test]
+    fn no_step_between_safe_placements_makes_one_host_indispensable() {
+        let sets: [&[u64]; 5] =
+            [&[10, 20, 30], &[11, 21, 31], &[10, 11, 20, 21, 30], &[12, 13, 22, 32, 33], &[10, 21, 30, 31, 40]];
+        for from in sets {
+            for to in sets {
+                let mut observed = carry(record(from, from), from[0], &[]).2;
+                observed.learners = &nodes(to) - &nodes(from);
+                let caught_up = LearnerProgress { entries_behind: Some(0), has_bytes: true };
+                observed.progress = nodes(to).into_iter().map(|node| (node, caught_up)).collect();
+                let Step::ChangeVoters(voters) = next_step(&record(from, to), &observed) else { continue };
+                for host in 1..=4 {
+                    let left = voters.iter().filter(|node| node.0 / 10 != host).count();
+                    assert!(left >= majority(voters.len()), "{from:?} → {to:?} by way of {voters:?}");
+                }
+            }
+        }
     }
 
     #[test]
@@ -235,6 +290,7 @@ mod tests {
             leader: NodeId(1),
             voters: nodes(&[1]),
             learners: nodes(&[]),
+            down: BTreeSet::new(),
             is_settled: false,
             pending_joint_voters: None,
             progress: BTreeMap::new(),
