@@ -178,13 +178,11 @@ pub async fn execute(
         Err(refusal) if recorded.is_empty() => tracing::debug!(%refusal, "no disk goes on alone"),
         Err(refusal) => tracing::warn!(%refusal, "no disk goes on alone"),
     }
-    // With two voters, the lost disk alone is no majority, so it may return at once.
-    let has_four_voters = reports
-        .iter()
-        .flat_map(|report| &report.replicas)
-        .flat_map(|replica| &replica.voters)
-        .any(|voters| voters.len() > 3);
-    if has_four_voters {
+    // With two voters, the lost disk alone is no majority, so it may return at once. Five or seven voters that are spread
+    // over several hosts are never taken over. A fourth voter may be a disk of this host that could not be opened.
+    let is_local = |node: &u64| lost.contains(node) || survivors.contains_key(&NodeId(*node));
+    let may_outvote = |voters: &BTreeSet<u64>| voters.len() == 4 || (voters.len() > 4 && voters.iter().all(is_local));
+    if reports.iter().flat_map(|report| &report.replicas).flat_map(|replica| &replica.voters).any(may_outvote) {
         return Ok(recorded.into_iter().map(NodeId).collect());
     }
     disks.iter().try_for_each(|disk| remove_loss_record(&disk.data_dir))?;
