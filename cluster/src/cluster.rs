@@ -339,6 +339,9 @@ impl Cluster {
     /// Stops everything in the reverse order of the start. A second call does nothing. Requests in progress should have
     /// ended before.
     pub async fn stop(&self) {
+        // Without a majority, each read or proposal of a job is retried for seconds, and a job may make hundreds before it
+        // looks at its token.
+        self.inner.groups.begin_stop();
         self.inner.jobs.stop().await;
         self.inner.groups.stop().await;
         if let Err(error) = self.inner.engine.close().await {
@@ -351,3 +354,25 @@ impl Cluster {
 mod cluster_test;
 #[cfg(test)]
 mod members_test;
+
+#[cfg(test)]
+mod tests {
+    use crate::client::Route;
+    use crate::client::placement::Placement;
+    use crate::error::ErrorKind;
+    use crate::testing::{TestEngine, start};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_job_that_goes_on_reading_does_not_delay_the_stop() {
+        let engine = TestEngine::new();
+        let cluster = start(&engine).await;
+        let (sender, mut errors) = tokio::sync::mpsc::channel(1);
+        cluster.inner.jobs.spawn("late reader", (cluster.metadata(), sender), |(metadata, sender), stop| async move {
+            stop.cancelled().await;
+            let read = metadata.read(Route::System, |view| Placement::read(view)).await;
+            let _sent = sender.try_send(read.err().map(|error| error.kind()));
+        });
+        cluster.stop().await;
+        assert_eq!(errors.recv().await, Some(Some(ErrorKind::Unavailable)));
+    }
+}

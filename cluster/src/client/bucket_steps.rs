@@ -267,7 +267,9 @@ pub(crate) async fn run_janitor(client: MetadataClient, stop: CancellationToken)
     // This node's own creations ended when it stopped, so the first pass includes young ones.
     let mut pending_age_min_ms = 0;
     loop {
-        if let Err(error) = client.finish_all_interrupted(pending_age_min_ms, &stop).await {
+        if let Err(error) = client.finish_all_interrupted(pending_age_min_ms, &stop).await
+            && !stop.is_cancelled()
+        {
             tracing::warn!(%error, "could not finish all interrupted creations and deletions of buckets");
         }
         pending_age_min_ms = PENDING_AGE_MIN_MS;

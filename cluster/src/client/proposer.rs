@@ -70,6 +70,7 @@ impl Proposer {
         let mut attempts = Attempts::new();
         let mut may_be_applied = false;
         loop {
+            self.routing.check_running().map_err(|stopping| with_unknown_outcome(stopping, may_be_applied))?;
             // Looked up for each attempt: the owner may have moved to another group. The request id stays the same.
             let group = self.routing.group_of(&command.change);
             let error = match self.attempt(group, &command.change, encoded.clone(), attempts.number()).await {
@@ -82,7 +83,6 @@ impl Proposer {
                 ErrorKind::OutcomeUnknown => may_be_applied = true,
                 _ => return Err(with_unknown_outcome(error, may_be_applied)),
             }
-            self.routing.check_running().map_err(|stopping| with_unknown_outcome(stopping, may_be_applied))?;
             if !attempts.next(self.routing.reaches_majority(group)).await {
                 return Err(with_unknown_outcome(error, may_be_applied));
             }

@@ -200,6 +200,7 @@ impl Reader {
     async fn view_for(&self, target: impl Fn() -> (GroupId, Option<OwnerKey>) + Send) -> Result<CurrentView> {
         let mut attempts = Attempts::new();
         loop {
+            self.routing.check_running()?;
             let (group, owner) = target();
             let error = match self.attempt(group, owner, attempts.number()).await {
                 Ok(view) => return Ok(view),
@@ -212,7 +213,6 @@ impl Reader {
             if !is_retryable {
                 return Err(error);
             }
-            self.routing.check_running()?;
             if !attempts.next(self.routing.reaches_majority(group)).await {
                 return Err(Error::caused_by(ErrorKind::Unavailable, format!("read group {}", group.0), error));
             }

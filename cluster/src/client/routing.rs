@@ -103,7 +103,8 @@ impl Routing {
         voters.is_empty() || 2 * reached > voters.len()
     }
 
-    /// Fails once this node is stopping. A call that went on retrying would keep the disk from being opened again.
+    /// Fails once this node is stopping. A call that went on would delay the stop, and keep the disk from being opened
+    /// again.
     pub fn check_running(&self) -> Result<()> {
         if self.groups.is_stopping() {
             return Err(Error::new(ErrorKind::Unavailable, format!("node {} is stopping", self.node.0)));

@@ -306,8 +306,13 @@ impl GroupSet {
         self.jobs.stop_token().is_cancelled()
     }
 
-    pub async fn stop(&self) {
+    /// Marks the node as stopping, so that it sends no more heartbeats and its reads and proposals fail.
+    pub fn begin_stop(&self) {
         self.jobs.stop_token().cancel();
+    }
+
+    pub async fn stop(&self) {
+        self.begin_stop();
         join_all(self.all().iter().map(|group| group.stop())).await;
     }
 

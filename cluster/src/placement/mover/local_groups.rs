@@ -49,6 +49,7 @@ impl LocalGroups {
             let pause = match outcome {
                 Ok(ReconcileOutcome::Done) => RETRY,
                 Ok(ReconcileOutcome::Waiting) => SPLIT_POLL_INTERVAL,
+                Err(_) if stop.is_cancelled() => return,
                 Err(error) => {
                     tracing::warn!(%error, "cannot open or retire a group; trying again");
                     RETRY
