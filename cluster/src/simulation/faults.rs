@@ -13,7 +13,7 @@ use crate::metadata::command::Change;
 use crate::metadata::membership::{NodeState, NodeUpdate};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
-use crate::metadata::volume::domains_needed;
+use crate::metadata::volume::{domains_needed, hosts_needed};
 
 /// Maximum number of members at a time.
 const NODES_MAX: usize = 7;
@@ -308,8 +308,11 @@ pub async fn shrink(world: World) {
         let is_refused = matches!(drained, Ok(Outcome::Refused(Refusal::TooFewNodes { .. }))) && !has_work_left;
         // Wait for a second refusal: at the first one, this node may not know all members yet.
         if std::mem::replace(&mut was_refused, is_refused) && is_refused {
-            let min_nodes = domains_needed(placement.volumes.values()).max(3);
-            assert_eq!(active.len(), min_nodes, "so many are needed, and no more");
+            // A cluster recodes the volumes that its hosts cannot hold. The disks of one host keep their codes.
+            let is_one_host = active.iter().all(|record| record.host == active[0].host);
+            let volumes = placement.volumes.values();
+            let for_volumes = if is_one_host { domains_needed(volumes) } else { hosts_needed(volumes) };
+            assert_eq!(active.len(), for_volumes.max(3), "so many are needed, and no more");
             return;
         }
     }
