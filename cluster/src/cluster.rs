@@ -28,7 +28,7 @@ use crate::metadata::membership::NodeState;
 use crate::peer::{AddressBook, PeerError, Peers};
 use crate::placement::mover::{GoneNodes, targets};
 use crate::placement::planner::{GroupView, NodeView};
-use crate::placement::{LoadReporter, Progress, Safety, SafetyOptions};
+use crate::placement::{Inventory, LoadReporter, Progress, Safety, SafetyOptions};
 use crate::raft::work::GroupOperations;
 use crate::raft::{Group, GroupSet, GroupStatus};
 
@@ -242,14 +242,27 @@ impl Cluster {
     pub fn safety(&self) -> Safety {
         let spaces = self.inner.data.spaces();
         let rate = self.inner.groups.repair_rate().expected(self.inner.data.repaired_bytes_per_second());
-        let options =
-            SafetyOptions { code: self.inner.code, tolerance: self.inner.tolerance, repair_bytes_per_second: rate };
         Safety::compute(
             &self.placement(),
-            options,
+            self.safety_options(rate),
             |node| self.inner.data.conditions().get(node),
             |node| spaces.get(node),
         )
+    }
+
+    /// Returns the disks and the settings, from which a change to the cluster can be planned.
+    pub fn inventory(&self) -> Inventory {
+        let spaces = self.inner.data.spaces();
+        Inventory::collect(
+            &self.placement(),
+            self.safety_options(self.inner.groups.repair_rate().expected(0)),
+            |node| self.inner.data.conditions().get(node),
+            |node| spaces.get(node),
+        )
+    }
+
+    fn safety_options(&self, repair_bytes_per_second: u64) -> SafetyOptions {
+        SafetyOptions { code: self.inner.code, tolerance: self.inner.tolerance, repair_bytes_per_second }
     }
 
     /// Returns whether groups prefer this node's disk.

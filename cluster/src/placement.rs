@@ -1,6 +1,7 @@
 //! Placement: which group owns which part of the key space, and which nodes hold which group.
 
 mod fast_disks;
+mod forecast;
 mod load;
 mod load_reporter;
 pub mod mover;
@@ -29,11 +30,12 @@ use crate::metadata::view::MetadataView;
 use crate::peer::Peers;
 use crate::raft::{Group, GroupSet};
 
+pub use forecast::{Forecast, Inventory, InventoryDisk, PlannedDisk, PlannedHost, Rebuild};
 pub use load::GroupLoad;
 pub use load_reporter::Survey;
 pub use load_reporter::{GroupReport, LoadReporter, SplitPoint};
 pub use progress::{CopyProgress, GroupProgress, Progress};
-pub use safety::{Layout, Safety, SafetyOptions};
+pub use safety::{Layout, Safety, SafetyOptions, ZoneObstacle};
 pub use volumes::takes_new_blobs;
 
 /// The components of a node that the placement jobs share. Cheap to clone.

@@ -1,7 +1,9 @@
-//! Computes how many disks and hosts may fail at this moment, what is being copied, and how much more users can store.
-//! The code is pure: the caller says which replicas work, and how much free space each disk has.
+//! Computes how many disks, hosts and zones may fail at this moment, what is being copied, and how much more users can
+//! store. The code is pure: the caller says which replicas work, and how much free space each disk has.
 //!
 //! Invariant: whenever this says N, any N can fail (docs/internals/safety.md).
+
+pub(super) mod failures;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,13 +11,18 @@ use std::fmt;
 use onggi_types::layout::{Code, Tolerance};
 
 use crate::client::placement::Placement;
-use crate::data::{Condition, DiskSpace, Incoming, ReplicaSet};
+use crate::data::{Condition, DiskSpace, Incoming};
 use crate::id::{GroupId, HostId, NodeId};
 use crate::metadata::membership::groups::majority;
-use crate::metadata::membership::{GroupRecord, HOSTS_MIN, NodeState};
+use crate::metadata::membership::{HOSTS_MIN, NodeRecord, NodeState};
 use crate::metadata::volume::{VolumeRecord, domains_missing};
 use crate::placement::planner::NodeView;
+use crate::placement::safety::failures::{DomainKind, HealthyNodes, holders_to_read, write_quorum};
+use crate::placement::volumes::{Capacity, DiskView, VolumeGoal};
 use crate::placement::{takes_new_blobs, tolerance, volumes};
+
+/// Unusable space is worth a warning from 1/N of all space on.
+const UNUSABLE_SPACE_DIVISOR: u64 = 10;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Safety {
@@ -23,11 +30,19 @@ pub struct Safety {
     pub disks_may_fail: u64,
     /// How many hosts may fail at once, whichever they are.
     pub hosts_may_fail: u64,
+    /// How many zones may fail at once, whichever they are. The hosts without a zone count as one zone.
+    pub zones_may_fail: u64,
+    /// The aims for the three figures above.
+    pub disks_to_tolerate: u64,
+    pub hosts_to_tolerate: u64,
+    pub zones_to_tolerate: u64,
     /// How many failures the cluster is meant to tolerate: of hosts if there are at least three, and otherwise of
     /// disks.
     pub failures_to_tolerate: u64,
-    /// The operator's setting asks for more than `failures_to_tolerate`.
-    pub is_tolerance_unmet: bool,
+    /// The failures that the operator's setting asks for, if the cluster is too small for them.
+    pub unmet_tolerance: Option<u64>,
+    /// Why the cluster does not aim to survive the loss of a zone, although it has several.
+    pub zone_obstacle: Option<ZoneObstacle>,
     /// There are two hosts, of which one stores nothing.
     pub has_idle_host: bool,
     /// How many more fast disks it takes to hold a majority of each user group. 0 if there is no fast disk at all.
@@ -46,10 +61,26 @@ pub struct Safety {
     pub volumes_unavailable: u64,
     /// The bytes that users can still store in large bodies.
     pub available_bytes: u64,
+    /// The free space that is left over when no more large bodies fit.
+    pub unusable_bytes: u64,
+    /// The host with the most unusable space, if so much is unusable that the operator should add disks.
+    pub oversized_host: Option<HostId>,
     /// How large bodies are stored at the moment.
     pub layout: Layout,
-    /// The data shards of the operator's code, if bodies are not stored with that code at the moment.
-    pub unused_data_shards: Option<u8>,
+    /// The operator's code, if bodies are not stored with that code at the moment.
+    pub unused_code: Option<Code>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ZoneObstacle {
+    /// Some hosts have a zone, and this one has none.
+    HostWithoutZone(HostId),
+    /// One of two zones has at least half of the voters of every group.
+    TwoZones,
+    /// The smaller zones have too few hosts or disks. This host is in the zone with the fewest.
+    SmallZone(HostId),
+    /// The format level is too low to record a tolerance for zones.
+    FormatLevel,
 }
 
 /// How a body is stored: `data` of `width` holders have the bytes themselves, and the others have copies or parity.
@@ -57,6 +88,18 @@ pub struct Safety {
 pub struct Layout {
     pub data: u64,
     pub width: u64,
+}
+
+impl Layout {
+    /// Returns whether this is the layout that the operator's code asks for.
+    fn meets(self, code: Code) -> bool {
+        let has_parity = |parity: u8| self.width >= self.data + u64::from(parity);
+        match code {
+            Code::Auto | Code::Copies => true,
+            Code::Shards { data, parity } => self.data == u64::from(data) && has_parity(parity),
+            Code::Parity(parity) => self.data > 1 && has_parity(parity),
+        }
+    }
 }
 
 impl fmt::Display for Layout {
@@ -84,25 +127,31 @@ impl Safety {
         condition: impl Fn(NodeId) -> Option<Condition>,
         space: impl Fn(NodeId) -> Option<DiskSpace>,
     ) -> Self {
-        let conditions = placement.nodes.keys().filter_map(|node| Some((*node, condition(*node)?)));
-        let healthy =
-            HealthyNodes { placement, nodes: conditions.filter(|(_, condition)| !condition.has_failed).collect() };
-        let is_up = |node: NodeId| healthy.nodes.contains_key(&node);
-        let up = |nodes: &[NodeId]| nodes.iter().copied().filter(|node| is_up(*node)).collect::<Vec<NodeId>>();
-        let spaces =
-            healthy.nodes.keys().filter_map(|node| Some((*node, healthy.share_of_free_space(*node, space(*node)?))));
-        let spaces: BTreeMap<NodeId, DiskSpace> = spaces.collect();
+        let healthy = HealthyNodes::new(placement, condition);
+        let is_up = |node: NodeId| healthy.contains(node);
+        let spaces = healthy.spaces(space);
         let members = || placement.nodes.values().filter(|record| record.state != NodeState::Removed);
+        let takes_blobs = takes_new_blobs(placement);
+        let open: Vec<&VolumeRecord> = placement.volumes.values().filter(|volume| takes_blobs(volume)).collect();
         let to_fetch = bytes_to_fetch(placement, &spaces);
-        let (layout, available_bytes) = capacity_for_users(placement, options.code, is_up, &spaces);
-        let is_unavailable =
-            |volume: &&VolumeRecord| up(&volume.holders).len() < usize::from(volume.data_shards).max(1);
+        let layout = layout_in_use(placement, &open, options.code, &healthy, &spaces);
+        let capacity = capacity_for_users(placement, options.code, &spaces);
+        let is_unavailable = |volume: &&VolumeRecord| {
+            volume.holders.iter().filter(|node| is_up(**node)).count() < holders_to_read(volume)
+        };
         let volumes_unavailable = placement.volumes.values().filter(is_unavailable).count() as u64;
+        let aim = placement.tolerance();
+        let has_several_disks = members().count() > 1;
         Self {
-            disks_may_fail: healthy.may_fail(&|node| healthy.disk_of(*node)),
-            hosts_may_fail: healthy.may_fail(&|node| Domain::Host(healthy.host_of(*node))),
-            failures_to_tolerate: if members().count() > 1 { placement.failures_to_tolerate as u64 } else { 0 },
-            is_tolerance_unmet: options.tolerance == Tolerance::Two && placement.failures_to_tolerate < 2,
+            disks_may_fail: healthy.may_fail(DomainKind::Disk, &open),
+            hosts_may_fail: healthy.may_fail(DomainKind::Host, &open),
+            zones_may_fail: healthy.may_fail(DomainKind::Zone, &open),
+            disks_to_tolerate: if has_several_disks { aim.disks.into() } else { 0 },
+            hosts_to_tolerate: aim.hosts.into(),
+            zones_to_tolerate: aim.zones.into(),
+            failures_to_tolerate: if has_several_disks { aim.failures().into() } else { 0 },
+            unmet_tolerance: unmet_tolerance(placement, options),
+            zone_obstacle: zone_obstacle(placement),
             has_idle_host: members().map(|record| record.host).collect::<BTreeSet<_>>().len() == HOSTS_MIN - 1,
             fast_disks_missing: fast_disks_missing(placement, is_up),
             hard_disks_missing: hard_disks_missing(placement, options.tolerance),
@@ -114,18 +163,56 @@ impl Safety {
                 .map_or(0, |bytes| bytes.div_ceil(options.repair_bytes_per_second.max(1))),
             domains_missing: domains_missing(placement.nodes.values(), placement.volumes.values(), is_up),
             volumes_unavailable,
-            available_bytes,
+            available_bytes: capacity.usable_bytes,
+            unusable_bytes: capacity.unusable_bytes.values().sum(),
+            oversized_host: oversized_host(placement, &capacity, &spaces),
             layout,
-            unused_data_shards: match options.code {
-                Code::Shards(data) if layout.data != u64::from(data) => Some(data),
-                _ => None,
-            },
+            unused_code: if layout.meets(options.code) { None } else { Some(options.code) },
         }
     }
 }
 
+fn unmet_tolerance(placement: &Placement, options: SafetyOptions) -> Option<u64> {
+    let wanted: u16 = match options.tolerance {
+        Tolerance::Auto | Tolerance::One => return None,
+        Tolerance::Two => 2,
+        Tolerance::Three => 3,
+    };
+    let aim = placement.tolerance();
+    // A code like MinIO's `EC:3` counts disks, however many hosts there are.
+    let tolerated = if matches!(options.code, Code::Parity(_)) { aim.disks } else { aim.failures() };
+    (tolerated < wanted).then_some(wanted.into())
+}
+
+/// Returns the nodes that are meant to hold data, up or not.
+pub(super) fn active_nodes(placement: &Placement) -> impl Iterator<Item = &NodeRecord> {
+    placement.nodes.values().filter(|record| record.state == NodeState::Active && record.weight > 0)
+}
+
+fn zone_obstacle(placement: &Placement) -> Option<ZoneObstacle> {
+    let mut zones: BTreeMap<&str, Vec<HostId>> = BTreeMap::new();
+    for record in active_nodes(placement) {
+        zones.entry(record.zone.as_str()).or_default().push(record.host);
+    }
+    let aim = placement.tolerance();
+    if zones.len() < 2 || aim.hosts == 0 || aim.zones > 0 {
+        return None;
+    }
+    if let Some(host) = zones.get("").and_then(|hosts| hosts.first()) {
+        return Some(ZoneObstacle::HostWithoutZone(*host));
+    }
+    if zones.len() == 2 {
+        return Some(ZoneObstacle::TwoZones);
+    }
+    if placement.domain_tolerance.is_none() {
+        return Some(ZoneObstacle::FormatLevel);
+    }
+    let smallest = zones.values().min_by_key(|disks| (disks.iter().collect::<BTreeSet<_>>().len(), disks.len()))?;
+    smallest.first().copied().map(ZoneObstacle::SmallZone)
+}
+
 fn hard_disks_missing(placement: &Placement, setting: Tolerance) -> u64 {
-    if setting != Tolerance::Auto || placement.failures_to_tolerate > 1 || placement.roles.is_empty() {
+    if setting != Tolerance::Auto || placement.tolerance().disks > 1 || placement.roles.is_empty() {
         return 0;
     }
     let nodes: Vec<NodeView> =
@@ -138,109 +225,15 @@ fn fast_disks_missing(placement: &Placement, is_up: impl Fn(NodeId) -> bool) -> 
     if placement.roles.is_empty() {
         return 0;
     }
-    let members = placement.nodes.values().filter(|record| record.state != NodeState::Removed);
-    let by_host = members.map(|record| record.host).collect::<BTreeSet<HostId>>().len() >= HOSTS_MIN;
-    let fast = placement.fast_nodes().filter(|node| is_up(*node)).filter_map(|node| placement.nodes.get(&node));
-    let domains: BTreeSet<u64> = fast.map(|record| if by_host { record.host.0 } else { record.node.0 }).collect();
     let owner_groups = placement.groups.values().filter(|record| record.group != GroupId::SYSTEM);
     let voters = owner_groups.map(|record| record.target.len()).max().unwrap_or(1);
-    majority(voters).saturating_sub(domains.len()) as u64
-}
-
-/// A failure domain: something that fails as a whole.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Domain {
-    Host(HostId),
-    Device(HostId, u64),
-    Directory(NodeId),
-}
-
-type DomainOf<'a> = &'a dyn Fn(&NodeId) -> Domain;
-
-/// The nodes that are up and whose disks work.
-struct HealthyNodes<'a> {
-    placement: &'a Placement,
-    nodes: BTreeMap<NodeId, Condition>,
-}
-
-impl HealthyNodes<'_> {
-    fn host_of(&self, node: NodeId) -> HostId {
-        self.placement.nodes.get(&node).map_or(HostId::from_first_node(node), |record| record.host)
+    let voters_per_host = placement.tolerance().limits(voters.saturating_sub(majority(voters))).per_host.max(1);
+    let mut by_host: BTreeMap<HostId, usize> = BTreeMap::new();
+    for record in placement.fast_nodes().filter(|node| is_up(*node)).filter_map(|node| placement.nodes.get(&node)) {
+        *by_host.entry(record.host).or_default() += 1;
     }
-
-    fn disk_of(&self, node: NodeId) -> Domain {
-        let device = self.nodes.get(&node).and_then(|condition| condition.device);
-        device.map_or(Domain::Directory(node), |device| Domain::Device(self.host_of(node), device.disk))
-    }
-
-    /// Divides the free space of a file system among its directories.
-    fn share_of_free_space(&self, node: NodeId, space: DiskSpace) -> DiskSpace {
-        let file_system = |node: NodeId| Some((self.host_of(node), self.nodes.get(&node)?.device?.file_system));
-        let Some(own) = file_system(node) else { return space };
-        let sharing = self.nodes.keys().filter(|other| file_system(**other) == Some(own)).count();
-        DiskSpace { free_bytes: space.free_bytes / sharing as u64, ..space }
-    }
-
-    fn filter_nodes(&self, nodes: &[NodeId], predicate: impl Fn(&Condition) -> bool) -> Vec<NodeId> {
-        nodes.iter().copied().filter(|node| self.nodes.get(node).is_some_and(&predicate)).collect()
-    }
-
-    /// Returns how many failure domains may fail, which is the minimum over all volumes and groups.
-    fn may_fail(&self, domain_of: DomainOf<'_>) -> u64 {
-        let volumes = self.placement.volumes.values().map(|volume| self.volume_tolerance(volume, domain_of));
-        let groups = self.placement.groups.values().map(|group| self.group_tolerance(group, domain_of));
-        volumes.chain(groups).min().unwrap_or(0)
-    }
-
-    fn volume_tolerance(&self, volume: &VolumeRecord, domain_of: DomainOf<'_>) -> u64 {
-        let to_read = usize::from(volume.data_shards).max(1);
-        let intact =
-            self.filter_nodes(&volume.holders, |condition| !condition.damaged_volumes.contains(&volume.volume));
-        let complete = self.filter_nodes(&intact, |condition| condition.is_complete);
-        // At most this many holders can have missed any one write, because every body was acknowledged by a write
-        // quorum.
-        let left_out = volume.holders.len().saturating_sub(ReplicaSet::from(volume).write_quorum());
-        tolerated_failures(&complete, to_read, domain_of).max(tolerated_failures(
-            &intact,
-            to_read + left_out,
-            domain_of,
-        ))
-    }
-
-    /// Returns how many failure domains a group can lose. A group that is moving may have its new voters already, or
-    /// need a majority of both sets.
-    fn group_tolerance(&self, group: &GroupRecord, domain_of: DomainOf<'_>) -> u64 {
-        let tolerance_of = |voters: &[NodeId]| {
-            // With an even number of voters, which only the disks of one process have, half of them can take over.
-            let needed = if voters.len().is_multiple_of(2) { voters.len() / 2 } else { majority(voters.len()) };
-            tolerated_failures(
-                &self.filter_nodes(voters, |condition| !condition.failed_groups.contains(&group.group)),
-                needed,
-                domain_of,
-            )
-        };
-        tolerance_of(&group.voters).min(tolerance_of(&group.target))
-    }
-}
-
-/// Returns how many disks or hosts (`domain_of`) may fail, whichever they are, so that `needed` of these replicas or
-/// shards are left.
-/// A disk may have two shards.
-fn tolerated_failures<FailureDomain: Ord>(
-    up: &[NodeId],
-    needed: usize,
-    domain_of: impl Fn(&NodeId) -> FailureDomain,
-) -> u64 {
-    let mut by_domain: BTreeMap<FailureDomain, usize> = BTreeMap::new();
-    up.iter().for_each(|node| *by_domain.entry(domain_of(node)).or_default() += 1);
-    let mut largest_first: Vec<usize> = by_domain.into_values().collect();
-    largest_first.sort_unstable_by(|a, b| b.cmp(a));
-    let mut left = up.len();
-    let may_fail = |shards: &usize| {
-        left = left.saturating_sub(*shards);
-        left >= needed
-    };
-    largest_first.into_iter().take_while(may_fail).count() as u64
+    let fast_voters: usize = by_host.into_values().map(|disks| disks.min(voters_per_host)).sum();
+    majority(voters).saturating_sub(fast_voters) as u64
 }
 
 /// Returns what each disk that is getting replicas has left to fetch. A replica that it has not counted yet, or that it
@@ -264,49 +257,61 @@ fn bytes_to_fetch(placement: &Placement, spaces: &BTreeMap<NodeId, DiskSpace>) -
     new_replicas.into_iter().map(left).collect()
 }
 
-/// Returns how a large body is stored at the moment (`volume_choice`), and how many bytes of such bodies fit.
-fn capacity_for_users(
+/// Returns how a large body is stored at the moment: with the widest code that has a volume to take it
+/// (`volume_choice`). In a full cluster, it is the code that would be used if there were space.
+fn layout_in_use(
     placement: &Placement,
+    open: &[&VolumeRecord],
     code: Code,
-    is_up: impl Fn(NodeId) -> bool,
+    healthy: &HealthyNodes<'_>,
     spaces: &BTreeMap<NodeId, DiskSpace>,
-) -> (Layout, u64) {
-    let takes_blobs = takes_new_blobs(placement);
-    let open = || placement.volumes.values().filter(|volume| takes_blobs(volume));
-    let layout = |volume: &VolumeRecord| {
-        let up = volume.holders.iter().filter(|node| is_up(**node)).count();
-        let needed =
-            if volume.data_shards > 0 { usize::from(volume.data_shards) + 1 } else { majority(volume.holders.len()) };
-        let is_chosen = up >= needed && volume.data_shards <= code.data_shards_max().into();
-        is_chosen.then_some(Layout { data: volume.data_shards.max(1).into(), width: up as u64 })
+) -> Layout {
+    let is_full = |node: &NodeId| spaces.get(node).is_some_and(|space| !space.takes_objects);
+    let candidate = |volume: &&VolumeRecord| {
+        let up: Vec<NodeId> = volume.holders.iter().copied().filter(|node| healthy.contains(*node)).collect();
+        if up.len() < write_quorum(volume) || volume.data_shards > u16::from(code.data_shards_max()) {
+            return None;
+        }
+        let writable = up.iter().filter(|node| !is_full(node)).count();
+        let has_space = writable >= healthy.preferred_write_quorum(volume).min(up.len());
+        Some((has_space, Layout { data: volume.data_shards.max(1).into(), width: up.len() as u64 }))
     };
     // Before there are volumes, the bytes are stored with the groups.
     let voters = placement.groups.values().map(|group| group.voters.len() as u64).min().unwrap_or(1);
-    let layout = open().filter_map(layout).max().unwrap_or(Layout { data: 1, width: voters });
-    let holders: BTreeSet<NodeId> = open().flat_map(|volume| volume.target.iter().copied()).collect();
-    let members = || placement.nodes.values().filter(|record| record.state != NodeState::Removed);
-    let by_host = members().map(|record| record.host).collect::<BTreeSet<HostId>>().len() >= HOSTS_MIN;
-    // An SSD gets volumes when the hard disks beside it fill up.
-    let hosts: BTreeSet<HostId> =
-        members().filter(|record| holders.contains(&record.node)).map(|record| record.host).collect();
-    let is_ssd = |node: NodeId| placement.roles.get(&node).is_some_and(|role| !role.is_metadata_only);
-    let mut free: BTreeMap<u64, u64> = BTreeMap::new();
-    for record in members().filter(|record| record.state == NodeState::Active) {
-        let is_reserved_ssd = is_ssd(record.node) && hosts.contains(&record.host);
-        let is_used = holders.is_empty() || holders.contains(&record.node) || is_reserved_ssd;
-        let space = spaces.get(&record.node).filter(|space| space.takes_objects && is_used);
-        *free.entry(if by_host { record.host.0 } else { record.node.0 }).or_default() +=
-            space.map_or(0, |space| space.free_bytes);
-    }
-    (layout, layout.data * capacity_of_each_holder(free.into_values().collect(), layout.width))
+    open.iter().filter_map(candidate).max().map_or(Layout { data: 1, width: voters }, |(_, layout)| layout)
 }
 
-/// Returns how many bytes each of `width` holders can store. Each byte needs space on `width` disks or hosts, so what
-/// one of them has beyond the others cannot all be used.
-fn capacity_of_each_holder(mut free: Vec<u64>, width: u64) -> u64 {
-    free.sort_unstable_by(|a, b| b.cmp(a));
-    let without = |largest: u64| free.iter().skip(largest as usize).sum::<u64>() / (width - largest);
-    (0..width).map(without).min().unwrap_or(0)
+/// Returns what the planner can make of the free space of the disks that work.
+fn capacity_for_users(placement: &Placement, code: Code, spaces: &BTreeMap<NodeId, DiskSpace>) -> Capacity {
+    let nodes: Vec<NodeView> =
+        placement.nodes.values().map(|record| NodeView::in_placement(placement, record, true)).collect();
+    let Some(home) = volumes::home_host(&nodes, placement.groups.values().map(|record| record.target.as_slice()))
+    else {
+        return Capacity { usable_bytes: 0, unusable_bytes: BTreeMap::new() };
+    };
+    let disk = |node: NodeView| {
+        let space = spaces.get(&node.node).copied();
+        DiskView { node, is_away: space.is_none(), space }
+    };
+    let disks: Vec<DiskView> = nodes.into_iter().map(disk).collect();
+    let has_domain_layouts = placement.domain_tolerance.is_some();
+    volumes::capacity(&disks, VolumeGoal { home, code, tolerance: placement.tolerance(), has_domain_layouts })
+}
+
+/// Returns the host with the most unusable space, if much is unusable. Space that is unusable only because a disk is
+/// down is no reason to add disks.
+fn oversized_host(placement: &Placement, capacity: &Capacity, spaces: &BTreeMap<NodeId, DiskSpace>) -> Option<HostId> {
+    let mut all_bytes = 0;
+    let mut unusable: BTreeMap<HostId, u64> = BTreeMap::new();
+    for record in active_nodes(placement) {
+        let space = spaces.get(&record.node)?;
+        all_bytes += space.free_bytes + space.used_bytes;
+        *unusable.entry(record.host).or_default() += capacity.unusable_bytes.get(&record.node).copied().unwrap_or(0);
+    }
+    if unusable.values().sum::<u64>() <= all_bytes / UNUSABLE_SPACE_DIVISOR {
+        return None;
+    }
+    unusable.into_iter().max_by_key(|(_, bytes)| *bytes).map(|(host, _)| host)
 }
 
 #[cfg(test)]

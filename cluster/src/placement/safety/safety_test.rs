@@ -1,11 +1,13 @@
 //! Tests that fault tolerance is computed from the working replicas, and capacity from the disks that have free space.
 
+use super::failures::tolerated_failures;
 use super::*;
 use crate::client::disk_roles::{DiskRole, Tier};
 use crate::data::Device;
 use crate::id::{GroupId, VolumeId};
-use crate::metadata::membership::NodeRecord;
+use crate::metadata::membership::GroupRecord;
 use crate::metadata::membership::partition_map::PartitionMap;
+use crate::metadata::volume::tolerance::FailureTolerance;
 
 const OPTIONS: SafetyOptions =
     SafetyOptions { code: Code::Auto, tolerance: Tolerance::Auto, repair_bytes_per_second: 10 };
@@ -65,7 +67,10 @@ fn a_majority_of_the_voters_needs_fast_disks_on_as_many_hosts() {
 #[test]
 fn the_weakest_volume_or_group_decides() {
     let may_fail = |safety: Safety| (safety.disks_may_fail, safety.hosts_may_fail, safety.volumes_unavailable);
-    assert_eq!(may_fail(safety(&[&[1, 3], &[3, 4]], &[1, 3, 4], &[])), (1, 1, 0));
+    assert_eq!(may_fail(safety(&[&[1, 3], &[3, 4], &[1, 4]], &[1, 3, 4], &[])), (1, 1, 0));
+    assert_eq!(may_fail(safety(&[&[1, 3], &[3, 4]], &[1, 3, 4], &[])), (1, 0, 0), "every write needs host 3");
+    assert_eq!(may_fail(safety(&[&[1, 3, 4]], &[1, 3], &[])), (0, 0, 0), "a voter on another host cannot take over");
+    assert_eq!(may_fail(safety(&[&[1, 3, 4]], &[1, 2, 3, 4], &[])), (1, 0, 0), "four voters need three");
     assert_eq!(may_fail(safety(&[&[1, 2], &[3, 4]], &[1, 3, 4], &[])), (1, 0, 0), "disks of one host");
     assert_eq!(may_fail(safety(&[&[1, 3], &[3, 4]], &[1], &[])), (0, 0, 0), "the names have one copy");
     assert_eq!(may_fail(safety(&[&[1, 2]], &[1, 2], &[])), (1, 0, 0), "two disks of one host");
@@ -87,44 +92,137 @@ fn a_disk_with_two_shards_counts_for_both() {
     assert_eq!(may_fail(&[10, 10, 20, 20, 30], 5), (0, 0), "two are lost");
 }
 
+/// Returns machines with these numbers of disks and these zones, whose disks are numbered from 1, and one group.
+fn machines(machines: &[(u64, &str)], tolerance: [u16; 3], voters: &[u64]) -> Placement {
+    let mut placement = placement(&[], voters);
+    placement.nodes.clear();
+    for (host, (disks, zone)) in (1..).map(HostId).zip(machines) {
+        for _ in 0..*disks {
+            let node = NodeId(placement.nodes.len() as u64 + 1);
+            let record = NodeRecord { host, zone: (*zone).to_owned(), ..crate::testing::node_record(node) };
+            placement.nodes.insert(node, record);
+        }
+    }
+    let [disks, hosts, zones] = tolerance;
+    let tolerance = FailureTolerance { disks, hosts, zones };
+    placement.failures_to_tolerate = tolerance.failures().into();
+    placement.domain_tolerance = Some(tolerance);
+    placement
+}
+
+fn add_volume(placement: &mut Placement, data_shards: u16, holders: &[u64]) {
+    let volume = VolumeId(placement.volumes.len() as u32 + 1);
+    let holders = holders.iter().copied().map(NodeId).collect();
+    placement.volumes.insert(volume, VolumeRecord::settled(volume, holders, data_shards));
+}
+
+/// Computes the safety of disks with 6 GB of free space each.
+fn without(placement: &Placement, down: &[u64]) -> Safety {
+    let condition = |node: NodeId| complete_if(!down.contains(&node.0));
+    Safety::compute(placement, OPTIONS, condition, |_| space(6_000_000_000, 0, (0, 0)))
+}
+
+fn figures(safety: Safety) -> [u64; 3] {
+    [safety.disks_may_fail, safety.hosts_may_fail, safety.zones_may_fail]
+}
+
+/// Compares sizes that the planner may have rounded.
+#[track_caller]
+fn assert_gigabytes(bytes: u64, gigabytes: u64) {
+    assert!(bytes.abs_diff(gigabytes * 1_000_000_000) < 10_000_000, "{bytes} is not {gigabytes} GB");
+}
+
+/// Returns three machines with two disks each, with 4+2 shards and three copies.
+fn three_machines(zones: [&str; 3], tolerance: [u16; 3]) -> Placement {
+    let mut placement = machines(&zones.map(|zone| (2, zone)), tolerance, &[1, 2, 3, 4, 5]);
+    add_volume(&mut placement, 0, &[1, 3, 5]);
+    add_volume(&mut placement, 4, &[1, 2, 3, 4, 5, 6]);
+    placement
+}
+
 #[test]
-fn a_disk_that_is_larger_than_the_others_cannot_be_filled() {
-    let space = |free: &[u64], width| capacity_of_each_holder(free.to_vec(), width);
-    assert_eq!((space(&[10, 10, 10, 10], 2), space(&[10, 10, 100], 2), space(&[10, 20], 1)), (20, 20, 30));
-    assert_eq!((space(&[10, 10, 10], 3), space(&[10, 10, 10, 100], 3), space(&[10], 2), space(&[], 2)), (10, 15, 0, 0));
+fn disks_hosts_and_zones_each_have_their_figure() {
+    let placement = three_machines(["a", "b", "c"], [2, 1, 1]);
+    assert_eq!(figures(without(&placement, &[])), [2, 1, 1]);
+    assert_eq!(figures(without(&placement, &[6])), [1, 0, 0]);
+    assert_eq!(figures(without(&placement, &[5, 6])), [0, 0, 0]);
+    assert_eq!(figures(without(&three_machines(["a", "a", "c"], [2, 1, 0]), &[])), [2, 1, 0]);
+    assert_eq!(figures(without(&three_machines(["", "", ""], [2, 1, 0]), &[])), [2, 1, 0]);
+}
+
+#[test]
+fn a_loss_that_writes_do_not_wait_for_is_not_promised() {
+    // Any two of five machines leave 4 shards of 4+4, but a write that waits for six may leave out two others.
+    let hosts_may_fail = |hosts: u16| {
+        let mut placement = machines(&[(2, ""); 5], [2, hosts, 0], &[1, 3, 5, 7, 9]);
+        add_volume(&mut placement, 0, &[1, 3, 5, 7, 9]);
+        add_volume(&mut placement, 4, &[1, 2, 3, 4, 5, 6, 7, 9]);
+        without(&placement, &[]).hosts_may_fail
+    };
+    assert_eq!([hosts_may_fail(1), hosts_may_fail(2)], [1, 2]);
+}
+
+#[test]
+fn zones_that_cannot_be_lost_have_a_reason() {
+    let obstacle = |zones, aim| zone_obstacle(&three_machines(zones, [2, 1, aim]));
+    assert_eq!([obstacle(["", "", ""], 0), obstacle(["a", "a", "a"], 0), obstacle(["a", "b", "c"], 1)], [None; 3]);
+    assert_eq!(obstacle(["a", "b", "a"], 0), Some(ZoneObstacle::TwoZones));
+    assert_eq!(obstacle(["a", "", "c"], 0), Some(ZoneObstacle::HostWithoutZone(HostId(2))));
+    let mut uneven = machines(&[(1, "a"), (1, "a"), (1, "b"), (1, "c"), (1, "c")], [1, 1, 0], &[1, 3, 4]);
+    assert_eq!(zone_obstacle(&uneven), Some(ZoneObstacle::SmallZone(HostId(3))));
+    uneven.domain_tolerance = None;
+    assert_eq!(zone_obstacle(&uneven), Some(ZoneObstacle::FormatLevel));
+}
+
+#[test]
+fn the_layout_is_that_of_the_widest_volume_that_takes_a_blob() {
+    let mut placement = three_machines(["", "", ""], [2, 1, 0]);
+    add_volume(&mut placement, 2, &[1, 2, 3, 4]);
+    let layout = |code, down: &[u64], full: &[u64]| {
+        let condition = |node: NodeId| complete_if(!down.contains(&node.0));
+        let space = |node: NodeId| {
+            space(9, 0, (0, 0)).map(|space| DiskSpace { takes_objects: !full.contains(&node.0), ..space })
+        };
+        Safety::compute(&placement, SafetyOptions { code, ..OPTIONS }, condition, space).layout.to_string()
+    };
+    assert_eq!(layout(Code::Auto, &[], &[]), "4+2 shards");
+    assert_eq!(layout(Code::Auto, &[6], &[]), "4+1 shards", "five shards are enough for a write");
+    assert_eq!(layout(Code::Auto, &[5, 6], &[]), "2+2 shards");
+    assert_eq!(layout(Code::Auto, &[], &[5, 6]), "2+2 shards");
+    assert_eq!(layout(Code::Auto, &[], &[1, 2, 3, 4, 5, 6]), "4+2 shards");
+    assert_eq!(layout(Code::Copies, &[], &[]), "3 copies");
 }
 
 #[test]
 fn capacity_is_counted_in_the_code_of_large_bodies() {
-    let mut placement = placement(&[&[1, 2], &[3, 4], &[1, 2, 3, 4]], &[1, 2, 3]);
-    placement.nodes.values_mut().for_each(|record| record.host = HostId(1));
-    placement.volumes.get_mut(&VolumeId(3)).unwrap().data_shards = 2;
-    let of = |code, down: &[u64]| {
-        let is_up = |node: NodeId| complete_if(!down.contains(&node.0));
-        let safety = Safety::compute(&placement, SafetyOptions { code, ..OPTIONS }, is_up, |_| space(90, 0, (0, 0)));
-        (safety.layout.data, safety.layout.width, safety.available_bytes)
-    };
-    assert_eq!(of(Code::Auto, &[]), (2, 4, 180));
-    assert_eq!(of(Code::Auto, &[4]), (2, 3, 180), "three shards are enough for a write");
-    assert_eq!(of(Code::Copies, &[4]), (1, 2, 135));
+    let placement = three_machines(["", "", ""], [2, 1, 0]);
+    assert_gigabytes(without(&placement, &[]).available_bytes, 24);
+    let copies = SafetyOptions { code: Code::Copies, ..OPTIONS };
+    let safety = Safety::compute(&placement, copies, |_| complete_if(true), |_| space(6_000_000_000, 0, (0, 0)));
+    assert_gigabytes(safety.available_bytes, 12);
 }
 
 #[test]
-fn the_disks_of_a_host_are_one_place_and_a_disk_without_volumes_is_none() {
-    let of = |volumes: &[&[u64]]| safety(volumes, &[1, 3, 4], &[]).available_bytes;
-    assert_eq!((of(&[&[1, 3, 4], &[2, 3, 4]]), of(&[&[1, 3], &[2, 4]]), of(&[&[1, 3]])), (10, 20, 10));
+fn a_host_that_is_larger_than_the_others_cannot_be_filled() {
+    let placement = machines(&[(2, ""), (12, ""), (2, "")], [2, 1, 0], &[1, 2, 3, 4, 15]);
+    let safety = without(&placement, &[]);
+    assert!(safety.unusable_bytes >= 47_000_000_000, "{safety:?}");
+    assert_eq!(safety.oversized_host, Some(HostId(2)));
+    assert_eq!(without(&placement, &[1]).oversized_host, None, "the size of a disk is unknown");
+    assert_eq!(without(&three_machines(["", "", ""], [2, 1, 0]), &[]).oversized_host, None);
 }
 
 #[test]
 fn a_detected_ssd_without_volumes_counts_as_capacity_and_one_with_volumes_costs_no_space() {
     let with = |is_metadata_only: bool, volumes: &[&[u64]]| {
-        let mut placement = placement(volumes, &[1, 3, 4]);
+        let mut placement = machines(&[(3, "")], [1, 0, 0], &[1, 2, 3]);
+        volumes.iter().for_each(|holders| add_volume(&mut placement, 0, holders));
         placement.roles = [(NodeId(2), DiskRole { tier: Tier::Fast, is_metadata_only })].into();
-        let free = |node: NodeId| space(if node.0 == 3 { 100 } else { 10 }, 0, (0, 0));
-        (Safety::compute(&placement, OPTIONS, |_| complete_if(true), free).available_bytes, placement.metadata_disks())
+        let gigabytes = (without(&placement, &[]).available_bytes + 10_000_000) / 1_000_000_000;
+        (gigabytes, placement.metadata_disks())
     };
-    assert_eq!([with(false, &[&[1, 3]]), with(true, &[&[1, 3]])], [(20, vec![NodeId(2)]), (10, vec![NodeId(2)])]);
-    assert_eq!(with(false, &[&[1, 3], &[2, 3]]), (20, vec![]));
+    assert_eq!([with(false, &[&[1, 3]]), with(true, &[&[1, 3]])], [(9, vec![NodeId(2)]), (6, vec![NodeId(2)])]);
+    assert_eq!(with(false, &[&[1, 3], &[2, 3]]), (9, vec![]));
 }
 
 #[test]
@@ -151,12 +249,13 @@ fn safety_of_six_disks(change: impl Fn(u64, &mut Condition)) -> Safety {
     placement.volumes.get_mut(&VolumeId(2)).unwrap().data_shards = 3;
     let record = |node| (NodeId(node), NodeRecord { host: HostId(1), ..crate::testing::node_record(NodeId(node)) });
     placement.nodes = (1..=6).map(record).collect();
+    placement.failures_to_tolerate = 2;
     let condition = |node: NodeId| {
         let mut condition = complete_if(true)?;
         change(node.0, &mut condition);
         Some(condition)
     };
-    Safety::compute(&placement, OPTIONS, condition, |_| space(600, 0, (0, 0)))
+    Safety::compute(&placement, OPTIONS, condition, |_| space(600_000_000, 0, (0, 0)))
 }
 
 #[test]
@@ -189,9 +288,9 @@ fn directories_on_one_device_fail_together_and_share_their_space() {
             let (disk, file_system) = device(node);
             condition.device = Some(Device { disk, file_system });
         });
-        (safety.disks_may_fail, safety.available_bytes)
+        (safety.disks_may_fail, (safety.available_bytes + 5_000_000) / 10_000_000)
     };
-    assert_eq!(on(|node| (node, node)), (2, 2160));
-    assert_eq!(on(|node| (node % 3, node)), (1, 2160), "two partitions of each disk");
-    assert_eq!(on(|_| (1, 1)), (0, 360));
+    assert_eq!(on(|node| (node, node)), (2, 216));
+    assert_eq!(on(|node| (node % 3, node)), (1, 216), "two partitions of each disk");
+    assert_eq!(on(|_| (1, 1)), (0, 36));
 }

@@ -1,0 +1,209 @@
+//! Counts the disks, hosts and zones that may fail, from the replicas that work. The code is pure.
+//!
+//! Invariant: after any N failures of one kind, every group has a quorum, every acknowledged blob can be read, and a
+//! new blob finds a volume (docs/internals/safety.md).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::client::placement::Placement;
+use crate::data::{Condition, DiskSpace, ReplicaSet};
+use crate::id::{HostId, NodeId};
+use crate::metadata::membership::GroupRecord;
+use crate::metadata::membership::groups::majority;
+use crate::metadata::volume::VolumeRecord;
+use crate::metadata::volume::tolerance::FailureTolerance;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DomainKind {
+    Disk,
+    Host,
+    Zone,
+}
+
+/// A failure domain: something that fails as a whole.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Domain<'a> {
+    Zone(&'a str),
+    Host(HostId),
+    Device(HostId, u64),
+    Directory(NodeId),
+}
+
+/// The nodes that are up and whose disks work.
+pub struct HealthyNodes<'a> {
+    placement: &'a Placement,
+    tolerance: FailureTolerance,
+    nodes: BTreeMap<NodeId, Condition>,
+}
+
+impl<'a> HealthyNodes<'a> {
+    pub fn new(placement: &'a Placement, condition: impl Fn(NodeId) -> Option<Condition>) -> Self {
+        let conditions = placement.nodes.keys().filter_map(|node| Some((*node, condition(*node)?)));
+        let nodes = conditions.filter(|(_, condition)| !condition.has_failed).collect();
+        Self { placement, tolerance: placement.tolerance(), nodes }
+    }
+
+    pub(super) fn contains(&self, node: NodeId) -> bool {
+        self.nodes.contains_key(&node)
+    }
+
+    /// Returns the space of each healthy node whose space is known.
+    pub fn spaces(&self, space: impl Fn(NodeId) -> Option<DiskSpace>) -> BTreeMap<NodeId, DiskSpace> {
+        self.nodes.keys().filter_map(|node| Some((*node, self.share_of_free_space(*node, space(*node)?)))).collect()
+    }
+
+    /// Divides the free space of a file system among its directories.
+    fn share_of_free_space(&self, node: NodeId, space: DiskSpace) -> DiskSpace {
+        let file_system = |node: NodeId| Some((self.host_of(node), self.nodes.get(&node)?.device?.file_system));
+        let Some(own) = file_system(node) else { return space };
+        let sharing = self.nodes.keys().filter(|other| file_system(**other) == Some(own)).count();
+        DiskSpace { free_bytes: space.free_bytes / sharing as u64, ..space }
+    }
+
+    /// Returns how many holders a write to the volume waits for while all of them are up.
+    pub(super) fn preferred_write_quorum(&self, volume: &VolumeRecord) -> usize {
+        let worst_loss = self.tolerance.worst_loss(&self.placement.locations(&volume.holders));
+        (holders_to_read(volume) + worst_loss).min(volume.holders.len()).max(write_quorum(volume))
+    }
+
+    /// Returns how many failure domains may fail, which is the minimum over all volumes and groups. `open` are the
+    /// volumes that take new blobs.
+    pub(super) fn may_fail(&self, kind: DomainKind, open: &[&VolumeRecord]) -> u64 {
+        let volumes = self.placement.volumes.values().map(|volume| self.volume_tolerance(volume, kind));
+        let new_blobs = open.iter().map(|volume| self.new_blob_tolerance(volume, kind));
+        let groups = self.placement.groups.values().map(|group| self.group_tolerance(group, kind));
+        let readable = volumes.chain(new_blobs).chain(groups).min().unwrap_or(0);
+        // The planner replaces the volumes of a failed disk within seconds. After the loss of a host or a zone, it may
+        // be suspended or find no place, so the volumes that exist must do.
+        if kind == DomainKind::Disk || self.placement.volumes.is_empty() {
+            return readable;
+        }
+        // Blobs of every size can go to a replicated volume, and small blobs can go to no other.
+        let replicated = open.iter().filter(|volume| volume.data_shards == 0);
+        let quorums: Vec<Quorum<'_>> = replicated
+            .map(|volume| {
+                let up = volume.holders.iter().filter(|node| self.contains(**node));
+                Quorum { holders: up.map(|node| self.domain_of(*node, kind)).collect(), needed: write_quorum(volume) }
+            })
+            .collect();
+        (1..=readable).take_while(|failures| !can_break_all(&quorums, &mut Vec::new(), *failures)).count() as u64
+    }
+
+    fn host_of(&self, node: NodeId) -> HostId {
+        self.placement.nodes.get(&node).map_or(HostId::from_first_node(node), |record| record.host)
+    }
+
+    fn domain_of(&self, node: NodeId, kind: DomainKind) -> Domain<'a> {
+        match kind {
+            DomainKind::Disk => {
+                let device = self.nodes.get(&node).and_then(|condition| condition.device);
+                device.map_or(Domain::Directory(node), |device| Domain::Device(self.host_of(node), device.disk))
+            }
+            DomainKind::Host => Domain::Host(self.host_of(node)),
+            DomainKind::Zone => Domain::Zone(self.placement.nodes.get(&node).map_or("", |record| record.zone.as_str())),
+        }
+    }
+
+    fn filter_nodes(&self, nodes: &[NodeId], predicate: impl Fn(&Condition) -> bool) -> Vec<NodeId> {
+        nodes.iter().copied().filter(|node| self.nodes.get(node).is_some_and(&predicate)).collect()
+    }
+
+    fn tolerated(&self, up: &[NodeId], needed: usize, kind: DomainKind) -> u64 {
+        tolerated_failures(up, needed, |node| self.domain_of(*node, kind))
+    }
+
+    fn volume_tolerance(&self, volume: &VolumeRecord, kind: DomainKind) -> u64 {
+        let to_read = holders_to_read(volume);
+        let intact =
+            self.filter_nodes(&volume.holders, |condition| !condition.damaged_volumes.contains(&volume.volume));
+        let complete = self.filter_nodes(&intact, |condition| condition.is_complete);
+        // At most this many holders can have missed any one write, because every body was acknowledged by a write
+        // quorum.
+        let left_out = volume.holders.len().saturating_sub(write_quorum(volume));
+        self.tolerated(&complete, to_read, kind).max(self.tolerated(&intact, to_read + left_out, kind))
+    }
+
+    /// Returns how many failures a blob survives at the moment of its acknowledgement, when its slowest holders may
+    /// still lack it. A write waits for enough holders for the recorded tolerance, but not for the further failures
+    /// that a wide placement happens to survive.
+    fn new_blob_tolerance(&self, volume: &VolumeRecord, kind: DomainKind) -> u64 {
+        let aim = match kind {
+            DomainKind::Disk => self.tolerance.disks,
+            DomainKind::Host => self.tolerance.hosts,
+            DomainKind::Zone => self.tolerance.zones,
+        };
+        let up = self.filter_nodes(&volume.holders, |_| true);
+        let not_awaited = up.len().saturating_sub(self.preferred_write_quorum(volume));
+        self.tolerated(&up, holders_to_read(volume) + not_awaited, kind).max(aim.into())
+    }
+
+    /// Returns how many failure domains a group can lose. A group that is moving may have its new voters already, or
+    /// need a majority of both sets.
+    fn group_tolerance(&self, group: &GroupRecord, kind: DomainKind) -> u64 {
+        let tolerance_of = |voters: &[NodeId]| {
+            // One of two voters, or two of four, can take over, but only if all are disks of one process.
+            let hosts: BTreeSet<HostId> = voters.iter().map(|node| self.host_of(*node)).collect();
+            let can_take_over = matches!(voters.len(), 2 | 4) && hosts.len() == 1;
+            let needed = if can_take_over { voters.len() / 2 } else { majority(voters.len()) };
+            let working = self.filter_nodes(voters, |condition| !condition.failed_groups.contains(&group.group));
+            self.tolerated(&working, needed, kind)
+        };
+        tolerance_of(&group.voters).min(tolerance_of(&group.target))
+    }
+}
+
+pub(super) fn holders_to_read(volume: &VolumeRecord) -> usize {
+    usize::from(volume.data_shards).max(1)
+}
+
+pub(super) fn write_quorum(volume: &VolumeRecord) -> usize {
+    ReplicaSet::from(volume).write_quorum()
+}
+
+/// The domain of each holder of a volume that is up, and how many holders a write needs.
+struct Quorum<'a> {
+    holders: Vec<Domain<'a>>,
+    needed: usize,
+}
+
+/// Returns whether `failures` more domains beside `failed` can leave every volume without a write quorum. One of them
+/// must hold the first volume that still has a quorum, so the search tries only the few domains of that volume.
+fn can_break_all<'a>(quorums: &[Quorum<'a>], failed: &mut Vec<Domain<'a>>, failures: u64) -> bool {
+    let is_intact =
+        |quorum: &&Quorum<'a>| quorum.holders.iter().filter(|domain| !failed.contains(domain)).count() >= quorum.needed;
+    let Some(intact) = quorums.iter().find(is_intact) else { return true };
+    if failures == 0 {
+        return false;
+    }
+    for domain in &intact.holders {
+        if failed.contains(domain) {
+            continue;
+        }
+        failed.push(*domain);
+        let is_broken = can_break_all(quorums, failed, failures - 1);
+        failed.pop();
+        if is_broken {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns how many failure domains may fail, whichever they are, so that `needed` of these replicas or shards are
+/// left. A disk may have two shards.
+pub(super) fn tolerated_failures<FailureDomain: Ord>(
+    up: &[NodeId],
+    needed: usize,
+    domain_of: impl Fn(&NodeId) -> FailureDomain,
+) -> u64 {
+    let mut by_domain: BTreeMap<FailureDomain, usize> = BTreeMap::new();
+    up.iter().for_each(|node| *by_domain.entry(domain_of(node)).or_default() += 1);
+    let mut largest_first: Vec<usize> = by_domain.into_values().collect();
+    largest_first.sort_unstable_by(|a, b| b.cmp(a));
+    let mut left = up.len();
+    let may_fail = |shards: &usize| {
+        left = left.saturating_sub(*shards);
+        left >= needed
+    };
+    largest_first.into_iter().take_while(may_fail).count() as u64
+}
