@@ -18,6 +18,7 @@ mod master_key;
 mod node;
 mod notification_target;
 mod outbox;
+mod plan;
 mod recover;
 mod region;
 mod scrub;

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 
 use crate::cli::{
     apply, bucket, clock, cluster, encryption_key, group, key, ldap, limit, lost, mail, master_key, node,
-    notification_target, region, scrub, space, status, team, token, trace, user,
+    notification_target, plan, region, scrub, space, status, team, token, trace, user,
 };
 use onggi_cli_support::connection::ConnectionArguments;
 use onggi_cli_support::https::{AdminClient, working_data_dir};
@@ -63,6 +63,9 @@ enum Noun {
     /// Show the state of the cluster
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
+    /// Show the usable space, what may fail and the time of a rebuild, for a new cluster or for a change to the running
+    /// one. It changes nothing
+    Plan(plan::PlanArguments),
     /// List and split Raft groups, each of which stores the metadata of a range of users
     #[command(subcommand)]
     Group(group::GroupCommand),
@@ -106,6 +109,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
         // These commands run before the client is created, because they do not all need a cluster.
         Noun::Backup(command) => return onggi_backup::run(&connection, command).await,
         Noun::RemoveMinioFiles(arguments) => return onggi_minio::remove_files(&arguments, connection.json),
+        Noun::Plan(arguments) => return plan::run(&connection, arguments).await,
         noun => noun,
     };
     let client = AdminClient::new(&connection)?;
@@ -134,7 +138,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
         Noun::MasterKey(command) => master_key::run(&client, command, json).await,
         Noun::Clock(command) => clock::run(&client, command, json).await,
         Noun::Trace(arguments) => trace::run(&client, arguments, json).await,
-        Noun::Ca | Noun::Backup(_) | Noun::RemoveMinioFiles(_) => Ok(()),
+        Noun::Ca | Noun::Backup(_) | Noun::RemoveMinioFiles(_) | Noun::Plan(_) => Ok(()),
     }
 }
 

@@ -25,7 +25,7 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
         ("up", format!("{} s", status.uptime_seconds)),
         ("data", data(&status)),
         ("free", free(&status)),
-        ("room", format!("{} more for users, as {}", output::bytes(status.safety.room_bytes), status.safety.code)),
+        ("room", room(&status)),
         ("safety", safety(&status)),
         ("groups", format!("{}, {led} led by this disk", status.groups.len())),
         ("chunks", format!("{} in {}", status.chunks.chunks, counted(status.chunks.extents, "extent", "extents"))),
@@ -111,19 +111,24 @@ fn free(status: &Status) -> String {
     }
 }
 
+fn room(status: &Status) -> String {
+    let safety = &status.safety;
+    let mut text = format!("{} more for users, as {}", output::bytes(safety.room_bytes), safety.code);
+    // Disks of one size still differ a little in their free space.
+    if safety.unusable_bytes > safety.room_bytes / 100 {
+        text.push_str(&format!("; {} of the free space cannot be used", output::bytes(safety.unusable_bytes)));
+    }
+    text
+}
+
 fn safety(status: &Status) -> String {
     let safety = &status.safety;
-    let mut text = match (safety.disks_may_fail, safety.hosts_may_fail) {
-        (0, _) => "Does not survive the loss of a disk".to_string(),
-        (disks, 0) => format!("Survives the loss of {}", counted(disks, "disk", "disks")),
-        (disks, hosts) => format!(
-            "Survives the loss of {} or {}",
-            counted(disks, "disk", "disks"),
-            counted(hosts, "machine", "machines")
-        ),
+    let mut text = match safety.survived_losses() {
+        Some(losses) => format!("Survives the loss of {losses}"),
+        None => "Does not survive the loss of a disk".to_string(),
     };
-    if safety.disks_may_fail < safety.failures_to_tolerate {
-        text.push_str(&format!(" (the aim is {})", safety.failures_to_tolerate));
+    if let Some(aim) = safety.missed_aim() {
+        text.push_str(&format!(" (the aim is {aim})"));
     }
     if safety.volumes_away > 0 {
         text.push_str(&format!(

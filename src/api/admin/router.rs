@@ -102,6 +102,8 @@ pub trait System: Send + Sync + 'static {
     fn confirm_clock(&self) -> std::result::Result<u64, String>;
     /// Returns the service that reports the size of groups and splits them. `None` if no disk is in service.
     fn load_reporter(&self) -> Option<LoadReporter>;
+    /// Returns the disks of the cluster with their sizes. `None` if no disk is in service.
+    fn inventory(&self) -> Option<onggi_cluster::placement::Inventory>;
     fn node(&self) -> NodeId;
     /// Returns the data that is still to be copied to complete all moves of groups.
     fn progress(&self) -> BoxFuture<'_, onggi_cluster::Result<Progress>>;

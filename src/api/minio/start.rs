@@ -248,7 +248,14 @@ fn configure_host_list(
     settings.set("the list of hosts", "cluster.peer_listen", SocketAddr::new(s3.ip(), port));
     settings.set("the list of hosts", "cluster.peer_advertise", format!("{}:{port}", multi_host.own_name));
     let hosts_may_fail = environment.hosts_may_fail(multi_host.list.origins.len(), multi_host.disks_max, settings)?;
-    Ok(if onggi_variable("ONGGI_STORAGE_FAILURES_TO_TOLERATE") == Some("1") { 1 } else { hosts_may_fail })
+    // Onggi's own variable takes precedence, and the start must not wait for more than it asks for.
+    Ok(match onggi_variable("ONGGI_STORAGE_FAILURES_TO_TOLERATE") {
+        None => hosts_may_fail,
+        Some(failures) => {
+            let by_default = if multi_host.list.origins.len() >= 6 { 2 } else { 1 };
+            hosts_may_fail.min(failures.parse().unwrap_or(by_default))
+        }
+    })
 }
 
 fn data_dir(directory: &Path) -> Result<String> {

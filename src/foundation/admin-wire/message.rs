@@ -31,7 +31,7 @@ use crate::audit::audited;
 pub use cluster::{
     ClusterGroup, ClusterStatus, Copy, CreateToken, CreatedToken, Moves, Node, Nodes, Token, Tokens, UpdateNode,
 };
-pub use cluster::{GroupSplit, OwnersGroup, OwnersGroups, SplitBy, SplitGroup};
+pub use cluster::{GroupSplit, Inventory, InventoryDisk, OwnersGroup, OwnersGroups, SplitBy, SplitGroup};
 pub use rate_limit::{RateLimit, RateLimitKind, RateLimits, SetRateLimit};
 pub use region::{
     AccountProblems, Accounts, AccountsDirection, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region,
@@ -43,7 +43,7 @@ pub use region::{
     RegionDrives, Resync, SendAgain, SentAgain,
 };
 pub use setup::{AppliedSetup, ApplySetup};
-pub use status::{Chunks, DiskState, Group, LocalDisk, Repair, Safety, Scrub, Status, Sweep};
+pub use status::{Chunks, DiskState, Group, LocalDisk, Repair, Safety, Scrub, Status, Sweep, describe_losses};
 pub use team::{AddTeamMember, CreateTeam, Team, TeamMember, TeamMembers, Teams};
 
 /// A new user.

@@ -29,8 +29,8 @@ section! {
         /// for each machine, like `10.0.0.1:9002=10.7.0.1:9002`. The setting is ignored once the cluster has recorded
         /// this machine's new address.
         new_addresses: Vec<AddressChange> = Vec::new();
-        /// Failure domain of this machine, such as a rack or a room. Copies of data are distributed across zones. A
-        /// zone in the join token takes precedence.
+        /// Failure domain of this machine, such as a rack or a room. With three zones or more, data is placed so that
+        /// any one zone may fail. A zone in the join token takes precedence.
         zone: String = String::new(), flag "--zone";
         /// Share of the data that each disk of this machine stores, relative to other disks; 100 is normal.
         weight: NonZeroU32 = NonZeroU32::MIN.saturating_add(99);

@@ -95,8 +95,11 @@ impl Setting for NonZeroU32 {
 impl Setting for Code {
     fn parse(text: &str) -> Result<Self, String> {
         let text = text.replace(' ', "").to_ascii_lowercase();
-        let mut known = [Self::Auto, Self::Copies].into_iter().chain(Self::DATA_SHARDS.map(Self::Shards));
-        let expected = "expected `auto`, `copies`, or data and parity shards from `2+2` to `8+2`";
+        let with_parity =
+            |parity| Self::DATA_SHARDS.map(move |data| Self::Shards { data, parity }).chain([Self::Parity(parity)]);
+        let mut known = [Self::Auto, Self::Copies].into_iter().chain(Self::PARITY_SHARDS.flat_map(with_parity));
+        let expected = "expected `auto`, `copies`, data and parity shards from `2+2` to `12+4`, or only the parity \
+                        shards from `auto+2` to `auto+4`";
         known.find(|code| code.text() == text).ok_or_else(|| expected.into())
     }
 
@@ -104,7 +107,8 @@ impl Setting for Code {
         match self {
             Self::Auto => "auto".into(),
             Self::Copies => "copies".into(),
-            Self::Shards(data) => format!("{data}+2"),
+            Self::Shards { data, parity } => format!("{data}+{parity}"),
+            Self::Parity(parity) => format!("auto+{parity}"),
         }
     }
 }
@@ -128,8 +132,8 @@ impl Setting for SpreadBuckets {
 
 impl Setting for Tolerance {
     fn parse(text: &str) -> Result<Self, String> {
-        let mut known = [Self::Auto, Self::One, Self::Two].into_iter();
-        known.find(|known| known.text().eq_ignore_ascii_case(text)).ok_or_else(|| "expected `auto`, 1 or 2".into())
+        let mut known = [Self::Auto, Self::One, Self::Two, Self::Three].into_iter();
+        known.find(|known| known.text().eq_ignore_ascii_case(text)).ok_or_else(|| "expected `auto`, 1, 2 or 3".into())
     }
 
     fn text(&self) -> String {
@@ -137,6 +141,7 @@ impl Setting for Tolerance {
             Self::Auto => "auto",
             Self::One => "1",
             Self::Two => "2",
+            Self::Three => "3",
         }
         .into()
     }
@@ -323,6 +328,17 @@ mod tests {
             assert_eq!(Duration::parse(text), Duration::parse("7d"), "{text}");
         }
         assert!(Duration::parse("6M").is_err());
+    }
+
+    #[test]
+    fn codes_have_two_to_four_parity_shards() {
+        comes_back("2+2", Code::Shards { data: 2, parity: 2 });
+        comes_back("12+4", Code::Shards { data: 12, parity: 4 });
+        comes_back("auto+3", Code::Parity(3));
+        comes_back("3", Tolerance::Three);
+        for text in ["1+2", "13+2", "4+1", "8+5", "auto+1", "auto+5"] {
+            assert!(Code::parse(text).is_err(), "{text}");
+        }
     }
 
     fn comes_back<T: Setting + PartialEq + std::fmt::Debug>(text: &str, value: T) {

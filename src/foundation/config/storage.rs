@@ -27,13 +27,16 @@ section! {
         inline_bytes_max: ByteSize = ByteSize::kib(32);
         /// Size of the chunks that larger objects and parts are split into.
         chunk_bytes: ByteSize = ByteSize::mib(4);
-        /// How many machines, or disks of the only machine, may be lost at once: 1, 2, or `auto`. `auto` means 2 if
-        /// there are at least six of them, or if `code` is set to an erasure code that fits. Two or more SSDs beside
-        /// hard disks do not count towards the six. The value 2 needs four disks or five machines. Use the same value
-        /// on all machines.
+        /// How many machines, and how many disks, may be lost at once: 1, 2, 3, or `auto`. `auto` means one machine from
+        /// three machines on and two from six on, and two disks if there are six disks or if `code` is set to an erasure
+        /// code that fits. Two or more SSDs beside hard disks do not count towards the six. The value 2 needs five
+        /// machines, or four disks in a single machine, and the value 3 needs seven of either. A cluster with fewer
+        /// machines applies the value to its disks. Use the same value on all machines.
         failures_to_tolerate: Tolerance = Tolerance::Auto;
-        /// How large objects are protected: `auto` (by the number of disks or machines), `copies`, or data and parity
-        /// shards from `2+2` to `8+2`, which need as many disks or machines. Use the same value on all machines.
+        /// How large objects are protected: `auto` (by the disks, machines and zones), `copies`, data and parity shards
+        /// from `2+2` to `12+4`, or `auto+2` to `auto+4` for that many parity shards and as many data shards as fit. Each
+        /// shard needs a disk of its own, and the machines that may fail hold no more shards than the parity.
+        /// `onggi admin plan` shows what fits. Use the same value on all machines.
         code: Code = Code::Auto;
         /// Detect the device of each data directory. The status then counts directories on one device as one disk and
         /// their free space once, and distinguishes SSDs from hard disks. If off, each directory counts as a disk,
@@ -86,7 +89,7 @@ section! {
         if !(ByteSize::kib(64)..=ByteSize::mib(64)).contains(&storage.chunk_bytes) {
             problems.push("`storage.chunk_bytes` must be between 64KiB and 64MiB".into());
         }
-        if let Code::Shards(data) = storage.code && storage.chunk_bytes < ByteSize::kib(64 * u64::from(data)) {
+        if let Code::Shards { data, .. } = storage.code && storage.chunk_bytes < ByteSize::kib(64 * u64::from(data)) {
             problems.push("`storage.chunk_bytes` must be at least 64KiB for each data shard of `storage.code`".into());
         }
         if storage.extent_bytes_max < ByteSize(2 * storage.chunk_bytes.0) {

@@ -12,6 +12,7 @@ mod status;
 
 pub use startup::first_start::VARIABLE as MASTER_KEY_VARIABLE;
 pub use startup::identity::load_identity;
+pub use status::warnings::layout_warnings;
 
 use std::io::{IsTerminal, Write};
 use std::net::SocketAddr;

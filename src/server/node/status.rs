@@ -8,4 +8,4 @@ pub(crate) mod host_reports;
 pub(crate) mod job_failures;
 pub(crate) mod system;
 pub(crate) mod waiting;
-mod warnings;
+pub mod warnings;

@@ -12,6 +12,7 @@ use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::membership::{GroupRecord, JoinTokenRecord, NodeRecord, NodeState, NodeUpdate};
 use onggi_cluster::metadata::volume::domains_missing;
 use onggi_cluster::placement::{CopyProgress, GroupProgress, Progress};
+use onggi_config::setting::Setting;
 use onggi_services::ErrorKind;
 use onggi_services::cluster::Layout;
 use onggi_web_middleware::routes;
@@ -19,7 +20,8 @@ use onggi_web_middleware::routes;
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::{
-    ClusterGroup, ClusterStatus, Copy, CreateToken, CreatedToken, Moves, Node, Nodes, Token, Tokens, UpdateNode,
+    ClusterGroup, ClusterStatus, Copy, CreateToken, CreatedToken, Inventory, InventoryDisk, Moves, Node, Nodes, Token,
+    Tokens, UpdateNode,
 };
 use crate::operations::{Subject, wire};
 
@@ -36,6 +38,7 @@ pub fn subject() -> Subject {
             routes!(cluster_status),
             routes!(list_nodes),
             routes!(update_node),
+            routes!(get_inventory),
             routes!(list_tokens, create_token),
             routes!(revoke_token),
         ],
@@ -116,6 +119,26 @@ pub async fn list_nodes(State(api): State<AdminApi>) -> Result<Json<Nodes>> {
     let layout = api.services.cluster.layout().await?;
     let progress = api.progress().await?;
     Ok(Json(Nodes { nodes: nodes(&layout, &progress, |node| api.system.is_up(node)) }))
+}
+
+/// List the sizes of the disks, and the settings that decide how data is placed
+#[utoipa::path(get, path = "/inventory", responses((status = 200, body = Inventory)))]
+pub async fn get_inventory(State(api): State<AdminApi>) -> Result<Json<Inventory>> {
+    let inventory = api.system.inventory().ok_or_else(|| AdminError::unavailable("no disk is in service"))?;
+    let disks = inventory.disks.into_iter().map(|disk| InventoryDisk {
+        id: disk.node.0,
+        host: disk.host.0,
+        zone: disk.zone,
+        kind: disk.kind.name().to_owned(),
+        bytes: disk.bytes,
+    });
+    Ok(Json(Inventory {
+        disks: disks.collect(),
+        stored_bytes: inventory.stored_bytes,
+        code: inventory.options.code.text(),
+        failures_to_tolerate: inventory.options.tolerance.text(),
+        repair_bytes_per_second: inventory.options.repair_bytes_per_second,
+    }))
 }
 
 const LIFETIME_DEFAULT: Duration = Duration::from_secs(60 * 60);

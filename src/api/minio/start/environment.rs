@@ -10,8 +10,10 @@ use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use onggi_admin::root_credentials::{ACCESS_KEY_VARIABLE, SECRET_KEY_VARIABLE};
+use onggi_cluster::Code;
 use onggi_cluster::metadata::named_key::is_key_name;
 use onggi_cluster::metadata::notification::is_target_name;
+use onggi_cluster::metadata::volume::tolerance::FAILURES_MAX;
 use onggi_formats::text;
 use onggi_minio_data::Secrets;
 use onggi_services::{KeyPair, Secret};
@@ -22,6 +24,7 @@ use crate::setup::{DEFAULT_CREDENTIAL, NewBucket, Setup, Webhook};
 use crate::start::Settings;
 
 const PARITY: &str = "MINIO_STORAGE_CLASS_STANDARD";
+const PARITY_MAX: usize = *Code::PARITY_SHARDS.end() as usize;
 
 /// Prefixes of variables that make no difference to Onggi, and are ignored silently.
 const HARMLESS: [&str; 9] = [
@@ -60,6 +63,8 @@ pub struct Environment {
     minio_root: Option<(String, String)>,
     root: Option<KeyPair>,
     kms_key: Option<String>,
+    /// What the translation of a variable has left out.
+    warnings: Vec<String>,
 }
 
 impl Environment {
@@ -73,6 +78,7 @@ impl Environment {
             minio_root: None,
             root: None,
             kms_key: None,
+            warnings: Vec::new(),
         };
         if let Some(path) = environment.take("MINIO_CONFIG_ENV_FILE") {
             let text = read(Path::new(&path)).context("MINIO_CONFIG_ENV_FILE")?;
@@ -219,17 +225,25 @@ impl Environment {
         self.take(PARITY).map(|class| parse(class).with_context(|| format!("{PARITY} must be EC:N"))).transpose()
     }
 
-    /// Returns how many hosts may fail: Onggi's default for this number of hosts, or more if MinIO's parity covers more
-    /// hosts with `disks` disks each.
+    /// Translates MinIO's parity for `hosts` hosts with `disks` disks each. Returns how many hosts may fail: Onggi's
+    /// default for this number of hosts, or more if the parity covers more hosts.
     pub fn hosts_may_fail(&mut self, hosts: usize, disks: usize, settings: &mut Settings) -> Result<u64> {
-        match (self.given_parity()?.unwrap_or(0) / disks).min((hosts - 1) / 2) {
-            0 | 1 => Ok(if hosts >= 6 { 2 } else { 1 }),
-            2 => {
-                settings.set(PARITY, "storage.failures_to_tolerate", 2);
-                Ok(2)
-            }
-            _ => bail!("{PARITY}: Onggi survives the loss of two hosts at once, not more. Remove it to accept that"),
+        // The parity counts disks. Onggi's defaults survive two disks wherever the hosts have several.
+        let parity = self.given_parity()?.unwrap_or(0);
+        let hosts_max = (hosts - 1) / 2;
+        let covered_hosts = (parity / disks).min(hosts_max);
+        ensure!(
+            covered_hosts <= FAILURES_MAX || parity <= PARITY_MAX,
+            "{PARITY}: Onggi survives the loss of three hosts at once, not more. Set EC:4 to accept that"
+        );
+        // The setting counts hosts too, if there are enough. That would cost more space than MinIO needs.
+        let failures = if hosts_max == 1 && parity > 2 { FAILURES_MAX } else { covered_hosts.min(FAILURES_MAX) };
+        if failures > 1 {
+            settings.set(PARITY, "storage.failures_to_tolerate", failures);
         }
+        self.set_parity_shards(parity, failures.max(2), settings);
+        let by_default = if hosts >= 6 { 2 } else { 1 };
+        Ok(failures.min(hosts_max).max(by_default) as u64)
     }
 
     /// Translates MinIO's parity to Onggi's failure tolerance. By default, MinIO survives the loss of two disks if it
@@ -237,11 +251,32 @@ impl Environment {
     fn parity(&mut self, disks: usize, settings: &mut Settings) -> Result<()> {
         match self.given_parity()?.unwrap_or(if disks >= 4 { 2 } else { 0 }) {
             0 => {}
-            parity if 2 * parity > disks => bail!("{PARITY}: a parity of {parity} needs {} disks", 2 * parity),
-            parity @ (1 | 2) => settings.set(PARITY, "storage.failures_to_tolerate", parity),
-            _ => bail!("{PARITY}: Onggi survives the loss of two disks at once, not more. Set EC:2 to accept that"),
+            parity if parity > disks / 2 => bail!("{PARITY}: a parity of {parity} needs twice as many disks"),
+            parity if parity > PARITY_MAX => {
+                bail!("{PARITY}: Onggi has at most four parity shards. Set EC:4 to accept that")
+            }
+            parity => {
+                let failures = parity.min(FAILURES_MAX);
+                settings.set(PARITY, "storage.failures_to_tolerate", failures);
+                self.set_parity_shards(parity, failures, settings);
+            }
         }
         Ok(())
+    }
+
+    /// Gives large objects a parity that exceeds Onggi's default. All other data survives `failures` failed disks.
+    fn set_parity_shards(&mut self, parity: usize, failures: usize, settings: &mut Settings) {
+        if parity <= 2 {
+            return;
+        }
+        let shards = parity.min(PARITY_MAX);
+        settings.set(PARITY, "storage.code", format!("auto+{shards}"));
+        if parity > failures {
+            self.warnings.push(format!(
+                "{PARITY}: large objects get {shards} parity shards, but small objects and metadata survive the loss \
+                 of at most {failures} disks"
+            ));
+        }
     }
 
     fn webhooks(&mut self, settings: &mut Settings) -> Result<Vec<Webhook>> {
@@ -285,7 +320,7 @@ impl Environment {
 
     /// Returns a warning for each variable that has not been translated. Fails if such a variable protects something.
     pub fn into_warnings(self) -> Result<Vec<String>> {
-        let mut warnings = Vec::new();
+        let mut warnings = self.warnings;
         for (name, value) in self.variables {
             let protecting = PROTECTING.iter().find(|(prefix, _)| name.starts_with(prefix));
             match protecting {

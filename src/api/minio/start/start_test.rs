@@ -156,6 +156,29 @@ fn a_host_finds_itself_in_the_list() {
 }
 
 #[test]
+fn minios_parity_counts_disks() {
+    let translated = |directories: &str, class: &str| {
+        let command = format!("minio server {directories} --address 127.0.0.1:9002");
+        let settings = check(&command, &[("MINIO_STORAGE_CLASS_STANDARD", class)]);
+        let is_about_parity =
+            |line: &&str| ["failures_to", "storage.code", "CLASS"].iter().any(|word| line.contains(word));
+        settings.lines().filter(is_about_parity).map(|line| format!("{line}\n")).collect::<String>()
+    };
+    let three = "storage.failures_to_tolerate = 3\nstorage.code = auto+3\n";
+    let four_by_four = "http://127.0.0.1:900{1...4}/d{1...4}";
+    assert_eq!(translated("/none{1...8}", "EC:3"), three);
+    assert_eq!(translated(four_by_four, "EC:3"), three);
+    assert_eq!(translated("http://127.0.0.1:900{1...7}/d", "EC:3"), three);
+    assert_eq!(translated(four_by_four, "EC:2"), "", "the defaults survive two disks");
+    expect![[r#"
+        storage.code = auto+4
+        MINIO_STORAGE_CLASS_STANDARD: large objects get 4 parity shards, but small objects and metadata survive the loss of at most 2 disks
+    "#]]
+    .assert_eq(&translated("http://127.0.0.1:900{1...8}/d{1...4}", "EC:4"));
+    assert!(translated("/none{1...12}", "EC:5").contains("Set EC:4"));
+}
+
+#[test]
 fn secrets_of_other_services_stay_in_memory() {
     let certs = tempfile::tempdir().unwrap();
     std::fs::create_dir(certs.path().join("CAs")).unwrap();

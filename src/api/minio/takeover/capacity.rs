@@ -13,6 +13,8 @@ use onggi_minio_data::Size;
 
 /// The estimated bytes that a version's records and their share of the logs take on one disk.
 const METADATA_BYTES: u64 = 1024;
+/// The fewest replicas of a small version on three machines or more.
+const COPIES_IN_CLUSTER_MIN: u64 = 3;
 /// How long to wait for the capacity figures of a new store. They take some seconds to settle, and longer if disks were
 /// just added.
 const SETTLE_TIME_ALONE_MAX: Duration = Duration::from_secs(3);
@@ -27,7 +29,7 @@ pub async fn check(node: &ImportContext<'_>, size: &Size, hosts: usize) -> Resul
     loop {
         let safety = (node.safety)();
         let is_timed_out = started.elapsed() >= time_max;
-        let has_redundancy = disks == 1 || safety.layout.width > safety.failures_to_tolerate.max(1);
+        let has_redundancy = disks == 1 || safety.layout.width > safety.disks_to_tolerate.max(1);
         let needed = needed_bytes(size, &safety, disks);
         let usable = with_redundancy(safety.available_bytes, &safety);
         let figures = format!(
@@ -58,8 +60,9 @@ pub async fn check(node: &ImportContext<'_>, size: &Size, hosts: usize) -> Resul
 pub fn needed_bytes(size: &Size, safety: &Safety, disks: u64) -> u64 {
     let shards = usize::try_from(safety.layout.data).ok().filter(|shards| *shards > 1).unwrap_or(0);
     let small: u64 = size.small_bytes.iter().take(shards).sum();
-    let copies = safety.failures_to_tolerate + 1;
-    let voters = (2 * safety.failures_to_tolerate + 1).min(disks);
+    let copies_min = if safety.hosts_to_tolerate > 0 { COPIES_IN_CLUSTER_MIN } else { 1 };
+    let copies = (safety.disks_to_tolerate + 1).max(copies_min);
+    let voters = (2 * safety.disks_to_tolerate + 1).min(disks);
     with_redundancy(size.bytes - small, safety).saturating_add(small * copies + size.versions * METADATA_BYTES * voters)
 }
 

@@ -132,6 +132,37 @@ pub struct Nodes {
     pub nodes: Vec<Node>,
 }
 
+/// The disks and settings from which `onggi admin plan` computes the effect of a change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Inventory {
+    /// The disks that are meant to hold data. Disks that are drained or removed are left out.
+    pub disks: Vec<InventoryDisk>,
+    /// An estimate of the bytes that users have stored, without copies and parity.
+    pub stored_bytes: u64,
+    /// The setting `storage.code` of the responding machine.
+    pub code: String,
+    /// The setting `storage.failures_to_tolerate` of the responding machine.
+    pub failures_to_tolerate: String,
+    /// The rate at which each disk repairs data while the cluster serves clients.
+    pub repair_bytes_per_second: u64,
+}
+
+/// The place and the size of one disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct InventoryDisk {
+    /// The ID of the disk.
+    pub id: u64,
+    /// The ID of the machine that has the disk.
+    pub host: u64,
+    /// The zone of the machine.
+    pub zone: String,
+    /// The kind of disk: `hdd`, `ssd`, `metadata` or `unknown`.
+    pub kind: String,
+    /// The space for objects, used or free. It is null if the disk is down.
+    #[schema(required)]
+    pub bytes: Option<u64>,
+}
+
 /// The disks and groups of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterStatus {

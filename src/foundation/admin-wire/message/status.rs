@@ -1,5 +1,6 @@
 //! Messages about the state of one machine and its disks.
 
+use onggi_formats::text::counted;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -70,6 +71,22 @@ pub struct Safety {
     pub disks_may_fail: u64,
     /// The number of machines that may fail, whichever machines they are.
     pub hosts_may_fail: u64,
+    /// The number of zones that may fail, whichever zones they are. The machines without a zone count as one zone.
+    #[serde(default)]
+    #[schema(required)]
+    pub zones_may_fail: u64,
+    /// The number of failed disks that the cluster aims to survive. It is 0 if an earlier release responds.
+    #[serde(default)]
+    #[schema(required)]
+    pub disks_to_tolerate: u64,
+    /// The number of failed machines that the cluster aims to survive. It is 0 if an earlier release responds.
+    #[serde(default)]
+    #[schema(required)]
+    pub hosts_to_tolerate: u64,
+    /// The number of failed zones that the cluster aims to survive.
+    #[serde(default)]
+    #[schema(required)]
+    pub zones_to_tolerate: u64,
     /// The number of failures that the cluster aims to survive: of machines if there are three or more, and otherwise
     /// of disks. Release 0.2.0 does not report it.
     #[serde(default)]
@@ -85,8 +102,41 @@ pub struct Safety {
     pub volumes_away: u64,
     /// The bytes that users can still store in large objects.
     pub room_bytes: u64,
+    /// The free space that cannot be used safely, because the disks, machines or zones differ too much in size.
+    #[serde(default)]
+    #[schema(required)]
+    pub unusable_bytes: u64,
     /// How new large objects are stored, such as `2 copies` or `3+2 shards`.
     pub code: String,
+}
+
+impl Safety {
+    /// Describes the losses that the cluster survives, like `2 disks or 1 machine`. It is `None` if nothing may fail.
+    pub fn survived_losses(&self) -> Option<String> {
+        describe_losses(self.disks_may_fail, self.hosts_may_fail, self.zones_may_fail)
+    }
+
+    /// Describes the losses that the cluster aims to survive, if it survives less.
+    pub fn missed_aim(&self) -> Option<String> {
+        // An earlier release reports only one aim, which holds for disks in any case.
+        let disks = self.disks_to_tolerate.max(self.failures_to_tolerate);
+        let is_met = self.disks_may_fail >= disks
+            && self.hosts_may_fail >= self.hosts_to_tolerate
+            && self.zones_may_fail >= self.zones_to_tolerate;
+        if is_met { None } else { describe_losses(disks, self.hosts_to_tolerate, self.zones_to_tolerate) }
+    }
+}
+
+/// Describes alternative losses, like `2 disks, 2 machines or 1 zone`. It is `None` if no disk may fail.
+pub fn describe_losses(disks: u64, hosts: u64, zones: u64) -> Option<String> {
+    let of_disks = counted(disks, "disk", "disks");
+    let of_hosts = counted(hosts, "machine", "machines");
+    match (disks, hosts, zones) {
+        (0, _, _) => None,
+        (_, 0, _) => Some(of_disks),
+        (_, _, 0) => Some(format!("{of_disks} or {of_hosts}")),
+        _ => Some(format!("{of_disks}, {of_hosts} or {}", counted(zones, "zone", "zones"))),
+    }
 }
 
 /// One disk of a machine.
@@ -220,4 +270,34 @@ pub struct Scrub {
     pub bytes: u64,
     /// The number of errors that were found.
     pub errors: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::Safety;
+
+    #[test]
+    fn the_figures_of_an_earlier_release_are_understood() {
+        let sent = json!({
+            "disks_may_fail": 1, "hosts_may_fail": 1, "failures_to_tolerate": 2, "volumes_moving": 0, "bytes_moving": 0,
+            "seconds_left": 0, "volumes_away": 0, "room_bytes": 0, "code": "3 copies",
+        });
+        let safety: Safety = serde_json::from_value(sent).unwrap();
+        assert_eq!(safety.survived_losses().as_deref(), Some("1 disk or 1 machine"));
+        assert_eq!(safety.missed_aim().as_deref(), Some("2 disks"));
+    }
+
+    #[test]
+    fn each_figure_is_compared_with_its_own_aim() {
+        let missed = |disks_may_fail, hosts_may_fail, zones_may_fail| {
+            let aims = Safety { disks_to_tolerate: 2, hosts_to_tolerate: 1, zones_to_tolerate: 1, ..Safety::default() };
+            Safety { disks_may_fail, hosts_may_fail, zones_may_fail, ..aims }.missed_aim()
+        };
+        assert_eq!(missed(2, 1, 1), None);
+        for aim in [missed(1, 1, 1), missed(2, 0, 1), missed(2, 1, 0)] {
+            assert_eq!(aim.as_deref(), Some("2 disks, 1 machine or 1 zone"));
+        }
+    }
 }

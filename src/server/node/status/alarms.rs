@@ -75,6 +75,10 @@ pub fn firing(status: &Status, inputs: &AlarmInputs) -> Vec<Alarm> {
     fire(days < 3, Page, "OnggiCertificateEnds", "the certificate has ended, or ends within three days");
     fire((3..14).contains(&days), Ticket, "OnggiCertificateEndsSoon", &format!("the certificate ends in {days} days"));
     status.problems.iter().for_each(|problem| fire(true, Ticket, "OnggiNotReady", problem));
+    if let Some(aim) = status.safety.missed_aim() {
+        let text = format!("the cluster survives less than the loss of {aim}: `onggi admin status` says how much");
+        fire(true, Ticket, "OnggiSafetyLow", &text);
+    }
     let is_damaged = status.chunks.damaged_chunks > 0 || status.scrub.errors > 0;
     fire(is_damaged, Ticket, "OnggiDamage", "a disk of this machine has lost bytes");
     inputs.damaged_databases.iter().for_each(|damage| fire(true, Page, "OnggiDatabaseDamaged", damage));

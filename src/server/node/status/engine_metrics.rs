@@ -158,6 +158,14 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
             safety.hosts_may_fail,
         ),
         (
+            "zones_may_fail",
+            "How many zones may fail at once, whichever they are, with nothing lost and everything working",
+            safety.zones_may_fail,
+        ),
+        ("disks_to_tolerate", "How many disks the cluster is built to lose at once", safety.disks_to_tolerate),
+        ("hosts_to_tolerate", "How many machines the cluster is built to lose at once", safety.hosts_to_tolerate),
+        ("zones_to_tolerate", "How many zones the cluster is built to lose at once", safety.zones_to_tolerate),
+        (
             "failures_to_tolerate",
             "How many machines, or disks of the only machine, the cluster is built to lose at once",
             safety.failures_to_tolerate,
@@ -170,6 +178,11 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
             safety.volumes_unavailable,
         ),
         ("room_bytes", "Bytes that users can still store in large objects", safety.available_bytes),
+        (
+            "unusable_bytes",
+            "Free space that cannot be used safely, because disks, machines or zones differ too much in size",
+            safety.unusable_bytes,
+        ),
         ("sweep_waiting_blobs", "Unreferenced blobs in their grace period", cluster.sweep.waiting),
         ("receiving_blobs", "Bodies that other disks are writing to this one", replication.receiving_blobs),
         ("scrub_running", "1 while a scrub runs", u64::from(chunks.scrub.running)),

@@ -13,7 +13,7 @@ use onggi_admin::router::System;
 use onggi_cluster::clock::ClockStatus;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::metadata::membership::NodeState;
-use onggi_cluster::placement::{LoadReporter, Progress};
+use onggi_cluster::placement::{Inventory, LoadReporter, Progress};
 use onggi_cluster::{ClusterStatus, GroupStatus, ReplicationStatus};
 use onggi_gateway::extension::Extension;
 use onggi_gateway::tls::Certificates;
@@ -291,12 +291,7 @@ impl System for HostSystem {
             warnings: clock_warning
                 .into_iter()
                 .chain(self.extension.iter().flat_map(|extension| extension.warnings()))
-                .chain(warnings::waiting_shards(&cluster_safety))
-                .chain(warnings::unused_code(&cluster_safety))
-                .chain(warnings::unmet_tolerance(&cluster_safety))
-                .chain(warnings::idle_host(&cluster_safety))
-                .chain(warnings::few_fast_disks(&cluster_safety))
-                .chain(warnings::few_hard_disks(&cluster_safety))
+                .chain(warnings::layout_warnings(&cluster_safety))
                 .chain(nodes.iter().filter_map(|node| warnings::full_fast_disk(node)))
                 .chain(self.roster.serving().into_iter().flat_map(|serving| warnings::slow_disks(&serving, &nodes)))
                 .chain(nodes.iter().filter_map(|node| warnings::stuck_disk(node)))
@@ -377,6 +372,10 @@ impl System for HostSystem {
         self.roster.serving().map(|serving| serving.cluster.load_reporter().clone())
     }
 
+    fn inventory(&self) -> Option<Inventory> {
+        self.roster.serving().map(|serving| serving.cluster.inventory())
+    }
+
     fn is_up(&self, node: NodeId) -> bool {
         self.roster.serving().is_some_and(|serving| serving.cluster.is_up(node))
     }
@@ -436,12 +435,17 @@ fn safety(safety: onggi_cluster::placement::Safety) -> Safety {
     Safety {
         disks_may_fail: safety.disks_may_fail,
         hosts_may_fail: safety.hosts_may_fail,
+        zones_may_fail: safety.zones_may_fail,
+        disks_to_tolerate: safety.disks_to_tolerate,
+        hosts_to_tolerate: safety.hosts_to_tolerate,
+        zones_to_tolerate: safety.zones_to_tolerate,
         failures_to_tolerate: safety.failures_to_tolerate,
         volumes_moving: safety.volumes_moving,
         bytes_moving: safety.bytes_moving,
         seconds_left: safety.seconds_left,
         volumes_away: safety.volumes_unavailable,
         room_bytes: safety.available_bytes,
+        unusable_bytes: safety.unusable_bytes,
         code: safety.layout.to_string(),
     }
 }

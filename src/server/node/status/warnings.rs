@@ -3,15 +3,32 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use onggi_cluster::Code;
 use onggi_cluster::id::NodeId;
-use onggi_cluster::placement::Safety;
+use onggi_cluster::placement::{Safety, ZoneObstacle};
+use onggi_config::setting::Setting;
 
 use crate::disks::local_node::LocalNode;
 
 /// The status warns about a disk once a write has waited this long, even if the disk cannot be avoided.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 
-pub(super) fn waiting_shards(safety: &Safety) -> Option<String> {
+/// Returns the warnings that follow from the disks, machines and zones of a cluster, and from its settings.
+pub fn layout_warnings(safety: &Safety) -> Vec<String> {
+    let warnings = [
+        waiting_shards(safety),
+        unused_code(safety),
+        unmet_tolerance(safety),
+        unprotected_zones(safety),
+        idle_host(safety),
+        unusable_space(safety),
+        few_fast_disks(safety),
+        few_hard_disks(safety),
+    ];
+    warnings.into_iter().flatten().collect()
+}
+
+fn waiting_shards(safety: &Safety) -> Option<String> {
     let needed = match safety.domains_missing {
         0 => return None,
         1 => "another disk or machine is".to_owned(),
@@ -20,29 +37,86 @@ pub(super) fn waiting_shards(safety: &Safety) -> Option<String> {
     Some(format!("large objects keep shards on disks that are lost or drained, until {needed} up"))
 }
 
-pub(super) fn unused_code(safety: &Safety) -> Option<String> {
-    let data = safety.unused_data_shards?;
-    let used = safety.layout;
-    Some(format!("`storage.code` is {data}+2, but new objects get {used} until {} disks or machines are up", data + 2))
+fn unused_code(safety: &Safety) -> Option<String> {
+    let code = safety.unused_code?;
+    let (data, parity) = match code {
+        Code::Auto | Code::Copies => return None,
+        Code::Shards { data, parity } => (data, parity),
+        Code::Parity(parity) => (*Code::DATA_SHARDS.start(), parity),
+    };
+    let spread = match u64::from(parity).checked_div(safety.hosts_to_tolerate) {
+        None => String::new(),
+        Some(shards) => {
+            let zone = if safety.zones_to_tolerate > 0 { format!(" and {parity} in each zone") } else { String::new() };
+            format!(", counting at most {shards} in each machine{zone}")
+        }
+    };
+    Some(format!(
+        "`storage.code` is {}, but new objects get {} until {} disks are up and have space{spread}",
+        code.text(),
+        safety.layout,
+        data + parity
+    ))
 }
 
-pub(super) fn unmet_tolerance(safety: &Safety) -> Option<String> {
-    let needs = "that needs four disks or five machines, all of this release";
-    safety.is_tolerance_unmet.then(|| format!("`storage.failures_to_tolerate` is 2, but {needs}"))
+fn unmet_tolerance(safety: &Safety) -> Option<String> {
+    let failures = safety.unmet_tolerance?;
+    let needs = if failures == 2 {
+        "four disks in a single machine, or five"
+    } else {
+        "seven disks in a single machine, or seven"
+    };
+    Some(format!("`storage.failures_to_tolerate` is {failures}, but that needs {needs} machines, all of this release"))
 }
 
-pub(super) fn idle_host(safety: &Safety) -> Option<String> {
+fn unprotected_zones(safety: &Safety) -> Option<String> {
+    let reason = match safety.zone_obstacle? {
+        ZoneObstacle::HostWithoutZone(host) => {
+            format!("machine {} has no zone. Set it with `onggi admin node set-zone`", host.0)
+        }
+        ZoneObstacle::TwoZones => {
+            "one of two zones always has the majority of a group. Add machines in a third zone".to_owned()
+        }
+        ZoneObstacle::SmallZone(host) => format!(
+            "the smaller zones have too few machines or disks to stand in for the largest. Add a machine to the zone of \
+             machine {}",
+            host.0
+        ),
+        ZoneObstacle::FormatLevel => "that needs this release on all machines".to_owned(),
+    };
+    Some(format!("the cluster is not built to survive the loss of a zone: {reason}"))
+}
+
+fn unusable_space(safety: &Safety) -> Option<String> {
+    let host = safety.oversized_host?.0;
+    if safety.has_idle_host {
+        // `idle_host` gives the cause and the remedy.
+        return None;
+    }
+    let gib = safety.unusable_bytes.div_ceil(1 << 30);
+    let (cause, place) = match (safety.hosts_to_tolerate, safety.zones_to_tolerate) {
+        (0, _) => ("the disks differ too much in size".to_owned(), "on further disks"),
+        (_, 0) => (format!("machine {host} is larger than the others can protect"), "in other machines"),
+        _ => (format!("machine {host} or its zone is larger than the others can protect"), "in other zones"),
+    };
+    Some(format!(
+        "{gib} GiB of free space cannot be used, because {cause}: add about as much space {place}. `onggi admin plan` \
+         shows what a change gains"
+    ))
+}
+
+fn idle_host(safety: &Safety) -> Option<String> {
     let advice = "add a third machine, or run the second one as a region that buckets are replicated to";
     safety.has_idle_host.then(|| format!("of two machines, one stores nothing and protects nothing: {advice}"))
 }
 
-pub(super) fn few_fast_disks(safety: &Safety) -> Option<String> {
+fn few_fast_disks(safety: &Safety) -> Option<String> {
     let more = match safety.fast_disks_missing {
         0 => return None,
         1 => "one more SSD".to_owned(),
         missing => format!("{missing} more SSDs"),
     };
-    let otherwise = match (safety.fast_disks_missing, safety.failures_to_tolerate) {
+    let otherwise = match (safety.fast_disks_missing, safety.disks_to_tolerate) {
         (1, 2) => ". `storage.failures_to_tolerate = 1` does the same, but survives only one failure",
         _ => "",
     };
@@ -52,7 +126,7 @@ pub(super) fn few_fast_disks(safety: &Safety) -> Option<String> {
     ))
 }
 
-pub(super) fn few_hard_disks(safety: &Safety) -> Option<String> {
+fn few_hard_disks(safety: &Safety) -> Option<String> {
     let more = match safety.hard_disks_missing {
         0 => return None,
         1 => "one more hard disk".to_owned(),

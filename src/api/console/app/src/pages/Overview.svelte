@@ -6,7 +6,7 @@
   import { bucketAddress, router } from '../app/route.svelte'
   import Alarms from '../server/Alarms.svelte'
   import Bars from '../server/Bars.svelte'
-  import { machinesOf, survivalOf } from '../server/health'
+  import { isSafe, machinesOf, survivalOf } from '../server/health'
   import { periodOf } from '../server/traffic'
   import Card from '../ui/Card.svelte'
   import Growth from '../ui/Growth.svelte'
@@ -52,7 +52,7 @@
       {@const disks = machines.flatMap(({ nodes, status }) => nodes.map(({ id, up }) => up && !status?.drives.find(({ node }) => node === id)?.failure))}
       {@const room = status.safety.room_bytes}
       <Card title={t('overview_safety')}>
-        <p class={['safety', { safe: status.safety.disks_may_fail > 0 }]}>{survivalOf(status.safety)}</p>
+        <p class={['safety', { safe: isSafe(status.safety) }]}>{survivalOf(status.safety)}</p>
         <p class="note">
           {@render link('/server/cluster', t('overview_up', { machines: `${machines.filter(({ isUp }) => isUp).length} / ${machines.length}`, disks: `${disks.filter(Boolean).length} / ${disks.length}` }))}
         </p>

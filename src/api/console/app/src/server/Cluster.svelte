@@ -8,7 +8,7 @@
   import { t } from '../words/words'
   import AddMachine from './AddMachine.svelte'
   import Alarms from './Alarms.svelte'
-  import { machinesNamed, machinesOf, newestRelease, safetyOf } from './health'
+  import { isSafe, machinesNamed, machinesOf, newestRelease, safetyOf } from './health'
   import Machine from './Machine.svelte'
   import Moves from './Moves.svelte'
   import Totals from './Totals.svelte'
@@ -37,7 +37,7 @@
 {#if overview.value}
   {@const { cluster, status } = overview.value}
   <div class="top">
-    <p class={{ safe: status.safety.disks_may_fail > 0 }}>{safetyOf(status.safety)}</p>
+    <p class={{ safe: isSafe(status.safety) }}>{safetyOf(status.safety)}</p>
     <Button weight="main" onclick={() => (adding = true)}>{t('machine_add')}</Button>
   </div>
   <Totals {machines} />

@@ -36,16 +36,29 @@ export function machinesOf(cluster: Cluster, here: Status, hosts: Host[] | undef
 
 export const machinesNamed = (ids: number[]): string => ids.map((id) => t('machine', { id: String(id) })).join(', ')
 
-export function survivalOf({ disks_may_fail: disks, hosts_may_fail: hosts, volumes_moving, bytes_moving, seconds_left }: Safety): string {
+export function survivalOf(safety: Safety): string {
+  const { disks_may_fail: disks, hosts_may_fail: hosts, zones_may_fail: zones, volumes_moving, bytes_moving, seconds_left } = safety
   const sentences = [
     disks === 0 ? t('server_fail_none') : t('server_fail_disks', { count: disks }),
     ...(hosts > 0 ? [t('server_fail_hosts', { count: hosts })] : []),
+    ...(zones > 0 ? [t('server_fail_zones', { count: zones })] : []),
+    ...(disks < safety.disks_to_tolerate ? [t('server_aim_disks', { count: safety.disks_to_tolerate })] : []),
+    ...(hosts < safety.hosts_to_tolerate ? [t('server_aim_hosts', { count: safety.hosts_to_tolerate })] : []),
+    ...(zones < safety.zones_to_tolerate ? [t('server_aim_zone')] : []),
     ...(volumes_moving > 0 ? [t('server_copying', { size: bytes(bytes_moving), left: span(seconds_left) })] : []),
   ]
   return sentences.join(' ')
 }
 
-export const safetyOf = (safety: Safety): string => `${survivalOf(safety)} ${t('server_room', { size: bytes(safety.room_bytes) })}`
+/** Returns whether a disk may fail, and the cluster survives all that it aims to. */
+export const isSafe = (safety: Safety): boolean =>
+  safety.disks_may_fail >= Math.max(1, safety.disks_to_tolerate) && safety.hosts_may_fail >= safety.hosts_to_tolerate && safety.zones_may_fail >= safety.zones_to_tolerate
+
+export function safetyOf(safety: Safety): string {
+  // Disks of one size still differ a little in their free space.
+  const unusable = safety.unusable_bytes > safety.room_bytes / 100 ? [t('server_unusable', { size: bytes(safety.unusable_bytes) })] : []
+  return [survivalOf(safety), t('server_room', { size: bytes(safety.room_bytes) }), ...unusable].join(' ')
+}
 
 /** Returns each trouble once, the urgent ones first. */
 export function troublesOf(cluster: Cluster, here: Status, hosts: Host[] = []): Trouble[] {
