@@ -81,6 +81,11 @@ groups:
         for: 15m
         labels: { severity: ticket }
         annotations: { summary: "{{ $labels.instance }} takes no requests: its /readyz says why" }
+      - alert: OnggiSafetyLow
+        expr: min(onggi_disks_may_fail - onggi_disks_to_tolerate) < 0 or min(onggi_hosts_may_fail - onggi_hosts_to_tolerate) < 0 or min(onggi_zones_may_fail - onggi_zones_to_tolerate) < 0
+        for: 30m
+        labels: { severity: ticket }
+        annotations: { summary: "the cluster survives fewer failures than it aims to: `onggi admin status` says how many" }
       - alert: OnggiDriveSlow
         # A share of the time: a disk that spins up is slow for seconds, and one that is dying comes and goes.
         expr: avg_over_time(onggi_drive_slow[30m]) > 0.2 unless onggi_drive_failed == 1

@@ -72,7 +72,7 @@ for node in 2 3; do
     echo "machine $node joins"
     ONGGI_JOIN_TOKEN=$token start "$node" --join "127.0.0.1:$(peer_port 1)"
 done
-echo "the groups get three copies"
+echo "the groups get their replicas"
 admin cluster rebalance --wait >/dev/null
 
 cat <<TEXT
