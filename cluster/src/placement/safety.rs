@@ -11,13 +11,13 @@ use std::fmt;
 use onggi_types::layout::{Code, Tolerance};
 
 use crate::client::placement::Placement;
-use crate::data::{Condition, DiskSpace, Incoming};
-use crate::id::{GroupId, HostId, NodeId};
+use crate::data::{Condition, DiskSpace, FailureDomains, Incoming, ReplicaMap, ReplicaSet, choose_volume};
+use crate::id::{GroupId, HostId, NodeId, VolumeId};
 use crate::metadata::membership::groups::majority;
 use crate::metadata::membership::{HOSTS_MIN, NodeRecord, NodeState};
 use crate::metadata::volume::{VolumeRecord, domains_missing};
 use crate::placement::planner::NodeView;
-use crate::placement::safety::failures::{DomainKind, HealthyNodes, holders_to_read, write_quorum};
+use crate::placement::safety::failures::{DomainKind, HealthyNodes, holders_to_read};
 use crate::placement::volumes::{Capacity, DiskView, VolumeGoal};
 use crate::placement::{takes_new_blobs, tolerance, volumes};
 
@@ -257,8 +257,8 @@ fn bytes_to_fetch(placement: &Placement, spaces: &BTreeMap<NodeId, DiskSpace>) -
     new_replicas.into_iter().map(left).collect()
 }
 
-/// Returns how a large body is stored at the moment: with the widest code that has a volume to take it
-/// (`volume_choice`). In a full cluster, it is the code that would be used if there were space.
+/// Returns how a large body is stored at the moment, by choosing a volume as a writer does. In a full cluster, it is the
+/// layout that would be used if there were space.
 fn layout_in_use(
     placement: &Placement,
     open: &[&VolumeRecord],
@@ -266,19 +266,28 @@ fn layout_in_use(
     healthy: &HealthyNodes<'_>,
     spaces: &BTreeMap<NodeId, DiskSpace>,
 ) -> Layout {
-    let is_full = |node: &NodeId| spaces.get(node).is_some_and(|space| !space.takes_objects);
-    let candidate = |volume: &&VolumeRecord| {
-        let up: Vec<NodeId> = volume.holders.iter().copied().filter(|node| healthy.contains(*node)).collect();
-        if up.len() < write_quorum(volume) || volume.data_shards > u16::from(code.data_shards_max()) {
-            return None;
-        }
-        let writable = up.iter().filter(|node| !is_full(node)).count();
-        let has_space = writable >= healthy.preferred_write_quorum(volume).min(up.len());
-        Some((has_space, Layout { data: volume.data_shards.max(1).into(), width: up.len() as u64 }))
+    let nodes: Vec<NodeId> = placement.nodes.keys().copied().collect();
+    let domains = FailureDomains::new(placement.tolerance(), &placement.locations(&nodes));
+    let open: BTreeSet<VolumeId> = open.iter().map(|volume| volume.volume).collect();
+    let map = ReplicaMap::new(placement.map.clone(), placement.groups.values().map(ReplicaSet::from), nodes)
+        .with_failure_domains(domains)
+        .with_volumes(placement.volumes.values())
+        .with_new_blobs_in(|volume| open.contains(&volume));
+    let choose = |spaces: &BTreeMap<NodeId, DiskSpace>| {
+        let disk_status = |node: NodeId| (healthy.contains(node), spaces.get(&node).copied());
+        choose_volume(&map, code, code.data_shards_max().into(), &disk_status, || 0).ok()
     };
-    // Before there are volumes, the bytes are stored with the groups.
-    let voters = placement.groups.values().map(|group| group.voters.len() as u64).min().unwrap_or(1);
-    open.iter().filter_map(candidate).max().map_or(Layout { data: 1, width: voters }, |(_, layout)| layout)
+    match choose(spaces).or_else(|| choose(&BTreeMap::new())) {
+        Some(set) => {
+            let up = set.holders.iter().filter(|node| healthy.contains(**node)).count();
+            Layout { data: set.read_quorum() as u64, width: up as u64 }
+        }
+        None => {
+            // Before there are volumes, the bytes are stored with the groups.
+            let voters = placement.groups.values().map(|group| group.voters.len() as u64).min();
+            Layout { data: 1, width: voters.unwrap_or(1) }
+        }
+    }
 }
 
 /// Returns what the planner can make of the free space of the disks that work.

@@ -11,7 +11,6 @@ use crate::id::{HostId, NodeId};
 use crate::metadata::membership::GroupRecord;
 use crate::metadata::membership::groups::majority;
 use crate::metadata::volume::VolumeRecord;
-use crate::metadata::volume::tolerance::FailureTolerance;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DomainKind {
@@ -32,7 +31,6 @@ enum Domain<'a> {
 /// The nodes that are up and whose disks work.
 pub struct HealthyNodes<'a> {
     placement: &'a Placement,
-    tolerance: FailureTolerance,
     nodes: BTreeMap<NodeId, Condition>,
 }
 
@@ -40,7 +38,7 @@ impl<'a> HealthyNodes<'a> {
     pub fn new(placement: &'a Placement, condition: impl Fn(NodeId) -> Option<Condition>) -> Self {
         let conditions = placement.nodes.keys().filter_map(|node| Some((*node, condition(*node)?)));
         let nodes = conditions.filter(|(_, condition)| !condition.has_failed).collect();
-        Self { placement, tolerance: placement.tolerance(), nodes }
+        Self { placement, nodes }
     }
 
     pub(super) fn contains(&self, node: NodeId) -> bool {
@@ -60,19 +58,14 @@ impl<'a> HealthyNodes<'a> {
         DiskSpace { free_bytes: space.free_bytes / sharing as u64, ..space }
     }
 
-    /// Returns how many holders a write to the volume waits for while all of them are up.
-    pub(super) fn preferred_write_quorum(&self, volume: &VolumeRecord) -> usize {
-        let worst_loss = self.tolerance.worst_loss(&self.placement.locations(&volume.holders));
-        (holders_to_read(volume) + worst_loss).min(volume.holders.len()).max(write_quorum(volume))
-    }
-
     /// Returns how many failure domains may fail, which is the minimum over all volumes and groups. `open` are the
     /// volumes that take new blobs.
     pub(super) fn may_fail(&self, kind: DomainKind, open: &[&VolumeRecord]) -> u64 {
         let volumes = self.placement.volumes.values().map(|volume| self.volume_tolerance(volume, kind));
-        let new_blobs = open.iter().map(|volume| self.new_blob_tolerance(volume, kind));
         let groups = self.placement.groups.values().map(|group| self.group_tolerance(group, kind));
-        let readable = volumes.chain(new_blobs).chain(groups).min().unwrap_or(0);
+        // Writes wait for no more holders than this many failures need, even while a placement is still wider.
+        let awaited = u64::from(self.placement.tolerance().disks);
+        let readable = volumes.chain(groups).min().unwrap_or(0).min(awaited);
         // The planner replaces the volumes of a failed disk within seconds. After the loss of a host or a zone, it may
         // be suspended or find no place, so the volumes that exist must do.
         if kind == DomainKind::Disk || self.placement.volumes.is_empty() {
@@ -123,20 +116,6 @@ impl<'a> HealthyNodes<'a> {
         self.tolerated(&complete, to_read, kind).max(self.tolerated(&intact, to_read + left_out, kind))
     }
 
-    /// Returns how many failures a blob survives at the moment of its acknowledgement, when its slowest holders may
-    /// still lack it. A write waits for enough holders for the recorded tolerance, but not for the further failures
-    /// that a wide placement happens to survive.
-    fn new_blob_tolerance(&self, volume: &VolumeRecord, kind: DomainKind) -> u64 {
-        let aim = match kind {
-            DomainKind::Disk => self.tolerance.disks,
-            DomainKind::Host => self.tolerance.hosts,
-            DomainKind::Zone => self.tolerance.zones,
-        };
-        let up = self.filter_nodes(&volume.holders, |_| true);
-        let not_awaited = up.len().saturating_sub(self.preferred_write_quorum(volume));
-        self.tolerated(&up, holders_to_read(volume) + not_awaited, kind).max(aim.into())
-    }
-
     /// Returns how many failure domains a group can lose. A group that is moving may have its new voters already, or
     /// need a majority of both sets.
     fn group_tolerance(&self, group: &GroupRecord, kind: DomainKind) -> u64 {
@@ -156,7 +135,7 @@ pub(super) fn holders_to_read(volume: &VolumeRecord) -> usize {
     usize::from(volume.data_shards).max(1)
 }
 
-pub(super) fn write_quorum(volume: &VolumeRecord) -> usize {
+fn write_quorum(volume: &VolumeRecord) -> usize {
     ReplicaSet::from(volume).write_quorum()
 }
 

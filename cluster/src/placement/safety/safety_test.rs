@@ -152,14 +152,13 @@ fn disks_hosts_and_zones_each_have_their_figure() {
 
 #[test]
 fn a_loss_that_writes_do_not_wait_for_is_not_promised() {
-    // Any two of five machines leave 4 shards of 4+4, but a write that waits for six may leave out two others.
-    let hosts_may_fail = |hosts: u16| {
-        let mut placement = machines(&[(2, ""); 5], [2, hosts, 0], &[1, 3, 5, 7, 9]);
-        add_volume(&mut placement, 0, &[1, 3, 5, 7, 9]);
-        add_volume(&mut placement, 4, &[1, 2, 3, 4, 5, 6, 7, 9]);
-        without(&placement, &[]).hosts_may_fail
+    // The groups and volumes are still as wide as before the tolerance was lowered.
+    let may_fail = |failures: u16| {
+        let mut placement = machines(&[(1, ""); 5], [failures, failures, 0], &[1, 2, 3, 4, 5]);
+        add_volume(&mut placement, 0, &[1, 2, 3, 4, 5]);
+        figures(without(&placement, &[]))
     };
-    assert_eq!([hosts_may_fail(1), hosts_may_fail(2)], [1, 2]);
+    assert_eq!([may_fail(1), may_fail(2)], [[1, 1, 0], [2, 2, 0]]);
 }
 
 #[test]
@@ -175,7 +174,7 @@ fn zones_that_cannot_be_lost_have_a_reason() {
 }
 
 #[test]
-fn the_layout_is_that_of_the_widest_volume_that_takes_a_blob() {
+fn the_layout_is_that_of_the_volume_that_a_writer_would_choose() {
     let mut placement = three_machines(["", "", ""], [2, 1, 0]);
     add_volume(&mut placement, 2, &[1, 2, 3, 4]);
     let layout = |code, down: &[u64], full: &[u64]| {
@@ -186,7 +185,7 @@ fn the_layout_is_that_of_the_widest_volume_that_takes_a_blob() {
         Safety::compute(&placement, SafetyOptions { code, ..OPTIONS }, condition, space).layout.to_string()
     };
     assert_eq!(layout(Code::Auto, &[], &[]), "4+2 shards");
-    assert_eq!(layout(Code::Auto, &[6], &[]), "4+1 shards", "five shards are enough for a write");
+    assert_eq!(layout(Code::Auto, &[1], &[]), "4+1 shards", "five shards are enough for a write");
     assert_eq!(layout(Code::Auto, &[5, 6], &[]), "2+2 shards");
     assert_eq!(layout(Code::Auto, &[], &[5, 6]), "2+2 shards");
     assert_eq!(layout(Code::Auto, &[], &[1, 2, 3, 4, 5, 6]), "4+2 shards");
