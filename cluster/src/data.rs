@@ -68,6 +68,7 @@ pub use repair::recoder::FinishRecoding;
 pub use repair::volume_sync::JoinPlacement;
 pub use replica_map::{Distance, FailureDomains, ReplicaMap, ReplicaMapWatch, ReplicaSet};
 pub use write::BlobWriter;
+pub(crate) use write::volume_choice::choose as choose_volume;
 
 #[derive(Clone, Debug)]
 pub struct DataOptions {

@@ -12,19 +12,21 @@ use crate::data::{Condition, DiskSpace, Incoming};
 use crate::id::{HostId, NodeId, OwnerKey, VolumeId};
 use crate::metadata::membership::disk_kind::{DiskKind, DiskKindRecord};
 use crate::metadata::membership::partition_map::PartitionMap;
-use crate::metadata::membership::{GroupRecord, NodeRecord, NodeState, RangeRecord};
+use crate::metadata::membership::{GroupRecord, HOSTS_MIN, NodeRecord, NodeState, RangeRecord};
 use crate::metadata::volume::{Holds, VolumeRecord};
 use crate::placement::planner::{self, GroupView, NodeView};
 use crate::placement::safety::active_nodes;
 use crate::placement::safety::failures::HealthyNodes;
-use crate::placement::tolerance::domain_tolerance;
+use crate::placement::tolerance::{domain_tolerance, failures_to_keep};
 use crate::placement::volumes::{self, DiskView, VolumeGoal, VolumeStep};
 use crate::placement::{Safety, SafetyOptions};
 
 /// The default number of groups. All groups follow the same rules, so the number does not change the result.
 const GROUPS: u32 = 16;
-/// The planners settle within a few rounds.
-const ROUNDS_MAX: usize = 32;
+/// The planners settle within a few rounds, except that some volumes are created one at a time.
+const ROUNDS_MAX: usize = 256;
+/// Volumes are planned for disks of which 1/N is used, because empty disks get only their first few volumes.
+const USED_DIVISOR: u64 = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedHost {
@@ -130,7 +132,11 @@ impl Model {
         placement.nodes = nodes;
         placement.disk_kinds = disk_kinds;
         let views = node_views(&placement, &[]);
-        let tolerance = domain_tolerance(options.tolerance, placement.tolerance(), options.code, &views, home);
+        let mut kept = placement.tolerance();
+        if planner::member_hosts(&views) < HOSTS_MIN {
+            kept.disks = failures_to_keep(kept.disks.into(), &views, placement.fast_nodes().count()) as u16;
+        }
+        let tolerance = domain_tolerance(options.tolerance, kept, options.code, &views, home);
         placement.failures_to_tolerate = tolerance.failures().into();
         placement.domain_tolerance = Some(tolerance);
         Self { placement, spaces, goal: VolumeGoal { home, code: options.code, tolerance, has_domain_layouts: true } }
@@ -147,7 +153,12 @@ impl Model {
 
     fn volume_steps(&self, lost: &[NodeId]) -> Vec<VolumeStep> {
         let records: Vec<VolumeRecord> = self.placement.volumes.values().cloned().collect();
-        volumes::steps(&self.disk_views(lost), self.goal, &records)
+        let mut disks = self.disk_views(lost);
+        for space in disks.iter_mut().filter_map(|disk| disk.space.as_mut()) {
+            space.used_bytes = space.total_bytes / USED_DIVISOR;
+            space.free_bytes = space.total_bytes - space.used_bytes;
+        }
+        volumes::steps(&disks, self.goal, &records)
     }
 
     fn next_volume(&self) -> VolumeId {

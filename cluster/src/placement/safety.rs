@@ -11,7 +11,7 @@ use std::fmt;
 use onggi_types::layout::{Code, Tolerance};
 
 use crate::client::placement::Placement;
-use crate::data::{Condition, DiskSpace, FailureDomains, Incoming, ReplicaMap, ReplicaSet, choose_volume};
+use crate::data::{Condition, DiskSpace, Incoming, ReplicaMap, ReplicaSet, choose_volume};
 use crate::id::{GroupId, HostId, NodeId, VolumeId};
 use crate::metadata::membership::groups::majority;
 use crate::metadata::membership::{HOSTS_MIN, NodeRecord, NodeState};
@@ -267,10 +267,9 @@ fn layout_in_use(
     spaces: &BTreeMap<NodeId, DiskSpace>,
 ) -> Layout {
     let nodes: Vec<NodeId> = placement.nodes.keys().copied().collect();
-    let domains = FailureDomains::new(placement.tolerance(), &placement.locations(&nodes));
     let open: BTreeSet<VolumeId> = open.iter().map(|volume| volume.volume).collect();
     let map = ReplicaMap::new(placement.map.clone(), placement.groups.values().map(ReplicaSet::from), nodes)
-        .with_failure_domains(domains)
+        .with_failure_domains(healthy.domains.clone())
         .with_volumes(placement.volumes.values())
         .with_new_blobs_in(|volume| open.contains(&volume));
     let choose = |spaces: &BTreeMap<NodeId, DiskSpace>| {

@@ -28,10 +28,11 @@ section! {
         /// Size of the chunks that larger objects and parts are split into.
         chunk_bytes: ByteSize = ByteSize::mib(4);
         /// How many machines, and how many disks, may be lost at once: 1, 2, 3, or `auto`. `auto` means one machine from
-        /// three machines on and two from six on, and two disks if there are six disks or if `code` is set to an erasure
-        /// code that fits. Two or more SSDs beside hard disks do not count towards the six. The value 2 needs five
-        /// machines, or four disks in a single machine, and the value 3 needs seven of either. A cluster with fewer
-        /// machines applies the value to its disks. Use the same value on all machines.
+        /// three machines on and two from six on, and two disks from six disks on, of which each machine of a cluster
+        /// counts at most two. Two or more SSDs beside hard disks do not count towards the six. `auto` also rises if
+        /// `code` is set to an erasure code that fits with one shard on each machine, or on each disk of the only
+        /// machine. The value 2 needs five machines, or four disks in a single machine, and the value 3 needs seven of
+        /// either. A cluster with fewer machines applies the value to its disks. Use the same value on all machines.
         failures_to_tolerate: Tolerance = Tolerance::Auto;
         /// How large objects are protected: `auto` (by the disks, machines and zones), `copies`, data and parity shards
         /// from `2+2` to `12+4`, or `auto+2` to `auto+4` for that many parity shards and as many data shards as fit. Each

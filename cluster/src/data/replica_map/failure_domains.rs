@@ -56,7 +56,7 @@ impl FailureDomains {
     }
 
     /// Returns on how many holders data must be durable, so that it can be read after the worst tolerated loss.
-    pub(super) fn preferred_write_quorum(&self, set: &ReplicaSet) -> usize {
+    pub fn preferred_write_quorum(&self, set: &ReplicaSet) -> usize {
         let holders: Vec<Location<'_>> = set.holders.iter().map(|node| self.location(*node)).collect();
         (set.read_quorum() + self.tolerance.worst_loss(&holders)).min(holders.len()).max(set.write_quorum())
     }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::client::placement::Placement;
-use crate::data::{Condition, DiskSpace, ReplicaSet};
+use crate::data::{Condition, DiskSpace, FailureDomains, ReplicaSet};
 use crate::id::{HostId, NodeId};
 use crate::metadata::membership::GroupRecord;
 use crate::metadata::membership::groups::majority;
@@ -31,6 +31,7 @@ enum Domain<'a> {
 /// The nodes that are up and whose disks work.
 pub struct HealthyNodes<'a> {
     placement: &'a Placement,
+    pub(super) domains: FailureDomains,
     nodes: BTreeMap<NodeId, Condition>,
 }
 
@@ -38,7 +39,8 @@ impl<'a> HealthyNodes<'a> {
     pub fn new(placement: &'a Placement, condition: impl Fn(NodeId) -> Option<Condition>) -> Self {
         let conditions = placement.nodes.keys().filter_map(|node| Some((*node, condition(*node)?)));
         let nodes = conditions.filter(|(_, condition)| !condition.has_failed).collect();
-        Self { placement, nodes }
+        let all: Vec<NodeId> = placement.nodes.keys().copied().collect();
+        Self { placement, domains: FailureDomains::new(placement.tolerance(), &placement.locations(&all)), nodes }
     }
 
     pub(super) fn contains(&self, node: NodeId) -> bool {
@@ -62,10 +64,9 @@ impl<'a> HealthyNodes<'a> {
     /// volumes that take new blobs.
     pub(super) fn may_fail(&self, kind: DomainKind, open: &[&VolumeRecord]) -> u64 {
         let volumes = self.placement.volumes.values().map(|volume| self.volume_tolerance(volume, kind));
+        let new_blobs = open.iter().map(|volume| self.new_blob_tolerance(volume, kind));
         let groups = self.placement.groups.values().map(|group| self.group_tolerance(group, kind));
-        // Writes wait for no more holders than this many failures need, even while a placement is still wider.
-        let awaited = u64::from(self.placement.tolerance().disks);
-        let readable = volumes.chain(groups).min().unwrap_or(0).min(awaited);
+        let readable = volumes.chain(new_blobs).chain(groups).min().unwrap_or(0);
         // The planner replaces the volumes of a failed disk within seconds. After the loss of a host or a zone, it may
         // be suspended or find no place, so the volumes that exist must do.
         if kind == DomainKind::Disk || self.placement.volumes.is_empty() {
@@ -114,6 +115,21 @@ impl<'a> HealthyNodes<'a> {
         // quorum.
         let left_out = volume.holders.len().saturating_sub(write_quorum(volume));
         self.tolerated(&complete, to_read, kind).max(self.tolerated(&intact, to_read + left_out, kind))
+    }
+
+    /// Returns how many failures a blob survives at the moment of its acknowledgement, when its slowest holders may
+    /// still lack it. A write waits for enough holders for the recorded tolerance, but not for the further failures
+    /// that a wide placement happens to survive.
+    fn new_blob_tolerance(&self, volume: &VolumeRecord, kind: DomainKind) -> u64 {
+        let tolerance = self.domains.tolerance();
+        let aim = match kind {
+            DomainKind::Disk => tolerance.disks,
+            DomainKind::Host => tolerance.hosts,
+            DomainKind::Zone => tolerance.zones,
+        };
+        let up = self.filter_nodes(&volume.holders, |_| true);
+        let not_awaited = up.len().saturating_sub(self.domains.preferred_write_quorum(&ReplicaSet::from(volume)));
+        self.tolerated(&up, holders_to_read(volume) + not_awaited, kind).max(aim.into())
     }
 
     /// Returns how many failure domains a group can lose. A group that is moving may have its new voters already, or

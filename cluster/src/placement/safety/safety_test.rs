@@ -152,13 +152,14 @@ fn disks_hosts_and_zones_each_have_their_figure() {
 
 #[test]
 fn a_loss_that_writes_do_not_wait_for_is_not_promised() {
-    // The groups and volumes are still as wide as before the tolerance was lowered.
-    let may_fail = |failures: u16| {
-        let mut placement = machines(&[(1, ""); 5], [failures, failures, 0], &[1, 2, 3, 4, 5]);
-        add_volume(&mut placement, 0, &[1, 2, 3, 4, 5]);
-        figures(without(&placement, &[]))
+    // Any two of five machines leave 4 shards of 4+4, but a write that waits for six may leave out two others.
+    let hosts_may_fail = |hosts: u16| {
+        let mut placement = machines(&[(2, ""); 5], [2, hosts, 0], &[1, 3, 5, 7, 9]);
+        add_volume(&mut placement, 0, &[1, 3, 5, 7, 9]);
+        add_volume(&mut placement, 4, &[1, 2, 3, 4, 5, 6, 7, 9]);
+        without(&placement, &[]).hosts_may_fail
     };
-    assert_eq!([may_fail(1), may_fail(2)], [[1, 1, 0], [2, 2, 0]]);
+    assert_eq!([hosts_may_fail(1), hosts_may_fail(2)], [1, 2]);
 }
 
 #[test]
