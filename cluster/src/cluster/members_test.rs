@@ -34,7 +34,7 @@ use crate::peer::AddressBook;
 use crate::peer::authority::Authority;
 use crate::peer::memory::{Network, NetworkOptions};
 use crate::raft::RaftOptions;
-use crate::testing::{TestEngine, initialize, new_node, put_object, until};
+use crate::testing::{TestEngine, initialize, new_node, put_object};
 
 mod canary_test;
 mod full_disks_test;
@@ -459,9 +459,6 @@ async fn a_full_disk_refuses_where_it_leads_and_nowhere_else() {
     let follower = all.into_iter().find(|node| !replica(*node).is_leader()).unwrap();
     nodes.set_full(follower, true);
     for node in all {
-        // 2+1 shards need every disk. A writer turns to copies once it has polled the free space of the full one.
-        until("the writer knows the full disk", async || put(nodes.on(node), bucket, "probe", &large).await.is_ok())
-            .await;
         for (name, body) in [("small", &small), ("large", &large)] {
             let key = format!("{name} through {}", node.0);
             put(nodes.on(node), bucket, &key, body).await.unwrap();

@@ -107,6 +107,12 @@ impl Quorum {
         synced.map(|replica| replica.node).collect()
     }
 
+    /// Returns the nodes that have refused the body for lack of space.
+    pub fn full_nodes(&self) -> Vec<NodeId> {
+        let full = self.replicas.iter().filter(|replica| replica.state == ReplicaWriteState::Lost(ErrorKind::Full));
+        full.map(|replica| replica.node).collect()
+    }
+
     /// Returns why the body can never become durable, if that is the case.
     pub fn failure(&self) -> Option<ErrorKind> {
         if self.live_holder_count() >= self.needed {

@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::data::blob_changes::BlobLayout;
+use crate::data::disks::free_space::{DiskSpace, Incoming};
 use crate::data::garbage::FreedQueue;
 use crate::data::read::replica_reads::ReplicaReads;
 use crate::data::replica_map::{FailureDomains, ReplicaMap, ReplicaSet, ReplicaSetId};
@@ -28,12 +29,23 @@ pub(super) const COPY_TIME_SLICE: Duration = Duration::from_millis(250);
 /// The most times that one body is copied. The first move may lead to a host that is dead but still counts as up.
 pub(super) const MOVES_MAX: usize = 3;
 
+/// Stands for the space of a disk that cannot take a body, whatever the last poll has said.
+const NO_SPACE: DiskSpace = DiskSpace {
+    free_bytes: 0,
+    used_bytes: 0,
+    total_bytes: 0,
+    takes_objects: false,
+    incoming: Incoming { replicas: 0, bytes: 0 },
+};
+
 /// A volume from which a body moves.
 #[derive(Clone)]
 pub struct LeftVolume {
     pub set: Arc<ReplicaSet>,
     /// The holders that were dropped from the body.
     pub lost: Vec<NodeId>,
+    /// The disks that have refused the body for lack of space.
+    pub full: Vec<NodeId>,
 }
 
 /// An earlier ID of a body. It protects the chunks that are being copied, and has them freed when it is dropped. Those
@@ -71,7 +83,7 @@ impl Backlog {
         let number = self.copied;
         let source = self.sources.iter().find(|source| number < source.chunks);
         let source = source.ok_or_else(|| Error::new(ErrorKind::Internal, "no volume has the chunk to copy"))?;
-        let LeftVolume { set, lost } = &source.volume;
+        let LeftVolume { set, lost, .. } = &source.volume;
         let read = reads.whole_chunk_in(set, lost, source.blob.id().chunk(number), self.sent.bytes_of_chunk(number));
         let payload = read.await.map_err(|error| Error::caused_by(ErrorKind::Unavailable, "move a body", error))?;
         target.append(blob.chunk(number), payload);
@@ -158,7 +170,14 @@ impl BlobWriter {
 impl Destination {
     /// Returns a volume that a body has not been in, and in which it needs no slow disk. If possible, the body needs no
     /// disk there that it has lost, and no other disk of a host that may have died.
-    pub(super) fn alternative_volume(&self, current: &LeftVolume, earlier: &[LeftVolume]) -> Option<Arc<ReplicaSet>> {
+    ///
+    /// Disks fill evenly. So if the body has met a full disk, only those count that have space for its `sent_bytes`.
+    pub(super) fn alternative_volume(
+        &self,
+        current: &LeftVolume,
+        earlier: &[LeftVolume],
+        sent_bytes: u64,
+    ) -> Option<Arc<ReplicaSet>> {
         let left = || earlier.iter().chain([current]);
         let map = ReplicaMap::clone(&self.replicas.borrow());
         let others = map.with_new_blobs_in(|volume| left().all(|left| left.set.id != ReplicaSetId::Volume(volume)));
@@ -166,9 +185,20 @@ impl Destination {
         let mut silent_hosts: BTreeSet<HostId> = left().flat_map(|left| left.silent_hosts(domains)).collect();
         silent_hosts.remove(&domains.host_of(self.node));
         let is_lost = |node: NodeId| left().any(|left| left.lost.contains(&node));
+        let full: BTreeSet<NodeId> = left().flat_map(|left| left.full.iter().copied()).collect();
+        let needed_bytes = if full.is_empty() { 0 } else { sent_bytes };
         let choose_without = |is_avoided: &dyn Fn(NodeId) -> bool| {
-            let disk_status =
-                |node: NodeId| if is_avoided(node) { (false, None) } else { self.disk_status_unless_slow(node) };
+            let disk_status = |node: NodeId| {
+                let (is_up, space) = self.disk_status_unless_slow(node);
+                // A full disk must not count as down, because a write may leave out a disk that is down.
+                if full.contains(&node) {
+                    (is_up, Some(NO_SPACE))
+                } else if is_avoided(node) {
+                    (false, None)
+                } else {
+                    (is_up, space.map(|space| if space.free_bytes < needed_bytes { NO_SPACE } else { space }))
+                }
+            };
             self.choose_volume(&others, current.set.data_shards.into(), &disk_status).ok()
         };
         choose_without(&|node| is_lost(node) || silent_hosts.contains(&domains.host_of(node)))
@@ -179,15 +209,18 @@ impl Destination {
 }
 
 impl LeftVolume {
-    /// Returns the hosts of which the body has lost every holder. Their other disks may still count as up.
+    /// Returns the hosts on which no holder has answered the body. Their other disks may still count as up.
     fn silent_hosts(&self, domains: &FailureDomains) -> BTreeSet<HostId> {
         let mut hosts: BTreeSet<HostId> = self.lost.iter().map(|node| domains.host_of(*node)).collect();
-        for node in self.set.holders.iter().filter(|node| !self.lost.contains(node)) {
+        for node in self.set.holders.iter().filter(|node| !self.lost.contains(node)).chain(&self.full) {
             hosts.remove(&domains.host_of(*node));
         }
         hosts
     }
 }
+
+#[cfg(test)]
+mod full_disk_test;
 
 #[cfg(test)]
 mod host_loss_test;

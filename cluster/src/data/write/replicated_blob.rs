@@ -77,7 +77,7 @@ pub struct ReplicatedBlob {
 /// How the wait for the replicas ended.
 pub enum ReplicaWaitOutcome {
     Done,
-    /// The body needs a slow or lost disk here, and should move to this volume.
+    /// The body needs a slow, full or lost disk here, and should move to this volume.
     Move(Arc<ReplicaSet>),
 }
 
@@ -218,9 +218,10 @@ impl ReplicatedBlob {
     fn check_or_move(&self) -> Result<Option<Arc<ReplicaSet>>> {
         let Err(error) = self.check() else { return Ok(None) };
         let has_slow = self.set.holders.iter().any(|node| self.destination.remote.is_slow(*node));
-        // Disks fill evenly, so the others seldom have space for the body twice.
         let lacks_only_space = !has_slow && self.quorum.refusal(self.preferred_quorum) == Some(ErrorKind::Full);
-        if lacks_only_space || !self.may_move() || self.has_panicked {
+        // Where disks fill up one after the other, more copies of the body would only take the last space.
+        let has_left_full_disk = self.left_volumes.iter().any(|left| !left.full.is_empty());
+        if (lacks_only_space && has_left_full_disk) || !self.may_move() || self.has_panicked {
             return Err(error);
         }
         self.other_volume().map(Some).ok_or(error)
@@ -237,14 +238,14 @@ impl ReplicatedBlob {
         if self.has_sent() && self.set.holders.iter().filter(is_source).count() < self.set.read_quorum() {
             return None;
         }
-        self.destination.alternative_volume(&current, &self.left_volumes)
+        self.destination.alternative_volume(&current, &self.left_volumes, self.sent_bytes)
     }
 
     fn as_left_volume(&self) -> LeftVolume {
         let mut remaining = self.quorum.synced_on();
         remaining.extend(self.quorum.writing().into_iter().map(|replica| self.parts[replica].member.node));
         let lost = self.set.holders.iter().copied().filter(|node| !remaining.contains(node)).collect();
-        LeftVolume { set: self.set.clone(), lost }
+        LeftVolume { set: self.set.clone(), lost, full: self.quorum.full_nodes() }
     }
 
     pub fn has_sent(&self) -> bool {
