@@ -261,9 +261,10 @@ impl Recoder {
                 vec![read, padding.into()]
             } else {
                 let data = job.next.data_shards as u8;
-                let parity = job.next.parity_shards;
-                let position = job.position;
-                let encode = move || Ok(erasure::encode(&[read], data, parity.into()).swap_remove(position.into()));
+                let position = usize::from(job.position);
+                // A parity shard does not depend on those after it.
+                let parity = position - usize::from(data) + 1;
+                let encode = move || Ok(erasure::encode(&[read], data, parity).swap_remove(position));
                 blocking::run("compute a parity shard", encode).await?
             };
             shard.retain(|piece| !piece.is_empty());
