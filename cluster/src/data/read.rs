@@ -11,13 +11,16 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, Stream, TryFutureExt};
 use onggi_storage_engine::env::BUFFER_BYTES;
 use onggi_tasks::spawn;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::time::{Instant, timeout};
 
 use crate::data::read::replica_reads::{ReplicaReads, RowSources};
 use crate::data::read::runs::PrefetchRuns;
@@ -47,6 +50,13 @@ const LARGE_PIECES_MAX: usize = 32;
 /// Permits that are reserved for readers which have no piece read ahead yet.
 const LARGE_PIECES_RESERVED: usize = 8;
 
+/// The longest wait for the permits of a chunk that lacks a data shard. Without them, all other shards are read once
+/// more for each missing one.
+const ROW_WAIT_MAX: Duration = Duration::from_millis(250);
+
+/// After such a wait has timed out, no reader waits for this long, because slow clients hold the permits.
+const ROW_WAIT_PAUSE: Duration = Duration::from_secs(5);
+
 /// The least read-ahead, in pieces. The kernel does not read ahead of direct reads, and a disk needs several at once to
 /// reach its speed.
 const PIECES_AHEAD_MIN: usize = 3;
@@ -60,15 +70,35 @@ const RUNS_MAX: usize = 64;
 pub struct ReadBudget {
     pieces: Arc<Semaphore>,
     runs: Arc<Semaphore>,
+    /// When a wait for pieces last timed out.
+    timed_out_at: Arc<Mutex<Option<Instant>>>,
 }
 
 impl ReadBudget {
     pub fn new() -> Self {
-        Self { pieces: Arc::new(Semaphore::new(LARGE_PIECES_MAX)), runs: Arc::new(Semaphore::new(RUNS_MAX)) }
+        Self {
+            pieces: Arc::new(Semaphore::new(LARGE_PIECES_MAX)),
+            runs: Arc::new(Semaphore::new(RUNS_MAX)),
+            timed_out_at: Arc::default(),
+        }
     }
 
     fn try_pieces(&self, pieces: usize) -> Option<OwnedSemaphorePermit> {
         self.pieces.clone().try_acquire_many_owned(pieces as u32).ok()
+    }
+
+    /// Like `try_pieces`, but waits briefly for its turn if other readers are likely to return their permits.
+    async fn wait_for_pieces(&self, pieces: usize) -> Option<OwnedSemaphorePermit> {
+        let permits = self.try_pieces(pieces);
+        let is_paused = self.timed_out_at.lock().is_some_and(|at| at.elapsed() < ROW_WAIT_PAUSE);
+        if permits.is_some() || is_paused || pieces > LARGE_PIECES_MAX {
+            return permits;
+        }
+        let waited = timeout(ROW_WAIT_MAX, self.pieces.clone().acquire_many_owned(pieces as u32)).await;
+        if waited.is_err() {
+            *self.timed_out_at.lock() = Some(Instant::now());
+        }
+        waited.ok()?.ok()
     }
 
     /// Returns permits for optional read-ahead, unless that would use the reserved ones.
@@ -185,7 +215,7 @@ impl BlobRead {
                 Some(runs) => runs.advance_to(chunk, may_wait).await,
                 None => true,
             };
-            if !is_due || !self.start_next() {
+            if !is_due || !self.start_next().await {
                 break;
             }
         }
@@ -210,9 +240,9 @@ impl BlobRead {
     }
 
     /// Starts the next read. Returns `false` if there is no memory to read further ahead.
-    fn start_next(&mut self) -> bool {
+    async fn start_next(&mut self) -> bool {
         if let Some(sources) = self.row_sources() {
-            let has_started = self.start_rows(&sources);
+            let has_started = self.start_rows(&sources).await;
             // Single pieces of this chunk would read its shards twice, which is better only than reading nothing.
             if has_started || !self.started.is_empty() {
                 return has_started;
@@ -264,18 +294,23 @@ impl BlobRead {
     }
 
     /// Starts reading the next chunk by rows. Returns `false` if there is no memory for them.
-    fn start_rows(&mut self, sources: &RowSources) -> bool {
+    async fn start_rows(&mut self, sources: &RowSources) -> bool {
         let (chunk, chunk_size) = self.next_chunk();
         let shard_bytes = sources.set.part_bytes(chunk_size);
         let data_shards = sources.set.data_shards;
         let piece_bytes = large_piece_bytes(shard_bytes);
-        let can_start = (0..shard_bytes).step_by(piece_bytes as usize);
-        let needed = can_start.len() * usize::from(data_shards);
-        let is_urgent = sources.lacks_data && self.started.is_empty();
-        let permits = if is_urgent { self.budget.try_pieces(needed) } else { self.budget.try_more_pieces(needed) };
+        let starts = (0..shard_bytes).step_by(piece_bytes as usize);
+        let needed = starts.len() * usize::from(data_shards);
+        let permits = if !sources.lacks_data || !self.started.is_empty() {
+            self.budget.try_more_pieces(needed)
+        } else if sources.is_degraded {
+            self.budget.wait_for_pieces(needed).await
+        } else {
+            self.budget.try_pieces(needed)
+        };
         let Some(mut permits) = permits else { return false };
         let mut pieces = Vec::new();
-        for start in can_start {
+        for start in starts {
             let range = start..shard_bytes.min(start + piece_bytes);
             let mut senders = Vec::new();
             for offset in (0..u32::from(data_shards)).map(|shard| shard * shard_bytes + start) {

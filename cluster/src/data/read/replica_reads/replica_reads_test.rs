@@ -165,6 +165,28 @@ async fn readers_that_are_short_of_memory_still_read_each_shard_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn more_readers_than_rows_fit_in_memory_take_turns_and_read_each_shard_once() {
+    let nodes = TestNodes::start(6, 3).await;
+    let stored = store_in_shards(&nodes, CHUNK_BYTES, 4 * CHUNK_BYTES as usize).await;
+    nodes.network.stop(NodeId(1));
+    (2..=5).for_each(|id| delay_reads(&nodes, id, Duration::from_millis(5)));
+    let before = reads(&nodes);
+    join_all((0..16).map(|_| timed_read(&nodes, 6, &stored))).await;
+    assert_eq!(reads(&nodes) - before, 16 * 4 * 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_keeps_its_pieces_does_not_make_every_row_wait() {
+    let nodes = TestNodes::start(6, 3).await;
+    let (content, body) = store_in_shards(&nodes, CHUNK_BYTES, 20 * CHUNK_BYTES as usize).await;
+    nodes.network.stop(NodeId(1));
+    let started_at = Instant::now();
+    let pieces = nodes.node(6).data.client().read(&content, body.len() as u64, 0..body.len() as u64);
+    assert!(pieces.try_collect::<Vec<_>>().await.expect("reads").concat() == body);
+    assert!(started_at.elapsed() < Duration::from_secs(1), "{:?} on the paused clock", started_at.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_third_of_a_full_chunk_is_one_read() {
     let nodes = TestNodes::start(5, 3).await;
     let (content, body) = store_in_shards(&nodes, 4 << 20, (4 << 20) + 100_000).await;

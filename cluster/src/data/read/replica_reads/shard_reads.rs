@@ -36,7 +36,9 @@ impl Columns {
 pub struct RowSources {
     pub set: Arc<ReplicaSet>,
     ranked: Vec<(NodeId, u8)>,
-    /// A node with a data shard is down or slow, and not just busy, or it would seek for what parity has in memory.
+    /// A node with a data shard is down or slow, and not just busy.
+    pub is_degraded: bool,
+    /// The volume is degraded, or a node with a data shard would seek for what parity has in memory.
     pub lacks_data: bool,
 }
 
@@ -61,22 +63,27 @@ impl Sources {
 
     pub(super) fn row_sources(&self, set: Arc<ReplicaSet>, chunk: ChunkId) -> Option<RowSources> {
         let data = || set.holders.iter().take(set.data_shards.into());
-        let lacks_data = data().any(|node| !self.is_fast(*node));
+        let is_degraded = data().any(|node| !self.is_fast(*node));
         let recent = self.recent.get(chunk);
         let is_on_hard_disks = self.is_on_hard_disks(&set);
         let has_parity_cached = recent.is_some_and(|recent| !(0..set.data_shards).all(|shard| recent.contains(shard)));
         let is_busy = |node: NodeId| self.loads.is_busy(node) || (is_on_hard_disks && self.loads.pending(node) > 0);
-        if !lacks_data && !has_parity_cached && !data().any(|node| is_busy(*node)) {
+        if !is_degraded && !has_parity_cached && !data().any(|node| is_busy(*node)) {
             return None;
         }
         // Decoding with parity takes much less time than one seek, so it costs nothing on hard disks.
         let ranked = self.ranked_shard_sources(&set, recent, usize::from(!is_on_hard_disks));
-        Some(RowSources { set, ranked, lacks_data: lacks_data || (is_on_hard_disks && has_parity_cached) })
+        Some(RowSources {
+            set,
+            ranked,
+            is_degraded,
+            lacks_data: is_degraded || (is_on_hard_disks && has_parity_cached),
+        })
     }
 
     /// Returns the nodes and their shards, the best first. `recent` are the shards that are probably cached. The
-    /// nearest parity is read if that saves waiting for more than `parity_cost` reads. The next one costs twice as
-    /// much, and so on.
+    /// nearest parity is read if that saves waiting for more than `parity_cost` reads. Each of the others costs
+    /// twice as much.
     pub(super) fn ranked_shard_sources(
         &self,
         set: &ReplicaSet,
@@ -92,7 +99,7 @@ impl Sources {
         }
         let mut ranked: Vec<(usize, (NodeId, u8))> = sources.into_iter().enumerate().collect();
         ranked.sort_by_cached_key(|(index, (node, shard))| {
-            let wait = self.loads.pending(*node) + parity_cost * (index + 1).saturating_sub(data_shards);
+            let wait = self.loads.pending(*node) + parity_cost * (index + 1).saturating_sub(data_shards).min(2);
             (!self.is_up(*node), self.remote.is_slow(*node), self.loads.is_lagging(*node), is_uncached(*shard), wait)
         });
         ranked.into_iter().map(|(_, source)| source).collect()
@@ -108,7 +115,7 @@ impl Sources {
     ) -> Result<Vec<Bytes>> {
         let mut ranked = self.ranked_shard_sources(set, None, 1);
         ranked.sort_by_key(|(node, _)| lacking.contains(node));
-        let sources = RowSources { set: set.clone(), ranked, lacks_data: true };
+        let sources = RowSources { set: set.clone(), ranked, is_degraded: true, lacks_data: true };
         let mut shards = self.read_row(sources, chunk, 0..set.part_bytes(chunk_bytes)).await?;
         let mut remaining = chunk_bytes as usize;
         for shard in &mut shards {
