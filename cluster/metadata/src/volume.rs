@@ -1,7 +1,7 @@
 //! Records and commands of volumes, which say which disks have which blobs (docs/internals/volumes.md).
 //! Cost: creating volumes and listing them are linear in all volumes.
 //! Invariants: a node joins a placement only after it was in the target. No placement is empty. A node has no more
-//! shards of a volume than may be lost. Volume numbers are not reused.
+//! shards of a volume than may be lost, or two (`shards_per_disk_max`). Volume numbers are not reused.
 
 pub mod recoding;
 pub mod tolerance;
@@ -13,10 +13,11 @@ use crate::error::Result;
 use crate::field::{Field, Record};
 use crate::id::{GroupId, NodeId, OwnerKey, VolumeId};
 use crate::key::SystemSpace;
-use crate::membership::apply::replica_capacity;
+use crate::membership::apply::{is_cluster, replica_capacity};
 use crate::membership::partition_map::PartitionMap;
-use crate::membership::{self, GroupRecord, NodeRecord, NodeState, RangeRecord};
+use crate::membership::{self, GroupRecord, HOSTS_MIN, NodeRecord, NodeState, RangeRecord};
 use crate::outcome::{Outcome, Refusal};
+use crate::system_change::SystemChange;
 use crate::view::{MetadataView, record};
 use crate::volume::recoding::Recoding;
 use crate::volume::tolerance::{FAILURES_MAX, FailureTolerance};
@@ -36,7 +37,7 @@ pub struct VolumeRecord {
     /// Increases with every change.
     pub step: u64,
     pub holds: Holds,
-    /// The number of data shards. The holders then have one shard each, in this order, and the last one or two have
+    /// The number of data shards. The holders then have one shard each, in this order, and the last ones have
     /// parity. With 0, every holder has a full copy.
     pub data_shards: u16,
     #[since(level = 3)]
@@ -85,6 +86,13 @@ impl VolumeRecord {
     /// copies.
     pub fn parity_shards(&self) -> usize {
         parity_shards(self.data_shards, &self.holders)
+    }
+
+    /// Returns the most shards or copies that one disk may have from format level 4 on. Even a code with one parity
+    /// shard may have two shards on a disk: a recoding needs all shards, so those of a dead host must be rebuilt
+    /// somewhere before the volume can get a narrower code.
+    pub fn shards_per_disk_max(&self) -> usize {
+        if self.data_shards == 0 { 1 } else { self.parity_shards().max(2) }
     }
 
     /// Returns the nodes that are getting the bytes, once for each shard.
@@ -141,6 +149,10 @@ pub const PARITY_SHARDS_MAX: usize = 4;
 /// The most parity shards, and the most tolerated failures, that a release of format level 3 accepts.
 pub const LEVEL_3_PARITY_SHARDS_MAX: usize = 2;
 
+fn parity_shards_max(draft: &Draft<'_>) -> usize {
+    if draft.level >= SystemChange::DOMAINS_LEVEL { PARITY_SHARDS_MAX } else { LEVEL_3_PARITY_SHARDS_MAX }
+}
+
 pub(crate) fn set_tolerance(draft: &mut Draft<'_>, failures: u16) -> Decision<Outcome> {
     if !(1..=LEVEL_3_PARITY_SHARDS_MAX).contains(&failures.into()) {
         return Err(Refusal::InvalidVolume.into());
@@ -171,7 +183,7 @@ pub(crate) fn create(
     }
     for holders in holders {
         check_placement(draft, holders, 1)?;
-        if data_shards > 0 && !(1..=PARITY_SHARDS_MAX).contains(&parity_shards(data_shards, holders)) {
+        if data_shards > 0 && !(1..=parity_shards_max(draft)).contains(&parity_shards(data_shards, holders)) {
             return Err(Refusal::InvalidVolume.into());
         }
     }
@@ -206,7 +218,9 @@ pub(crate) fn set_target(
 ) -> Decision<Outcome> {
     let current = volume_at_step(draft, volume, expected_step)?;
     let has_shards = current.data_shards > 0;
-    check_placement(draft, target, current.parity_shards().max(1))?;
+    let has_domains_level = draft.level >= SystemChange::DOMAINS_LEVEL;
+    let per_node = if has_domains_level { current.shards_per_disk_max() } else { current.parity_shards().max(1) };
+    check_placement(draft, target, per_node)?;
     if has_shards && target.len() != current.holders.len() {
         return Err(Refusal::InvalidVolume.into());
     }
@@ -256,8 +270,17 @@ pub fn domains_needed<'a>(volumes: impl IntoIterator<Item = &'a VolumeRecord>) -
     with_shards.map(|volume| volume.holders.len().div_ceil(volume.parity_shards().max(1))).max().unwrap_or(0)
 }
 
+/// Like `domains_needed`, for a cluster at format level 4, which recodes the volumes that its hosts cannot hold.
+pub fn hosts_needed<'a>(volumes: impl IntoIterator<Item = &'a VolumeRecord>) -> usize {
+    let needed = |volume: &VolumeRecord| {
+        let for_this_code = domains_needed([volume]);
+        if volume.can_be_narrowed() { for_this_code.min(HOSTS_MIN) } else { for_this_code }
+    };
+    volumes.into_iter().map(needed).max().unwrap_or(0)
+}
+
 /// Returns how many more disks or hosts must exist and be up, so that all shards can leave those that are lost or being
-/// drained.
+/// drained. It assumes the rules of format level 4, so it may be too low during an upgrade.
 pub fn domains_missing<'a>(
     nodes: impl IntoIterator<Item = &'a NodeRecord>,
     volumes: impl IntoIterator<Item = &'a VolumeRecord>,
@@ -268,7 +291,24 @@ pub fn domains_missing<'a>(
     let usable: Vec<&NodeRecord> = nodes.iter().copied().filter(is_usable).collect();
     let known: BTreeSet<NodeId> = usable.iter().map(|node| node.node).collect();
     let waiting = volumes.into_iter().filter(|volume| volume.nodes().any(|node| !known.contains(&node)));
-    domains_needed(waiting).saturating_sub(replica_capacity(&nodes, &usable)) as u64
+    let domains = replica_capacity(&nodes, &usable);
+    if !is_cluster(&nodes) {
+        return domains_needed(waiting).saturating_sub(domains) as u64;
+    }
+    let active: BTreeSet<NodeId> =
+        nodes.iter().filter(|node| node.state == NodeState::Active).map(|node| node.node).collect();
+    let missing_for = |volume: &VolumeRecord, node: NodeId| {
+        if is_up(node) {
+            return hosts_needed([volume]).saturating_sub(domains);
+        }
+        // A lost shard may be rebuilt on any disk.
+        let per_disk = if active.contains(&node) { volume.parity_shards() } else { volume.shards_per_disk_max() };
+        volume.holders.len().div_ceil(per_disk.max(1)).saturating_sub(usable.len())
+    };
+    let missing = |volume: &VolumeRecord| {
+        volume.nodes().filter(|node| !known.contains(node)).map(|node| missing_for(volume, node)).max()
+    };
+    waiting.filter(|volume| volume.data_shards > 0).filter_map(missing).max().unwrap_or(0) as u64
 }
 
 fn volume_at_step(draft: &Draft<'_>, volume: VolumeId, expected_step: u64) -> Decision<VolumeRecord> {

@@ -18,6 +18,7 @@ use crate::rate_limit::{RateLimitRecord, RateSubject};
 use crate::region::{HomeRevision, MirrorUser, NewRegion, RegionUpdate};
 use crate::testing::{access_key, initialization, new_node};
 use crate::volume;
+use crate::volume::tolerance::FailureTolerance;
 
 fn create(id: &str, kind: IamKind) -> IamChange {
     let path = "/".to_owned();
@@ -256,6 +257,7 @@ fn volumes(bed: &mut Bed) {
     let last = volume::volumes(&bed.disk).unwrap().pop().unwrap().volume;
     bed.linear(SystemChange::CreateVolumes { last, data_shards: 0, holders: vec![target.clone()] });
     bed.flat(SystemChange::SetTolerance { failures: 1 });
+    bed.flat(SystemChange::SetDomainTolerance { tolerance: FailureTolerance { disks: 2, hosts: 1, zones: 1 } });
     bed.flat(SystemChange::SetVolumeTarget { volume, target: vec![NodeId(2)], expected_step: step(bed) });
     bed.flat(SystemChange::JoinPlacement { volume, node: NodeId(2), expected_step: step(bed) });
     bed.flat(SystemChange::BeginRecoding { volume, data_shards: 2, parity_shards: 1, expected_step: step(bed) });

@@ -17,6 +17,7 @@ use crate::membership::{
     NodeUpdate, query,
 };
 use crate::outcome::{Outcome, Refusal};
+use crate::system_change::SystemChange;
 use crate::volume;
 
 pub(crate) fn register_founder(draft: &mut Draft<'_>, founder: &NewNode) -> Decision<Outcome> {
@@ -135,7 +136,12 @@ fn check_leaving(draft: &Draft<'_>, leaving: &[NodeRecord], state: NodeState) ->
         let copies = owner_groups.map(|group| group.voters.len().max(group.target.len())).max().unwrap_or(0);
         // The groups of a machine with two disks can go back to one voter, and those with four or five to three.
         let copies = if copies <= 2 { 1 } else { 3 };
-        let volume_domains = volume::domains_needed(&volume::volumes(draft.view())?);
+        let volumes = volume::volumes(draft.view())?;
+        let volume_domains = if draft.level >= SystemChange::DOMAINS_LEVEL && is_cluster(&all) {
+            volume::hosts_needed(&volumes)
+        } else {
+            volume::domains_needed(&volumes)
+        };
         for (remaining, needed) in [(&others, volume_domains.max(copies)), (&for_volumes, volume_domains.max(1))] {
             if replica_capacity(&all, remaining) < needed {
                 return Err(Refusal::TooFewNodes { needed: u32::try_from(needed).unwrap_or(u32::MAX) }.into());
@@ -156,12 +162,17 @@ fn check_leaving(draft: &Draft<'_>, leaving: &[NodeRecord], state: NodeState) ->
     }
 }
 
+/// Returns whether there are enough hosts to spread data over hosts, instead of over the disks of one host.
+pub(crate) fn is_cluster(nodes: &[&NodeRecord]) -> bool {
+    let members = nodes.iter().filter(|node| node.state != NodeState::Removed);
+    members.map(|node| node.host).collect::<BTreeSet<_>>().len() >= HOSTS_MIN
+}
+
 /// Returns how many replicas of a group fit on `others`: one on each host, or on each disk of a host while there are
 /// few hosts.
 pub(crate) fn replica_capacity(nodes: &[&NodeRecord], others: &[&NodeRecord]) -> usize {
-    let members = nodes.iter().filter(|node| node.state != NodeState::Removed);
     let hosts: BTreeSet<HostId> = others.iter().map(|other| other.host).collect();
-    if members.map(|node| node.host).collect::<BTreeSet<_>>().len() >= HOSTS_MIN {
+    if is_cluster(nodes) {
         return hosts.len();
     }
     let disks = |host: &HostId| others.iter().filter(|other| other.host == *host).count();

@@ -1,12 +1,16 @@
 //! Recoding changes the erasure code of a volume (docs/internals/safety.md).
 //! Invariant: a volume uses no shard number twice, and switches only when every new shard is finished.
 
-use super::{Holds, PARITY_SHARDS_MAX, VolumeRecord, check_placement, put, volume_at_step};
+use super::tolerance::FAILURES_MAX;
+use super::{Holds, VolumeRecord, check_placement, parity_shards_max, put, volume_at_step};
 use crate::apply::{Decision, Draft};
 use crate::field::Field;
 use crate::id::{BlobId, NodeId, VolumeId};
 use crate::key::SystemSpace;
 use crate::outcome::{Outcome, Refusal};
+
+/// The fewest data shards of an erasure code.
+pub const DATA_SHARDS_MIN: u16 = 2;
 
 /// The state of a volume that is being recoded, or was. It takes no new blobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
@@ -61,6 +65,11 @@ impl VolumeRecord {
         self.next_code().map_or(&[], |next| &next.target)
     }
 
+    /// Returns whether enough shard numbers are left for the narrowest code of any tolerance.
+    pub fn can_be_narrowed(&self) -> bool {
+        self.first_unused_shard(DATA_SHARDS_MIN + FAILURES_MAX as u16).is_some()
+    }
+
     /// Returns the first shard number of a further code of this width, or `None` if too few numbers are left.
     pub fn first_unused_shard(&self, width: u16) -> Option<u16> {
         let first = match (self.next_code(), self.data_shards) {
@@ -81,7 +90,8 @@ pub(crate) fn begin(
     expected_step: u64,
 ) -> Decision<Outcome> {
     let mut current = volume_at_step(draft, volume, expected_step)?;
-    let is_valid_code = data_shards >= 2 && (1..=PARITY_SHARDS_MAX).contains(&parity_shards.into());
+    let is_valid_code =
+        data_shards >= DATA_SHARDS_MIN && (1..=parity_shards_max(draft)).contains(&parity_shards.into());
     let shards = data_shards.saturating_add(parity_shards);
     let first_shard = if is_valid_code { current.first_unused_shard(shards) } else { None };
     current.recoding.get_or_insert_default().next = Some(NextCode {

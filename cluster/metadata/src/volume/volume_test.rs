@@ -1,13 +1,16 @@
 //! Volumes are created, moved and taken, and a change from an outdated record is refused.
 
-use crate::id::{GroupId, NodeId, OwnerKey, TokenId, VolumeId};
+use onggi_types::format::Level;
+
+use crate::id::{GroupId, HostId, NodeId, OwnerKey, TokenId, VolumeId};
 use crate::membership::partition_map::PartitionMap;
 use crate::membership::{self, GroupRecord, NodeState, NodeUpdate, RangeRecord};
 use crate::outcome::{Outcome, Refusal};
 use crate::system_change::SystemChange;
 use crate::test_group::TestGroup;
 use crate::testing::new_node;
-use crate::volume::{self, Holds};
+use crate::volume::tolerance::FailureTolerance;
+use crate::volume::{self, Holds, ToleranceRecord};
 
 fn nodes(numbers: &[u64]) -> Vec<NodeId> {
     numbers.iter().copied().map(NodeId).collect()
@@ -153,7 +156,7 @@ fn old_bytes_become_volumes_where_they_are_and_only_once() {
 #[test]
 fn a_volume_switches_its_code_when_all_new_shards_are_finished_and_uses_no_number_twice() {
     let mut group = cluster();
-    group.level = onggi_types::format::Level(3);
+    group.level = Level(3);
     let volume = VolumeId(1);
     group.commit_system(SystemChange::CreateVolumes {
         last: VolumeId(0),
@@ -193,4 +196,94 @@ fn a_volume_switches_its_code_when_all_new_shards_are_finished_and_uses_no_numbe
     assert_eq!([8, 9].map(|width| old.first_unused_shard(width)), [Some(7), None], "old blobs have 15 numbers");
     assert_eq!(commit(&begin(2)).1.next_code().map(|next| next.first_shard), Some(7));
     assert_eq!(commit(&begin(2)).1.next_code().map(|next| next.first_shard), Some(11), "also by one that was given up");
+}
+
+/// Returns a system group at this level with four hosts. Host N has the nodes N and N + 4.
+fn cluster_with_two_disks_each(level: u8) -> TestGroup {
+    let mut group = cluster();
+    group.level = Level(level);
+    for host in 1..=4 {
+        let node = NodeId(host + 4);
+        let admitted = group.commit_system(SystemChange::AdmitDisk { beside: NodeId(host), node: new_node(node) });
+        assert_eq!(admitted, Outcome::NodeAdmitted { node });
+    }
+    group
+}
+
+fn create_first(data_shards: u16, holders: &[u64]) -> SystemChange {
+    SystemChange::CreateVolumes { last: VolumeId(0), data_shards, holders: vec![nodes(holders)] }
+}
+
+fn drain_host(host: u64) -> SystemChange {
+    let update = NodeUpdate { state: Some(NodeState::Draining), ..NodeUpdate::default() };
+    SystemChange::UpdateHost { host: HostId::from_first_node(NodeId(host)), update }
+}
+
+#[test]
+fn more_than_two_parity_shards_need_level_4() {
+    for (level, outcome) in [(3, refused(Refusal::InvalidVolume)), (4, Outcome::Done)] {
+        let mut group = cluster_with_two_disks_each(level);
+        assert_eq!(group.commit_system(create_first(2, &[1, 2, 3, 4, 5, 6, 7])), refused(Refusal::InvalidVolume));
+        assert_eq!(group.commit_system(create_first(2, &[1, 2, 3, 4, 5, 6])), outcome);
+
+        let mut group = cluster_with_two_disks_each(level);
+        assert_eq!(group.commit_system(create_first(0, &[1, 2, 3])), Outcome::Done);
+        let begin = |parity_shards| SystemChange::BeginRecoding {
+            volume: VolumeId(1),
+            data_shards: 2,
+            parity_shards,
+            expected_step: 1,
+        };
+        assert_eq!(group.commit_system(begin(5)), refused(Refusal::InvalidVolume));
+        assert_eq!(group.commit_system(begin(3)), outcome);
+    }
+}
+
+#[test]
+fn a_second_shard_of_a_code_with_one_parity_shard_needs_level_4() {
+    for (level, outcome) in [(3, refused(Refusal::InvalidVolume)), (4, Outcome::Done)] {
+        let mut group = cluster_with_two_disks_each(level);
+        assert_eq!(group.commit_system(create_first(3, &[1, 2, 3, 4])), Outcome::Done);
+        assert_eq!(group.commit_system(set_target(1, &[1, 2, 1, 1], 1)), refused(Refusal::InvalidVolume));
+        assert_eq!(group.commit_system(set_target(1, &[1, 2, 3, 1], 1)), outcome);
+    }
+}
+
+#[test]
+fn from_level_4_on_a_host_may_leave_if_the_volumes_can_be_recoded() {
+    let with_wide_volume = |level| {
+        let mut group = cluster_with_two_disks_each(level);
+        assert_eq!(group.commit_system(create_first(6, &[1, 2, 3, 4, 5, 6, 7, 8])), Outcome::Done);
+        group
+    };
+    assert_eq!(with_wide_volume(3).commit_system(drain_host(4)), refused(Refusal::TooFewNodes { needed: 4 }));
+
+    let mut group = with_wide_volume(4);
+    assert_eq!(group.commit_system(drain_host(4)), Outcome::Done);
+    assert_eq!(group.commit_system(drain_host(3)), refused(Refusal::TooFewNodes { needed: 3 }));
+    let missing = |down: &[u64]| {
+        let nodes = membership::query::nodes(&group.records).expect("reads");
+        let volumes = volume::volumes(&group.records).expect("reads");
+        volume::domains_missing(&nodes, &volumes, |node| !down.contains(&node.0))
+    };
+    assert_eq!([missing(&[]), missing(&[4, 8]), missing(&[3, 7])], [0, 0, 1]);
+
+    let mut group = with_wide_volume(4);
+    let use_up_numbers =
+        SystemChange::BeginRecoding { volume: VolumeId(1), data_shards: 48, parity_shards: 2, expected_step: 1 };
+    assert_eq!(group.commit_system(use_up_numbers), Outcome::Done);
+    assert_eq!(group.commit_system(drain_host(4)), refused(Refusal::TooFewNodes { needed: 4 }));
+}
+
+#[test]
+fn the_tolerance_for_each_kind_of_domain_is_recorded_if_it_is_possible() {
+    let mut group = cluster_with_two_disks_each(4);
+    let set =
+        |disks, hosts, zones| SystemChange::SetDomainTolerance { tolerance: FailureTolerance { disks, hosts, zones } };
+    for invalid in [set(0, 0, 0), set(4, 1, 0), set(1, 2, 0), set(2, 0, 1), set(2, 2, 2)] {
+        assert_eq!(group.commit_system(invalid), refused(Refusal::InvalidVolume));
+    }
+    assert_eq!(group.commit_system(set(2, 1, 1)), Outcome::Done);
+    let by_domain = Some(FailureTolerance { disks: 2, hosts: 1, zones: 1 });
+    assert_eq!(volume::recorded_tolerance(&group.records).expect("reads"), ToleranceRecord { failures: 1, by_domain });
 }
