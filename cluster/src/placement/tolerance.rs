@@ -1,6 +1,6 @@
-//! Decides how many disks or hosts the cluster is built to lose at once (docs/internals/safety.md). Pure.
+//! Decides how many disks, hosts and zones the cluster is built to lose at once (docs/internals/codes.md). Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use onggi_types::layout::{Code, Tolerance};
 
@@ -8,6 +8,8 @@ use crate::client::disk_roles::Tier;
 use crate::id::HostId;
 use crate::metadata::membership::HOSTS_MIN;
 use crate::metadata::volume::PARITY_SHARDS_MAX;
+use crate::metadata::volume::recoding::DATA_SHARDS_MIN;
+use crate::metadata::volume::tolerance::{DomainLimits, FAILURES_MAX, FailureTolerance};
 use crate::placement::fast_disks::reserved_ssds;
 use crate::placement::planner::{NodeState, NodeView, member_hosts};
 
@@ -18,19 +20,120 @@ pub const HOSTS_FOR_TWO_MIN: usize = 5;
 /// The fewest disks of one host that can tolerate two failures: of four voters, any two have every committed entry, and
 /// the process lets them take over.
 pub const DISKS_FOR_TWO_MIN: usize = 4;
+/// The fewest hosts, or disks of one host, that can tolerate three failures: four of seven voters are a majority.
+const DOMAINS_FOR_THREE_MIN: usize = 7;
+/// The fewest copies in a cluster. With one tolerated failure, that is one more than a reply waits for, so that a slow
+/// host delays nobody.
+pub const COPIES_ON_HOSTS_MIN: usize = 3;
 
-/// Returns the failures to tolerate. `home` is the host that has the groups while there are fewer than three.
+/// Returns the losses that the cluster should be built to survive from format level 4 on. `recorded` is the current
+/// tolerance, and `home` is the host that has the groups while there are fewer than three.
+pub fn domain_tolerance(
+    setting: Tolerance,
+    recorded: FailureTolerance,
+    code: Code,
+    nodes: &[NodeView],
+    home: HostId,
+) -> FailureTolerance {
+    let failures = tolerated_failures_after(setting, recorded.failures().into(), code, nodes, home) as u16;
+    if member_hosts(nodes) < HOSTS_MIN {
+        return FailureTolerance::from_failures(failures, false);
+    }
+    let for_hosts = FailureTolerance::from_failures(failures, true);
+    let candidates = (failures..=disk_failures_wanted(setting, recorded, nodes)).rev();
+    let for_disks = candidates
+        .map(|disks| FailureTolerance { disks, ..for_hosts })
+        .find(|tolerance| can_be_met(*tolerance, nodes))
+        .unwrap_or(for_hosts);
+    // While the operator names the zones one host at a time, the hosts without a name would look like one large zone.
+    let are_zones_known =
+        recorded.zones > 0 || nodes.iter().filter(|node| is_active(node)).all(|node| !node.zone.is_empty());
+    let for_zones = FailureTolerance { zones: 1, ..for_disks };
+    if are_zones_known && can_be_met(for_zones, nodes) { for_zones } else { for_disks }
+}
+
+/// Returns how many disks of a cluster should be able to fail, if they allow it.
+fn disk_failures_wanted(setting: Tolerance, recorded: FailureTolerance, nodes: &[NodeView]) -> u16 {
+    match setting {
+        Tolerance::One => 1,
+        Tolerance::Two => 2,
+        Tolerance::Three => 3,
+        Tolerance::Auto => {
+            // An SSD beside hard disks neither raises nor lowers the number.
+            let ssds = if recorded.disks > 1 { BTreeSet::new() } else { reserved_ssds(nodes) };
+            let counted = nodes.iter().filter(|node| takes_volumes(node) && !ssds.contains(&node.node));
+            let two_on_each_host = DomainLimits { per_disk: 1, per_host: 2, per_zone: usize::MAX };
+            if holders_max(counted, two_on_each_host) >= DOMAINS_FOR_TWO { 2 } else { 1 }
+        }
+    }
+}
+
+/// Returns whether voters, copies and the shards of some code can all be placed for this tolerance in a cluster.
+fn can_be_met(tolerance: FailureTolerance, nodes: &[NodeView]) -> bool {
+    let disks = usize::from(tolerance.disks);
+    let voters = holders_max(nodes.iter().filter(|node| is_active(node)), tolerance.limits(disks));
+    let holders = |spare| holders_max(nodes.iter().filter(|node| takes_volumes(node)), tolerance.limits(spare));
+    let copies = full_copies(true, tolerance);
+    let has_code = (disks..=PARITY_SHARDS_MAX).any(|parity| holders(parity) >= usize::from(DATA_SHARDS_MIN) + parity);
+    voters > 2 * disks && holders(copies - 1) >= copies && has_code
+}
+
+/// Returns the number of copies of a replicated volume.
+pub fn full_copies(by_host: bool, tolerance: FailureTolerance) -> usize {
+    let copies = usize::from(tolerance.disks) + 1;
+    if by_host { copies.max(COPIES_ON_HOSTS_MIN) } else { copies }
+}
+
+/// Returns the most holders of one placement that fit on these disks within the limits.
+pub fn holders_max<'a>(disks: impl Iterator<Item = &'a NodeView>, limits: DomainLimits) -> usize {
+    let mut zones: BTreeMap<&str, BTreeMap<HostId, usize>> = BTreeMap::new();
+    for disk in disks {
+        *zones.entry(disk.zone.as_str()).or_default().entry(disk.host).or_default() += limits.per_disk;
+    }
+    let in_zone = |hosts: &BTreeMap<HostId, usize>| -> usize {
+        hosts.values().map(|holders| limits.per_host.min(*holders)).sum()
+    };
+    zones.values().map(|hosts| limits.per_zone.min(in_zone(hosts))).sum()
+}
+
+fn is_active(node: &NodeView) -> bool {
+    node.state == NodeState::Active && node.weight > 0
+}
+
+/// Returns whether a disk is meant to hold volumes, whether or not it is up.
+pub fn takes_volumes(node: &NodeView) -> bool {
+    is_active(node) && !node.role.is_metadata_only
+}
+
+/// Returns how many hosts may fail, or how many disks of `home` while there are fewer than three hosts.
 pub fn tolerated_failures(tolerance: Tolerance, code: Code, nodes: &[NodeView], home: HostId) -> usize {
     let domains = failure_domains(nodes, home);
-    let min_domains = if member_hosts(nodes) >= HOSTS_MIN { HOSTS_FOR_TWO_MIN } else { DISKS_FOR_TWO_MIN };
-    let has_enough = domains_without_ssds(nodes, home) >= DOMAINS_FOR_TWO;
-    let wants_two = match (tolerance, code) {
-        (Tolerance::One, _) => false,
-        (Tolerance::Two, _) => true,
-        (Tolerance::Auto, Code::Shards(data)) => has_enough || domains >= usize::from(data) + PARITY_SHARDS_MAX,
-        (Tolerance::Auto, Code::Auto | Code::Copies) => has_enough,
+    let by_host = member_hosts(nodes) >= HOSTS_MIN;
+    let fits = |data: u16, parity: u8| domains >= usize::from(data) + usize::from(parity);
+    let wanted = match (tolerance, code) {
+        (Tolerance::One, _) => 1,
+        (Tolerance::Two, _) => 2,
+        (Tolerance::Three, _) => 3,
+        (Tolerance::Auto, Code::Shards { data, parity }) if fits(data.into(), parity) => {
+            if by_host {
+                2
+            } else {
+                usize::from(parity)
+            }
+        }
+        (Tolerance::Auto, Code::Parity(parity)) if !by_host && fits(DATA_SHARDS_MIN, parity) => usize::from(parity),
+        (Tolerance::Auto, _) if domains_without_ssds(nodes, home) >= DOMAINS_FOR_TWO => 2,
+        (Tolerance::Auto, _) => 1,
     };
-    if wants_two && domains >= min_domains { 2 } else { 1 }
+    let domains_for_two = if by_host { HOSTS_FOR_TWO_MIN } else { DISKS_FOR_TWO_MIN };
+    let possible = if domains >= DOMAINS_FOR_THREE_MIN {
+        FAILURES_MAX
+    } else if domains >= domains_for_two {
+        2
+    } else {
+        1
+    };
+    possible.min(wanted)
 }
 
 /// Like `tolerated_failures`, but the role of a disk never lowers the number on record.
@@ -53,7 +156,7 @@ pub fn tolerated_failures_after(
 pub fn failures_to_keep(recorded: usize, nodes: &[NodeView], fast_disks_given: usize) -> usize {
     let fast_disks = nodes.iter().filter(|node| node.role.tier != Tier::Usual).count();
     let has_lone_ssd = fast_disks == 1 && fast_disks_given <= 1 && !reserved_ssds(nodes).is_empty();
-    if has_lone_ssd { 2 } else { recorded }
+    if has_lone_ssd { recorded.max(2) } else { recorded }
 }
 
 /// Returns how many more hard disks would let two fail, if there are enough disks only with the SSDs.
@@ -68,8 +171,7 @@ pub fn hard_disks_missing(nodes: &[NodeView], home: HostId) -> usize {
 /// Returns how many hosts, or disks of `home`, are meant to hold data. Those that are down count, because a loss must not
 /// lower what the cluster aims for. Metadata disks do not count, because they take no volumes.
 pub fn failure_domains(nodes: &[NodeView], home: HostId) -> usize {
-    let active = nodes.iter().filter(|node| node.state == NodeState::Active && node.weight > 0);
-    let active = active.filter(|node| !node.role.is_metadata_only);
+    let active = nodes.iter().filter(|node| takes_volumes(node));
     if member_hosts(nodes) >= HOSTS_MIN {
         active.map(|node| node.host).collect::<BTreeSet<_>>().len()
     } else {
@@ -106,10 +208,10 @@ mod tests {
             [true, false].map(|is_one_host| (1..=12).find(|count| has_two(*count, is_one_host)))
         };
         assert_eq!(from(Tolerance::Auto, Code::Auto), [Some(6); 2]);
-        assert_eq!(from(Tolerance::Auto, Code::Shards(8)), [Some(6); 2]);
-        assert_eq!(from(Tolerance::Auto, Code::Shards(2)), [Some(4), Some(5)]);
+        assert_eq!(from(Tolerance::Auto, Code::Shards { data: 8, parity: 2 }), [Some(6); 2]);
+        assert_eq!(from(Tolerance::Auto, Code::Shards { data: 2, parity: 2 }), [Some(4), Some(5)]);
         assert_eq!(from(Tolerance::Two, Code::Copies), [Some(4), Some(5)]);
-        assert_eq!(from(Tolerance::One, Code::Shards(2)), [None; 2]);
+        assert_eq!(from(Tolerance::One, Code::Shards { data: 2, parity: 2 }), [None; 2]);
     }
 
     #[test]
@@ -151,9 +253,74 @@ mod tests {
         let mut disks = nodes(6, true);
         disks[4..].iter_mut().for_each(|disk| disk.role.tier = Tier::Fast);
         assert_eq!(
-            [4, 5].map(|data| tolerated_failures(Tolerance::Auto, Code::Shards(data), &disks, HostId(1))),
+            [4, 5].map(|data| tolerated_failures(Tolerance::Auto, Code::Shards { data, parity: 2 }, &disks, HostId(1))),
             [2, 1]
         );
+    }
+
+    /// Returns the disks, hosts and zones that may fail. Each host is given by its zone and its number of disks.
+    fn figures(setting: Tolerance, code: Code, hosts: &[(&str, u64)]) -> [u16; 3] {
+        figures_of(setting, 1, code, &disks_of(hosts))
+    }
+
+    fn figures_of(setting: Tolerance, recorded: u16, code: Code, disks: &[NodeView]) -> [u16; 3] {
+        let recorded = FailureTolerance { disks: recorded, hosts: 1, zones: 0 };
+        let tolerance = domain_tolerance(setting, recorded, code, disks, HostId(1));
+        [tolerance.disks, tolerance.hosts, tolerance.zones]
+    }
+
+    fn disks_of(hosts: &[(&str, u64)]) -> Vec<NodeView> {
+        let mut disks = nodes(hosts.iter().map(|(_, disks)| disks).sum(), true);
+        let mut unassigned = disks.iter_mut();
+        for (host, (zone, count)) in (1..).zip(hosts) {
+            for disk in unassigned.by_ref().take(*count as usize) {
+                disk.host = HostId(host);
+                disk.zone = (*zone).to_owned();
+            }
+        }
+        disks
+    }
+
+    #[test]
+    fn a_cluster_tolerates_two_disks_from_six_on_and_a_zone_where_the_voters_fit() {
+        let auto = |hosts: &[(&str, u64)]| figures(Tolerance::Auto, Code::Auto, hosts);
+        assert_eq!(auto(&[("", 6), ("", 6)]), [2, 0, 0]);
+        assert_eq!(auto(&[("", 1); 5]), [1, 1, 0]);
+        assert_eq!(auto(&[("", 7), ("", 7), ("", 1)]), [1, 1, 0]);
+        assert_eq!(auto(&[("", 2); 3]), [2, 1, 0]);
+        assert_eq!(auto(&[("", 1); 6]), [2, 2, 0]);
+        assert_eq!(auto(&[("a", 2), ("b", 2), ("b", 2)]), [2, 1, 0]);
+        assert_eq!(auto(&[("a", 2), ("b", 2), ("c", 2)]), [2, 1, 1]);
+        assert_eq!(auto(&[("a", 2), ("b", 2), ("", 2)]), [2, 1, 0], "one host has no zone yet");
+        assert_eq!(auto(&[("a", 1), ("b", 1), ("c", 1)].repeat(3)), [2, 2, 1]);
+        assert_eq!(auto(&[("a", 1), ("a", 1), ("a", 1), ("a", 1), ("b", 1), ("c", 1)]), [2, 2, 0]);
+    }
+
+    #[test]
+    fn the_setting_applies_to_each_kind_of_domain_that_allows_it() {
+        let three = |hosts: &[(&str, u64)]| figures(Tolerance::Three, Code::Auto, hosts);
+        assert_eq!([three(&[("", 6)]), three(&[("", 7)])], [[2, 0, 0], [3, 0, 0]]);
+        assert_eq!([three(&[("", 2); 3]), three(&[("", 3); 3])], [[2, 1, 0], [3, 1, 0]]);
+        assert_eq!([three(&[("", 4); 6]), three(&[("", 1); 7])], [[2, 2, 0], [3, 3, 0]]);
+        assert_eq!(figures(Tolerance::One, Code::Auto, &[("", 4); 6]), [1, 1, 0]);
+    }
+
+    #[test]
+    fn the_parity_of_the_operator_raises_the_tolerance_of_one_host() {
+        let auto = |code, hosts: &[(&str, u64)]| figures(Tolerance::Auto, code, hosts);
+        let wide = Code::Shards { data: 8, parity: 4 };
+        assert_eq!([auto(wide, &[("", 11)]), auto(wide, &[("", 12)])], [[2, 0, 0], [3, 0, 0]]);
+        assert_eq!([auto(Code::Parity(2), &[("", 4)]), auto(Code::Parity(3), &[("", 7)])], [[2, 0, 0], [3, 0, 0]]);
+        assert_eq!([auto(wide, &[("", 4); 4]), auto(Code::Parity(2), &[("", 4); 5])], [[2, 1, 0]; 2]);
+    }
+
+    #[test]
+    fn fast_disks_do_not_raise_the_tolerance_of_a_cluster() {
+        let mut disks = disks_of(&[("", 2); 3]);
+        disks.iter_mut().step_by(2).for_each(|disk| disk.role.tier = Tier::Fast);
+        assert_eq!([1, 2].map(|recorded| figures_of(Tolerance::Auto, recorded, Code::Auto, &disks)[0]), [1, 2]);
+        disks.iter_mut().step_by(2).for_each(|disk| disk.role.is_metadata_only = true);
+        assert_eq!(figures_of(Tolerance::Two, 2, Code::Auto, &disks), [1, 1, 0], "three disks hold no 2+2");
     }
 
     #[test]

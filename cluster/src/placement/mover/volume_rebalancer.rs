@@ -4,21 +4,26 @@
 //! Invariant: two rebalancers at once do no harm, because each change names the record that it was made from.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 use onggi_types::layout::{Code, Tolerance};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::client::disk_roles::roles;
 use crate::client::placement::Placement;
 use crate::data::{DiskSpaces, VolumeSizes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::ThisHost;
-use crate::id::{GroupId, NodeId, VolumeId};
+use crate::id::{GroupId, HostId, NodeId, VolumeId};
 use crate::metadata::command::Change;
 use crate::metadata::membership::HOSTS_MIN;
 use crate::metadata::membership::disk_kind::DiskKindRecord;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
-use crate::metadata::volume::{OLD_PARTS_MAX, VolumeRecord};
+use crate::metadata::volume::tolerance::FailureTolerance;
+use crate::metadata::volume::{LEVEL_3_PARITY_SHARDS_MAX, OLD_PARTS_MAX, VolumeRecord};
 use crate::placement::planner::{NodeView, member_hosts};
 use crate::placement::tolerance::{self, failures_to_keep};
 use crate::placement::volumes::{
@@ -32,6 +37,9 @@ const TARGETS_MAX: usize = 64;
 /// A group with more bytes than this gets several volumes, so that they can be spread over many disks.
 const OLD_VOLUME_BYTES: u64 = 1 << 30;
 
+/// How long a higher tolerance waits for new disks to report whether they are SSDs.
+const KINDS_WAIT: Duration = Duration::from_secs(10);
+
 #[derive(Clone)]
 pub struct VolumeRebalancer {
     parts: NodeComponents,
@@ -41,6 +49,7 @@ pub struct VolumeRebalancer {
     tolerance: Tolerance,
     host: ThisHost,
     load_reporter: LoadReporter,
+    kinds_awaited_since: Arc<Mutex<Option<Instant>>>,
 }
 
 impl VolumeRebalancer {
@@ -52,7 +61,8 @@ impl VolumeRebalancer {
         tolerance: Tolerance,
         host: ThisHost,
     ) -> Self {
-        Self { load_reporter: LoadReporter::new(parts.clone()), parts, spaces, sizes, code, tolerance, host }
+        let load_reporter = LoadReporter::new(parts.clone());
+        Self { parts, spaces, sizes, code, tolerance, host, load_reporter, kinds_awaited_since: Arc::default() }
     }
 
     /// Commits the next changes of volumes. `nodes` are all nodes, which are up unless they count as gone. `away` are
@@ -71,20 +81,15 @@ impl VolumeRebalancer {
         };
         let disks: Vec<DiskView> = nodes.iter().map(disk).collect();
         let volumes: Vec<VolumeRecord> = placement.volumes.values().cloned().collect();
-        let goal = VolumeGoal { home, code: self.code, failures: placement.failures_to_tolerate };
+        let Some(goal) = self.update_goal(placement, &nodes, home).await? else { return Ok(()) };
         // The commands that recode volumes came with the same level.
         let has_safety_level = self.parts.metadata.level() >= SystemChange::TOLERANCE_LEVEL;
-        let kept = failures_to_keep(goal.failures, &nodes, self.host.fast_disks());
-        let failures = tolerance::tolerated_failures_after(self.tolerance, kept, self.code, &nodes, home);
-        if has_safety_level && failures != goal.failures {
-            tracing::info!(failures, "the cluster tolerates another number of failures from now on");
-            return self.commit(SystemChange::SetTolerance { failures: failures as u16 }).await;
-        }
         let mut steps = steps(&disks, goal, &volumes);
         let mut recodings = advance_recodings(&disks, goal, &volumes);
         if steps.is_empty()
             && let Some(sizes) = self.sizes.fetch(&volumes).await
         {
+            // Volumes of a code are created before others are recoded to it, so without shards there is nothing to do.
             let has_shards = volumes.iter().any(|volume| volume.data_shards > 0);
             if has_safety_level
                 && has_shards
@@ -93,7 +98,7 @@ impl VolumeRebalancer {
                 recodings.extend(begin_recodings(&disks, goal, &volumes, &Sizes { all: &sizes, large: &large }));
             }
             if recodings.is_empty() {
-                steps = balance(&disks, home, &volumes, &sizes);
+                steps = balance(&disks, goal, &volumes, &sizes);
             }
             if !steps.is_empty() {
                 tracing::info!(volumes = steps.len(), "volumes move to emptier disks");
@@ -128,6 +133,48 @@ impl VolumeRebalancer {
         Ok(())
     }
 
+    /// Records the tolerance that the cluster should have. Returns the goal for this round, or `None` if the tolerance is
+    /// changing.
+    async fn update_goal(&self, placement: &Placement, nodes: &[NodeView], home: HostId) -> Result<Option<VolumeGoal>> {
+        let level = self.parts.metadata.level();
+        let recorded = placement.tolerance();
+        let has_domain_layouts = level >= SystemChange::DOMAINS_LEVEL || placement.domain_tolerance.is_some();
+        let goal = VolumeGoal { home, code: self.code, tolerance: recorded, has_domain_layouts };
+        let kept = failures_to_keep(placement.failures_to_tolerate, nodes, self.host.fast_disks());
+        if !has_domain_layouts {
+            let failures = tolerance::tolerated_failures_after(self.tolerance, kept, self.code, nodes, home);
+            let failures = failures.min(LEVEL_3_PARITY_SHARDS_MAX);
+            if level < SystemChange::TOLERANCE_LEVEL || failures == placement.failures_to_tolerate {
+                return Ok(Some(goal));
+            }
+            tracing::info!(failures, "the cluster tolerates another number of failures from now on");
+            self.commit(SystemChange::SetTolerance { failures: failures as u16 }).await?;
+            return Ok(None);
+        }
+        let is_cluster = member_hosts(nodes) >= HOSTS_MIN;
+        let kept = if is_cluster { recorded } else { FailureTolerance::from_failures(kept as u16, false) };
+        let tolerance = tolerance::domain_tolerance(self.tolerance, kept, self.code, nodes, home);
+        if self.awaits_kinds(is_cluster && tolerance.disks > recorded.disks && has_unreported_kinds(placement, nodes)) {
+            return Ok(None);
+        }
+        if placement.domain_tolerance != Some(tolerance) {
+            let FailureTolerance { disks, hosts, zones } = tolerance;
+            tracing::info!(disks, hosts, zones, "recording how many failures the cluster tolerates");
+            self.commit(SystemChange::SetDomainTolerance { tolerance }).await?;
+        }
+        Ok((tolerance == recorded).then_some(goal))
+    }
+
+    /// Returns whether to wait for the kinds of disks. The wait is limited, because a disk of unknown kind reports none.
+    fn awaits_kinds(&self, are_needed: bool) -> bool {
+        let mut since = self.kinds_awaited_since.lock();
+        if !are_needed {
+            *since = None;
+            return false;
+        }
+        since.get_or_insert_with(Instant::now).elapsed() < KINDS_WAIT
+    }
+
     async fn detach(&self, placement: &Placement, group: GroupId) -> Result<()> {
         let Some(owners) = placement.map.range_of(group) else { return Ok(()) };
         let is_moving = placement.groups.get(&group).is_none_or(|record| !record.is_settled());
@@ -150,7 +197,7 @@ impl VolumeRebalancer {
 
 /// Returns the nodes with the roles that they will get once the disks of this process have reported their kinds. Until
 /// then, a new SSD would count as a hard disk, and neither a wider code nor more failures to tolerate are ever taken
-/// back. With three or more hosts this does not matter, because only hosts count.
+/// back. With three or more hosts, see `has_unreported_kinds`.
 fn with_unreported_kinds(nodes: &[NodeView], placement: &Placement, host: &ThisHost) -> Vec<NodeView> {
     if member_hosts(nodes) >= HOSTS_MIN {
         return nodes.to_vec();
@@ -167,6 +214,13 @@ fn with_unreported_kinds(nodes: &[NodeView], placement: &Placement, host: &ThisH
     let with_role =
         |node: &NodeView| NodeView { role: roles.get(&node.node).copied().unwrap_or_default(), ..node.clone() };
     nodes.iter().map(with_role).collect()
+}
+
+/// Returns whether a cluster with both SSDs and hard disks has a disk whose kind is not on record. If that disk is an
+/// SSD, it must not raise the tolerance.
+fn has_unreported_kinds(placement: &Placement, nodes: &[NodeView]) -> bool {
+    let has_ssds = placement.roles.values().any(|role| !role.is_metadata_only);
+    has_ssds && nodes.iter().any(|node| node.takes_replicas() && !placement.disk_kinds.contains_key(&node.node))
 }
 
 impl Placement {
@@ -187,7 +241,6 @@ impl Placement {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::HostId;
     use crate::metadata::membership::NodeRecord;
     use crate::metadata::membership::disk_kind::DiskKind;
 

@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{DiskView, Disks, VolumeStep};
+use super::domains::Disks;
+use super::{DiskView, VolumeGoal, VolumeStep};
 use crate::data::DiskSpace;
-use crate::id::{HostId, NodeId, VolumeId};
+use crate::id::{NodeId, VolumeId};
 use crate::metadata::volume::VolumeRecord;
 
 /// A disk gives volumes to disks that are emptier by more than 1/N of its own fill. New data goes to the emptier ones
@@ -19,7 +20,7 @@ const GAP_DIVISOR: u64 = 10;
 const RESERVED_SPACE_DIVISOR: u64 = 10;
 
 /// A volume with less than 1/N of what its disk stores is not worth a move.
-const MIN_MOVE_DIVISOR: u64 = 1000;
+pub(super) const MIN_MOVE_DIVISOR: u64 = 1000;
 
 /// Small volumes move together up to this size, because each round of moves takes some seconds whatever it copies.
 const BATCH_BYTES_MAX: u64 = 256 << 20;
@@ -110,11 +111,11 @@ impl Fill {
 /// one disk.
 pub fn balance(
     disks: &[DiskView],
-    home: HostId,
+    goal: VolumeGoal,
     volumes: &[VolumeRecord],
     sizes: &BTreeMap<VolumeId, u64>,
 ) -> Vec<VolumeStep> {
-    let present = Disks::new(disks, home, volumes, |disk| !disk.is_away);
+    let present = Disks::new(disks, goal, volumes, |disk| !disk.is_away);
     let mut busy: BTreeSet<NodeId> =
         volumes.iter().filter(|volume| !volume.is_settled()).flat_map(VolumeRecord::nodes).collect();
     let mut fills = present.fills(volumes, sizes);
@@ -169,7 +170,7 @@ impl Disks<'_> {
                 bytes < to.spare_bytes
                     && to.fraction_with(i128::from(bytes)) <= TAKES_FROM_SSD_UNITS
                     && !volume.holders.contains(&to.node)
-                    && self.may_replace(&volume.holders, volume.holders[position], to.node)
+                    && self.may_replace(volume, volume.holders[position], to.node)
             };
             let to = hard_disks.iter_mut().filter(fits).min_by_key(|to| (to.fraction(), counts.get(&to.node).copied()));
             let Some(to) = to else { continue };
@@ -239,7 +240,7 @@ impl Disks<'_> {
         to: &Fill,
     ) -> Option<(u64, &'a VolumeRecord, Vec<NodeId>)> {
         let may_move = |(bytes, volume): &&(u64, &VolumeRecord)| {
-            from.should_give(to, *bytes) && self.may_replace(&volume.holders, from.node, to.node)
+            from.should_give(to, *bytes) && self.may_replace(volume, from.node, to.node)
         };
         let (bytes, best) = candidates.iter().filter(may_move).max_by_key(|(bytes, volume)| (*bytes, volume.volume))?;
         let mut target = best.holders.clone();
@@ -250,17 +251,23 @@ impl Disks<'_> {
         Some((*bytes, best, target))
     }
 
-    /// Returns whether all holders of a volume are up, and it is as safe with `to` in the place of `from`: on as many
-    /// disks, hosts and zones.
-    fn may_replace(&self, holders: &[NodeId], from: NodeId, to: NodeId) -> bool {
-        let is_present = |holder: &NodeId| self.known.get(holder).is_some_and(|disk| disk.node.up && !disk.is_away);
-        let moved = holders.iter().position(|holder| *holder == from);
-        let others = holders.iter().enumerate().filter(|(position, _)| Some(*position) != moved);
-        let others: Vec<NodeId> = others.map(|(_, holder)| *holder).collect();
-        let zone = |node: &NodeId| self.known.get(node).map(|disk| disk.node.zone.as_str());
-        let holders_in_zone = |node: NodeId| others.iter().filter(|other| zone(other) == zone(&node)).count();
-        holders.iter().all(is_present)
-            && self.overlap(&others, to) <= self.overlap(&others, from)
-            && holders_in_zone(to) <= holders_in_zone(from)
+    /// Returns whether all holders of a volume are up, and it is as safe with `to` in the place of `from`. Shards may
+    /// come closer together within the limits of a cluster. Copies may not, because writes need a majority of them.
+    fn may_replace(&self, volume: &VolumeRecord, from: NodeId, to: NodeId) -> bool {
+        let mut others = volume.holders.clone();
+        if let Some(position) = others.iter().position(|holder| *holder == from) {
+            others.remove(position);
+        }
+        let before = self.overlap(&others, from);
+        let after = self.overlap(&others, to);
+        let is_as_safe = if !self.has_domain_limits {
+            self.in_domain(after) <= self.in_domain(before)
+        } else if volume.data_shards == 0 {
+            after.is_at_most(before)
+        } else {
+            let limits = self.limits(volume.parity_shards());
+            after.excess(limits).is_at_most(before.excess(limits))
+        };
+        is_as_safe && after.zone <= before.zone && volume.holders.iter().all(|holder| self.is_present(*holder))
     }
 }

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 mod balancing;
+mod clusters;
 mod kinds;
+mod model;
 mod recoding;
 
 use onggi_types::layout::Code;
@@ -13,21 +15,25 @@ use crate::client::placement::Placement;
 use crate::data::DiskSpace;
 use crate::id::{HostId, NodeId, VolumeId};
 use crate::metadata::membership::partition_map::PartitionMap;
-use crate::metadata::membership::{self, NodeRecord};
-use crate::metadata::volume::{PARITY_SHARDS_MAX, VolumeRecord, domains_needed, newcomers};
-use crate::placement::planner::{NodeState, NodeView};
+use crate::metadata::membership::{self, HOSTS_MIN, NodeRecord};
+use crate::metadata::volume::tolerance::FailureTolerance;
+use crate::metadata::volume::{LEVEL_3_PARITY_SHARDS_MAX, VolumeRecord, domains_needed, newcomers};
+use crate::placement::planner::{NodeState, NodeView, member_hosts};
 
 struct Machines {
     disks: Vec<DiskView>,
     volumes: Vec<VolumeRecord>,
     code: Code,
     failures: usize,
+    /// The tolerance of format level 4. Without it, the layouts are those of level 3.
+    recorded: Option<FailureTolerance>,
 }
 
 impl Machines {
     /// Creates one host for each item of `hosts`, which gives its number of disks.
     fn new(hosts: &[u64]) -> Self {
-        let mut machines = Self { disks: Vec::new(), volumes: Vec::new(), code: Code::Auto, failures: 1 };
+        let mut machines =
+            Self { disks: Vec::new(), volumes: Vec::new(), code: Code::Auto, failures: 1, recorded: None };
         hosts.iter().for_each(|disks| machines.add_host(*disks));
         machines
     }
@@ -72,7 +78,22 @@ impl Machines {
     fn goal(&self) -> VolumeGoal {
         let nodes: Vec<NodeView> = self.disks.iter().map(|disk| disk.node.clone()).collect();
         let held = self.volumes.iter().map(|volume| volume.target.as_slice());
-        VolumeGoal { home: home_host(&nodes, held).unwrap_or(HostId(1)), code: self.code, failures: self.failures }
+        let of_level_3 = FailureTolerance::from_failures(self.failures as u16, member_hosts(&nodes) >= HOSTS_MIN);
+        VolumeGoal {
+            home: home_host(&nodes, held).unwrap_or(HostId(1)),
+            code: self.code,
+            tolerance: self.recorded.unwrap_or(of_level_3),
+            has_domain_layouts: self.recorded.is_some(),
+        }
+    }
+
+    fn placement(&self) -> Placement {
+        let mut placement = Placement::single_node(PartitionMap::even(1), NodeId(1));
+        placement.nodes = self.disks.iter().map(|disk| (disk.node.node, record_of(&disk.node))).collect();
+        placement.volumes = self.volumes.iter().map(|volume| (volume.volume, volume.clone())).collect();
+        placement.failures_to_tolerate = self.failures;
+        placement.domain_tolerance = self.recorded;
+        placement
     }
 
     fn carry_out(&mut self) -> usize {
@@ -229,10 +250,12 @@ fn the_operator_sets_the_code_where_there_are_enough_disks() {
         codes.filter(|code| *code != (0, 0)).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>()
     };
     assert_eq!([3, 4, 5, 6].map(|disks| codes(disks, Code::Auto)), [vec![], vec![(2, 1)], vec![(2, 1)], vec![(3, 2)]]);
-    assert_eq!(codes(4, Code::Shards(2)), [(2, 2)]);
-    assert_eq!(codes(6, Code::Shards(4)), [(4, 2)]);
+    assert_eq!(codes(4, Code::Shards { data: 2, parity: 2 }), [(2, 2)]);
+    assert_eq!(codes(6, Code::Shards { data: 4, parity: 2 }), [(4, 2)]);
     assert_eq!(codes(12, Code::Copies), []);
-    assert_eq!(codes(6, Code::Shards(5)), [(3, 2)], "seven shards need seven disks");
+    assert_eq!(codes(6, Code::Shards { data: 5, parity: 2 }), [(3, 2)], "seven shards need seven disks");
+    assert_eq!(codes(12, Code::Shards { data: 8, parity: 4 }), [(8, 2)], "level 3 knows two parity shards");
+    assert_eq!(codes(12, Code::Shards { data: 10, parity: 2 }), [(8, 2)], "and eight data shards");
 }
 
 #[test]
@@ -259,7 +282,7 @@ fn a_cluster_shrinks_to_half_its_shards_and_any_host_may_still_be_lost() {
     for (hosts, disks) in [(12, 1), (11, 1), (9, 2), (8, 1), (7, 1), (6, 3)] {
         let mut machines = Machines::new(&vec![disks; hosts]);
         machines.settle();
-        let shards = usize::from(*machines.shards().keys().last().expect("has volumes")) + PARITY_SHARDS_MAX;
+        let shards = usize::from(*machines.shards().keys().last().expect("has volumes")) + LEVEL_3_PARITY_SHARDS_MAX;
         let least = domains_needed(&machines.volumes);
         assert_eq!(least, shards.div_ceil(2));
         for left in (least..hosts).rev() {
@@ -329,9 +352,7 @@ fn volumes_with_two_shards_on_a_host_take_no_new_blobs() {
 
 /// Returns how many volumes take new blobs, by their number of data shards.
 fn codes_of_new_blobs(machines: &Machines) -> BTreeMap<u16, usize> {
-    let mut placement = Placement::single_node(PartitionMap::even(1), NodeId(1));
-    placement.nodes = machines.disks.iter().map(|disk| (disk.node.node, record_of(&disk.node))).collect();
-    placement.failures_to_tolerate = machines.failures;
+    let placement = machines.placement();
     let takes = takes_new_blobs(&placement);
     let mut shards = BTreeMap::<u16, usize>::new();
     let taking = machines.volumes.iter().filter(|volume| takes(volume));
@@ -521,7 +542,7 @@ impl Bytes {
                 incoming: Default::default(),
             });
         }
-        balance(&disks, HostId(1), &machines.volumes, &self.sizes)
+        balance(&disks, machines.goal(), &machines.volumes, &self.sizes)
     }
 
     /// Returns the bytes that the volumes store on each disk.

@@ -44,7 +44,7 @@ impl Machines {
                 let space = self.disk(node).space.as_mut().unwrap();
                 (space.used_bytes, space.free_bytes, space.total_bytes) = (used_bytes, 1000 - used_bytes, 1000);
             }
-            let moves = balance(&self.disks, HostId(1), &self.volumes, &self.sizes_of(bytes));
+            let moves = balance(&self.disks, self.goal(), &self.volumes, &self.sizes_of(bytes));
             if moves.is_empty() {
                 return;
             }

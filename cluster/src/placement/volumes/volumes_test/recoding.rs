@@ -23,7 +23,7 @@ impl Machines {
     }
 
     /// Applies a change of a recoding. The target nodes finish their work immediately.
-    fn apply(&mut self, change: &SystemChange) {
+    pub(super) fn apply(&mut self, change: &SystemChange) {
         use SystemChange::{BeginRecoding, SetRecodingTarget, SwitchCode};
         let (BeginRecoding { volume, .. } | SetRecodingTarget { volume, .. } | SwitchCode { volume, .. }) = change
         else {
