@@ -81,7 +81,13 @@ pub(super) fn has_space(disk: &DiskView) -> bool {
 
 /// Returns whether a disk has more free space than is reserved for new data.
 pub(super) fn keeps_reserve(disk: &DiskView) -> bool {
-    disk.space.is_none_or(|space| space.free_bytes * RESERVED_SPACE_DIVISOR >= space.free_bytes + space.used_bytes)
+    keeps_reserve_with(disk, 0)
+}
+
+pub(super) fn keeps_reserve_with(disk: &DiskView, added_bytes: u64) -> bool {
+    disk.space.is_none_or(|space| {
+        space.free_bytes.saturating_sub(added_bytes) * RESERVED_SPACE_DIVISOR >= space.free_bytes + space.used_bytes
+    })
 }
 
 pub(super) fn count_by_node<'a>(volumes: impl Iterator<Item = &'a VolumeRecord>) -> BTreeMap<NodeId, usize> {

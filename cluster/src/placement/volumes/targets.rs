@@ -5,16 +5,18 @@
 //! cannot be recoded.
 
 use super::codes::COPIES;
-use super::domains::{Disks, Overlap, keeps_reserve};
+use super::domains::{Disks, Overlap, keeps_reserve, keeps_reserve_with};
 use super::{DiskView, meets_tolerance};
 use crate::id::NodeId;
 use crate::metadata::volume::VolumeRecord;
 use crate::placement::planner::NodeState;
 use crate::placement::tolerance::COPIES_ON_HOSTS_MIN;
 
-/// A disk gets a shard beyond the limits only while it is getting fewer than this many. The sizes of the shards are not
-/// known here, so only its free space after each batch tells whether it keeps its reserve.
-const STOPGAPS_PER_DISK_MAX: usize = 4;
+/// The sizes of the shards are not known here. So a disk whose reserve is at risk gets only this many at a time beyond the
+/// limits, and its free space after each batch tells whether it can take more.
+const STOPGAPS_PER_BATCH: u64 = 4;
+/// For that risk, a shard is taken to have 1/N of what the fullest disk of its volume stores. Most are far smaller.
+const LARGE_SHARD_DIVISOR: u64 = 8;
 
 impl Disks<'_> {
     /// Returns the target that a volume should have, or `None` if it keeps its target.
@@ -180,7 +182,12 @@ impl Disks<'_> {
         }
         let best =
             self.best_for(shard, |disk, overlap| overlap.disk < volume.parity_shards() && keeps_reserve(disk))?;
-        (self.incoming_shards.get(&best).copied().unwrap_or(0) < STOPGAPS_PER_DISK_MAX).then_some(best)
+        let incoming = self.incoming_shards.get(&best).copied().unwrap_or(0) as u64;
+        let used_bytes = |node: &NodeId| Some(self.known.get(node)?.space?.used_bytes);
+        let shard_bytes = volume.holders.iter().filter_map(used_bytes).max().unwrap_or(0) / LARGE_SHARD_DIVISOR;
+        let has_ample_space =
+            self.known.get(&best).is_some_and(|disk| keeps_reserve_with(disk, (incoming + 1) * shard_bytes));
+        (has_ample_space || incoming < STOPGAPS_PER_BATCH).then_some(best)
     }
 
     fn is_lost(&self, node: NodeId) -> bool {
