@@ -199,6 +199,7 @@ impl Sweeper {
             // A pass that was ended by an error continues where it was.
             match self.pass(&mut cursor, stop).await {
                 Ok(()) => {}
+                Err(_) if stop.is_cancelled() => return,
                 Err(error) => tracing::warn!(%error, "the sweep stopped early and continues after the next interval"),
             }
             schedule.on_pass_finished(started_at, Instant::now());

@@ -187,7 +187,9 @@ impl Repairer {
                 stream::iter(needed).map(work).buffer_unordered(FETCHES_MAX).collect::<()>().await;
             }
             Err((error, jobs)) => {
-                tracing::warn!(%error, "cannot check which chunks are missing");
+                if !stop.is_cancelled() {
+                    tracing::warn!(%error, "cannot check which chunks are missing");
+                }
                 jobs.into_iter().for_each(|job| self.parts.try_again(job));
             }
         }

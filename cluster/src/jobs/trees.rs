@@ -72,7 +72,9 @@ pub(crate) async fn run(client: MetadataClient, retention: TreeRetention, stop: 
             () = stop.cancelled() => return,
             () = tokio::time::sleep(INTERVAL) => {}
         }
-        if let Err(error) = client.apply_retention_to_trees(retention, &stop).await {
+        if let Err(error) = client.apply_retention_to_trees(retention, &stop).await
+            && !stop.is_cancelled()
+        {
             tracing::warn!(%error, "could not delete everything that has expired in drives");
         }
     }
