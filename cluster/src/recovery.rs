@@ -11,7 +11,7 @@ pub use divergence::have_diverged;
 pub(crate) use lost_logs::positions_handler;
 pub use lost_logs::{ReplacementBlocker, lost_logs};
 pub use plan::{Plan, PlanRefusal, Takeover, outdated_voters, plan, plan_without_loss};
-pub use report::{DiskReport, PlacedGroup, ReplicaReport};
+pub use report::{DiskReport, PlacedGroup, PlacedVolume, ReplicaReport};
 
 use onggi_storage_engine::StorageEngine;
 

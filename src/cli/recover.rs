@@ -45,7 +45,7 @@ pub enum RecoverCommand {
     Apply {
         #[command(flatten)]
         drives: DataDirs,
-        /// Confirm that data stored only on the lost disks is discarded
+        /// Confirm that data stored only on the lost disks is discarded, including large objects with too few shards left
         #[arg(long, required = true)]
         accept_loss: bool,
         plan: PathBuf,
@@ -105,6 +105,7 @@ pub async fn run(command: RecoverCommand) -> Result<()> {
         RecoverCommand::Apply { drives, accept_loss: _, plan: path } => {
             let file: PlanFile = read(&path)?;
             ensure!(file.format == FORMAT, "{} was written by an incompatible release of onggi", path.display());
+            eprint!("{}", unreadable_data(&file.plan));
             for data_dir in &drives.data_dir {
                 let disk = StoppedDisk::open(data_dir).await?;
                 let applied = disk.apply(&file.plan).await;
@@ -214,6 +215,32 @@ fn description(plan: &Plan) -> String {
     );
     if !rows.is_empty() {
         text += "`onggi recover apply` permanently discards writes after these entries, and data that only the lost disks had.\n";
+    }
+    text + &unreadable_data(plan)
+}
+
+/// Describes the data that the remaining disks cannot read, whether or not the plan is applied.
+fn unreadable_data(plan: &Plan) -> String {
+    let coded = plan.unreadable_volumes.iter().filter(|volume| volume.data_shards > 0).count();
+    let replicated = plan.unreadable_volumes.len() - coded;
+    let mut text = String::new();
+    if coded > 0 {
+        text += &format!(
+            "{} too few shards on the remaining disks. Recovery does not bring back the large objects and files that \
+             are stored there. Only `storage.code = \"copies\"` keeps whole copies of large objects.\n",
+            counted(coded, "erasure-coded volume has", "erasure-coded volumes have")
+        );
+    }
+    if replicated > 0 {
+        text += &format!(
+            "{} no copy on the remaining disks. Recovery does not bring back the objects and files that are stored \
+             there.\n",
+            counted(replicated, "replicated volume has", "replicated volumes have")
+        );
+    }
+    if !text.is_empty() {
+        text += "If a lost disk can be repaired, bring it back instead. After a recovery, `onggi admin lost list` names \
+                 what cannot be read.\n";
     }
     text
 }

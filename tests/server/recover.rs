@@ -90,6 +90,25 @@ async fn root_gets_a_new_key_and_password_through_any_node() {
     assert!(nowhere.contains("is not the data directory of a member"), "{nowhere}");
 }
 
+#[test]
+fn recovery_says_that_one_machine_of_three_has_too_few_shards() {
+    let directory = TempDir::new().unwrap();
+    let (places, nodes) = three_nodes(&directory);
+    nodes[2].wait_until("large objects get shards", &["status"], |status| status["safety"]["code"] == "2+1 shards");
+    for node in nodes.into_iter().rev() {
+        assert!(node.terminate().success());
+    }
+    let report = directory.path().join("report.json");
+    let plan = directory.path().join("plan.json");
+    report_of(&places[2].data_dir, &report);
+    let planned = recover_into_file(&["plan", "--lost", "1,2"], &[&report], &plan);
+    let apply = ["apply", "--data-dir", places[2].data_dir.to_str().unwrap(), "--accept-loss"];
+    let applied = recover_into_file(&apply, &[&plan], &directory.path().join("applied"));
+    for said in [planned, applied] {
+        assert!(said.contains("too few shards") && said.contains("storage.code = \"copies\""), "{said}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_surviving_node_serves_alone_and_is_joined_by_new_nodes() {
     let directory = TempDir::new().unwrap();
@@ -122,6 +141,7 @@ async fn the_surviving_node_serves_alone_and_is_joined_by_new_nodes() {
     assert!(unheard.contains("disk 1 votes in group 0, but has no report and is not named in --lost"), "{unheard}");
     let said = recover_into_file(&["plan", "--lost", "1,2"], &[&report], &plan);
     assert!(said.contains("CONTINUES ON") && said.contains("0 groups have a majority"), "{said}");
+    assert!(!said.contains("too few shards"), "{said}");
     let third_dir = file("third");
     let apply = ["apply", "--data-dir", third_dir.to_str().unwrap()];
     assert!(refusal(&apply, &[&plan]).contains("--accept-loss"));

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::report::{DiskReport, PlacedGroup, ReplicaReport};
+use super::report::{DiskReport, PlacedGroup, PlacedVolume, ReplicaReport};
 use crate::id::NodeId;
 use crate::metadata::membership::groups::VoterSets;
 use crate::raft::LogPosition;
@@ -22,6 +22,9 @@ pub struct Plan {
     pub without_replica: Vec<PlacedGroup>,
     /// Groups whose remaining voters are a majority.
     pub untouched: Vec<u32>,
+    /// Volumes of which the remaining disks have no copy, or too few shards. No takeover makes them readable.
+    #[serde(default)]
+    pub unreadable_volumes: Vec<PlacedVolume>,
 }
 
 /// A forced membership change: `node` becomes the only voter of `group` through a log entry of `term`, provided that
@@ -65,6 +68,7 @@ pub fn plan(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<Plan, PlanRe
         takeovers: Vec::new(),
         without_replica: Vec::new(),
         untouched: Vec::new(),
+        unreadable_volumes: unreadable_volumes(reports, lost),
     };
     for group in groups.iter().chain(placed.keys()).copied().collect::<BTreeSet<_>>() {
         let replicas = reports.iter().filter_map(|report| Some((report.node, report.replica(group)?)));
@@ -149,10 +153,22 @@ fn validate_reports(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<BTre
     Ok(reported)
 }
 
-/// Returns the voters of each group, according to the disk with the newest copy of the system group.
+/// Returns the report of the disk with the newest copy of the system group.
+fn newest(reports: &[DiskReport]) -> Option<&DiskReport> {
+    reports.iter().max_by_key(|report| report.replica(0).map(|replica| replica.end))
+}
+
+fn unreadable_volumes(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Vec<PlacedVolume> {
+    let is_unreadable = |volume: &&PlacedVolume| {
+        let remaining = volume.holders.iter().filter(|node| !lost.contains(*node)).count();
+        remaining < usize::from(volume.data_shards.max(1))
+    };
+    newest(reports).into_iter().flat_map(|report| &report.volumes).filter(is_unreadable).cloned().collect()
+}
+
+/// Returns the voters of each group, according to the `newest` report.
 fn placed(reports: &[DiskReport]) -> BTreeMap<u32, BTreeSet<u64>> {
-    let newest = reports.iter().max_by_key(|report| report.replica(0).map(|replica| replica.end));
-    let placed = newest.into_iter().flat_map(|report| &report.placed);
+    let placed = newest(reports).into_iter().flat_map(|report| &report.placed);
     placed.map(|group| (group.group, group.voters.clone())).collect()
 }
 

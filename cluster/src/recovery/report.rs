@@ -10,6 +10,7 @@ use crate::blocking;
 use crate::client::placement::Placement;
 use crate::error::Result;
 use crate::id::{GroupId, NodeId};
+use crate::metadata::volume::VolumeRecord;
 use crate::raft::{LogPosition, StoredReplica};
 use crate::store_view::StoreView;
 
@@ -21,6 +22,9 @@ pub struct DiskReport {
     pub replicas: Vec<ReplicaReport>,
     /// All groups according to this disk's copy of the system group, which may be out of date.
     pub placed: Vec<PlacedGroup>,
+    /// All volumes according to the same copy. Reports of earlier releases have none.
+    #[serde(default)]
+    pub volumes: Vec<PlacedVolume>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,10 +45,21 @@ pub struct PlacedGroup {
     pub voters: BTreeSet<u64>,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlacedVolume {
+    pub volume: u32,
+    /// The disk of each copy or shard. A disk may have two shards.
+    pub holders: Vec<u64>,
+    /// 0 if every holder has a full copy.
+    pub data_shards: u16,
+}
+
 impl DiskReport {
     /// Reads the disk of `node`, which must be stopped. Changes nothing.
     pub async fn read(engine: &StorageEngine, node: NodeId) -> Result<Self> {
-        let placed = placed(engine).await?;
+        let placement = read_placement(engine).await?;
+        let placed = placement.as_ref().map(placed_groups).unwrap_or_default();
+        let volumes = placement.as_ref().map(placed_volumes).unwrap_or_default();
         let mut groups: BTreeSet<u32> = engine.log_store().groups().into_iter().collect();
         // A group that was created by a split has a state before it has a log.
         groups.extend(placed.keys());
@@ -55,7 +70,7 @@ impl DiskReport {
             }
         }
         let placed = placed.into_iter().map(|(group, voters)| PlacedGroup { group, voters }).collect();
-        Ok(Self { cluster: hex::encode(engine.disk().identity().cluster), node: node.0, replicas, placed })
+        Ok(Self { cluster: hex::encode(engine.disk().identity().cluster), node: node.0, replicas, placed, volumes })
     }
 
     pub(super) fn replica(&self, group: u32) -> Option<&ReplicaReport> {
@@ -76,9 +91,21 @@ impl ReplicaReport {
     }
 }
 
-async fn placed(engine: &StorageEngine) -> Result<BTreeMap<u32, BTreeSet<u64>>> {
+async fn read_placement(engine: &StorageEngine) -> Result<Option<Placement>> {
     let view = StoreView::new(engine.metadata_store().snapshot());
-    let placement = blocking::run("read where the groups are", move || Placement::read(&view)).await?;
-    let groups = placement.into_iter().flat_map(|placement| placement.groups);
-    Ok(groups.map(|(group, record)| (group.0, record.voters.iter().map(|node| node.0).collect())).collect())
+    blocking::run("read where the groups are", move || Placement::read(&view)).await
+}
+
+fn placed_groups(placement: &Placement) -> BTreeMap<u32, BTreeSet<u64>> {
+    let groups = placement.groups.iter();
+    groups.map(|(group, record)| (group.0, record.voters.iter().map(|node| node.0).collect())).collect()
+}
+
+fn placed_volumes(placement: &Placement) -> Vec<PlacedVolume> {
+    let placed = |record: &VolumeRecord| PlacedVolume {
+        volume: record.volume.0,
+        holders: record.holders.iter().map(|node| node.0).collect(),
+        data_shards: record.data_shards,
+    };
+    placement.volumes.values().map(placed).collect()
 }

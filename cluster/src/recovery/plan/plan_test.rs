@@ -23,7 +23,7 @@ fn report(text: &str) -> DiskReport {
         }
     };
     let replicas: Vec<ReplicaReport> = replicas.split_whitespace().map(replica).collect();
-    DiskReport { cluster: "c".into(), node: node.parse().unwrap(), replicas, placed: Vec::new() }
+    DiskReport { cluster: "c".into(), node: node.parse().unwrap(), replicas, placed: Vec::new(), volumes: Vec::new() }
 }
 
 fn plan_for_reports(reports: &[&str], lost: &[u64]) -> String {
@@ -175,4 +175,14 @@ fn a_takeover_loses_nothing_only_if_half_of_the_voters_are_left() {
     let plan = plan_without_loss(&reports, &[3, 4].into()).unwrap();
     let taken: Vec<(u32, u64)> = plan.takeovers.iter().map(|takeover| (takeover.group, takeover.node)).collect();
     assert_eq!(taken, [(1, 2), (2, 1), (4, 1)]);
+}
+
+#[test]
+fn the_plan_names_the_volumes_that_the_remaining_disks_cannot_read() {
+    let volume = |volume, holders: &[u64], data_shards| PlacedVolume { volume, holders: holders.to_vec(), data_shards };
+    let volumes =
+        vec![volume(1, &[1, 2, 3], 0), volume(2, &[1, 2, 3], 2), volume(3, &[1, 2], 0), volume(4, &[3, 1, 3, 2], 2)];
+    let reports = [DiskReport { volumes, ..report("3: 0=1,2,3@2.9") }];
+    let plan = plan(&reports, &[1, 2].into()).unwrap();
+    assert_eq!(plan.unreadable_volumes.iter().map(|volume| volume.volume).collect::<Vec<_>>(), [2, 3]);
 }
