@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join};
 use futures::{StreamExt, stream};
 use onggi_storage_engine::chunk_store::ChunkStore;
 use parking_lot::Mutex;
@@ -79,23 +79,36 @@ impl VolumeSync {
 
     /// Runs until `stop`. The first comparison begins at once, and so does one whenever this node may have missed a write.
     pub async fn run(self, stop: CancellationToken) {
-        let VolumeSyncParts { node, conditions, replicas, interval, .. } = &*self.parts;
-        let mut due = Instant::now();
+        join(self.watch_for_missed_writes(&stop), self.compare_when_due(stop.clone())).await;
+    }
+
+    /// Notes when this node may lack writes that nobody will report. It runs beside the comparisons, because one of them
+    /// can take hours, and the status must not count this node as complete meanwhile.
+    async fn watch_for_missed_writes(&self, stop: &CancellationToken) {
+        let VolumeSyncParts { node, conditions, replicas, .. } = &*self.parts;
         let mut unreachable_before = BTreeSet::new();
         let mut map_before = replicas.borrow().clone();
-        let mut missed_writes = 0;
         while !stop.is_cancelled() {
-            // A node that was down could not report who missed its last writes, and writes under a lower tolerance
-            // waited for fewer replicas.
+            // A node that was down could not report who missed its last writes, and writes under a lower tolerance or
+            // with other zones waited for fewer replicas.
             let unreachable_now = self.unreachable_holders();
             let map_now = replicas.borrow().clone();
             if unreachable_before.difference(&unreachable_now).next().is_some()
-                || has_tolerance_risen(&map_before, &map_now, *node)
+                || has_write_quorum_risen(&map_before, &map_now, *node)
             {
                 conditions.note_missed_write(*node);
             }
             unreachable_before = unreachable_now;
             map_before = map_now;
+            stop.run_until_cancelled(tokio::time::sleep(TICK)).await;
+        }
+    }
+
+    async fn compare_when_due(&self, stop: CancellationToken) {
+        let VolumeSyncParts { conditions, interval, .. } = &*self.parts;
+        let mut due = Instant::now();
+        let mut missed_writes = 0;
+        while !stop.is_cancelled() {
             if conditions.missed_write_count() != missed_writes {
                 due = due.min(Instant::now() + TICK);
             }
@@ -338,11 +351,11 @@ impl VolumeSync {
     }
 }
 
-/// Returns whether the tolerance has changed so that writes to a volume of `node` wait for more holders than before.
-fn has_tolerance_risen(before: &ReplicaMap, now: &ReplicaMap, node: NodeId) -> bool {
+/// Returns whether the tolerance or the zones have changed so that writes to a volume of `node` wait for more holders than
+/// before.
+fn has_write_quorum_risen(before: &ReplicaMap, now: &ReplicaMap, node: NodeId) -> bool {
     let waits_for_more = |set: &ReplicaSet| now.preferred_write_quorum(set) > before.preferred_write_quorum(set);
-    before.domains().tolerance() != now.domains().tolerance()
-        && now.volumes().any(|(_, set)| set.contains(node) && waits_for_more(set))
+    before.domains() != now.domains() && now.volumes().any(|(_, set)| set.contains(node) && waits_for_more(set))
 }
 
 fn bytes_of(chunks: &[StoredChunk]) -> u64 {
@@ -370,10 +383,22 @@ mod tests {
             ReplicaMap::new(PartitionMap::even(1), [], Vec::new()).with_failure_domains(domains).with_volumes([&volume])
         };
         let has_risen =
-            |before: ReplicaMap, now: ReplicaMap, node: u64| has_tolerance_risen(&before, &now, NodeId(node));
+            |before: ReplicaMap, now: ReplicaMap, node: u64| has_write_quorum_risen(&before, &now, NodeId(node));
         assert!(has_risen(map(1, 0), map(2, 0), 1) && has_risen(map(1, 0), map(1, 1), 1));
         assert!(!has_risen(map(2, 0), map(1, 0), 1) && !has_risen(map(2, 0), map(2, 1), 1));
         assert!(!has_risen(map(1, 0), map(2, 0), 7), "it holds nothing");
+    }
+
+    #[test]
+    fn a_disk_compares_again_if_new_zones_make_its_writes_wait_for_more() {
+        let volume = VolumeRecord::settled(VolumeId(1), (1..=3).map(NodeId).collect(), 0);
+        let map = |zones: [&str; 3]| {
+            let domains = FailureDomains::uniform(FailureTolerance { disks: 1, hosts: 1, zones: 1 }, 1, &zones);
+            ReplicaMap::new(PartitionMap::even(1), [], Vec::new()).with_failure_domains(domains).with_volumes([&volume])
+        };
+        let apart = map(["a", "b", "c"]);
+        assert!(has_write_quorum_risen(&apart, &map(["a", "a", "c"]), NodeId(3)));
+        assert!(!has_write_quorum_risen(&apart, &map(["a", "d", "c"]), NodeId(3)));
     }
 
     #[test]
