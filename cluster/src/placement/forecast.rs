@@ -151,8 +151,8 @@ impl Model {
         node_views(&self.placement, lost).into_iter().map(disk).collect()
     }
 
-    fn volume_steps(&self, lost: &[NodeId]) -> Vec<VolumeStep> {
-        let records: Vec<VolumeRecord> = self.placement.volumes.values().cloned().collect();
+    fn volume_steps(&self, volumes: &BTreeMap<VolumeId, VolumeRecord>, lost: &[NodeId]) -> Vec<VolumeStep> {
+        let records: Vec<VolumeRecord> = volumes.values().cloned().collect();
         let mut disks = self.disk_views(lost);
         for space in disks.iter_mut().filter_map(|disk| disk.space.as_mut()) {
             space.used_bytes = space.total_bytes / USED_DIVISOR;
@@ -168,7 +168,7 @@ impl Model {
     /// Carries out the steps of the volume planner. Returns whether they came to an end.
     fn settle_volumes(&mut self) -> bool {
         for _ in 0..ROUNDS_MAX {
-            let steps = self.volume_steps(&[]);
+            let steps = self.volume_steps(&self.placement.volumes, &[]);
             if steps.is_empty() {
                 return true;
             }
@@ -181,9 +181,7 @@ impl Model {
                         }
                     }
                     VolumeStep::SetTarget { volume, target, .. } => {
-                        if let Some(record) = self.placement.volumes.get_mut(&volume) {
-                            *record = VolumeRecord::settled(volume, target, record.data_shards);
-                        }
+                        move_to(&mut self.placement.volumes, volume, target);
                     }
                 }
             }
@@ -224,15 +222,28 @@ impl Model {
         self.spaces.iter().filter(|(node, _)| has_volumes(node)).map(stored).collect()
     }
 
+    /// Returns the volumes after the planner has rebuilt what it can of the `lost` disks, which may take several rounds.
+    fn rebuilt_volumes(&self, lost: &[NodeId]) -> BTreeMap<VolumeId, VolumeRecord> {
+        let mut volumes = self.placement.volumes.clone();
+        for _ in 0..ROUNDS_MAX {
+            let mut has_moved = false;
+            for step in self.volume_steps(&volumes, lost) {
+                if let VolumeStep::SetTarget { volume, target, .. } = step {
+                    move_to(&mut volumes, volume, target);
+                    has_moved = true;
+                }
+            }
+            if !has_moved {
+                break;
+            }
+        }
+        volumes
+    }
+
     /// Asks the planner where the large objects of the `lost` disks go. They are in the volumes with `data_shards`, of
     /// which copies have 1. The rebuild takes as long as the disk that gets most.
     fn rebuild(&self, lost: &[NodeId], data_shards: u64, bytes_per_second: u64) -> Rebuild {
-        let mut targets = BTreeMap::new();
-        for step in self.volume_steps(lost) {
-            if let VolumeStep::SetTarget { volume, target, .. } = step {
-                targets.insert(volume, target);
-            }
-        }
+        let rebuilt = self.rebuilt_volumes(lost);
         let stored = self.stored_bytes();
         let lost_bytes = || lost.iter().filter_map(|node| stored.get(node)).copied();
         let mut lost_shards: u64 = 0;
@@ -244,7 +255,7 @@ impl Model {
                 continue;
             }
             lost_shards += shards;
-            let target = targets.get(&volume.volume).unwrap_or(&volume.target).clone();
+            let target = rebuilt.get(&volume.volume).unwrap_or(volume).target.clone();
             needs_replacement |= target.iter().any(|node| lost.contains(node));
             let moving = VolumeRecord { target, ..volume.clone() };
             moving.newcomers().for_each(|node| *incoming.entry(node).or_default() += 1);
@@ -254,6 +265,13 @@ impl Model {
             _ => lost_bytes().max().unwrap_or(0),
         };
         Rebuild { seconds: bytes.div_ceil(bytes_per_second.max(1)), needs_replacement }
+    }
+}
+
+fn move_to(volumes: &mut BTreeMap<VolumeId, VolumeRecord>, volume: VolumeId, target: Vec<NodeId>) {
+    if let Some(record) = volumes.get_mut(&volume) {
+        record.holders.clone_from(&target);
+        record.target = target;
     }
 }
 

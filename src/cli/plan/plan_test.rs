@@ -98,6 +98,12 @@ fn a_rebuild_without_a_spare_disk_waits_for_the_replacement() {
 }
 
 #[test]
+fn a_rebuild_that_goes_in_batches_needs_no_replacement() {
+    let report = plan("--machine 3x1TB,3x1TB,3x16TB");
+    assert!(!report.host_rebuild.unwrap().needs_replacement, "{report}");
+}
+
+#[test]
 fn a_machine_that_is_too_large_is_named() {
     let report = plan("--machine 2x1TB,9x1TB,2x1TB");
     assert!(report.unusable_bytes >= 4 * TB, "{report}");
