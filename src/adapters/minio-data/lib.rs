@@ -84,8 +84,8 @@ pub struct Size {
     /// The size as clients read it: decompressed, and without parity.
     pub bytes: u64,
     /// Element `n` holds the part of `bytes` that is in versions of at least `64 * n` KiB and less than `64 * (n + 1)`
-    /// KiB.
-    pub small_bytes: [u64; 8],
+    /// KiB. There is one element for each data shard of the widest erasure code.
+    pub small_bytes: [u64; 12],
 }
 
 /// Measures the data in these directories. Returns `None` if none of them is a MinIO disk. It reads the metadata of

@@ -178,6 +178,7 @@ fn minios_settings_become_variables_or_are_named() {
 fn small_versions_need_the_space_of_their_copies() {
     let mut safety = Safety { disks_to_tolerate: 2, ..Safety::default() };
     (safety.layout.data, safety.layout.width) = (2, 4);
-    let size = Size { bytes: 1110, small_bytes: [4, 6, 100, 0, 0, 0, 0, 0], ..Size::default() };
+    let size = Size { bytes: 1110, small_bytes: [4, 6, 100, 0, 0, 0, 0, 0, 0, 0, 0, 0], ..Size::default() };
+    assert_eq!(size.small_bytes.len(), usize::from(*onggi_cluster::Code::DATA_SHARDS.end()));
     assert_eq!(capacity::needed_bytes(&size, &safety, 4), 2 * 1100 + 3 * 10);
 }
