@@ -39,6 +39,9 @@ pub struct Safety {
     /// How many failures the cluster is meant to tolerate: of hosts if there are at least three, and otherwise of
     /// disks.
     pub failures_to_tolerate: u64,
+    /// Fewer disks may fail than the aim says, but only because directories share a device, or because a single disk
+    /// stores objects. No repair changes that.
+    pub has_too_few_devices: bool,
     /// The failures that the operator's setting asks for, if the cluster is too small for them.
     pub unmet_tolerance: Option<u64>,
     /// Why the cluster does not aim to survive the loss of a zone, although it has several.
@@ -142,14 +145,22 @@ impl Safety {
         let volumes_unavailable = placement.volumes.values().filter(is_unavailable).count() as u64;
         let aim = placement.tolerance();
         let has_several_disks = members().count() > 1;
+        let disks_may_fail = healthy.may_fail(DomainKind::Disk, &open);
+        let disks_to_tolerate = if has_several_disks { u64::from(aim.disks) } else { 0 };
+        let is_met_by_directories = || {
+            healthy.share_a_device(placement.nodes.keys().copied())
+                && healthy.may_fail(DomainKind::Directory, &open) >= disks_to_tolerate
+        };
         Self {
-            disks_may_fail: healthy.may_fail(DomainKind::Disk, &open),
+            disks_may_fail,
             hosts_may_fail: healthy.may_fail(DomainKind::Host, &open),
             zones_may_fail: healthy.may_fail(DomainKind::Zone, &open),
-            disks_to_tolerate: if has_several_disks { aim.disks.into() } else { 0 },
+            disks_to_tolerate,
             hosts_to_tolerate: aim.hosts.into(),
             zones_to_tolerate: aim.zones.into(),
             failures_to_tolerate: if has_several_disks { aim.failures().into() } else { 0 },
+            has_too_few_devices: disks_may_fail < disks_to_tolerate
+                && (has_one_domain(placement) || is_met_by_directories()),
             unmet_tolerance: unmet_tolerance(placement, options),
             zone_obstacle: zone_obstacle(placement),
             has_idle_host: members().map(|record| record.host).collect::<BTreeSet<_>>().len() == HOSTS_MIN - 1,
@@ -211,13 +222,24 @@ fn zone_obstacle(placement: &Placement) -> Option<ZoneObstacle> {
     smallest.first().copied().map(ZoneObstacle::SmallZone)
 }
 
+/// Returns all nodes as if they were up, and the host that has the groups while there are fewer than three.
+fn nodes_and_home(placement: &Placement) -> (Vec<NodeView>, Option<HostId>) {
+    let nodes: Vec<NodeView> =
+        placement.nodes.values().map(|record| NodeView::in_placement(placement, record, true)).collect();
+    let home = volumes::home_host(&nodes, placement.groups.values().map(|record| record.target.as_slice()));
+    (nodes, home)
+}
+
+fn has_one_domain(placement: &Placement) -> bool {
+    let (nodes, home) = nodes_and_home(placement);
+    home.is_some_and(|home| tolerance::failure_domains(&nodes, home) == 1)
+}
+
 fn hard_disks_missing(placement: &Placement, setting: Tolerance) -> u64 {
     if setting != Tolerance::Auto || placement.tolerance().disks > 1 || placement.roles.is_empty() {
         return 0;
     }
-    let nodes: Vec<NodeView> =
-        placement.nodes.values().map(|record| NodeView::in_placement(placement, record, true)).collect();
-    let home = volumes::home_host(&nodes, placement.groups.values().map(|record| record.target.as_slice()));
+    let (nodes, home) = nodes_and_home(placement);
     home.map_or(0, |home| tolerance::hard_disks_missing(&nodes, home) as u64)
 }
 
@@ -291,12 +313,7 @@ fn layout_in_use(
 
 /// Returns what the planner can make of the free space of the disks that work.
 fn capacity_for_users(placement: &Placement, code: Code, spaces: &BTreeMap<NodeId, DiskSpace>) -> Capacity {
-    let nodes: Vec<NodeView> =
-        placement.nodes.values().map(|record| NodeView::in_placement(placement, record, true)).collect();
-    let Some(home) = volumes::home_host(&nodes, placement.groups.values().map(|record| record.target.as_slice()))
-    else {
-        return Capacity { usable_bytes: 0, unusable_bytes: BTreeMap::new() };
-    };
+    let (nodes, Some(home)) = nodes_and_home(placement) else { return Capacity::default() };
     let disk = |node: NodeView| {
         let space = spaces.get(&node.node).copied();
         DiskView { node, is_away: space.is_none(), space }

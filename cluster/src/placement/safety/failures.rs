@@ -14,6 +14,8 @@ use crate::metadata::volume::VolumeRecord;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DomainKind {
+    /// A data directory, as if each had a device of its own.
+    Directory,
     Disk,
     Host,
     Zone,
@@ -47,17 +49,26 @@ impl<'a> HealthyNodes<'a> {
         self.nodes.contains_key(&node)
     }
 
-    /// Returns the space of each healthy node whose space is known.
+    /// Returns the space of each healthy node whose space is known. The free space of a file system is divided among its
+    /// directories.
     pub fn spaces(&self, space: impl Fn(NodeId) -> Option<DiskSpace>) -> BTreeMap<NodeId, DiskSpace> {
-        self.nodes.keys().filter_map(|node| Some((*node, self.share_of_free_space(*node, space(*node)?)))).collect()
+        let file_system = |node: NodeId| Some((self.host_of(node), self.nodes.get(&node)?.device?.file_system));
+        let mut directories: BTreeMap<(HostId, u64), u64> = BTreeMap::new();
+        for key in self.nodes.keys().filter_map(|node| file_system(*node)) {
+            *directories.entry(key).or_default() += 1;
+        }
+        let share = |node: NodeId| {
+            let space = space(node)?;
+            let sharing = file_system(node).and_then(|key| directories.get(&key).copied()).unwrap_or(1);
+            Some((node, DiskSpace { free_bytes: space.free_bytes / sharing, ..space }))
+        };
+        self.nodes.keys().copied().filter_map(share).collect()
     }
 
-    /// Divides the free space of a file system among its directories.
-    fn share_of_free_space(&self, node: NodeId, space: DiskSpace) -> DiskSpace {
-        let file_system = |node: NodeId| Some((self.host_of(node), self.nodes.get(&node)?.device?.file_system));
-        let Some(own) = file_system(node) else { return space };
-        let sharing = self.nodes.keys().filter(|other| file_system(**other) == Some(own)).count();
-        DiskSpace { free_bytes: space.free_bytes / sharing as u64, ..space }
+    /// Returns whether two of these nodes are directories on one device.
+    pub(super) fn share_a_device(&self, nodes: impl Iterator<Item = NodeId>) -> bool {
+        let mut seen = BTreeSet::new();
+        nodes.map(|node| self.domain_of(node, DomainKind::Disk)).any(|disk| !seen.insert(disk))
     }
 
     /// Returns how many failure domains may fail, which is the minimum over all volumes and groups. `open` are the
@@ -66,10 +77,13 @@ impl<'a> HealthyNodes<'a> {
         let volumes = self.placement.volumes.values().map(|volume| self.volume_tolerance(volume, kind));
         let new_blobs = open.iter().map(|volume| self.new_blob_tolerance(volume, kind));
         let groups = self.placement.groups.values().map(|group| self.group_tolerance(group, kind));
-        let readable = volumes.chain(new_blobs).chain(groups).min().unwrap_or(0);
+        // There are few groups and many volumes, so stop at the first figure that is 0.
+        let lower = |least: u64, figure: u64| (figure > 0).then_some(least.min(figure));
+        let readable = groups.chain(volumes).chain(new_blobs).try_fold(u64::MAX, lower);
+        let readable = readable.filter(|figure| *figure < u64::MAX).unwrap_or(0);
         // The planner replaces the volumes of a failed disk within seconds. After the loss of a host or a zone, it may
         // be suspended or find no place, so the volumes that exist must do.
-        if kind == DomainKind::Disk || self.placement.volumes.is_empty() {
+        if matches!(kind, DomainKind::Directory | DomainKind::Disk) || self.placement.volumes.is_empty() {
             return readable;
         }
         // Blobs of every size can go to a replicated volume, and small blobs can go to no other.
@@ -89,6 +103,7 @@ impl<'a> HealthyNodes<'a> {
 
     fn domain_of(&self, node: NodeId, kind: DomainKind) -> Domain<'a> {
         match kind {
+            DomainKind::Directory => Domain::Directory(node),
             DomainKind::Disk => {
                 let device = self.nodes.get(&node).and_then(|condition| condition.device);
                 device.map_or(Domain::Directory(node), |device| Domain::Device(self.host_of(node), device.disk))
@@ -111,6 +126,9 @@ impl<'a> HealthyNodes<'a> {
         let intact =
             self.filter_nodes(&volume.holders, |condition| !condition.damaged_volumes.contains(&volume.volume));
         let complete = self.filter_nodes(&intact, |condition| condition.is_complete);
+        if complete.len() == intact.len() {
+            return self.tolerated(&complete, to_read, kind);
+        }
         // At most this many holders can have missed any one write, because every body was acknowledged by a write
         // quorum.
         let left_out = volume.holders.len().saturating_sub(write_quorum(volume));
@@ -122,12 +140,14 @@ impl<'a> HealthyNodes<'a> {
     /// that a wide placement happens to survive.
     fn new_blob_tolerance(&self, volume: &VolumeRecord, kind: DomainKind) -> u64 {
         let tolerance = self.domains.tolerance();
+        let up = self.filter_nodes(&volume.holders, |_| true);
         let aim = match kind {
-            DomainKind::Disk => tolerance.disks,
+            // Writers count directories, and know nothing of devices.
+            DomainKind::Disk if self.share_a_device(up.iter().copied()) => 0,
+            DomainKind::Directory | DomainKind::Disk => tolerance.disks,
             DomainKind::Host => tolerance.hosts,
             DomainKind::Zone => tolerance.zones,
         };
-        let up = self.filter_nodes(&volume.holders, |_| true);
         let not_awaited = up.len().saturating_sub(self.domains.preferred_write_quorum(&ReplicaSet::from(volume)));
         self.tolerated(&up, holders_to_read(volume) + not_awaited, kind).max(aim.into())
     }

@@ -294,3 +294,33 @@ fn directories_on_one_device_fail_together_and_share_their_space() {
     assert_eq!(on(|node| (node % 3, node)), (1, 216), "two partitions of each disk");
     assert_eq!(on(|_| (1, 1)), (0, 36));
 }
+
+#[test]
+fn an_aim_that_the_devices_do_not_allow_is_told_from_a_failure() {
+    let on_one_device = |failed: u64| {
+        safety_of_six_disks(|node, condition| {
+            condition.device = Some(Device { disk: 1, file_system: 1 });
+            condition.has_failed = node == failed;
+        })
+    };
+    assert_eq!([on_one_device(0).has_too_few_devices, on_one_device(6).has_too_few_devices], [true, false]);
+    assert!(!safety_of_six_disks(|node, disk| disk.has_failed = node == 6).has_too_few_devices);
+    let mut two_machines = machines(&[(1, ""); 2], [1, 0, 0], &[1]);
+    add_volume(&mut two_machines, 0, &[1]);
+    assert!(without(&two_machines, &[]).has_too_few_devices);
+}
+
+#[test]
+fn a_write_that_waits_for_two_directories_of_one_device_does_not_survive_it() {
+    // A write waits for four shards of 3+2, and the first two disks may be among them.
+    let mut placement = machines(&[(5, "")], [1, 0, 0], &[3, 4, 5]);
+    add_volume(&mut placement, 3, &[1, 2, 3, 4, 5]);
+    let disks_may_fail = |first_disk: u64| {
+        let condition = |node: NodeId| {
+            let device = Some(Device { disk: node.0.max(first_disk), file_system: node.0 });
+            Some(Condition { device, ..complete_if(true)? })
+        };
+        Safety::compute(&placement, OPTIONS, condition, |_| None).disks_may_fail
+    };
+    assert_eq!([disks_may_fail(1), disks_may_fail(2)], [1, 0]);
+}

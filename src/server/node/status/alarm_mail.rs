@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::disks::host::Host;
 use crate::disks::local_node::LocalNode;
+use crate::status::alarms::SAFETY_LOW;
 use crate::status::system::HostSystem;
 
 const PAUSE_MIN: Duration = Duration::from_millis(500);
@@ -53,10 +54,14 @@ async fn gather(system: &HostSystem, node: &LocalNode) -> Option<AlarmSnapshot> 
 
 fn merge_reports(reports: Vec<HostReport>) -> AlarmSnapshot {
     let mut snapshot = AlarmSnapshot::default();
+    let first = reports.iter().find(|report| report.answer.is_some()).map(|report| report.host);
     for HostReport { host, web_address, is_up, answer, .. } in reports {
         match answer {
             Some(HostAnswer::Status(status)) => {
-                status.alarms.iter().for_each(|alarm| snapshot.add_firing(host, &alarm_name(alarm), &alarm.text));
+                // Every host raises the alarm about the safety of the cluster, and one mail about it is enough.
+                for alarm in status.alarms.iter().filter(|alarm| alarm.name != SAFETY_LOW || first == Some(host)) {
+                    snapshot.add_firing(host, &alarm_name(alarm), &alarm.text);
+                }
             }
             _ => snapshot.add_silent_host(host),
         }

@@ -13,6 +13,8 @@ use onggi_observability::recent::{Finished, unix_ms};
 
 use crate::status::{clock, job_failures};
 
+pub const SAFETY_LOW: &str = "OnggiSafetyLow";
+
 /// How long a failed request keeps its alarm firing.
 const FAILURE_MS: u64 = 5 * 60_000;
 const DAY_SECONDS: i64 = 86_400;
@@ -23,6 +25,8 @@ pub struct AlarmInputs {
     pub clock: ClockStatus,
     pub certificate_expiry_seconds: i64,
     pub groups_without_majority: usize,
+    /// The devices do not allow the aim for disks. That is a warning and no alarm, because it would never end.
+    pub has_too_few_devices: bool,
     pub notable: Vec<Finished>,
     pub damaged_databases: Vec<String>,
     pub replaced_files: Vec<String>,
@@ -75,9 +79,13 @@ pub fn firing(status: &Status, inputs: &AlarmInputs) -> Vec<Alarm> {
     fire(days < 3, Page, "OnggiCertificateEnds", "the certificate has ended, or ends within three days");
     fire((3..14).contains(&days), Ticket, "OnggiCertificateEndsSoon", &format!("the certificate ends in {days} days"));
     status.problems.iter().for_each(|problem| fire(true, Ticket, "OnggiNotReady", problem));
-    if let Some(aim) = status.safety.missed_aim() {
-        let text = format!("the cluster survives less than the loss of {aim}: `onggi admin status` says how much");
-        fire(true, Ticket, "OnggiSafetyLow", &text);
+    let safety = &status.safety;
+    let is_as_safe_as_possible = inputs.has_too_few_devices
+        && safety.hosts_may_fail >= safety.hosts_to_tolerate
+        && safety.zones_may_fail >= safety.zones_to_tolerate;
+    if let Some(aim) = safety.missed_aim().filter(|_| !is_as_safe_as_possible) {
+        let text = format!("the cluster is below its aim to survive the loss of {aim}: see `onggi admin status`");
+        fire(true, Ticket, SAFETY_LOW, &text);
     }
     let is_damaged = status.chunks.damaged_chunks > 0 || status.scrub.errors > 0;
     fire(is_damaged, Ticket, "OnggiDamage", "a disk of this machine has lost bytes");

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use onggi_admin::router::System;
 use onggi_cluster::Cluster;
 use onggi_cluster::metadata::membership::{GroupRecord, NodeState};
+use onggi_cluster::placement::Safety;
 use onggi_gateway::tls::Certificates;
 use onggi_observability::export;
 use onggi_regions::Lag;
@@ -44,7 +45,10 @@ impl Collector for EngineMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let nodes = self.roster.all();
         let label = |node: &LocalNode| [("node", node.number().0.to_string())];
-        let measured: Vec<_> = nodes.iter().map(|node| (label(node), measure(node))).collect();
+        // The safety describes the whole cluster and examines every volume, so all disks report one computation of it.
+        let shared_safety = self.roster.serving().map(|node| node.cluster.safety());
+        let safety = |node: &LocalNode| shared_safety.unwrap_or_else(|| node.cluster.safety());
+        let measured: Vec<_> = nodes.iter().map(|node| (label(node), measure(node, &safety(node)))).collect();
         let Some((_, (counters, gauges))) = measured.first() else { return Ok(()) };
         for (index, (name, help, _)) in counters.iter().enumerate() {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
@@ -64,7 +68,7 @@ impl Collector for EngineMetrics {
 }
 
 /// Returns a node's counters and gauges. Every node has the same metrics in the same order.
-fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
+fn measure(node: &LocalNode, safety: &Safety) -> (Vec<Value>, Vec<Value>) {
     let engine = node.cluster.engine();
     let chunks = engine.chunk_store().status();
     let cluster = node.cluster.status();
@@ -72,7 +76,6 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
     let view = ClusterView::new(&node.cluster);
     let rocks = engine.rocks_status();
     let disk = engine.disk().health().status();
-    let safety = node.cluster.safety();
     let log = engine.log_store().counters();
     let notifications = node.notification_sender.status();
     let mail = node.services.mail.gauges();

@@ -329,6 +329,7 @@ impl System for HostSystem {
                 .map(|node| node.cluster.groups_without_quorum().len())
                 .max()
                 .unwrap_or(0),
+            has_too_few_devices: cluster_safety.has_too_few_devices,
             notable: self.recent.notable(),
             damaged_databases: self.damaged_databases(),
             replaced_files: self.damage.recent(),
