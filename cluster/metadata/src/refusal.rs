@@ -75,7 +75,7 @@ refusals! {
     /// Each group has `needed` copies.
     39 => TooFewNodes { needed: u32 } ("{}", too_few_nodes(*needed)),
     40 => StaleGroup ("the group's record was changed in the meantime"),
-    41 => InvalidGroup ("a group's disks must be members on different machines, each named once"),
+    41 => InvalidGroup ("a group's disks must be members, each named once, and spread over machines"),
     /// Never leaves the metadata client, which then asks the other group.
     42 => OwnerElsewhere ("another group is responsible for the owner"),
     43 => NoSuchGroup ("there is no such group; `onggi admin group list` shows them"),

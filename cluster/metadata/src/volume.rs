@@ -8,6 +8,8 @@ pub mod tolerance;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use onggi_types::layout::Code;
+
 use crate::apply::{Decision, Draft};
 use crate::error::Result;
 use crate::field::{Field, Record};
@@ -149,8 +151,13 @@ pub const PARITY_SHARDS_MAX: usize = 4;
 /// The most parity shards, and the most tolerated failures, that a release of format level 3 accepts.
 pub const LEVEL_3_PARITY_SHARDS_MAX: usize = 2;
 
-fn parity_shards_max(draft: &Draft<'_>) -> usize {
-    if draft.level >= SystemChange::DOMAINS_LEVEL { PARITY_SHARDS_MAX } else { LEVEL_3_PARITY_SHARDS_MAX }
+/// Returns whether a volume may have this erasure code. Below format level 4, any number of data shards is accepted.
+fn is_valid_code(draft: &Draft<'_>, data_shards: u16, parity_shards: usize) -> bool {
+    if draft.level >= SystemChange::DOMAINS_LEVEL {
+        data_shards <= u16::from(*Code::DATA_SHARDS.end()) && (1..=PARITY_SHARDS_MAX).contains(&parity_shards)
+    } else {
+        (1..=LEVEL_3_PARITY_SHARDS_MAX).contains(&parity_shards)
+    }
 }
 
 pub(crate) fn set_tolerance(draft: &mut Draft<'_>, failures: u16) -> Decision<Outcome> {
@@ -183,7 +190,7 @@ pub(crate) fn create(
     }
     for holders in holders {
         check_placement(draft, holders, 1)?;
-        if data_shards > 0 && !(1..=parity_shards_max(draft)).contains(&parity_shards(data_shards, holders)) {
+        if data_shards > 0 && !is_valid_code(draft, data_shards, parity_shards(data_shards, holders)) {
             return Err(Refusal::InvalidVolume.into());
         }
     }

@@ -2,8 +2,8 @@
 //! that it follows.
 //! Cost: BeginSplit is linear in earlier splits. The split itself copies the request ring, and may count the keys of
 //! one user.
-//! Invariant: the nodes of a group's target are either all on different hosts or all on one. Every node that may have a
-//! vote is on record.
+//! Invariants: every node that may have a vote is on record. Below format level 4, the nodes of a group's target are
+//! either all on different hosts or all on one.
 
 use std::ops::ControlFlow;
 
@@ -20,6 +20,7 @@ use crate::key::{self, GroupKey, GroupSpace, Key, SystemSpace};
 use crate::membership::partition_map::PartitionMap;
 use crate::membership::{GroupRecord, NodeRecord, NodeState, RangeRecord, SplitRecord, query};
 use crate::outcome::{Outcome, Refusal};
+use crate::system_change::SystemChange;
 use crate::view::MetadataView;
 
 pub(crate) fn set_group(draft: &mut Draft<'_>, record: &GroupRecord, expected_step: u64) -> Decision<Outcome> {
@@ -33,7 +34,9 @@ pub(crate) fn set_group(draft: &mut Draft<'_>, record: &GroupRecord, expected_st
     hosts.sort_unstable();
     // While there are fewer than three hosts, the replicas may be on several disks of one.
     let is_on_one_host = hosts.first() == hosts.last();
-    if !is_on_one_host && hosts.windows(2).any(|pair| pair[0] == pair[1]) {
+    // From this level on, the planner limits the voters on a host by the tolerance (docs/internals/codes.md).
+    let may_share_hosts = draft.level >= SystemChange::DOMAINS_LEVEL;
+    if !may_share_hosts && !is_on_one_host && hosts.windows(2).any(|pair| pair[0] == pair[1]) {
         return Err(Refusal::InvalidGroup.into());
     }
     let former_targets = current.map_or_else(Vec::new, |current| former_targets(&current, record));

@@ -4,6 +4,7 @@ mod hosts;
 
 use bytes::Bytes;
 use expect_test::{Expect, expect};
+use onggi_types::format::Level;
 
 use crate::id::{GroupId, HostId, NodeId, TokenId};
 use crate::membership::{
@@ -46,6 +47,10 @@ fn run(group: &mut TestGroup, line: &str) -> String {
         }
         "wait" => {
             group.time_ms += number("ms").unwrap();
+            return String::new();
+        }
+        "propose" => {
+            group.level = Level(number("level").unwrap() as u8);
             return String::new();
         }
         "found" => SystemChange::RegisterFounder { founder: new() },

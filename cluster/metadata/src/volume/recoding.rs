@@ -2,7 +2,7 @@
 //! Invariant: a volume uses no shard number twice, and switches only when every new shard is finished.
 
 use super::tolerance::FAILURES_MAX;
-use super::{Holds, VolumeRecord, check_placement, parity_shards_max, put, volume_at_step};
+use super::{Holds, VolumeRecord, check_placement, is_valid_code, put, volume_at_step};
 use crate::apply::{Decision, Draft};
 use crate::field::Field;
 use crate::id::{BlobId, NodeId, VolumeId};
@@ -90,10 +90,9 @@ pub(crate) fn begin(
     expected_step: u64,
 ) -> Decision<Outcome> {
     let mut current = volume_at_step(draft, volume, expected_step)?;
-    let is_valid_code =
-        data_shards >= DATA_SHARDS_MIN && (1..=parity_shards_max(draft)).contains(&parity_shards.into());
+    let is_valid = data_shards >= DATA_SHARDS_MIN && is_valid_code(draft, data_shards, parity_shards.into());
     let shards = data_shards.saturating_add(parity_shards);
-    let first_shard = if is_valid_code { current.first_unused_shard(shards) } else { None };
+    let first_shard = if is_valid { current.first_unused_shard(shards) } else { None };
     current.recoding.get_or_insert_default().next = Some(NextCode {
         data_shards,
         parity_shards,

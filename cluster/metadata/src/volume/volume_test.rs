@@ -240,6 +240,24 @@ fn more_than_two_parity_shards_need_level_4() {
 }
 
 #[test]
+fn level_4_refuses_more_than_twelve_data_shards() {
+    for (level, outcome) in [(3, Outcome::Done), (4, refused(Refusal::InvalidVolume))] {
+        let mut group = cluster_with_two_disks_each(level);
+        for node in (9..=14).map(NodeId) {
+            let admitted = group.commit_system(SystemChange::AdmitDisk { beside: NodeId(1), node: new_node(node) });
+            assert_eq!(admitted, Outcome::NodeAdmitted { node });
+        }
+        let all: Vec<u64> = (1..=14).collect();
+        assert_eq!(group.commit_system(create_first(12, &all)), Outcome::Done);
+        let create = SystemChange::CreateVolumes { last: VolumeId(1), data_shards: 13, holders: vec![nodes(&all)] };
+        assert_eq!(group.commit_system(create), outcome);
+        let begin =
+            SystemChange::BeginRecoding { volume: VolumeId(1), data_shards: 13, parity_shards: 2, expected_step: 1 };
+        assert_eq!(group.commit_system(begin), outcome);
+    }
+}
+
+#[test]
 fn a_second_shard_of_a_code_with_one_parity_shard_needs_level_4() {
     for (level, outcome) in [(3, refused(Refusal::InvalidVolume)), (4, Outcome::Done)] {
         let mut group = cluster_with_two_disks_each(level);
@@ -269,9 +287,11 @@ fn from_level_4_on_a_host_may_leave_if_the_volumes_can_be_recoded() {
     assert_eq!([missing(&[]), missing(&[4, 8]), missing(&[3, 7])], [0, 0, 1]);
 
     let mut group = with_wide_volume(4);
-    let use_up_numbers =
-        SystemChange::BeginRecoding { volume: VolumeId(1), data_shards: 48, parity_shards: 2, expected_step: 1 };
-    assert_eq!(group.commit_system(use_up_numbers), Outcome::Done);
+    for expected_step in 1..=3 {
+        let use_up_numbers =
+            SystemChange::BeginRecoding { volume: VolumeId(1), data_shards: 12, parity_shards: 4, expected_step };
+        assert_eq!(group.commit_system(use_up_numbers), Outcome::Done);
+    }
     assert_eq!(group.commit_system(drain_host(4)), refused(Refusal::TooFewNodes { needed: 4 }));
 }
 

@@ -128,3 +128,38 @@ fn copies_are_counted_against_hosts() {
         "#]],
     );
 }
+
+#[test]
+fn voters_may_share_some_of_their_hosts_from_level_4_on() {
+    check(
+        "
+        found f
+        add g beside=1
+        token a
+        join x token=a
+        propose level=3
+        place 1 voters=1 target=1,2,3 step=0
+        propose level=4
+        place 1 voters=1 target=1,2,2 step=0
+        place 1 voters=1 target=1,2,3 step=0
+        ",
+        expect![[r#"
+            found f
+                node 1
+            add g beside=1
+                node 2
+            token a
+                Done
+            join x token=a
+                node 3
+            propose level=3
+            place 1 voters=1 target=1,2,3 step=0
+                refused: InvalidGroup
+            propose level=4
+            place 1 voters=1 target=1,2,2 step=0
+                refused: InvalidGroup
+            place 1 voters=1 target=1,2,3 step=0
+                Done
+        "#]],
+    );
+}
