@@ -49,7 +49,24 @@ pub fn domain_tolerance(
     let are_zones_known =
         recorded.zones > 0 || nodes.iter().filter(|node| is_active(node)).all(|node| !node.zone.is_empty());
     let for_zones = FailureTolerance { zones: 1, ..for_disks };
-    if are_zones_known && can_be_met(for_zones, nodes) { for_zones } else { for_disks }
+    if are_zones_known && can_be_met(for_zones, nodes) {
+        for_zones
+    } else if setting == Tolerance::Auto && recorded.zones > 0 {
+        keeping_zones(for_zones, recorded, nodes).unwrap_or(for_disks)
+    } else {
+        for_disks
+    }
+}
+
+/// Returns the highest tolerance between `recorded` and `wanted` that can be met. An added host or disk must not raise
+/// one figure at the cost of the one for zones.
+fn keeping_zones(wanted: FailureTolerance, recorded: FailureTolerance, nodes: &[NodeView]) -> Option<FailureTolerance> {
+    let descending = |recorded: u16, wanted: u16| (recorded.min(wanted)..=wanted).rev();
+    descending(recorded.hosts, wanted.hosts).find_map(|hosts| {
+        descending(recorded.disks.max(hosts), wanted.disks)
+            .map(|disks| FailureTolerance { disks, hosts, ..wanted })
+            .find(|tolerance| can_be_met(*tolerance, nodes))
+    })
 }
 
 /// Returns how many disks of a cluster should be able to fail, if they allow it.
@@ -294,6 +311,22 @@ mod tests {
         assert_eq!(auto(&[("a", 2), ("b", 2), ("", 2)]), [2, 1, 0], "one host has no zone yet");
         assert_eq!(auto(&[("a", 1), ("b", 1), ("c", 1)].repeat(3)), [2, 2, 1]);
         assert_eq!(auto(&[("a", 1), ("a", 1), ("a", 1), ("a", 1), ("b", 1), ("c", 1)]), [2, 2, 0]);
+    }
+
+    #[test]
+    fn an_added_host_or_disk_does_not_cost_the_tolerance_for_a_zone() {
+        let after = |setting, disks, hosts: &[(&str, u64)]| {
+            let recorded = FailureTolerance { disks, hosts: 1, zones: 1 };
+            let tolerance = domain_tolerance(setting, recorded, Code::Auto, &disks_of(hosts), HostId(1));
+            [tolerance.disks, tolerance.hosts, tolerance.zones]
+        };
+        let six = |disks: u64| ["a", "a", "a", "a", "b", "c"].map(|zone| (zone, disks));
+        assert_eq!(after(Tolerance::Auto, 1, &six(1)), [1, 1, 1]);
+        assert_eq!(after(Tolerance::Auto, 2, &six(2)), [2, 1, 1]);
+        assert_eq!(after(Tolerance::Auto, 1, &[("a", 2), ("a", 2), ("b", 1), ("c", 1)]), [1, 1, 1]);
+        assert_eq!(after(Tolerance::Auto, 1, &[("a", 1), ("a", 1), ("a", 1), ("b", 1), ("b", 1), ("c", 1)]), [2, 2, 1]);
+        assert_eq!(after(Tolerance::Two, 1, &six(1)), [2, 2, 0], "the setting comes first");
+        assert_eq!(after(Tolerance::Auto, 1, &[("a", 1), ("a", 1), ("b", 1)]), [1, 1, 0], "a zone was drained");
     }
 
     #[test]
