@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::domains::Disks;
+use super::domains::{Disks, Overlap};
 use super::{DiskView, VolumeGoal, VolumeStep};
 use crate::data::DiskSpace;
 use crate::id::{NodeId, VolumeId};
@@ -136,6 +136,17 @@ pub fn balance(
         let may_give_to_ssd = present.is_reserved_ssd(fullest.node) || fullest.fraction() > GIVES_TO_SSD_UNITS;
         let emptier = emptier.filter(|other| may_give_to_ssd || !present.is_reserved_ssd(other.node));
         let emptier = emptier.filter(|other| !busy.contains(&other.node));
+        // Zones of unequal size never fill evenly, so a zone that can take nothing is tried only once.
+        let mut may_enter: BTreeMap<Option<&str>, bool> = BTreeMap::new();
+        let emptier = emptier.filter(|other| {
+            let zone = present.known.get(&other.node).map(|disk| disk.node.zone.as_str());
+            *may_enter.entry(zone).or_insert_with(|| {
+                candidates.iter().any(|(_, volume)| {
+                    let (before, after) = present.overlaps_of_move(volume, fullest.node, other.node);
+                    after.zone <= before.zone
+                })
+            })
+        });
         let batch = emptier
             .map(|other| present.batch(candidates.clone(), fullest, *other, mean))
             .find(|batch| !batch.is_empty());
@@ -251,15 +262,19 @@ impl Disks<'_> {
         Some((*bytes, best, target))
     }
 
-    /// Returns whether all holders of a volume are up, and it is as safe with `to` in the place of `from`. Shards may
-    /// come closer together within the limits of a cluster. Copies may not, because writes need a majority of them.
-    fn may_replace(&self, volume: &VolumeRecord, from: NodeId, to: NodeId) -> bool {
+    /// Returns what a holder shares with the other holders of its volume before and after a move.
+    fn overlaps_of_move(&self, volume: &VolumeRecord, from: NodeId, to: NodeId) -> (Overlap, Overlap) {
         let mut others = volume.holders.clone();
         if let Some(position) = others.iter().position(|holder| *holder == from) {
             others.remove(position);
         }
-        let before = self.overlap(&others, from);
-        let after = self.overlap(&others, to);
+        (self.overlap(&others, from), self.overlap(&others, to))
+    }
+
+    /// Returns whether all holders of a volume are up, and it is as safe with `to` in the place of `from`. Shards may
+    /// come closer together within the limits of a cluster. Copies may not, because writes need a majority of them.
+    fn may_replace(&self, volume: &VolumeRecord, from: NodeId, to: NodeId) -> bool {
+        let (before, after) = self.overlaps_of_move(volume, from, to);
         let is_as_safe = if !self.has_domain_limits {
             self.in_domain(after) <= self.in_domain(before)
         } else if volume.data_shards == 0 {

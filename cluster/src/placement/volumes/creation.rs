@@ -44,19 +44,20 @@ pub(super) fn new_volumes(
         // The volumes of each code are spread evenly by themselves. Otherwise new disks would be in all volumes of a
         // new code, and fill up first.
         present.volume_counts = count_by_node(volumes.iter().filter(|volume| code_of(volume) == code));
-        let mut holders: Vec<Vec<NodeId>> = Vec::new();
-        for number in (first..).take(present.missing_volumes(code, planned)) {
-            let placement = present.place(VolumeId(number), code);
-            present.count(&placement);
-            holders.push(placement);
-        }
         // Without any volume, no large blob can be stored. So the first volumes do not wait for a host that is full or
         // away, and get their last copy later.
         let are_first_copies = volumes.is_empty() && code == COPIES && present.by_host;
         let width = present.width(code);
         let width_min = if are_first_copies { majority(width) } else { width };
+        let numbers = (first..).take(present.missing_volumes(code, planned));
+        let place = |number: u32| {
+            let placement = present.place(VolumeId(number), code);
+            present.count(&placement);
+            (placement.len() >= width_min).then_some(placement)
+        };
         // Without space for all of them, a later plan creates them.
-        if !holders.is_empty() && holders.iter().all(|holders| holders.len() >= width_min) {
+        let holders: Option<Vec<Vec<NodeId>>> = numbers.map(place).collect();
+        if let Some(holders) = holders.filter(|holders| !holders.is_empty()) {
             return Some(VolumeStep::Create { data_shards, holders });
         }
     }

@@ -23,6 +23,8 @@ pub(super) struct Disks<'a> {
     pub planned: Vec<&'a DiskView>,
     /// The disks that can take replicas.
     pub usable: Vec<&'a DiskView>,
+    /// For each zone, one disk of each host that could take a holder when the round began.
+    hosts_by_zone: Vec<Vec<&'a NodeView>>,
     pub known: BTreeMap<NodeId, &'a DiskView>,
     /// Whether there are three hosts or more. The word "domain" alone then means a host, and otherwise a disk.
     pub by_host: bool,
@@ -74,6 +76,37 @@ impl Overlap {
     }
 }
 
+/// The failure domains of the other holders of a volume, with one entry for each holder.
+#[derive(Default)]
+pub(super) struct Occupancy<'a> {
+    disks: Vec<NodeId>,
+    hosts: Vec<HostId>,
+    zones: Vec<&'a str>,
+}
+
+impl Occupancy<'_> {
+    fn overlap(&self, view: &NodeView) -> Overlap {
+        Overlap {
+            disk: self.disks.iter().filter(|node| **node == view.node).count(),
+            host: self.hosts.iter().filter(|host| **host == view.host).count(),
+            zone: self.zones.iter().filter(|zone| **zone == view.zone.as_str()).count(),
+        }
+    }
+}
+
+/// Returns whether a usable disk can take a holder at this moment.
+fn is_available(disk: &DiskView) -> bool {
+    !disk.is_away && has_space(disk)
+}
+
+fn hosts_by_zone<'a>(usable: &[&'a DiskView]) -> Vec<Vec<&'a NodeView>> {
+    let mut zones: BTreeMap<&str, BTreeMap<HostId, &'a NodeView>> = BTreeMap::new();
+    for disk in usable.iter().copied().filter(|disk| is_available(disk)) {
+        zones.entry(disk.node.zone.as_str()).or_default().insert(disk.node.host, &disk.node);
+    }
+    zones.into_values().map(|hosts| hosts.into_values().collect()).collect()
+}
+
 /// Returns whether a disk takes objects. One that has not answered yet probably does.
 pub(super) fn has_space(disk: &DiskView) -> bool {
     disk.space.is_none_or(|space| space.takes_objects)
@@ -120,6 +153,7 @@ impl<'a> Disks<'a> {
             goal,
             planned,
             usable_domains: if by_host { usable_hosts.len() } else { usable.len() },
+            hosts_by_zone: hosts_by_zone(&usable),
             usable,
             known: disks.iter().map(|disk| (disk.node.node, disk)).collect(),
             by_host,
@@ -198,6 +232,29 @@ impl<'a> Disks<'a> {
         overlap
     }
 
+    /// Collects the failure domains of some holders, each given by its source and its destination. A holder that is
+    /// moving counts in the domains of both.
+    pub fn occupancy(&self, holders: impl Iterator<Item = (NodeId, NodeId)>) -> Occupancy<'a> {
+        let mut occupancy = Occupancy::default();
+        for (source, destination) in holders {
+            let mut counted: Option<&NodeView> = None;
+            for disk in [source, destination].into_iter().filter_map(|node| self.known.get(&node).copied()) {
+                let view = &disk.node;
+                if counted.is_none_or(|counted| counted.node != view.node) {
+                    occupancy.disks.push(view.node);
+                }
+                if counted.is_none_or(|counted| counted.host != view.host) {
+                    occupancy.hosts.push(view.host);
+                }
+                if counted.is_none_or(|counted| counted.zone != view.zone) {
+                    occupancy.zones.push(view.zone.as_str());
+                }
+                counted = Some(view);
+            }
+        }
+        occupancy
+    }
+
     /// Returns how many of the other holders are in the same domain, and how many of these on the same disk.
     pub fn in_domain(&self, overlap: Overlap) -> (usize, usize) {
         (if self.by_host { overlap.host } else { overlap.disk }, overlap.disk)
@@ -225,38 +282,51 @@ impl<'a> Disks<'a> {
         let limits = self.limits_of(code);
         let mut holders: Vec<NodeId> = Vec::new();
         while holders.len() < self.width(code) {
-            let best = self.best_beside(volume, &holders, limits, |disk, _| accepts(&holders, disk.node.node));
+            let best = self.best_beside(volume, &holders, limits, |_| true, |disk| accepts(&holders, disk.node.node));
             let Some(node) = best else { break };
             holders.push(node);
         }
         holders
     }
 
-    /// Returns the best node for one more holder beside `others` that is within the limits, and that `accepts` allows.
+    /// Like `best_node`, for one more holder beside `others` that is within the limits.
     pub fn best_beside(
         &self,
         volume: VolumeId,
         others: &[NodeId],
         limits: DomainLimits,
-        accepts: impl Fn(&DiskView, Overlap) -> bool,
+        allows: impl Fn(Overlap) -> bool,
+        accepts: impl Fn(&DiskView) -> bool,
     ) -> Option<NodeId> {
-        self.best_node(
-            volume,
-            limits,
-            |node| self.overlap(others, node),
-            |disk, overlap| overlap.is_within(limits) && accepts(disk, overlap),
-        )
+        let occupancy = self.occupancy(others.iter().map(|node| (*node, *node)));
+        self.best_node(volume, limits, &occupancy, |overlap| overlap.is_within(limits) && allows(overlap), accepts)
     }
 
-    /// Returns the best node that answers, has space, and that `accepts` allows, even beyond the limits. It prefers a
-    /// host with few other holders, then such a zone, then a hard disk, then a disk with few replicas for its weight.
+    /// Returns whether some host may have a disk with an overlap that is allowed. While a domain is lost, most searches
+    /// fail in every round, and this ends them without a look at each disk.
+    fn has_host_for(&self, occupancy: &Occupancy<'_>, allows: impl Fn(Overlap) -> bool) -> bool {
+        self.hosts_by_zone.iter().any(|hosts| {
+            let has_space_in_zone =
+                hosts.first().is_some_and(|view| allows(Overlap { disk: 0, host: 0, ..occupancy.overlap(view) }));
+            has_space_in_zone && hosts.iter().any(|view| allows(Overlap { disk: 0, ..occupancy.overlap(view) }))
+        })
+    }
+
+    /// Returns the best node that answers, has space, and passes both tests, even beyond the limits. It prefers a host
+    /// with few other holders, then such a zone, then a hard disk, then a disk with few replicas for its weight.
+    ///
+    /// If `allows` is true for an overlap, it must be true for all smaller ones.
     pub fn best_node(
         &self,
         volume: VolumeId,
         limits: DomainLimits,
-        overlap_of: impl Fn(NodeId) -> Overlap,
-        accepts: impl Fn(&DiskView, Overlap) -> bool,
+        occupancy: &Occupancy<'_>,
+        allows: impl Fn(Overlap) -> bool,
+        accepts: impl Fn(&DiskView) -> bool,
     ) -> Option<NodeId> {
+        if !self.has_host_for(occupancy, &allows) {
+            return None;
+        }
         let crowding = |overlap: Overlap| {
             if self.has_domain_limits {
                 // Two shards on one disk are better than a host or zone that must not fail.
@@ -270,10 +340,10 @@ impl<'a> Disks<'a> {
             let count = self.volume_counts.get(&disk.node.node).copied().unwrap_or(0) as u64;
             count * 1_000_000 / u64::from(disk.node.weight.max(1))
         };
-        let candidates = self.usable.iter().copied().filter(|disk| !disk.is_away && has_space(disk));
+        let candidates = self.usable.iter().copied().filter(|disk| is_available(disk) && accepts(disk));
         candidates
-            .map(|disk| (disk, overlap_of(disk.node.node)))
-            .filter(|&(disk, overlap)| accepts(disk, overlap))
+            .map(|disk| (disk, occupancy.overlap(&disk.node)))
+            .filter(|&(_, overlap)| allows(overlap))
             .min_by_key(|&(disk, overlap)| {
                 let tie = tie_breaker(GroupId(volume.0), disk.node.node);
                 (crowding(overlap), overlap.zone, self.is_reserved_ssd(disk.node.node), load(disk), tie)

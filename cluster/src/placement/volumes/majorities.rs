@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use super::DiskView;
 use super::codes::COPIES;
 use super::domains::{Disks, Overlap, keeps_reserve};
 use crate::id::{NodeId, VolumeId};
@@ -82,12 +83,9 @@ impl Disks<'_> {
         let limits = self.limits_of(COPIES);
         let is_better = |overlap: Overlap| overlap.excess(apart).is_less_than(current.excess(apart));
         // A holder that has returned needs no copying.
-        let returned = self.best_beside(volume.volume, &others, limits, |disk, overlap| {
-            is_better(overlap) && volume.holders.contains(&disk.node.node)
-        });
-        returned.or_else(|| {
-            self.best_beside(volume.volume, &others, limits, |disk, overlap| is_better(overlap) && keeps_reserve(disk))
-        })
+        let has_copy = |disk: &DiskView| volume.holders.contains(&disk.node.node);
+        self.best_beside(volume.volume, &others, limits, is_better, has_copy)
+            .or_else(|| self.best_beside(volume.volume, &others, limits, is_better, keeps_reserve))
     }
 
     /// Returns a tolerated loss that leaves no placement with a majority. With `survivor`, only losses count after which

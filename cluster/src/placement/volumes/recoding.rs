@@ -250,7 +250,7 @@ impl Disks<'_> {
                 target.insert(position, node);
                 continue;
             }
-            let Some(other) = self.best_beside(volume, &target, limits, |_, _| true) else { return Vec::new() };
+            let Some(other) = self.best_beside(volume, &target, limits, |_| true, |_| true) else { return Vec::new() };
             self.count(&[other]);
             target.insert(position, other);
         }

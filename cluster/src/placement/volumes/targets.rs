@@ -51,10 +51,11 @@ impl Disks<'_> {
             // was lost, and a second one on a host in the place of a host that may return.
             let is_extra = is_intact && (!self.has_domain_limits || self.meets_tolerance(volume));
             let awaits_node = volume.target.iter().any(|node| self.is_planned(*node) && !self.is_up(*node));
-            let best = self.best_beside(volume.volume, &target, limits, |disk, overlap| {
-                let is_stopgap = self.has_domain_limits && awaits_node && overlap.host > 0;
-                keeps_reserve(disk) || !(is_extra || is_stopgap)
-            });
+            let is_stopgap = |overlap: Overlap| self.has_domain_limits && awaits_node && overlap.host > 0;
+            let may_take = |disk: &DiskView| !is_extra || keeps_reserve(disk);
+            let best = self
+                .best_beside(volume.volume, &target, limits, |overlap| !is_stopgap(overlap), may_take)
+                .or_else(|| self.best_beside(volume.volume, &target, limits, |_| true, keeps_reserve));
             let Some(node) = best else { break };
             target.push(node);
         }
@@ -89,10 +90,12 @@ impl Disks<'_> {
         let mut numbers: Vec<usize> = (0..target.len()).collect();
         numbers
             .sort_by_cached_key(|number| (volume.holders.get(*number) == target.get(*number), !shares_disk(*number)));
+        let needs_new_code = self.has_domain_limits && self.needs_new_code(volume);
+        let awaits_recoding = needs_new_code && self.can_be_recoded(volume);
         for number in numbers {
             let mut others = target.clone();
             let node = others.remove(number);
-            let shard = Shard { volume, number, node, others };
+            let shard = Shard { volume, number, node, others, needs_new_code, awaits_recoding };
             let better =
                 if self.has_domain_limits { self.node_within_limits(&shard) } else { self.node_in_own_domain(&shard) };
             if let Some(better) = better {
@@ -119,8 +122,9 @@ impl Disks<'_> {
         let best = self.best_node(
             volume.volume,
             self.limits(parity),
-            |other| self.overlap(others, other),
-            |_, overlap| self.in_domain(overlap).0 < per_domain,
+            &self.occupancy(others.iter().map(|other| (*other, *other))),
+            |overlap| self.in_domain(overlap).0 < per_domain,
+            |_| true,
         )?;
         // Writers count each node once, so a node with a shard gets another one only if there is no other way.
         let is_free = may_share || !volume.holders.contains(&best) || shard.holder() == best;
@@ -147,11 +151,10 @@ impl Disks<'_> {
         let holder = shard.holder();
         let stay = (node != holder).then_some(holder);
         if !is_usable && self.is_lost(holder) {
-            let within_limits = self.best_for(shard, |_, overlap| overlap.is_within(limits));
+            let within_limits = self.best_for(shard, |overlap| overlap.is_within(limits), |_| true);
             return within_limits.or_else(|| self.stopgap(shard)).or(stay);
         }
-        let needs_new_code = self.needs_new_code(volume);
-        if needs_new_code && self.can_be_recoded(volume) {
+        if shard.awaits_recoding {
             // The recoding replaces all shards, so only a rebuild is worth finishing.
             return if self.is_lost(holder) { None } else { stay };
         }
@@ -165,12 +168,13 @@ impl Disks<'_> {
             if stay.is_some() && has_returned && self.overlap(others, holder).excess(limits).is_at_most(excess) {
                 return stay;
             }
-            return self.best_for(shard, |_, overlap| is_safe(overlap) && overlap.excess(limits).is_less_than(excess));
+            let is_better = |overlap: Overlap| is_safe(overlap) && overlap.excess(limits).is_less_than(excess);
+            return self.best_for(shard, is_better, |_| true);
         }
         // The last resort for a drain still lets any one host fail.
-        let may_exceed = needs_new_code && !self.is_metadata_disk(node);
+        let may_exceed = shard.needs_new_code && !self.is_metadata_disk(node);
         let is_allowed = |overlap: Overlap| overlap.is_within(limits) || may_exceed && overlap.host < parity;
-        self.best_for(shard, |_, overlap| is_safe(overlap) && is_allowed(overlap)).or(stay)
+        self.best_for(shard, |overlap| is_safe(overlap) && is_allowed(overlap), |_| true).or(stay)
     }
 
     /// Returns a node beyond the limits for a shard that is lost. That is never less safe than leaving it missing.
@@ -178,10 +182,9 @@ impl Disks<'_> {
         let volume = shard.volume;
         if self.is_given_up(shard.holder()) {
             // The operator waits for the disk to be empty.
-            return self.best_for(shard, |_, overlap| overlap.disk < volume.shards_per_disk_max());
+            return self.best_for(shard, |overlap| overlap.disk < volume.shards_per_disk_max(), |_| true);
         }
-        let best =
-            self.best_for(shard, |disk, overlap| overlap.disk < volume.parity_shards() && keeps_reserve(disk))?;
+        let best = self.best_for(shard, |overlap| overlap.disk < volume.parity_shards(), keeps_reserve)?;
         let incoming = self.incoming_shards.get(&best).copied().unwrap_or(0) as u64;
         let used_bytes = |node: &NodeId| Some(self.known.get(node)?.space?.used_bytes);
         let shard_bytes = volume.holders.iter().filter_map(used_bytes).max().unwrap_or(0) / LARGE_SHARD_DIVISOR;
@@ -194,23 +197,19 @@ impl Disks<'_> {
         !self.is_up(node) || self.is_given_up(node)
     }
 
-    /// Returns the best node for a shard that `accepts` allows. Moves end in any order, so another shard that is moving
-    /// counts in both its domains.
-    fn best_for(&self, shard: &Shard<'_>, accepts: impl Fn(&DiskView, Overlap) -> bool) -> Option<NodeId> {
+    /// Like `best_node`, for a shard. Moves end in any order, so another shard that is moving counts in both its domains.
+    fn best_for(
+        &self,
+        shard: &Shard<'_>,
+        allows: impl Fn(Overlap) -> bool,
+        accepts: impl Fn(&DiskView) -> bool,
+    ) -> Option<NodeId> {
         let mut other_holders = shard.volume.holders.clone();
         other_holders.remove(shard.number);
-        let overlap_of = |node: NodeId| {
-            let mut sum = Overlap::default();
-            for (holder, target) in other_holders.iter().zip(&shard.others) {
-                let source = if self.is_lost(*holder) { *target } else { *holder };
-                let both = self.overlap(&[source, *target], node);
-                sum.disk += both.disk.min(1);
-                sum.host += both.host.min(1);
-                sum.zone += both.zone.min(1);
-            }
-            sum
-        };
-        self.best_node(shard.volume.volume, self.limits(shard.volume.parity_shards()), overlap_of, accepts)
+        let moves = other_holders.into_iter().zip(shard.others.iter().copied());
+        let occupancy =
+            self.occupancy(moves.map(|(holder, target)| (if self.is_lost(holder) { target } else { holder }, target)));
+        self.best_node(shard.volume.volume, self.limits(shard.volume.parity_shards()), &occupancy, allows, accepts)
     }
 }
 
@@ -222,6 +221,10 @@ struct Shard<'a> {
     node: NodeId,
     /// The nodes of the other shards in that target, in order.
     others: Vec<NodeId>,
+    /// Whether the volume's code cannot be placed within the limits.
+    needs_new_code: bool,
+    /// Whether that is so, and another code can.
+    awaits_recoding: bool,
 }
 
 impl Shard<'_> {
