@@ -39,6 +39,10 @@ pub fn domain_tolerance(
     if member_hosts(nodes) < HOSTS_MIN {
         return FailureTolerance::from_failures(failures, false);
     }
+    // A lost host keeps the tolerance from falling, but does not raise it. Otherwise a replacement that joins before the
+    // lost host is drained would have all volumes recoded twice.
+    let without_lost = tolerated_failures_after(setting, recorded.failures().into(), code, &draining_lost(nodes), home);
+    let failures = failures.min(recorded.hosts.max(without_lost as u16));
     let for_hosts = FailureTolerance::from_failures(failures, true);
     let candidates = (failures..=disk_failures_wanted(setting, recorded, nodes)).rev();
     let for_disks = candidates
@@ -56,6 +60,15 @@ pub fn domain_tolerance(
     } else {
         for_disks
     }
+}
+
+/// Returns the nodes as if those that are lost were being drained.
+fn draining_lost(nodes: &[NodeView]) -> Vec<NodeView> {
+    let mut nodes = nodes.to_vec();
+    for node in nodes.iter_mut().filter(|node| !node.up && node.state == NodeState::Active) {
+        node.state = NodeState::Draining;
+    }
+    nodes
 }
 
 /// Returns the highest tolerance between `recorded` and `wanted` that can be met. An added host or disk must not raise
@@ -354,6 +367,17 @@ mod tests {
         assert_eq!([1, 2].map(|recorded| figures_of(Tolerance::Auto, recorded, Code::Auto, &disks)[0]), [1, 2]);
         disks.iter_mut().step_by(2).for_each(|disk| disk.role.is_metadata_only = true);
         assert_eq!(figures_of(Tolerance::Two, 2, Code::Auto, &disks), [1, 1, 0], "three disks hold no 2+2");
+    }
+
+    #[test]
+    fn the_replacement_of_a_lost_host_does_not_raise_the_tolerance() {
+        let mut six = nodes(6, false);
+        six[2].up = false;
+        let hosts_after = |recorded| {
+            let recorded = FailureTolerance::from_failures(recorded, true);
+            domain_tolerance(Tolerance::Auto, recorded, Code::Auto, &six, HostId(1)).hosts
+        };
+        assert_eq!([hosts_after(1), hosts_after(2)], [1, 2]);
     }
 
     #[test]
