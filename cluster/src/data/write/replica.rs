@@ -25,7 +25,7 @@ pub enum Replica {
 /// A chunk that is sent to several replicas, which share its bytes.
 pub struct Chunk {
     id: ChunkId,
-    payload: Vec<Bytes>,
+    pub payload: Vec<Bytes>,
     /// Computed by the first task that needs it, so that the task of the body does not have to.
     checksum: OnceLock<u32>,
 }
