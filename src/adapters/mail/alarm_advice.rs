@@ -13,6 +13,10 @@ const KOREAN: &[(&str, &str)] = &[
     ),
     ("OnggiRepairHeld", "응답하지 않는 디스크가 너무 많아 자동 복구를 멈췄습니다. 멈춘 장비를 다시 시작하세요."),
     (
+        "OnggiSafetyLow",
+        "견딜 수 있는 장애의 수가 목표보다 적습니다. `onggi admin status`로 멈춘 디스크나 장비를 찾아 다시 시작하거나 교체하세요.",
+    ),
+    (
         "OnggiBytesLost",
         "온전한 사본이 없는 데이터가 있습니다. `onggi admin lost list`에 나오는 객체를 백업에서 복원하세요.",
     ),
