@@ -28,7 +28,7 @@ const SWEEP_GRACE: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(500);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn what_is_named_stays_on_every_node() {
+async fn referenced_blobs_stay_on_every_node() {
     let mut fleet = block_in_place(|| Fleet::three_nodes(OPTIONS));
     let bucket = TestBucket::prepare(&fleet, "kept", Keeps::Latest).await;
     let objects: Vec<String> = (0..OBJECTS).map(|object| object.to_string()).chain([DELETED.to_owned()]).collect();

@@ -109,7 +109,7 @@ async fn two_of_four_disks_take_over_by_themselves_or_when_the_others_are_declar
 
 /// Both cases spend most of their time waiting for the same timers, so they run side by side.
 #[test]
-fn half_of_the_disks_go_on_after_a_power_cut_unless_they_are_the_older_half() {
+fn half_of_the_disks_continue_after_a_power_cut_unless_they_are_the_stale_half() {
     std::thread::scope(|scope| {
         for disks in [2, 4] {
             scope.spawn(move || start_with_each_half(disks));
