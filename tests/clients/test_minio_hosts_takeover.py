@@ -67,7 +67,7 @@ def test_the_takeover_does_without_an_empty_disk_and_waits_for_a_host(hosts: Hos
     hosts.wait(lambda: all(" of 10 versions" in refusal(hosts, host) for host in range(4)))
     assert [hosts.health(host, "ready") for host in range(4)] == [503] * 4
     hosts.kill(2)
-    hosts.wait(lambda: release(pipes) or "the takeover waits for a host" in hosts.log(0))
+    hosts.wait(lambda: release(pipes) or "the takeover waits for a machine" in hosts.log(0))
     hosts.start(2, listed=4)
     hosts.wait(lambda: release(pipes) or all(hosts.health(host) == 200 for host in range(4)))
     assert [contents(hosts.s3(3), bucket) for bucket in BUCKETS] == served

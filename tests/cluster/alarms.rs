@@ -10,18 +10,18 @@ const EXPECTED: [&[&str]; 32] = [
     &["WARN", "peer::", "a connection of a peer was refused", "unexpected end of file"],
     &["WARN", "peer::", "a connection of a peer was refused", "reset by peer"],
     // The other node is listening, but has not opened its disk yet.
-    &["WARN", "peer::", "a connection of a peer was refused", "the requested node is not on this host"],
+    &["WARN", "peer::", "a connection of a peer was refused", "the requested disk is not on this machine"],
     // The other node was killed and restarted before its old connections were found broken.
     &["WARN", "peer::", "a connection of a peer was refused", "is already running"],
     // The other node has just joined, or was just removed and is still running.
-    &["WARN", "peer::", "a connection of a peer was refused", "is not a member, as far as this node knows"],
+    &["WARN", "peer::", "a connection of a peer was refused", "is not a member, as far as this disk knows"],
     &["WARN", "peer::", "a connection of a peer was refused", "was removed from the cluster"],
     &["WARN", "disk::health", "disk is full: no more objects are taken"],
     // On a full disk, garbage collection cannot move the live chunks of an extent, and tries again later.
     &["WARN", "chunk_store::background", "garbage collection failed", "bytes are free on the disk"],
     // The test filled the disk while a file was being written. The disk counts as failed until the next start.
     &["No space left on device"],
-    &["WARN", "data::sweep", "sweep stopped early", "read on node"],
+    &["WARN", "data::sweep", "sweep stopped early", "read on disk"],
     &["WARN", "service_error", "the outcome of a request is not known"],
     &["WARN", "admin::error", "the outcome of an admin request is not known"],
     // The leader of the group failed during the split.
@@ -43,7 +43,7 @@ const EXPECTED: [&[&str]; 32] = [
     &["WARN", "onggi::audit", "admin request refused", "ServiceUnavailable"],
     // A background task found a group without a leader or a majority, and retries later.
     &["WARN", "error=read group "],
-    &["WARN", "error=read on node "],
+    &["WARN", "error=read on disk "],
     &["WARN", "error=propose in group "],
     &["WARN", "sender::rows", "cannot send an outbox", " in group "],
     // This step of a start fails while other nodes are down, and is repeated later.

@@ -95,7 +95,7 @@ impl Proposer {
 
     async fn attempt(&self, group: GroupId, change: &Change, command: Bytes, number: u32) -> Result<Outcome> {
         let Some(leader) = self.routing.leader(group, number) else {
-            return Err(Error::new(ErrorKind::Unavailable, format!("no node is known to hold group {}", group.0)));
+            return Err(Error::new(ErrorKind::Unavailable, format!("no disk is known to hold group {}", group.0)));
         };
         if leader == self.routing.node {
             self.propose_locally(group, change, command).await
@@ -129,7 +129,7 @@ impl Proposer {
                 let kind = if error.kind() == ErrorKind::NotFound { ErrorKind::NotLeader } else { error.kind() };
                 return Err(Error::caused_by(
                     kind,
-                    format!("propose in group {} on node {}", group.0, leader.0),
+                    format!("propose in group {} on disk {}", group.0, leader.0),
                     error,
                 ));
             }
@@ -141,7 +141,7 @@ impl Proposer {
             }
             ProposeAnswer::NotLeader { leader: other } => {
                 self.routing.set_leader_hint(group, other);
-                Err(Error::new(ErrorKind::NotLeader, format!("node {} does not lead group {}", leader.0, group.0)))
+                Err(Error::new(ErrorKind::NotLeader, format!("disk {} does not lead group {}", leader.0, group.0)))
             }
         }
     }

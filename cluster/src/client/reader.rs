@@ -255,7 +255,7 @@ impl Reader {
         let answer = self.routing.peers.call(leader, Method::READ_INDEX, request, ATTEMPT_TIME_MAX).await;
         let answer = answer.map_err(|error| {
             // A read changes nothing, so it can be retried after any error.
-            Error::caused_by(ErrorKind::Unavailable, format!("ask node {} for a read index", leader.0), error)
+            Error::caused_by(ErrorKind::Unavailable, format!("ask disk {} for a read index", leader.0), error)
         })?;
         group.wait_applied(ReadIndexAnswer::from_bytes(&answer)?.index, ATTEMPT_TIME_MAX).await?;
         group.local_view()

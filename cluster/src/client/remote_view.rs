@@ -37,12 +37,12 @@ impl RemoteView {
     /// that its state is new enough.
     pub async fn open(routing: &Routing, group: GroupId, owner: Option<OwnerKey>, attempt: u32) -> Result<Self> {
         let Some(node) = routing.leader(group, attempt) else {
-            return Err(Error::new(ErrorKind::Unavailable, format!("no node is known to hold group {}", group.0)));
+            return Err(Error::new(ErrorKind::Unavailable, format!("no disk is known to hold group {}", group.0)));
         };
         let request = vec![OpenViewRequest { group, owner }.to_bytes()];
         let answer = routing.peers.call(node, Method::VIEW_OPEN, request, CALL_TIME_MAX).await.map_err(|error| {
             routing.set_leader_hint(group, None);
-            Error::caused_by(ErrorKind::Unavailable, format!("read group {} on node {}", group.0, node.0), error)
+            Error::caused_by(ErrorKind::Unavailable, format!("read group {} on disk {}", group.0, node.0), error)
         })?;
         let view = OpenViewAnswer::from_bytes(&answer)?.view;
         Ok(Self { peers: routing.peers.clone(), node, view, runtime: Handle::current() })
@@ -51,9 +51,9 @@ impl RemoteView {
     /// Calls the node that holds the view. Blocks, as every read of a view may.
     fn call<A: Record>(&self, method: Method, request: &impl Record) -> Result<A> {
         let call = self.peers.call(self.node, method, vec![request.to_bytes()], CALL_TIME_MAX);
-        let stopping = || Err(Error::new(ErrorKind::Unavailable, "this node is stopping"));
+        let stopping = || Err(Error::new(ErrorKind::Unavailable, "this disk is stopping"));
         let answer = wait_for(&self.runtime, call).unwrap_or_else(stopping).map_err(|error| {
-            Error::caused_by(ErrorKind::Unavailable, format!("read on node {}", self.node.0), error)
+            Error::caused_by(ErrorKind::Unavailable, format!("read on disk {}", self.node.0), error)
         })?;
         Ok(A::from_bytes(&answer)?)
     }

@@ -51,7 +51,7 @@ impl Routing {
     pub fn local_group(&self, group: GroupId) -> Result<Arc<Group>> {
         let replica = self.groups.get(group)?;
         let failed =
-            || Error::new(ErrorKind::Unavailable, format!("the disk of group {} on this node failed", group.0));
+            || Error::new(ErrorKind::Unavailable, format!("the disk of group {} on this machine failed", group.0));
         if replica.is_participating() { Ok(replica) } else { Err(failed()) }
     }
 
@@ -107,7 +107,7 @@ impl Routing {
     /// again.
     pub fn check_running(&self) -> Result<()> {
         if self.groups.is_stopping() {
-            return Err(Error::new(ErrorKind::Unavailable, format!("node {} is stopping", self.node.0)));
+            return Err(Error::new(ErrorKind::Unavailable, format!("disk {} is stopping", self.node.0)));
         }
         Ok(())
     }

@@ -95,7 +95,7 @@ impl MetadataService {
         let replica = self.group(group)?;
         // The caller asks another replica, instead of waiting for this one.
         if replica.is_catching_up() {
-            return Err(Error::new(ErrorKind::Unavailable, format!("group {} is far behind on this node", group.0)));
+            return Err(Error::new(ErrorKind::Unavailable, format!("group {} is far behind on this disk", group.0)));
         }
         let view = self.reader.local_view(&replica, owner, 0).await?;
         // Count the load here, since this node is usually the leader. A node that has a replica reads from its own.
@@ -138,7 +138,7 @@ impl MetadataService {
 
     fn group(&self, group: GroupId) -> Result<Arc<Group>> {
         let replica = self.routing.local_group(group).ok().filter(|replica| !replica.should_be_avoided());
-        replica.ok_or_else(|| Error::new(ErrorKind::NotFound, format!("group {} is not on this node", group.0)))
+        replica.ok_or_else(|| Error::new(ErrorKind::NotFound, format!("group {} is not on this disk", group.0)))
     }
 }
 
@@ -172,7 +172,7 @@ impl OpenViews {
         let now = Instant::now();
         inner.views.retain(|_, open| now - open.last_used_at < IDLE_MAX);
         if inner.views.len() >= VIEWS_MAX {
-            return Err(Error::new(ErrorKind::Overloaded, "too many views are open on this node"));
+            return Err(Error::new(ErrorKind::Overloaded, "too many views are open on this disk"));
         }
         inner.last_id += 1;
         let id = inner.last_id;

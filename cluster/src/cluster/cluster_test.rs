@@ -47,7 +47,7 @@ async fn changes_are_not_retried_on_a_stopped_node() {
     initialize(&cluster).await;
     cluster.stop().await;
     let error = cluster.metadata().commit(new_user()).await.unwrap_err();
-    assert_eq!((error.kind(), error.to_string().as_str()), (ErrorKind::Unavailable, "node 1 is stopping"));
+    assert_eq!((error.kind(), error.to_string().as_str()), (ErrorKind::Unavailable, "disk 1 is stopping"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -228,7 +228,7 @@ fn join_placement_callback(parts: &NodeComponents) -> JoinPlacement {
         Box::pin(async move {
             let record = metadata.read(Route::System, move |view| volume::volume(view, number)).await?;
             let Some(record) = record.filter(|record| ReplicaSet::from(record) == *expected) else {
-                let context = format!("the nodes of volume {} have changed", number.0);
+                let context = format!("the disks of volume {} have changed", number.0);
                 return Err(Error::new(ErrorKind::Conflict, context));
             };
             let change = SystemChange::JoinPlacement { volume: number, node, expected_step: record.step };

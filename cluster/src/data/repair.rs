@@ -412,7 +412,7 @@ impl ChunkFetcher {
         if chunk.blob().shard_number().is_some() {
             return self.shard(chunk, bytes).await;
         }
-        let mut last_error = Error::new(ErrorKind::NotFound, "there is no other node");
+        let mut last_error = Error::new(ErrorKind::NotFound, "there is no other disk");
         let mut all_answered = true;
         for node in self.sources(chunk)? {
             match self.remote.read(node, &ChunkPiece::whole(chunk)).await {
@@ -421,7 +421,7 @@ impl ChunkFetcher {
                     return Ok(payload);
                 }
                 Ok(payload) => {
-                    let context = format!("node {} has {} bytes, not {bytes:?}", node.0, payload.len());
+                    let context = format!("disk {} has {} bytes, not {bytes:?}", node.0, payload.len());
                     last_error = Error::new(ErrorKind::Corrupt, context);
                 }
                 Err(error) => {

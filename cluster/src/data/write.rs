@@ -548,7 +548,7 @@ impl Destination {
         if node == self.node {
             self.repairs.add_referenced([layout]);
         } else if let Err(error) = self.remote.notify_missing(node, layout).await {
-            tracing::debug!(node = node.0, blob = ?layout.blob, %error, "could not tell a node what it lacks");
+            tracing::debug!(node = node.0, blob = ?layout.blob, %error, "could not tell a disk what it lacks");
             self.conditions.note_missed_write(node);
         }
     }

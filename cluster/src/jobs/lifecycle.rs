@@ -228,7 +228,7 @@ impl LifecycleJob {
         if self.client.leads(owner) {
             Ok(())
         } else {
-            Err(Error::new(ErrorKind::NotLeader, "another node leads the group of the bucket's owner"))
+            Err(Error::new(ErrorKind::NotLeader, "another disk leads the group of the bucket's owner"))
         }
     }
 

@@ -42,7 +42,7 @@ pub(crate) async fn announce(peers: &Peers, book: &AddressBook, node: NodeId, an
             if error.kind() == ErrorKind::Conflict {
                 return error;
             }
-            tracing::debug!(%error, "this node's address is not on record yet");
+            tracing::debug!(%error, "this disk's address is not on record yet");
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -76,7 +76,7 @@ impl Handler for AnnouncementService {
         let service = self.clone();
         Box::pin(async move {
             let Caller::Node(node) = from else {
-                return Err(Error::new(ErrorKind::Conflict, "an invited node has no address on record"));
+                return Err(Error::new(ErrorKind::Conflict, "an invited disk has no address on record"));
             };
             service.accept(node, Announcement::from_bytes(&payload)?).await?;
             Ok(Payload::new())

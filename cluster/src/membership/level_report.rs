@@ -56,7 +56,7 @@ impl LevelReport {
             let applied = self.system.wait_applied_beyond(read_index).await;
             match self.update_record().await {
                 Ok(()) => read_index = Some(applied),
-                Err(error) => tracing::warn!(%error, "cannot record which formats this node can write; trying again"),
+                Err(error) => tracing::warn!(%error, "cannot record which formats this disk can write; trying again"),
             }
             tokio::time::sleep(PAUSE).await;
         }

@@ -120,10 +120,10 @@ impl Dial<'_> {
             }
             Some(Frame::Failure { kind, text, .. }) => {
                 let fault = if is_already_running(kind, &text) { DialFault::AlreadyRunning } else { DialFault::Other };
-                return Err(DialError { fault, reason: format!("the node refuses the connection: {text}") });
+                return Err(DialError { fault, reason: format!("the machine refuses the connection: {text}") });
             }
-            Some(_) => return Err("the node does not identify itself".to_owned().into()),
-            None => return Err("the node closed the connection".to_owned().into()),
+            Some(_) => return Err("the machine does not identify itself".to_owned().into()),
+            None => return Err("the machine closed the connection".to_owned().into()),
         };
         hello.check(&self.hello.cluster)?;
         Ok(Dialed { reader, writer, hello })
@@ -217,7 +217,7 @@ impl Hello {
             ));
         }
         if self.cluster != *cluster {
-            return Err("it is a node of another cluster".to_owned());
+            return Err("it is a disk of another cluster".to_owned());
         }
         Ok(())
     }

@@ -120,11 +120,11 @@ impl Handlers {
 
     fn admit(&self, from: Caller, method: Method) -> Result<&Arc<dyn Handler>> {
         if matches!(from, Caller::Join(_)) && method != Method::JOIN {
-            return Err(Error::new(ErrorKind::Conflict, format!("{method:?}: an invited node may only join")));
+            return Err(Error::new(ErrorKind::Conflict, format!("{method:?}: an invited disk may only join")));
         }
         self.by_method
             .get(&method)
-            .ok_or_else(|| Error::new(ErrorKind::NotFound, format!("{method:?} is not served by this node")))
+            .ok_or_else(|| Error::new(ErrorKind::NotFound, format!("{method:?} is not served by this disk")))
     }
 }
 

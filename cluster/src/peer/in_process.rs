@@ -39,7 +39,7 @@ impl Transport for InProcessTransport {
         payload: Payload,
         limit: Duration,
     ) -> BoxFuture<'static, Result<Payload>> {
-        let call_error = move |kind, reason: &str| Error::new(kind, format!("{method:?} to node {}: {reason}", to.0));
+        let call_error = move |kind, reason: &str| Error::new(kind, format!("{method:?} to disk {}: {reason}", to.0));
         let server = match self.local_nodes.get(to) {
             None => return self.mesh.call_for_pieces(to, method, payload, limit),
             Some(None) => return ready(Err(call_error(ErrorKind::Unavailable, "its disk is not in use"))).boxed(),
@@ -110,7 +110,7 @@ pub struct NoPeers;
 
 impl Transport for NoPeers {
     fn call(&self, to: NodeId, method: Method, _: Payload, _: Duration) -> BoxFuture<'static, Result<Bytes>> {
-        let context = format!("{method:?} to node {}: this node has no peers", to.0);
+        let context = format!("{method:?} to disk {}: this disk has no peers", to.0);
         Box::pin(ready(Err(Error::new(ErrorKind::Unavailable, context))))
     }
 

@@ -50,7 +50,7 @@ impl Incoming {
         let tls = handshake.into_stream(mesh.server_config()).await?;
         let bearer = tls::bearer(tls.get_ref().1.peer_certificates(), mesh.cluster);
         let Some(caller) = bearer else {
-            return Err(io::Error::other("its certificate names no node of this cluster"));
+            return Err(io::Error::other("its certificate names no disk of this cluster"));
         };
         let (read, write) = tokio::io::split(tls);
         let mut reader = FrameReader::new(read, mesh.limits.stall_timeout);
@@ -166,18 +166,18 @@ fn admit(
         return Ok((hello, None));
     };
     if hello.node != node {
-        let reason = format!("its hello says node {}, its certificate says node {}", hello.node.0, node.0);
+        let reason = format!("its hello says disk {}, its certificate says disk {}", hello.node.0, node.0);
         return Err(Refused::temporary(reason));
     }
     if mesh.book.is_removed(node) {
         return Err(Refused { kind: REMOVED, reason: format!("disk {} was removed from the cluster", node.0) });
     }
     let Some(entry) = mesh.book.get(node) else {
-        return Err(Refused::temporary(format!("node {} is not a member, as far as this node knows", node.0)));
+        return Err(Refused::temporary(format!("disk {} is not a member, as far as this disk knows", node.0)));
     };
     if entry.disk != hello.disk {
         return Err(Refused::temporary(format!(
-            "node {} is on record with another disk: was it set up again?",
+            "disk {} is on record with another data directory: was it set up again?",
             node.0
         )));
     }

@@ -129,7 +129,7 @@ impl Transport for Mesh {
             Err(error) => ready(Err(error)).boxed(),
         };
         let with_context =
-            move |error: Error| Error::new(error.kind(), format!("{method:?} to node {}: {error}", to.0));
+            move |error: Error| Error::new(error.kind(), format!("{method:?} to disk {}: {error}", to.0));
         async move { answer.await.map_err(with_context) }.boxed()
     }
 
@@ -175,7 +175,7 @@ impl MeshState {
             return Ok(peer);
         }
         if self.book.get(node).is_none() {
-            return Err(Error::new(ErrorKind::Unavailable, "the node is not in the address book"));
+            return Err(Error::new(ErrorKind::Unavailable, "the disk is not in the address book"));
         }
         let mut peers = self.peers.write();
         let peer = peers.entry(node).or_insert_with(|| {
@@ -274,8 +274,8 @@ impl Connect for ConnectTo {
     fn connect(&self) -> BoxFuture<'_, Result<Dialed>> {
         async move {
             let unavailable = |reason: &str| Error::new(ErrorKind::Unavailable, reason);
-            let mesh = self.mesh.upgrade().ok_or_else(|| unavailable("this node is stopping"))?;
-            let entry = mesh.book.get(self.node).ok_or_else(|| unavailable("the node is not in the address book"))?;
+            let mesh = self.mesh.upgrade().ok_or_else(|| unavailable("this disk is stopping"))?;
+            let entry = mesh.book.get(self.node).ok_or_else(|| unavailable("the disk is not in the address book"))?;
             let config = mesh.identity.read().client.clone();
             let dial = Dial {
                 address: &entry.address,

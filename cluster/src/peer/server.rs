@@ -237,7 +237,7 @@ impl LocalNodes {
         let handshake = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
         let server = self
             .requested_server(&handshake)
-            .ok_or_else(|| io::Error::other("the requested node is not on this host"))?;
+            .ok_or_else(|| io::Error::other("the requested disk is not on this machine"))?;
         server.admit(handshake).await
     }
 

@@ -240,5 +240,5 @@ fn roots(credentials: &PeerCredentials) -> Result<Arc<RootCertStore>> {
 }
 
 fn failed(cause: rustls::Error) -> Error {
-    Error::caused_by(ErrorKind::Internal, "set up TLS between nodes", cause)
+    Error::caused_by(ErrorKind::Internal, "set up TLS between machines", cause)
 }

@@ -132,7 +132,7 @@ impl LoadReporter {
     /// Asks the voters one after the other, until one has the answer.
     async fn ask<A: Record>(&self, group: GroupId, method: Method) -> Result<A> {
         let placement = self.parts.placement.current();
-        let mut failure = Error::new(ErrorKind::Unavailable, format!("no other node with group {} is up", group.0));
+        let mut failure = Error::new(ErrorKind::Unavailable, format!("no other disk with group {} is up", group.0));
         for node in
             placement.voters(group).iter().filter(|node| **node != self.parts.node && self.parts.peers.is_up(**node))
         {
@@ -184,12 +184,12 @@ impl LoadReporter {
 /// Returns the group that a request names.
 fn requested_group(groups: &GroupSet, request: &[u8]) -> Result<Arc<Group>> {
     let SurveyRequest { group } = Record::from_bytes(request)?;
-    let not_found = || Error::new(ErrorKind::NotFound, format!("group {} is not on this node", group.0));
+    let not_found = || Error::new(ErrorKind::NotFound, format!("group {} is not on this disk", group.0));
     groups.find(group).ok_or_else(not_found)
 }
 
 fn local_work(group: &Group) -> Result<GroupOperations> {
-    let not_leader = || Error::new(ErrorKind::NotLeader, format!("group {} is led by another node", group.id().0));
+    let not_leader = || Error::new(ErrorKind::NotLeader, format!("group {} is led by another disk", group.id().0));
     group.work().ok_or_else(not_leader)
 }
 

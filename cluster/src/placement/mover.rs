@@ -97,7 +97,7 @@ impl PlacementUpdater {
                     self.publish(placement);
                     is_ahead = was_stalled || self.system.is_stalled();
                 }
-                Err(error) => tracing::debug!(%error, "cannot read on another node where the groups are"),
+                Err(error) => tracing::debug!(%error, "cannot read on another disk where the groups are"),
             }
             sleep(if self.system.is_stalled() { STALLED_INTERVAL } else { PAUSE }).await;
         }

@@ -55,7 +55,7 @@ impl Floor {
 
     fn refuse(&self) -> Result<()> {
         let context =
-            format!("group {} needs a snapshot from entry {} or later on this node", self.group.0, self.index);
+            format!("group {} needs a snapshot from entry {} or later on this disk", self.group.0, self.index);
         Err(Error::new(ErrorKind::Unavailable, context))
     }
 }
@@ -166,7 +166,7 @@ impl Refusals {
             self.overwritten.get_or_init(|| other.index);
         }
         match self.overwritten() {
-            Some(index) => Err(Error::new(ErrorKind::Unavailable, format!("this node has another entry {index}"))),
+            Some(index) => Err(Error::new(ErrorKind::Unavailable, format!("this disk has another entry {index}"))),
             None => Ok(()),
         }
     }

@@ -154,7 +154,7 @@ impl Group {
             if Instant::now() >= deadline {
                 return Err(Error::new(
                     ErrorKind::Unavailable,
-                    self.context("the other node did not take over leadership"),
+                    self.context("the other disk did not take over leadership"),
                 ));
             }
             tokio::time::sleep(TRANSFER_POLL).await;

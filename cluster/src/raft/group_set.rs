@@ -136,7 +136,7 @@ impl GroupSet {
         self.options.log_store.forget(id.0, promised).await?;
         group.delete_records().await?;
         self.options.snapshot_files.remove_all(id)?;
-        tracing::info!(group = id.0, "removed a group from this node");
+        tracing::info!(group = id.0, "removed a group from this disk");
         Ok(())
     }
 
@@ -222,7 +222,7 @@ impl GroupSet {
     }
 
     pub fn get(&self, group: GroupId) -> Result<Arc<Group>> {
-        let not_found = || Error::new(ErrorKind::Unavailable, format!("group {} is not on this node", group.0));
+        let not_found = || Error::new(ErrorKind::Unavailable, format!("group {} is not on this disk", group.0));
         self.find(group).ok_or_else(not_found)
     }
 

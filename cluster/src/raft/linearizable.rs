@@ -272,7 +272,7 @@ impl Group {
         if self.gate.is_installing() {
             return Err(Error::new(
                 ErrorKind::Unavailable,
-                self.context("the records on this node are being replaced or were removed: read"),
+                self.context("the records on this disk are being replaced or were removed: read"),
             ));
         }
         Ok(view)

@@ -203,7 +203,7 @@ impl SentAppend {
                 let node = self.target.peer.0;
                 let group = self.target.group.0;
                 let entry = previous.index;
-                tracing::debug!(node, group, entry, "a node lacks an entry that it has confirmed");
+                tracing::debug!(node, group, entry, "a disk lacks an entry that it has confirmed");
                 Err(Unreachable::from_string("the peer lacks an entry that it has confirmed").into())
             }
             (AppendEntriesResponse::Conflict, Some(previous)) => Ok(Err(StreamAppendError::Conflict(previous))),

@@ -227,11 +227,11 @@ impl Service {
     fn group_led_by(&self, from: NodeId, group: GroupId, vote: &Vote) -> Result<Arc<Group>> {
         if vote.leader_id.node_id != from.0 {
             let context =
-                format!("node {} sent a vote of node {} in group {}", from.0, vote.leader_id.node_id, group.0);
+                format!("disk {} sent a vote of disk {} in group {}", from.0, vote.leader_id.node_id, group.0);
             return Err(Error::new(ErrorKind::Conflict, context));
         }
         if self.groups.is_stopping() {
-            return Err(Error::new(ErrorKind::Unavailable, "this node is stopping"));
+            return Err(Error::new(ErrorKind::Unavailable, "this disk is stopping"));
         }
         self.groups.get(group)
     }
@@ -275,7 +275,7 @@ fn can_answer_early(group: &Group, request: &AppendRequest) -> bool {
 fn calling_node(from: Caller) -> Result<NodeId> {
     match from {
         Caller::Node(node) => Ok(node),
-        Caller::Join(_) => Err(Error::new(ErrorKind::Conflict, "a joining node is not a member of any group")),
+        Caller::Join(_) => Err(Error::new(ErrorKind::Conflict, "a joining disk is not a member of any group")),
     }
 }
 

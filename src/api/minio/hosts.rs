@@ -134,13 +134,16 @@ impl Hosts {
             if self.link.list.own_index == 0 && obstacles.is_empty() && were_all_new {
                 self.is_new.store(false, Ordering::SeqCst);
                 self.link.is_formed.store(false, Ordering::SeqCst);
-                tracing::info!("no host of the list has a cluster: this one creates it");
+                tracing::info!("no machine of the list has a cluster: this one creates it");
                 return Ok(None);
             }
             were_all_new = obstacles.is_empty();
             if last_logged.elapsed() >= LOG_INTERVAL {
                 last_logged = Instant::now();
-                tracing::warn!(why = obstacles.join("; "), "waiting for a member, or for all hosts of a new cluster");
+                tracing::warn!(
+                    why = obstacles.join("; "),
+                    "waiting for a member, or for all machines of a new cluster"
+                );
             }
             sleep(PAUSE).await;
         }
@@ -198,7 +201,7 @@ impl Hosts {
             Ok(Some(answer)) => self.link.channel.reply(&id, &answer),
             Ok(None) => reply::empty(StatusCode::FORBIDDEN),
             Err(error) => {
-                tracing::warn!(%error, "cannot invite a host of the list");
+                tracing::warn!(%error, "cannot invite a machine of the list");
                 reply::empty(StatusCode::SERVICE_UNAVAILABLE)
             }
         }
@@ -252,7 +255,7 @@ impl Hosts {
             sleep(PAUSE).await;
         }
         if let Err(error) = self.write_to_disks(FORMED_FILE, "") {
-            tracing::warn!(error = format!("{error:#}"), "the next start may wait for all hosts again");
+            tracing::warn!(error = format!("{error:#}"), "the next start may wait for all machines again");
         }
         self.link.is_formed.store(true, Ordering::SeqCst);
     }

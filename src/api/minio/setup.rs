@@ -134,7 +134,7 @@ impl Setup {
             .is_ok_and(|known| known.secret == self.root.secret)
         {
             tracing::warn!(
-                "MINIO_ROOT_PASSWORD is not applied: it is that of this host's last start, and another may be newer"
+                "MINIO_ROOT_PASSWORD is not applied: it is that of this machine's last start, and another may be newer"
             );
         }
         self.hosts.iter().try_for_each(Hosts::note_start)?;

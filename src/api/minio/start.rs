@@ -240,7 +240,7 @@ fn configure_host_list(
     let scheme = if settings.0.iter().any(|(_, path, _)| path == "s3.tls") { "https://" } else { "http://" };
     ensure!(
         multi_host.list.origins.iter().all(|origin| origin.starts_with(scheme)),
-        "all hosts must begin with {scheme} here: they have https:// if --certs-dir has a certificate, else http://"
+        "all machines must begin with {scheme} here: they have https:// if --certs-dir has a certificate, else http://"
     );
     let default_port = s3.port().checked_add(PEER_PORT_OFFSET).unwrap_or_else(|| s3.port() - PEER_PORT_OFFSET);
     let chosen = onggi_variable("ONGGI_CLUSTER_PEER_LISTEN").and_then(|address| address.parse::<SocketAddr>().ok());

@@ -220,7 +220,7 @@ impl Takeover {
             }
             match outcome {
                 Err(error) if self.outages() > outages => {
-                    tracing::warn!(error = format!("{error:#}"), "a host was away, and the takeover tries again");
+                    tracing::warn!(error = format!("{error:#}"), "a machine was away, and the takeover tries again");
                 }
                 Err(error) if is_retryable(&error) && attempts < ATTEMPTS_MAX => {
                     tracing::warn!(error = format!("{error:#}"), "the takeover tries again");
@@ -355,8 +355,8 @@ impl Run {
         // A transfer that has waited for a host may have timed out.
         let had_outage = self.link.as_ref().is_some_and(|(link, outages)| link.outages() > *outages);
         if had_outage && done.failed > record.done.failed {
-            self.on_message("a host was away, so the last failures are tried again", false);
-            anyhow::bail!("something failed while a host was away");
+            self.on_message("a machine was away, so the last failures are tried again", false);
+            anyhow::bail!("something failed while a machine was away");
         }
         record.done = done;
         change(&mut record);

@@ -382,7 +382,7 @@ impl Reconciliation<'_> {
                 Ok(())
             }
             Outcome::Refused(Refusal::StaleTwins) => {
-                Err(Error::new(ErrorKind::Unavailable, "another node is reconciling this drive"))
+                Err(Error::new(ErrorKind::Unavailable, "another disk is reconciling this drive"))
             }
             outcome => Err(Error::new(ErrorKind::Internal, format!("unexpected outcome: {outcome:?}"))),
         }

@@ -175,7 +175,7 @@ impl VolumeSizes {
             return self.local_sizes(blobs);
         }
         if !self.peers.is_up(node) {
-            return Err(Error::new(ErrorKind::Unavailable, "the node cannot be reached"));
+            return Err(Error::new(ErrorKind::Unavailable, "the disk cannot be reached"));
         }
         let answer = self.peers.call(node, blobs.method(), Payload::new(), CALL_LIMIT).await?;
         Ok(SizesAnswer::from_bytes(&answer)?.bytes.into_iter().collect())

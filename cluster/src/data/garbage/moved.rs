@@ -122,7 +122,7 @@ impl Sweeper {
         if let Some(layout) = layout.filter(|layout| layout.missing(&chunks).is_empty())
             && let Err(error) = self.parts.remote.notify_missing(node, layout).await
         {
-            tracing::debug!(node = node.0, ?blob, %error, "could not tell a node what it lacks");
+            tracing::debug!(node = node.0, ?blob, %error, "could not tell a disk what it lacks");
         }
         Ok(())
     }

@@ -113,7 +113,7 @@ async fn unreferenced_in_local_group(
     match states.current(group).await? {
         GroupState::Local(view) => without_reference(view, group, blobs).await,
         GroupState::Elsewhere => {
-            Err(Error::new(ErrorKind::Unavailable, format!("group {} is on other nodes", group.0)))
+            Err(Error::new(ErrorKind::Unavailable, format!("group {} is on other disks", group.0)))
         }
     }
 }

@@ -91,7 +91,7 @@ pub(crate) fn handler(passes: Passes, states: Arc<dyn GroupStates>) -> impl Hand
         Box::pin(async move {
             let Request { group, wanted } = Request::from_bytes(&request)?;
             let Some(applied) = states.applied(group) else {
-                return Err(Error::new(ErrorKind::NotFound, format!("group {} is not on this node", group.0)));
+                return Err(Error::new(ErrorKind::NotFound, format!("group {} is not on this disk", group.0)));
             };
             let mut progress = passes.backfill(group, applied, wanted);
             // The leader sees only which entries have arrived. After a large snapshot it takes minutes to apply them, and

@@ -181,7 +181,7 @@ impl Passes {
         let owners = parts.replicas.borrow().owners_of(group);
         if owners.is_empty() {
             // It is not known which blobs the group references, so it must not be reported as complete.
-            return Err(Error::new(ErrorKind::Unavailable, format!("group {} is not in this node's map yet", group.0)));
+            return Err(Error::new(ErrorKind::Unavailable, format!("group {} is not in this disk's map yet", group.0)));
         }
         let mut walk = Walk::new(parts.states.local(group)?, &owners);
         let mut missing = Missing::default();
@@ -199,7 +199,7 @@ impl Passes {
             self.compare(referenced, &mut missing).await?;
             parts.schedule.set_missing(group, missing.totals);
             if stop.run_until_cancelled(tokio::time::sleep(PAGE_PAUSE)).await.is_none() {
-                return Err(Error::new(ErrorKind::Unavailable, "this node is stopping"));
+                return Err(Error::new(ErrorKind::Unavailable, "this disk is stopping"));
             }
         }
     }

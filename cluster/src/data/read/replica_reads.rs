@@ -321,7 +321,7 @@ fn share_among_disks<T>(disks: &mut [T], blob: BlobId) {
 }
 
 async fn read_local_inline(metadata: MetadataStore, blob: BlobId) -> Result<Bytes> {
-    let not_found = || Error::new(ErrorKind::NotFound, format!("inline payload {blob:?} is not on this node"));
+    let not_found = || Error::new(ErrorKind::NotFound, format!("inline payload {blob:?} is not on this disk"));
     metadata.inline_payload(blob).await?.ok_or_else(not_found)
 }
 
@@ -332,7 +332,7 @@ fn failure(set: &ReplicaSet, faults: Vec<Fault>, describe: impl Fn() -> String) 
     match faults.into_iter().next() {
         Some(first) => Error::caused_by(
             kind,
-            format!("{}: no replica returned it; node {}", describe(), first.node.0),
+            format!("{}: no replica returned it; disk {}", describe(), first.node.0),
             first.error,
         ),
         None => Error::new(kind, format!("{}: it has no replica", describe())),

@@ -203,7 +203,7 @@ impl Recoder {
 
     fn check_may_continue(&self, stop: &CancellationToken) -> Result<()> {
         if stop.is_cancelled() || self.is_rebuilding() {
-            Err(Error::new(ErrorKind::Unavailable, "this node is stopping, or rebuilds another disk"))
+            Err(Error::new(ErrorKind::Unavailable, "this disk is stopping, or rebuilds another disk"))
         } else {
             Ok(())
         }

@@ -116,7 +116,7 @@ impl VolumeLists {
         let is_wanted = |blob: &BlobId| map.volume_of(*blob).is_some_and(|volume| volumes.contains(&volume));
         // An upload that began before a move may have been acknowledged on the old disks only.
         if listing == Listing::Sealed && request.after.is_none() && self.repairs.awaits_blob(is_wanted) {
-            return Err(Error::new(ErrorKind::Unavailable, "this node is still fetching a blob of these volumes"));
+            return Err(Error::new(ErrorKind::Unavailable, "this disk is still fetching a blob of these volumes"));
         }
         let mut after = request.after;
         let mut scanned = 0;

@@ -217,7 +217,7 @@ impl VolumeSync {
                     complete.for_each(|volume| *seen.entry(volume).or_default() += 1);
                 }
                 Err(error) => {
-                    tracing::debug!(source = source.0, %error, "cannot compare volumes with another node yet");
+                    tracing::debug!(source = source.0, %error, "cannot compare volumes with another disk yet");
                     is_complete = false;
                 }
             }
@@ -268,7 +268,7 @@ impl VolumeSync {
             let list = self.parts.lists.page(source, Listing::Current, volumes, after).await?;
             failed.extend(self.fetch_missing(list.blobs, stop).await?);
             match list.next {
-                _ if stop.is_cancelled() => return Err(Error::new(ErrorKind::Unavailable, "this node is stopping")),
+                _ if stop.is_cancelled() => return Err(Error::new(ErrorKind::Unavailable, "this disk is stopping")),
                 Some(next) => after = Some(next),
                 None => return Ok(failed),
             }

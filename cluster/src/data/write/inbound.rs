@@ -140,7 +140,7 @@ impl InboundParts {
         let stored = self.chunks.chunks_of(vec![layout.blob]).await?;
         let missing = stored.first().map_or(layout.chunks() as usize, |stored| layout.missing(stored).len());
         if missing > 0 {
-            let context = format!("{missing} of {} chunks of {:?} are not on this node", layout.chunks(), layout.blob);
+            let context = format!("{missing} of {} chunks of {:?} are not on this disk", layout.chunks(), layout.blob);
             return Err(Error::new(ErrorKind::NotFound, context));
         }
         self.received.close(layout.blob);
@@ -185,7 +185,7 @@ impl InboundParts {
     async fn read_inline(self: Arc<Self>, request: Bytes) -> Result<Payload> {
         let blob = message::decode_inline_request(&request)?;
         let _permit = self.read_permits.acquire().await.map_err(closed)?;
-        let not_found = || Error::new(ErrorKind::NotFound, format!("inline payload {blob:?} is not on this node"));
+        let not_found = || Error::new(ErrorKind::NotFound, format!("inline payload {blob:?} is not on this disk"));
         let payload = self.metadata.inline_payload(blob).await?.ok_or_else(not_found)?;
         Ok(message::inline_answer(blob, payload))
     }

@@ -68,8 +68,8 @@ async fn a_valid_certificate_with_a_wrong_hello_is_refused_with_the_reason() {
     let anna = || credentials(&cluster.authority, ANNA);
     let hello = Hello::new(CLUSTER, ANNA, disk(ANNA), Class::Control, "test");
     for (wrong, why) in [
-        (Hello { disk: [99; 16], ..hello.clone() }, "another disk"),
-        (Hello { node: BERTA, ..hello.clone() }, "its certificate says node 1"),
+        (Hello { disk: [99; 16], ..hello.clone() }, "another data directory"),
+        (Hello { node: BERTA, ..hello.clone() }, "its certificate says disk 1"),
         (Hello { cluster: [9; 16], ..hello.clone() }, "another cluster"),
         (Hello { protocol_min: 2, protocol_max: 9, ..hello.clone() }, "protocols"),
     ] {

@@ -201,7 +201,7 @@ impl GroupMover {
             Some(async move { group.transfer_leader(successor, STEP_TIME_MAX).await })
         });
         for error in join_all(transfers).await.into_iter().filter_map(Result::err) {
-            tracing::debug!(%error, "this node should not lead, but a group could not be handed over");
+            tracing::debug!(%error, "this disk should not lead, but a group could not be handed over");
         }
     }
 

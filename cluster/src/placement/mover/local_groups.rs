@@ -110,7 +110,7 @@ impl LocalGroups {
         let parent = placement.splits.get(&group).map(|split| split.parent);
         let open = async move {
             let opened = groups.open_member(keys).await?;
-            tracing::info!(group = group.0, "opened a group on this node");
+            tracing::info!(group = group.0, "opened a group on this disk");
             if opened.is_new() && parent.and_then(|parent| groups.find(parent)).is_some_and(|parent| parent.is_leader())
             {
                 spawn(async move { opened.run_first_election().await });

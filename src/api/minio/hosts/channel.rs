@@ -95,7 +95,7 @@ impl Channel {
         match timeout(ANSWER_TIME_MAX, call).await.map_err(|_| format!("{origin} does not answer"))?? {
             (StatusCode::OK, body) => {
                 let answer = body.as_str().and_then(|sealed| self.unseal(&format!("answer {id}"), sealed));
-                answer.ok_or_else(|| format!("{origin} is not a host of this cluster"))
+                answer.ok_or_else(|| format!("{origin} is not a machine of this cluster"))
             }
             (StatusCode::FORBIDDEN, _) => Err(format!("{origin} has other root credentials, or another list of hosts")),
             (status, _) => Err(format!("{origin} answers {status}")),

@@ -73,7 +73,7 @@ impl Link {
             self.outages.fetch_add(1, Ordering::SeqCst);
             if last_logged.is_none_or(|last_logged| last_logged.elapsed() >= LOG_INTERVAL) {
                 last_logged = Some(Instant::now());
-                tracing::warn!(why, "the takeover waits for a host");
+                tracing::warn!(why, "the takeover waits for a machine");
             }
             tokio::time::sleep(PAUSE).await;
         }

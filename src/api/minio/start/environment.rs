@@ -234,7 +234,7 @@ impl Environment {
         let covered_hosts = (parity / disks).min(hosts_max);
         ensure!(
             covered_hosts <= FAILURES_MAX || parity <= PARITY_MAX,
-            "{PARITY}: Onggi survives the loss of three hosts at once, not more. Set EC:4 to accept that"
+            "{PARITY}: Onggi survives the loss of three machines at once, not more. Set EC:4 to accept that"
         );
         // The setting counts hosts too, if there are enough. That would cost more space than MinIO needs.
         let failures = if hosts_max == 1 && parity > 2 { FAILURES_MAX } else { covered_hosts.min(FAILURES_MAX) };

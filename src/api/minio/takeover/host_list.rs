@@ -29,7 +29,7 @@ const POLL: Duration = Duration::from_millis(500);
 const READERS_MAX: usize = 64;
 /// Prefixes of the variables whose stored settings protect something.
 const PROTECTING: [&str; 3] = ["MINIO_API_", "MINIO_POLICY_", "MINIO_AUDIT_"];
-const START_AGAIN: &str = "mend this, remove the folder .onggi from each directory of each host, and start again";
+const START_AGAIN: &str = "mend this, remove the folder .onggi from each directory of each machine, and start again";
 
 pub(super) struct HostListTakeover {
     pub(super) link: Arc<Link>,
@@ -210,7 +210,7 @@ impl HostListTakeover {
 /// Opens MinIO's data on all hosts, and checks its stored settings. The settings of `mc admin config` can be read only
 /// now, when the hosts already run without them.
 fn open(disks: &[DiskPath], secrets: Secrets) -> Result<MinioData> {
-    let data = MinioData::from_disks(disks, secrets).context("the hosts hold MinIO's data, which cannot be read")?;
+    let data = MinioData::from_disks(disks, secrets).context("the machines hold MinIO's data, which cannot be read")?;
     // If the KMS key is wrong, it has already become the master key, so the operator must start again.
     data.check_secrets().with_context(|| format!("{WRONG_SECRETS}; {START_AGAIN}"))?;
     let config = match data.config() {
@@ -219,7 +219,7 @@ fn open(disks: &[DiskPath], secrets: Secrets) -> Result<MinioData> {
     };
     config.ignored.iter().for_each(|warning| tracing::warn!("{warning}"));
     for (name, _) in config.variables.iter().filter(|(name, _)| std::env::var_os(name).is_none()) {
-        let advice = format!("a list of hosts does not inherit `mc admin config`: set {name} on each host");
+        let advice = format!("a list of hosts does not inherit `mc admin config`: set {name} on each machine");
         ensure!(!PROTECTING.iter().any(|beginning| name.starts_with(beginning)), "{advice}");
         tracing::warn!("{advice}");
     }

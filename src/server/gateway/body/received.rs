@@ -29,7 +29,7 @@ const PIECE_BYTES_MIN: usize = 8 << 10;
 /// This many small pieces pass unchanged, so that an API sees the beginning of a body at once.
 const UNGATHERED_PIECES_MAX: usize = 16;
 
-const ENDED: &str = "the client stalled while others needed the node";
+const ENDED: &str = "the client stalled while others needed the machine";
 
 type Polled = Option<Result<Frame<Bytes>, BoxError>>;
 

@@ -133,7 +133,7 @@ async fn save_addresses(
         let nodes = changes.borrow_and_update().clone();
         // A blocking write is acceptable, because the file is small and changes rarely.
         if let Err(error) = files.save_nodes(nodes.into_iter()) {
-            tracing::error!(error = format!("{error:#}"), "cannot save the addresses of the other nodes");
+            tracing::error!(error = format!("{error:#}"), "cannot save the addresses of the other disks");
         }
     }
 }
