@@ -347,21 +347,24 @@ async fn the_initiator_of_an_upload_may_list_and_abort_it() {
     let begin = async |client: &Client| {
         client.create_multipart_upload().bucket(&bucket).key("k").send().await.unwrap().upload_id.unwrap()
     };
-    let look =
+    let list_parts =
         async |upload: &str| code(&outsider.list_parts().bucket(&bucket).key("k").upload_id(upload).send().await);
     let abort = async |upload: &str| {
         code(&outsider.abort_multipart_upload().bucket(&bucket).key("k").upload_id(upload).send().await)
     };
     let own = begin(&outsider).await;
     let of_owner = begin(&client).await;
-    assert_eq!((look(&of_owner).await, abort(&of_owner).await), ("AccessDenied".to_owned(), "AccessDenied".to_owned()));
-    assert_eq!(look(&own).await, "ok");
+    assert_eq!(
+        (list_parts(&of_owner).await, abort(&of_owner).await),
+        ("AccessDenied".to_owned(), "AccessDenied".to_owned())
+    );
+    assert_eq!(list_parts(&own).await, "ok");
 
     let mut forbid = allow("*", json!("s3:AbortMultipartUpload"), keys(&bucket, "*"));
     forbid["Effect"] = json!("Deny");
     forbid["Condition"] = json!({"StringNotEquals": {"aws:PrincipalAccount": account_id(UserId::ROOT)}});
     set_policy(&client, &bucket, json!([write, forbid])).await;
-    assert_eq!((look(&own).await, abort(&own).await), ("ok".to_owned(), "AccessDenied".to_owned()));
+    assert_eq!((list_parts(&own).await, abort(&own).await), ("ok".to_owned(), "AccessDenied".to_owned()));
     set_policy(&client, &bucket, json!([write])).await;
     assert_eq!((abort(&own).await, abort(&own).await), ("ok".to_owned(), "AccessDenied".to_owned()));
     client

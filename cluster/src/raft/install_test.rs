@@ -144,7 +144,7 @@ fn a_group_that_is_retired_during_an_install_leaves_nothing() {
         let AppliedRecord { last_applied, membership } = file.applied().clone();
         let meta = SnapshotMeta { last_log_id: last_applied, last_membership: membership };
         let gate = replica.gate.clone();
-        let (go_on, held_up) = oneshot::channel::<()>();
+        let (resume, held_up) = oneshot::channel::<()>();
         let install = replica.raft.external_state_machine_request(move |machine| {
             Box::pin(async move {
                 gate.begin_install();
@@ -169,7 +169,7 @@ fn a_group_that_is_retired_during_an_install_leaves_nothing() {
         // Wait for longer than a stop waits for an install.
         tokio::time::sleep(Duration::from_secs(35)).await;
         assert!(groups.has_late_groups() && groups.find(GROUP).is_none());
-        go_on.send(()).expect("the install waits");
+        resume.send(()).expect("the install waits");
         nodes.until("the group is retired", |_| !groups.has_late_groups()).await;
         assert!(nodes.records(BERTA, &keys).is_empty());
         assert!(!groups.has_leftovers(GROUP).await.expect("looks"));

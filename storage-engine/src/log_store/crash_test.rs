@@ -218,7 +218,7 @@ async fn recover_and_compare(
     open: impl Fn() -> (Rocks, LogStore),
     history: &[Model],
     completed: usize,
-    go_on: bool,
+    appends_afterwards: bool,
 ) -> usize {
     let (rocks, store) = open();
     let mut found = read_all(&store).await;
@@ -229,7 +229,7 @@ async fn recover_and_compare(
         let applied = u64::from_be_bytes(applied[..].try_into().expect("number"));
         assert!(applied <= position as u64, "applied up to {applied}, but the log ends at {position}");
     }
-    if go_on {
+    if appends_afterwards {
         // Truncated entries must not reappear after new entries are appended.
         let entry = Bytes::from_static(b"after the crash");
         let group = found.get_mut(&1).expect("group");

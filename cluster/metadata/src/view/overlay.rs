@@ -155,7 +155,8 @@ mod tests {
                     }
                 }
             }
-            let (from, to) = ([from], [to]);
+            let from = [from];
+            let to = [to];
             for reverse in [false, true] {
                 prop_assert_eq!(collect(&overlay, &from..&to, reverse, limit), collect(&written, &from..&to, reverse, limit));
             }

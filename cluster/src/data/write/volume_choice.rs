@@ -82,36 +82,37 @@ fn rank(code: Code, (data, parity): (u8, usize)) -> (bool, bool, usize, Reverse<
 pub fn choose_for_small(
     map: &ReplicaMap,
     group: &ReplicaSet,
-    look: DiskStatusFn<'_>,
+    disk_status: DiskStatusFn<'_>,
     mut random: impl FnMut() -> u64,
 ) -> Option<Arc<ReplicaSet>> {
-    let space = |node: &NodeId| match look(*node) {
+    let space = |node: &NodeId| match disk_status(*node) {
         (true, space) => space,
         (false, _) => None,
     };
-    let limiting = group.holders.iter().filter(|node| !keeps_small_bodies(map, **node, look));
+    let limiting = group.holders.iter().filter(|node| !keeps_small_bodies(map, **node, disk_status));
     let fullest = limiting.filter_map(space).min_by_key(|space| space.free_bytes)?;
     if fullest.free_bytes > fullest.total_bytes / 2 {
         return None;
     }
     let volumes = map.new_volumes().get(&(0, 0)).filter(|volumes| !volumes.is_empty())?;
     let is_better = |set: &Arc<ReplicaSet>| {
-        matches!(fitness(map, set, look), Fitness::Healthy { .. })
+        matches!(fitness(map, set, disk_status), Fitness::Healthy { .. })
             && set.holders.iter().filter_map(space).any(|space| space.free_bytes > fullest.free_bytes.saturating_mul(2))
     };
     let draws = (0..RANDOM_SAMPLES).map(|_| volumes[(random() % volumes.len() as u64) as usize]);
     let drawn = draws.filter_map(|volume| map.set_for_volume(volume).ok()).find(is_better);
     match drawn {
         // The group may refuse the body, so any volume will do.
-        None if !fullest.takes_objects => choose_among(map, volumes, look, &mut random).ok().map(|(_, set)| set),
+        None if !fullest.takes_objects => choose_among(map, volumes, disk_status, &mut random).ok().map(|(_, set)| set),
         drawn => drawn,
     }
 }
 
 /// Returns whether `node` is a metadata disk that still stores small bodies. They are what such a disk is for, so it
 /// takes them until only a quarter of it is left for other metadata.
-pub fn keeps_small_bodies(map: &ReplicaMap, node: NodeId, look: DiskStatusFn<'_>) -> bool {
-    map.metadata_disks().contains(&node) && look(node).1.is_some_and(|space| space.free_bytes > space.total_bytes / 4)
+pub fn keeps_small_bodies(map: &ReplicaMap, node: NodeId, disk_status: DiskStatusFn<'_>) -> bool {
+    map.metadata_disks().contains(&node)
+        && disk_status(node).1.is_some_and(|space| space.free_bytes > space.total_bytes / 4)
 }
 
 fn no_volume() -> Error {
@@ -154,8 +155,8 @@ fn choose_among(
     }
 }
 
-fn fitness(map: &ReplicaMap, set: &ReplicaSet, look: DiskStatusFn<'_>) -> Fitness {
-    let holders: Vec<(bool, Option<DiskSpace>)> = set.holders.iter().map(|node| look(*node)).collect();
+fn fitness(map: &ReplicaMap, set: &ReplicaSet, disk_status: DiskStatusFn<'_>) -> Fitness {
+    let holders: Vec<(bool, Option<DiskSpace>)> = set.holders.iter().map(|node| disk_status(*node)).collect();
     let needed = set.write_quorum();
     let up = holders.iter().filter(|(is_up, _)| *is_up);
     // A node that was not asked yet probably has space.
@@ -189,7 +190,7 @@ mod tests {
     /// The free GiB of each node. 0 means that it is full, and -1 that it is down.
     const DISKS: [i64; 6] = [9, 5, 7, 0, -1, 3];
 
-    fn look(node: NodeId) -> (bool, Option<DiskSpace>) {
+    fn disk_status(node: NodeId) -> (bool, Option<DiskSpace>) {
         let free = DISKS[node.0 as usize - 1];
         let space = DiskSpace {
             free_bytes: free.max(0) as u64,
@@ -226,7 +227,7 @@ mod tests {
                 state = onggi_types::id::mix64(state);
                 state
             };
-            let set = choose(&map, Code::Auto, shards_max, &look, random).map_err(|error| error.kind())?;
+            let set = choose(&map, Code::Auto, shards_max, &disk_status, random).map_err(|error| error.kind())?;
             all.insert(set.volume().expect("is a volume").0);
         }
         Ok(all.into_iter().collect())
@@ -251,7 +252,7 @@ mod tests {
     fn a_disk_that_is_down_may_be_left_out_and_a_full_one_may_not_where_two_failures_are_tolerated() {
         let is_chosen = |holders: &[u64]| {
             let domains = FailureDomains::new(FailureTolerance::from_failures(2, false), &[]);
-            choose(&map_of(&[holders]).with_failure_domains(domains), Code::Auto, 2, &look, || 0).is_ok()
+            choose(&map_of(&[holders]).with_failure_domains(domains), Code::Auto, 2, &disk_status, || 0).is_ok()
         };
         assert_eq!([is_chosen(&[1, 2, 5]), is_chosen(&[1, 2, 3, 5])], [true; 2]);
         assert_eq!([is_chosen(&[1, 2, 4]), is_chosen(&[1, 2, 3, 4])], [false; 2]);
@@ -298,7 +299,7 @@ mod tests {
     fn volumes_that_take_no_new_blobs_are_passed_over() {
         let chosen = |taking: &[u32]| {
             let map = map_of(&[&[1, 2], &[1, 2, 3, 6]]).with_new_blobs_in(|volume| taking.contains(&volume.0));
-            let chosen = choose(&map, Code::Auto, 2, &look, || 0).map_err(|error| error.kind())?;
+            let chosen = choose(&map, Code::Auto, 2, &disk_status, || 0).map_err(|error| error.kind())?;
             Ok(chosen.id)
         };
         let volume = |number| Ok(ReplicaSetId::Volume(VolumeId(number)));
@@ -381,13 +382,16 @@ mod tests {
     #[test]
     fn without_volumes_nothing_is_chosen() {
         let map = ReplicaMap::new(PartitionMap::even(1), [], Vec::new());
-        assert_eq!(choose(&map, Code::Auto, 9, &look, || 1).map_err(|error| error.kind()), Err(ErrorKind::Unavailable));
+        assert_eq!(
+            choose(&map, Code::Auto, 9, &disk_status, || 1).map_err(|error| error.kind()),
+            Err(ErrorKind::Unavailable)
+        );
     }
 
     #[test]
     fn a_small_body_stays_inline_while_no_volume_with_copies_takes_blobs() {
         let map = map_of(&[&[1, 2]]).with_new_blobs_in(|_| false);
         let record = crate::metadata::membership::GroupRecord::settled(crate::id::GroupId(1), vec![NodeId(1)]);
-        assert_eq!(choose_for_small(&map, &ReplicaSet::from(&record), &look, || 0), None);
+        assert_eq!(choose_for_small(&map, &ReplicaSet::from(&record), &disk_status, || 0), None);
     }
 }

@@ -83,7 +83,7 @@ pub fn firing(status: &Status, inputs: &AlarmInputs) -> Vec<Alarm> {
     let is_as_safe_as_possible = inputs.has_too_few_devices
         && safety.hosts_may_fail >= safety.hosts_to_tolerate
         && safety.zones_may_fail >= safety.zones_to_tolerate;
-    if let Some(aim) = safety.missed_aim().filter(|_| !is_as_safe_as_possible) {
+    if !is_as_safe_as_possible && let Some(aim) = safety.missed_aim() {
         let text = format!("the cluster is below its aim to survive the loss of {aim}: see `onggi admin status`");
         fire(true, Ticket, SAFETY_LOW, &text);
     }

@@ -1,4 +1,4 @@
-//! Hosts with several disks. A host has at most one replica of a group, and several disks do not need a second host.
+//! Hosts with several disks. Without a tolerance for hosts, a host has at most one replica of a group.
 
 use super::{REPLICATION, apply_plan, assert_rules, held_by, node, on_host, on_node_1};
 use crate::id::NodeId;

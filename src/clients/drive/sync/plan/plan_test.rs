@@ -127,10 +127,10 @@ impl Machine {
         paths.sort_by_key(|path| path.split('/').count());
         for path in paths {
             let key = key(path);
-            let stands = |path: &str| {
+            let is_in_local_tree = |path: &str| {
                 self.trees.local.get(&crate::sync::tree::key(path)).is_some_and(|local| local.path == path)
             };
-            if !parent_of(path).is_none_or(stands) {
+            if !parent_of(path).is_none_or(is_in_local_tree) {
                 continue;
             }
             if self.trees.local.contains_key(&key) {
