@@ -32,6 +32,9 @@ const CHECKPOINT_INTERVAL_MS: i64 = 10 * 60_000;
 /// A checkpoint is saved at once if the time has moved by more than this.
 const MOVED_MS: i64 = 10_000;
 
+/// The format level that added `Method::CLOCK`, whose answer also has the agreed time.
+const CLOCK_CALL_LEVEL: Level = Level(3);
+
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("time of a host")]
 struct TimeAnswer {
@@ -134,7 +137,7 @@ impl ClockSync {
 
     async fn read_host_clock(&self, host: HostId, node: NodeId) -> Option<PeerClockReading> {
         let running_ms = || self.clock.with(|_, now| now.running_ms);
-        let method = if self.level.current() >= Level(3) { Method::CLOCK } else { Method::PING };
+        let method = if self.level.current() >= CLOCK_CALL_LEVEL { Method::CLOCK } else { Method::PING };
         let sent_ms = running_ms();
         let answer = self.peers.call(node, method, Vec::new(), CALL_LIMIT).await.ok()?;
         let round_trip_ms = running_ms() - sent_ms;

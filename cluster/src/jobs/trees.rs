@@ -65,6 +65,9 @@ const ROWS: u32 = 1_000;
 /// Maximum number of parts of an upload, as in S3.
 const PARTS_MAX: usize = 10_000;
 
+/// The format level from which trimming a feed also notes how far it has no vacated places.
+const FEED_MARK_LEVEL: Level = Level(3);
+
 pub(crate) async fn run(client: MetadataClient, retention: TreeRetention, stop: CancellationToken) {
     loop {
         tokio::select! {
@@ -237,7 +240,7 @@ impl Tree<'_> {
         let trim = TreeChange::TrimFeed { before_ms: self.cutoff_ms(retention), limit: ROWS };
         // Usually nothing is due, which this read shows without a command. From format level 3 on, the command also
         // notes how far the feed has no vacated places, so that no later read passes those rows again.
-        let rows_max = if self.client.level() >= Level(3) { ROWS as usize } else { usize::MAX };
+        let rows_max = if self.client.level() >= FEED_MARK_LEVEL { ROWS as usize } else { usize::MAX };
         let oldest = self.read(move |view, tree| tree::query::vacated_places(view, tree, 1, rows_max)).await?;
         let is_due = oldest.is_truncated
             || oldest.places.first().is_some_and(|(_, _, first)| first.time_ms < self.cutoff_ms(retention));

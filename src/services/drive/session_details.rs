@@ -11,6 +11,12 @@ use super::name;
 use super::new_file::{FileClaims, FileTarget};
 use crate::Result;
 
+/// The format level that added the upload metadata, the executable flag and times before 1970.
+const ATTRIBUTES_LEVEL: Level = Level(2);
+
+/// The format level that added the attribute `private`.
+const PRIVATE_LEVEL: Level = Level(3);
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionDetails {
     /// The target path. It is stored as validated text, and parsed again when it is used.
@@ -173,7 +179,7 @@ impl Record for SessionDetails {
         encoder.option(self.started_by_member, |encoder, place| {
             encoder.varint(place.folder.0).varint(place.user.0);
         });
-        if encoder.level() >= Level(2) {
+        if encoder.level() >= ATTRIBUTES_LEVEL {
             encoder.option(self.upload_metadata.as_ref(), text);
             encoder.option(self.attributes.executable, |encoder, executable| {
                 encoder.bool(executable);
@@ -182,7 +188,7 @@ impl Record for SessionDetails {
                 encoder.varint(seconds);
             });
         }
-        if encoder.level() >= Level(3) {
+        if encoder.level() >= PRIVATE_LEVEL {
             encoder.option(self.attributes.private, |encoder, private| {
                 encoder.bool(private);
             });

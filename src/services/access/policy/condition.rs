@@ -20,6 +20,9 @@ use crate::access::policy::pattern::{Match, Pattern};
 use crate::access::policy::{Access, AccessTarget, Action, Requester};
 use crate::access::principal::{account_id, parse_account_id};
 
+/// The format level from which a date in a condition may have any format that requests can use.
+const REQUEST_DATES_LEVEL: Level = Level(4);
+
 /// `operator: { key: values }`.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Condition {
@@ -344,7 +347,7 @@ fn parse_number(text: &str, kind: Kind, language: Language) -> Result<f64, Polic
     }
     let parse = |text: &String| OffsetDateTime::parse(text, &Rfc3339).ok().map(|date| date.unix_timestamp() as f64);
     let parse_leniently =
-        || if language.level >= Level(4) { parse_date(text).map(|seconds| seconds as f64) } else { None };
+        || if language.level >= REQUEST_DATES_LEVEL { parse_date(text).map(|seconds| seconds as f64) } else { None };
     let date = || spellings.iter().find_map(parse).or_else(parse_leniently);
     let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
     let value = number.or_else(|| if kind == Kind::Date { date() } else { None });

@@ -23,6 +23,9 @@ pub(super) const BUCKET_ARN: &str = "arn:aws:s3:::";
 
 const ACCOUNT_ARN: &str = "arn:aws:iam::";
 
+/// The format level that added more actions, condition keys and spellings of dates to the policy language.
+const WIDER_LANGUAGE_LEVEL: Level = Level(3);
+
 /// The maximum sum of `Pattern::retried_bytes` over all patterns of a policy. Within this limit, a key of 1,024 bytes
 /// is compared in a millisecond. The limit is needed because anybody can request a key.
 const RETRIED_BYTES_MAX: usize = 512;
@@ -98,7 +101,7 @@ impl Language {
     pub const PLAIN: Self = Self { has_variables: false, level: Level::NEWEST, accepts_any_key: false };
 
     pub fn is_at_least_level_3(self) -> bool {
-        self.level >= Level(3)
+        self.level >= WIDER_LANGUAGE_LEVEL
     }
 }
 
@@ -292,7 +295,7 @@ fn actions_named_by(pattern: &str, context: &Context<'_>) -> Result<Vec<Action>>
     let is_identity_policy = context.bucket.is_none();
     let is_at_least_level_3 = context.language.is_at_least_level_3();
     let named = Action::matching(pattern);
-    let is_known = named.iter().any(|action| is_at_least_level_3 || action.level() < Level(3));
+    let is_known = named.iter().any(|action| is_at_least_level_3 || action.level() < WIDER_LANGUAGE_LEVEL);
     let service = pattern.split_once(':').map(|(service, _)| service.to_ascii_lowercase());
     match service.as_deref() {
         None if pattern == "*" => Ok(named),

@@ -27,6 +27,9 @@ use crate::accounts::identity::IdentityService;
 use crate::error::{Error, Result};
 use crate::fresh::{self, KeyPair};
 
+/// The format level from which a stored trust policy pins the identities that it names.
+const PINNED_TRUST_LEVEL: Level = Level(3);
+
 /// An access key in a list, without its secret.
 #[derive(Clone, Debug)]
 pub struct KeyEntry {
@@ -357,7 +360,7 @@ impl IdentityService {
     async fn stored_trust(&self, document: String) -> Result<String> {
         let stored = self.metadata.read_system(move |view| pins::pin(view, &document)).await??;
         Trust::parse(&stored)?;
-        Ok(if self.metadata.level() < Level(3) {
+        Ok(if self.metadata.level() < PINNED_TRUST_LEVEL {
             PinnedPolicy::from_stored(&stored).document.to_owned()
         } else {
             stored
@@ -367,7 +370,7 @@ impl IdentityService {
     /// Pins an IAM user in those trust policies of the account that refer to it only by name, as policies from older
     /// releases do. This runs before the user is deleted or renamed.
     async fn pin_in_trust_policies(&self, account: UserId, name: &str) -> Result<()> {
-        if name.contains('/') || self.metadata.level() < Level(3) {
+        if name.contains('/') || self.metadata.level() < PINNED_TRUST_LEVEL {
             return Ok(());
         }
         let user = self.iam_user(account, name).await?;
