@@ -1,4 +1,4 @@
-# Onggi: `make run` starts a node, `make cluster` three, `make test` runs every test. Both set up what they need (.ci/setup).
+# Onggi: `make run` starts a server, `make cluster` three, `make test` runs every test. Both set up what they need (.ci/setup).
 #
 # Build output goes to a cache outside of the tree, so that a fresh clone does not compile RocksDB again.
 
@@ -20,9 +20,9 @@ ROUNDS ?= 50
 .PHONY: help run cluster quick build packages release test test-rust test-computing test-others test-beside test-outside test-clients test-console test-packages simulate soak lint doc bench
 
 help:
-	@echo "make run     build quickly and start a node on this machine (DATA_DIR=$(DATA_DIR))"
+	@echo "make run     build quickly and start a server on this machine (DATA_DIR=$(DATA_DIR))"
 	@echo "make build   the fully optimised binary, $(CARGO_TARGET_DIR)/release/onggi"
-	@echo "make cluster start three nodes on this machine, and say how to break one and watch it heal"
+	@echo "make cluster start three servers on this machine, and say how to break one and watch it heal"
 	@echo "make packages  a .deb, an .rpm, a tarball and a container image for ARCHITECTURES='$(ARCHITECTURES)', in $(CARGO_TARGET_DIR)/packages; of BINARY, if it is given"
 	@echo "make release VERSION=1.2.0  set the version, commit, make the packages, tag (docs/internals/testing.md)"
 	@echo "make test-packages  install and use them in a new Debian"
@@ -30,7 +30,7 @@ help:
 	@echo "make simulate  clusters on one thread under faults, from SEEDS=$(SEEDS) seeds (docs/internals/testing.md)"
 	@echo "make soak    the long sweeps: the simulation, and ROUNDS=$(ROUNDS) rounds of each test with random faults"
 	@echo "make lint    formatting and lints of Rust, Python and the web page; licences of dependencies"
-	@echo "make bench   measure a node on this machine"
+	@echo "make bench   measure a server on this machine"
 
 run: quick
 	@$(CARGO_TARGET_DIR)/quick/onggi server --data-dir $(DATA_DIR) --welcome
