@@ -98,9 +98,10 @@ pub enum Content {
     /// In the `inline_payload` column family.
     #[tag(1)]
     Inline { blob: BlobId },
-    /// In chunks `0..ceil(bytes / chunk_bytes)`. All but the last one have `chunk_bytes`.
-    #[tag(2)]
-    Blob { blob: BlobId, chunk_bytes: u32 },
+    /// In chunks, of which all but the last one have `chunk_bytes`.
+    #[tag(2, level = 1, omits(compression))]
+    #[tag(4, level = 4, unwraps(compression))]
+    Blob { blob: BlobId, chunk_bytes: u32, compression: Option<Compression> },
     /// In the parts that the `ManifestRecord` of this upload lists. They stay in the bucket of the upload, even if a
     /// copy in another bucket refers to them and the upload's bucket is deleted.
     #[tag(3)]
@@ -111,6 +112,22 @@ impl Content {
     /// Returns whether the bytes are encrypted. Each part of an upload has its own content.
     pub fn is_encrypted(&self) -> bool {
         matches!(self, Self::Inline { blob } | Self::Blob { blob, .. } if blob.is_encrypted())
+    }
+}
+
+/// How the body of a blob was compressed (docs/internals/compression.md).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub struct Compression {
+    /// How many bytes at the start of the body are stored as they are.
+    pub plain_prefix_bytes: u64,
+    /// The size of the compressed body, before it is encrypted.
+    pub compressed_bytes: u64,
+}
+
+impl Compression {
+    /// Returns the size of the body that is encrypted and divided into chunks. Records have `plain_bytes`.
+    pub fn body_bytes(compression: Option<Self>, plain_bytes: u64) -> u64 {
+        compression.map_or(plain_bytes, |compression| compression.compressed_bytes)
     }
 }
 
