@@ -35,7 +35,7 @@ pub use load::GroupLoad;
 pub use load_reporter::Survey;
 pub use load_reporter::{GroupReport, LoadReporter, SplitPoint};
 pub use progress::{CopyProgress, GroupProgress, Progress};
-pub use safety::{Layout, Safety, SafetyOptions, ZoneObstacle};
+pub use safety::{Layout, MirrorSafety, Safety, SafetyOptions, ZoneObstacle};
 pub use volumes::takes_new_blobs;
 
 /// The components of a node that the placement jobs share. Cheap to clone.

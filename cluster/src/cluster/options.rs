@@ -68,6 +68,8 @@ pub struct ClusterOptions {
     /// How long a node is down before its replicas are created elsewhere. This must be longer than a machine takes to
     /// boot.
     pub gone_after: Duration,
+    /// How long all disks of two hosts are up before the hosts become a mirror.
+    pub mirror_after: Duration,
     /// How fast replicas with missing data are filled, and how often they are searched for.
     pub repair: RepairOptions,
     /// How long users' drives keep data that is not current.
@@ -101,6 +103,7 @@ impl Default for ClusterOptions {
             sweep_grace: Duration::from_secs(60 * 60),
             sweep_interval: Duration::from_secs(6 * 60 * 60),
             gone_after: Duration::from_secs(10 * 60),
+            mirror_after: Duration::from_secs(60),
             repair: RepairOptions::default(),
             trees: TreeRetention::default(),
             raft: RaftOptions::default(),

@@ -48,6 +48,8 @@ pub struct Safety {
     pub zone_obstacle: Option<ZoneObstacle>,
     /// There are two hosts, of which one stores nothing.
     pub has_idle_host: bool,
+    /// The state of the mirror, if the cluster is one (docs/internals/two-machines.md).
+    pub mirror: Option<MirrorSafety>,
     /// How many more fast disks it takes to hold a majority of each user group. 0 if there is no fast disk at all.
     pub fast_disks_missing: u64,
     /// How many more hard disks it takes to tolerate two failed disks. 0 unless the only obstacle is that SSDs do not
@@ -72,6 +74,14 @@ pub struct Safety {
     pub layout: Layout,
     /// The operator's code, if bodies are not stored with that code at the moment.
     pub unused_code: Option<Code>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MirrorSafety {
+    /// A third host votes, so that either data host may fail without the operator.
+    pub has_tiebreaker: bool,
+    /// Either data host alone has every acknowledged write, both its metadata and its data.
+    pub is_complete: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,6 +174,7 @@ impl Safety {
             unmet_tolerance: unmet_tolerance(placement, options),
             zone_obstacle: zone_obstacle(placement),
             has_idle_host: members().map(|record| record.host).collect::<BTreeSet<_>>().len() == HOSTS_MIN - 1,
+            mirror: None,
             fast_disks_missing: fast_disks_missing(placement, is_up),
             hard_disks_missing: hard_disks_missing(placement, options.tolerance),
             volumes_moving: placement.volumes.values().filter(|volume| !volume.is_settled()).count() as u64,
