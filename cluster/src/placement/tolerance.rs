@@ -25,6 +25,26 @@ const DOMAINS_FOR_THREE_MIN: usize = 7;
 /// The fewest copies in a cluster. With one tolerated failure, that is one more than a reply waits for, so that a slow
 /// host delays nobody.
 pub const COPIES_ON_HOSTS_MIN: usize = 3;
+/// The number of hosts with data disks in a mirror.
+pub const MIRROR_HOSTS: usize = 2;
+
+/// Returns whether the cluster is a mirror (docs/internals/two-machines.md): it is recorded that a host may fail, and
+/// exactly two members have data disks. A host that is down or being drained is still a member. `recorded` is the
+/// tolerance of format level 4.
+pub fn is_mirror(recorded: Option<FailureTolerance>, nodes: &[NodeView]) -> bool {
+    recorded.is_some_and(|recorded| recorded.hosts >= 1) && data_hosts(nodes) == MIRROR_HOSTS
+}
+
+/// Returns whether replicas are spread over hosts, instead of over the disks of one host.
+pub fn spans_hosts(recorded: Option<FailureTolerance>, nodes: &[NodeView]) -> bool {
+    member_hosts(nodes) >= HOSTS_MIN || is_mirror(recorded, nodes)
+}
+
+/// Returns how many members have disks that are not only for metadata.
+fn data_hosts(nodes: &[NodeView]) -> usize {
+    let data_disks = nodes.iter().filter(|node| node.state != NodeState::Removed && !node.role.is_metadata_only);
+    data_disks.map(|node| node.host).collect::<BTreeSet<_>>().len()
+}
 
 /// Returns the losses that the cluster should be built to survive from format level 4 on. `recorded` is the current
 /// tolerance, and `home` is the host that has the groups while there are fewer than three.
