@@ -8,7 +8,7 @@ use onggi_types::layout::Code;
 use onggi_types::layout::Tolerance;
 
 use crate::section::section;
-use crate::setting::ByteSize;
+use crate::setting::{ByteSize, Setting};
 
 section! {
     /// How data is stored on disk.
@@ -45,6 +45,10 @@ section! {
         detect_devices: bool = true;
         /// Encrypt every new object and file. If off, an object is encrypted only if its request or bucket says so.
         encrypt: bool = false;
+        /// Which new objects and files are [compressed](../operate/compression.md) if they shrink: `on` for those that
+        /// are not encrypted, `all` for encrypted ones too, or `off`. With `all`, the stored size of an encrypted object
+        /// says something about its contents. Use the same value on all machines.
+        compression: Compression = Compression::On;
         /// Disk space that is kept free. If less is free, the disk takes no more objects; if less than half of it is
         /// free, it takes little besides deletes.
         reserve_bytes: ByteSize = ByteSize::gib(1);
@@ -112,6 +116,35 @@ section! {
             }
         }
         problems
+    }
+}
+
+/// Which new bodies are compressed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Compression {
+    Off,
+    /// Bodies that are not encrypted.
+    On,
+    All,
+}
+
+impl Setting for Compression {
+    fn parse(text: &str) -> Result<Self, String> {
+        match text.to_ascii_lowercase().as_str() {
+            "off" | "false" => Ok(Self::Off),
+            "on" | "true" => Ok(Self::On),
+            "all" => Ok(Self::All),
+            _ => Err("expected `on`, `all` or `off`".into()),
+        }
+    }
+
+    fn text(&self) -> String {
+        match self {
+            Self::Off => "off",
+            Self::On => "on",
+            Self::All => "all",
+        }
+        .into()
     }
 }
 

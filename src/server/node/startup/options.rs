@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Context;
 use onggi_admission::Shares;
 use onggi_admission::memory::MemoryPlan;
+use onggi_cluster::data::CompressionMode;
 use onggi_cluster::jobs::trees::TreeRetention;
 use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::metadata::bucket::Ownership;
@@ -19,6 +20,7 @@ use onggi_cluster::{ClusterOptions, DataKey, EncryptionOptions, RepairOptions, T
 use onggi_config::Config;
 use onggi_config::cluster::ClusterConfig;
 use onggi_config::setting::ByteSize;
+use onggi_config::storage::Compression;
 use onggi_drive::compat::wopi::editor::Editor;
 use onggi_drive::router::DriveOptions;
 use onggi_region_api::Endpoints;
@@ -132,6 +134,11 @@ pub fn cluster(config: &Config, identity: &NodeIdentity, host: ThisHost, data_ke
         spread_buckets: config.cluster.spread_buckets,
         inline_bytes_max: bytes(config.storage.inline_bytes_max),
         chunk_bytes: bytes(config.storage.chunk_bytes),
+        compression: match config.storage.compression {
+            Compression::Off => CompressionMode::Off,
+            Compression::On => CompressionMode::Unencrypted,
+            Compression::All => CompressionMode::All,
+        },
         code: config.storage.code,
         tolerance: config.storage.failures_to_tolerate,
         sweep_grace: config.storage.sweep_grace,
