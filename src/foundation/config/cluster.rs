@@ -37,6 +37,10 @@ section! {
         /// How long a disk may be down before its data is copied to other disks. This must be longer than a machine
         /// takes to boot.
         repair_after: Duration = Duration::from_secs(10 * 60);
+        /// How long all disks of exactly two machines must be up before the machines become a
+        /// [mirror](../cookbook/two-machines.md), whose writes need both. The wait lets a cluster grow to three machines
+        /// without that step. A longer time does not end a mirror that exists. Use the same value on all machines.
+        mirror_after: Duration = Duration::from_secs(60);
         /// Number of Raft groups that share the key space. A store on a single disk has the same number, so that it can
         /// grow into a larger cluster.
         groups: NonZeroU32 = NonZeroU32::MIN.saturating_add(15);
