@@ -18,7 +18,7 @@ from cluster import MOVE_SECONDS_MAX, Member
 from drive_pair import Drive
 from drive_user import sign_in, sign_up
 from endpoint import Endpoint
-from payload import KIB, MIB
+from payload import KIB, MIB, payload
 
 ROOT_KEY = {"access_key": "TESTACCESSKEY000001", "secret_key": "testsecrettestsecrettestsecret0001"}
 SETTINGS = {
@@ -84,6 +84,12 @@ def body(size, seed):
     return b"".join(bytes([(seed + 7 * number) % 251]) * 9001 for number in range(size // 9001 + 1))[:size]
 
 
+def noise(size):
+    """Returns bytes that the server cannot compress, because they repeat only after more than a block. xz packs them well."""
+    period = payload(65 * KIB + 1)
+    return (period * (size // len(period) + 1))[:size]
+
+
 def fill(machine):
     """Returns the access keys that it made."""
     ann, _ = (sign_up(machine.binary, server_of(machine), name) for name in ("ann", "ben"))
@@ -107,6 +113,8 @@ def fill(machine):
         ]
         if key == "parts":
             s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+    s3.put_object(Bucket="jars", Key="uncompressed", Body=noise(5 * MIB + 1))
+    s3.put_object(Bucket="jars", Key="plain prefix", Body=noise(2 * MIB) + body(3 * MIB, 8))
     s3.put_object(Bucket="jars", Key="encrypted shards", Body=body(192 * KIB, 9), ServerSideEncryption="AES256")
     for version in (1, 2):
         s3.put_object(Bucket="jars", Key=f"named {version}", Body=b"pay", ServerSideEncryption="aws:kms", SSEKMSKeyId="payroll")

@@ -156,6 +156,7 @@ async fn nothing_encrypted_can_be_read_on_the_disk() {
     let server = start().await;
     let client = client_with(&server.endpoint(), &server.access_key, &server.secret);
     client.create_bucket().bucket("jars").send().await.unwrap();
+    // No four bytes occur twice in a marker, so a compressed block would still begin with the whole marker.
     let marker = |name: &str| format!("<{name} 93b1c5d70e>").into_bytes();
     for (encryption, name) in [(None, "plain"), (Some(Encryption::Aes256), "sealed")] {
         for (size, repeats) in [("small", 1), ("large", 20_000)] {

@@ -24,6 +24,7 @@ use crate::drive::client::Client;
 use crate::drive::links::share;
 use crate::http::{get, s3, signed, tls_config};
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY};
+use crate::s3_client::pattern;
 use crate::until::until;
 
 const GROWTH_MIB_MAX: usize = 64;
@@ -254,9 +255,19 @@ async fn in_flight(node: &Node) -> u32 {
 
 #[tokio::test]
 async fn downloads_that_nobody_reads_cost_little() {
+    assert_unread_downloads_cost_little(&pattern(8 << 20, 1)).await;
+}
+
+/// A few stored bytes expand to the whole file.
+#[tokio::test]
+async fn compressed_downloads_that_nobody_reads_cost_little() {
+    assert_unread_downloads_cost_little(&vec![7; 8 << 20]).await;
+}
+
+async fn assert_unread_downloads_cost_little(file: &[u8]) {
     let node = Node::start(&LONG_IDLE_TIMEOUT_FLAGS);
     let ana = Client::for_user(&node, "ana").await;
-    ana.put("/large", "", &vec![7; 8 << 20]).await.ok();
+    ana.put("/large", "", file).await.ok();
     ana.get("/large").await;
     let proof = format!("Bearer {}", ana.token);
     let get = fields("GET", "/files/download?path=/large", &[("authorization", &proof)]);

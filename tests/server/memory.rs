@@ -5,6 +5,7 @@ use http::{Method, StatusCode};
 
 use crate::http::s3;
 use crate::node::Node;
+use crate::s3_client::pattern;
 use crate::until::until;
 
 const CLIENTS: usize = 24;
@@ -23,7 +24,7 @@ async fn memory_returns_after_a_burst_of_uploads_and_downloads() {
     let node = Node::start(&["--set", "memory_bytes=1GiB"]);
     assert_eq!(s3(&node, Method::PUT, "/bucket", b"").await.status(), StatusCode::OK);
     let before = anonymous_mib(&node);
-    let body = vec![7; 6 << 20];
+    let body = pattern(6 << 20, 1);
     let paths: Vec<String> = (0..CLIENTS).map(|number| format!("/bucket/{number}")).collect();
     let uploads = join_all(paths.iter().map(|path| s3(&node, Method::PUT, path, &body))).await;
     assert!(uploads.iter().all(|upload| upload.status() == StatusCode::OK));

@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use crate::http::s3;
 use crate::node::Node;
+use crate::s3_client::pattern;
 use crate::slow_put::{begin_put_until_asked, status_line};
 use crate::until::until;
 
@@ -107,11 +108,11 @@ async fn what_was_acknowledged_survives_kill_9() {
         for (path, size) in &acknowledged {
             let read = s3(&node, Method::GET, path, b"").await;
             assert_eq!(read.status(), StatusCode::OK, "{path}");
-            assert_eq!(read.body().as_ref(), vec![b'x'; *size], "{path}");
+            assert_eq!(read.body().as_ref(), pattern(*size, 1), "{path}");
         }
         for (at, size) in [0, 1, 5_000, 32_768, 32_769, 5_000_000].into_iter().enumerate() {
             let path = format!("/bucket/round-{round}/{at}");
-            let put = s3(&node, Method::PUT, &path, &vec![b'x'; size]).await;
+            let put = s3(&node, Method::PUT, &path, &pattern(size, 1)).await;
             assert_eq!(put.status(), StatusCode::OK, "{path}");
             acknowledged.push((path, size));
         }

@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use crate::drive::client::Client;
 use crate::http::{s3, send, signed};
 use crate::node::{Node, error_of};
+use crate::s3_client::pattern;
 use crate::until::until;
 
 /// Creates an access key, and returns it with its secret.
@@ -75,7 +76,7 @@ async fn files_are_transferred_to_another_user_even_if_the_node_dies_meanwhile()
         ana.put(&path, "", path.as_bytes()).await.ok();
         expected.push(format!("/Files of ana{path}"));
     }
-    ana.put("/large.bin", "", &vec![9; 20 << 20]).await.ok();
+    ana.put("/large.bin", "", &pattern(20 << 20, 1)).await.ok();
     expected.push("/Files of ana/large.bin".to_owned());
 
     let command = ["user", "delete", "ana", "--give-files-to", "ben"];

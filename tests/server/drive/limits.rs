@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::client::Client;
 use crate::node::Node;
+use crate::s3_client::pattern;
 use crate::until::until;
 
 /// A size that exceeds all sockets and buffers between a disk and a client.
@@ -16,7 +17,7 @@ async fn archives_that_nobody_reads_are_limited_in_number() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let bob = Client::for_user(&node, "bob").await;
-    ana.put("/f/large", "", &vec![b'0'; LARGE_BYTES]).await.ok();
+    ana.put("/f/large", "", &pattern(LARGE_BYTES, 1)).await.ok();
     bob.put("/f/small", "", b"small").await.ok();
     let before = node.resident_mib();
     let zip = "/files/download_zip?path=/f";

@@ -172,7 +172,16 @@ fn ok(answer: &Response<Bytes>) -> Value {
     serde_json::from_slice(answer.body()).unwrap()
 }
 
-/// The contents of a file, which depend only on its size.
+/// The contents of a file, which depend only on its size. They do not shrink, so that a large file has several chunks.
 fn body(bytes: usize) -> Bytes {
-    (0..bytes).map(|at| (at * 31 + at / 251 + bytes) as u8).collect()
+    let mut state = (bytes as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
+    let mut body = Vec::with_capacity(bytes + 8);
+    while body.len() < bytes {
+        state ^= state << 13;
+        state ^= state >> 7;
+        state ^= state << 17;
+        body.extend_from_slice(&state.to_le_bytes());
+    }
+    body.truncate(bytes);
+    body.into()
 }
