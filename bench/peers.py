@@ -17,7 +17,7 @@ import tempfile
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TextIO
 
@@ -38,6 +38,7 @@ class Load:
     clients: int
     # Objects that are stored before each run.
     objects: int = 0
+    content: str = "random"
 
     @property
     def is_write(self) -> bool:
@@ -46,12 +47,10 @@ class Load:
 
 SMALL_PUT = Load("PUT 4 KiB", "put", "4KiB", 32)
 LARGE_LOADS = [Load("PUT 64 MiB", "put", "64MiB", 2), Load("GET 64 MiB", "get", "64MiB", 2, objects=4)]
-OBJECT_LOADS = [
-    SMALL_PUT,
-    Load("GET 4 KiB", "get", "4KiB", 32, objects=1000),
-    Load("PUT 1 MiB", "put", "1MiB", 8),
-    Load("GET 1 MiB", "get", "1MiB", 8, objects=64),
-    *LARGE_LOADS,
+MEDIUM_LOADS = [Load("PUT 1 MiB", "put", "1MiB", 8), Load("GET 1 MiB", "get", "1MiB", 8, objects=64)]
+OBJECT_LOADS = [SMALL_PUT, Load("GET 4 KiB", "get", "4KiB", 32, objects=1000), *MEDIUM_LOADS, *LARGE_LOADS]
+COMPRESSION_LOADS = [
+    replace(load, name=f"{load.name}, {content}", content=content) for content in ("text", "random") for load in MEDIUM_LOADS + LARGE_LOADS
 ]
 ALL_LOADS = [
     *OBJECT_LOADS,
@@ -66,6 +65,8 @@ class Setup:
     loads: list[Load]
     # A factor is the rate of the first store divided by the rate of another store.
     stores: Callable[[argparse.Namespace], list[Store]]
+    # Only for setups whose first store is Onggi on one machine.
+    shows_stored_ratio: bool = False
 
 
 def all_products(binaries: argparse.Namespace, machines: int) -> list[Store]:
@@ -89,11 +90,16 @@ def encryption(binaries: argparse.Namespace) -> list[Store]:
     ]
 
 
+def compression(binaries: argparse.Namespace) -> list[Store]:
+    return [Onggi(f"compression {mode}", binaries.onggi, settings=(f"storage.compression={mode}",)) for mode in ("on", "off")]
+
+
 SETUPS = {
     "one-disk": Setup(ALL_LOADS, lambda binaries: all_products(binaries, machines=1)),
     "cluster": Setup(OBJECT_LOADS, lambda binaries: all_products(binaries, machines=3)),
     "six-directories": Setup(ALL_LOADS, six_directories),
     "encryption": Setup(LARGE_LOADS, encryption),
+    "compression": Setup(COMPRESSION_LOADS, compression, shows_stored_ratio=True),
 }
 
 
@@ -133,13 +139,21 @@ class Comparison:
                 rates[store.name].append(rate(report))
         return rates
 
+    def stored_ratio(self, load: Load) -> float:
+        """Returns how many bytes the first store keeps for each byte of one more run of a load that writes."""
+        store = self.stores[0]
+        before = store.stored_bytes()
+        report = self.run(store, load, WARM_UP_SECONDS, machine=0)
+        wait_until_idle()
+        return (store.stored_bytes() - before) / (report["kinds"][0]["operations"] * report["size"])
+
     def run(self, store: Store, load: Load, seconds: float, machine: int) -> dict:
         objects = load.objects
         if load.operation == "delete":
             # A fixed number would last a fast store only a moment, or take a slow store too long to prepare.
             objects = max(objects, int(self.small_puts_per_second[store.name] * seconds))
         command = [self.options.bench, "s3", "--json", *store.client_arguments(machine), "--operation", load.operation]
-        command += ["--bucket", stores.BUCKET]
+        command += ["--bucket", stores.BUCKET, "--content", load.content]
         command += ["--size", load.size, "--concurrency", load.clients, "--objects", objects, "--duration", seconds]
         wait_until_idle()
         result = subprocess.run([str(word) for word in command], stdout=subprocess.PIPE, text=True, check=False)
@@ -173,7 +187,7 @@ def processor_ticks() -> tuple[int, int]:
 def figure(value: float) -> str:
     if value >= 10:
         return f"{value:,.0f}"
-    return f"{value:.1f}" if value >= 1 else f"{value:.2f}"
+    return f"{value:.1f}" if value >= 1.1 else f"{value:.2f}"
 
 
 def factor_cell(own_rates: list[float], peer_rates: list[float] | None) -> str:
@@ -201,7 +215,8 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--dir", type=Path, default=".", help="directory for the data, on ext4 or XFS with 35 GB free")
     parser.add_argument("--rounds", type=int, default=3, help="each round measures each store twice")
     parser.add_argument("--seconds", type=float, default=1, help="duration of each run")
-    parser.add_argument("--load", action="append", choices=[load.name for load in ALL_LOADS], help="measure only this load; may be repeated")
+    load_names = [load.name for load in ALL_LOADS + COMPRESSION_LOADS]
+    parser.add_argument("--load", action="append", choices=load_names, help="measure only this load; may be repeated")
     parser.add_argument("--raw", type=Path, default=os.devnull, help="file to which the report of each run is appended, as JSON")
     parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
     return parser.parse_args()
@@ -213,11 +228,14 @@ def main() -> None:
         os.execvp("unshare", ["unshare", "--net", sys.executable, *sys.argv, "--in-namespace"])
     stores.set_up_network()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    loads = [load for load in SETUPS[options.setup].loads if not options.load or load.name in options.load]
+    setup = SETUPS[options.setup]
+    loads = [load for load in setup.loads if not options.load or load.name in options.load]
     with options.raw.open("a") as raw:
         comparison = Comparison(options, raw)
         own, *peers = (store.name for store in comparison.stores)
         heading = ["Load", "Clients", f"{own}, requests per second", *(f"Beside {peer}" for peer in peers)]
+        if setup.shows_stored_ratio:
+            heading.append("Bytes stored for each byte")
         print_row(heading)
         print_row(["---"] * len(heading))
         with comparison.running:
@@ -225,7 +243,10 @@ def main() -> None:
             for load in loads:
                 rates = comparison.measure(load)
                 factors = [factor_cell(rates[own], rates.get(peer)) for peer in peers]
-                print_row([load.name, str(load.clients), figure(statistics.median(rates[own])), *factors])
+                cells = [load.name, str(load.clients), figure(statistics.median(rates[own])), *factors]
+                if setup.shows_stored_ratio:
+                    cells.append(f"{comparison.stored_ratio(load):.3f}" if load.is_write else "")
+                print_row(cells)
 
 
 if __name__ == "__main__":

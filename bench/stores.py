@@ -140,6 +140,10 @@ class Onggi(Store):
         is_moving = status["moves"]["groups_left"] or status["moves"]["volumes_left"]
         return not is_moving and all(len(group["voters"]) >= replicas for group in status["groups"])
 
+    def stored_bytes(self) -> int:
+        """Returns the size of the chunks on the first machine."""
+        return self.admin("status")["chunks"]["live_bytes"]
+
     def client_arguments(self, machine: int) -> list[str]:
         if not self.uses_tls:
             return super().client_arguments(machine)

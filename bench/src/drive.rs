@@ -18,6 +18,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
+use crate::content::Content;
 use crate::endpoint::Endpoint;
 use crate::process::ProcessCounters;
 use crate::table::Table;
@@ -190,7 +191,7 @@ impl Run {
     /// Content that begins with the path, so that all files differ: the same content at the same path creates no new
     /// revision.
     fn contents(&self, path: &str, bytes: u64) -> anyhow::Result<Bytes> {
-        let mut contents = vec![b'.'; usize::try_from(bytes)?];
+        let mut contents = Content::Random.generate(usize::try_from(bytes)?, rand::random());
         let shared = path.len().min(contents.len());
         contents[..shared].copy_from_slice(&path.as_bytes()[..shared]);
         Ok(contents.into())

@@ -6,6 +6,7 @@
 mod calibration;
 mod cluster;
 mod compare;
+mod content;
 mod disks;
 mod drive;
 mod endpoint;

@@ -19,6 +19,7 @@ pub use report::Report;
 pub use stored::StoredObjects;
 pub use workload::Kind;
 
+use crate::content::Content;
 use crate::endpoint::Endpoint;
 use crate::process::ProcessCounters;
 use crate::prometheus;
@@ -49,6 +50,9 @@ pub struct LoadOptions {
     /// Size of an object, also of one that is uploaded in parts.
     #[arg(long, default_value = "4096", value_parser = parse_bytes)]
     pub size: u64,
+    /// What the objects contain.
+    #[arg(long, value_enum, default_value = "random")]
+    pub content: Content,
     /// Part size of a multipart upload.
     #[arg(long, default_value = "8MiB", value_parser = parse_bytes)]
     pub part_size: u64,
@@ -91,6 +95,7 @@ impl LoadOptions {
         Self {
             operation: Kind::Put,
             size,
+            content: Content::Random,
             part_size: size,
             concurrency,
             duration,

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::nodes::Nodes;
+use crate::content::Content;
 use crate::endpoint::Endpoint;
 use crate::figures::Figure;
 use crate::s3::{Client, Request};
@@ -60,7 +61,7 @@ impl Users {
 
     /// Stores objects in the bucket of each user.
     pub async fn fill(&self, nodes: &Nodes, name: &str, objects: u64, bytes: u64) -> anyhow::Result<()> {
-        let body = Bytes::from((0..bytes).map(|index| (index % 251) as u8).collect::<Vec<_>>());
+        let body = Bytes::from(Content::Random.generate(usize::try_from(bytes)?, bytes));
         for (bucket, endpoint) in self.spread_over(nodes)? {
             let mut client = Client::connect(&endpoint, false).await?;
             for object in 0..objects {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::Method;
 use http_body_util::BodyExt;
 use rand::seq::SliceRandom;
-use rand::{Rng, RngExt, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use crate::s3::LoadOptions;
 use crate::s3::client::{Client, Request};
@@ -59,9 +59,7 @@ pub struct Done {
 
 impl Workload {
     pub fn new(options: &LoadOptions) -> Self {
-        let mut payload = vec![0_u8; (options.size + PAYLOAD_SHIFTS) as usize];
-        let mut random = SmallRng::seed_from_u64(options.size);
-        random.fill_bytes(&mut payload);
+        let payload = options.content.generate((options.size + PAYLOAD_SHIFTS) as usize, options.size);
         let objects = match options.operation {
             Kind::Put | Kind::Multipart => 0,
             _ => options.objects,
