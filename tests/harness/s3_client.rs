@@ -23,7 +23,7 @@ pub fn with_retries(client: &Client) -> Client {
     Client::from_conf(client.config().to_builder().retry_config(retries).build())
 }
 
-/// Returns pseudorandom bytes, in which no two chunks or parts are equal.
+/// Returns pseudorandom bytes, which do not shrink, and in which no two chunks or parts are equal.
 pub fn pattern(bytes: usize, seed: u64) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
     let mut pattern = Vec::with_capacity(bytes + 8);
@@ -35,4 +35,41 @@ pub fn pattern(bytes: usize, seed: u64) -> Vec<u8> {
     }
     pattern.truncate(bytes);
     pattern
+}
+
+/// Returns the log of a web server, which shrinks, and in which no two lines are equal.
+pub fn access_log(bytes: usize, seed: u64) -> Vec<u8> {
+    lines(bytes, seed, |time, [client, item, size, kind]| {
+        let (method, status) = REQUESTS[usize::from(kind) % REQUESTS.len()];
+        format!(
+            "10.0.4.{client} - - [{time}] \"{method} /shop/items/{item} HTTP/1.1\" {status} {size} \
+             \"https://shop.example/\" \"Mozilla/5.0 (X11; Linux x86_64)\"\n"
+        )
+    })
+}
+
+/// Like `access_log`, with a JSON object on each line.
+pub fn json_lines(bytes: usize, seed: u64) -> Vec<u8> {
+    lines(bytes, seed, |time, [client, item, size, kind]| {
+        let (method, status) = REQUESTS[usize::from(kind) % REQUESTS.len()];
+        format!(
+            "{{\"time\":{time},\"level\":\"info\",\"client\":\"10.0.4.{client}\",\"method\":\"{method}\",\
+             \"path\":\"/shop/items/{item}\",\"status\":{status},\"bytes\":{size}}}\n"
+        )
+    })
+}
+
+const REQUESTS: [(&str, u16); 4] = [("GET", 200), ("GET", 304), ("GET", 404), ("POST", 201)];
+
+/// Joins lines, each of which is made from a rising time and four pseudorandom numbers.
+fn lines(bytes: usize, seed: u64, line: impl Fn(u64, [u8; 4]) -> String) -> Vec<u8> {
+    let mut text = Vec::with_capacity(bytes);
+    let mut time: u64 = 1_700_000_000_000 + (seed << 32);
+    while text.len() < bytes {
+        let [pause, numbers @ .., _, _, _] = time.wrapping_mul(0x9E37_79B9_7F4A_7C15).to_be_bytes();
+        text.extend_from_slice(line(time, numbers).as_bytes());
+        time += 1 + u64::from(pause);
+    }
+    text.truncate(bytes);
+    text
 }

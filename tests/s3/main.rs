@@ -6,6 +6,7 @@
 mod acls;
 mod buckets;
 mod checksums;
+mod compression;
 mod conditional_writes;
 mod copy;
 mod drive_bucket;

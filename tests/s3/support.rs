@@ -14,6 +14,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use onggi_admission::proxies::Proxies;
+use onggi_cluster::data::CompressionMode;
 use onggi_cluster::membership::Membership;
 use onggi_cluster::metadata::secret_box::MasterKey;
 use onggi_cluster::{Cluster, ClusterOptions, DataKey, EncryptionOptions, SpreadBuckets};
@@ -26,7 +27,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 
-pub use crate::s3_client::{client_with, pattern};
+pub use crate::s3_client::{access_log, client_with, pattern};
 
 const MASTER_KEY: MasterKey = MasterKey([7; 32]);
 
@@ -100,13 +101,17 @@ impl Deref for SharedClient {
 
 /// Starts a node that no other test uses. It ends with the runtime that starts it.
 pub async fn start() -> Server {
+    start_with(CompressionMode::default()).await
+}
+
+pub async fn start_with(compression: CompressionMode) -> Server {
     let directory = tempfile::tempdir().unwrap();
     let encryption = Some(EncryptionOptions { key: DataKey::derive(&MASTER_KEY.0), encrypts_all: false });
     let spread_buckets = match std::env::var("ONGGI_CLUSTER_SPREAD_BUCKETS").as_deref() {
         Ok("always") => SpreadBuckets::Always,
         _ => SpreadBuckets::Auto,
     };
-    let options = ClusterOptions { encryption, spread_buckets, ..ClusterOptions::default() };
+    let options = ClusterOptions { encryption, spread_buckets, compression, ..ClusterOptions::default() };
     let engine = EngineOptions::new(directory.path().to_owned());
     let engine = StorageEngine::open(engine, Environment::real()).await.unwrap();
     let cluster = Cluster::start(options, engine).await.unwrap();

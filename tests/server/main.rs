@@ -7,6 +7,7 @@ mod accounts;
 mod admin;
 mod answer;
 mod comes_back;
+mod compression;
 mod drive;
 mod durability;
 mod groups;
