@@ -52,7 +52,8 @@ pub enum Write {
     DeleteInline {
         blob: BlobId,
     },
-    /// The blob got its first reference: every replica must have its chunks.
+    /// The blob got its first reference: every replica must have its chunks. `bytes` is the size of its body, after
+    /// compression and before encryption.
     ReferenceBlob {
         blob: BlobId,
         bytes: u64,

@@ -24,7 +24,7 @@ use crate::key::{
 use crate::lifecycle::LifecycleMarkRecord;
 use crate::master_keys::MasterKeysRecord;
 use crate::object::command::NewContent;
-use crate::object::{Content, references};
+use crate::object::{Compression, Content, references};
 use crate::outcome::{Outcome, Refusal};
 use crate::segments::stored_bytes;
 use crate::spread::SpreadKeysRecord;
@@ -45,7 +45,7 @@ pub struct StoredRow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReferencedBlob {
     pub blob: BlobId,
-    /// The size before encryption.
+    /// The size after compression and before encryption. Only the record says that the bytes are compressed.
     pub bytes: u64,
     pub chunk_bytes: u32,
 }
@@ -53,7 +53,9 @@ pub struct ReferencedBlob {
 impl ReferencedBlob {
     pub fn from_row(row: &StoredRow) -> Result<Option<Self>> {
         Ok(match contents::referenced_by(&row.key, &row.value)? {
-            Some((Content::Blob { blob, chunk_bytes }, bytes)) => Some(Self { blob, bytes, chunk_bytes }),
+            Some((Content::Blob { blob, chunk_bytes, compression }, plain_bytes)) => {
+                Some(Self { blob, bytes: Compression::body_bytes(compression, plain_bytes), chunk_bytes })
+            }
             _ => None,
         })
     }
@@ -106,7 +108,8 @@ pub enum RestoreCluster {
 
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum RestoreOwner {
-    /// References a blob that was stored in a volume. Its reference count arrives later, with the other rows.
+    /// References a blob that was stored in a volume. Its reference count and its part of the owner's
+    /// `SavingRecord` arrive later, with the other rows.
     #[tag(1)]
     RestoreBlob { content: NewContent },
     /// Writes rows and inline payloads. `clock` is that of the latest version among the rows.

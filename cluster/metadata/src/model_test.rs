@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use super::test_group::{TestGroup, owner};
 use crate::bucket::{BucketSetting, Versioning};
 use crate::command::{Change, Command};
-use crate::id::{BlobId, BucketId, NodeId, UploadId, VersionId};
+use crate::id::{BlobId, BucketId, UploadId, VersionId};
 use crate::object::command::{CopyObject, DeleteObject, NewContent, PutObject, VersionSelector, WriteCondition};
 use crate::object::lock::ObjectLock;
 use crate::object::query::{After, ListObjects, ListVersions};
@@ -278,7 +278,7 @@ impl Run {
         match bytes {
             0 => NewContent::empty(),
             1..=100 => NewContent::inline(blob, Bytes::from(vec![0; bytes as usize])),
-            _ => NewContent::blob(blob, bytes, 4 << 20, vec![NodeId(1)]),
+            _ => self.group.blob_content(blob, bytes),
         }
     }
 

@@ -9,6 +9,7 @@ pub mod lock;
 pub mod query;
 pub(crate) mod references;
 pub(crate) mod rename;
+pub mod saving;
 pub(crate) mod versions;
 
 use crate::acl::Acl;
@@ -93,10 +94,10 @@ pub struct ObjectRecord {
 /// Where the bytes of a version are.
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub enum Content {
-    #[tag(0)]
+    #[tag(0, level = 1)]
     Empty,
     /// In the `inline_payload` column family.
-    #[tag(1)]
+    #[tag(1, level = 1)]
     Inline { blob: BlobId },
     /// In chunks, of which all but the last one have `chunk_bytes`.
     #[tag(2, level = 1, omits(compression))]
@@ -104,7 +105,7 @@ pub enum Content {
     Blob { blob: BlobId, chunk_bytes: u32, compression: Option<Compression> },
     /// In the parts that the `ManifestRecord` of this upload lists. They stay in the bucket of the upload, even if a
     /// copy in another bucket refers to them and the upload's bucket is deleted.
-    #[tag(3)]
+    #[tag(3, level = 1)]
     Parts { bucket: BucketId, upload: UploadId },
 }
 
@@ -128,6 +129,11 @@ impl Compression {
     /// Returns the size of the body that is encrypted and divided into chunks. Records have `plain_bytes`.
     pub fn body_bytes(compression: Option<Self>, plain_bytes: u64) -> u64 {
         compression.map_or(plain_bytes, |compression| compression.compressed_bytes)
+    }
+
+    /// Returns by how much the body has shrunk. That is 0 if its headers and index outweigh what its blocks have lost.
+    pub fn saved_bytes(self, plain_bytes: u64) -> u64 {
+        plain_bytes.saturating_sub(self.compressed_bytes)
     }
 }
 

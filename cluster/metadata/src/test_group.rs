@@ -10,11 +10,13 @@ use crate::apply::{Applier, Write};
 use crate::bucket::{ClearBucket, Counters, OwnerRecord};
 use crate::command::effects::{Quota, Regions};
 use crate::command::{Change, Command};
+use crate::contents;
 use crate::id::{BlobId, BucketId, GroupId, NodeId, OwnerKey, RequestId, UploadId, UserId, VersionId};
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerTableKey, Referent, ReplicationKey};
 use crate::membership::groups::VoterSets;
 use crate::object::alias::VersionAlias;
-use crate::object::{Content, ReferenceRecord, VersionKind, VersionRecord};
+use crate::object::command::NewContent;
+use crate::object::{Compression, Content, ReferenceRecord, VersionKind, VersionRecord, saving};
 use crate::outcome::Outcome;
 use crate::owner_change::OwnerChange;
 use crate::region::accounts::concerns_accounts;
@@ -140,6 +142,16 @@ impl TestGroup {
         assert!(!self.records.iter().any(|(key, _)| of_bucket(key)));
     }
 
+    /// Returns the content of a blob. Two of three bodies are compressed, if the level allows it.
+    pub(super) fn blob_content(&self, blob: BlobId, bytes: u64) -> NewContent {
+        if self.level >= Level(4) && !self.requests.is_multiple_of(3) {
+            let compression = Compression { plain_prefix_bytes: 0, compressed_bytes: bytes / 3 };
+            NewContent::in_volume(blob, bytes, 4 << 20).with_compression(Some(compression))
+        } else {
+            NewContent::blob(blob, bytes, 4 << 20, vec![NodeId(1)])
+        }
+    }
+
     /// Simulates a restart: the remembered requests are read from the records again.
     pub(super) fn reopen(&mut self) {
         self.applier = Applier::open(&self.records, GROUP).unwrap();
@@ -150,6 +162,7 @@ impl TestGroup {
         let found = Found::scan(&self.records);
         found.check_counters(&self.records);
         found.check_places();
+        check_saving(&self.records);
 
         let freed: BTreeSet<BlobId> = self.freed.iter().copied().collect();
         assert_eq!(freed.len(), self.freed.len(), "a blob is freed twice");
@@ -171,6 +184,18 @@ impl TestGroup {
             of_blobs.chain(of_inline.filter(|(_, count)| *count > 1)).chain(of_uploads).collect();
         assert_eq!(found.references, expected, "reference counts, and references in the records");
     }
+}
+
+fn check_saving(records: &MemoryView) {
+    let mut by_blob = BTreeMap::new();
+    for (key, value) in records.iter() {
+        if let Some((Content::Blob { blob, compression: Some(compression), .. }, bytes)) =
+            contents::referenced_by(key, value).unwrap()
+        {
+            by_blob.insert(blob, compression.saved_bytes(bytes));
+        }
+    }
+    assert_eq!(saving::saved_bytes(records, &[owner()]).unwrap(), by_blob.values().sum::<u64>(), "the saving");
 }
 
 /// Checks that the effects which a command declares match its writes. `view` is the state before the command.

@@ -101,8 +101,8 @@ fn release_row(draft: &mut Draft<'_>, space: BucketSpace, key: &[u8], value: &[u
         }
         _ => {}
     }
-    let Some((content, _)) = contents::referenced_by(key, value)? else { return Ok(1) };
-    object::references::release(draft, space.owner, &content)?;
+    let Some((content, bytes)) = contents::referenced_by(key, value)? else { return Ok(1) };
+    object::references::release(draft, space.owner, &content, bytes)?;
     Ok(if matches!(content, Content::Parts { .. }) { ROWS_OF_PARTS } else { 1 })
 }
 
@@ -111,7 +111,7 @@ fn release_parts(draft: &mut Draft<'_>, space: BucketSpace, upload: UploadId) ->
     let parts = upload::query::parts(draft.view(), space.owner, space.bucket, upload, 0, usize::MAX)?;
     for part in &parts {
         draft.delete(space.part(upload, part.number));
-        object::references::release(draft, space.owner, &part.content)?;
+        object::references::release(draft, space.owner, &part.content, part.bytes)?;
     }
     Ok(1 + parts.len())
 }

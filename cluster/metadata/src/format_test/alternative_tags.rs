@@ -8,9 +8,9 @@ use crate::bucket::{BucketSetting, Ownership};
 use crate::command::{Change, Command};
 use crate::field::{Decoder, Encoder, Field, Level, Sample};
 use crate::notification::EventKind;
-use crate::object::VersionOptions;
-use crate::object::command::{DeleteObject, PutObject, VersionSelector, WriteCondition};
+use crate::object::command::{DeleteObject, NewContent, PutObject, VersionSelector, WriteCondition};
 use crate::object::import::{Origin, OriginId};
+use crate::object::{Compression, Content, VersionOptions};
 use crate::owner_change::OwnerChange;
 use crate::system_change::SystemChange;
 use crate::tree::command::PathOrigin;
@@ -179,6 +179,28 @@ fn a_command_needs_the_highest_level_of_the_values_in_it() {
     assert_eq!(level(OwnerChange::CopyObject { options, copy: any() }), 3);
     let deletes = vec![any(), DeleteObject { version: VersionSelector::Alias(any()), ..any() }];
     assert_eq!(level(OwnerChange::DeleteObjects { bucket: any(), deletes, bypass_governance: false }), 3);
+}
+
+#[test]
+fn only_a_compressed_blob_has_a_new_tag() {
+    let blob = super::blob();
+    let id = &blob.as_bytes()[..];
+    let compression = Some(Compression { plain_prefix_bytes: 2, compressed_bytes: 7 });
+    check(&[&[2][..], id, &[4]].concat(), 1, Content::Blob { blob, chunk_bytes: 4, compression: None });
+    check(&[&[4][..], id, &[4, 2, 7]].concat(), 4, Content::Blob { blob, chunk_bytes: 4, compression });
+    let new = NewContent::in_volume(blob, 9, 4);
+    check(&[&[9, 2][..], id, &[4, 0]].concat(), 1, new.clone());
+    check(&[&[9, 5][..], id, &[4, 2, 7, 0]].concat(), 4, new.with_compression(compression));
+}
+
+#[test]
+fn every_command_with_a_compressed_blob_needs_level_4() {
+    let mut commands = Command::samples();
+    commands.retain(|command| format!("{command:?}").contains("compression: Some"));
+    assert!(!commands.is_empty());
+    for command in commands {
+        assert!(command.needed_level() >= Level(4), "{command:?}");
+    }
 }
 
 #[test]

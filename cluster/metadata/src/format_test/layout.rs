@@ -9,6 +9,7 @@ use crate::id::{BlobId, NodeId, OwnerKey, RequestId, VolumeId};
 use crate::membership::partition_map::PartitionMap;
 use crate::membership::{GroupRecord, NodeRecord};
 use crate::notification::EventRequest;
+use crate::object::Compression;
 use crate::object::command::NewContent;
 use crate::object::lock::ObjectLock;
 
@@ -101,7 +102,12 @@ samples! {
     GroupRecord => [GroupRecord::settled(crate::id::GroupId(1), vec![NodeId(1)])],
     NodeRecord => [super::node(crate::membership::NodeState::Active)],
     ObjectLock => [ObjectLock { retention: Sample::samples().pop(), legal_hold: Some(true) }, ObjectLock::NONE],
-    NewContent => [super::inline(), NewContent::empty(), NewContent::blob(super::blob(), 9, 4, vec![NodeId(1)])],
+    NewContent => [
+        super::inline(),
+        NewContent::empty(),
+        NewContent::blob(super::blob(), 9, 4, vec![NodeId(1)]),
+        NewContent::in_volume(super::blob(), 9, 4).with_compression(Compression::samples().pop()),
+    ],
 }
 
 impl Sample for Command {

@@ -58,6 +58,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (OwnerSpace(owner).usage(9), table(OwnerTableKey::Usage { slot: 9 })),
         (OwnerSpace(owner).total(), table(OwnerTableKey::Total)),
         (OwnerSpace(owner).deleted_usage(), table(OwnerTableKey::DeletedUsage)),
+        (OwnerSpace(owner).saving(), table(OwnerTableKey::Saving)),
         (bucket().bucket(), of_bucket(BucketKey::Bucket)),
         (bucket().counters(), of_bucket(BucketKey::Counters)),
         (bucket().policy(), of_bucket(BucketKey::Policy)),

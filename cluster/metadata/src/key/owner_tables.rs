@@ -62,6 +62,9 @@ keys! {
         /// `DeletedUsageRecord`, under the first key that a user has in a group.
         0x0F deleted_usage = DeletedUsage;
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `SavingRecord`, while the owner has blobs that compression has made smaller.
+        0x70 saving = Saving;
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
     }
 
     BucketSpace => BucketKey {

@@ -2,23 +2,25 @@
 
 use bytes::Bytes;
 use onggi_types::error::Result;
-use onggi_types::format::{Decoder, Encoder};
+use onggi_types::format::{Decoder, Encoder, Level};
 
 use crate::field::Field;
 use crate::id::{BlobId, BucketId, NodeId, UploadId, VersionId};
 use crate::object::alias::VersionAlias;
 use crate::object::lock::ObjectLock;
-use crate::object::{Checksum, Content, ETag, ObjectHeaders, Pairs};
+use crate::object::{Checksum, Compression, Content, ETag, ObjectHeaders, Pairs};
 
 /// Bytes that are stored already, or are part of the command.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NewContent {
+    /// The plain size.
     pub bytes: u64,
     pub content: Content,
     /// The payload, when `content` is `Inline`.
     pub inline: Bytes,
     /// The nodes that had synced every chunk of the blob (`fdatasync`) when the content was created. `None` for other
     /// contents, which are part of the log, and for blobs in volumes, whose placement is not known to the group.
+    /// A compressed blob is always in a volume.
     pub synced_on: Option<Vec<NodeId>>,
 }
 
@@ -28,10 +30,10 @@ impl Field for NewContent {
         match (self.content.clone(), self.synced_on.clone()) {
             (Content::Empty, _) => Carried::Empty,
             (Content::Inline { blob }, _) => Carried::Inline { blob },
-            (Content::Blob { blob, chunk_bytes }, None) => Carried::Blob { blob, chunk_bytes },
-            (Content::Blob { blob, chunk_bytes }, Some(synced_on)) => {
+            (Content::Blob { blob, chunk_bytes, compression: None }, Some(synced_on)) => {
                 Carried::SyncedBlob { blob, chunk_bytes, synced_on }
             }
+            (Content::Blob { blob, chunk_bytes, compression }, _) => Carried::Blob { blob, chunk_bytes, compression },
             (Content::Parts { bucket, upload }, _) => Carried::Parts { bucket, upload },
         }
         .write(encoder);
@@ -43,20 +45,34 @@ impl Field for NewContent {
         let (content, synced_on) = match Carried::read(decoder)? {
             Carried::Empty => (Content::Empty, None),
             Carried::Inline { blob } => (Content::Inline { blob }, None),
-            Carried::Blob { blob, chunk_bytes } => (Content::Blob { blob, chunk_bytes }, None),
+            Carried::Blob { blob, chunk_bytes, compression } => {
+                (Content::Blob { blob, chunk_bytes, compression }, None)
+            }
             Carried::Parts { bucket, upload } => (Content::Parts { bucket, upload }, None),
             Carried::SyncedBlob { blob, chunk_bytes, synced_on } => {
-                (Content::Blob { blob, chunk_bytes }, Some(synced_on))
+                (Content::Blob { blob, chunk_bytes, compression: None }, Some(synced_on))
             }
         };
         Ok(Self { bytes, content, inline: Field::read(decoder)?, synced_on })
+    }
+
+    fn needed_level(&self) -> Level {
+        self.content.needed_level()
     }
 }
 
 impl NewContent {
     /// Returns the content for a blob that a majority of its volume's holders has stored.
     pub fn in_volume(blob: BlobId, bytes: u64, chunk_bytes: u32) -> Self {
-        Self { bytes, content: Content::Blob { blob, chunk_bytes }, ..Self::empty() }
+        Self { bytes, content: Content::Blob { blob, chunk_bytes, compression: None }, ..Self::empty() }
+    }
+
+    /// Records how the body of a blob was compressed. Other contents are never compressed.
+    pub fn with_compression(mut self, compression: Option<Compression>) -> Self {
+        if let Content::Blob { compression: recorded, .. } = &mut self.content {
+            *recorded = compression;
+        }
+        self
     }
 
     pub fn empty() -> Self {
@@ -68,7 +84,7 @@ impl NewContent {
     }
 
     pub fn blob(blob: BlobId, bytes: u64, chunk_bytes: u32, synced_on: Vec<NodeId>) -> Self {
-        Self { bytes, content: Content::Blob { blob, chunk_bytes }, synced_on: Some(synced_on), ..Self::empty() }
+        Self { synced_on: Some(synced_on), ..Self::in_volume(blob, bytes, chunk_bytes) }
     }
 }
 
@@ -151,14 +167,15 @@ pub enum WriteCondition {
 /// The content in a command: as in a record, but a blob outside of volumes comes with the nodes that have it.
 #[derive(Clone, Field)]
 enum Carried {
-    #[tag(0)]
+    #[tag(0, level = 1)]
     Empty,
-    #[tag(1)]
+    #[tag(1, level = 1)]
     Inline { blob: BlobId },
-    #[tag(2)]
-    Blob { blob: BlobId, chunk_bytes: u32 },
-    #[tag(3)]
+    #[tag(2, level = 1, omits(compression))]
+    #[tag(5, level = 4, unwraps(compression))]
+    Blob { blob: BlobId, chunk_bytes: u32, compression: Option<Compression> },
+    #[tag(3, level = 1)]
     Parts { bucket: BucketId, upload: UploadId },
-    #[tag(4)]
+    #[tag(4, level = 1)]
     SyncedBlob { blob: BlobId, chunk_bytes: u32, synced_on: Vec<NodeId> },
 }

@@ -11,7 +11,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, UploadId};
 use crate::key::{BucketSpace, OwnerSpace, Referent};
 use crate::object::command::NewContent;
-use crate::object::{Content, ReferenceRecord};
+use crate::object::{Compression, Content, ReferenceRecord, saving};
 use crate::outcome::Refusal;
 use crate::spread;
 use crate::upload::{ManifestRecord, PartRecord};
@@ -35,8 +35,11 @@ pub(crate) fn add_first_reference(draft: &mut Draft<'_>, owner: OwnerKey, new: &
             draft.put_inline(*blob, new.inline.clone());
             Ok(())
         }
-        Content::Blob { blob, chunk_bytes } => {
-            draft.reference_blob(*blob, new.bytes, *chunk_bytes);
+        Content::Blob { blob, chunk_bytes, compression } => {
+            draft.reference_blob(*blob, Compression::body_bytes(*compression, new.bytes), *chunk_bytes);
+            if let Some(compression) = *compression {
+                saving::add(draft, owner, compression, new.bytes)?;
+            }
             Ok(add_reference(draft, owner, &new.content)?)
         }
         Content::Empty | Content::Parts { .. } => Ok(add_reference(draft, owner, &new.content)?),
@@ -58,7 +61,7 @@ pub(crate) fn add_reference(draft: &mut Draft<'_>, owner: OwnerKey, content: &Co
 }
 
 /// Removes a reference; the last one frees the bytes.
-pub(crate) fn release(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content) -> Result<()> {
+pub(crate) fn release(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content, plain_bytes: u64) -> Result<()> {
     match content {
         Content::Empty => {}
         Content::Inline { blob } => {
@@ -70,9 +73,12 @@ pub(crate) fn release(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content)
                 Some(ReferenceRecord { count }) => draft.put(key, &ReferenceRecord { count: count - 1 }),
             }
         }
-        Content::Blob { blob, .. } => {
+        Content::Blob { blob, compression, .. } => {
             if decrement_count(draft, owner, &Referent::Blob(*blob))? {
                 draft.free_blob(*blob);
+                if let Some(compression) = *compression {
+                    saving::remove(draft, owner, compression, plain_bytes)?;
+                }
             }
         }
         Content::Parts { bucket, upload } => {
@@ -113,7 +119,7 @@ fn release_manifest(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId, up
     for (number, _) in manifest.parts {
         let part: PartRecord = draft.get(&space.part(upload, number))?.ok_or_else(|| missing("part"))?;
         draft.delete(space.part(upload, number));
-        release(draft, owner, &part.content)?;
+        release(draft, owner, &part.content, part.bytes)?;
     }
     Ok(())
 }

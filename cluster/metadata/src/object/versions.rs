@@ -244,7 +244,9 @@ impl BucketDraft<'_, '_> {
     fn discard(&mut self, record: &VersionRecord) -> Result<()> {
         self.count(record, -1);
         match &record.kind {
-            VersionKind::Object(object) => references::release(self.draft, self.space.owner, &object.content),
+            VersionKind::Object(object) => {
+                references::release(self.draft, self.space.owner, &object.content, object.bytes)
+            }
             VersionKind::DeleteMarker => Ok(()),
         }
     }

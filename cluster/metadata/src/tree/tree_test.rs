@@ -7,7 +7,7 @@ use bytes::Bytes;
 use onggi_types::format::Level;
 use proptest::prelude::*;
 
-use crate::id::{BlobId, BucketId, EntryId, NodeId, UploadId, UserId};
+use crate::id::{BlobId, BucketId, EntryId, UploadId, UserId};
 use crate::key::{BucketSpace, TreeSpace};
 use crate::object::command::{NewContent, WriteCondition};
 use crate::object::{Content, ETag, ObjectHeaders};
@@ -101,7 +101,7 @@ impl Bed {
         match bytes {
             0 => NewContent::empty(),
             1..=100 => NewContent::inline(blob, Bytes::from(vec![0; bytes as usize])),
-            _ => NewContent::blob(blob, bytes, 4 << 20, vec![NodeId(1)]),
+            _ => self.group.blob_content(blob, bytes),
         }
     }
 

@@ -121,7 +121,7 @@ pub(crate) fn put_part(
     bucket.change.bytes += signed(record.bytes);
     if let Some(replaced) = replaced {
         bucket.change.bytes -= signed(replaced.bytes);
-        object::references::release(bucket.draft, owner, &replaced.content)?;
+        object::references::release(bucket.draft, owner, &replaced.content, replaced.bytes)?;
     }
     let reserved_bytes = settle_reserve(&mut bucket, locator.upload)?;
     bucket.close(quota_bytes.map(|quota_bytes| quota_bytes.saturating_sub(reserved_bytes)))?;
@@ -153,7 +153,7 @@ pub(crate) fn remove_parts(bucket: &mut BucketDraft<'_, '_>, upload: UploadId, p
     for part in parts {
         bucket.draft.delete(bucket.space.part(upload, part.number));
         bucket.change.bytes -= signed(part.bytes);
-        object::references::release(bucket.draft, bucket.space.owner, &part.content)?;
+        object::references::release(bucket.draft, bucket.space.owner, &part.content, part.bytes)?;
     }
     Ok(())
 }

@@ -151,6 +151,6 @@ impl TreeDraft<'_, '_> {
     pub(crate) fn discard(&mut self, revision: &RevisionRecord) -> Result<()> {
         self.bucket.change.versions -= 1;
         self.bucket.change.bytes -= signed(revision.bytes);
-        object::references::release(self.bucket.draft, self.space.0.owner, &revision.content)
+        object::references::release(self.bucket.draft, self.space.0.owner, &revision.content, revision.bytes)
     }
 }

@@ -162,7 +162,7 @@ fn store_part(tree: &mut TreeDraft<'_, '_>, append: &AppendSession, number: u16)
         return Ok(0);
     };
     tree.bucket.change.bytes -= signed(replaced.bytes);
-    object::references::release(tree.bucket.draft, owner, &replaced.content)?;
+    object::references::release(tree.bucket.draft, owner, &replaced.content, replaced.bytes)?;
     Ok(replaced.bytes)
 }
 
