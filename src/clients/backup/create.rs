@@ -61,17 +61,18 @@ struct Stored {
 impl Job<'_> {
     /// Makes a backup, and returns its name.
     pub async fn create(&self, options: Options) -> Result<String> {
-        let source: BackupSource = self.admin.get("/backup").await?;
-        ensure!(source.level <= LEVEL.0, "the cluster runs release {}: make its backups with that", source.release);
+        let source = self.source().await?;
         let work = async {
-            let snapshot = self.snapshot(source, options).await?;
+            let mut snapshot = self.snapshot(source, options).await?;
             // If the master key has changed meanwhile, the backup's accounts might need a different key than the backup
             // names.
-            let current: BackupSource = self.admin.get("/backup").await?;
+            let current = self.source().await?;
             ensure!(
                 current.master_key_check == snapshot.master_key_check,
                 "the master key was changed meanwhile: try again"
             );
+            // If the level has risen meanwhile, the packs may have records that a cluster at the earlier level cannot read.
+            snapshot.level = snapshot.level.max(current.level);
             self.repository.put_snapshot(&snapshot).await?;
             // No backups are deleted if data is lost, because an older backup may be the only one that has it.
             if let Some(keep) = options.keep
@@ -84,6 +85,13 @@ impl Job<'_> {
             Ok(snapshot.name())
         };
         self.repository.with_lock(work).await
+    }
+
+    /// Describes the cluster. Fails if it may have records that this release cannot read.
+    async fn source(&self) -> Result<BackupSource> {
+        let source: BackupSource = self.admin.get("/backup").await?;
+        ensure!(source.level <= LEVEL.0, "the cluster runs release {}: make its backups with that", source.release);
+        Ok(source)
     }
 
     async fn snapshot(&self, source: BackupSource, options: Options) -> Result<Snapshot> {

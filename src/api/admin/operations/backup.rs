@@ -60,7 +60,7 @@ pub struct PackOwnerQuery {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct Layout {
-    /// The size of the blob.
+    /// The size of the blob, after compression and before encryption.
     bytes: u64,
     /// The size of the blob's chunks.
     chunk_bytes: u32,
