@@ -105,6 +105,11 @@ impl Cluster {
         &self.inner.load_reporter
     }
 
+    /// Returns the bytes that compression saves in the whole cluster, as of the last survey. It never waits.
+    pub fn compression_saved_bytes(&self) -> u64 {
+        self.inner.load_reporter.compression_saved_bytes()
+    }
+
     /// Returns `None` if the cluster was started without an identity.
     pub fn membership(&self) -> Option<&Membership> {
         self.inner.membership.as_ref()

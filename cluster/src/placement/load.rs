@@ -2,10 +2,10 @@
 //! its result depends only on the state that it reads.
 
 use crate::error::Result;
+use crate::id::OwnerKey;
 use crate::metadata::bucket::{Counters, OwnerRecord};
 use crate::metadata::field::Field;
 use crate::metadata::key::OwnerSpace;
-use crate::metadata::membership::RangeRecord;
 use crate::metadata::spread;
 use crate::metadata::view::{MetadataView, record};
 use crate::raft::work::{Middle, SplitPointFinder};
@@ -31,11 +31,12 @@ impl GroupLoad {
         self.middle.map_or(0, |middle| middle.smaller_half(self.entries()))
     }
 
-    pub fn measure(view: &dyn MetadataView, range: RangeRecord) -> Result<Self> {
+    /// `keys` are the owner keys of the group that have records, in order.
+    pub fn measure(view: &dyn MetadataView, keys: &[OwnerKey]) -> Result<Self> {
         let mut load = Self::default();
         let mut entries_by_key = Vec::new();
         let mut last_user = None;
-        for owner in spread::keys_in(view, range)? {
+        for &owner in keys {
             let found: Option<OwnerRecord> = record(view, &OwnerSpace(owner).owner())?;
             // The remains of a deleted spread bucket do not identify its user.
             let user =
@@ -68,7 +69,7 @@ mod tests {
     use onggi_types::format::Record;
 
     use super::*;
-    use crate::id::OwnerKey;
+    use crate::metadata::membership::RangeRecord;
     use crate::metadata::view::MemoryView;
 
     fn load(versions: &[u64]) -> GroupLoad {
@@ -80,7 +81,8 @@ mod tests {
             view.put(OwnerSpace(OwnerKey(owner)).owner(), record.to_bytes());
             view.put(OwnerSpace(OwnerKey(owner)).bucket_name("b"), bytes::Bytes::new());
         }
-        GroupLoad::measure(&view, RangeRecord { first: OwnerKey(10), last: OwnerKey(19) }).unwrap()
+        let keys = spread::keys_in(&view, RangeRecord { first: OwnerKey(10), last: OwnerKey(19) }).unwrap();
+        GroupLoad::measure(&view, &keys).unwrap()
     }
 
     #[test]

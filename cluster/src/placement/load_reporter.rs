@@ -2,12 +2,15 @@
 //! has, by asking its leader. It also begins the splits that an operator requests. `load` and `work` measure the load,
 //! and `mover::splitter` carries out a split.
 
+mod saving;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt};
+use onggi_types::format::Level;
 
 use crate::blocking;
 use crate::client::placement::{Placement, PlacementView};
@@ -18,9 +21,11 @@ use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
+use crate::metadata::{object, spread};
 use crate::peer::{Caller, Handlers, Method, Payload};
 use crate::placement::NodeComponents;
 use crate::placement::load::GroupLoad;
+use crate::placement::load_reporter::saving::Saving;
 use crate::raft::work::GroupOperations;
 use crate::raft::{Group, GroupSet};
 
@@ -30,10 +35,14 @@ const CALL_TIME_MAX: Duration = Duration::from_secs(20);
 /// The most groups that are surveyed at once.
 const SURVEYS_MAX: usize = 8;
 
+/// The format level from which blobs are compressed, and surveys have the saving.
+const SAVING_LEVEL: Level = Level(4);
+
 /// Reports the load of groups. Cheap to clone.
 #[derive(Clone)]
 pub struct LoadReporter {
     parts: NodeComponents,
+    saving: Arc<Saving>,
 }
 
 /// The state of a group of owners at one moment.
@@ -64,7 +73,7 @@ pub enum SplitPoint {
 
 impl LoadReporter {
     pub fn new(parts: NodeComponents) -> Self {
-        Self { parts }
+        Self { parts, saving: Arc::default() }
     }
 
     pub fn handlers(groups: &Arc<GroupSet>, placement: &PlacementView, handlers: Handlers) -> Handlers {
@@ -75,7 +84,7 @@ impl LoadReporter {
             let placement = placement.current();
             Box::pin(async move {
                 let group = requested_group(&groups, &payload)?;
-                Ok(vec![local_survey(&group, &placement).await?.to_bytes()])
+                Ok(vec![local_survey(&group, &placement).await?.to_answer()])
             })
         };
         let all = groups.clone();
@@ -198,8 +207,12 @@ async fn local_survey(group: &Group, placement: &Placement) -> Result<Survey> {
     let Some(range) = surveyed_range(group.owners(), placement.map.range_of(group.id())) else {
         return Err(Error::new(ErrorKind::Unavailable, format!("the range of group {} is not known", group.id().0)));
     };
-    let load = blocking::run("survey a group", move || GroupLoad::measure(&view, range)).await?;
-    Ok(Survey { leader: group.leader_hint(), load })
+    let measure = move || -> Result<(GroupLoad, u64)> {
+        let keys = spread::keys_in(&view, range)?;
+        Ok((GroupLoad::measure(&view, &keys)?, object::saving::saved_bytes(&view, &keys)?))
+    };
+    let (load, compression_saved_bytes) = blocking::run("survey a group", measure).await?;
+    Ok(Survey { leader: group.leader_hint(), load, compression_saved_bytes })
 }
 
 /// Returns the range on which the state here and the map agree. Either may lack a split that the other one has.
@@ -219,12 +232,21 @@ pub struct SurveyRequest {
     pub group: GroupId,
 }
 
-#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Record)]
 #[record("survey")]
 pub struct Survey {
     /// The leader, as far as the answering node knows.
     pub leader: Option<NodeId>,
     pub load: GroupLoad,
+    #[since(level = 4)]
+    pub compression_saved_bytes: u64,
+}
+
+impl Survey {
+    /// Encodes the survey in a form that the caller can read. A group has a saving only if all nodes know the field.
+    fn to_answer(&self) -> Bytes {
+        self.to_bytes_at(if self.compression_saved_bytes > 0 { SAVING_LEVEL } else { Level::FIRST })
+    }
 }
 
 #[cfg(test)]
@@ -264,10 +286,16 @@ mod tests {
         assert_eq!(SurveyRequest { group: GroupId(3) }.to_bytes().as_ref(), [1, 3]);
         let totals = Counters { objects: 1, versions: 2, delete_markers: 3, uploads: 4, bytes: 300 };
         let middle = Some(Middle { boundary: OwnerKey(7), below: 5 });
-        let survey = Survey { leader: Some(NodeId(2)), load: GroupLoad { owners: 6, totals, middle } };
+        let survey = Survey {
+            leader: Some(NodeId(2)),
+            load: GroupLoad { owners: 6, totals, middle },
+            compression_saved_bytes: 0,
+        };
         let bytes = [1, 1, 2, 6, 1, 2, 3, 4, 0xAC, 2, 1, 0, 0, 0, 0, 0, 0, 0, 7, 5];
-        assert_eq!(survey.to_bytes().as_ref(), bytes);
+        assert_eq!(survey.to_answer().as_ref(), bytes);
         assert_eq!(Survey::from_bytes(&bytes).unwrap(), survey);
+        let with_saving = Survey { compression_saved_bytes: 9, ..survey };
+        assert_eq!(Survey::from_bytes(&with_saving.to_answer()).unwrap(), with_saving);
         let work = GroupOperations { operations: 300, middle };
         let bytes = [1, 0xAC, 2, 1, 0, 0, 0, 0, 0, 0, 0, 7, 5];
         assert_eq!(work.to_bytes().as_ref(), bytes);

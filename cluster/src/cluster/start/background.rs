@@ -73,6 +73,7 @@ impl StartingCluster {
         let ClusterParts { jobs, lifecycle, is_repair_suspended, .. } = &*cluster.inner;
         let disk_kind = options.disk_kind;
         jobs.spawn("clock sync", self.clock, move |clock, stop| clock.run(disk_kind, stop));
+        jobs.spawn_resumable("saving survey", load_reporter.clone(), LoadReporter::run_saving_surveys);
         // A cluster without membership records stays as it was founded, so there is nothing to follow.
         if membership.is_some() {
             replicas.send_replace(Arc::new(replica_map(&placement.current())));

@@ -20,6 +20,9 @@ pub fn subject() -> Subject {
 /// Get the state of the machine
 #[utoipa::path(get, path = "/status", operation_id = "get_status", responses((status = 200, body = Status)))]
 pub async fn status(State(api): State<AdminApi>) -> Json<Status> {
+    if let Some(load_reporter) = api.system.load_reporter() {
+        load_reporter.refresh_saving().await;
+    }
     Json(api.system.status())
 }
 
