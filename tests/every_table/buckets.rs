@@ -27,7 +27,7 @@ use onggi_cluster::metadata::usage::UsageRecord;
 use onggi_types::format::{Level, Record};
 
 use crate::accounts::TARGET;
-use crate::store::{LARGE, SMALL, Store};
+use crate::store::{COMPRESSED, LARGE, SMALL, Store};
 
 /// The bucket that is replicated to the other region.
 pub const REPLICATED: &str = "replicated";
@@ -89,6 +89,8 @@ async fn fill_replicated(bucket: &Bucket<'_>) {
 
     bucket.put("kiln", LARGE).await;
     bucket.put("kiln", SMALL).await;
+    bucket.put("log", COMPRESSED).await;
+    bucket.put("log", COMPRESSED).await;
     bucket.put("deleted", SMALL).await;
     bucket.delete("deleted", VersionSelector::Latest, 1).await;
     let part = bucket.begin_upload("in parts", UploadId([1; 16])).await;
@@ -145,6 +147,7 @@ async fn fill_plain(bucket: &Bucket<'_>) {
 async fn fill_waiting(bucket: &Bucket<'_>) {
     bucket.replicate_to("nowhere").await;
     bucket.put("waits", LARGE).await;
+    bucket.put("waits too", COMPRESSED).await;
     let clock = bucket.put("given up", SMALL).await.clock();
     let result = Settlement::GivenUp { reason: "it cannot be read".to_owned() };
     let settled = vec![Settled { destination: DestinationId(1), clock, result }];

@@ -16,7 +16,7 @@ use onggi_cluster::metadata::tree::{Author, EntryName, LinkRecord, LinkRole, Ses
 use onggi_cluster::metadata::upload::NewPart;
 
 use crate::accounts::Owners;
-use crate::store::{LARGE, SMALL, Store};
+use crate::store::{COMPRESSED, LARGE, SMALL, Store};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -32,6 +32,7 @@ pub async fn fill(store: &Store, owners: &Owners) {
     // This drive is replicated to the other region.
     let own = Drive::open(store, owners.ann, "ann--drive", owners.ann).await;
     own.put("photos/jar.jpg", LARGE + 2).await;
+    own.put("firings.log", COMPRESSED).await;
     own.put("notes.txt", SMALL).await;
 
     let space = Drive::open(store, owners.market, "market--drive", owners.ann).await;

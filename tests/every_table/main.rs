@@ -10,7 +10,7 @@ mod drives;
 mod records;
 mod store;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
@@ -45,13 +45,17 @@ async fn every_mechanism_does_with_every_table_what_the_table_states() {
     check_regions(&home, &other).await;
     accounts::demand_second_factors(&home).await;
     check_regions(&home, &other).await;
+    check_saving(&other).await;
     home.admin(&["region", "pause", "other"]);
     other.stop().await;
     wait_until_idle(&home).await;
 
     check_quota(&home.records().await);
+    check_compressed_blobs(&home.records().await);
+    check_saving(&home).await;
     check_master_key(&home, place.path()).await;
     check_split(&home).await;
+    check_saving(&home).await;
     let backup = place.path().join("backup");
     check_backup(&home, &backup).await;
     let while_restoring = check_losses(&home, &backup).await;
@@ -62,6 +66,7 @@ async fn every_mechanism_does_with_every_table_what_the_table_states() {
 
     buckets.allow_deletion(&home).await;
     check_deletion(&home, &owners, &unused).await;
+    check_saving(&home).await;
     home.stop().await;
 }
 
@@ -119,6 +124,26 @@ fn check_quota(records: &Records) {
     }
     assert_eq!(counted, sum_of_counted);
     assert_eq!(reserved, sum_of_reserved);
+}
+
+/// Checks that the later steps meet a compressed blob in every table that can have one.
+fn check_compressed_blobs(records: &Records) {
+    for table in key::tables().filter(|table| table.bytes != References::None) {
+        let has_one = records.rows().any(|row| row.table() == table && row.saving.is_some());
+        assert!(has_one, "no record of {} has a compressed blob", table.name);
+    }
+}
+
+/// Checks that the cluster reports the saving of exactly the blobs that its records reference.
+async fn check_saving(store: &Store) {
+    eventually("the saving is that of the referenced blobs", async || {
+        let by_blob: BTreeMap<_, _> = store.records().await.rows().filter_map(|row| row.saving).collect();
+        let expected: u64 = by_blob.values().sum();
+        store.cluster.load_reporter().refresh_saving().await;
+        let reported = store.cluster.compression_saved_bytes();
+        if reported == expected { Vec::new() } else { vec![format!("{reported} instead of {expected}")] }
+    })
+    .await;
 }
 
 async fn check_master_key(home: &Store, folder: &Path) {
@@ -180,6 +205,7 @@ async fn check_backup(home: &Store, backup: &Path) {
     })
     .await;
     assert_eq!(restored.read_system(account::query::cluster).await.unwrap().last_user, home.last_user().await);
+    check_saving(&restored).await;
     restored.stop().await;
 }
 

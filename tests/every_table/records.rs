@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use md5::{Digest, Md5};
 use onggi_cluster::Route;
-use onggi_cluster::id::{GroupId, OwnerKey};
+use onggi_cluster::id::{BlobId, GroupId, OwnerKey};
 use onggi_cluster::metadata::account::{self, AccessKeyRecord, PasswordRecord, UserRecord};
 use onggi_cluster::metadata::bucket::{BucketPolicyRecord, BucketRecord};
 use onggi_cluster::metadata::contents::ReferencingRecord;
@@ -36,6 +36,8 @@ pub struct Row {
     /// The size of the contents that the record references.
     pub bytes: u64,
     pub is_in_blobs: bool,
+    /// The record's own blob and the bytes that it saves, if it is compressed.
+    pub saving: Option<(BlobId, u64)>,
     /// The MD5 of those contents, or why they cannot be read.
     contents: String,
 }
@@ -141,15 +143,16 @@ impl Store {
             }
             _ => value,
         };
-        let mut row = Row { group, key, value, bytes: 0, is_in_blobs: false, contents: String::new() };
+        let mut row = Row { group, key, value, bytes: 0, is_in_blobs: false, saving: None, contents: String::new() };
         let Some(mut naming) = ReferencingRecord::read(stored_key, &row.value).unwrap() else { return row };
         let Some((content, bytes)) = naming.content() else { return row };
         let pieces = self.pieces(OwnerSpace::owner_of(stored_key).unwrap(), content, bytes).await;
         row.bytes = bytes;
         row.is_in_blobs = pieces.iter().any(|(content, _)| matches!(content, Content::Blob { .. }));
         row.contents = self.digest(&pieces).await.unwrap_or_else(|error| format!("cannot be read: {error}"));
-        if let Content::Blob { blob, .. } = content {
+        if let Content::Blob { blob, compression, .. } = content {
             *blob = blob.without_volume();
+            row.saving = compression.map(|compression| (*blob, compression.saved_bytes(bytes)));
         }
         row.value = naming.to_bytes_at(Level::NEWEST);
         row

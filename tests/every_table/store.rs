@@ -30,6 +30,8 @@ const WAIT_MAX: Duration = Duration::from_secs(120);
 pub const SMALL: usize = 100;
 /// The size of a body that is stored in a volume.
 pub const LARGE: usize = 100_000;
+/// The size of such a body that is compressed, as all large bodies of an odd size are.
+pub const COMPRESSED: usize = LARGE + 7;
 
 pub struct Store {
     node: Node,
@@ -55,6 +57,7 @@ impl Store {
             ("cluster.name", name),
             ("cluster.groups", "1"),
             ("cluster.spread_buckets", "always"),
+            ("storage.compression", "all"),
             ("regions.allowed_networks", "127.0.0.0/8"),
             ("notifications.allowed_networks", "127.0.0.0/8"),
             // The search workers run the current executable, which here is the test.
@@ -126,9 +129,11 @@ impl Store {
         self.cluster.metadata().now_ms()
     }
 
-    /// Stores a body of random bytes, encrypted under the master key.
+    /// Stores a body, encrypted under the master key. It is random, and repeats itself if its size is odd.
     pub async fn body(&self, owner: OwnerKey, bytes: usize) -> (NewContent, ETag) {
-        let body: Bytes = (0..bytes).map(|_| rand::random::<u8>()).collect();
+        let period = if bytes.is_multiple_of(2) { bytes } else { 50 };
+        let random: Vec<u8> = (0..period).map(|_| rand::random()).collect();
+        let body: Bytes = random.into_iter().cycle().take(bytes).collect();
         let etag = ETag { md5: Md5::digest(&body).into(), parts: None };
         let mut writer = self.cluster.data().blob_writer(owner, true);
         writer.push(body).await.unwrap();
