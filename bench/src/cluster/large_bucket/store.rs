@@ -128,8 +128,10 @@ impl Template {
         let space = find_bucket(state)?;
         let record: VersionRecord = required(state, &space.object(SOURCE))?;
         let VersionKind::Object(object) = &record.kind else { bail!("{SOURCE} is no object") };
-        let Content::Blob { blob, chunk_bytes } = object.content else { bail!("{SOURCE} is not stored in chunks") };
-        let content = NewContent::in_volume(blob, object.bytes, chunk_bytes);
+        let Content::Blob { blob, chunk_bytes, compression } = object.content else {
+            bail!("{SOURCE} is not stored in chunks")
+        };
+        let content = NewContent::in_volume(blob, object.bytes, chunk_bytes).with_compression(compression);
         let reference = OwnerSpace(space.owner).reference(&Referent::Blob(blob));
         let first_ms = record.modified_ms - count.div_ceil(OBJECTS_PER_MS);
         Ok(Self { space, record, content, reference, first_ms })
