@@ -59,6 +59,22 @@ fn the_longest_path_sets_the_kind_of_a_disk_and_a_path_without_effect_is_refused
 }
 
 #[test]
+fn a_tiebreaker_has_only_its_metadata_disk() {
+    let disks = |flags: &[&str]| load("", &[], flags).unwrap().data_dirs();
+    let metadata = "storage.metadata_dirs=/none/m";
+    let join = "cluster.join=n1.example:9002";
+    assert_eq!(disks(&[metadata, join]), [Path::new("/none/m")]);
+    assert_eq!(disks(&[metadata, "data_dir=/none/m"]), [Path::new("/none/m")]);
+    assert_eq!(disks(&[metadata, join, "data_dir=/none/d"]), [Path::new("/none/d"), Path::new("/none/m")]);
+    assert_eq!(disks(&[metadata]), [Path::new("./onggi-data"), Path::new("/none/m")], "a founder needs a data disk");
+
+    let member = tempfile::tempdir().unwrap();
+    std::fs::write(member.path().join("drive.json"), "").unwrap();
+    let metadata = format!("storage.metadata_dirs={}", member.path().display());
+    assert_eq!(disks(&[metadata.as_str()]), [member.path()], "a restart needs no `join`");
+}
+
+#[test]
 fn every_kind_of_toml_value_is_read() {
     let config = load(
         "data_dir = \"/srv/onggi\"\n[s3]\ntls = true\ndomains = [\"a.example\", \"b.example\"]\n[gateway]\nrequests_max = 7\n",

@@ -107,6 +107,11 @@ impl Config {
             // The operator's limit applies to idle times too, because it may protect a link or a disk that others use.
             config.storage.repair_idle_bytes_per_second = config.storage.repair_bytes_per_second;
         }
+        if !is_set("data_dir")
+            && let Some(directory) = config.tiebreaker_dir()
+        {
+            config.node.data_dir = directory;
+        }
         // Conflicts between values are only checked if each value is valid on its own.
         if problems.is_empty() {
             problems = config.problems();
@@ -114,9 +119,19 @@ impl Config {
         if problems.is_empty() { Ok(config) } else { Err(ConfigError { problems }) }
     }
 
-    /// Returns the directories of all disks, as they were given.
+    /// Returns the directory that replaces the default `data_dir` on a machine that has only metadata disks. A machine
+    /// that founds a cluster needs a data disk, and one that already uses the default directory keeps it.
+    fn tiebreaker_dir(&self) -> Option<PathBuf> {
+        let first = self.storage.metadata_dirs.first()?;
+        let has_data_disk = !self.storage.more_data_dirs.is_empty() || self.node.data_dir.exists();
+        let founds_cluster = self.cluster.join.is_empty() && !first.join("drive.json").exists();
+        if has_data_disk || founds_cluster { None } else { Some(first.clone()) }
+    }
+
+    /// Returns the directories of all disks, as they were given. `data_dir` may also be listed as a metadata disk.
     pub fn data_dirs(&self) -> Vec<PathBuf> {
-        let more = self.storage.more_data_dirs.iter().chain(&self.storage.metadata_dirs);
+        let metadata_dirs = self.storage.metadata_dirs.iter().filter(|directory| **directory != self.node.data_dir);
+        let more = self.storage.more_data_dirs.iter().chain(metadata_dirs);
         std::iter::once(&self.node.data_dir).chain(more).cloned().collect()
     }
 

@@ -17,6 +17,8 @@ section! {
         /// Repeating `--data-dir` has the same effect.
         more_data_dirs: Vec<PathBuf> = Vec::new();
         /// Data directories on fast disks that take only metadata and small objects. A new one is added automatically.
+        /// A machine that joins with no other directory is a [tiebreaker](../cookbook/two-machines.md#add-a-tiebreaker).
+        /// If `data_dir` is set there, list the same directory here.
         metadata_dirs: Vec<PathBuf> = Vec::new(), flag "--metadata-dir";
         /// Data directories at or below these paths are on hard disks, whatever Linux reports.
         hdd_dirs: Vec<PathBuf> = Vec::new();
