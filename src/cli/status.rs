@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use crate::cli::scrub;
-use onggi_admin::message::{LocalDisk, Status};
+use onggi_admin::message::{LocalDisk, Status, describe_survival};
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::{output, progress};
 use onggi_formats::text::counted;
@@ -27,6 +27,7 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
         ("free", free(&status)),
         ("room", room(&status)),
         ("safety", safety(&status)),
+        ("mirror", status.safety.mirror.map(|mirror| mirror.describe()).unwrap_or_default()),
         ("groups", format!("{}, {led} led by this disk", status.groups.len())),
         ("chunks", format!("{} in {}", status.chunks.chunks, counted(status.chunks.extents, "extent", "extents"))),
         (
@@ -49,7 +50,7 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
             ),
         ),
     ];
-    for (name, value) in rows {
+    for (name, value) in rows.iter().filter(|(_, value)| !value.is_empty()) {
         println!("{name:<8}  {value}");
     }
     status.warnings.iter().for_each(|warning| println!("warning   {warning}"));
@@ -123,10 +124,7 @@ fn room(status: &Status) -> String {
 
 fn safety(status: &Status) -> String {
     let safety = &status.safety;
-    let mut text = match safety.survived_losses() {
-        Some(losses) => format!("Survives the loss of {losses}"),
-        None => "Does not survive the loss of a disk".to_string(),
-    };
+    let mut text = describe_survival(safety.survived_losses(), safety.mirror);
     if let Some(aim) = safety.missed_aim() {
         text.push_str(&format!(" (the aim is {aim})"));
     }

@@ -202,6 +202,20 @@ tests:
             exp_annotations: { summary: "the background job ldap check failed on n1: its log says why" }
       - { eval_time: 80m, alertname: OnggiJobFailed }
 
+  - name: a mirror is not complete for most of an hour
+    interval: 1m
+    input_series:
+      - { series: 'onggi_mirror{instance="n1"}', values: "0x39 1x90" }
+      - { series: 'onggi_mirror_complete{instance="n1"}', values: "0x99 1x30" }
+    alert_rule_test:
+      - { eval_time: 60m, alertname: OnggiSafetyLow }
+      - eval_time: 90m
+        alertname: OnggiSafetyLow
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations: { summary: "the cluster survives fewer failures than it aims to: `onggi admin status` says how many" }
+      - { eval_time: 110m, alertname: OnggiSafetyLow }
+
   - name: the cluster does not survive the loss of a zone for most of an hour
     interval: 1m
     input_series:

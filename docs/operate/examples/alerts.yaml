@@ -82,7 +82,7 @@ groups:
         labels: { severity: ticket }
         annotations: { summary: "{{ $labels.instance }} takes no requests: its /readyz says why" }
       - alert: OnggiSafetyLow
-        expr: min(onggi_disks_may_fail - onggi_disks_to_tolerate) < 0 or min(onggi_hosts_may_fail - onggi_hosts_to_tolerate) < 0 or min(onggi_zones_may_fail - onggi_zones_to_tolerate) < 0
+        expr: min(onggi_disks_may_fail - onggi_disks_to_tolerate) < 0 or min(onggi_hosts_may_fail - onggi_hosts_to_tolerate) < 0 or min(onggi_zones_may_fail - onggi_zones_to_tolerate) < 0 or min(onggi_mirror_complete - onggi_mirror) < 0
         for: 30m
         labels: { severity: ticket }
         annotations: { summary: "the cluster survives fewer failures than it aims to: `onggi admin status` says how many" }

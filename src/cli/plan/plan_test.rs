@@ -56,6 +56,8 @@ fn the_table_in_the_manual_is_up_to_date() {
         ("6 disks", "--disks 6x8TB"),
         ("8 disks", "--disks 8x8TB"),
         ("12 disks", "--disks 12x8TB"),
+        ("2 machines with 1 disk each, and a tiebreaker", "--machine 1x8TB,1x8TB,1x1TB@metadata"),
+        ("2 machines with 4 disks each, and a tiebreaker", "--machine 4x8TB,4x8TB,1x1TB@metadata"),
         ("3 machines with 1 disk each", "--machines 3 --disks 1x8TB"),
         ("4 machines with 1 disk each", "--machines 4 --disks 1x8TB"),
         ("5 machines with 1 disk each", "--machines 5 --disks 1x8TB"),
@@ -101,6 +103,16 @@ fn a_rebuild_without_a_spare_disk_waits_for_the_replacement() {
 fn a_rebuild_that_goes_in_batches_needs_no_replacement() {
     let report = plan("--machine 3x1TB,3x1TB,3x16TB");
     assert!(!report.host_rebuild.unwrap().needs_replacement, "{report}");
+}
+
+#[test]
+fn two_machines_are_a_mirror_that_needs_both_unless_it_has_a_tiebreaker() {
+    let alone = plan("--machines 2 --disks 4x8TB");
+    assert_eq!((alone.code.as_str(), alone.hosts_may_fail), ("2+2 shards", 0), "{alone}");
+    assert!(alone.to_string().contains("has everything. Reads and writes need both machines"), "{alone}");
+    let with_tiebreaker = plan("--machine 4x8TB,4x8TB,1x1TB@metadata");
+    assert_eq!(with_tiebreaker.hosts_may_fail, 1, "{with_tiebreaker}");
+    assert!(with_tiebreaker.to_string().contains("A tiebreaker decides"), "{with_tiebreaker}");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use onggi_admin::message::describe_losses;
+use onggi_admin::message::{MirrorState, describe_losses, describe_survival};
 use onggi_cli_support::output::bytes;
 use onggi_cli_support::progress::duration;
 use onggi_cluster::placement::{Forecast, PlannedHost};
@@ -30,6 +30,7 @@ pub struct Report {
     pub disks_may_fail: u64,
     pub hosts_may_fail: u64,
     pub zones_may_fail: u64,
+    pub mirror: Option<MirrorState>,
     pub repair_bytes_per_second: u64,
     pub disk_rebuild: Option<Rebuild>,
     pub host_rebuild: Option<Rebuild>,
@@ -77,6 +78,9 @@ impl Report {
             disks_may_fail: safety.disks_may_fail,
             hosts_may_fail: safety.hosts_may_fail,
             zones_may_fail: safety.zones_may_fail,
+            mirror: safety
+                .mirror
+                .map(|mirror| MirrorState { has_tiebreaker: mirror.has_tiebreaker, is_complete: mirror.is_complete }),
             repair_bytes_per_second,
             disk_rebuild: forecast.disk_rebuild.map(Rebuild::from),
             host_rebuild: forecast.host_rebuild.map(Rebuild::from),
@@ -103,9 +107,9 @@ impl fmt::Display for Report {
         if let Some(stored) = self.stored_bytes {
             writeln!(f, "stored    about {}", bytes(stored))?;
         }
-        match self.survived_losses() {
-            Some(losses) => writeln!(f, "safety    Survives the loss of {losses}")?,
-            None => writeln!(f, "safety    Does not survive the loss of a disk")?,
+        writeln!(f, "safety    {}", describe_survival(self.survived_losses(), self.mirror))?;
+        if let Some(mirror) = self.mirror {
+            writeln!(f, "mirror    {}", mirror.describe())?;
         }
         let rate = bytes(self.repair_bytes_per_second);
         for (domain, rebuild) in [("disk", self.disk_rebuild), ("machine", self.host_rebuild)] {

@@ -43,7 +43,8 @@ pub use region::{
     RegionDrives, Resync, SendAgain, SentAgain,
 };
 pub use setup::{AppliedSetup, ApplySetup};
-pub use status::{Chunks, DiskState, Group, LocalDisk, Repair, Safety, Scrub, Status, Sweep, describe_losses};
+pub use status::{Chunks, DiskState, Group, LocalDisk, MirrorState, Repair, Safety, Scrub, Status, Sweep};
+pub use status::{describe_losses, describe_survival};
 pub use team::{AddTeamMember, CreateTeam, Team, TeamMember, TeamMembers, Teams};
 
 /// A new user.

@@ -108,6 +108,37 @@ pub struct Safety {
     pub unusable_bytes: u64,
     /// How new large objects are stored, such as `2 copies` or `3+2 shards`.
     pub code: String,
+    /// The state of the mirror if exactly two machines store the data, and otherwise null.
+    #[serde(default)]
+    #[schema(required)]
+    pub mirror: Option<MirrorState>,
+}
+
+/// Two machines that each store everything.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MirrorState {
+    /// Whether a third machine votes, so that either machine may fail. Otherwise reads and writes need both machines.
+    pub has_tiebreaker: bool,
+    /// Whether either machine alone has every acknowledged write.
+    pub is_complete: bool,
+}
+
+impl MirrorState {
+    /// Describes what the machines hold, and what happens if one of them fails.
+    pub fn describe(self) -> String {
+        let contents = if self.is_complete {
+            "Each of the two machines has everything"
+        } else {
+            "Not complete: one of the two machines is away, or is still getting its copy"
+        };
+        let failure = if self.has_tiebreaker {
+            "A tiebreaker decides which machine continues if one fails"
+        } else {
+            "Reads and writes need both machines: if one is lost, run `onggi recover survivor` on the other. With a \
+             tiebreaker (a third machine that has only `--metadata-dir`), either may fail"
+        };
+        format!("{contents}. {failure}")
+    }
 }
 
 impl Safety {
@@ -124,6 +155,17 @@ impl Safety {
             && self.hosts_may_fail >= self.hosts_to_tolerate
             && self.zones_may_fail >= self.zones_to_tolerate;
         if is_met { None } else { describe_losses(disks, self.hosts_to_tolerate, self.zones_to_tolerate) }
+    }
+}
+
+/// Returns the sentence about safety in the status and in a plan. `losses` comes from `describe_losses`.
+pub fn describe_survival(losses: Option<String>, mirror: Option<MirrorState>) -> String {
+    match losses {
+        Some(losses) => format!("Survives the loss of {losses}"),
+        None if mirror.is_some_and(|mirror| mirror.is_complete) => {
+            "Loses nothing if a disk fails, but may stop serving".to_owned()
+        }
+        None => "Does not survive the loss of a disk".to_owned(),
     }
 }
 
@@ -276,7 +318,7 @@ pub struct Scrub {
 mod tests {
     use serde_json::json;
 
-    use super::Safety;
+    use super::{MirrorState, Safety, describe_survival};
 
     #[test]
     fn the_figures_of_an_earlier_release_are_understood() {
@@ -287,6 +329,17 @@ mod tests {
         let safety: Safety = serde_json::from_value(sent).unwrap();
         assert_eq!(safety.survived_losses().as_deref(), Some("1 disk or 1 machine"));
         assert_eq!(safety.missed_aim().as_deref(), Some("2 disks"));
+        assert_eq!(safety.mirror, None);
+    }
+
+    #[test]
+    fn only_a_complete_mirror_promises_that_nothing_is_lost() {
+        let complete = MirrorState { has_tiebreaker: false, is_complete: true };
+        let incomplete = MirrorState { is_complete: false, ..complete };
+        assert!(describe_survival(None, Some(complete)).starts_with("Loses nothing"));
+        assert!(describe_survival(None, Some(incomplete)).starts_with("Does not survive"));
+        assert!(complete.describe().contains("`onggi recover survivor`"));
+        assert!(!MirrorState { has_tiebreaker: true, ..complete }.describe().contains("need both"));
     }
 
     #[test]

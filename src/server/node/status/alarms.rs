@@ -86,6 +86,9 @@ pub fn firing(status: &Status, inputs: &AlarmInputs) -> Vec<Alarm> {
     if !is_as_safe_as_possible && let Some(aim) = safety.missed_aim() {
         let text = format!("the cluster is below its aim to survive the loss of {aim}: see `onggi admin status`");
         fire(true, Ticket, SAFETY_LOW, &text);
+    } else if safety.mirror.is_some_and(|mirror| !mirror.is_complete) {
+        let text = "the mirror is not complete, so some data is on one machine only: see `onggi admin status`";
+        fire(true, Ticket, SAFETY_LOW, text);
     }
     let is_damaged = status.chunks.damaged_chunks > 0 || status.scrub.errors > 0;
     fire(is_damaged, Ticket, "OnggiDamage", "a disk of this machine has lost bytes");

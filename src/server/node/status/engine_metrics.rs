@@ -173,6 +173,17 @@ fn measure(node: &LocalNode, safety: &Safety) -> (Vec<Value>, Vec<Value>) {
             "How many machines, or disks of the only machine, the cluster is built to lose at once",
             safety.failures_to_tolerate,
         ),
+        ("mirror", "1 if exactly two machines store the data, as a mirror", u64::from(safety.mirror.is_some())),
+        (
+            "mirror_complete",
+            "1 while either machine of a mirror alone has every acknowledged write",
+            u64::from(safety.mirror.is_some_and(|mirror| mirror.is_complete)),
+        ),
+        (
+            "mirror_tiebreaker",
+            "1 if a third machine votes in a mirror, so that reads and writes do not need both machines",
+            u64::from(safety.mirror.is_some_and(|mirror| mirror.has_tiebreaker)),
+        ),
         ("volumes_moving", "Volumes that are being copied to other disks", safety.volumes_moving),
         ("moving_seconds_left", "Estimated time until all volumes are on their disks", safety.seconds_left),
         (

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use onggi_admin::host_message::{HostQuestion, HostReport};
-use onggi_admin::message::{Chunks, DiskState, Group, LocalDisk, Repair, Safety, Scrub, Status, Sweep};
+use onggi_admin::message::{Chunks, DiskState, Group, LocalDisk, MirrorState, Repair, Safety, Scrub, Status, Sweep};
 use onggi_admin::router::System;
 use onggi_cluster::clock::ClockStatus;
 use onggi_cluster::id::NodeId;
@@ -281,6 +281,8 @@ impl System for HostSystem {
         let cluster_safety = self.roster.serving().map(|node| node.cluster.safety()).unwrap_or_default();
         let sum = |count: fn(&Chunks) -> u64| disks.iter().map(|disk| count(&disk.chunks)).sum();
         let clock_warning = if self.clock().is_far_off() { None } else { clock::warning(self.clock()) };
+        let groups_without_majority =
+            nodes.iter().map(|node| node.cluster.groups_without_quorum().len()).max().unwrap_or(0);
         let mut status = Status {
             version: env!("CARGO_PKG_VERSION").into(),
             cluster: self.cluster_name.get().cloned().unwrap_or_default(),
@@ -291,6 +293,7 @@ impl System for HostSystem {
             warnings: clock_warning
                 .into_iter()
                 .chain(self.extension.iter().flat_map(|extension| extension.warnings()))
+                .chain(warnings::stopped_mirror(&cluster_safety, groups_without_majority))
                 .chain(warnings::layout_warnings(&cluster_safety))
                 .chain(nodes.iter().filter_map(|node| warnings::full_fast_disk(node)))
                 .chain(self.roster.serving().into_iter().flat_map(|serving| warnings::slow_disks(&serving, &nodes)))
@@ -324,11 +327,7 @@ impl System for HostSystem {
         let inputs = alarms::AlarmInputs {
             clock: self.clock(),
             certificate_expiry_seconds: self.certificates.expiry_seconds(),
-            groups_without_majority: nodes
-                .iter()
-                .map(|node| node.cluster.groups_without_quorum().len())
-                .max()
-                .unwrap_or(0),
+            groups_without_majority,
             has_too_few_devices: cluster_safety.has_too_few_devices,
             notable: self.recent.notable(),
             damaged_databases: self.damaged_databases(),
@@ -448,6 +447,9 @@ fn safety(safety: onggi_cluster::placement::Safety) -> Safety {
         room_bytes: safety.available_bytes,
         unusable_bytes: safety.unusable_bytes,
         code: safety.layout.to_string(),
+        mirror: safety
+            .mirror
+            .map(|mirror| MirrorState { has_tiebreaker: mirror.has_tiebreaker, is_complete: mirror.is_complete }),
     }
 }
 

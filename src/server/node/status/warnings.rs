@@ -44,7 +44,8 @@ fn unused_code(safety: &Safety) -> Option<String> {
         Code::Shards { data, parity } => (data, parity),
         Code::Parity(parity) => (*Code::DATA_SHARDS.start(), parity),
     };
-    let spread = match u64::from(parity).checked_div(safety.hosts_to_tolerate) {
+    let hosts = safety.hosts_to_tolerate.max(u64::from(safety.mirror.is_some()));
+    let spread = match u64::from(parity).checked_div(hosts) {
         None => String::new(),
         Some(shards) => {
             let zone = if safety.zones_to_tolerate > 0 { format!(" and {parity} in each zone") } else { String::new() };
@@ -95,6 +96,7 @@ fn unusable_space(safety: &Safety) -> Option<String> {
     }
     let gib = safety.unusable_bytes.div_ceil(1 << 30);
     let (cause, place) = match (safety.hosts_to_tolerate, safety.zones_to_tolerate) {
+        _ if safety.mirror.is_some() => (format!("machine {host} is larger than its mirror"), "in the other machine"),
         (0, _) => ("the disks differ too much in size".to_owned(), "on further disks"),
         (_, 0) => (format!("machine {host} is larger than the others can protect"), "in other machines"),
         _ => (format!("machine {host} or its zone is larger than the others can protect"), "in other zones"),
@@ -106,8 +108,18 @@ fn unusable_space(safety: &Safety) -> Option<String> {
 }
 
 fn idle_host(safety: &Safety) -> Option<String> {
-    let advice = "add a third machine, or run the second one as a region that buckets are replicated to";
-    safety.has_idle_host.then(|| format!("of two machines, one stores nothing and protects nothing: {advice}"))
+    let text = "of two machines, one stores nothing and protects nothing yet. They become a mirror once both run this \
+                release, both have a data disk, and all disks have been up for `cluster.mirror_after`. Reads and writes \
+                then need both machines, unless a third machine joins";
+    (safety.has_idle_host && safety.mirror.is_none()).then(|| text.to_owned())
+}
+
+/// Returns the operator's choices when a mirror without a tiebreaker has lost its majority.
+pub(super) fn stopped_mirror(safety: &Safety, groups_without_majority: usize) -> Option<String> {
+    let needs_both = safety.mirror.is_some_and(|mirror| !mirror.has_tiebreaker);
+    let text = "the mirror has stopped, because it has no tiebreaker and needs both machines: bring the missing machine \
+                or disks back. If the other machine is lost, `onggi recover survivor` lets this one continue alone";
+    (needs_both && groups_without_majority > 0).then(|| text.to_owned())
 }
 
 fn few_fast_disks(safety: &Safety) -> Option<String> {

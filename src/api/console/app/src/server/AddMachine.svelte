@@ -10,7 +10,7 @@
   import ShortForm from '../ui/ShortForm.svelte'
   import { dateTime, quoted, t } from '../words/words'
 
-  const { isSecond, close }: { isSecond: boolean; close: () => void } = $props()
+  const { machineCount, close }: { machineCount: number; close: () => void } = $props()
   let zone = $state('')
   let made = $state.raw<api.JoinToken>()
 
@@ -31,7 +31,7 @@
       <Button weight="main" onclick={close} {@attach (button) => button.focus({ preventScroll: true })}>{t('done')}</Button>
     </div>
   {:else}
-    <p>{t('join_text')} {isSecond ? t('join_second') : ''}</p>
+    <p>{t('join_text')} {machineCount === 1 ? t('join_second') : machineCount === 2 ? t('join_third') : ''}</p>
     <ShortForm submit={create}>
       <Field label={t('join_zone')} placeholder="rack-2" autocomplete="off" autocapitalize="none" spellcheck={false} bind:value={zone} />
       <Button type="submit" weight="main">{t('join_create')}</Button>

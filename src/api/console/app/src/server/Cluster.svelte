@@ -8,7 +8,7 @@
   import { t } from '../words/words'
   import AddMachine from './AddMachine.svelte'
   import Alarms from './Alarms.svelte'
-  import { isSafe, machinesNamed, machinesOf, newestRelease, safetyOf } from './health'
+  import { isSafe, machinesNamed, machinesOf, needsBothMachines, newestRelease, safetyOf } from './health'
   import Machine from './Machine.svelte'
   import Moves from './Moves.svelte'
   import Totals from './Totals.svelte'
@@ -27,7 +27,7 @@
 {#snippet steps()}
   <ol>
     <li>{t('upgrade_before')}</li>
-    <li>{t('upgrade_install')}</li>
+    <li>{t('upgrade_install')} {overview.value && needsBothMachines(overview.value.status.safety) ? t('upgrade_mirror') : ''}</li>
     <li>{t('upgrade_next')}</li>
   </ol>
   <p>{t('upgrade_last')}</p>
@@ -50,7 +50,7 @@
     </Card>
   {/if}
   {#each machines as machine (machine.id)}
-    <Machine {machine} machineCount={machines.length} isBehind={behind.includes(machine)} answering={status.node} changed={overview.ask} />
+    <Machine {machine} machineCount={machines.length} needsBoth={needsBothMachines(status.safety)} isBehind={behind.includes(machine)} answering={status.node} changed={overview.ask} />
   {/each}
   <p class="note">{t('cluster_names')}</p>
   {#if behind.length === 0}
@@ -63,7 +63,7 @@
     </Card>
   {/if}
 {/if}
-{#if adding}<AddMachine isSecond={machines.length === 1} close={() => (adding = false)} />{/if}
+{#if adding}<AddMachine machineCount={machines.length} close={() => (adding = false)} />{/if}
 
 <style>
   .top {

@@ -11,12 +11,12 @@
   import Disk from './Disk.svelte'
   import { isEmpty, type Machine } from './health'
 
-  /** `answering`: the node that serves this page, which cannot remove itself. */
-  type Props = { machine: Machine; machineCount: number; isBehind: boolean; answering: number; changed: () => Promise<unknown> }
-  const { machine, machineCount, isBehind, answering, changed }: Props = $props()
+  /** `answering`: the node that serves this page, which cannot remove itself. `needsBoth`: it is a mirror without a tiebreaker. */
+  type Props = { machine: Machine; machineCount: number; needsBoth: boolean; isBehind: boolean; answering: number; changed: () => Promise<unknown> }
+  const { machine, machineCount, needsBoth, isBehind, answering, changed }: Props = $props()
   const { nodes, status } = $derived(machine)
   const isAlone = $derived(machineCount === 1)
-  /** Copies are spread over machines only from three on. Until then, they need up to three disks of the first. */
+  /** With fewer than three machines, the copies need up to three disks of each machine that stores data. */
   const needsAllDisks = $derived(machineCount < 3 && nodes.length <= 3)
   const title = $derived(t('machine', { id: String(machine.id) }))
   let question = $state.raw<Question | null>(null)
@@ -68,7 +68,7 @@
 <Card {title}>
   <p class="note">{facts.join(' · ')}</p>
   {#if !machine.isUp}
-    <Notice><p><strong>{t('machine_down')}</strong> {t('machine_replace')}</p></Notice>
+    <Notice><p><strong>{t('machine_down')}</strong> {t(needsBoth ? 'machine_survivor' : 'machine_replace')}</p></Notice>
   {:else if status === null}
     <p class="note">{t('machine_silent')}</p>
   {/if}

@@ -36,23 +36,31 @@ export function machinesOf(cluster: Cluster, here: Status, hosts: Host[] | undef
 
 export const machinesNamed = (ids: number[]): string => ids.map((id) => t('machine', { id: String(id) })).join(', ')
 
+/** Returns whether the cluster is a mirror without a tiebreaker. */
+export const needsBothMachines = (safety: Safety): boolean => safety.mirror?.has_tiebreaker === false
+
 export function survivalOf(safety: Safety): string {
-  const { disks_may_fail: disks, hosts_may_fail: hosts, zones_may_fail: zones, volumes_moving, bytes_moving, seconds_left } = safety
+  const { disks_may_fail: disks, hosts_may_fail: hosts, zones_may_fail: zones, volumes_moving, bytes_moving, seconds_left, mirror } = safety
   const sentences = [
-    disks === 0 ? t('server_fail_none') : t('server_fail_disks', { count: disks }),
+    disks === 0 ? t(mirror?.is_complete ? 'server_fail_stops' : 'server_fail_none') : t('server_fail_disks', { count: disks }),
     ...(hosts > 0 ? [t('server_fail_hosts', { count: hosts })] : []),
     ...(zones > 0 ? [t('server_fail_zones', { count: zones })] : []),
     ...(disks < safety.disks_to_tolerate ? [t('server_aim_disks', { count: safety.disks_to_tolerate })] : []),
     ...(hosts < safety.hosts_to_tolerate ? [t('server_aim_hosts', { count: safety.hosts_to_tolerate })] : []),
     ...(zones < safety.zones_to_tolerate ? [t('server_aim_zone')] : []),
+    ...(mirror ? [t(mirror.is_complete ? 'server_mirror_complete' : 'server_mirror_incomplete')] : []),
+    ...(needsBothMachines(safety) ? [t('server_mirror_needs_both')] : []),
     ...(volumes_moving > 0 ? [t('server_copying', { size: bytes(bytes_moving), left: span(seconds_left) })] : []),
   ]
   return sentences.join(' ')
 }
 
-/** Returns whether a disk may fail, and the cluster survives all that it aims to. */
+/** Returns whether a disk may fail, the cluster survives all that it aims to, and a mirror is complete. */
 export const isSafe = (safety: Safety): boolean =>
-  safety.disks_may_fail >= Math.max(1, safety.disks_to_tolerate) && safety.hosts_may_fail >= safety.hosts_to_tolerate && safety.zones_may_fail >= safety.zones_to_tolerate
+  safety.disks_may_fail >= Math.max(1, safety.disks_to_tolerate) &&
+  safety.hosts_may_fail >= safety.hosts_to_tolerate &&
+  safety.zones_may_fail >= safety.zones_to_tolerate &&
+  safety.mirror?.is_complete !== false
 
 export function safetyOf(safety: Safety): string {
   // Disks of one size still differ a little in their free space.
