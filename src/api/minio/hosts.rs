@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use futures::future::join_all;
 use http::{HeaderMap, StatusCode};
+use onggi_admin::message::Safety;
 use onggi_admin::router::System;
 use onggi_cluster::membership::JoinToken;
 use onggi_config::private_file;
@@ -57,9 +58,27 @@ pub struct List {
     pub own_index: usize,
 }
 
+/// The safety that a list implies. The cluster counts as formed once it has reached it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    HostsMayFail(u64),
+    /// Each of two hosts has everything. Neither may fail, because requests need both.
+    Mirror,
+}
+
+impl Goal {
+    fn is_reached(self, safety: &Safety) -> bool {
+        match self {
+            Self::HostsMayFail(hosts) => safety.hosts_may_fail >= hosts,
+            // A third machine may have joined with a token, and ended the mirror.
+            Self::Mirror => safety.mirror.is_some_and(|mirror| mirror.is_complete) || safety.hosts_may_fail > 0,
+        }
+    }
+}
+
 pub struct Hosts {
     pub link: Arc<Link>,
-    hosts_may_fail: u64,
+    goal: Goal,
     data_dirs: Vec<PathBuf>,
     /// Whether this host has no cluster, and has begun neither to found nor to join one.
     is_new: AtomicBool,
@@ -68,11 +87,10 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// Creates the state for a list of hosts. `hosts_may_fail` is the failure tolerance that the list implies.
-    /// `authority` is a certificate authority to trust for HTTPS.
+    /// Creates the state for a list of hosts. `authority` is a certificate authority to trust for HTTPS.
     pub fn new(
         list: List,
-        hosts_may_fail: u64,
+        goal: Goal,
         data_dirs: Vec<PathBuf>,
         authority: Option<PathBuf>,
         root: &KeyPair,
@@ -82,7 +100,7 @@ impl Hosts {
         let link = Arc::new(Link::new(list, Channel::new(root)?, authority, is_due, is_formed));
         let is_new = AtomicBool::new(false);
         let served_request_ids = Mutex::default();
-        Ok(Self { link, hosts_may_fail, data_dirs, is_new, served_request_ids })
+        Ok(Self { link, goal, data_dirs, is_new, served_request_ids })
     }
 
     fn own_origin(&self) -> &str {
@@ -251,7 +269,7 @@ impl Hosts {
 
     /// Waits until the cluster is formed, and records that on the disks.
     pub async fn watch(&self, system: &dyn System) {
-        while !self.is_formed() && system.status().safety.hosts_may_fail < self.hosts_may_fail {
+        while !self.is_formed() && !self.goal.is_reached(&system.status().safety) {
             sleep(PAUSE).await;
         }
         if let Err(error) = self.write_to_disks(FORMED_FILE, "") {

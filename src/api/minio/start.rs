@@ -13,15 +13,17 @@ mod volumes;
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
+use onggi_config::setting::Setting;
 use onggi_config::{Config, Inputs};
 use onggi_minio_data::Secrets;
 use onggi_services::Secret;
 
 use crate::Endpoints;
-use crate::hosts::Hosts;
+use crate::hosts::{Goal, Hosts};
 use crate::setup::{DEFAULT_CREDENTIAL, NewBucket, Setup};
 use crate::start::environment::Environment;
 use crate::start::volumes::{MultiHost, Volumes};
@@ -165,11 +167,11 @@ impl Start {
         let mut setup = match multi_host {
             None => environment.translate(data_dirs.len(), &mut settings)?,
             Some(multi_host) => {
-                let hosts_may_fail = configure_host_list(&multi_host, s3, &variables, &mut environment, &mut settings)?;
+                let goal = configure_host_list(&multi_host, s3, &variables, &mut environment, &mut settings)?;
                 // The number of disks is 0 here, because the parity has already been translated for hosts.
                 let setup = environment.translate(0, &mut settings)?;
                 let data_dirs = data_dirs.iter().map(PathBuf::from).collect();
-                let hosts = Hosts::new(multi_host.list, hosts_may_fail, data_dirs, authority, &setup.root)?;
+                let hosts = Hosts::new(multi_host.list, goal, data_dirs, authority, &setup.root)?;
                 Setup { hosts: Some(hosts), ..setup }
             }
         };
@@ -227,14 +229,14 @@ fn with_two_dashes(word: &OsString) -> OsString {
     word.to_str().filter(is_long).map_or_else(|| word.clone(), |text| format!("-{text}").into())
 }
 
-/// Sets the peer address for a list of hosts. Returns how many hosts may fail at once.
+/// Sets the peer address for a list of hosts. Returns what the new cluster must reach before it serves.
 fn configure_host_list(
     multi_host: &MultiHost,
     s3: SocketAddr,
     variables: &[(String, String)],
     environment: &mut Environment,
     settings: &mut Settings,
-) -> Result<u64> {
+) -> Result<Goal> {
     let onggi_variable =
         |variable: &str| variables.iter().find(|(name, _)| name == variable).map(|(_, value)| value.as_str());
     let scheme = if settings.0.iter().any(|(_, path, _)| path == "s3.tls") { "https://" } else { "http://" };
@@ -247,15 +249,25 @@ fn configure_host_list(
     let port = chosen.map_or(default_port, |address| address.port());
     settings.set("the list of hosts", "cluster.peer_listen", SocketAddr::new(s3.ip(), port));
     settings.set("the list of hosts", "cluster.peer_advertise", format!("{}:{port}", multi_host.own_name));
+    if multi_host.list.origins.len() == 2 {
+        settings.set("the list of hosts", "cluster.mirror_after", "0s");
+        environment.mirror_parity()?;
+        // If the operator has postponed the mirror, the start must not wait for it.
+        let is_postponed = onggi_variable("ONGGI_CLUSTER_MIRROR_AFTER")
+            .is_some_and(|text| Duration::parse(text).is_ok_and(|delay| !delay.is_zero()));
+        return Ok(if is_postponed { Goal::HostsMayFail(0) } else { Goal::Mirror });
+    }
+    // However late the third host is, the first two must not settle on a layout for two.
+    settings.set("the list of hosts", "cluster.mirror_after", "3650d");
     let hosts_may_fail = environment.hosts_may_fail(multi_host.list.origins.len(), multi_host.disks_max, settings)?;
     // Onggi's own variable takes precedence, and the start must not wait for more than it asks for.
-    Ok(match onggi_variable("ONGGI_STORAGE_FAILURES_TO_TOLERATE") {
+    Ok(Goal::HostsMayFail(match onggi_variable("ONGGI_STORAGE_FAILURES_TO_TOLERATE") {
         None => hosts_may_fail,
         Some(failures) => {
             let by_default = if multi_host.list.origins.len() >= 6 { 2 } else { 1 };
             hosts_may_fail.min(failures.parse().unwrap_or(by_default))
         }
-    })
+    }))
 }
 
 fn data_dir(directory: &Path) -> Result<String> {

@@ -6,7 +6,8 @@ imagePullSecrets: []
 # ONGGI_MASTER_KEY; otherwise the first pod makes that key, and the others get it when they join.
 rootSecret: onggi-root
 
-# Pods: one, or at least three, which survive the loss of one. Before there are fewer, drain and remove the last node.
+# Pods. Three or more survive the loss of one. Two are a mirror, which serves only while both run.
+# Before there are fewer, drain and remove the last node.
 replicas: 3
 
 # Volumes of each pod, best on disks of their own. Kubernetes cannot change these three for existing pods.

@@ -225,6 +225,16 @@ impl Environment {
         self.take(PARITY).map(|class| parse(class).with_context(|| format!("{PARITY} must be EC:N"))).transpose()
     }
 
+    /// Checks MinIO's parity for a list of two hosts. A mirror has only one layout, so the parity sets nothing.
+    pub fn mirror_parity(&mut self) -> Result<()> {
+        if self.given_parity()?.is_some_and(|parity| parity > 2) {
+            self.warnings.push(format!(
+                "{PARITY} is ignored: each of two machines stores everything, and at most two disks may fail at once"
+            ));
+        }
+        Ok(())
+    }
+
     /// Translates MinIO's parity for `hosts` hosts with `disks` disks each. Returns how many hosts may fail: Onggi's
     /// default for this number of hosts, or more if the parity covers more hosts.
     pub fn hosts_may_fail(&mut self, hosts: usize, disks: usize, settings: &mut Settings) -> Result<u64> {

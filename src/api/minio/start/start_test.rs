@@ -145,7 +145,6 @@ fn a_host_finds_itself_in_the_list() {
         assert!(settings.contains(&format!("{line}\n")), "{settings}");
     }
     for (list, refusal) in [
-        ("http://127.0.0.1:900{1...2}/d", "of two hosts"),
         ("http://127.0.0.1:900{3...6}/d", "no host of the list"),
         ("https://127.0.0.1:900{1...4}/d", "must begin with http://"),
         ("http://127.0.0.1:900{1...4}/d /e", "or none"),
@@ -153,6 +152,16 @@ fn a_host_finds_itself_in_the_list() {
     ] {
         assert!(check(&format!("minio server {list} --address 127.0.0.1:9002"), &[]).contains(refusal), "{list}");
     }
+}
+
+#[test]
+fn only_a_list_of_two_hosts_becomes_a_mirror() {
+    let list = |hosts: u8| format!("minio server http://127.0.0.1:900{{1...{hosts}}}/d --address 127.0.0.1:9002");
+    assert!(check(&list(2), &[]).contains("cluster.mirror_after = 0ms\n"));
+    assert!(check(&list(3), &[]).contains("cluster.mirror_after = 3650d\n"));
+    assert!(check(&list(3), &[("ONGGI_CLUSTER_MIRROR_AFTER", "1h")]).contains("cluster.mirror_after = 1h\n"));
+    let settings = check(&list(2), &[("MINIO_STORAGE_CLASS_STANDARD", "EC:4")]);
+    assert!(settings.contains("STANDARD is ignored") && !settings.contains("storage.code"), "{settings}");
 }
 
 #[test]

@@ -64,7 +64,6 @@ impl Volumes {
             }
             0 => Ok(Self { directories, multi_host: None }),
             1 => Ok(Self { directories: hosts.remove(0).directories, multi_host: None }),
-            2 => bail!("of two hosts, one would store nothing and protect nothing: list one host, or three and more"),
             _ => {
                 let own_index = find_own(&hosts, s3)?;
                 let list = List { origins: hosts.iter().map(|host| host.origin.clone()).collect(), own_index };

@@ -13,7 +13,7 @@ use onggi_minio_data::Size;
 
 /// The estimated bytes that a version's records and their share of the logs take on one disk.
 const METADATA_BYTES: u64 = 1024;
-/// The fewest replicas of a small version on three machines or more.
+/// The fewest replicas of a small version on several machines, if they have that many disks.
 const COPIES_IN_CLUSTER_MIN: u64 = 3;
 /// How long to wait for the capacity figures of a new store. They take some seconds to settle, and longer if disks were
 /// just added.
@@ -60,9 +60,10 @@ pub async fn check(node: &ImportContext<'_>, size: &Size, hosts: usize) -> Resul
 pub fn needed_bytes(size: &Size, safety: &Safety, disks: u64) -> u64 {
     let shards = usize::try_from(safety.layout.data).ok().filter(|shards| *shards > 1).unwrap_or(0);
     let small: u64 = size.small_bytes.iter().take(shards).sum();
-    let copies_min = if safety.hosts_to_tolerate > 0 { COPIES_IN_CLUSTER_MIN } else { 1 };
+    let is_mirror = safety.mirror.is_some();
+    let copies_min = if safety.hosts_to_tolerate > 0 || is_mirror { COPIES_IN_CLUSTER_MIN.min(disks) } else { 1 };
     let copies = (safety.disks_to_tolerate + 1).max(copies_min);
-    let voters = (2 * safety.disks_to_tolerate + 1).min(disks);
+    let voters = (2 * safety.disks_to_tolerate + 1 + u64::from(is_mirror)).min(disks);
     with_redundancy(size.bytes - small, safety).saturating_add(small * copies + size.versions * METADATA_BYTES * voters)
 }
 

@@ -96,6 +96,8 @@ spec:
                 "ONGGI_TLS_CERTIFICATE" "/tls/tls.crt"
                 "ONGGI_TLS_PRIVATE_KEY" "/tls/tls.key"
                 "ONGGI_CA" "/tls/ca.crt" }}
+            {{- /* However late the third pod is, the first two must not become a mirror. */}}
+            {{- if gt (int .Values.replicas) 2 }}{{ $_ := set $settings "ONGGI_CLUSTER_MIRROR_AFTER" "3650d" }}{{ end }}
             {{- $more := list }}
             {{- range $disk := untilStep 2 (int .Values.disks | add1 | int) 1 }}
             {{- $more = append $more (printf "/disks/%d/onggi" $disk) }}
