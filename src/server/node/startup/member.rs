@@ -61,7 +61,7 @@ pub async fn join_if_requested(
         };
         join::call_any_member(&config.cluster.join, &request, &RetryPolicy::default(), call_one).await
     };
-    let describe = |disk| describe(config, bound, disk);
+    let describe = |disk| NewNode { weight: first_weight(config, data_dir), ..describe(config, bound, disk) };
     let joined =
         join::join(data_dir, &Invited::from_token(&token), describe, call).await.context("join the cluster")?;
     let node = joined.node.0;
@@ -105,17 +105,19 @@ pub async fn add_disk(
         let admitted = membership.admit_disk(sibling.node, JoinRequest::from_bytes(&request)?).await?;
         Ok(admitted.to_bytes())
     };
-    // A metadata disk joins with weight 0 and gets its weight when it reports its kind, so that it never counts as a
-    // disk for volumes.
-    let weight =
-        if config.storage.kind_of(data_dir) == Some(DiskKind::Metadata) { 0 } else { config.cluster.weight.get() };
     let describe = |disk: DiskId| {
         host.note_kind(disk, devices::kind_of(config, data_dir));
-        NewNode { weight, ..describe(config, bound, disk) }
+        NewNode { weight: first_weight(config, data_dir), ..describe(config, bound, disk) }
     };
     let joined = join::join(data_dir, &invited, describe, call).await?;
     tracing::info!(node = joined.node.0, disk = %data_dir.display(), "a disk was added");
     Ok(joined.node)
+}
+
+/// Returns the weight with which a disk joins. A metadata disk joins with weight 0 and gets its weight when it reports
+/// its kind, so that it never counts as a disk for volumes.
+fn first_weight(config: &Config, data_dir: &Path) -> u32 {
+    if config.storage.kind_of(data_dir) == Some(DiskKind::Metadata) { 0 } else { config.cluster.weight.get() }
 }
 
 pub fn establish(data_dir: &Path, engine: &StorageEngine, master_key: &MasterKeys) -> Result<EstablishedIdentity> {
