@@ -5,6 +5,7 @@ use std::path::Path;
 use expect_test::{Expect, expect, expect_file};
 use onggi_metadata::membership::disk_kind::DiskKind;
 
+use super::storage::Compression;
 use super::{Config, Inputs, reference};
 
 /// Loads a configuration from the text of a file, `NAME=VALUE` variables and `path=value` flags.
@@ -72,6 +73,16 @@ fn a_tiebreaker_has_only_its_metadata_disk() {
     std::fs::write(member.path().join("drive.json"), "").unwrap();
     let metadata = format!("storage.metadata_dirs={}", member.path().display());
     assert_eq!(disks(&[metadata.as_str()]), [member.path()], "a restart needs no `join`");
+}
+
+#[test]
+fn compression_is_on_off_or_all() {
+    let parsed = |value: &str| {
+        load(&format!("[storage]\ncompression = {value}\n"), &[], &[]).map(|config| config.storage.compression)
+    };
+    assert_eq!(parsed("\"all\""), Ok(Compression::All));
+    assert_eq!(parsed("false"), Ok(Compression::Off));
+    assert!(parsed("\"zstd\"").unwrap_err().contains("expected `on`, `all` or `off`"));
 }
 
 #[test]

@@ -22,6 +22,7 @@ use ring::hmac;
 use crate::admin::key_pair;
 use crate::setup::{DEFAULT_CREDENTIAL, NewBucket, Setup, Webhook};
 use crate::start::Settings;
+use crate::takeover::config::COMPRESSION_BY_CONTENTS;
 
 const PARITY: &str = "MINIO_STORAGE_CLASS_STANDARD";
 const PARITY_MAX: usize = *Code::PARITY_SHARDS.end() as usize;
@@ -163,6 +164,7 @@ impl Environment {
             "MINIO_API_ROOT_ACCESS=off is not implemented: remove it, and give root a long random password"
         );
         self.parity(disks, settings)?;
+        self.compression(settings)?;
         let has_public_metrics = match self.take("MINIO_PROMETHEUS_AUTH_TYPE").as_deref() {
             None | Some("jwt") => false,
             Some("public") => true,
@@ -287,6 +289,26 @@ impl Environment {
                  of at most {failures} disks"
             ));
         }
+    }
+
+    /// Translates MinIO's compression. Unlike MinIO, Onggi compresses unless it is told not to.
+    fn compression(&mut self, settings: &mut Settings) -> Result<()> {
+        const ENABLE: &str = "MINIO_COMPRESSION_ENABLE";
+        const ALLOW_ENCRYPTION: &str = "MINIO_COMPRESSION_ALLOW_ENCRYPTION";
+        let is_enabled = self.switch(ENABLE)?;
+        let allows_encryption = self.switch(ALLOW_ENCRYPTION)? == Some(true);
+        match (is_enabled, allows_encryption) {
+            (Some(false), _) => settings.set(ENABLE, "storage.compression", "off"),
+            (Some(true), true) => settings.set(ALLOW_ENCRYPTION, "storage.compression", "all"),
+            (None, true) => self.warnings.push(format!("{ALLOW_ENCRYPTION} has no effect without {ENABLE}=on")),
+            (_, false) => {}
+        }
+        for name in ["MINIO_COMPRESSION_EXTENSIONS", "MINIO_COMPRESSION_MIME_TYPES"] {
+            if self.take(name).is_some() && is_enabled != Some(false) {
+                self.warnings.push(format!("{name} is ignored: {COMPRESSION_BY_CONTENTS}"));
+            }
+        }
+        Ok(())
     }
 
     fn webhooks(&mut self, settings: &mut Settings) -> Result<Vec<Webhook>> {

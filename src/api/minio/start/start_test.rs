@@ -188,6 +188,18 @@ fn minios_parity_counts_disks() {
 }
 
 #[test]
+fn encrypted_objects_are_compressed_only_if_minio_compressed_them() {
+    let enable = |value: &'static str| ("MINIO_COMPRESSION_ENABLE", value);
+    let allow = ("MINIO_COMPRESSION_ALLOW_ENCRYPTION", "on");
+    assert!(check(LOCAL, &[enable("off"), allow]).contains("storage.compression = off\n"));
+    assert!(check(LOCAL, &[enable("on"), allow]).contains("storage.compression = all\n"));
+    assert_eq!(check(LOCAL, &[enable("on")]), check(LOCAL, &[]));
+    let settings = check(LOCAL, &[allow, ("MINIO_COMPRESSION_EXTENSIONS", ".log")]);
+    assert!(!settings.contains("storage.compression"), "{settings}");
+    assert!(settings.contains("has no effect") && settings.contains("EXTENSIONS is ignored"), "{settings}");
+}
+
+#[test]
 fn secrets_of_other_services_stay_in_memory() {
     let certs = tempfile::tempdir().unwrap();
     std::fs::create_dir(certs.path().join("CAs")).unwrap();

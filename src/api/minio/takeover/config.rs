@@ -6,6 +6,9 @@ use std::path::PathBuf;
 use onggi_minio_data::{MinioData, Secrets};
 use serde_json::Value;
 
+/// Why MinIO's lists of extensions and media types have no effect.
+pub const COMPRESSION_BY_CONTENTS: &str = "Onggi compresses objects whose contents shrink, whatever their name or type";
+
 /// A target with one of these keys is in use, unless it is turned off.
 const ADDRESSES: [&str; 5] = ["endpoint", "endpoints", "url", "config_url", "server_addr"];
 const WEBHOOK: [&str; 4] = ["enable", "endpoint", "auth_token", "client_cert"];
@@ -65,6 +68,8 @@ impl Config {
             "region" => &["name"],
             "api" => &["cors_allow_origin", "root_access"],
             "notify_webhook" | "audit_webhook" if is_in_use => &WEBHOOK,
+            // MinIO stores `off` by default, so only `on` is the operator's choice.
+            "compression" if is_in_use => &["enable", "allow_encryption"],
             "identity_openid" if is_in_use => &OPENID,
             "identity_ldap" if is_in_use => &LDAP,
             // These settings protect something, so they are converted to variables that stop startup.
@@ -77,10 +82,17 @@ impl Config {
             let name = if target == "_" { subsystem.to_owned() } else { format!("{subsystem}:{target}") };
             self.ignored.push(format!("`{name}` of `mc admin config` is not taken over"));
         }
+        if subsystem == "compression" && is_in_use && has(&["extensions", "mime_types"]) {
+            self.ignored.push(format!(
+                "the extensions and types in `compression` of `mc admin config` are ignored: {COMPRESSION_BY_CONTENTS}"
+            ));
+        }
         for key in keys.iter().copied() {
             let text = if key == "enable" { "on".to_owned() } else { value(key) };
-            let is_default =
-                matches!((key, text.as_str()), (_, "") | ("cors_allow_origin", "*") | ("root_access", "on"));
+            let is_default = matches!(
+                (key, text.as_str()),
+                (_, "") | ("cors_allow_origin", "*") | ("root_access", "on") | ("allow_encryption", "off")
+            );
             if !is_default {
                 self.variables.push((format!("MINIO_{subsystem}_{key}").to_ascii_uppercase() + &suffix, text));
             }

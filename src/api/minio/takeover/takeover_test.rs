@@ -175,6 +175,23 @@ fn minios_settings_become_variables_or_are_named() {
 }
 
 #[test]
+fn minios_stored_compression_counts_only_if_it_is_on() {
+    let stored = |enable: &str| {
+        Config::from_json(&serde_json::json!({ "compression": { "_": [
+            { "key": "enable", "value": enable },
+            { "key": "allow_encryption", "value": "on" },
+            { "key": "extensions", "value": ".log" },
+        ] } }))
+    };
+    let off = stored("off");
+    assert!(off.variables.is_empty() && off.ignored.is_empty());
+    let on = stored("on");
+    let variables: Vec<String> = on.variables.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    assert_eq!(variables, ["MINIO_COMPRESSION_ENABLE=on", "MINIO_COMPRESSION_ALLOW_ENCRYPTION=on"]);
+    assert!(on.ignored[0].contains("whatever their name or type"), "{:?}", on.ignored);
+}
+
+#[test]
 fn small_versions_need_the_space_of_their_copies() {
     let mut safety = Safety { disks_to_tolerate: 2, ..Safety::default() };
     (safety.layout.data, safety.layout.width) = (2, 4);
