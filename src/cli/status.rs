@@ -38,6 +38,7 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
                 output::bytes(status.chunks.dead_bytes)
             ),
         ),
+        ("saved", saved(&status)),
         ("damaged", counted(status.chunks.damaged_chunks, "chunk", "chunks")),
         ("repair", repair(&status)),
         ("scrub", scrub::describe(&status.scrub)),
@@ -120,6 +121,11 @@ fn room(status: &Status) -> String {
         text.push_str(&format!("; {} of the free space cannot be used", output::bytes(safety.unusable_bytes)));
     }
     text
+}
+
+fn saved(status: &Status) -> String {
+    let bytes = output::bytes(status.compression_saved_bytes);
+    format!("{bytes} by compression in the whole cluster, before copies and parity")
 }
 
 fn safety(status: &Status) -> String {

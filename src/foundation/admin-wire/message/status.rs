@@ -37,6 +37,11 @@ pub struct Status {
     pub groups: Vec<Group>,
     /// The object data of all disks of the machine together.
     pub chunks: Chunks,
+    /// The bytes that compression saves in the whole cluster, before copies and parity. The figure is updated in the
+    /// background, and may lag behind.
+    #[serde(default)]
+    #[schema(required)]
+    pub compression_saved_bytes: u64,
     /// The disks of the machine.
     #[serde(default)]
     #[schema(required)]

@@ -48,7 +48,9 @@ impl Collector for EngineMetrics {
         // The safety describes the whole cluster and examines every volume, so all disks report one computation of it.
         let shared_safety = self.roster.serving().map(|node| node.cluster.safety());
         let safety = |node: &LocalNode| shared_safety.unwrap_or_else(|| node.cluster.safety());
-        let measured: Vec<_> = nodes.iter().map(|node| (label(node), measure(node, &safety(node)))).collect();
+        let saved_bytes = self.roster.serving().map_or(0, |node| node.cluster.compression_saved_bytes());
+        let measured: Vec<_> =
+            nodes.iter().map(|node| (label(node), measure(node, &safety(node), saved_bytes))).collect();
         let Some((_, (counters, gauges))) = measured.first() else { return Ok(()) };
         for (index, (name, help, _)) in counters.iter().enumerate() {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
@@ -68,7 +70,7 @@ impl Collector for EngineMetrics {
 }
 
 /// Returns a node's counters and gauges. Every node has the same metrics in the same order.
-fn measure(node: &LocalNode, safety: &Safety) -> (Vec<Value>, Vec<Value>) {
+fn measure(node: &LocalNode, safety: &Safety, compression_saved_bytes: u64) -> (Vec<Value>, Vec<Value>) {
     let engine = node.cluster.engine();
     let chunks = engine.chunk_store().status();
     let cluster = node.cluster.status();
@@ -196,6 +198,11 @@ fn measure(node: &LocalNode, safety: &Safety) -> (Vec<Value>, Vec<Value>) {
             "unusable_bytes",
             "Free space that cannot be used safely, because disks, machines or zones differ too much in size",
             safety.unusable_bytes,
+        ),
+        (
+            "compression_saved_bytes",
+            "Bytes that compression saves in the whole cluster, before copies and parity",
+            compression_saved_bytes,
         ),
         ("sweep_waiting_blobs", "Unreferenced blobs in their grace period", cluster.sweep.waiting),
         ("receiving_blobs", "Bodies that other disks are writing to this one", replication.receiving_blobs),

@@ -316,6 +316,7 @@ impl System for HostSystem {
                 dead_bytes: sum(|chunks| chunks.dead_bytes),
                 damaged_chunks: sum(|chunks| chunks.damaged_chunks),
             },
+            compression_saved_bytes: self.roster.serving().map_or(0, |node| node.cluster.compression_saved_bytes()),
             repair: repair(&clusters),
             scrub: self.scrub(),
             sweep: sweep(&clusters),

@@ -64,6 +64,7 @@
             <span><b>{bytes(room)}</b> {t('overview_room')}</span>
           </p>
           {#if stored !== undefined}<Meter role="meter" label={t('overview_space')} part={stored} whole={stored + room} bad={room < stored / 9} />{/if}
+          {#if status.compression_saved_bytes > 0}<p class="note">{t('overview_saved', { size: bytes(status.compression_saved_bytes) })}</p>{/if}
         </div>
       </Card>
       <Alarms {cluster} {status} {hosts} isOutdated={!!health.error} />

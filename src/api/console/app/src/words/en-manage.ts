@@ -371,6 +371,7 @@ export const manage = {
   overview_up: 'Machines up: {machines} · disks working: {disks}',
   overview_space: 'Space',
   overview_stored: 'stored',
+  overview_saved: 'Compression saves {size}, before copies and parity.',
   overview_room: 'free for users',
   overview_growth: 'Growth',
   overview_largest: 'Largest buckets',

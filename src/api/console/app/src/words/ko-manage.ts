@@ -365,6 +365,7 @@ export const manage = {
   overview_up: '가동 중인 장비 {machines} · 정상 디스크 {disks}',
   overview_space: '공간',
   overview_stored: '저장됨',
+  overview_saved: '압축으로 절약한 공간: {size}(사본과 패리티 제외)',
   overview_room: '더 저장 가능',
   overview_growth: '증가 추이',
   overview_largest: '가장 큰 버킷',
