@@ -124,7 +124,8 @@ pub struct Safety {
 pub struct MirrorState {
     /// Whether a third machine votes, so that either machine may fail. Otherwise reads and writes need both machines.
     pub has_tiebreaker: bool,
-    /// Whether either machine alone has every acknowledged write.
+    /// Whether either machine alone has every acknowledged write. With a tiebreaker, the newest metadata may be on the
+    /// tiebreaker instead.
     pub is_complete: bool,
 }
 
