@@ -2,14 +2,15 @@
 //! current placement. The caller says which nodes are up, and the mover takes each group from its voters to its target.
 //!
 //! Invariants: the result is pure, and does not depend on the order of the arguments. No host gets more replicas of a
-//! group than `voters` allows, unless there are fewer than three hosts (`disks`). A group never gets fewer replicas than
-//! it has, whatever fails. Replicas stay in place unless a rule needs them elsewhere. Planning again after a plan was
-//! carried out changes nothing.
+//! group than `voters` allows, unless there are fewer than three hosts (`disks`, `mirror`). Outside a mirror, a group
+//! never gets fewer replicas than it has, whatever fails. Replicas stay in place unless a rule needs them elsewhere.
+//! Planning again after a plan was carried out changes nothing.
 
 mod balance;
 mod disks;
 mod layout;
 mod leaders;
+mod mirror;
 mod spread;
 mod topology;
 mod voters;
@@ -26,6 +27,7 @@ use crate::placement::planner::topology::Topology;
 use crate::placement::planner::voters::{Replication, capacity};
 
 pub use disks::{member_hosts, on_disks};
+pub use mirror::{Mirror, keeps_three_hosts};
 pub use topology::tie_breaker;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -93,6 +95,7 @@ pub fn targets(
             node.role.tier = if node.role.is_metadata_only { Tier::Full } else { Tier::Usual };
         }
     }
+    mirror::spare_tiebreaker(placement, &mut nodes);
     let for_tolerance = Replication::for_tolerance(placement, &nodes);
     let for_system = for_tolerance.for_system_group(&nodes);
     let for_owners = if has_groups_with_bytes { Replication::by_hosts(placement) } else { for_tolerance };
@@ -100,10 +103,12 @@ pub fn targets(
     for groups in classes(placement, groups) {
         let without_bytes: Vec<GroupView> =
             groups.iter().filter(|view| in_volumes.contains(&view.group)).cloned().collect();
+        let mirrored = mirror::targets(&nodes, &groups, placement, &in_volumes);
         let (system, owners): (Vec<_>, Vec<_>) = groups.into_iter().partition(|view| view.group == GroupId::SYSTEM);
         targets.extend(plan_with(&nodes, &system, for_system).targets);
         targets.extend(plan_with(&nodes, &owners, for_owners).targets);
         targets.extend(on_disks(&nodes, &without_bytes, for_tolerance.voters));
+        targets.extend(mirrored);
     }
     targets
 }
@@ -149,7 +154,7 @@ fn plan_with(nodes: &[NodeView], groups: &[GroupView], replication: Replication)
     }
     // With two hosts for three replicas, a group has one replica (see `Replication::most_voters`) and stays on its host.
     // If groups were spread over both hosts, each failure would stop half of the store, and the third host would move
-    // everything again. So the second host waits for the third.
+    // everything again. So the second host waits for the third, or for the record of a mirror.
     let waits_for_hosts = size == 1 && replication.voters >= 3;
     if waits_for_hosts {
         targets.extend(place(&topology, &known, &to_balance))
@@ -179,7 +184,9 @@ pub fn leaders(nodes: &[NodeView], groups: &[GroupView]) -> BTreeMap<GroupId, No
 /// Like `leaders`, for each of the `classes` of all groups.
 pub fn leaders_in(placement: &Placement, nodes: &[NodeView]) -> BTreeMap<GroupId, NodeId> {
     let groups = placement.groups.values().map(GroupView::from_record).collect();
-    classes(placement, groups).iter().flat_map(|class| leaders(nodes, class)).collect()
+    let mut nodes = nodes.to_vec();
+    mirror::spare_tiebreaker(placement, &mut nodes);
+    classes(placement, groups).iter().flat_map(|class| leaders(&nodes, class)).collect()
 }
 
 /// Divides groups into sets that are balanced separately. Plans balance the numbers of groups, so otherwise idle groups

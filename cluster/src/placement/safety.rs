@@ -15,8 +15,9 @@ use crate::data::{Condition, DiskSpace, Incoming, ReplicaMap, ReplicaSet, choose
 use crate::id::{GroupId, HostId, NodeId, VolumeId};
 use crate::metadata::membership::groups::majority;
 use crate::metadata::membership::{HOSTS_MIN, NodeRecord, NodeState};
+use crate::metadata::volume::tolerance::FailureTolerance;
 use crate::metadata::volume::{VolumeRecord, domains_missing};
-use crate::placement::planner::NodeView;
+use crate::placement::planner::{Mirror, NodeView, keeps_three_hosts};
 use crate::placement::safety::failures::{DomainKind, HealthyNodes, holders_to_read};
 use crate::placement::volumes::{Capacity, DiskView, VolumeGoal};
 use crate::placement::{takes_new_blobs, tolerance, volumes};
@@ -36,8 +37,7 @@ pub struct Safety {
     pub disks_to_tolerate: u64,
     pub hosts_to_tolerate: u64,
     pub zones_to_tolerate: u64,
-    /// How many failures the cluster is meant to tolerate: of hosts if there are at least three, and otherwise of
-    /// disks.
+    /// How many failures the cluster is meant to tolerate: of hosts if at least three vote, and otherwise of disks.
     pub failures_to_tolerate: u64,
     /// Fewer disks may fail than the aim says, but only because directories share a device, or because a single disk
     /// stores objects. No repair changes that.
@@ -46,7 +46,7 @@ pub struct Safety {
     pub unmet_tolerance: Option<u64>,
     /// Why the cluster does not aim to survive the loss of a zone, although it has several.
     pub zone_obstacle: Option<ZoneObstacle>,
-    /// There are two hosts, of which one stores nothing.
+    /// There are two hosts, of which one stores nothing, because they are not a mirror.
     pub has_idle_host: bool,
     /// The state of the mirror, if the cluster is one (docs/internals/two-machines.md).
     pub mirror: Option<MirrorSafety>,
@@ -80,7 +80,8 @@ pub struct Safety {
 pub struct MirrorSafety {
     /// A third host votes, so that either data host may fail without the operator.
     pub has_tiebreaker: bool,
-    /// Either data host alone has every acknowledged write, both its metadata and its data.
+    /// Either data host alone has every acknowledged write, both its metadata and its data. With a tiebreaker,
+    /// the newest metadata may be on the tiebreaker instead.
     pub is_complete: bool,
 }
 
@@ -153,30 +154,39 @@ impl Safety {
             volume.holders.iter().filter(|node| is_up(**node)).count() < holders_to_read(volume)
         };
         let volumes_unavailable = placement.volumes.values().filter(is_unavailable).count() as u64;
-        let aim = placement.tolerance();
+        let (nodes, _) = nodes_and_home(placement);
+        let mirror = Mirror::find(placement, &nodes);
+        let aim = reachable_aim(placement, &nodes, mirror);
+        let may_fail = |kind: DomainKind| healthy.may_fail(kind, &open, mirror);
+        let zones_may_fail = may_fail(DomainKind::Zone);
+        let could_aim_for_zones = mirror.is_none() || aim.hosts > 0 && zones_may_fail == 0;
+        let member_hosts = members().map(|record| record.host).collect::<BTreeSet<_>>().len();
         let has_several_disks = members().count() > 1;
-        let disks_may_fail = healthy.may_fail(DomainKind::Disk, &open);
+        let disks_may_fail = may_fail(DomainKind::Disk);
         let disks_to_tolerate = if has_several_disks { u64::from(aim.disks) } else { 0 };
         let is_met_by_directories = || {
             healthy.share_a_device(placement.nodes.keys().copied())
-                && healthy.may_fail(DomainKind::Directory, &open) >= disks_to_tolerate
+                && may_fail(DomainKind::Directory) >= disks_to_tolerate
         };
         Self {
             disks_may_fail,
-            hosts_may_fail: healthy.may_fail(DomainKind::Host, &open),
-            zones_may_fail: healthy.may_fail(DomainKind::Zone, &open),
+            hosts_may_fail: may_fail(DomainKind::Host),
+            zones_may_fail,
             disks_to_tolerate,
             hosts_to_tolerate: aim.hosts.into(),
             zones_to_tolerate: aim.zones.into(),
             failures_to_tolerate: if has_several_disks { aim.failures().into() } else { 0 },
             has_too_few_devices: disks_may_fail < disks_to_tolerate
-                && (has_one_domain(placement) || is_met_by_directories()),
-            unmet_tolerance: unmet_tolerance(placement, options),
-            zone_obstacle: zone_obstacle(placement),
-            has_idle_host: members().map(|record| record.host).collect::<BTreeSet<_>>().len() == HOSTS_MIN - 1,
-            mirror: None,
-            fast_disks_missing: fast_disks_missing(placement, is_up),
-            hard_disks_missing: hard_disks_missing(placement, options.tolerance),
+                && (mirror.is_none() && has_one_domain(placement) || is_met_by_directories()),
+            unmet_tolerance: unmet_tolerance(aim, options),
+            zone_obstacle: if could_aim_for_zones { zone_obstacle(placement) } else { None },
+            has_idle_host: member_hosts == HOSTS_MIN - 1 && mirror.is_none(),
+            mirror: mirror.map(|mirror| MirrorSafety {
+                has_tiebreaker: mirror.has_tiebreaker,
+                is_complete: healthy.is_complete(mirror),
+            }),
+            fast_disks_missing: fast_disks_missing(placement, mirror, is_up),
+            hard_disks_missing: if mirror.is_some() { 0 } else { hard_disks_missing(placement, options.tolerance) },
             volumes_moving: placement.volumes.values().filter(|volume| !volume.is_settled()).count() as u64,
             bytes_moving: to_fetch.iter().sum(),
             seconds_left: to_fetch
@@ -194,13 +204,23 @@ impl Safety {
     }
 }
 
-fn unmet_tolerance(placement: &Placement, options: SafetyOptions) -> Option<u64> {
+/// Returns the recorded tolerance, without the losses that the groups cannot survive on two hosts. No repair would
+/// reach such an aim.
+fn reachable_aim(placement: &Placement, nodes: &[NodeView], mirror: Option<Mirror>) -> FailureTolerance {
+    let recorded = placement.tolerance();
+    if placement.domain_tolerance.is_none() || keeps_three_hosts(nodes) {
+        return recorded;
+    }
+    let disks_max = mirror.map_or(usize::MAX, |mirror| mirror.disk_failures_max(nodes));
+    FailureTolerance { disks: disks_max.min(recorded.disks.into()) as u16, hosts: 0, zones: 0 }
+}
+
+fn unmet_tolerance(aim: FailureTolerance, options: SafetyOptions) -> Option<u64> {
     let wanted: u16 = match options.tolerance {
         Tolerance::Auto | Tolerance::One => return None,
         Tolerance::Two => 2,
         Tolerance::Three => 3,
     };
-    let aim = placement.tolerance();
     // A code like MinIO's `EC:3` counts disks, however many hosts there are.
     let tolerated = if matches!(options.code, Code::Parity(_)) { aim.disks } else { aim.failures() };
     (tolerated < wanted).then_some(wanted.into())
@@ -254,13 +274,21 @@ fn hard_disks_missing(placement: &Placement, setting: Tolerance) -> u64 {
     home.map_or(0, |home| tolerance::hard_disks_missing(&nodes, home) as u64)
 }
 
-fn fast_disks_missing(placement: &Placement, is_up: impl Fn(NodeId) -> bool) -> u64 {
-    if placement.roles.is_empty() {
+fn fast_disks_missing(placement: &Placement, mirror: Option<Mirror>, is_up: impl Fn(NodeId) -> bool) -> u64 {
+    // The disk of a tiebreaker is a metadata disk for another reason than speed.
+    let is_on_tiebreaker = |node: &NodeId| {
+        mirror.zip(placement.nodes.get(node)).is_some_and(|(mirror, record)| mirror.is_tiebreaker(record.host))
+    };
+    if placement.roles.keys().all(is_on_tiebreaker) {
         return 0;
     }
     let owner_groups = placement.groups.values().filter(|record| record.group != GroupId::SYSTEM);
     let voters = owner_groups.map(|record| record.target.len()).max().unwrap_or(1);
-    let voters_per_host = placement.tolerance().limits(voters.saturating_sub(majority(voters))).per_host.max(1);
+    let voters_per_host = if mirror.is_some_and(|mirror| !mirror.has_tiebreaker) {
+        voters.div_ceil(2)
+    } else {
+        placement.tolerance().limits(voters.saturating_sub(majority(voters))).per_host.max(1)
+    };
     let mut by_host: BTreeMap<HostId, usize> = BTreeMap::new();
     for record in placement.fast_nodes().filter(|node| is_up(*node)).filter_map(|node| placement.nodes.get(&node)) {
         *by_host.entry(record.host).or_default() += 1;

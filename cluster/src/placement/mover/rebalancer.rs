@@ -5,7 +5,7 @@
 //! Invariant: two rebalancers at once do no harm, because a target is only accepted if the record that it was made from
 //! has not changed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::blocking;
 use crate::client::placement::Placement;
 use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::Hosts;
-use crate::id::{GroupId, NodeId};
+use crate::id::{GroupId, HostId, NodeId};
 use crate::metadata::command::Change;
 use crate::metadata::membership::{GroupRecord, NodeRecord};
 use crate::metadata::outcome::{Outcome, Refusal};
@@ -24,7 +24,7 @@ use crate::metadata::system_change::SystemChange;
 use crate::placement::NodeComponents;
 use crate::placement::mover::gone_nodes::{self, GoneNodes};
 use crate::placement::mover::volume_rebalancer::VolumeRebalancer;
-use crate::placement::planner::{self, GroupView, NodeView};
+use crate::placement::planner::{self, GroupView, Mirror, NodeState, NodeView};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -60,6 +60,8 @@ pub struct Rebalancer {
     gone_nodes: GoneNodes,
     /// Since when each node that is down has been down.
     down_since: BTreeMap<NodeId, Instant>,
+    /// When each host of a mirror was last seen with all of its disks down.
+    host_down_at: BTreeMap<HostId, Instant>,
     /// The last plan and its input, so that the same plan is not made twice.
     planned: Option<Planned>,
     is_suspended: Arc<AtomicBool>,
@@ -84,6 +86,7 @@ impl Rebalancer {
             gone_after,
             gone_nodes,
             down_since: BTreeMap::new(),
+            host_down_at: BTreeMap::new(),
             planned: None,
             is_suspended,
             next_suspension_warning: None,
@@ -125,6 +128,7 @@ impl Rebalancer {
         let is_away = |since: &Instant| since.elapsed() >= AWAY_AFTER;
         let away = self.down_since.iter().filter(|(_, since)| is_away(since)).map(|(node, _)| *node).collect();
         self.volumes.rebalance(placement, &nodes, &away).await?;
+        let nodes = self.with_reachable_hosts(placement, nodes);
         let targets = self.plan(placement, nodes, groups).await?;
 
         let moving = placement.groups.values().filter(|record| !record.is_settled()).count();
@@ -146,6 +150,28 @@ impl Rebalancer {
             self.set_target(record, target.clone()).await?;
         }
         Ok(())
+    }
+
+    /// In a mirror without a tiebreaker, a host counts as up only while it answers. Otherwise groups that the survivor
+    /// has taken over would wait for the other host with a single voter. No vote is lost by this, because the planner
+    /// never takes one from a host that is down.
+    fn with_reachable_hosts(&mut self, placement: &Placement, mut nodes: Vec<NodeView>) -> Vec<NodeView> {
+        if Mirror::find(placement, &nodes).is_none_or(|mirror| mirror.has_tiebreaker) {
+            return nodes;
+        }
+        let members = nodes.iter().filter(|view| view.state != NodeState::Removed);
+        let answering = members.filter(|view| !self.down_since.contains_key(&view.node));
+        let reachable: BTreeSet<HostId> = answering.map(|view| view.host).collect();
+        for view in &mut nodes {
+            if !reachable.contains(&view.host) {
+                view.up = false;
+                self.host_down_at.insert(view.host, Instant::now());
+            } else if self.host_down_at.get(&view.host).is_some_and(|at| at.elapsed() < DISK_GONE_AFTER) {
+                // The disks of a host return one by one, and those that are late must not cost the groups voters.
+                view.up |= !self.hosts.has_failed(view.node);
+            }
+        }
+        nodes
     }
 
     async fn plan(

@@ -107,9 +107,13 @@ pub fn next_step(record: &GroupRecord, observed: &ObservedMembers) -> Step {
 
 /// Returns whether some of the voters have taken over the group. On the way to a target, the voters never get fewer. If
 /// they did, some were lost, and an operator declared them lost (docs/internals/consensus.md).
+///
+/// A takeover during a move may leave a single voter that is not yet among the recorded voters.
 fn was_taken_over(record: &GroupRecord, target: &BTreeSet<NodeId>, observed: &ObservedMembers) -> bool {
     let voters: BTreeSet<NodeId> = record.voters.iter().copied().collect();
-    observed.voters.len() < voters.len() && observed.voters.is_subset(&voters) && observed.voters != *target
+    let are_fewer = observed.voters.len() < voters.len() && observed.voters.is_subset(&voters);
+    let is_new_and_alone = observed.voters.len() == 1 && observed.voters != voters;
+    (are_fewer || is_new_and_alone) && observed.voters != *target
 }
 
 fn has_caught_up(observed: &ObservedMembers, node: NodeId) -> bool {
@@ -217,6 +221,10 @@ mod tests {
             });
             assert_eq!(next_step(&record(&[1, 2, 3], target), &observed(&[2])), taken, "{target:?}");
         }
+        // The move had reached its target, but that was not recorded yet.
+        for voters in [&[1][..], &[1, 3, 4]] {
+            assert_eq!(next_step(&record(voters, &[1, 2, 3, 4]), &observed(&[2])), Step::Record(record(&[2], &[2])));
+        }
         // A group that is meant to shrink is not affected.
         let steps = next_step(&record(&[1, 2, 3], &[2]), &observed(&[2]));
         assert_eq!(steps, Step::Record(record(&[2], &[2])));
@@ -258,6 +266,23 @@ mod tests {
                     let left = voters.iter().filter(|node| node.0 / 10 != host).count();
                     assert!(left >= majority(voters.len()), "{from:?} → {to:?} by way of {voters:?}");
                 }
+            }
+        }
+    }
+
+    /// Host 1 has the nodes 10 to 19, and host 2 those from 20 on.
+    #[test]
+    fn no_step_between_mirrored_placements_lets_one_host_commit_alone() {
+        let sets: [&[u64]; 5] = [&[10, 20], &[11, 21], &[10, 11, 20, 21], &[12, 13, 22, 23], &[10, 12, 13, 21, 22, 23]];
+        for from in sets {
+            for to in sets {
+                let mut observed = carry(record(from, from), from[0], &[]).2;
+                observed.learners = &nodes(to) - &nodes(from);
+                let caught_up = LearnerProgress { entries_behind: Some(0), has_bytes: true };
+                observed.progress = nodes(to).into_iter().map(|node| (node, caught_up)).collect();
+                let Step::ChangeVoters(voters) = next_step(&record(from, to), &observed) else { continue };
+                let on_first_host = voters.iter().filter(|node| node.0 < 20).count();
+                assert_eq!(2 * on_first_host, voters.len(), "{from:?} → {to:?} by way of {voters:?}");
             }
         }
     }

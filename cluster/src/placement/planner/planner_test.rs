@@ -5,6 +5,7 @@ mod disks;
 mod domains;
 mod kinds;
 mod minimum;
+mod mirror;
 mod scale;
 mod steps;
 

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::client::placement::Placement;
 use crate::data::{Condition, DiskSpace, FailureDomains, ReplicaSet};
-use crate::id::{HostId, NodeId};
+use crate::id::{GroupId, HostId, NodeId};
 use crate::metadata::membership::GroupRecord;
 use crate::metadata::membership::groups::majority;
 use crate::metadata::volume::VolumeRecord;
+use crate::placement::planner::Mirror;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DomainKind {
@@ -73,7 +74,7 @@ impl<'a> HealthyNodes<'a> {
 
     /// Returns how many failure domains may fail, which is the minimum over all volumes and groups. `open` are the
     /// volumes that take new blobs.
-    pub(super) fn may_fail(&self, kind: DomainKind, open: &[&VolumeRecord]) -> u64 {
+    pub(super) fn may_fail(&self, kind: DomainKind, open: &[&VolumeRecord], mirror: Option<Mirror>) -> u64 {
         let volumes = self.placement.volumes.values().map(|volume| self.volume_tolerance(volume, kind));
         let new_blobs = open.iter().map(|volume| self.new_blob_tolerance(volume, kind));
         let groups = self.placement.groups.values().map(|group| self.group_tolerance(group, kind));
@@ -81,9 +82,10 @@ impl<'a> HealthyNodes<'a> {
         let lower = |least: u64, figure: u64| (figure > 0).then_some(least.min(figure));
         let readable = groups.chain(volumes).chain(new_blobs).try_fold(u64::MAX, lower);
         let readable = readable.filter(|figure| *figure < u64::MAX).unwrap_or(0);
-        // The planner replaces the volumes of a failed disk within seconds. After the loss of a host or a zone, it may
-        // be suspended or find no place, so the volumes that exist must do.
-        if matches!(kind, DomainKind::Directory | DomainKind::Disk) || self.placement.volumes.is_empty() {
+        // The planner replaces the volumes of a failed disk within seconds, and those of one host of a mirror too. After
+        // any other loss of a host or a zone, it may be suspended or find no place, so the volumes that exist must do.
+        let are_replaced = matches!(kind, DomainKind::Directory | DomainKind::Disk) || mirror.is_some();
+        if are_replaced || self.placement.volumes.is_empty() {
             return readable;
         }
         // Blobs of every size can go to a replicated volume, and small blobs can go to no other.
@@ -95,6 +97,29 @@ impl<'a> HealthyNodes<'a> {
             })
             .collect();
         (1..=readable).take_while(|failures| !can_break_all(&quorums, &mut Vec::new(), *failures)).count() as u64
+    }
+
+    /// Returns whether each data host of the mirror has every acknowledged write. With a tiebreaker, a host may need the
+    /// tiebreaker's log for the last entries.
+    pub(super) fn is_complete(&self, mirror: Mirror) -> bool {
+        let is_volume_mirrored = |volume: &VolumeRecord| {
+            volume.holders.iter().all(|node| mirror.hosts.contains(&self.host_of(*node)))
+                && self.volume_tolerance(volume, DomainKind::Host) > 0
+        };
+        // A host has every committed entry if every majority includes one of its working voters.
+        let is_in_every_majority = |host: HostId, group: GroupId, voters: &[NodeId]| {
+            let working = self.filter_nodes(voters, |condition| !condition.failed_groups.contains(&group));
+            let hosts = working.into_iter().map(|node| self.host_of(node));
+            let counted = hosts.filter(|other| *other == host || mirror.is_tiebreaker(*other)).count();
+            counted + majority(voters.len()) > voters.len()
+        };
+        let is_group_mirrored = |group: &GroupRecord| {
+            let is_on_both =
+                |voters: &[NodeId]| mirror.hosts.iter().all(|host| is_in_every_majority(*host, group.group, voters));
+            // After a move was abandoned, the record does not say who votes.
+            group.former_targets.is_empty() && is_on_both(&group.voters) && is_on_both(&group.target)
+        };
+        self.placement.groups.values().all(is_group_mirrored) && self.placement.volumes.values().all(is_volume_mirrored)
     }
 
     fn host_of(&self, node: NodeId) -> HostId {

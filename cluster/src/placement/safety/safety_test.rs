@@ -324,3 +324,65 @@ fn a_write_that_waits_for_two_directories_of_one_device_does_not_survive_it() {
     };
     assert_eq!([disks_may_fail(1), disks_may_fail(2)], [1, 0]);
 }
+
+/// Returns two machines with `disks` disks each and one group. A tiebreaker has the disk after theirs.
+fn mirror(disks: u64, has_tiebreaker: bool, voters: &[u64], volumes: &[(u16, &[u64])]) -> Placement {
+    let hosts = [(disks, ""), (disks, ""), (has_tiebreaker.into(), "")];
+    let mut placement = machines(&hosts, [if disks > 2 { 2 } else { 1 }, 1, 0], voters);
+    if has_tiebreaker {
+        placement.roles.insert(NodeId(2 * disks + 1), DiskRole { tier: Tier::Fast, is_metadata_only: true });
+    }
+    volumes.iter().for_each(|(data_shards, holders)| add_volume(&mut placement, *data_shards, holders));
+    placement
+}
+
+fn is_complete(safety: Safety) -> bool {
+    safety.mirror.expect("is a mirror").is_complete
+}
+
+#[test]
+fn a_mirror_without_a_tiebreaker_aims_only_for_what_its_voters_survive() {
+    for (placement, disks) in [
+        (mirror(1, false, &[1, 2], &[(0, &[1, 2])]), 0),
+        (mirror(2, false, &[1, 2, 3, 4], &[(0, &[1, 2, 3]), (2, &[1, 2, 3, 4])]), 1),
+        (mirror(3, false, &[1, 2, 3, 4, 5, 6], &[(0, &[1, 4, 5]), (2, &[1, 2, 4, 5])]), 2),
+    ] {
+        let safety = without(&placement, &[]);
+        assert_eq!(figures(safety), [disks, 0, 0]);
+        assert_eq!(
+            [safety.disks_to_tolerate, safety.failures_to_tolerate, safety.hosts_to_tolerate],
+            [disks, disks, 0]
+        );
+        assert_eq!(safety.mirror, Some(MirrorSafety { has_tiebreaker: false, is_complete: true }));
+        assert!(!safety.has_idle_host && !safety.has_too_few_devices);
+    }
+}
+
+#[test]
+fn with_a_tiebreaker_a_machine_may_fail_even_if_each_has_one_disk() {
+    let placement = mirror(1, true, &[1, 2, 3], &[(0, &[1, 2])]);
+    let safety = without(&placement, &[]);
+    assert_eq!((figures(safety), safety.hosts_to_tolerate, safety.fast_disks_missing), ([1, 1, 0], 1, 0));
+    assert_eq!(safety.mirror, Some(MirrorSafety { has_tiebreaker: true, is_complete: true }));
+    for down in 1..=3 {
+        let safety = without(&placement, &[down]);
+        assert_eq!((safety.hosts_may_fail, is_complete(safety)), (0, false));
+    }
+}
+
+#[test]
+fn a_mirror_is_incomplete_while_either_machine_may_lack_a_write() {
+    let with = |voters: &[u64], volume: (u16, &[u64]), down: &[u64]| {
+        is_complete(without(&mirror(2, false, voters, &[volume]), down))
+    };
+    assert!(with(&[2, 3], (0, &[2, 3]), &[1]));
+    assert!(!with(&[1, 2], (0, &[2, 3]), &[]), "the group is on one machine");
+    assert!(!with(&[1, 2, 3], (0, &[2, 3]), &[]), "one machine has a majority");
+    assert!(!with(&[1, 2, 3, 4], (0, &[2, 3]), &[1]), "only the lost disk may have had the last entries");
+    assert!(!with(&[2, 3], (0, &[1, 2]), &[]), "the volume is on one machine");
+    assert!(!with(&[2, 3], (2, &[1, 2, 3]), &[]), "one shard is too few");
+
+    let placement = mirror(2, false, &[1, 2, 3, 4], &[(0, &[1, 2, 3])]);
+    let outdated = |node: NodeId| Some(Condition { is_complete: node.0 != 3, ..Condition::default() });
+    assert!(!is_complete(Safety::compute(&placement, OPTIONS, outdated, |_| None)));
+}

@@ -18,13 +18,13 @@ use crate::placement::planner::spread::Spread;
 use crate::placement::planner::topology::Topology;
 use crate::placement::planner::{GroupView, NodeState, NodeView, leaders_in, targets};
 
-const ONE_OF_EACH: FailureTolerance = FailureTolerance { disks: 1, hosts: 1, zones: 0 };
-const TWO_DISKS: FailureTolerance = FailureTolerance { disks: 2, hosts: 1, zones: 0 };
+pub const ONE_OF_EACH: FailureTolerance = FailureTolerance { disks: 1, hosts: 1, zones: 0 };
+pub const TWO_DISKS: FailureTolerance = FailureTolerance { disks: 2, hosts: 1, zones: 0 };
 
-struct TestCluster {
+pub struct TestCluster {
     /// Node N is at index N - 1.
-    nodes: Vec<NodeView>,
-    placement: Placement,
+    pub nodes: Vec<NodeView>,
+    pub placement: Placement,
 }
 
 impl TestCluster {
@@ -41,7 +41,7 @@ impl TestCluster {
     }
 
     /// Returns a settled cluster whose hosts have these numbers of disks.
-    fn with_disks(hosts: &[usize], tolerance: FailureTolerance) -> Self {
+    pub fn with_disks(hosts: &[usize], tolerance: FailureTolerance) -> Self {
         let hosts: Vec<(usize, Vec<u32>)> = hosts.iter().map(|disks| (0, vec![100; *disks])).collect();
         let mut cluster = Self::new(begin(&hosts), 12, tolerance);
         cluster.settle();
@@ -57,7 +57,7 @@ impl TestCluster {
     }
 
     /// Carries out a plan, and checks that it is deterministic and final. Returns the copies of the owners' groups.
-    fn settle(&mut self) -> u64 {
+    pub fn settle(&mut self) -> u64 {
         let planned = targets(self.nodes.clone(), self.groups(), &self.placement);
         let reversed = self.nodes.iter().rev().cloned().collect();
         assert_eq!(targets(reversed, self.groups().into_iter().rev().collect(), &self.placement), planned);
@@ -87,13 +87,13 @@ impl TestCluster {
     }
 
     /// Returns the different shapes of all groups, including the system group.
-    fn shapes(&self) -> Vec<String> {
+    pub fn shapes(&self) -> Vec<String> {
         let shapes: BTreeSet<String> = self.placement.groups.keys().map(|group| self.shape(*group)).collect();
         shapes.into_iter().collect()
     }
 
     /// Returns how many groups of owners each node has.
-    fn counts(&self) -> Vec<usize> {
+    pub fn counts(&self) -> Vec<usize> {
         let groups = self.owner_groups();
         self.nodes.iter().map(|view| groups.iter().filter(|group| group.voters.contains(&view.node)).count()).collect()
     }
@@ -211,7 +211,10 @@ fn the_system_group_has_five_voters_on_five_hosts_and_lets_one_of_them_go() {
         assert_eq!(system_without(5, |_| ()), (5, true));
         assert_eq!(system_without(5, |view| view.state = NodeState::Draining), (3, false));
         assert_eq!(system_without(5, |view| view.up = false), (3, false));
-        assert_eq!(system_without(3, |view| view.state = NodeState::Draining), (3, true), "none can be spared");
+        assert_eq!(system_without(3, |view| view.weight = 0), (3, true), "none can be spared");
+        // Only from format level 4 on can the two hosts that stay be a mirror.
+        let of_two_hosts = if domain_tolerance.is_some() { (2 * disks, false) } else { (3, true) };
+        assert_eq!(system_without(3, |view| view.state = NodeState::Draining), of_two_hosts);
     }
 }
 
