@@ -17,7 +17,7 @@ use crate::metadata::volume::{Holds, VolumeRecord};
 use crate::placement::planner::{self, GroupView, NodeView};
 use crate::placement::safety::active_nodes;
 use crate::placement::safety::failures::HealthyNodes;
-use crate::placement::tolerance::{domain_tolerance, failures_to_keep};
+use crate::placement::tolerance::{MIRROR_HOSTS, domain_tolerance, failures_to_keep, volume_hosts};
 use crate::placement::volumes::{self, DiskView, VolumeGoal, VolumeStep};
 use crate::placement::{Safety, SafetyOptions};
 
@@ -133,7 +133,10 @@ impl Model {
         placement.disk_kinds = disk_kinds;
         let views = node_views(&placement, &[]);
         let mut kept = placement.tolerance();
-        if planner::member_hosts(&views) < HOSTS_MIN {
+        if volume_hosts(&views).len() == MIRROR_HOSTS {
+            // The forecast is for the time after `cluster.mirror_after`.
+            kept.hosts = 1;
+        } else if planner::member_hosts(&views) < HOSTS_MIN {
             kept.disks = failures_to_keep(kept.disks.into(), &views, placement.fast_nodes().count()) as u16;
         }
         let tolerance = domain_tolerance(options.tolerance, kept, options.code, &views, home);

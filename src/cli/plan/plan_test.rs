@@ -56,6 +56,9 @@ fn the_table_in_the_manual_is_up_to_date() {
         ("6 disks", "--disks 6x8TB"),
         ("8 disks", "--disks 8x8TB"),
         ("12 disks", "--disks 12x8TB"),
+        ("2 machines with 1 disk each", "--machines 2 --disks 1x8TB"),
+        ("2 machines with 2 disks each", "--machines 2 --disks 2x8TB"),
+        ("2 machines with 4 disks each", "--machines 2 --disks 4x8TB"),
         ("2 machines with 1 disk each, and a tiebreaker", "--machine 1x8TB,1x8TB,1x1TB@metadata"),
         ("2 machines with 4 disks each, and a tiebreaker", "--machine 4x8TB,4x8TB,1x1TB@metadata"),
         ("3 machines with 1 disk each", "--machines 3 --disks 1x8TB"),
@@ -71,7 +74,10 @@ fn the_table_in_the_manual_is_up_to_date() {
     let mut table = format!("{HEAD}| --- | --- | --- | --- | --- |\n");
     for (setup, options) in setups {
         let report = plan(options);
-        let losses = report.survived_losses().unwrap_or_else(|| "nothing".into());
+        let mut losses = report.survived_losses().unwrap_or_else(|| "nothing".into());
+        if report.mirror.is_some_and(|mirror| !mirror.has_tiebreaker) {
+            losses.push_str("; 1 machine with `onggi recover survivor`");
+        }
         let Report { metadata_replicas, code, bytes_per_byte, .. } = report;
         table.push_str(&format!("| {setup} | {losses} | {metadata_replicas} | {code} | {bytes_per_byte:.2} |\n"));
     }

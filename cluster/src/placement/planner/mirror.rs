@@ -12,7 +12,7 @@ use crate::id::{GroupId, HostId, NodeId};
 use crate::metadata::membership::HOSTS_MIN;
 use crate::placement::planner::topology::Topology;
 use crate::placement::planner::{GroupView, NodeState, NodeView, balanced, has_live_majority, on_disks, plan, sorted};
-use crate::placement::tolerance::{spans_hosts, takes_volumes};
+use crate::placement::tolerance::{MIRROR_HOSTS, spans_hosts, volume_hosts};
 
 type Targets = BTreeMap<GroupId, Vec<NodeId>>;
 
@@ -20,7 +20,7 @@ type Targets = BTreeMap<GroupId, Vec<NodeId>>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mirror {
     /// The hosts that take volumes.
-    pub hosts: [HostId; 2],
+    pub hosts: [HostId; MIRROR_HOSTS],
     pub has_tiebreaker: bool,
 }
 
@@ -30,7 +30,7 @@ impl Mirror {
         if placement.domain_tolerance?.hosts == 0 {
             return None;
         }
-        let hosts: [HostId; 2] = Vec::from_iter(hosts_with_volumes(nodes)).try_into().ok()?;
+        let hosts: [HostId; MIRROR_HOSTS] = Vec::from_iter(volume_hosts(nodes).into_keys()).try_into().ok()?;
         let others = || nodes.iter().filter(|view| view.state == NodeState::Active && !hosts.contains(&view.host));
         let has_tiebreaker = others().next().is_some();
         others().all(|view| view.role.is_metadata_only).then_some(Self { hosts, has_tiebreaker })
@@ -55,10 +55,6 @@ pub fn keeps_three_hosts(nodes: &[NodeView]) -> bool {
     active.map(|view| view.host).collect::<BTreeSet<_>>().len() >= HOSTS_MIN
 }
 
-fn hosts_with_volumes(nodes: &[NodeView]) -> BTreeSet<HostId> {
-    nodes.iter().filter(|view| takes_volumes(view)).map(|view| view.host).collect()
-}
-
 /// Makes the disks of a tiebreaker the last choice, so that it has only one voter of a group and leads none. It is
 /// usually the smallest and the most distant machine.
 pub fn spare_tiebreaker(placement: &Placement, nodes: &mut [NodeView]) {
@@ -77,7 +73,7 @@ pub fn targets(
 ) -> Targets {
     let mut targets = Targets::new();
     let Some(tolerance) = placement.domain_tolerance else { return targets };
-    let hosts = hosts_with_volumes(nodes);
+    let hosts: BTreeSet<HostId> = volume_hosts(nodes).into_keys().collect();
     if hosts.is_empty() || keeps_three_hosts(nodes) {
         return targets;
     }
@@ -117,7 +113,7 @@ pub fn targets(
 /// A lost disk without a replacement costs the other host a voter too. If the lost disk kept its vote, the group would
 /// survive no more failures, and its host would have too few voters to continue alone.
 fn on_both_hosts(
-    halves: &[Topology; 2],
+    halves: &[Topology; MIRROR_HOSTS],
     groups: &[&GroupView],
     in_volumes: &BTreeSet<GroupId>,
     per_host_max: usize,
