@@ -8,6 +8,7 @@
 mod address_book;
 pub mod authority;
 mod dial;
+mod fence;
 mod frame;
 mod handler;
 mod health;
@@ -32,6 +33,7 @@ use crate::id::{NodeId, TokenId};
 
 pub use address_book::{AddressBook, PeerEntry};
 pub use dial::InvitedCall;
+pub use fence::{Fence, FenceState, HostFence, LogEnd};
 pub use frame::{error_kind, error_number};
 pub use handler::{CallPath, Handler, Handlers, InPieces};
 pub use handler::{Class, Method};

@@ -1,7 +1,9 @@
 //! `onggi recover`: repairs the files of stopped nodes. Groups without a majority continue from one surviving replica
-//! (docs/internals/consensus.md), and root gets new credentials.
+//! (docs/internals/consensus.md), and root gets new credentials. Only `survivor` also works on a running machine.
 //!
 //! This module reads and writes the report and plan files. `onggi_cluster::recovery` decides which replica takes over.
+
+mod survivor;
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
@@ -49,6 +51,17 @@ pub enum RecoverCommand {
         #[arg(long, required = true)]
         accept_loss: bool,
         plan: PathBuf,
+    },
+    /// Let this machine continue without the other one, in a cluster of two machines without a tiebreaker. The server
+    /// may be running or stopped
+    Survivor {
+        /// Data directory of this machine; repeat the option if it has several disks
+        #[arg(long, value_name = "DIR", env = "ONGGI_DATA_DIR", default_value = "./onggi-data")]
+        data_dir: Vec<PathBuf>,
+        /// Confirm that the other machine is off and has not continued alone. Without this option, the command only
+        /// prints the risks
+        #[arg(long)]
+        accept_risk: bool,
     },
     /// Reset the access key and password of the root user. The new credentials become valid when the stopped machine
     /// starts again
@@ -114,6 +127,7 @@ pub async fn run(command: RecoverCommand) -> Result<()> {
             }
             Ok(())
         }
+        RecoverCommand::Survivor { data_dir, accept_risk } => survivor::run(&data_dir, accept_risk).await,
         RecoverCommand::Root { data_dir } => recover_root(&data_dir),
     }
 }

@@ -10,7 +10,7 @@ use clap::Args;
 use onggi_config::section::Key;
 use onggi_config::{Config, Inputs};
 use onggi_gateway::extension::Extension;
-use onggi_node::{MASTER_KEY_VARIABLE, Node};
+use onggi_node::{MASTER_KEY_VARIABLE, Node, RestartNeeded};
 use onggi_observability::export::{self, Exports};
 use onggi_observability::logging::{self, LogFilter};
 use onggi_services::Secret;
@@ -121,7 +121,13 @@ async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     let node = tokio::select! {
-        node = Node::start(config, join_token, &replaced, extension) => node?,
+        node = Node::start(config, join_token, &replaced, extension) => match node {
+            Err(error) if error.is::<RestartNeeded>() => {
+                export::flush().await;
+                return Err(anyhow::Error::new(same_command()?.exec()).context(RestartNeeded));
+            }
+            node => node?,
+        },
         _ = terminate.recv() => return Ok(()),
         _ = interrupt.recv() => return Ok(()),
     };

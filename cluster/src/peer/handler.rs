@@ -8,7 +8,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::peer::{Caller, Payload, Shared, concatenate};
+use crate::peer::fence::FENCED;
+use crate::peer::{Caller, HostFence, Payload, Shared, concatenate};
 
 macro_rules! methods {
     ($($name:ident = $number:literal $class:ident),* $(,)?) => {
@@ -84,6 +85,7 @@ where
 pub struct Handlers {
     by_method: BTreeMap<Method, Arc<dyn Handler>>,
     pub(super) shared: Option<Shared>,
+    fence: Option<HostFence>,
 }
 
 impl Handlers {
@@ -101,6 +103,11 @@ impl Handlers {
     /// Sets what `Transport::shared_by` returns for this node.
     pub fn with_shared(self, shared: Shared) -> Self {
         Self { shared: Some(shared), ..self }
+    }
+
+    /// Refuses the calls of the disks in this machine's fence, and answers `Method::FENCE`.
+    pub fn with_fence(self, fence: HostFence) -> Self {
+        Self { fence: Some(fence.clone()), ..self }.with(Method::FENCE, fence)
     }
 
     /// Returns the handler's future, or the reason why there is none.
@@ -121,6 +128,11 @@ impl Handlers {
     fn admit(&self, from: Caller, method: Method) -> Result<&Arc<dyn Handler>> {
         if matches!(from, Caller::Join(_)) && method != Method::JOIN {
             return Err(Error::new(ErrorKind::Conflict, format!("{method:?}: an invited disk may only join")));
+        }
+        if let (Caller::Node(node), Some(fence)) = (from, &self.fence)
+            && fence.blocks(node, method)
+        {
+            return Err(Error::new(ErrorKind::Unavailable, format!("{method:?}: {FENCED}")));
         }
         self.by_method
             .get(&method)
@@ -147,6 +159,7 @@ methods! {
     PING = 1 Control,
     JOIN = 2 Control,
     ANNOUNCE = 3 Control,
+    FENCE = 120 Control,
     CLOCK = 8 Control,
     RAFT_APPEND = 16 Control,
     RAFT_VOTE = 17 Control,

@@ -104,6 +104,18 @@ impl StoredReplica {
         end: LogPosition,
         term: u64,
     ) -> Result<TakeOver> {
+        Self::take_over_with(engine, group, node, end, term, &BTreeSet::new()).await
+    }
+
+    /// Like `take_over`, but the disks in `others` stay voters. Their logs must not end after `end`.
+    pub async fn take_over_with(
+        engine: &StorageEngine,
+        group: GroupId,
+        node: NodeId,
+        end: LogPosition,
+        term: u64,
+        others: &BTreeSet<u64>,
+    ) -> Result<TakeOver> {
         let leader_id = LeaderId { term, node_id: node.0 };
         let log_id = LogId { leader_id, index: end.index + 1 };
         let stored = Self::read(engine, group).await?;
@@ -120,8 +132,9 @@ impl StoredReplica {
         // Store the vote of an elected leader.
         let vote = VoteRecord(Vote { leader_id, committed: true });
         engine.log_store().save_vote(group.0, vote.to_bytes()).await?;
-        let only_voter = Membership::new_with_defaults(vec![BTreeSet::from([node.0])], []);
-        let entry = format::encode_entry(&Entry { log_id, payload: Payload::Membership(only_voter) });
+        let voters: BTreeSet<u64> = others.iter().copied().chain([node.0]).collect();
+        let membership = Membership::new_with_defaults(vec![voters], []);
+        let entry = format::encode_entry(&Entry { log_id, payload: Payload::Membership(membership) });
         append(engine.log_store(), group, log_id.index, entry).await?;
         Ok(TakeOver::Done)
     }

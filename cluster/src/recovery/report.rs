@@ -62,7 +62,7 @@ impl DiskReport {
         let volumes = placement.as_ref().map(placed_volumes).unwrap_or_default();
         let mut groups: BTreeSet<u32> = engine.log_store().groups().into_iter().collect();
         // A group that was created by a split has a state before it has a log.
-        groups.extend(placed.keys());
+        groups.extend(placement.iter().flat_map(|placement| placement.known_groups()).map(|group| group.0));
         let mut replicas = Vec::new();
         for group in groups {
             if let Some(replica) = StoredReplica::read(engine, GroupId(group)).await? {

@@ -10,6 +10,8 @@ mod resources;
 mod startup;
 mod status;
 
+pub use recovery::survivor::RestartNeeded;
+pub use recovery::survivor::request::{SurvivorAnswer, SurvivorRequest};
 pub use startup::first_start::VARIABLE as MASTER_KEY_VARIABLE;
 pub use startup::identity::load_identity;
 pub use status::warnings::layout_warnings;
@@ -54,6 +56,7 @@ use crate::disks::roster::{Roster, idle};
 use crate::recovery::damage_log::DamageLog;
 use crate::recovery::database;
 use crate::recovery::healer;
+use crate::recovery::survivor;
 use crate::recovery::takeover;
 use crate::resources::descriptors::Budget;
 use crate::resources::memory_release;
@@ -334,8 +337,13 @@ impl Node {
         // The healer starts this early, because the other disks may need a damaged disk for their majority.
         s3_jobs.spawn("healer", host.clone(), healer::run);
         s3_jobs.spawn_vital("late disks", |stop| late_disks::run(host.clone(), late, stop));
+        s3_jobs.spawn("survivor", host.clone(), survivor::watcher::run);
         listen(&s3_jobs);
-        match Self::begin_serving(&config, &host, starting, &system).await {
+        let serving = tokio::select! {
+            serving = Self::begin_serving(&config, &host, starting, &system) => serving,
+            () = system.survivor().accepted.cancelled() => Err(anyhow::Error::new(RestartNeeded)),
+        };
+        match serving {
             Ok(root_key) => {
                 let welcome = welcome(&config, &host.primary_data_dir()?, bound, root_key);
                 Ok(Started { host, system, s3: s3_jobs, shares, welcome, stop_grace: config.gateway.stop_grace })
@@ -384,7 +392,9 @@ impl Node {
             takeover::wait_for_volumes(&first, || host.has_one_disk_left()).await;
         }
         Mounts::read().remember(&host.data_dirs()?);
+        system.survivor().wait_for_volumes(&first).await;
         system.enter(if has_import { Phase::Importing } else { Phase::Serving });
+        system.survivor().answer_requests();
         Ok(root_key)
     }
 

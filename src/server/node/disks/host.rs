@@ -172,6 +172,9 @@ impl Host {
                 "it failed, and the other disks are taking over: restart when that is done (`peer/lost.json`)";
             host.leave_out(&disk.data_dir, IdleReason::new(message));
         }
+        let survivor = host.parts.system.survivor();
+        survivor.load_fences(&responsive_dirs, &opened)?;
+        survivor.take_over(&opened, &directories).await?;
         let open = |disk: OpenDisk| {
             let parts = host.parts.clone();
             let data_dir = disk.data_dir.clone();
@@ -286,6 +289,7 @@ impl Host {
     /// Starts the node of a member's disk. The node becomes ready in the background, as it does at startup.
     pub async fn start_node(&self, disk: OpenDisk) -> Result<()> {
         let host = self.clone();
+        self.parts.system.survivor().load_fence(&disk.data_dir)?;
         let starting = LocalNode::open(&self.parts, disk).await?;
         self.parts.this_host.note_recovered(starting.node.number());
         self.parts.roster.add(starting.node.clone());
@@ -314,6 +318,10 @@ impl Host {
     /// Returns whether only one of several disks is still in use.
     pub fn has_one_disk_left(&self) -> bool {
         self.parts.roster.in_use().len() == 1 && self.directories.disks.len() > 1
+    }
+
+    pub fn directories(&self) -> &Directories {
+        &self.directories
     }
 
     pub fn primary_data_dir(&self) -> Result<PathBuf> {

@@ -12,7 +12,7 @@ use onggi_cluster::ClusterNetwork;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::peer::{
-    AddressBook, Handler, Handlers, InProcessTransport, LocalNodes, Mesh, MeshOptions, Method, PeerEntry, PeerLimits,
+    AddressBook, Handler, Handlers, HostFence, InProcessTransport, LocalNodes, Mesh, MeshOptions, Method, PeerEntry, PeerLimits,
 };
 use onggi_config::cluster::AddressChange;
 use onggi_tasks::jobs::Jobs;
@@ -98,6 +98,7 @@ pub fn open(
     nodes: &LocalNodes,
     reports: impl Handler,
     memory: &MemoryPlan,
+    fence: HostFence,
 ) -> Result<OpenPeers> {
     let defaults = PeerLimits::default();
     let limits = PeerLimits { bulk_bytes_max: memory.for_peers(defaults.bulk_bytes_max), ..defaults };
@@ -114,11 +115,11 @@ pub fn open(
     let serving_mesh = mesh.clone();
     let local_nodes = nodes.clone();
     let stop = jobs.stop_token().clone();
+    let peers = fence.guard(Arc::new(InProcessTransport::new(mesh.clone(), nodes.clone())));
     let serve = Box::new(move |handlers: Handlers| {
-        local_nodes.open(&serving_mesh, handlers.with(Method::HOST_REPORT, reports), stop);
+        local_nodes.open(&serving_mesh, handlers.with(Method::HOST_REPORT, reports).with_fence(fence), stop);
         Ok(())
     });
-    let peers = Arc::new(InProcessTransport::new(mesh.clone(), nodes.clone()));
     Ok(OpenPeers { network: ClusterNetwork { peers, addresses, serve }, mesh, jobs })
 }
 

@@ -14,7 +14,7 @@ use onggi_gateway::tls::is_authority_key;
 use sha2::{Digest, Sha256};
 
 /// The files that only the server writes.
-const SERVER_FILES: [&str; 9] = [
+const SERVER_FILES: [&str; 10] = [
     DISK,
     "peer/node-key.pem",
     "peer/node-cert.pem",
@@ -23,6 +23,7 @@ const SERVER_FILES: [&str; 9] = [
     "peer/host.json",
     "peer/nodes.json",
     "peer/join.json",
+    "peer/fence.json",
     "peer/node.json",
 ];
 /// The disk's identity file. It is not restored if it is missing, because that is the sign of a disk that is gone.
