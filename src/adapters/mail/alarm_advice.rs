@@ -11,6 +11,10 @@ const KOREAN: &[(&str, &str)] = &[
         "OnggiNoMajority",
         "디스크의 과반수가 응답하지 않아 읽거나 쓸 수 없는 데이터가 있습니다. 멈춘 장비를 다시 시작하세요.",
     ),
+    (
+        "OnggiMachinesDiverged",
+        "두 장비가 각각 단독으로 동작해 기록을 합칠 수 없습니다. 클라이언트를 한 장비로만 보내고 docs/operate/recover.md의 절차를 따르세요.",
+    ),
     ("OnggiRepairHeld", "응답하지 않는 디스크가 너무 많아 자동 복구를 멈췄습니다. 멈춘 장비를 다시 시작하세요."),
     (
         "OnggiSafetyLow",

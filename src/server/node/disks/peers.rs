@@ -12,7 +12,8 @@ use onggi_cluster::ClusterNetwork;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::peer::{
-    AddressBook, Handler, Handlers, HostFence, InProcessTransport, LocalNodes, Mesh, MeshOptions, Method, PeerEntry, PeerLimits,
+    AddressBook, Handler, Handlers, HostFence, InProcessTransport, LocalNodes, Mesh, MeshOptions, Method, PeerEntry,
+    PeerLimits,
 };
 use onggi_config::cluster::AddressChange;
 use onggi_tasks::jobs::Jobs;

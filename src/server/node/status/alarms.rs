@@ -11,6 +11,7 @@ use onggi_formats::text::counted;
 use onggi_observability::export;
 use onggi_observability::recent::{Finished, unix_ms};
 
+use crate::recovery::survivor::TWO_HISTORIES;
 use crate::status::{clock, job_failures};
 
 pub const SAFETY_LOW: &str = "OnggiSafetyLow";
@@ -25,6 +26,8 @@ pub struct AlarmInputs {
     pub clock: ClockStatus,
     pub certificate_expiry_seconds: i64,
     pub groups_without_majority: usize,
+    /// Both machines of a mirror have continued alone.
+    pub has_two_histories: bool,
     /// The devices do not allow the aim for disks. That is a warning and no alarm, because it would never end.
     pub has_too_few_devices: bool,
     pub notable: Vec<Finished>,
@@ -54,6 +57,7 @@ pub fn firing(status: &Status, inputs: &AlarmInputs) -> Vec<Alarm> {
         "OnggiNoMajority",
         &format!("{} no majority: bring the disks back", counted(groups, "group has", "groups have")),
     );
+    fire(inputs.has_two_histories, Page, "OnggiMachinesDiverged", TWO_HISTORIES);
     fire(status.repair_is_held, Page, "OnggiRepairHeld", "so many disks seem to be down that repairs are paused");
     let lost = "no good copy of some bytes was found; the log of this machine names the objects";
     fire(status.repair.unrepairable > 0, Page, "OnggiBytesLost", lost);

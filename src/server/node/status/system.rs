@@ -27,6 +27,7 @@ use crate::disks::devices;
 use crate::disks::local_node::LocalNode;
 use crate::disks::roster::Roster;
 use crate::recovery::damage_log::DamageLog;
+use crate::recovery::survivor::Survivor;
 use crate::status::{alarms, clock, host_reports, waiting, warnings};
 
 /// The longest time that a request waits for startup to finish. It does not wait if startup depends on other nodes.
@@ -56,6 +57,7 @@ pub struct HostSystem {
     started: Instant,
     stopping: AtomicBool,
     restart: CancellationToken,
+    survivor: Survivor,
     certificates: Arc<Certificates>,
     recent: Arc<Recent>,
     live_events: Arc<LiveEvents>,
@@ -85,6 +87,7 @@ impl HostSystem {
             started,
             stopping,
             restart,
+            survivor: Survivor::default(),
             certificates,
             recent,
             live_events: Arc::default(),
@@ -99,6 +102,10 @@ impl HostSystem {
 
     pub fn live_events(&self) -> Arc<LiveEvents> {
         self.live_events.clone()
+    }
+
+    pub fn survivor(&self) -> &Survivor {
+        &self.survivor
     }
 
     pub fn damage_log(&self) -> Arc<DamageLog> {
@@ -294,6 +301,7 @@ impl System for HostSystem {
                 .into_iter()
                 .chain(self.extension.iter().flat_map(|extension| extension.warnings()))
                 .chain(warnings::stopped_mirror(&cluster_safety, groups_without_majority))
+                .chain(self.survivor.warning())
                 .chain(warnings::layout_warnings(&cluster_safety))
                 .chain(nodes.iter().filter_map(|node| warnings::full_fast_disk(node)))
                 .chain(self.roster.serving().into_iter().flat_map(|serving| warnings::slow_disks(&serving, &nodes)))
@@ -329,6 +337,7 @@ impl System for HostSystem {
             clock: self.clock(),
             certificate_expiry_seconds: self.certificates.expiry_seconds(),
             groups_without_majority,
+            has_two_histories: self.survivor.has_two_histories(),
             has_too_few_devices: cluster_safety.has_too_few_devices,
             notable: self.recent.notable(),
             damaged_databases: self.damaged_databases(),

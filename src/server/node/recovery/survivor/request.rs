@@ -32,8 +32,12 @@ pub(super) enum Stage {
 #[serde(rename_all = "snake_case")]
 pub enum SurvivorAnswer {
     /// The machine continues alone, or would. It has no copy or too few shards of this many volumes.
-    Continues { unreadable_volumes: usize },
-    Refused { reason: String },
+    Continues {
+        unreadable_volumes: usize,
+    },
+    Refused {
+        reason: String,
+    },
 }
 
 #[derive(Serialize, Deserialize)]

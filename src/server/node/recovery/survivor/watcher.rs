@@ -40,7 +40,7 @@ impl Watcher {
     /// Runs until the process has to restart.
     async fn run(mut self) {
         let mut last_error = None;
-        while !self.host.parts().system.restart().is_cancelled() {
+        while !self.host.parts().system.survivor().accepted.is_cancelled() {
             let mut nodes = self.host.roster().in_use();
             nodes.retain(|node| node.failure().is_none());
             let followed = self.follow_fence(&nodes).await;
