@@ -151,8 +151,9 @@ impl RocksOptions {
         // For smaller payloads, a reference saves little, and reading takes one more lookup.
         options.set_min_blob_size(1024);
         options.set_blob_file_size(64 * MIB as u64);
-        // Users' data is mostly compressed already, and a blob file keeps the compressed form even where it is longer.
-        options.set_blob_compression_type(DBCompressionType::None);
+        // A blob file keeps the compressed form even where it is longer, which costs random bytes 0.4 %. Each file
+        // records its compression, and every release can read LZ4.
+        options.set_blob_compression_type(DBCompressionType::Lz4);
         options.set_blob_cache(cache);
         // Only `compactor` raises the cutoff. A compaction that RocksDB starts itself would copy that part of all payloads
         // at once, whether or not the disk has space for them.
