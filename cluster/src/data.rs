@@ -4,6 +4,7 @@
 
 mod blob_changes;
 mod chunk_message;
+mod compression;
 mod counters;
 mod disks;
 pub(crate) mod encryption;
@@ -26,6 +27,7 @@ pub(crate) mod testing;
 use std::ops::Range;
 use std::sync::Arc;
 
+use compression::CompressedBody;
 use encryption::{BodyDecryptor, Encryption};
 use futures::TryStreamExt;
 use garbage::FreedQueue;
@@ -41,11 +43,12 @@ use write::open_blobs::OpenBlobs;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, OwnerKey};
-use crate::metadata::object::Content;
+use crate::metadata::object::{Compression, Content};
 use crate::metadata::segments::stored_bytes;
 
 pub use blob_changes::BlobLayout;
 pub use blob_changes::{BlobChanges, BlobQueues};
+pub use compression::CompressionMode;
 pub use counters::{RepairStatus, ReplicationStatus};
 pub use disks::conditions::{Condition, Conditions, Device};
 pub use disks::free_space::{DiskSpace, DiskSpaces, Incoming};
@@ -74,6 +77,7 @@ pub(crate) use write::volume_choice::choose as choose_volume;
 pub struct DataOptions {
     pub inline_bytes_max: u32,
     pub chunk_bytes: u32,
+    pub compression: CompressionMode,
     /// The smallest shard. Smaller shards would need more disk operations than copies.
     pub shard_bytes_min: u64,
     pub background_bodies_max: usize,
@@ -227,10 +231,12 @@ impl DataClient {
             .options
             .for_concurrent_writers(self.inner.open_blobs.writers(), self.inner.destination.data_shards_max());
         BlobWriter::new(self.inner.destination.clone(), self.inner.open_blobs.register(blob), options, key)
+            .compressing()
             .freed_if_dropped(self.inner.freed_queue.clone())
     }
 
-    /// Returns a writer for the stored bytes of a blob of a backup, whose plain size is `bytes`. Only its volume changes.
+    /// Returns a writer for the stored bytes of a blob of a backup, whose size before encryption is `bytes`. Only its
+    /// volume changes.
     pub(crate) fn restoring_writer(&self, blob: BlobId, bytes: u64, chunk_bytes: u32) -> Result<BlobWriter> {
         BlobLayout::for_body(blob, bytes, chunk_bytes).check()?;
         let options = DataOptions { inline_bytes_max: 0, chunk_bytes, ..self.inner.options.clone() };
@@ -238,9 +244,10 @@ impl DataClient {
         Ok(BlobWriter::new(self.inner.destination.clone(), open, options, None).restoring(bytes))
     }
 
-    /// Like `read`, but does not decrypt, so `range` refers to the stored bytes.
+    /// Like `read`, but does not decrypt or decompress, so `range` refers to the stored bytes. `bytes` is the size of the
+    /// body before encryption (`Compression::body_bytes`).
     pub(crate) fn read_stored(&self, blob: BlobId, bytes: u64, chunk_bytes: u32, range: Range<u64>) -> ContentStream {
-        let content = Content::Blob { blob, chunk_bytes };
+        let content = Content::Blob { blob, chunk_bytes, compression: None };
         let stored = read::read(&self.inner.reads, &self.inner.budget, &content, stored_bytes(blob, bytes), range);
         self.pin([&content]).attach_to(Box::pin(stored.map_ok(Piece::into_bytes)))
     }
@@ -263,10 +270,31 @@ impl DataClient {
         if pin.is_late() {
             return read::failed(ErrorKind::NotFound, "the content was deleted".to_owned());
         }
-        pin.attach_to(self.open(key, content, bytes, range))
+        pin.attach_to(match *content {
+            Content::Blob { compression: Some(compression), .. } if !range.is_empty() && range.end <= bytes => {
+                self.compressed_body(key, content, compression, bytes).read(range, self.inner.budget.clone())
+            }
+            _ => self.read_body(key, content, bytes, range),
+        })
     }
 
-    fn open(&self, key: Option<&DataKey>, content: &Content, bytes: u64, range: Range<u64>) -> ContentStream {
+    fn compressed_body(
+        &self,
+        key: Option<&DataKey>,
+        content: &Content,
+        compression: Compression,
+        plain_bytes: u64,
+    ) -> CompressedBody {
+        let client = self.clone();
+        let key = key.cloned();
+        let content = content.clone();
+        CompressedBody::new(compression, plain_bytes, move |range| {
+            client.read_body(key.as_ref(), &content, compression.compressed_bytes, range)
+        })
+    }
+
+    /// Reads and decrypts `range` of a body that has `bytes` before encryption. It does not decompress.
+    fn read_body(&self, key: Option<&DataKey>, content: &Content, bytes: u64, range: Range<u64>) -> ContentStream {
         let DataClientParts { reads, budget, .. } = &*self.inner;
         let is_valid = !range.is_empty() && range.end <= bytes;
         let Some(blob) = content_blob(content).filter(|blob| blob.is_encrypted() && is_valid) else {
@@ -296,6 +324,7 @@ mod tests {
         DataOptions {
             inline_bytes_max,
             chunk_bytes,
+            compression: CompressionMode::Off,
             shard_bytes_min: 64 << 10,
             background_bodies_max: 64,
             code: Code::Auto,

@@ -20,7 +20,7 @@ use crate::metadata::command::Change;
 use crate::metadata::contents::ReferencingRecord;
 use crate::metadata::key::{self, BucketKey, Key, OwnerSpace, TreeKey, TreeSpace};
 use crate::metadata::membership::{NodeRecord, NodeState, RangeRecord};
-use crate::metadata::object::Content;
+use crate::metadata::object::{Compression, Content};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::tree::{PlaceRecord, query as tree};
@@ -65,6 +65,7 @@ pub type Position = (NodeId, Option<BlobId>);
 struct Row {
     key: Vec<u8>,
     value: Vec<u8>,
+    /// Each with the size of its body after compression, and the size of its chunks.
     blobs: Vec<(BlobId, u64, u32)>,
 }
 
@@ -271,7 +272,9 @@ fn rows(view: &dyn MetadataView, keys: RangeRecord, from: Option<Vec<u8>>) -> Re
             None => continue,
         };
         let in_chunks = |(content, bytes)| match content {
-            Content::Blob { blob, chunk_bytes } => Some((blob, bytes, chunk_bytes)),
+            Content::Blob { blob, chunk_bytes, compression } => {
+                Some((blob, Compression::body_bytes(compression, bytes), chunk_bytes))
+            }
             _ => None,
         };
         let blobs: Vec<_> = contents.into_iter().filter_map(in_chunks).collect();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use onggi_types::format::Level;
 use onggi_types::layout::{Code, SpreadBuckets, Tolerance};
 
-use crate::data::{Device, EncryptionOptions, RepairOptions};
+use crate::data::{CompressionMode, Device, EncryptionOptions, RepairOptions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::ThisHost;
 use crate::id::NodeId;
@@ -43,6 +43,8 @@ pub struct ClusterOptions {
     pub inline_bytes_max: u32,
     /// Size of every chunk of a blob except the last one.
     pub chunk_bytes: u32,
+    /// Which new bodies are compressed. Every node reads compressed bodies, whatever its own setting.
+    pub compression: CompressionMode,
     /// The most acknowledged bodies that may still be sending their last chunks to a slow replica. Each holds two
     /// chunks. Beyond that, slow replicas are left to repair immediately.
     pub background_bodies_max: usize,
@@ -93,6 +95,7 @@ impl Default for ClusterOptions {
             spread_buckets: SpreadBuckets::Auto,
             inline_bytes_max: 32 * 1024,
             chunk_bytes: 4 * 1024 * 1024,
+            compression: CompressionMode::default(),
             background_bodies_max: 64,
             shard_bytes_min: 64 * 1024,
             code: Code::Auto,

@@ -372,6 +372,7 @@ impl StartingCluster {
             data: DataOptions {
                 inline_bytes_max: options.inline_bytes_max,
                 chunk_bytes: options.chunk_bytes,
+                compression: options.compression,
                 shard_bytes_min: options.shard_bytes_min,
                 background_bodies_max: options.background_bodies_max,
                 code: options.code,

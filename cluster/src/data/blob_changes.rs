@@ -82,8 +82,8 @@ pub struct BlobLayout {
 pub type StoredChunk = (u32, u32);
 
 impl BlobLayout {
-    /// Returns the layout of a body whose record has this size. An encrypted body is stored with its tags, and so is
-    /// larger.
+    /// Returns the layout of a body that has this size after compression (`Compression::body_bytes`). An encrypted body
+    /// is stored with its tags, and so is larger.
     pub fn for_body(blob: BlobId, bytes: u64, chunk_bytes: u32) -> Self {
         Self { blob, bytes: stored_bytes(blob, bytes), chunk_bytes }
     }

@@ -102,7 +102,7 @@ impl ReadBudget {
     }
 
     /// Returns permits for optional read-ahead, unless that would use the reserved ones.
-    fn try_more_pieces(&self, pieces: usize) -> Option<OwnedSemaphorePermit> {
+    pub(super) fn try_more_pieces(&self, pieces: usize) -> Option<OwnedSemaphorePermit> {
         self.has_spare_pieces(pieces).then(|| self.try_pieces(pieces)).flatten()
     }
 
@@ -115,6 +115,7 @@ impl ReadBudget {
     }
 }
 
+/// Reads `range` of the stored bytes of `content`, of which there are `bytes`.
 pub(super) fn read(
     replicas: &ReplicaReads,
     budget: &ReadBudget,
@@ -137,7 +138,7 @@ pub(super) fn read(
             failed(ErrorKind::Corrupt, format!("{blob:?} was lost or damaged in the backup that was restored"))
         }
         Content::Blob { chunk_bytes: 0, .. } => failed(ErrorKind::Corrupt, "a blob with chunks of 0 bytes".into()),
-        Content::Blob { blob, chunk_bytes } => {
+        Content::Blob { blob, chunk_bytes, .. } => {
             let set = replicas.replica_set_for(*blob);
             let chunks = whole_chunks(bytes, u64::from(*chunk_bytes), &range);
             let runs =

@@ -1,5 +1,6 @@
-//! Writes one uploaded body to its replicas. This module divides the body into chunks, or keeps it inline if it is
-//! small enough for the command itself. `replicated_blob` sends the chunks, and decides which replicas to wait for.
+//! Writes one uploaded body to its replicas. This module has the body compressed and encrypted and divides it into
+//! chunks, or keeps it inline if it is small enough for the command itself. `destination` chooses the volume.
+//! `replicated_blob` sends the chunks, and decides which replicas to wait for.
 //!
 //! Invariant: the content that `finish` returns is durable, or contains the bytes itself.
 
@@ -23,6 +24,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::data::DataOptions;
 use crate::data::blob_changes::BlobLayout;
+use crate::data::compression::Compressor;
 use crate::data::encryption::{BodyEncryptor, DataKey};
 use crate::data::garbage::FreedQueue;
 use crate::data::replica_map::ReplicaSet;
@@ -32,6 +34,7 @@ use crate::data::write::relocation::Backlog;
 use crate::data::write::replicated_blob::{ReplicaWaitOutcome, ReplicatedBlob};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::BlobId;
+use crate::metadata::object::Compression;
 use crate::metadata::object::command::NewContent;
 use crate::metadata::segments::stored_bytes;
 
@@ -48,6 +51,10 @@ pub struct BlobWriter {
     destination: Arc<Destination>,
     blob: OpenBlob,
     options: DataOptions,
+    /// Compresses the body. With `None`, it is stored uncompressed.
+    compressor: Option<Compressor>,
+    /// How the body was compressed, once the compressor has finished.
+    compression: Option<Compression>,
     /// Encrypts the body. With `None`, it is stored unencrypted.
     encryptor: Option<BodyEncryptor>,
     /// The chunk that is being filled.
@@ -62,7 +69,7 @@ pub struct BlobWriter {
     target: Option<WriteTarget>,
     /// What is left to copy after a move to another volume.
     backlog: Option<Box<Backlog>>,
-    /// The plain size, if the stored bytes of a backup are written.
+    /// The size before encryption, if the stored bytes of a backup are written.
     restored_bytes: Option<u64>,
     /// The queue that frees the blob if the writer is dropped with chunks that no commit can reference. A restore has
     /// none, because its next attempt writes the same ID.
@@ -95,6 +102,8 @@ impl BlobWriter {
             destination,
             blob,
             options,
+            compressor: None,
+            compression: None,
             encryptor: key.map(BodyEncryptor::new),
             pending: Vec::new(),
             pending_bytes: 0,
@@ -108,8 +117,16 @@ impl BlobWriter {
         }
     }
 
-    pub(super) fn restoring(mut self, plain_bytes: u64) -> Self {
-        self.restored_bytes = Some(plain_bytes);
+    /// Compresses the body, if the options ask for that and every machine can read it.
+    pub(super) fn compressing(mut self) -> Self {
+        if self.options.compression.applies(self.encryptor.is_some(), self.destination.level.current()) {
+            self.compressor = Some(Compressor::new(self.options.chunk_bytes));
+        }
+        self
+    }
+
+    pub(super) fn restoring(mut self, body_bytes: u64) -> Self {
+        self.restored_bytes = Some(body_bytes);
         self
     }
 
@@ -118,10 +135,11 @@ impl BlobWriter {
         self
     }
 
-    /// Returns the most memory that the chunks of this body and their parity take at once.
+    /// Returns the most memory that the chunks of this body, their parity and its compression take at once.
     pub fn buffer_bytes_max(&self) -> u64 {
         let parity = APPENDS_IN_FLIGHT_MAX * self.destination.parity_chunks_max();
-        (1 + APPENDS_IN_FLIGHT_MAX + parity) as u64 * u64::from(self.options.chunk_bytes)
+        let chunks = (1 + APPENDS_IN_FLIGHT_MAX + parity) as u64 * u64::from(self.options.chunk_bytes);
+        chunks + self.compressor.as_ref().map_or(0, Compressor::buffer_bytes_max)
     }
 
     /// Appends bytes to the body. Waits while too many of its chunks are in flight. The writer cannot be used after an
@@ -145,21 +163,60 @@ impl BlobWriter {
                 self.begin(0)?;
             }
         }
-        let Some(encryptor) = &mut self.encryptor else { return self.store(bytes).await };
-        encryptor.add(bytes);
-        // The key depends on the ID of the blob, and that on the size of the first chunk.
+        // The volume is chosen by the plain size, so a body does not get copies instead of shards because it shrinks.
         if self.bytes >= chunk_bytes as u64 {
             self.begin(chunk_bytes)?;
-            self.store_segments(false).await?;
         }
-        Ok(())
+        match (&mut self.compressor, &mut self.encryptor) {
+            (Some(compressor), _) => compressor.add(bytes),
+            (None, Some(encryptor)) => encryptor.add(bytes),
+            (None, None) => return self.store(bytes).await,
+        }
+        // The bytes wait for as long as the body may stay inline, where it is not compressed.
+        if self.may_stay_inline() { Ok(()) } else { self.store_ready(false).await }
     }
 
-    async fn store_segments(&mut self, has_ended: bool) -> Result<()> {
-        while let Some(segment) = self.next_segment(has_ended)? {
-            self.store(segment).await?;
+    /// Compresses, encrypts and stores as much as possible. The volume of a body that has ended must be chosen.
+    async fn store_ready(&mut self, has_ended: bool) -> Result<()> {
+        // The key depends on the ID of the blob, and that on the size of the first chunk.
+        let has_final_id = has_ended || self.bytes >= u64::from(self.options.chunk_bytes);
+        loop {
+            let has_all_input = has_ended && self.compressor.is_none();
+            while has_final_id && let Some(segment) = self.next_segment(has_all_input)? {
+                self.store(segment).await?;
+            }
+            let Some(pieces) = self.next_compressed(has_ended) else { return Ok(()) };
+            for piece in pieces {
+                match &mut self.encryptor {
+                    Some(encryptor) => encryptor.add(piece),
+                    None => self.store(piece).await?,
+                }
+            }
+            // Yield now and then: a body that shrinks a lot rarely waits for a chunk, so other tasks would starve.
+            tokio::task::coop::consume_budget().await;
         }
-        Ok(())
+    }
+
+    /// Returns the result of the next step of the compressor, and removes the compressor with its last step.
+    fn next_compressed(&mut self, has_ended: bool) -> Option<Vec<Bytes>> {
+        let pieces = self.compressor.as_mut()?.next(has_ended);
+        if pieces.is_some() || !has_ended {
+            return pieces;
+        }
+        let (rest, compression) = self.compressor.take()?.finish();
+        self.compression = compression;
+        Some(rest)
+    }
+
+    /// Passes on the bytes that have waited in the compressor as they are. They must be less than a chunk.
+    fn skip_compression(&mut self) {
+        let (pieces, _) = self.compressor.take().map(Compressor::finish).unwrap_or_default();
+        for piece in pieces {
+            match &mut self.encryptor {
+                Some(encryptor) => encryptor.add(piece),
+                None => self.buffer_piece(piece),
+            }
+        }
     }
 
     fn next_segment(&mut self, has_ended: bool) -> Result<Option<Bytes>> {
@@ -181,14 +238,17 @@ impl BlobWriter {
     /// Ends the body. When this returns, the body is durable, or inline in the content. Commit it immediately, because
     /// the grace period of the sweep has started.
     pub async fn finish(mut self) -> Result<NewContent> {
-        if let Some(plain_bytes) = self.restored_bytes {
-            if self.bytes != stored_bytes(self.blob.id(), plain_bytes) {
+        if let Some(body_bytes) = self.restored_bytes {
+            if self.bytes != stored_bytes(self.blob.id(), body_bytes) {
                 return Err(Error::new(ErrorKind::Conflict, "the blob has another size than its record says"));
             }
-            self.bytes = plain_bytes;
+            self.bytes = body_bytes;
         }
         if self.bytes == 0 {
             return Ok(NewContent::empty());
+        }
+        if self.may_stay_inline() {
+            self.skip_compression();
         }
         if self.may_stay_inline() && !self.begin_small()? {
             while let Some(segment) = self.next_segment(true)? {
@@ -199,7 +259,8 @@ impl BlobWriter {
         }
         let chunk_bytes = self.options.chunk_bytes;
         self.begin(self.bytes.min(chunk_bytes.into()) as usize)?;
-        self.store_segments(true).await?;
+        self.store_ready(true).await?;
+        let body_bytes = Compression::body_bytes(self.compression, self.bytes);
         if self.pending_bytes > 0 {
             self.append_pending().await?;
         }
@@ -208,12 +269,12 @@ impl BlobWriter {
                 self.copy_backlog(Duration::MAX).await?;
             }
             let Some(WriteTarget::Replicated(target)) = &mut self.target else { break };
-            let outcome = target.sync(BlobLayout::for_body(self.blob.id(), self.bytes, chunk_bytes)).await?;
+            let outcome = target.sync(BlobLayout::for_body(self.blob.id(), body_bytes, chunk_bytes)).await?;
             let ReplicaWaitOutcome::Move(other) = outcome else { break };
             self.relocate(other).await?;
         }
         let blob = self.blob.id();
-        let layout = BlobLayout::for_body(blob, self.bytes, chunk_bytes);
+        let layout = BlobLayout::for_body(blob, body_bytes, chunk_bytes);
         match self.target.take() {
             Some(WriteTarget::Local(target)) => target.finish().await?,
             Some(WriteTarget::Replicated(target)) => target.finish(layout),
@@ -224,7 +285,7 @@ impl BlobWriter {
             set.check_unsealed()?;
         }
         self.free_on_drop = None;
-        Ok(NewContent::in_volume(blob, self.bytes, chunk_bytes))
+        Ok(NewContent::in_volume(blob, self.bytes, chunk_bytes).with_compression(self.compression))
     }
 
     fn may_stay_inline(&self) -> bool {
@@ -310,6 +371,9 @@ fn join(mut pieces: Vec<Bytes>, bytes: usize) -> Bytes {
     pieces.iter().for_each(|piece| joined.extend_from_slice(piece));
     joined.freeze()
 }
+
+#[cfg(test)]
+mod compressed_test;
 
 #[cfg(test)]
 mod writer_test;

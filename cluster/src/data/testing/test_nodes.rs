@@ -11,6 +11,7 @@ use futures::TryStreamExt;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::env::Environment;
 use onggi_types::format::Record;
+use onggi_types::id::mix64;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +21,7 @@ use super::test_replica::{TestLog, TestReplica};
 use crate::data::blob_changes::BlobLayout;
 use crate::data::garbage::SweepOptions;
 use crate::data::replica_map::{FailureDomains, ReplicaMap, ReplicaSet, ReplicaSetId};
-use crate::data::{BlobQueues, DataNode, DataNodeOptions, DataOptions, RepairRate};
+use crate::data::{BlobQueues, CompressionMode, DataNode, DataNodeOptions, DataOptions, RepairRate};
 use crate::error::Result;
 use crate::format_level::FormatLevel;
 use crate::id::{BlobId, GroupId, NodeId, OwnerKey, VolumeId};
@@ -28,7 +29,7 @@ use crate::metadata::key::{OwnerSpace, Referent};
 use crate::metadata::membership::disk_kind::DiskKind;
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::object::command::NewContent;
-use crate::metadata::object::{Content, ReferenceRecord};
+use crate::metadata::object::{Compression, Content, ReferenceRecord};
 use crate::metadata::volume::VolumeRecord;
 use crate::metadata::volume::tolerance::FailureTolerance;
 use crate::peer::memory::{Network, NetworkOptions};
@@ -213,6 +214,7 @@ impl TestNodes {
             data: DataOptions {
                 inline_bytes_max: 1024,
                 chunk_bytes: CHUNK_BYTES,
+                compression: CompressionMode::default(),
                 shard_bytes_min: 1024,
                 background_bodies_max: 64,
                 code: crate::Code::Auto,
@@ -325,12 +327,38 @@ impl TestNode {
 
 pub fn layout_of(content: &NewContent) -> BlobLayout {
     match content.content {
-        Content::Blob { blob, chunk_bytes } => BlobLayout::for_body(blob, content.bytes, chunk_bytes),
+        Content::Blob { blob, chunk_bytes, compression } => {
+            BlobLayout::for_body(blob, Compression::body_bytes(compression, content.bytes), chunk_bytes)
+        }
         ref other => panic!("{other:?} is not a blob"),
     }
 }
 
-/// Returns bytes that differ between chunks and between seeds.
+/// Returns the lines of a web server's log, which shrink like real ones.
+pub fn log_lines(bytes: usize, seed: u64) -> Bytes {
+    let mut text = Vec::new();
+    let mut line = 0;
+    while text.len() < bytes {
+        let random = mix64(seed << 32 | line);
+        let path = ["api/v1/orders", "api/v1/users", "static/images", "products"][random as usize % 4];
+        let entry = format!(
+            "10.0.{}.{} - - [12/Mar/2026:10:{:02}:{:02} +0000] \"GET /{path}/{} HTTP/1.1\" 200 {} \"-\" \
+             \"Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0\"\n",
+            (random >> 8) % 4,
+            (random >> 16) % 256,
+            line / 6000 % 60,
+            line / 100 % 60,
+            (random >> 24) % 10_000,
+            (random >> 40) % 50_000,
+        );
+        text.extend_from_slice(entry.as_bytes());
+        line += 1;
+    }
+    text.truncate(bytes);
+    text.into()
+}
+
+/// Returns bytes that do not shrink, and differ between chunks and between seeds.
 pub fn body(bytes: usize, seed: u64) -> Bytes {
     let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
     let next = || {

@@ -51,7 +51,7 @@ pub struct Destination {
     pub(super) remote: RemoteChunks,
     pub(super) reads: ReplicaReads,
     pub(super) replicas: ReplicaMapWatch,
-    level: FormatLevel,
+    pub(super) level: FormatLevel,
     spaces: DiskSpaces,
     random: Arc<dyn Random>,
     /// A counter that makes the IDs of the blobs in a volume unique.

@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::id::OwnerKey;
 use crate::metadata::contents;
 use crate::metadata::key::OwnerSpace;
-use crate::metadata::object::Content;
+use crate::metadata::object::{Compression, Content};
 use crate::metadata::view::{KeyRange, MetadataView};
 
 /// The most records on one page, which take some milliseconds to read.
@@ -67,8 +67,8 @@ impl<V: MetadataView> Walk<V> {
 
 fn referenced_by(key: &[u8], value: &[u8]) -> Result<Option<BlobLayout>> {
     match contents::referenced_by(key, value)? {
-        Some((Content::Blob { blob, chunk_bytes }, bytes)) => {
-            Ok(Some(BlobLayout::for_body(blob, bytes, chunk_bytes).check()?))
+        Some((Content::Blob { blob, chunk_bytes, compression }, bytes)) => {
+            Ok(Some(BlobLayout::for_body(blob, Compression::body_bytes(compression, bytes), chunk_bytes).check()?))
         }
         // Parts have records of their own.
         Some((Content::Empty | Content::Inline { .. } | Content::Parts { .. }, _)) | None => Ok(None),
