@@ -1,7 +1,7 @@
 //! Reads a range of a compressed body: finds its blocks in the index, and decompresses them piece by piece.
 //!
-//! Invariants: no allocation depends on a number from the body. A piece of more than one block has a permit of the read
-//! budget, so a reader without permits holds one stored piece and produces one block at a time.
+//! Invariants: no number from the body causes an allocation of more than one block. A piece of more than one block has
+//! a permit of the read budget, so a reader without permits holds one stored piece and produces one block at a time.
 
 use std::ops::Range;
 
