@@ -227,7 +227,7 @@ impl Backups {
         mut stored: impl Stream<Item = Result<Bytes>> + Unpin,
     ) -> Result<()> {
         self.check_owners_may_change(backup_ms).await?;
-        let mut writer = self.data.restoring_writer(referenced.blob, referenced.bytes, referenced.chunk_bytes)?;
+        let mut writer = self.data.restoring_writer(referenced)?;
         while let Some(piece) = stored.next().await {
             writer.push(piece?).await?;
         }

@@ -43,6 +43,7 @@ use write::open_blobs::OpenBlobs;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, OwnerKey};
+use crate::metadata::backup::ReferencedBlob;
 use crate::metadata::object::{Compression, Content};
 use crate::metadata::segments::stored_bytes;
 
@@ -235,13 +236,13 @@ impl DataClient {
             .freed_if_dropped(self.inner.freed_queue.clone())
     }
 
-    /// Returns a writer for the stored bytes of a blob of a backup, whose size before encryption is `bytes`. Only its
-    /// volume changes.
-    pub(crate) fn restoring_writer(&self, blob: BlobId, bytes: u64, chunk_bytes: u32) -> Result<BlobWriter> {
+    /// Returns a writer for the stored bytes of a blob of a backup. Only its volume changes.
+    pub(crate) fn restoring_writer(&self, referenced: ReferencedBlob) -> Result<BlobWriter> {
+        let ReferencedBlob { blob, bytes, chunk_bytes, .. } = referenced;
         BlobLayout::for_body(blob, bytes, chunk_bytes).check()?;
         let options = DataOptions { inline_bytes_max: 0, chunk_bytes, ..self.inner.options.clone() };
         let open = self.inner.open_blobs.register(blob.without_volume());
-        Ok(BlobWriter::new(self.inner.destination.clone(), open, options, None).restoring(bytes))
+        Ok(BlobWriter::new(self.inner.destination.clone(), open, options, None).restoring(referenced))
     }
 
     /// Like `read`, but does not decrypt or decompress, so `range` refers to the stored bytes. `bytes` is the size of the

@@ -47,6 +47,8 @@ pub struct ReferencedBlob {
     pub blob: BlobId,
     /// The size after compression and before encryption. Only the record says that the bytes are compressed.
     pub bytes: u64,
+    /// The size before compression. A restore chooses the volume by it, as the upload did.
+    pub plain_bytes: u64,
     pub chunk_bytes: u32,
 }
 
@@ -54,7 +56,7 @@ impl ReferencedBlob {
     pub fn from_row(row: &StoredRow) -> Result<Option<Self>> {
         Ok(match contents::referenced_by(&row.key, &row.value)? {
             Some((Content::Blob { blob, chunk_bytes, compression }, plain_bytes)) => {
-                Some(Self { blob, bytes: Compression::body_bytes(compression, plain_bytes), chunk_bytes })
+                Some(Self { blob, bytes: Compression::body_bytes(compression, plain_bytes), plain_bytes, chunk_bytes })
             }
             _ => None,
         })

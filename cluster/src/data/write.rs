@@ -34,9 +34,9 @@ use crate::data::write::relocation::Backlog;
 use crate::data::write::replicated_blob::{ReplicaWaitOutcome, ReplicatedBlob};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::BlobId;
+use crate::metadata::backup::ReferencedBlob;
 use crate::metadata::object::Compression;
 use crate::metadata::object::command::NewContent;
-use crate::metadata::segments::stored_bytes;
 
 pub use destination::{Destination, DestinationParts};
 
@@ -69,8 +69,8 @@ pub struct BlobWriter {
     target: Option<WriteTarget>,
     /// What is left to copy after a move to another volume.
     backlog: Option<Box<Backlog>>,
-    /// The size before encryption, if the stored bytes of a backup are written.
-    restored_bytes: Option<u64>,
+    /// The blob of a backup, if its stored bytes are written.
+    restored: Option<ReferencedBlob>,
     /// The queue that frees the blob if the writer is dropped with chunks that no commit can reference. A restore has
     /// none, because its next attempt writes the same ID.
     free_on_drop: Option<FreedQueue>,
@@ -112,7 +112,7 @@ impl BlobWriter {
             sent_bytes: 0,
             target: None,
             backlog: None,
-            restored_bytes: None,
+            restored: None,
             free_on_drop: None,
         }
     }
@@ -125,8 +125,8 @@ impl BlobWriter {
         self
     }
 
-    pub(super) fn restoring(mut self, body_bytes: u64) -> Self {
-        self.restored_bytes = Some(body_bytes);
+    pub(super) fn restoring(mut self, referenced: ReferencedBlob) -> Self {
+        self.restored = Some(referenced);
         self
     }
 
@@ -238,11 +238,11 @@ impl BlobWriter {
     /// Ends the body. When this returns, the body is durable, or inline in the content. Commit it immediately, because
     /// the grace period of the sweep has started.
     pub async fn finish(mut self) -> Result<NewContent> {
-        if let Some(body_bytes) = self.restored_bytes {
-            if self.bytes != stored_bytes(self.blob.id(), body_bytes) {
+        if let Some(restored) = self.restored {
+            if self.bytes != restored.stored_bytes() {
                 return Err(Error::new(ErrorKind::Conflict, "the blob has another size than its record says"));
             }
-            self.bytes = body_bytes;
+            self.bytes = restored.bytes;
         }
         if self.bytes == 0 {
             return Ok(NewContent::empty());
@@ -258,7 +258,8 @@ impl BlobWriter {
             return Ok(NewContent { bytes: self.bytes, ..NewContent::inline(self.blob.id(), payload) });
         }
         let chunk_bytes = self.options.chunk_bytes;
-        self.begin(self.bytes.min(chunk_bytes.into()) as usize)?;
+        let plain_bytes = self.restored.map_or(self.bytes, |restored| restored.plain_bytes);
+        self.begin(plain_bytes.min(chunk_bytes.into()) as usize)?;
         self.store_ready(true).await?;
         let body_bytes = Compression::body_bytes(self.compression, self.bytes);
         if self.pending_bytes > 0 {
@@ -310,7 +311,7 @@ impl BlobWriter {
             } else {
                 self.destination.place(shards_max)?
             };
-            let blob = match self.restored_bytes {
+            let blob = match self.restored {
                 None => self.destination.blob_in(set.volume()?, self.blob.id()),
                 Some(_) => self.blob.id().moved_to(set.volume()?),
             };

@@ -272,7 +272,7 @@ impl Job<'_> {
         if !replace && self.repository.has_piece(layout, piece).await? {
             return Ok(());
         }
-        let ReferencedBlob { blob, bytes, chunk_bytes } = *layout;
+        let ReferencedBlob { blob, bytes, chunk_bytes, .. } = *layout;
         let path = format!("/backup/blobs/{}?bytes={bytes}&chunk_bytes={chunk_bytes}&piece={piece}", blob_text(blob));
         let stored = self.read_piece(&path).await?;
         let expected = (layout.stored_bytes() - piece * PIECE_BYTES).min(PIECE_BYTES);

@@ -144,12 +144,12 @@ impl Job<'_> {
     /// Uploads one blob. A piece that cannot be read ends the body early, and the node refuses a blob that is too
     /// short. `counted` holds the bytes of this blob that earlier attempts have added to the report.
     async fn put_blob(&self, base: &str, layout: &ReferencedBlob, counted: &AtomicUsize) -> Result<()> {
-        let path = format!(
-            "{base}/blobs/{}?bytes={}&chunk_bytes={}",
-            blob_text(layout.blob),
-            layout.bytes,
-            layout.chunk_bytes
-        );
+        let ReferencedBlob { blob, bytes, plain_bytes, chunk_bytes } = *layout;
+        let mut path = format!("{base}/blobs/{}?bytes={bytes}&chunk_bytes={chunk_bytes}", blob_text(blob));
+        // A release without compression refuses this parameter.
+        if plain_bytes != bytes {
+            path = format!("{path}&plain_bytes={plain_bytes}");
+        }
         let (mut sender, frames) = mpsc::channel::<Result<Frame<Bytes>, BoxError>>(0);
         let send = async move {
             let mut read = 0;

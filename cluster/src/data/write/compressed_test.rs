@@ -9,9 +9,20 @@ use futures::TryStreamExt;
 use crate::data::testing::test_nodes::{CHUNK_BYTES, OWNER, TestNode, TestNodes, body, layout_of, log_lines};
 use crate::data::{CompressionMode, DataKey};
 use crate::id::{NodeId, VolumeId};
+use crate::metadata::backup::ReferencedBlob;
 use crate::metadata::object::command::NewContent;
 use crate::metadata::object::{Compression, Content};
 use crate::metadata::volume::VolumeRecord;
+
+const SHARDS: VolumeId = VolumeId(2);
+
+/// Starts four nodes, of which the last one stores nothing.
+async fn start_with_copies_and_shards() -> TestNodes {
+    let nodes = TestNodes::start(4, 3).await;
+    nodes.add_volumes(&[&[1, 2]]);
+    nodes.set_volume(&VolumeRecord::settled(SHARDS, vec![NodeId(1), NodeId(2), NodeId(3)], 2));
+    nodes
+}
 
 fn compression_of(content: &NewContent) -> Option<Compression> {
     match content.content {
@@ -88,17 +99,14 @@ async fn encrypted_bodies_are_compressed_only_on_request() {
 
 #[tokio::test(start_paused = true)]
 async fn a_body_gets_shards_by_its_plain_size_and_is_read_with_a_holder_down() {
-    let nodes = TestNodes::start(4, 3).await;
-    let shards = VolumeId(2);
-    nodes.add_volumes(&[&[1, 2]]);
-    nodes.set_volume(&VolumeRecord::settled(shards, vec![NodeId(1), NodeId(2), NodeId(3)], 2));
+    let nodes = start_with_copies_and_shards().await;
     let node = nodes.node(4);
     let mut written = Vec::new();
     // The zeros shrink to less than one shard of the smallest size.
     for plain in [Bytes::from(vec![0; 50_000]), Bytes::from(vec![0; 200_000]), mixed()] {
         let content = node.put(&plain).await.expect("is stored");
         assert!(compression_of(&content).is_some());
-        assert_eq!(layout_of(&content).blob.volume(), Some(shards));
+        assert_eq!(layout_of(&content).blob.volume(), Some(SHARDS));
         written.push((content, plain));
     }
     // Let the last shards arrive.
@@ -110,20 +118,23 @@ async fn a_body_gets_shards_by_its_plain_size_and_is_read_with_a_holder_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restore_writes_the_stored_bytes_as_they_are() {
-    let source = TestNodes::start(1, 1).await;
-    let plain = Bytes::from(vec![0; 4 << 20]);
-    let content = source.node(1).put(&plain).await.expect("is stored");
+async fn a_restore_writes_the_stored_bytes_as_they_are_and_chooses_shards_by_the_plain_size() {
+    let source = start_with_copies_and_shards().await;
+    let plain = Bytes::from(vec![0; 200_000]);
+    let content = source.node(4).put(&plain).await.expect("is stored");
     let layout = layout_of(&content);
-    let stored = source.node(1).data.client().read_stored(layout.blob, layout.bytes, CHUNK_BYTES, 0..layout.bytes);
+    let stored = source.node(4).data.client().read_stored(layout.blob, layout.bytes, CHUNK_BYTES, 0..layout.bytes);
     let stored: Vec<Bytes> = stored.try_collect().await.expect("reads");
 
-    // These stored bytes would shrink again.
-    let target = TestNodes::start(1, 1).await;
-    let node = target.node(1);
-    let mut writer = node.data.client().restoring_writer(layout.blob, layout.bytes, CHUNK_BYTES).expect("is valid");
+    // These stored bytes would shrink again, and are less than one shard of the smallest size.
+    let target = start_with_copies_and_shards().await;
+    let node = target.node(4);
+    let referenced =
+        ReferencedBlob { blob: layout.blob, bytes: layout.bytes, plain_bytes: content.bytes, chunk_bytes: CHUNK_BYTES };
+    let mut writer = node.data.client().restoring_writer(referenced).expect("is valid");
     writer.push(stored.concat().into()).await.expect("goes on its way");
     let restored = writer.finish().await.expect("is stored");
     assert_eq!((layout_of(&restored), compression_of(&restored)), (layout, None));
+    assert_eq!(layout.blob.volume(), Some(SHARDS));
     assert_reads(node, &content, &plain).await;
 }

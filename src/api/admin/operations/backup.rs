@@ -62,6 +62,8 @@ pub struct PackOwnerQuery {
 pub struct Layout {
     /// The size of the blob, after compression and before encryption.
     bytes: u64,
+    /// The size of a compressed blob before compression. A restore chooses the volume by it.
+    plain_bytes: Option<u64>,
     /// The size of the blob's chunks.
     chunk_bytes: u32,
     /// The number of the piece of 8 MiB to read, counted from 0. A restore ignores it.
@@ -77,7 +79,8 @@ impl PackOwnerQuery {
 
 impl Layout {
     fn referenced_blob(&self, blob: &str) -> Result<ReferencedBlob> {
-        Ok(ReferencedBlob { blob: blob_id(blob)?, bytes: self.bytes, chunk_bytes: self.chunk_bytes })
+        let plain_bytes = self.plain_bytes.unwrap_or(self.bytes);
+        Ok(ReferencedBlob { blob: blob_id(blob)?, bytes: self.bytes, plain_bytes, chunk_bytes: self.chunk_bytes })
     }
 }
 

@@ -14,6 +14,7 @@ use crate::data::write::replicated_blob::ReplicaWaitOutcome;
 use crate::data::write::{BlobWriter, WriteTarget};
 use crate::error::Result;
 use crate::id::{BlobId, NodeId, VolumeId};
+use crate::metadata::backup::ReferencedBlob;
 use crate::metadata::volume::VolumeRecord;
 use crate::peer::{Caller, Handlers, Method, Payload};
 
@@ -261,7 +262,8 @@ async fn a_restore_moves_and_frees_no_id_that_its_next_attempt_may_write() {
     let body = body(10_001, 1);
     let blob = BlobId::in_volume(OWNER, 1000, VolumeId(9), 7);
     let restore = async {
-        let mut writer = nodes.node(1).data.client().restoring_writer(blob, 10_001, CHUNK_BYTES).expect("is valid");
+        let referenced = ReferencedBlob { blob, bytes: 10_001, plain_bytes: 10_001, chunk_bytes: CHUNK_BYTES };
+        let mut writer = nodes.node(1).data.client().restoring_writer(referenced).expect("is valid");
         writer.push(body.clone()).await.expect("goes on its way");
         writer.finish().await.expect("is stored")
     };
