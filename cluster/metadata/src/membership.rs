@@ -18,6 +18,8 @@ use crate::id::{DiskId, GroupId, HostId, NodeId, OwnerKey, TokenId};
 
 /// With at least this many hosts, replicas are on different hosts. With fewer, they are on different disks of one host.
 pub const HOSTS_MIN: usize = 3;
+/// The number of hosts with data disks in a mirror (docs/internals/two-machines.md).
+pub const MIRROR_HOSTS: usize = 2;
 
 /// Properties that a node reports about itself when it joins.
 #[derive(Clone, Debug, PartialEq, Field)]

@@ -17,7 +17,7 @@ use crate::id::{GroupId, NodeId, OwnerKey, VolumeId};
 use crate::key::SystemSpace;
 use crate::membership::apply::{is_cluster, replica_capacity};
 use crate::membership::partition_map::PartitionMap;
-use crate::membership::{self, GroupRecord, HOSTS_MIN, NodeRecord, NodeState, RangeRecord};
+use crate::membership::{self, GroupRecord, HOSTS_MIN, MIRROR_HOSTS, NodeRecord, NodeState, RangeRecord};
 use crate::outcome::{Outcome, Refusal};
 use crate::system_change::SystemChange;
 use crate::view::{MetadataView, record};
@@ -286,6 +286,11 @@ pub fn hosts_needed<'a>(volumes: impl IntoIterator<Item = &'a VolumeRecord>) -> 
     volumes.into_iter().map(needed).max().unwrap_or(0)
 }
 
+/// Returns whether each of two hosts can get enough shards to read a volume by itself, if necessary after a recoding.
+pub fn can_be_mirrored(volume: &VolumeRecord) -> bool {
+    domains_needed([volume]) <= MIRROR_HOSTS || volume.can_be_narrowed()
+}
+
 /// Returns how many more disks or hosts must exist and be up, so that all shards can leave those that are lost or being
 /// drained. It assumes the rules of format level 4, so it may be too low during an upgrade.
 pub fn domains_missing<'a>(
@@ -299,6 +304,8 @@ pub fn domains_missing<'a>(
     let known: BTreeSet<NodeId> = usable.iter().map(|node| node.node).collect();
     let waiting = volumes.into_iter().filter(|volume| volume.nodes().any(|node| !known.contains(&node)));
     let domains = replica_capacity(&nodes, &usable);
+    let staying = nodes.iter().filter(|node| node.state == NodeState::Active && node.weight > 0);
+    let are_two_staying = staying.map(|node| node.host).collect::<BTreeSet<_>>().len() == MIRROR_HOSTS;
     if !is_cluster(&nodes) {
         return domains_needed(waiting).saturating_sub(domains) as u64;
     }
@@ -306,7 +313,8 @@ pub fn domains_missing<'a>(
         nodes.iter().filter(|node| node.state == NodeState::Active).map(|node| node.node).collect();
     let missing_for = |volume: &VolumeRecord, node: NodeId| {
         if is_up(node) {
-            return hosts_needed([volume]).saturating_sub(domains);
+            let needed = if are_two_staying && can_be_mirrored(volume) { MIRROR_HOSTS } else { hosts_needed([volume]) };
+            return needed.saturating_sub(domains);
         }
         // A lost shard may be rebuilt on any disk.
         let per_disk = if active.contains(&node) { volume.parity_shards() } else { volume.shards_per_disk_max() };

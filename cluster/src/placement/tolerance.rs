@@ -7,6 +7,7 @@ use onggi_types::layout::{Code, Tolerance};
 use crate::client::disk_roles::Tier;
 use crate::id::HostId;
 use crate::metadata::membership::HOSTS_MIN;
+pub use crate::metadata::membership::MIRROR_HOSTS;
 use crate::metadata::volume::PARITY_SHARDS_MAX;
 use crate::metadata::volume::recoding::DATA_SHARDS_MIN;
 use crate::metadata::volume::tolerance::{DomainLimits, FAILURES_MAX, FailureTolerance};
@@ -25,8 +26,6 @@ const DOMAINS_FOR_THREE_MIN: usize = 7;
 /// The fewest copies in a cluster. With one tolerated failure, that is one more than a reply waits for, so that a slow
 /// host delays nobody.
 pub const COPIES_ON_HOSTS_MIN: usize = 3;
-/// The number of hosts with data disks in a mirror.
-pub const MIRROR_HOSTS: usize = 2;
 
 /// Returns whether the cluster is a mirror (docs/internals/two-machines.md): it is recorded that a host may fail, and
 /// exactly two members have data disks. A host that is down or being drained is still a member. `recorded` is the
@@ -47,7 +46,8 @@ fn data_hosts(nodes: &[NodeView]) -> usize {
 }
 
 /// Returns the losses that the cluster should be built to survive from format level 4 on. `recorded` is the current
-/// tolerance, and `home` is the host that has the groups while there are fewer than three.
+/// tolerance, and `home` is the host that has the groups while there are fewer than three. Two hosts become a mirror only
+/// if `recorded` says that a host may fail.
 pub fn domain_tolerance(
     setting: Tolerance,
     recorded: FailureTolerance,
@@ -55,6 +55,9 @@ pub fn domain_tolerance(
     nodes: &[NodeView],
     home: HostId,
 ) -> FailureTolerance {
+    if volume_hosts(nodes).len() == MIRROR_HOSTS && (recorded.hosts > 0 || member_hosts(nodes) >= HOSTS_MIN) {
+        return mirror_tolerance(setting, recorded, nodes);
+    }
     let failures = tolerated_failures_after(setting, recorded.failures().into(), code, nodes, home) as u16;
     if member_hosts(nodes) < HOSTS_MIN {
         return FailureTolerance::from_failures(failures, false);
@@ -80,6 +83,34 @@ pub fn domain_tolerance(
     } else {
         for_disks
     }
+}
+
+/// Returns the number of disks that take volumes, for each host that has such disks.
+pub fn volume_hosts(nodes: &[NodeView]) -> BTreeMap<HostId, usize> {
+    let mut hosts = BTreeMap::new();
+    nodes.iter().filter(|node| takes_volumes(node)).for_each(|node| *hosts.entry(node.host).or_default() += 1);
+    hosts
+}
+
+/// Returns the tolerance of two hosts that take volumes. Each host needs one disk more than may fail.
+fn mirror_tolerance(setting: Tolerance, recorded: FailureTolerance, nodes: &[NodeView]) -> FailureTolerance {
+    let wanted = match setting {
+        Tolerance::One => 1,
+        Tolerance::Auto | Tolerance::Two => 2,
+        Tolerance::Three => 3,
+    };
+    // An SSD beside hard disks neither raises nor lowers the number.
+    let ssds = if setting == Tolerance::Auto && recorded.disks == 1 { reserved_ssds(nodes) } else { BTreeSet::new() };
+    let counted: Vec<NodeView> = nodes.iter().filter(|node| !ssds.contains(&node.node)).cloned().collect();
+    let fewest = volume_hosts(&counted).into_values().min().unwrap_or(0);
+    FailureTolerance { disks: fewest.saturating_sub(1).clamp(1, wanted) as u16, hosts: 1, zones: 0 }
+}
+
+/// Returns whether a third host has joined a mirror that tolerates two disks. Its first disk must not lower that number.
+fn has_outgrown_mirror(recorded: FailureTolerance, nodes: &[NodeView]) -> bool {
+    let large_hosts = volume_hosts(nodes).into_values().filter(|disks| *disks > 2).count();
+    let is_shrinking = nodes.iter().any(|node| node.state != NodeState::Removed && !is_active(node));
+    recorded.hosts > 0 && recorded.disks > 1 && large_hosts >= MIRROR_HOSTS && !is_shrinking
 }
 
 /// Returns the nodes as if those that are lost were being drained.
@@ -108,6 +139,7 @@ fn disk_failures_wanted(setting: Tolerance, recorded: FailureTolerance, nodes: &
         Tolerance::One => 1,
         Tolerance::Two => 2,
         Tolerance::Three => 3,
+        Tolerance::Auto if has_outgrown_mirror(recorded, nodes) => 2,
         Tolerance::Auto => {
             // An SSD beside hard disks neither raises nor lowers the number.
             let ssds = if recorded.disks > 1 { BTreeSet::new() } else { reserved_ssds(nodes) };
@@ -334,7 +366,11 @@ mod tests {
     #[test]
     fn a_cluster_tolerates_two_disks_from_six_on_and_a_zone_where_the_voters_fit() {
         let auto = |hosts: &[(&str, u64)]| figures(Tolerance::Auto, Code::Auto, hosts);
-        assert_eq!(auto(&[("", 6), ("", 6)]), [2, 0, 0]);
+        let unmirrored = FailureTolerance::from_failures(1, false);
+        assert_eq!(
+            domain_tolerance(Tolerance::Auto, unmirrored, Code::Auto, &disks_of(&[("", 6), ("", 6)]), HostId(1)),
+            FailureTolerance::from_failures(2, false)
+        );
         assert_eq!(auto(&[("", 1); 5]), [1, 1, 0]);
         assert_eq!(auto(&[("", 7), ("", 7), ("", 1)]), [1, 1, 0]);
         assert_eq!(auto(&[("", 2); 3]), [2, 1, 0]);
@@ -344,6 +380,31 @@ mod tests {
         assert_eq!(auto(&[("a", 2), ("b", 2), ("", 2)]), [2, 1, 0], "one host has no zone yet");
         assert_eq!(auto(&[("a", 1), ("b", 1), ("c", 1)].repeat(3)), [2, 2, 1]);
         assert_eq!(auto(&[("a", 1), ("a", 1), ("a", 1), ("a", 1), ("b", 1), ("c", 1)]), [2, 2, 0]);
+    }
+
+    #[test]
+    fn a_mirror_tolerates_one_disk_fewer_than_its_smaller_host_has() {
+        let disks = |setting| {
+            [(1, 4), (6, 2), (3, 3), (4, 4)].map(|(one, other)| figures(setting, Code::Auto, &[("", one), ("", other)]))
+        };
+        assert_eq!(disks(Tolerance::Auto), [[1, 1, 0], [1, 1, 0], [2, 1, 0], [2, 1, 0]]);
+        assert_eq!(disks(Tolerance::One), [[1, 1, 0]; 4]);
+        assert_eq!(disks(Tolerance::Three), [[1, 1, 0], [1, 1, 0], [2, 1, 0], [3, 1, 0]]);
+        let third_host = disks_of(&[("", 3), ("", 3), ("", 1)]);
+        assert_eq!([1, 2].map(|recorded| figures_of(Tolerance::Auto, recorded, Code::Auto, &third_host)[0]), [1, 2]);
+    }
+
+    #[test]
+    fn a_tiebreaker_makes_a_mirror_at_once_and_a_drain_ends_it() {
+        let mut disks = disks_of(&[("", 1); 3]);
+        disks[2].role.is_metadata_only = true;
+        let single = FailureTolerance::from_failures(1, false);
+        let mirror = domain_tolerance(Tolerance::Auto, single, Code::Auto, &disks, HostId(1));
+        assert!(is_mirror(Some(mirror), &disks) && !is_mirror(None, &disks));
+        disks[2].state = NodeState::Removed;
+        assert!(spans_hosts(Some(mirror), &disks) && !spans_hosts(Some(single), &disks));
+        disks[1].state = NodeState::Draining;
+        assert_eq!(domain_tolerance(Tolerance::Auto, mirror, Code::Auto, &disks, HostId(1)), single);
     }
 
     #[test]

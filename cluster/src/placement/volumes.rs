@@ -14,6 +14,7 @@ mod codes;
 mod creation;
 mod domains;
 mod majorities;
+mod mirror;
 mod recoding;
 mod targets;
 
@@ -24,11 +25,10 @@ use onggi_types::layout::Code;
 use crate::client::placement::Placement;
 use crate::data::DiskSpace;
 use crate::id::{HostId, NodeId, VolumeId};
-use crate::metadata::membership::HOSTS_MIN;
 use crate::metadata::volume::VolumeRecord;
 use crate::metadata::volume::tolerance::{FailureTolerance, Location};
-use crate::placement::planner::{NodeView, member_hosts};
-use crate::placement::tolerance::full_copies;
+use crate::placement::planner::NodeView;
+use crate::placement::tolerance::{MIRROR_HOSTS, full_copies, spans_hosts, volume_hosts};
 use crate::placement::volumes::domains::Disks;
 
 pub use balance::balance;
@@ -81,9 +81,13 @@ pub fn home_host<'a>(nodes: &[NodeView], groups: impl Iterator<Item = &'a [NodeI
     replicas.into_iter().max_by_key(|(host, replicas)| (*replicas, std::cmp::Reverse(*host))).map(|(host, _)| host)
 }
 
-/// Returns the changes that are due.
+/// Returns the changes that are due, in the order in which they must be committed.
 pub fn steps(disks: &[DiskView], goal: VolumeGoal, volumes: &[VolumeRecord]) -> Vec<VolumeStep> {
     let mut all = Disks::new(disks, goal, volumes, |_| true);
+    let for_absent_host = all.steps_for_absent_host(volumes);
+    if !for_absent_host.is_empty() {
+        return for_absent_host;
+    }
     let mut planned = volumes.to_vec();
     for volume in &mut planned {
         if let Some(target) = all.new_target(volume) {
@@ -106,11 +110,14 @@ pub fn steps(disks: &[DiskView], goal: VolumeGoal, volumes: &[VolumeRecord]) -> 
 /// many of its holders, or while a disk has two of its shards.
 ///
 /// Replicated volumes are an exception as long as none of them meets the tolerance. That is so for a moment after the
-/// tolerance has risen, and writes must go on.
+/// tolerance has risen, and writes must go on. In a mirror, so is a volume that waits for its second copy. Writers choose
+/// it only if no other volume is up.
 pub fn takes_new_blobs(placement: &Placement) -> impl Fn(&VolumeRecord) -> bool {
-    let nodes: Vec<NodeView> = placement.nodes.values().map(|record| NodeView::from_record(record, true)).collect();
-    let by_host = member_hosts(&nodes) >= HOSTS_MIN;
+    let nodes: Vec<NodeView> =
+        placement.nodes.values().map(|record| NodeView::in_placement(placement, record, true)).collect();
+    let by_host = spans_hosts(placement.domain_tolerance, &nodes);
     let has_domain_limits = by_host && placement.domain_tolerance.is_some();
+    let is_mirrored = has_domain_limits && volume_hosts(&nodes).len() == MIRROR_HOSTS;
     let tolerance = placement.tolerance();
     let is_safe = move |volume: &VolumeRecord| meets_tolerance(volume, tolerance, |nodes| placement.locations(nodes));
     let is_open_with_copies = |volume: &&VolumeRecord| volume.is_open() && volume.data_shards == 0;
@@ -127,7 +134,9 @@ pub fn takes_new_blobs(placement: &Placement) -> impl Fn(&VolumeRecord) -> bool 
         if !volume.is_open() {
             false
         } else if volume.data_shards == 0 {
-            !has_safe_copies || is_safe(volume)
+            !has_safe_copies
+                || is_safe(volume)
+                || is_mirrored && is_single_copy(volume, |nodes| placement.locations(nodes))
         } else if has_domain_limits {
             is_safe(volume)
         } else {
@@ -149,6 +158,13 @@ fn meets_tolerance<'a>(
         are_distinct(nodes.iter()) && tolerance.worst_loss(&locations(nodes)) + needed <= nodes.len()
     };
     survives(&volume.holders) && (volume.target == volume.holders || survives(&volume.target) && !swaps_shards(volume))
+}
+
+/// Returns whether a volume has one holder, and waits for a second copy on another host.
+fn is_single_copy<'a>(volume: &VolumeRecord, locations: impl Fn(&[NodeId]) -> Vec<Location<'a>>) -> bool {
+    matches!(volume.holders.as_slice(), [holder] if volume.target.contains(holder))
+        && volume.target.len() == MIRROR_HOSTS
+        && are_distinct(locations(&volume.target).iter().map(|location| location.host))
 }
 
 /// Returns whether a disk that has one shard is getting another. Writers count each disk once.

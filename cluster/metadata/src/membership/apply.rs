@@ -13,8 +13,8 @@ use crate::id::{DiskId, GroupId, HostId, NodeId, TokenId};
 use crate::key::SystemSpace;
 use crate::membership::disk_kind::{DiskKind, disk_kinds};
 use crate::membership::{
-    AuthorityRecord, HOSTS_MIN, JoinTokenRecord, LevelsRecord, NewNode, NodeAddresses, NodeRecord, NodeState,
-    NodeUpdate, query,
+    AuthorityRecord, HOSTS_MIN, JoinTokenRecord, LevelsRecord, MIRROR_HOSTS, NewNode, NodeAddresses, NodeRecord,
+    NodeState, NodeUpdate, query,
 };
 use crate::outcome::{Outcome, Refusal};
 use crate::system_change::SystemChange;
@@ -142,8 +142,16 @@ fn check_leaving(draft: &Draft<'_>, leaving: &[NodeRecord], state: NodeState) ->
         } else {
             volume::domains_needed(&volumes)
         };
+        // The record has figures for each kind of domain only from format level 4 on.
+        let spans_hosts =
+            volume::recorded_tolerance(draft.view())?.by_domain.is_some_and(|recorded| recorded.hosts > 0);
+        let data_hosts: BTreeSet<HostId> = for_volumes.iter().map(|other| other.host).collect();
+        let is_mirror_left =
+            spans_hosts && data_hosts.len() == MIRROR_HOSTS && volumes.iter().all(volume::can_be_mirrored);
+        // When a mirror ends, its groups get as many voters as the remaining host has disks.
+        let copies = if spans_hosts && !is_cluster(&all) { 1 } else { copies };
         for (remaining, needed) in [(&others, volume_domains.max(copies)), (&for_volumes, volume_domains.max(1))] {
-            if replica_capacity(&all, remaining) < needed {
+            if !is_mirror_left && replica_capacity(&all, remaining) < needed {
                 return Err(Refusal::TooFewNodes { needed: u32::try_from(needed).unwrap_or(u32::MAX) }.into());
             }
         }

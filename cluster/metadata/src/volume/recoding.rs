@@ -8,6 +8,7 @@ use crate::field::Field;
 use crate::id::{BlobId, NodeId, VolumeId};
 use crate::key::SystemSpace;
 use crate::outcome::{Outcome, Refusal};
+use crate::system_change::SystemChange;
 
 /// The fewest data shards of an erasure code.
 pub const DATA_SHARDS_MIN: u16 = 2;
@@ -105,7 +106,8 @@ pub(crate) fn begin(
     Ok(Outcome::Done)
 }
 
-/// Sets the nodes that get the new shards. A finished node that keeps its shard stays finished.
+/// Sets the nodes that get the new shards. A finished node stays finished unless it gets another shard. From format
+/// level 4 on, a node may get two shards if the code can do without both.
 pub(crate) fn set_target(
     draft: &mut Draft<'_>,
     volume: VolumeId,
@@ -117,14 +119,22 @@ pub(crate) fn set_target(
         return Err(Refusal::InvalidVolume.into());
     };
     if !target.is_empty() {
-        check_placement(draft, target, 1)?;
+        let may_share = draft.level >= SystemChange::DOMAINS_LEVEL && next.parity_shards > 1;
+        check_placement(draft, target, if may_share { 2 } else { 1 })?;
         if target.len() != usize::from(next.width()) {
             return Err(Refusal::InvalidVolume.into());
         }
         *is_sealed = true;
     }
-    let kept = next.target.iter().zip(target).filter(|(before, now)| before == now).map(|(_, node)| *node);
-    next.finished = kept.filter(|node| next.finished.contains(node)).collect();
+    let keeps_shards =
+        |node: &NodeId| next.target.iter().zip(target).all(|(before, now)| now != node || before == node);
+    let mut finished: Vec<NodeId> = Vec::new();
+    for node in target {
+        if next.finished.contains(node) && keeps_shards(node) && !finished.contains(node) {
+            finished.push(*node);
+        }
+    }
+    next.finished = finished;
     (next.target, next.target_step) = (target.to_vec(), expected_step);
     put(draft, current);
     Ok(Outcome::Done)

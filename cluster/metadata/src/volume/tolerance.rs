@@ -15,7 +15,7 @@ pub const FAILURES_MAX: usize = 3;
 pub struct FailureTolerance {
     /// At least 1, and at least `hosts`.
     pub disks: u16,
-    /// 0 while there are fewer than three hosts.
+    /// 0 while there are fewer than three hosts, unless they are a mirror.
     pub hosts: u16,
     /// 0 or 1.
     pub zones: u16,

@@ -296,6 +296,49 @@ fn from_level_4_on_a_host_may_leave_if_the_volumes_can_be_recoded() {
 }
 
 #[test]
+fn hosts_may_leave_until_a_mirror_is_left_and_then_one_of_the_two() {
+    let mut group = cluster_with_two_disks_each(4);
+    assert_eq!(group.commit_system(create_first(2, &[1, 2, 5, 6])), Outcome::Done);
+    let tolerance = FailureTolerance { disks: 1, hosts: 1, zones: 0 };
+    assert_eq!(group.commit_system(SystemChange::SetDomainTolerance { tolerance }), Outcome::Done);
+    assert_eq!([4, 3].map(|host| group.commit_system(drain_host(host))), [Outcome::Done, Outcome::Done]);
+    assert_eq!(group.commit_system(drain_host(2)), refused(Refusal::TooFewNodes { needed: 2 }), "four are members");
+    for host in [4, 3].map(HostId) {
+        let update = NodeUpdate { state: Some(NodeState::Removed), ..NodeUpdate::default() };
+        assert_eq!(group.commit_system(SystemChange::UpdateHost { host, update }), Outcome::Done);
+    }
+    assert_eq!(group.commit_system(drain_host(2)), Outcome::Done);
+}
+
+#[test]
+fn from_level_4_on_a_disk_may_get_two_new_shards_and_must_finish_both() {
+    let recode = |target: &[u64], expected_step| SystemChange::SetRecodingTarget {
+        volume: VolumeId(1),
+        target: nodes(target),
+        expected_step,
+    };
+    let begun = |level| {
+        let mut group = cluster_with_two_disks_each(level);
+        assert_eq!(group.commit_system(create_first(2, &[1, 2, 3])), Outcome::Done);
+        let begin =
+            SystemChange::BeginRecoding { volume: VolumeId(1), data_shards: 2, parity_shards: 2, expected_step: 1 };
+        assert_eq!(group.commit_system(begin), Outcome::Done);
+        group
+    };
+    assert_eq!(begun(3).commit_system(recode(&[1, 2, 5, 2], 2)), refused(Refusal::InvalidVolume));
+
+    let mut group = begun(4);
+    assert_eq!(group.commit_system(recode(&[1, 2, 5, 6], 2)), Outcome::Done);
+    for node in [1, 2].map(NodeId) {
+        let finish = SystemChange::FinishRecoding { volume: VolumeId(1), node, target_step: 2 };
+        assert_eq!(group.commit_system(finish), Outcome::Done);
+    }
+    assert_eq!(group.commit_system(recode(&[1, 2, 5, 2], 5)), Outcome::Done);
+    let volumes = volume::volumes(&group.records).expect("reads");
+    assert_eq!(volumes[0].next_code().expect("is being recoded").finished, [NodeId(1)]);
+}
+
+#[test]
 fn the_tolerance_for_each_kind_of_domain_is_recorded_if_it_is_possible() {
     let mut group = cluster_with_two_disks_each(4);
     let set =

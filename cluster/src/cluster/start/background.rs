@@ -95,6 +95,7 @@ impl StartingCluster {
                 options.code,
                 options.tolerance,
                 options.host.clone(),
+                options.mirror_after,
             );
             let view = placement.clone();
             jobs.spawn_resumable("hosts", self.hosts.clone(), move |hosts| {

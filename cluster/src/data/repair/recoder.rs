@@ -52,8 +52,8 @@ pub struct Recoder {
 struct Job {
     old: Arc<ReplicaSet>,
     next: NextCode,
-    /// The index of this node's shard in the new code.
-    position: u16,
+    /// The indexes of this node's shards in the new code. The only disk of a host in a mirror has two.
+    positions: Vec<u16>,
 }
 
 type Jobs = BTreeMap<VolumeId, Job>;
@@ -62,6 +62,8 @@ type Jobs = BTreeMap<VolumeId, Job>;
 struct Missing {
     volume: VolumeId,
     blob: BlobId,
+    /// The index of the shard in the new code.
+    position: u16,
     is_open: bool,
     chunks: Vec<StoredChunk>,
 }
@@ -69,12 +71,13 @@ struct Missing {
 impl Job {
     fn for_node(old: &Arc<ReplicaSet>, node: NodeId) -> Option<Self> {
         let next = old.recoding.next.as_ref().filter(|next| !next.finished.contains(&node))?;
-        let position = next.target.iter().position(|other| *other == node)? as u16;
-        Some(Self { old: old.clone(), next: next.clone(), position })
+        let own = (0..next.width()).zip(&next.target).filter(|(_, other)| **other == node);
+        let positions: Vec<u16> = own.map(|(position, _)| position).collect();
+        (!positions.is_empty()).then(|| Self { old: old.clone(), next: next.clone(), positions })
     }
 
-    fn part_of(&self, blob: BlobId) -> BlobId {
-        blob.shard((self.next.first_shard + self.position) as u8)
+    fn part_of(&self, missing: &Missing) -> BlobId {
+        missing.blob.shard((self.next.first_shard + missing.position) as u8)
     }
 
     /// Returns the size of a chunk with the padding of the old code, and that of a new shard.
@@ -211,17 +214,15 @@ impl Recoder {
 
     async fn missing(&self, listed: Vec<ListedBlob>, jobs: &Jobs) -> Result<Vec<Missing>> {
         let map = self.replicas.borrow().clone();
-        let to_missing = |ListedBlob { blob, chunks, is_open }| {
-            let volume = map.volume_of(blob)?;
-            jobs.get(&volume)?.old.is_current_code(blob).then(|| Missing {
-                volume,
-                blob: blob.whole(),
-                is_open,
-                chunks,
-            })
-        };
-        let mut missing: Vec<Missing> = listed.into_iter().filter_map(to_missing).collect();
-        let parts = missing.iter().map(|missing| jobs[&missing.volume].part_of(missing.blob)).collect();
+        let mut missing: Vec<Missing> = Vec::new();
+        for ListedBlob { blob, chunks, is_open } in listed {
+            let Some(volume) = map.volume_of(blob) else { continue };
+            let Some(job) = jobs.get(&volume).filter(|job| job.old.is_current_code(blob)) else { continue };
+            for position in job.positions.iter().copied() {
+                missing.push(Missing { volume, blob: blob.whole(), position, is_open, chunks: chunks.clone() });
+            }
+        }
+        let parts = missing.iter().map(|missing| jobs[&missing.volume].part_of(missing)).collect();
         let stored = self.chunks.chunks_of(parts).await?;
         for (Missing { volume, chunks, .. }, stored) in missing.iter_mut().zip(stored) {
             chunks.retain(|(number, bytes)| stored.binary_search(&(*number, jobs[volume].sizes(*bytes).1)).is_err());
@@ -243,8 +244,8 @@ impl Recoder {
             self.check_may_continue(stop)?;
             let (padded, shard_bytes) = job.sizes(old_part_bytes);
             // A data shard is a range of the chunk, and parity needs all of it.
-            let start = u32::from(job.position) * shard_bytes;
-            let is_data = job.position < job.next.data_shards;
+            let start = u32::from(missing.position) * shard_bytes;
+            let is_data = missing.position < job.next.data_shards;
             let range = if is_data { start.min(padded)..padded.min(start + shard_bytes) } else { 0..padded };
             let chunk = missing.blob.chunk(number);
             let wanted_bytes = range.len();
@@ -261,14 +262,14 @@ impl Recoder {
                 vec![read, padding.into()]
             } else {
                 let data = job.next.data_shards as u8;
-                let position = usize::from(job.position);
+                let position = usize::from(missing.position);
                 // A parity shard does not depend on those after it.
                 let parity = position - usize::from(data) + 1;
                 let encode = move || Ok(erasure::encode(&[read], data, parity).swap_remove(position));
                 blocking::run("compute a parity shard", encode).await?
             };
             shard.retain(|piece| !piece.is_empty());
-            self.repairer.store_computed(job.part_of(missing.blob).chunk(number), shard).await?;
+            self.repairer.store_computed(job.part_of(missing).chunk(number), shard).await?;
         }
         Ok(())
     }

@@ -61,6 +61,13 @@ impl FailureDomains {
         (set.read_quorum() + self.tolerance.worst_loss(&holders)).min(holders.len()).max(set.write_quorum())
     }
 
+    /// Returns whether a volume of a mirror has one holder, and waits for its copy on the other host.
+    pub fn is_single_copy(&self, set: &ReplicaSet) -> bool {
+        self.tolerance.hosts > 0
+            && set.holders.len() == 1
+            && matches!(set.target.as_slice(), [one, other] if self.host_of(*one) != self.host_of(*other))
+    }
+
     fn location(&self, node: NodeId) -> Location<'_> {
         match self.disks.get(&node) {
             Some((host, zone)) => Location { node, host: *host, zone },

@@ -177,6 +177,15 @@ impl ReplicatedBlob {
                 continue;
             }
             let set = self.destination.set_by_id(self.set.id)?;
+            if self.lacks_second_copy(&set) {
+                if self.quorum.may_become_durable_on(&set.holders) {
+                    self.wait(POLL_INTERVAL).await;
+                    continue;
+                }
+                let other = if self.may_move() { self.other_volume() } else { None };
+                let error = || Error::new(ErrorKind::Unavailable, "the other machine lacks the start of the upload");
+                return other.map(ReplicaWaitOutcome::Move).ok_or_else(error);
+            }
             if self.wait_for_preferred_quorum(&self.quorum.writing(), &mut stalled).await {
                 continue;
             }
@@ -192,6 +201,14 @@ impl ReplicatedBlob {
             }
             stalled += self.wait_for_stragglers(budget).await;
         }
+    }
+
+    /// Returns whether the body began as a single copy in a mirror, and the other host has joined the placement without
+    /// it. The status then counts on both copies.
+    fn lacks_second_copy(&self, current: &ReplicaSet) -> bool {
+        current.holders.len() > self.set.holders.len()
+            && self.destination.replicas.borrow().domains().is_single_copy(&self.set)
+            && !self.quorum.is_durable_on(&current.holders)
     }
 
     /// Ends the write after `sync`. The replicas on which the body is not durable yet continue in the background for a

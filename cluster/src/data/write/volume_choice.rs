@@ -25,6 +25,8 @@ enum Fitness {
     Down,
     /// Too many disks are full.
     Full,
+    /// Only one host of a mirror would have the blob, until the other one has joined the placement.
+    SingleCopy { free_bytes: u64 },
     /// So many holders are down that the blob would survive fewer losses than it should, until it is repaired.
     Degraded { free_bytes: u64 },
     /// The blob gets its full protection, but some holders cannot take it now, or the volume is moving.
@@ -170,6 +172,11 @@ fn fitness(map: &ReplicaMap, set: &ReplicaSet, disk_status: DiskStatusFn<'_>) ->
     // A disk that is down is one of the failures that the cluster tolerates. A full one is not.
     let degraded_quorum = preferred_quorum.min(up.clone().count()).max(needed);
     let free_bytes = writable.iter().copied().min().unwrap_or(0);
+    if !writable.is_empty() && map.domains().is_single_copy(set) {
+        // A host that is up but full is no reason for a single copy.
+        let is_full = |node: &NodeId| matches!(disk_status(*node), (true, Some(space)) if !space.takes_objects);
+        return if set.target.iter().any(is_full) { Fitness::Full } else { Fitness::SingleCopy { free_bytes } };
+    }
     match writable.len() {
         writable if writable == holders.len() && set.newcomers().next().is_none() => Fitness::Healthy { free_bytes },
         writable if writable >= preferred_quorum => Fitness::Partial { free_bytes },
@@ -293,6 +300,20 @@ mod tests {
         assert_eq!(codes.map(|code| chosen_code(code, &all, &[])), [(6, 8), (8, 12), (8, 12), (4, 6), (0, 3)]);
         assert_eq!(chosen_code(eight_and_four, &all, &[12]), (8, 12), "eleven shards survive any host");
         assert_eq!(chosen_code(eight_and_four, &all, &[10, 11, 12]), (4, 6));
+    }
+
+    #[test]
+    fn a_single_copy_is_only_for_a_mirror_whose_other_host_is_down() {
+        let chosen = |other: u64| {
+            let both = [1, other].map(NodeId).to_vec();
+            let single =
+                VolumeRecord { holders: vec![NodeId(1)], ..VolumeRecord::settled(VolumeId(2), both.clone(), 0) };
+            let map = ReplicaMap::new(PartitionMap::even(1), [], Vec::new())
+                .with_failure_domains(FailureDomains::new(FailureTolerance::from_failures(1, true), &[]))
+                .with_volumes(&[VolumeRecord::settled(VolumeId(1), both, 0), single]);
+            choose(&map, Code::Auto, 0, &disk_status, || 1).map(|set| set.holders.len()).map_err(|error| error.kind())
+        };
+        assert_eq!([chosen(2), chosen(5), chosen(4)], [Ok(2), Ok(1), Err(ErrorKind::Full)]);
     }
 
     #[test]

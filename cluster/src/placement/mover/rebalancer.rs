@@ -105,6 +105,7 @@ impl Rebalancer {
             } else {
                 // The next leader finds out for itself.
                 self.down_since.clear();
+                self.volumes.stop_leading();
                 self.gone_nodes.set(Vec::new());
                 self.resume_moves();
             }

@@ -3,6 +3,7 @@
 //!
 //! Invariant: two rebalancers at once do no harm, because each change names the record that it was made from.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +25,8 @@ use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::volume::tolerance::FailureTolerance;
 use crate::metadata::volume::{LEVEL_3_PARITY_SHARDS_MAX, OLD_PARTS_MAX, VolumeRecord};
-use crate::placement::planner::{NodeView, member_hosts};
-use crate::placement::tolerance::{self, failures_to_keep};
+use crate::placement::planner::{NodeState, NodeView, member_hosts};
+use crate::placement::tolerance::{self, MIRROR_HOSTS, failures_to_keep, spans_hosts, volume_hosts};
 use crate::placement::volumes::{
     DiskView, Sizes, VolumeGoal, VolumeStep, advance_recodings, balance, begin_recodings, home_host, steps,
 };
@@ -50,6 +51,24 @@ pub struct VolumeRebalancer {
     host: ThisHost,
     load_reporter: LoadReporter,
     kinds_awaited_since: Arc<Mutex<Option<Instant>>>,
+    /// How long all disks of two hosts are up before the hosts become a mirror.
+    mirror_after: Duration,
+    mirror_wait: Arc<Mutex<MirrorWait>>,
+}
+
+/// Measures how long the same disks of two hosts have been up.
+#[derive(Default)]
+struct MirrorWait(Option<(Vec<NodeId>, Instant)>);
+
+impl MirrorWait {
+    /// Returns how long `disks` have been ready for a mirror. They are `None` if they are not ready.
+    fn observe(&mut self, disks: Option<Vec<NodeId>>, now: Instant) -> Option<Duration> {
+        let before = self.0.take();
+        let disks = disks?;
+        let since = before.filter(|(known, _)| *known == disks).map_or(now, |(_, since)| since);
+        self.0 = Some((disks, since));
+        Some(now - since)
+    }
 }
 
 impl VolumeRebalancer {
@@ -60,9 +79,26 @@ impl VolumeRebalancer {
         code: Code,
         tolerance: Tolerance,
         host: ThisHost,
+        mirror_after: Duration,
     ) -> Self {
         let load_reporter = LoadReporter::new(parts.clone());
-        Self { parts, spaces, sizes, code, tolerance, host, load_reporter, kinds_awaited_since: Arc::default() }
+        Self {
+            parts,
+            spaces,
+            sizes,
+            code,
+            tolerance,
+            host,
+            load_reporter,
+            kinds_awaited_since: Arc::default(),
+            mirror_after,
+            mirror_wait: Arc::default(),
+        }
+    }
+
+    /// Forgets how long the disks have been up, because this node does not watch them while another one leads.
+    pub fn stop_leading(&self) {
+        *self.mirror_wait.lock() = MirrorWait::default();
     }
 
     /// Commits the next changes of volumes. `nodes` are all nodes, which are up unless they count as gone. `away` are
@@ -104,7 +140,12 @@ impl VolumeRebalancer {
                 tracing::info!(volumes = steps.len(), "volumes move to emptier disks");
             }
         }
-        for step in steps.into_iter().rev().take(TARGETS_MAX) {
+        // The latest volumes come first, but the steps for one volume keep their order.
+        steps.sort_by_key(|step| match step {
+            VolumeStep::Create { .. } => Reverse(u32::MAX),
+            VolumeStep::SetTarget { volume, .. } => Reverse(volume.0),
+        });
+        for step in steps.into_iter().take(TARGETS_MAX) {
             self.commit(match step {
                 VolumeStep::Create { data_shards, holders } => {
                     tracing::info!(volumes = holders.len(), data_shards, "creating volumes");
@@ -151,8 +192,15 @@ impl VolumeRebalancer {
             self.commit(SystemChange::SetTolerance { failures: failures as u16 }).await?;
             return Ok(None);
         }
-        let is_cluster = member_hosts(nodes) >= HOSTS_MIN;
-        let kept = if is_cluster { recorded } else { FailureTolerance::from_failures(kept as u16, false) };
+        let is_cluster = spans_hosts(placement.domain_tolerance, nodes);
+        let is_mirror_due = self.is_mirror_due(nodes);
+        let kept = if is_cluster {
+            recorded
+        } else if is_mirror_due {
+            FailureTolerance { hosts: 1, ..recorded }
+        } else {
+            FailureTolerance::from_failures(kept as u16, false)
+        };
         let tolerance = tolerance::domain_tolerance(self.tolerance, kept, self.code, nodes, home);
         if self.awaits_kinds(is_cluster && tolerance.disks > recorded.disks && has_unreported_kinds(placement, nodes)) {
             return Ok(None);
@@ -163,6 +211,15 @@ impl VolumeRebalancer {
             self.commit(SystemChange::SetDomainTolerance { tolerance }).await?;
         }
         Ok((tolerance == recorded).then_some(goal))
+    }
+
+    /// Returns whether two hosts take volumes, and all their active disks have been up for `mirror_after`.
+    fn is_mirror_due(&self, nodes: &[NodeView]) -> bool {
+        let active = || nodes.iter().filter(|view| view.state == NodeState::Active && view.weight > 0);
+        let is_up = |view: &NodeView| view.up && (view.node == self.parts.node || self.parts.peers.is_up(view.node));
+        let is_ready = volume_hosts(nodes).len() == MIRROR_HOSTS && active().all(is_up);
+        let disks = is_ready.then(|| active().map(|view| view.node).collect());
+        self.mirror_wait.lock().observe(disks, Instant::now()).is_some_and(|waited| waited >= self.mirror_after)
     }
 
     /// Returns whether to wait for the kinds of disks. The wait is limited, because a disk of unknown kind reports none.
@@ -243,6 +300,18 @@ mod tests {
     use super::*;
     use crate::metadata::membership::NodeRecord;
     use crate::metadata::membership::disk_kind::DiskKind;
+
+    #[test]
+    fn the_wait_for_a_mirror_begins_again_when_a_disk_is_down_or_added() {
+        let start = Instant::now();
+        let mut wait = MirrorWait::default();
+        let rounds = [(0, Some(2)), (5, Some(2)), (6, None), (7, Some(2)), (9, Some(3)), (10, Some(3))];
+        let waited = rounds.map(|(second, disks): (u64, Option<u64>)| {
+            let disks = disks.map(|count| (1..=count).map(NodeId).collect());
+            wait.observe(disks, start + Duration::from_secs(second)).map(|waited| waited.as_secs())
+        });
+        assert_eq!(waited, [Some(0), Some(5), None, Some(0), Some(0), Some(1)]);
+    }
 
     #[test]
     fn a_new_ssd_does_not_count_as_a_hard_disk_before_its_kind_is_on_record() {

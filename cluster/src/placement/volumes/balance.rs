@@ -282,6 +282,7 @@ impl Disks<'_> {
         } else {
             let limits = self.limits(volume.parity_shards());
             after.excess(limits).is_at_most(before.excess(limits))
+                && (self.mirror.is_none() || after.disk <= before.disk)
         };
         is_as_safe && after.zone <= before.zone && volume.holders.iter().all(|holder| self.is_present(*holder))
     }

@@ -7,7 +7,7 @@ use super::{DiskView, are_distinct};
 use crate::metadata::volume::recoding::DATA_SHARDS_MIN;
 use crate::metadata::volume::tolerance::DomainLimits;
 use crate::metadata::volume::{LEVEL_3_PARITY_SHARDS_MAX, PARITY_SHARDS_MAX, VolumeRecord};
-use crate::placement::tolerance::{DISKS_FOR_TWO_MIN, full_copies, holders_max};
+use crate::placement::tolerance::{DISKS_FOR_TWO_MIN, MIRROR_HOSTS, full_copies, holders_max};
 
 /// The numbers of data and parity shards.
 pub(super) type Shards = (u16, usize);
@@ -27,6 +27,9 @@ impl Disks<'_> {
     /// Returns the number of copies for new volumes. On a machine with too few working disks, new data has fewer copies
     /// until there is another disk.
     pub(super) fn copies(&self) -> usize {
+        if self.is_mirror_with_single_disk() {
+            return MIRROR_HOSTS;
+        }
         let full = full_copies(self.by_host, self.goal.tolerance);
         if self.by_host { full } else { full.min(self.usable.len()).max(1) }
     }
@@ -46,6 +49,10 @@ impl Disks<'_> {
 
     /// Returns the code for large blobs on all planned disks, if they allow one. Disks that are down count too.
     pub(super) fn choose_full_code(&self, volumes: &[VolumeRecord]) -> Option<Shards> {
+        if self.is_mirror_with_single_disk() {
+            // A volume with two shards on a disk takes no new blobs, and 2+2 needs as much space as two copies.
+            return None;
+        }
         let asked = match self.goal.code {
             Code::Copies => return None,
             Code::Auto => None,

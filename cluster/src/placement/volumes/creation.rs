@@ -45,8 +45,9 @@ pub(super) fn new_volumes(
         // new code, and fill up first.
         present.volume_counts = count_by_node(volumes.iter().filter(|volume| code_of(volume) == code));
         // Without any volume, no large blob can be stored. So the first volumes do not wait for a host that is full or
-        // away, and get their last copy later.
-        let are_first_copies = volumes.is_empty() && code == COPIES && present.by_host;
+        // away, and get their last copy later. Neither do the first volumes after a mirror.
+        let are_first_copies =
+            code == COPIES && present.by_host && (volumes.is_empty() || present.is_blocked_by_mirror_layout(planned));
         let width = present.width(code);
         let width_min = if are_first_copies { majority(width) } else { width };
         let numbers = (first..).take(present.missing_volumes(code, planned));
@@ -130,7 +131,7 @@ impl Disks<'_> {
         volume.nodes().any(is_full)
     }
 
-    fn has_write_quorum(&self, volume: &VolumeRecord) -> bool {
+    pub(super) fn has_write_quorum(&self, volume: &VolumeRecord) -> bool {
         let needed = match volume.data_shards {
             0 => majority(volume.holders.len()),
             data_shards => usize::from(data_shards) + 1,

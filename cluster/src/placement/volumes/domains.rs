@@ -4,14 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::codes::Shards;
+use super::mirror::Mirror;
 use super::{DiskView, VolumeGoal};
 use crate::id::{GroupId, HostId, NodeId, VolumeId};
-use crate::metadata::membership::HOSTS_MIN;
 use crate::metadata::volume::VolumeRecord;
 use crate::metadata::volume::tolerance::{DomainLimits, Location};
 use crate::placement::fast_disks;
-use crate::placement::planner::{NodeState, NodeView, member_hosts, tie_breaker};
-use crate::placement::tolerance::{domains_without_ssds, failure_domains, takes_volumes};
+use crate::placement::planner::{NodeState, NodeView, tie_breaker};
+use crate::placement::tolerance::{MIRROR_HOSTS, domains_without_ssds, failure_domains, spans_hosts, takes_volumes};
 
 /// 1/N of each disk is reserved for new data: what only adds safety to old data does not use it.
 const RESERVED_SPACE_DIVISOR: u64 = 4;
@@ -26,8 +26,10 @@ pub(super) struct Disks<'a> {
     /// For each zone, one disk of each host that could take a holder when the round began.
     hosts_by_zone: Vec<Vec<&'a NodeView>>,
     pub known: BTreeMap<NodeId, &'a DiskView>,
-    /// Whether there are three hosts or more. The word "domain" alone then means a host, and otherwise a disk.
+    /// Whether there is a mirror, or three hosts or more. The word "domain" alone then means a host, and otherwise a disk.
     pub by_host: bool,
+    /// Set if the volumes are mirrored on two hosts.
+    pub mirror: Option<Mirror>,
     /// Whether the limits follow from the tolerance. Otherwise each domain has one holder.
     pub has_domain_limits: bool,
     /// The number of domains with a planned disk.
@@ -142,13 +144,16 @@ impl<'a> Disks<'a> {
         is_considered: impl Fn(&DiskView) -> bool,
     ) -> Self {
         let nodes: Vec<NodeView> = disks.iter().map(|disk| disk.node.clone()).collect();
-        let by_host = member_hosts(&nodes) >= HOSTS_MIN;
+        let by_host = spans_hosts(goal.has_domain_layouts.then_some(goal.tolerance), &nodes);
+        let has_domain_limits = by_host && goal.has_domain_layouts;
         let is_planned = |disk: &&DiskView| takes_volumes(&disk.node) && (by_host || disk.node.host == goal.home);
         let planned: Vec<&DiskView> = disks.iter().filter(is_planned).collect();
         let usable: Vec<&DiskView> =
             planned.iter().copied().filter(|disk| disk.node.up && is_considered(disk)).collect();
         let usable_hosts: BTreeSet<HostId> = usable.iter().map(|disk| disk.node.host).collect();
         let with_shards = volumes.iter().filter(|volume| volume.data_shards > 0);
+        let mirror = if has_domain_limits { Mirror::new(&planned, goal.tolerance) } else { None };
+        let domains = if mirror.is_some() { MIRROR_HOSTS } else { failure_domains(&nodes, goal.home) };
         let mut collected = Self {
             goal,
             planned,
@@ -157,8 +162,9 @@ impl<'a> Disks<'a> {
             usable,
             known: disks.iter().map(|disk| (disk.node.node, disk)).collect(),
             by_host,
-            has_domain_limits: by_host && goal.has_domain_layouts,
-            domains: failure_domains(&nodes, goal.home),
+            mirror,
+            has_domain_limits,
+            domains,
             domains_without_ssds: domains_without_ssds(&nodes, goal.home),
             reserved_ssds: fast_disks::reserved_ssds(&nodes),
             full_code: None,
@@ -178,9 +184,9 @@ impl<'a> Disks<'a> {
         self.known.get(&node).is_some_and(|disk| takes_volumes(&disk.node) && is_in_use(disk))
     }
 
-    /// Returns whether a disk may keep its holders: it is planned, and does not count as gone.
+    /// Returns whether a disk may keep its holders: it is planned, and does not count as gone or is waited for.
     pub fn is_usable(&self, node: NodeId) -> bool {
-        self.is_planned(node) && self.is_up(node)
+        self.is_planned(node) && self.is_up(node) || self.is_awaited(node)
     }
 
     pub fn is_up(&self, node: NodeId) -> bool {
@@ -207,7 +213,10 @@ impl<'a> Disks<'a> {
 
     /// Returns the limits for a placement that can do without `spare` of its holders.
     pub fn limits(&self, spare: usize) -> DomainLimits {
-        if self.has_domain_limits {
+        if self.is_mirror_with_single_disk() {
+            // That disk needs two shards to read a volume by itself. Only one disk of such a mirror may fail.
+            DomainLimits { per_disk: spare.min(2), ..self.goal.tolerance.limits(spare) }
+        } else if self.has_domain_limits {
             self.goal.tolerance.limits(spare)
         } else {
             DomainLimits { per_disk: 1, per_host: if self.by_host { 1 } else { usize::MAX }, per_zone: usize::MAX }

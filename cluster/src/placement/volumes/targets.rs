@@ -8,9 +8,11 @@ use super::codes::COPIES;
 use super::domains::{Disks, Overlap, keeps_reserve, keeps_reserve_with};
 use super::{DiskView, meets_tolerance};
 use crate::id::NodeId;
+use crate::metadata::membership::groups::majority;
 use crate::metadata::volume::VolumeRecord;
+use crate::metadata::volume::tolerance::DomainLimits;
 use crate::placement::planner::NodeState;
-use crate::placement::tolerance::COPIES_ON_HOSTS_MIN;
+use crate::placement::tolerance::{COPIES_ON_HOSTS_MIN, MIRROR_HOSTS};
 
 /// The sizes of the shards are not known here. So a disk whose reserve is at risk gets only this many at a time beyond the
 /// limits, and its free space after each batch tells whether it can take more.
@@ -38,7 +40,11 @@ impl Disks<'_> {
         if remaining.len() < volume.holders.len() && !remaining.is_empty() {
             return Some(remaining);
         }
-        let limits = self.limits_of(COPIES);
+        if volume.target.len() == MIRROR_HOSTS && volume.target.iter().any(|node| self.is_awaited(*node)) {
+            // The volume may be needed for single copies (`mirror`).
+            return None;
+        }
+        let limits = self.limits_of_copies(volume);
         let mut target: Vec<NodeId> = Vec::new();
         for node in &volume.target {
             if self.is_usable(*node) && self.overlap(&target, *node).is_within(limits) {
@@ -68,13 +74,54 @@ impl Disks<'_> {
         if present >= self.copies().max(COPIES_ON_HOSTS_MIN) || present == 1 && !self.by_host && self.domains == 1 {
             others.retain(|node| self.known.get(node).is_some_and(|disk| disk.node.state == NodeState::Active));
         }
+        if self.goal.has_domain_layouts && present >= self.copies() {
+            others.retain(|node| !self.has_left_mirror(*node, &target));
+        }
         target.extend(others.into_iter().take(volume.target.len().saturating_sub(target.len())));
         let added: Vec<NodeId> = target.iter().copied().filter(|node| !volume.target.contains(node)).collect();
         if target.len() == volume.target.len() && added.is_empty() {
             return None;
         }
         self.count(&added);
-        Some(target)
+        Some(self.keeping_all_blobs(volume, target))
+    }
+
+    /// Returns the limits for a replicated volume. In a mirror, a volume may have more copies than new volumes get, and
+    /// needs only one of them on each host.
+    fn limits_of_copies(&self, volume: &VolumeRecord) -> DomainLimits {
+        let limits = self.limits_of(COPIES);
+        if self.mirror.is_none() {
+            return limits;
+        }
+        DomainLimits { per_host: self.copies().max(volume.target.len()) - 1, ..limits }
+    }
+
+    /// Returns whether a holder is not needed beside `target`, because fewer hosts take volumes than before.
+    fn has_left_mirror(&self, node: NodeId, target: &[NodeId]) -> bool {
+        if self.mirror.is_some() {
+            !self.is_planned(node) && self.goal.tolerance.worst_loss(&self.locations(target)) < target.len()
+        } else {
+            !self.by_host && self.is_on_other_host(node)
+        }
+    }
+
+    fn is_on_other_host(&self, node: NodeId) -> bool {
+        self.known.get(&node).is_some_and(|disk| disk.node.host != self.goal.home)
+    }
+
+    /// Returns `target`, unless the holders that leave with a host are a write quorum and nobody would copy from them.
+    /// The holders that stay may have missed writes, so they first leave the placement, and then join it again.
+    fn keeping_all_blobs(&self, volume: &VolumeRecord, target: Vec<NodeId>) -> Vec<NodeId> {
+        let leaving: Vec<NodeId> = volume.holders.iter().copied().filter(|node| !target.contains(node)).collect();
+        let is_mirror_ending = self.goal.has_domain_layouts
+            && (self.mirror.is_some() || !self.by_host && leaving.iter().any(|node| self.is_on_other_host(*node)));
+        let has_newcomers = target.iter().any(|node| !volume.holders.contains(node));
+        let has_quorum = leaving.len() >= majority(volume.holders.len());
+        if is_mirror_ending && has_quorum && !has_newcomers && leaving.iter().all(|node| self.is_present(*node)) {
+            leaving
+        } else {
+            target
+        }
     }
 
     pub(super) fn meets_tolerance(&self, volume: &VolumeRecord) -> bool {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 mod balancing;
 mod clusters;
 mod kinds;
+mod mirrors;
 mod model;
 mod recoding;
 
@@ -79,8 +80,11 @@ impl Machines {
         let nodes: Vec<NodeView> = self.disks.iter().map(|disk| disk.node.clone()).collect();
         let held = self.volumes.iter().map(|volume| volume.target.as_slice());
         let of_level_3 = FailureTolerance::from_failures(self.failures as u16, member_hosts(&nodes) >= HOSTS_MIN);
+        // At level 4, the groups leave a drained host without waiting for the volumes.
+        let may_be_home = |view: &&NodeView| self.recorded.is_none() || view.state == NodeState::Active;
+        let homes: Vec<NodeView> = nodes.iter().filter(may_be_home).cloned().collect();
         VolumeGoal {
-            home: home_host(&nodes, held).unwrap_or(HostId(1)),
+            home: home_host(&homes, held).unwrap_or(HostId(1)),
             code: self.code,
             tolerance: self.recorded.unwrap_or(of_level_3),
             has_domain_layouts: self.recorded.is_some(),
@@ -91,6 +95,8 @@ impl Machines {
         let mut placement = Placement::single_node(PartitionMap::even(1), NodeId(1));
         placement.nodes = self.disks.iter().map(|disk| (disk.node.node, record_of(&disk.node))).collect();
         placement.volumes = self.volumes.iter().map(|volume| (volume.volume, volume.clone())).collect();
+        let metadata_disks = self.disks.iter().filter(|disk| disk.node.role.is_metadata_only);
+        placement.roles = metadata_disks.map(|disk| (disk.node.node, disk.node.role)).collect();
         placement.failures_to_tolerate = self.failures;
         placement.domain_tolerance = self.recorded;
         placement

@@ -1,6 +1,7 @@
 //! Tests that every byte can be read during each change of the erasure code, and that no upload is accepted after a
 //! volume is sealed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,9 +48,10 @@ async fn recode(nodes: &TestNodes, record: &VolumeRecord) -> bool {
         });
         nodes.node(node.0).data.clone().recode(finish, stop).await;
     };
-    let all = futures::future::join_all(record.recoders().iter().map(run));
+    let recoders: BTreeSet<NodeId> = record.recoders().iter().copied().collect();
+    let all = futures::future::join_all(recoders.iter().map(run));
     let _in_time_or_not = tokio::time::timeout(Duration::from_secs(60), all).await;
-    *finished.lock() == record.recoders().len()
+    *finished.lock() == recoders.len()
 }
 
 fn switch(nodes: &TestNodes, record: &VolumeRecord) -> VolumeRecord {
@@ -96,6 +98,24 @@ async fn bodies_of_any_length_are_read_through_five_codes_and_without_as_many_di
         }
         nodes.network.heal_all();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_that_gets_two_new_shards_can_serve_the_volume_alone() {
+    let nodes = TestNodes::start(4, 4).await;
+    let record = VolumeRecord::settled(VolumeId(1), numbers(1..=3), 2);
+    nodes.set_volume(&record);
+    let body = body(CHUNK + 7, 1);
+    let content = nodes.node(1).put(&body).await.expect("is stored");
+    nodes.all().for_each(|node| node.add_reference(layout_of(&content).blob));
+
+    let record = sealed(&record, 2, numbers([1, 4, 2, 4]));
+    assert!(recode(&nodes, &record).await);
+    switch(&nodes, &record);
+    for node in numbers(1..=3) {
+        nodes.network.isolate(node, [NodeId(4)]);
+    }
+    assert!(nodes.node(4).read(&content, 0..content.bytes).await.expect("reads") == body);
 }
 
 /// Two disks are being drained, and each of the others has an old and a new shard.

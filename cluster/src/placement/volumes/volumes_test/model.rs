@@ -13,7 +13,7 @@ use crate::metadata::membership::groups::majority;
 use crate::metadata::volume::VolumeRecord;
 use crate::metadata::volume::tolerance::{FailureTolerance, Location};
 use crate::placement::planner::{NodeState, NodeView};
-use crate::placement::tolerance::domain_tolerance;
+use crate::placement::tolerance::{MIRROR_HOSTS, domain_tolerance, volume_hosts};
 use crate::placement::volumes::codes::{Shards, code_of};
 use crate::placement::volumes::{
     DiskView, Sizes, VolumeStep, advance_recodings, begin_recodings, steps, takes_new_blobs,
@@ -21,6 +21,8 @@ use crate::placement::volumes::{
 
 const DISK_BYTES: u64 = 1 << 40;
 const ROUNDS_MAX: usize = 500;
+/// The rounds after which the remaining host of a mirror must have a volume for new blobs.
+const MIRROR_ROUNDS_MAX: usize = 2;
 
 pub(super) struct Cluster {
     pub machines: Machines,
@@ -168,11 +170,18 @@ impl Cluster {
         let nodes: Vec<NodeView> = self.machines.disks.iter().map(|disk| disk.node.clone()).collect();
         let goal = self.machines.goal();
         self.machines.recorded = Some(domain_tolerance(self.setting, goal.tolerance, goal.code, &nodes, goal.home));
+        let has_mirror_layout = volume_hosts(&nodes).len() == MIRROR_HOSTS
+            || self.machines.replicated_volumes().any(|volume| volume.target.len() == MIRROR_HOSTS);
+        let has_outage = self.machines.disks.iter().any(|disk| disk.is_away);
+        let first_checked = if has_mirror_layout && has_outage { MIRROR_ROUNDS_MAX } else { 0 };
         for round in 0..ROUNDS_MAX {
-            self.assert_writes_are_safe_and_possible();
+            if round >= first_checked {
+                self.assert_writes_are_safe_and_possible();
+            }
             let before = self.machines.volumes.clone();
             self.round(round);
             if self.machines.volumes == before {
+                self.assert_writes_are_safe_and_possible();
                 return;
             }
         }
@@ -184,7 +193,9 @@ impl Cluster {
         let steps = steps(&self.machines.disks, goal, &self.machines.volumes);
         let is_idle = steps.is_empty();
         self.checked(|machines| steps.into_iter().for_each(|step| apply_step(&mut machines.volumes, step)));
-        self.checked(|machines| machines.volumes.iter_mut().for_each(|volume| finish_one_copy(volume, round)));
+        self.checked(|Machines { disks, volumes, .. }| {
+            volumes.iter_mut().for_each(|volume| finish_one_copy(volume, disks, round));
+        });
 
         let Machines { disks, volumes, .. } = &self.machines;
         let mut changes = advance_recodings(disks, goal, volumes);
@@ -250,15 +261,20 @@ impl Cluster {
         }
     }
 
-    /// Checks a cluster of three hosts or more at rest: all volumes are on active disks and meet the tolerance, and
-    /// every tolerated loss leaves a replicated volume for new blobs.
-    pub fn assert_safe(&self) {
+    /// Checks a cluster at rest: all volumes are on active disks and meet the tolerance.
+    pub fn assert_volumes_are_in_place(&self) {
         let tolerance = self.tolerance();
         for volume in &self.machines.volumes {
             let is_active = volume.nodes().all(|node| self.disk(node).node.state == NodeState::Active);
             assert!(volume.is_settled() && is_active, "{volume:?}");
             self.assert_meets(volume, tolerance);
         }
+    }
+
+    /// Like `assert_volumes_are_in_place`. Every tolerated loss must also leave a replicated volume for new blobs.
+    pub fn assert_safe(&self) {
+        self.assert_volumes_are_in_place();
+        let tolerance = self.tolerance();
         let copies = writable_copies(&self.machines.placement());
         let kinds = [
             (self.domains(|view| view.node), tolerance.disks),
@@ -325,9 +341,9 @@ fn apply_step(volumes: &mut Vec<VolumeRecord>, step: VolumeStep) {
     }
 }
 
-/// Lets one of the newcomers of a volume join its placement.
-fn finish_one_copy(volume: &mut VolumeRecord, round: usize) {
-    let newcomers: Vec<NodeId> = volume.newcomers().collect();
+/// Lets one of the newcomers of a volume that are present join its placement.
+fn finish_one_copy(volume: &mut VolumeRecord, disks: &[DiskView], round: usize) {
+    let newcomers: Vec<NodeId> = volume.newcomers().filter(|node| !disks[node.0 as usize - 1].is_away).collect();
     if newcomers.is_empty() {
         return;
     }
