@@ -44,9 +44,13 @@ async fn one_node_becomes_five_and_three_again_under_load() {
             proof.load.remove_endpoint(leaving);
             proof.under_load(&format!("node {leaving} is removed"), |fleet| fleet.remove(leaving));
         }
-        let last = proof.fleet.numbers()[0].to_string();
-        let refused = proof.fleet.members[1].admin(&["node", "drain", &last]).unwrap_err();
-        assert!(refused.contains('3'), "{refused}");
+        // Two nodes would be a mirror, but a cluster is not drained to one node in a single step.
+        let [third, second] = [2, 1].map(|position| proof.fleet.numbers()[position].to_string());
+        proof.fleet.admin(&["node", "drain", &third]);
+        let refused = proof.fleet.members[0].admin(&["node", "drain", &second]).unwrap_err();
+        assert!(refused.contains("would be left"), "{refused}");
+        proof.fleet.admin(&["node", "drain", "--cancel", &third]);
+        proof.under_load("the drain is cancelled", |fleet| fleet.wait_until_settled());
     }
     proof.verify().await;
 }

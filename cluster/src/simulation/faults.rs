@@ -10,7 +10,7 @@ use super::node::{CLOCK_WRONG_MAX_MS, RESERVE, SYNC_TIME, Up};
 use super::world::{QUICK, World};
 use crate::id::{GroupId, NodeId};
 use crate::metadata::command::Change;
-use crate::metadata::membership::{NodeState, NodeUpdate};
+use crate::metadata::membership::{HOSTS_MIN, NodeState, NodeUpdate};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::volume::{domains_needed, hosts_needed};
@@ -245,7 +245,9 @@ fn drain(world: &World) {
     let state = if world.random_in(0..3) == 0 { NodeState::Active } else { NodeState::Draining };
     world.note(|| format!("node {} becomes {state:?}", node.0));
     through_any(world, move |world, cluster| async move {
-        world.update(&cluster, node, NodeUpdate { state: Some(state), ..NodeUpdate::default() }).await;
+        if state == NodeState::Active || world.reserve_drain(&cluster, node) {
+            world.update(&cluster, node, NodeUpdate { state: Some(state), ..NodeUpdate::default() }).await;
+        }
     });
 }
 
@@ -269,7 +271,8 @@ fn leave(world: &World) {
     });
 }
 
-/// Drains and removes nodes, during the faults and after them, until the cluster refuses to let another one leave.
+/// Drains and removes nodes, during the faults and after them, until three machines are left or the cluster refuses to
+/// let another node leave.
 pub async fn shrink(world: World) {
     let mut was_refused = false;
     loop {
@@ -303,9 +306,14 @@ pub async fn shrink(world: World) {
             continue;
         };
         let update = NodeUpdate { state: Some(NodeState::Draining), ..NodeUpdate::default() };
-        let drained = cluster.metadata().commit(Change::System(SystemChange::UpdateNode { node, update })).await;
-        world.note(|| format!("node {} is given back: {drained:?}", node.0));
-        let is_refused = matches!(drained, Ok(Outcome::Refused(Refusal::TooFewNodes { .. }))) && !has_work_left;
+        let is_needed = if world.reserve_drain(cluster, node) {
+            let drained = cluster.metadata().commit(Change::System(SystemChange::UpdateNode { node, update })).await;
+            world.note(|| format!("node {} is given back: {drained:?}", node.0));
+            matches!(drained, Ok(Outcome::Refused(Refusal::TooFewNodes { .. })))
+        } else {
+            active.len() == HOSTS_MIN
+        };
+        let is_refused = is_needed && !has_work_left;
         // Wait for a second refusal: at the first one, this node may not know all members yet.
         if std::mem::replace(&mut was_refused, is_refused) && is_refused {
             // A cluster recodes the volumes that its hosts cannot hold. The disks of one host keep their codes.

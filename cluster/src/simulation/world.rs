@@ -23,7 +23,7 @@ use crate::client::bucket_steps::NewBucket;
 use crate::cluster::Cluster;
 use crate::id::{BucketId, GroupId, NodeId, OwnerKey, TokenId, UserId};
 use crate::metadata::command::Change;
-use crate::metadata::membership::{AuthorityRecord, NewNode, NodeState, NodeUpdate};
+use crate::metadata::membership::{AuthorityRecord, HOSTS_MIN, NewNode, NodeState, NodeUpdate};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
@@ -52,6 +52,8 @@ struct WorldState {
     network: Network,
     rng: Mutex<StdRng>,
     nodes: Mutex<BTreeMap<NodeId, Node>>,
+    /// Nodes whose drain was ever requested. A request with an unknown outcome may take effect at any time.
+    drained: Mutex<BTreeSet<NodeId>>,
     /// Nodes that were removed. Their numbers are never used again.
     removed: Mutex<BTreeSet<NodeId>>,
     /// Some owners for each group, each with a bucket.
@@ -94,6 +96,7 @@ impl World {
                 network,
                 rng: Mutex::new(StdRng::seed_from_u64(seed)),
                 nodes: Mutex::default(),
+                drained: Mutex::default(),
                 removed: Mutex::default(),
                 owners: Mutex::default(),
                 events: Mutex::default(),
@@ -380,6 +383,25 @@ impl World {
     pub async fn update(&self, cluster: &Cluster, node: NodeId, update: NodeUpdate) -> bool {
         let change = Change::System(SystemChange::UpdateNode { node, update });
         cluster.metadata().commit(change).await.is_ok_and(|outcome| outcome == Outcome::Done)
+    }
+
+    /// Returns whether a random fault may drain `node`, and notes that it does. A cluster of several machines keeps
+    /// three, because two would stop at each fault. Mirrors have their own scenarios.
+    pub fn reserve_drain(&self, cluster: &Cluster, node: NodeId) -> bool {
+        let placement = cluster.placement();
+        let mut drained = self.inner.drained.lock();
+        let staying = placement.nodes.values().filter(|record| {
+            record.state == NodeState::Active
+                && record.weight > 0
+                && record.node != node
+                && !drained.contains(&record.node)
+        });
+        let hosts = staying.map(|record| record.host).collect::<BTreeSet<_>>().len();
+        let is_allowed = self.inner.scenario.is_one_host || hosts >= HOSTS_MIN;
+        if is_allowed {
+            drained.insert(node);
+        }
+        is_allowed
     }
 
     /// Switches the machine of a removed node off for good.
