@@ -1,7 +1,7 @@
 //! Moves volumes from fuller disks to emptier ones, so that a disk that is added takes its share of what is stored.
 //!
 //! Invariants: each disk takes part in one batch of moves at a time, even if its own copy stays. A move makes two disks
-//! more equal, and never makes the emptier one the fuller one, so the moves end.
+//! more equal: it at least halves their difference if it reverses it. The moves therefore end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +14,10 @@ use crate::metadata::volume::VolumeRecord;
 /// A disk gives volumes to disks that are emptier by more than 1/N of its own fill. New data goes to the emptier ones
 /// anyway.
 const GAP_DIVISOR: u64 = 10;
+
+/// After a move, the receiving disk may be fuller than the giving one by 1/N, which is too little for a move back.
+/// Otherwise a store with a few volumes of equal size would stop one move short of being even.
+const OVERSHOOT_DIVISOR: i128 = 2 * GAP_DIVISOR as i128;
 
 /// 1/N of each disk stays free for new data. Where several disks share one file system, the bytes of a volume that
 /// moves are on it twice until the old ones are freed.
@@ -99,11 +103,12 @@ impl Fill {
         is_less(self.fraction(), other.fraction()) && (has_fewer_volumes || is_far_behind)
     }
 
-    /// Returns whether moving `bytes` to `other` is worthwhile, and leaves this disk at least as full as `other`.
+    /// Returns whether moving `bytes` to `other` is worthwhile, and leaves this disk about as full as `other`, or fuller.
     fn should_give(&self, other: &Self, bytes: u64) -> bool {
+        let remaining = self.fraction_with(-i128::from(bytes));
         bytes > self.stored_bytes / MIN_MOVE_DIVISOR
             && bytes <= other.spare_bytes
-            && self.fraction_with(-i128::from(bytes)) >= other.fraction_with(i128::from(bytes))
+            && remaining + remaining / OVERSHOOT_DIVISOR >= other.fraction_with(i128::from(bytes))
     }
 }
 

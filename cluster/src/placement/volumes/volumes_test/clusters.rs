@@ -229,6 +229,20 @@ fn the_disks_of_a_host_fill_evenly_and_no_move_crosses_a_limit() {
 }
 
 #[test]
+fn a_fourth_machine_takes_three_of_four_equal_volumes_although_it_is_slightly_smaller() {
+    let mut cluster = Cluster::settled(&[1; 3]);
+    let old = cluster.machines.volumes.clone();
+    let with_shards = old.iter().filter(|volume| volume.data_shards > 0);
+    let with_data: Vec<u64> = with_shards.map(|volume| volume.volume.0.into()).take(4).collect();
+    cluster.machines.add_host(1);
+    cluster.settle();
+    let size = |number| if with_data.contains(&number) { 15_000_000 } else { 0 };
+    let bytes = Bytes::new(&cluster.machines, size, vec![1_000_000_000, 1_000_000_000, 1_000_000_000, 990_000_000]);
+    assert_eq!(bytes.balance(&mut cluster.machines), 3);
+    assert_eq!(bytes.stored(&cluster.machines), [45_000_000; 4]);
+}
+
+#[test]
 fn the_capacity_counts_narrower_codes_and_says_what_is_left_over() {
     // Each disk has 1,200 bytes.
     let usable_and_unusable = |hosts: &[u64]| {
