@@ -8,7 +8,14 @@ export CARGO_TARGET_DIR ?= $(CACHE)/onggi-target
 export CARGO_MAKEFLAGS :=
 # Tests that cannot run on this machine add a line to this file.
 export ONGGI_NOT_TESTED := $(abspath $(CARGO_TARGET_DIR))/not-tested.txt
+# The output of the Rust tests, from which `make test` repeats the failures at its end.
+RUST_TEST_LOG := $(abspath $(CARGO_TARGET_DIR))/rust-tests.log
+# Most tests wait for timers or disks part of the time, so one more runs than there are cores.
+export RUST_TEST_THREADS ?= $(shell echo $$(($$(nproc) + 1)))
 DATA_DIR ?= onggi-data
+
+SHELL := bash
+.SHELLFLAGS := -o pipefail -c
 
 ARCHITECTURES ?= x86_64 aarch64
 # A binary to make packages of, instead of compiling one for each architecture.
@@ -67,24 +74,27 @@ test-packages:
 # Long tests that only compute, and whose result does not depend on their speed.
 COMPUTING := simulation::whatever simulation::the_same_seed clusters_of_all_sizes
 
+REPEAT_FAILURES = grep --after-context=3 --max-count=8 "^thread '.*' .*panicked at" $(RUST_TEST_LOG) | cut -c 1-400
+
 # The clients come from their registries while the tests are compiled.
 test:
 	@.ci/setup test
 	@python3 tests/clients/run.py --install-only & .ci/cargo build --workspace --tests --locked; built=$$?; wait; exit $$built
-	@: > $(ONGGI_NOT_TESTED)
-	@$(MAKE) -j3 test-computing test-others test-beside
+	@: > $(ONGGI_NOT_TESTED); : > $(RUST_TEST_LOG)
+	@$(MAKE) -j3 test-computing test-others test-beside || { $(REPEAT_FAILURES); exit 1; }
 	@sort -u $(ONGGI_NOT_TESTED); echo "Could not run on this machine: $$(sort -u $(ONGGI_NOT_TESTED) | wc -l) tests."
 
 # These run while the other tests wait for timers, disks or the browser, and give way to them at once.
 test-computing:
-	chrt --idle 0 .ci/cargo test --workspace --tests --locked --quiet -- $(COMPUTING)
+	chrt --idle 0 .ci/cargo test --workspace --tests --locked --quiet -- $(COMPUTING) | tee -a $(RUST_TEST_LOG)
 
 # The same for the targets in BESIDE. They begin late, because the tests cannot start while cargo compiles.
 test-beside:
 	$(if $(BESIDE),sleep 30; chrt --idle 0 $(MAKE) -j1 $(BESIDE))
 
+# IS_BUILT spares the clients a call of cargo, which would wait for the targets in BESIDE.
 test-others:
-	@$(MAKE) -j1 --keep-going test-rust test-outside SKIPPED="$(COMPUTING)"
+	@$(MAKE) -j1 --keep-going test-rust test-outside SKIPPED="$(COMPUTING)" IS_BUILT=yes
 
 # Neither keeps two cores busy: the browser runs one suite at a time, and clients wait for the server's timers.
 test-outside:
@@ -94,12 +104,13 @@ test-outside:
 # `--tests`: all but examples in the documentation. There are none, and rustdoc would read every crate to find that out.
 test-rust:
 	@.ci/setup test
-	.ci/cargo test --workspace --tests --locked --no-fail-fast -- $(addprefix --skip ,$(SKIPPED))
+	@mkdir -p $(CARGO_TARGET_DIR)
+	.ci/cargo test --workspace --tests --locked --no-fail-fast -- $(addprefix --skip ,$(SKIPPED)) | tee -a $(RUST_TEST_LOG)
 
 # The binary is the one that the Rust tests just built: alone, it would be compiled with other features of its dependencies.
 test-clients:
 	@.ci/setup test
-	.ci/cargo build --workspace --tests --locked
+	$(if $(IS_BUILT),,.ci/cargo build --workspace --tests --locked)
 	ONGGI_BIN=$(CARGO_TARGET_DIR)/debug/onggi PYTHONDONTWRITEBYTECODE=1 python3 tests/clients/run.py
 
 simulate:
@@ -115,7 +126,7 @@ soak: simulate
 test-console:
 	@.ci/setup test
 	node tests/console/check.mjs
-	.ci/cargo build --workspace --tests --locked
+	$(if $(IS_BUILT),,.ci/cargo build --workspace --tests --locked)
 	ONGGI_BIN=$(CARGO_TARGET_DIR)/debug/onggi node tests/console/browser.mjs
 
 lint:
