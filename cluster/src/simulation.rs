@@ -5,6 +5,7 @@
 //! A failed run prints its seed and the events before the failure. `ONGGI_TEST_SEED` repeats it, `ONGGI_TEST_SEEDS`
 //! sets the number of runs (`make simulate`). docs/internals/testing.md lists what is checked.
 
+mod bodies;
 mod client;
 mod clock;
 mod damaged_databases;

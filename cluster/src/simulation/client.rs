@@ -17,6 +17,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::bodies;
 use super::checker::{Action, Condition, History, Keeps, Listing, Operation, Reply, Value};
 use super::invariants::durable_bytes;
 use super::node::{CHUNK_BYTES, INLINE_BYTES_MAX, Up};
@@ -42,6 +43,8 @@ const KEYS: u64 = 2;
 /// How long a client keeps using a node, whatever the node answers. This exposes wrong answers of a former leader that
 /// does not know its successor.
 const STAY_MS: std::ops::Range<u64> = 500..6000;
+/// The part of a mark that compression leaves as it is. A match may happen to include the first or last bytes of a mark.
+const MARK_CORE: std::ops::Range<usize> = 4..12;
 
 /// An ETag: MD5, and the number of parts.
 type Tag = ([u8; 16], Option<u32>);
@@ -246,7 +249,8 @@ impl Client {
     fn check_durable(&self, owner: Owner, value: Value) {
         let bytes = body(value).len();
         if bytes > INLINE_BYTES_MAX as usize && !is_encrypted(value) {
-            durable_bytes::check(&self.world, owner, bytes, &[mark(value, Place::Begin), mark(value, Place::End)]);
+            let marks = [Place::Begin, Place::End].map(|place| mark(value, place));
+            durable_bytes::check(&self.world, owner, bytes, &marks.each_ref().map(|mark| &mark[MARK_CORE]));
         }
     }
 
@@ -424,15 +428,16 @@ fn name(owner: Owner, key: &str) -> String {
     format!("{}/{key}", owner.number)
 }
 
-/// Returns the bytes of a value. Some are part of the command, most are in one chunk, and some in two.
+/// Returns the bytes of a value. Some are part of the command, most are in one chunk, and some in two. A third of
+/// each size can be compressed.
 fn body(value: Value) -> Bytes {
     let bytes = match value % 8 {
         0..3 => INLINE_BYTES_MAX as usize,
         3..7 => 500,
         _ => CHUNK_BYTES as usize + 500,
     };
-    let mut body = value.to_be_bytes().repeat(bytes.div_ceil(size_of::<Value>()));
-    body.truncate(bytes);
+    let mut body =
+        if value.is_multiple_of(3) { bodies::compressible(value, bytes) } else { bodies::incompressible(value, bytes) };
     let begin = mark(value, Place::Begin);
     let end = mark(value, Place::End);
     body[..begin.len()].copy_from_slice(&begin);

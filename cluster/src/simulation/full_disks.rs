@@ -8,6 +8,7 @@ use futures::TryStreamExt as _;
 use onggi_storage_engine::env::simulated_disk::Crash;
 use tokio::time::sleep;
 
+use super::bodies;
 use super::failing_disks::{any_up, until_any_may_fail};
 use super::node::{CHUNK_BYTES, RESERVE};
 use super::world::{World, root_change};
@@ -75,9 +76,7 @@ fn any(world: &World) -> Cluster {
 }
 
 fn body(number: u64, bytes: u64) -> Bytes {
-    let mut body = Bytes::from(number.to_be_bytes().repeat(bytes.div_ceil(8) as usize));
-    body.truncate(bytes as usize);
-    body
+    bodies::incompressible(number, bytes as usize).into()
 }
 
 impl Store<'_> {

@@ -1,17 +1,16 @@
 //! Objects of every size that nobody overwrites. Clients replace their objects within seconds, so only these are sure to
-//! go through every move, rebuild and recoding of a run.
+//! go through every move, rebuild and recoding of a run. Every third one can be compressed.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use rand::rngs::StdRng;
-use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{Instant, sleep};
 
-use super::LOSS_NOTICED_WITHIN;
 use super::node::{CHUNK_BYTES, INLINE_BYTES_MAX};
 use super::world::root_change;
+use super::{LOSS_NOTICED_WITHIN, bodies};
 use crate::cluster::Cluster;
 use crate::error::{ErrorKind, Result};
 use crate::id::{BucketId, UserId};
@@ -58,8 +57,8 @@ impl LastingObjects {
 
     async fn put(&mut self, cluster: &Cluster, bytes: u32) -> Result<Outcome> {
         self.attempts += 1;
-        let mut random = StdRng::seed_from_u64(self.attempts);
-        let body: Bytes = (0..bytes).map(|_| random.random::<u8>()).collect();
+        let make_body = if self.stored.len().is_multiple_of(3) { bodies::compressible } else { bodies::incompressible };
+        let body = Bytes::from(make_body(self.attempts, bytes as usize));
         let mut writer = cluster.data().blob_writer(UserId::ROOT.owner_key(), false);
         writer.push(body.clone()).await?;
         let content = writer.finish().await?;
@@ -71,22 +70,40 @@ impl LastingObjects {
         Ok(outcome)
     }
 
-    /// Reads every object. Panics if one of them cannot be read within `LOSS_NOTICED_WITHIN`.
+    /// Reads every object, and a range of each compressed one, which needs its index. Panics if one of them cannot be
+    /// read within `LOSS_NOTICED_WITHIN`.
     pub async fn check(&self, cluster: &Cluster) {
         for (number, (body, content)) in self.stored.iter().enumerate() {
-            let end = Instant::now() + LOSS_NOTICED_WITHIN;
-            let bytes = body.len() as u64;
-            let pieces = loop {
-                let read: Result<Vec<Bytes>> = cluster.data().read(content, bytes, 0..bytes).try_collect().await;
-                let error = match read {
-                    Ok(pieces) => break pieces,
-                    Err(error) => error,
-                };
-                assert_ne!(error.kind(), ErrorKind::Corrupt, "{error}");
-                assert!(Instant::now() < end, "object {number} of {bytes} bytes cannot be read: {error}");
-                sleep(RETRY_AFTER).await;
-            };
-            assert!(pieces.concat() == *body, "object {number} has other bytes");
+            self.check_range(cluster, number, 0..body.len()).await;
+            if is_compressed(content) {
+                self.check_range(cluster, number, body.len() / 2..body.len() - 1).await;
+            }
         }
     }
+
+    async fn check_range(&self, cluster: &Cluster, number: usize, range: Range<usize>) {
+        let (body, content) = &self.stored[number];
+        let end = Instant::now() + LOSS_NOTICED_WITHIN;
+        let bytes = body.len() as u64;
+        let pieces = loop {
+            let read: Result<Vec<Bytes>> =
+                cluster.data().read(content, bytes, range.start as u64..range.end as u64).try_collect().await;
+            let error = match read {
+                Ok(pieces) => break pieces,
+                Err(error) => error,
+            };
+            assert_ne!(error.kind(), ErrorKind::Corrupt, "{error}");
+            assert!(Instant::now() < end, "object {number} of {bytes} bytes cannot be read: {error}");
+            sleep(RETRY_AFTER).await;
+        };
+        assert!(pieces.concat() == body[range.clone()], "object {number} has other bytes in {range:?}");
+    }
+
+    pub fn has_compressed_object(&self) -> bool {
+        self.stored.iter().any(|(_, content)| is_compressed(content))
+    }
+}
+
+fn is_compressed(content: &Content) -> bool {
+    matches!(content, Content::Blob { compression: Some(_), .. })
 }

@@ -79,6 +79,7 @@ pub async fn survive(world: &World, scenario: Scenario, topology: Topology, clie
     run.lose_for_a_while(domain, domain.tolerated(topology.survives)).await;
     run.until_as_promised().await;
     run.objects.check(&any_cluster(world).await).await;
+    assert!(run.objects.has_compressed_object(), "no compressed object has gone through the losses");
 }
 
 impl Run<'_> {

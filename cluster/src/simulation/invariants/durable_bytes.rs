@@ -9,11 +9,12 @@ use crate::simulation::node::{DiskHealth, SHARD_BYTES_MIN, Up};
 use crate::simulation::world::{Owner, World};
 
 /// Checks that enough nodes have stored a body durably. `marks` are byte sequences that occur only in this body.
+/// `bytes` is its size before compression, by which the writer chooses the volume.
 ///
 /// Nodes that are down count too, because the bytes are on their disks, and so do disks that lose bytes. Bodies that
 /// may be divided into shards are not checked here, but by `survivable`, and by reading them after all faults have
 /// ended.
-pub fn check(world: &World, owner: Owner, bytes: usize, marks: &[[u8; 16]]) {
+pub fn check(world: &World, owner: Owner, bytes: usize, marks: &[&[u8]]) {
     // A small body is written as copies, and gets shards only if its volume is recoded.
     let is_small = (bytes as u64) < SHARD_BYTES_MIN;
     let may_divide = |volume: &VolumeRecord| volume.data_shards > 0 && (!is_small || volume.recoding.is_some());
