@@ -17,6 +17,7 @@ mod idle;
 mod invariants;
 mod lasting_objects;
 mod losses;
+mod mirrors;
 mod node;
 mod node_logs;
 mod outages;
@@ -60,6 +61,8 @@ const FURTHER_SEEDS: [u64; 6] = [30, 31, 34, 45, 50, 59];
 /// before it.
 const FIRST_TOPOLOGY_SEED: u64 = 101;
 const TOPOLOGY_EVERY: u64 = 4;
+/// The seeds of the first three mirrors among the topologies, which `make test` runs too.
+const MIRROR_SEEDS: [u64; 3] = [157, 161, 165];
 const CLIENTS: u32 = 4;
 const FAULT_TIME: Duration = Duration::from_secs(25);
 /// These seeds inject faults for a shorter time than the others, so that more scenarios fit into a run.
@@ -247,7 +250,11 @@ async fn run_scenario(seed: u64, scenario: Scenario, world: &World, records: &Ar
     let shrinking = scenario.shrinks.then(|| tokio::spawn(shrink(world.clone())));
     let inject = async {
         if let Some(topology) = scenario.topology {
-            return outages::survive(world, scenario, topology, client(CLIENTS + 1), &stop).await;
+            let client = client(CLIENTS + 1);
+            return match topology.mirror {
+                Some(mirror) => mirrors::survive(world, scenario, topology, mirror, client, &stop).await,
+                None => outages::survive(world, scenario, topology, client, &stop).await,
+            };
         }
         let faults = inject_faults(world.clone(), scenario.allowed, scenario.fault_time);
         match scenario.accident {
@@ -344,6 +351,13 @@ fn the_same_seed_ends_in_the_same_way() {
 }
 
 #[test]
+fn the_seeds_of_mirrors_run_mirrors() {
+    for seed in MIRROR_SEEDS {
+        assert!(topology_of(seed).is_some_and(|topology| topology.mirror.is_some()), "seed {seed}");
+    }
+}
+
+#[test]
 fn without_trouble_everything_is_answered() {
     let ending = run(
         1,
@@ -376,7 +390,7 @@ fn whatever_happens_nothing_acknowledged_is_lost_and_all_is_well_in_the_end() {
         (None, None) => {
             // The long runs come first, so that no processor waits for one of them in the end.
             let of_topologies = (0..topologies::IN_SHORT_RUN).map(|index| FIRST_TOPOLOGY_SEED + index * TOPOLOGY_EVERY);
-            of_topologies.chain(FURTHER_SEEDS).chain(FIRST_SEEDS).collect()
+            of_topologies.chain(MIRROR_SEEDS).chain(FURTHER_SEEDS).chain(FIRST_SEEDS).collect()
         }
     };
     let next = AtomicUsize::new(0);

@@ -40,6 +40,8 @@ pub const INLINE_BYTES_MAX: u32 = 64;
 pub const GRACE: Duration = Duration::from_secs(15);
 /// In runs where disks die, the time after which a missing disk's data is rebuilt on the other disks.
 pub const GONE_AFTER: Duration = Duration::from_secs(8);
+/// In runs of mirrors, how long two machines are up before they become one. Objects are stored in the meantime.
+const MIRROR_AFTER: Duration = Duration::from_secs(5);
 pub const CLOCK_WRONG_MAX_MS: i64 = 2000;
 pub const SYNC_TIME: Duration = Duration::from_millis(1);
 
@@ -130,6 +132,23 @@ impl Node {
     }
 }
 
+/// Opens the stores of a simulated node, without its groups.
+pub async fn open_engine(
+    scenario: Scenario,
+    environment: Environment,
+    database: MemoryDatabase,
+) -> Result<StorageEngine> {
+    let mut engine = EngineOptions::new(PathBuf::from(DATA_DIR));
+    engine.reserve = RESERVE;
+    engine.chunk_store.lanes = 1;
+    engine.chunk_store.extent_bytes_max = 1 << 20;
+    engine.chunk_store.preallocation_bytes = 64 << 10;
+    // Without a reserve, extents hit a full disk in the middle of a write. The other runs are meant to survive that.
+    engine.chunk_store.reserve_bytes =
+        if scenario.accident == Some(Accident::FullDisks) { RESERVE.store_bytes } else { 0 };
+    Ok(StorageEngine::open_simulated(engine, environment, database).await?)
+}
+
 /// Starts the cluster code on a simulated node. `newest_level` is the highest format level that the node supports,
 /// which simulates an older or newer release.
 pub async fn open(
@@ -140,15 +159,8 @@ pub async fn open(
     database: MemoryDatabase,
     network: Network,
 ) -> Result<Cluster> {
-    let mut engine = EngineOptions::new(PathBuf::from(DATA_DIR));
-    engine.reserve = RESERVE;
-    engine.chunk_store.lanes = 1;
-    engine.chunk_store.extent_bytes_max = 1 << 20;
-    engine.chunk_store.preallocation_bytes = 64 << 10;
-    // Without a reserve, extents hit a full disk in the middle of a write. The other runs are meant to survive that.
-    engine.chunk_store.reserve_bytes =
-        if scenario.accident == Some(Accident::FullDisks) { RESERVE.store_bytes } else { 0 };
-    let engine = StorageEngine::open_simulated(engine, environment, database).await?;
+    let engine = open_engine(scenario, environment, database).await?;
+    let is_mirror = scenario.topology.is_some_and(|topology| topology.mirror.is_some());
     let options = ClusterOptions {
         node,
         newest_level,
@@ -162,6 +174,7 @@ pub async fn open(
             _ if scenario.accident == Some(Accident::FullDisks) => DiskKind::Unknown,
             // The run with losses needs six failure domains, and the SSDs of a single host do not count as such.
             _ if scenario.accident == Some(Accident::Losses) && scenario.is_one_host => DiskKind::Unknown,
+            _ if scenario.topology.is_some_and(|topology| topology.is_tiebreaker(node)) => DiskKind::Metadata,
             // The codes that are promised for a topology assume disks of one kind.
             _ if scenario.topology.is_some() => DiskKind::Unknown,
             (2, 2) => DiskKind::Ssd,
@@ -169,6 +182,7 @@ pub async fn open(
             _ => DiskKind::Unknown,
         },
         gone_after: if scenario.loses_disks() { GONE_AFTER } else { ClusterOptions::default().gone_after },
+        mirror_after: if is_mirror { MIRROR_AFTER } else { ClusterOptions::default().mirror_after },
         inline_bytes_max: INLINE_BYTES_MAX,
         chunk_bytes: CHUNK_BYTES,
         shard_bytes_min: SHARD_BYTES_MIN,

@@ -29,7 +29,7 @@ use crate::placement::Safety;
 /// After a change of the cluster, its volumes begin to be recoded within this time, if at all.
 const RECODING_BEGINS_WITHIN: Duration = Duration::from_secs(20);
 /// After this time, the last requests of clients that were told to stop have ended.
-const AT_REST_AFTER: Duration = Duration::from_secs(3);
+pub const AT_REST_AFTER: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How disks are taken away for a while.
@@ -42,11 +42,11 @@ enum Outage {
     Silence,
 }
 
-struct Run<'a> {
-    world: &'a World,
-    topology: Topology,
-    client: Client,
-    objects: LastingObjects,
+pub struct Run<'a> {
+    pub world: &'a World,
+    pub topology: Topology,
+    pub client: Client,
+    pub objects: LastingObjects,
 }
 
 /// Runs all losses. `stop` ends the other clients, before the last loss.
@@ -130,28 +130,14 @@ impl Run<'_> {
         }
     }
 
-    async fn lose_for_a_while(&mut self, domain: Domain, count: u64) {
+    pub async fn lose_for_a_while(&mut self, domain: Domain, count: u64) {
         let world = self.world;
         self.until_may_fail(domain, count).await;
         let lost: Vec<NodeId> = choose(world, domain, count).iter().map(|disk| disk.node).collect();
-        let outage = match world.random_in(0..4) {
-            0 => Outage::Partition,
-            1 => Outage::Silence,
-            _ => Outage::Crash(Crash::ALL[world.random_in(0..Crash::ALL.len() as u64) as usize]),
-        };
-        world.note(|| format!("{count} of {domain:?} are away: {outage:?} of {lost:?}"));
-        for &disk in &lost {
-            let others = world.known().into_iter().filter(|other| *other != disk);
-            match outage {
-                Outage::Crash(crash) => world.keep_down(disk, crash),
-                Outage::Partition => world.network().isolate(disk, others.filter(|other| !lost.contains(other))),
-                Outage::Silence => world.network().isolate(disk, others),
-            }
-        }
+        world.note(|| format!("{count} of {domain:?} are away"));
+        take_away(world, &lost);
         self.check_service_without(&lost).await;
-        world.note(|| format!("{lost:?} are back"));
-        world.network().heal_all();
-        lost.iter().for_each(|disk| world.let_start(*disk));
+        bring_back(world, &lost);
     }
 
     /// Loses as many domains as the cluster must survive, and replaces them as the manual says.
@@ -177,7 +163,7 @@ impl Run<'_> {
         remove(world, &lost).await;
     }
 
-    async fn check_service_without(&mut self, lost: &[NodeId]) {
+    pub async fn check_service_without(&mut self, lost: &[NodeId]) {
         let mut survivors = self.world.up();
         survivors.retain(|(node, _)| !lost.contains(node));
         let (_, survivor) = survivors.swap_remove(self.world.random_in(0..survivors.len() as u64) as usize);
@@ -217,7 +203,31 @@ impl Run<'_> {
     }
 }
 
-async fn any_cluster(world: &World) -> Cluster {
+/// Takes disks away in one of the ways of `Outage`.
+pub fn take_away(world: &World, lost: &[NodeId]) {
+    let outage = match world.random_in(0..4) {
+        0 => Outage::Partition,
+        1 => Outage::Silence,
+        _ => Outage::Crash(Crash::ALL[world.random_in(0..Crash::ALL.len() as u64) as usize]),
+    };
+    world.note(|| format!("{outage:?} of {lost:?}"));
+    for &disk in lost {
+        let others = world.known().into_iter().filter(|other| *other != disk);
+        match outage {
+            Outage::Crash(crash) => world.keep_down(disk, crash),
+            Outage::Partition => world.network().isolate(disk, others.filter(|other| !lost.contains(other))),
+            Outage::Silence => world.network().isolate(disk, others),
+        }
+    }
+}
+
+pub fn bring_back(world: &World, lost: &[NodeId]) {
+    world.note(|| format!("{lost:?} are back"));
+    world.network().heal_all();
+    lost.iter().for_each(|disk| world.let_start(*disk));
+}
+
+pub async fn any_cluster(world: &World) -> Cluster {
     world.wait_until_up(any_up(world)).await
 }
 
@@ -227,7 +237,7 @@ fn members(world: &World) -> Vec<NodeRecord> {
     world.known().iter().filter_map(|node| placement.nodes.get(node)).cloned().collect()
 }
 
-fn hosts(world: &World) -> BTreeMap<HostId, Vec<NodeId>> {
+pub fn hosts(world: &World) -> BTreeMap<HostId, Vec<NodeId>> {
     let mut hosts: BTreeMap<HostId, Vec<NodeId>> = BTreeMap::new();
     for disk in members(world) {
         hosts.entry(disk.host).or_default().push(disk.node);

@@ -1,4 +1,5 @@
-//! The clusters of machines, disks and zones that `outages` tests, each with what docs/internals/codes.md promises for it.
+//! The clusters of machines, disks and zones that `outages` and `mirrors` test, each with what
+//! docs/internals/codes.md or docs/internals/two-machines.md promises for it.
 
 use onggi_types::layout::{Code, Tolerance};
 
@@ -20,6 +21,15 @@ pub struct Topology {
     pub change: Option<(TopologyChange, &'static str)>,
     /// The losses that the cluster must survive in the end.
     pub survives: FailureTolerance,
+    /// Set if only the first two machines have data disks.
+    pub mirror: Option<Mirror>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mirror {
+    /// The last machine has only a metadata disk.
+    WithTiebreaker,
+    WithoutTiebreaker,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +45,7 @@ pub enum TopologyChange {
 /// The number of topologies, from the start of `TOPOLOGIES`, that `make test` runs.
 pub const IN_SHORT_RUN: u64 = 8;
 
-pub const TOPOLOGIES: [Topology; 14] = [
+pub const TOPOLOGIES: [Topology; 18] = [
     Topology::new(&[2, 2, 2], "4+2 shards", [2, 1, 0]),
     Topology::new(&[2, 2, 2, 2], "3 copies", [2, 1, 0]).then(TopologyChange::Upgrade, "6+2 shards"),
     Topology::new(&[2, 2, 2, 2], "6+2 shards", [2, 1, 0]).then(TopologyChange::Drain, "4+2 shards"),
@@ -54,17 +64,38 @@ pub const TOPOLOGIES: [Topology; 14] = [
         tolerance: Tolerance::Three,
         ..Topology::new(&[1; 7], "4+3 shards", [3, 3, 0])
     },
+    Topology::new(&[1, 1, 1], "2 copies", [1, 1, 0]).mirrored(Mirror::WithTiebreaker),
+    Topology::new(&[2, 2], "2+2 shards", [1, 0, 0]).mirrored(Mirror::WithoutTiebreaker),
+    Topology::new(&[2, 2, 1], "2+2 shards", [1, 1, 0]).mirrored(Mirror::WithTiebreaker),
+    Topology::new(&[1, 1], "2 copies", [0, 0, 0]).mirrored(Mirror::WithoutTiebreaker),
 ];
 
 impl Topology {
     /// Returns a topology with default settings, which survives so many disks, machines and zones.
     const fn new(machines: &'static [u64], layout: &'static str, [disks, hosts, zones]: [u16; 3]) -> Self {
         let survives = FailureTolerance { disks, hosts, zones };
-        Self { machines, zones: 0, code: Code::Auto, tolerance: Tolerance::Auto, layout, change: None, survives }
+        Self {
+            machines,
+            zones: 0,
+            code: Code::Auto,
+            tolerance: Tolerance::Auto,
+            layout,
+            change: None,
+            survives,
+            mirror: None,
+        }
     }
 
     const fn then(self, change: TopologyChange, layout: &'static str) -> Self {
         Self { change: Some((change, layout)), ..self }
+    }
+
+    const fn mirrored(self, mirror: Mirror) -> Self {
+        Self { mirror: Some(mirror), ..self }
+    }
+
+    pub fn is_tiebreaker(&self, node: NodeId) -> bool {
+        self.mirror == Some(Mirror::WithTiebreaker) && node.0 == self.disks()
     }
 
     pub fn disks(&self) -> u64 {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::Scenario;
 use super::clock::BEGIN_MS;
 use super::node::{self, DiskHealth, Node, Process, SYNC_TIME, Up};
+use super::topologies::Mirror;
 use crate::client::bucket_steps::NewBucket;
 use crate::cluster::Cluster;
 use crate::id::{BucketId, GroupId, NodeId, OwnerKey, TokenId, UserId};
@@ -58,6 +60,8 @@ struct WorldState {
     removed: Mutex<BTreeSet<NodeId>>,
     /// Some owners for each group, each with a bucket.
     owners: Mutex<Vec<Owner>>,
+    /// Set from a takeover until the mirror is complete again.
+    is_taken_over: AtomicBool,
     events: Mutex<Vec<String>>,
     /// Whether events are printed immediately, which helps with a run that does not end.
     is_verbose: bool,
@@ -99,6 +103,7 @@ impl World {
                 drained: Mutex::default(),
                 removed: Mutex::default(),
                 owners: Mutex::default(),
+                is_taken_over: AtomicBool::new(false),
                 events: Mutex::default(),
                 is_verbose: std::env::var_os("ONGGI_TEST_EVENTS").is_some(),
             }),
@@ -186,6 +191,20 @@ impl World {
             groups.into_iter().map(move |status| (id, up.clone(), status))
         };
         self.up().into_iter().flat_map(groups_of_node).collect()
+    }
+
+    /// Returns how many voters a group keeps whatever fails, once it has had them.
+    pub fn voters_kept(&self) -> usize {
+        match self.inner.scenario.topology.and_then(|topology| topology.mirror) {
+            _ if self.inner.is_taken_over.load(Ordering::Relaxed) => 1,
+            // A lost disk costs the other machine a voter too.
+            Some(Mirror::WithoutTiebreaker) => 2,
+            Some(Mirror::WithTiebreaker) | None => 3,
+        }
+    }
+
+    pub fn set_taken_over(&self, is_taken_over: bool) {
+        self.inner.is_taken_over.store(is_taken_over, Ordering::Relaxed);
     }
 
     pub fn random_in(&self, range: std::ops::Range<u64>) -> u64 {
@@ -368,13 +387,18 @@ impl World {
         } else {
             Position::NewHost { zone: String::new() }
         };
-        admit_at(cluster, node, &position).await
+        admit_at(cluster, new_node(node), node, &position).await
     }
 
     /// Admits `node` at this position, and asks again until the outcome is known.
     pub async fn admit_until_known(&self, cluster: &Cluster, node: NodeId, position: &Position) {
         let end = self.elapsed() + ADMITTED_WITHIN;
-        while !admit_at(cluster, node, position).await {
+        let mut new = new_node(node);
+        // A metadata disk gets its weight when it reports its kind.
+        if self.inner.scenario.topology.is_some_and(|topology| topology.is_tiebreaker(node)) {
+            new.weight = 0;
+        }
+        while !admit_at(cluster, new.clone(), node, position).await {
             assert!(self.elapsed() < end, "node {} is not admitted: {position:?}", node.0);
             tokio::time::sleep(START_AGAIN).await;
         }
@@ -466,16 +490,16 @@ impl World {
 }
 
 /// Returns `false` if it is not known whether the node was admitted.
-async fn admit_at(cluster: &Cluster, node: NodeId, position: &Position) -> bool {
+async fn admit_at(cluster: &Cluster, new: NewNode, node: NodeId, position: &Position) -> bool {
     let admit = match position {
-        Position::Beside(beside) => SystemChange::AdmitDisk { beside: *beside, node: new_node(node) },
+        Position::Beside(beside) => SystemChange::AdmitDisk { beside: *beside, node: new },
         Position::NewHost { zone } => {
             let token = TokenId([node.0 as u8; 16]);
             let create = SystemChange::CreateJoinToken { token, expires_ms: u64::MAX, zone: None };
             if cluster.metadata().commit(Change::System(create)).await.is_err() {
                 return false;
             }
-            SystemChange::AdmitNode { token, node: NewNode { zone: zone.clone(), ..new_node(node) } }
+            SystemChange::AdmitNode { token, node: NewNode { zone: zone.clone(), ..new } }
         }
     };
     let admitted = cluster.metadata().commit(Change::System(admit)).await;

@@ -6,6 +6,15 @@ use crate::metadata::membership::groups::majority;
 use crate::metadata::volume::tolerance::FailureTolerance;
 use crate::simulation::domains::Domain;
 
+/// Returns a description of a volume that one data machine of a mirror cannot read alone, or that is on a metadata disk.
+pub fn unmirrored(placement: &Placement, is_metadata_disk: impl Fn(NodeId) -> bool) -> Option<String> {
+    let volume = placement.volumes.values().find(|volume| {
+        Domain::Host.left_after_loss(1, &volume.holders, placement) < usize::from(volume.data_shards).max(1)
+            || volume.holders.iter().copied().any(&is_metadata_disk)
+    })?;
+    Some(format!("a volume is not mirrored: {volume:?}"))
+}
+
 /// Returns a description of a volume or group that is beyond the limits of `tolerance`, or `None` if all are within them.
 pub fn exceeded(placement: &Placement, tolerance: FailureTolerance) -> Option<String> {
     let is_safe = |holders: &[NodeId], needed: usize| {

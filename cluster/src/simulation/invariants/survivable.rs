@@ -1,5 +1,8 @@
 //! Whenever the status says that N disks, machines or zones may fail, any N can. This is checked against the shards and
 //! copies that the disks really have of each acknowledged blob, and against the voters that each leader really has.
+//!
+//! Whenever the status says that a mirror is complete, every acknowledged blob and every committed entry is still there
+//! without any one machine, even if the others are no majority.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -66,17 +69,22 @@ async fn broken_promises(world: &World) -> Option<BTreeMap<Subject, String>> {
     let promised = |domain: Domain| reports.iter().map(|safety| domain.may_fail(safety)).min().unwrap_or(0);
     let promises: Vec<(Domain, u64)> =
         Domain::ALL.into_iter().map(|domain| (domain, promised(domain))).filter(|(_, count)| *count > 0).collect();
-    if promises.is_empty() {
+    let is_mirrored = reports.iter().all(|safety| safety.mirror.is_some_and(|mirror| mirror.is_complete));
+    if promises.is_empty() && !is_mirrored {
         return None;
     }
     let leaders = leaders(world);
     let placement = leaders.get(&GroupId::SYSTEM)?.0.cluster.placement();
     let mut holdings = BTreeMap::new();
     let mut referenced = Vec::new();
+    let mut broken = BTreeMap::new();
     for (group, (leader, status)) in &leaders {
         // While one set of voters replaces another, the status of the group lists both.
         if leader.cluster.groups().find(*group)?.members_are_settled() && !status.voters.is_empty() {
             holdings.insert(Subject::Group(*group), votes(&status.voters, &up, &placement));
+            if is_mirrored && let Some(problem) = unmirrored_log(status, &up, &placement) {
+                broken.insert(Subject::Group(*group), problem);
+            }
         }
         if *group != GroupId::SYSTEM {
             referenced.extend(referenced_in(leader, *group).unwrap_or_default().into_values());
@@ -84,8 +92,11 @@ async fn broken_promises(world: &World) -> Option<BTreeMap<Subject, String>> {
     }
     holdings.extend(stored_parts(&referenced, &up, &placement).await?);
 
-    let mut broken = BTreeMap::new();
     for (subject, holding) in holdings {
+        let needs_both_machines = || Domain::Host.left_after_loss(1, &holding.disks, &placement) < holding.needed;
+        if is_mirrored && matches!(subject, Subject::Blob(_)) && needs_both_machines() {
+            broken.insert(subject, format!("the status says that the mirror is complete, but {holding:?}"));
+        }
         for &(domain, count) in &promises {
             if domain.left_after_loss(count, &holding.disks, &placement) < holding.needed {
                 broken.insert(subject, format!("the status says that {count} of {domain:?} may fail, but {holding:?}"));
@@ -112,6 +123,21 @@ fn votes(voters: &[NodeId], up: &BTreeMap<NodeId, Up>, placement: &Placement) ->
     let is_on_one_host = Domain::Host.left_after_loss(1, voters, placement) == 0;
     let needed = if is_on_one_host { voters.len().div_ceil(2) } else { majority(voters.len()) };
     Holding { disks: voters.iter().copied().filter(|voter| up.contains_key(voter)).collect(), needed }
+}
+
+/// Returns why the loss of a machine could lose an entry of the group, whose status on its leader is given: the other
+/// machines have fewer than half of the voters, or none of them has the last committed entry.
+fn unmirrored_log(leader: &GroupStatus, up: &BTreeMap<NodeId, Up>, placement: &Placement) -> Option<String> {
+    let has_committed = |voter: &NodeId| {
+        let replica = up.get(voter).and_then(|up| up.cluster.groups().find(leader.group));
+        let status = replica.map(|replica| replica.status());
+        status.is_some_and(|status| status.last_log_index.max(status.applied_index) >= leader.applied_index)
+    };
+    let current: Vec<NodeId> = leader.voters.iter().copied().filter(has_committed).collect();
+    let is_mirrored = 2 * Domain::Host.left_after_loss(1, &leader.voters, placement) >= leader.voters.len()
+        && Domain::Host.left_after_loss(1, &current, placement) > 0;
+    (!is_mirrored)
+        .then(|| format!("the status says that the mirror is complete, but only {current:?} are current: {leader:?}"))
 }
 
 /// Returns the holders that have their whole part of each blob in a volume. Returns `None` if a disk cannot be read.
