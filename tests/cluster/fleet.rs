@@ -32,6 +32,11 @@ impl Fleet {
         Self::bootstrap_in(Network::new().map(Arc::new), options)
     }
 
+    /// Starts a cluster of one node whose network cannot be cut, which needs no privileges.
+    pub fn bootstrap_on_loopback(options: FleetOptions) -> Self {
+        Self::bootstrap_in(None, options)
+    }
+
     /// Starts another cluster of one node, which `other` can reach.
     pub fn bootstrap_beside(other: &Self, options: FleetOptions) -> Self {
         Self::bootstrap_in(other.network.clone(), options)
@@ -40,7 +45,7 @@ impl Fleet {
     fn bootstrap_in(network: Option<Arc<Network>>, options: FleetOptions) -> Self {
         let joined = network.as_ref().map_or(0, |network| network.last_node());
         let mut fleet = Self { members: Vec::new(), network, joined, options, directory: TempDir::new().unwrap() };
-        let mut first = fleet.new_member();
+        let mut first = fleet.new_member(options);
         first.start(None);
         fleet.members.push(first);
         fleet
@@ -59,24 +64,32 @@ impl Fleet {
 
     /// Adds a node.
     pub fn join(&mut self) {
-        self.join_with(&["token", "create"]);
+        let member = self.new_member(self.options);
+        self.join_with(member, &["token", "create"]);
     }
 
     pub fn join_in(&mut self, zone: &str) {
-        self.join_with(&["token", "create", "--zone", zone]);
+        let member = self.new_member(self.options);
+        self.join_with(member, &["token", "create", "--zone", zone]);
     }
 
-    fn join_with(&mut self, token_command: &[&str]) {
+    /// Adds a machine that has only a metadata disk.
+    pub fn join_tiebreaker(&mut self) {
+        let mut member = self.new_member(FleetOptions { disks: 1, ..self.options });
+        member.is_tiebreaker = true;
+        self.join_with(member, &["token", "create"]);
+    }
+
+    fn join_with(&mut self, mut member: Member, token_command: &[&str]) {
         let created = self.admin(token_command);
-        let mut member = self.new_member();
         member.start(Some((created["join"].as_str().unwrap(), created["token"].as_str().unwrap())));
         self.members.push(member);
     }
 
-    fn new_member(&mut self) -> Member {
+    fn new_member(&mut self, options: FleetOptions) -> Member {
         self.joined += 1;
         let directory = self.directory.path().to_path_buf();
-        Member::new(self.joined, Site { directory, network: self.network.clone(), options: self.options })
+        Member::new(self.joined, Site { directory, network: self.network.clone(), options })
     }
 
     pub fn numbers(&self) -> Vec<usize> {

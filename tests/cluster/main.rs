@@ -20,6 +20,8 @@ mod regions;
 mod splits;
 mod sweeps;
 mod three_nodes;
+mod two_machines;
+mod user;
 mod volumes;
 
 use onggi_harness::{clock, disk, http, node, s3_client, until};

@@ -2,7 +2,7 @@
 
 use std::fs::{DirEntry, File, OpenOptions};
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Output};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -67,6 +67,8 @@ pub struct Member {
     pub web: String,
     running: Option<Node>,
     pub is_paused: bool,
+    /// Whether the directories are metadata disks.
+    pub is_tiebreaker: bool,
     /// Whether a disk has failed while the process kept running.
     has_failed_disk: bool,
 }
@@ -95,8 +97,23 @@ impl Member {
         let log = of_this(".log");
         let running = None;
         let is_paused = false;
+        let is_tiebreaker = false;
         let has_failed_disk = false;
-        Self { number, site, disks, clock, data_dirs, log, s3, peer, web, running, is_paused, has_failed_disk }
+        Self {
+            number,
+            site,
+            disks,
+            clock,
+            data_dirs,
+            log,
+            s3,
+            peer,
+            web,
+            running,
+            is_paused,
+            is_tiebreaker,
+            has_failed_disk,
+        }
     }
 
     /// URL for other clusters.
@@ -283,6 +300,16 @@ impl Member {
         command
     }
 
+    /// Runs `onggi recover survivor` with these flags on the directories of the member.
+    pub fn recover_survivor(&self, flags: &[&str]) -> Output {
+        let mut command = self.program();
+        command.args(["recover", "survivor"]).args(flags);
+        for data_dir in &self.data_dirs {
+            command.arg("--data-dir").arg(data_dir);
+        }
+        command.output().unwrap()
+    }
+
     fn text_command(&self, arguments: &[&str]) -> Command {
         let mut command = self.program();
         command.args(["admin", "--endpoint", &format!("https://{}", self.web), "--data-dir"]).arg(&self.data_dirs[0]);
@@ -292,9 +319,10 @@ impl Member {
 
     fn server(&self, join: Option<(&str, &str)>) -> Command {
         let mut command = self.program();
-        command.arg("server");
+        // A machine without `--data-dir` would use an `onggi-data` that it finds in its working directory.
+        command.arg("server").current_dir(&self.site.directory);
         for data_dir in &self.data_dirs {
-            command.arg("--data-dir").arg(data_dir);
+            command.arg(if self.is_tiebreaker { "--metadata-dir" } else { "--data-dir" }).arg(data_dir);
         }
         command.args(["--set", &format!("cluster.groups={}", self.site.options.groups)]);
         command.args(["--s3-listen", &self.s3, "--peer-listen", &self.peer, "--web-listen", &self.web]);

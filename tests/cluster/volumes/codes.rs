@@ -1,7 +1,6 @@
 //! Tests the default codes across machines and zones (docs/internals/codes.md): the space that they take, the losses
 //! that they survive, and a drain that needs a narrower code.
 
-use aws_sdk_s3::Client;
 use serde_json::Value;
 use tokio::task::block_in_place;
 
@@ -79,7 +78,7 @@ async fn six_machines_in_three_zones_lose_a_zone() {
             wait_until_stores(&fleet, "4+2 shards", [2, 2, 1]);
             fleet.members.iter_mut().skip(dark).step_by(ZONES.len()).for_each(Member::kill);
         });
-        let user = through(&user, &fleet.members[dark + 1]);
+        let user = user.through(&fleet.members[dark + 1]);
         stored.append(&mut user.store_each_size(round as u64 + 1).await);
         user.verify(&stored).await;
     }
@@ -156,10 +155,4 @@ fn remove_last_machine(fleet: &mut Fleet, disk: usize) {
     });
     fleet.members.pop().unwrap().stop();
     fleet.admin(&["node", "remove", &number, "--machine"]);
-}
-
-/// Returns the same user with a client of another machine.
-fn through(user: &User, member: &Member) -> User {
-    let config = user.client.config().to_builder().endpoint_url(format!("http://{}", member.s3));
-    User { client: Client::from_conf(config.build()), bucket: user.bucket.clone() }
 }
