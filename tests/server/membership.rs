@@ -19,7 +19,7 @@ use std::fs;
 use tempfile::TempDir;
 
 use crate::node::{Node, error_of, server};
-use crate::place::Place;
+use crate::place::{NO_MIRROR, Place};
 
 #[test]
 fn a_single_node_is_registered_as_a_cluster_of_one() {
@@ -182,7 +182,7 @@ fn an_expired_token_is_reported_as_expired() {
 
 #[test]
 fn a_second_node_joins_with_a_token_of_its_own() {
-    let first = Node::start(&["--zone", "a"]);
+    let first = Node::start(&[["--zone", "a"], NO_MIRROR].concat());
     let directory = TempDir::new().unwrap();
     let invite = || {
         let created = first.admin_json(&["token", "create", "--zone", "b"]);
@@ -205,7 +205,7 @@ fn a_second_node_joins_with_a_token_of_its_own() {
         let shown: Vec<_> = nodes["nodes"].as_array().unwrap().iter().collect();
         assert_eq!(shown.len(), 2, "{nodes}");
         assert_eq!((&shown[1]["id"], &shown[1]["zone"], &shown[1]["up"]), (&2.into(), &"b".into(), &true.into()));
-        // Two nodes are too few for replication. Groups get three replicas once there are three nodes.
+        // The groups stay on the first machine until the two become a mirror, or a third one joins.
         assert_eq!((&shown[0]["groups"], &shown[1]["groups"]), (&17.into(), &0.into()), "{nodes}");
     }
 

@@ -99,6 +99,9 @@ impl Place {
 /// cluster settles much sooner.
 pub const FEW_GROUPS: [&str; 2] = ["--set", "cluster.groups=4"];
 
+/// The flags of a founder whose test needs a second machine that holds nothing, however slowly the test runs.
+pub const NO_MIRROR: [&str; 2] = ["--set", "cluster.mirror_after=1h"];
+
 /// Starts three nodes, each with a replica of every group.
 pub fn three_nodes(directory: &TempDir) -> ([Place; 3], [Node; 3]) {
     let places = ["first", "second", "third"].map(|name| Place::new(directory, name).with_flags(&FEW_GROUPS));

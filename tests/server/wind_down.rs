@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use crate::http::{get, s3};
 use crate::node::Node;
-use crate::place::Place;
+use crate::place::{NO_MIRROR, Place};
 use crate::until::until;
 
 async fn ready(node: &Node) -> (StatusCode, String) {
@@ -58,8 +58,8 @@ async fn the_wait_ends_by_itself_and_a_node_alone_does_not_wait() {
 async fn a_node_that_is_drained_is_not_ready_and_serves() {
     let directory = TempDir::new().unwrap();
     let [first, second] = ["first", "second"].map(|name| Place::new(&directory, name));
-    let first = first.start();
-    let second = second.join(&first);
+    let first = first.with_flags(&NO_MIRROR).start();
+    let second = second.with_flags(&NO_MIRROR).join(&first);
     assert!(s3(&first, Method::PUT, "/bucket", b"").await.status().is_success());
     first.admin_ok(&["node", "drain", "1"]);
     until("the node reports that it is drained", async || ready(&first).await.1.contains("drained")).await;

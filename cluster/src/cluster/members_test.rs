@@ -121,6 +121,8 @@ impl Nodes {
             // These tests write under the keys of users.
             spread_buckets: crate::SpreadBuckets::Never,
             gone_after: self.gone_after,
+            // Some tests need a second node that holds nothing, however slowly they run.
+            mirror_after: Duration::from_secs(60 * 60),
             raft: self.raft.clone(),
             encryption: Some(EncryptionOptions { key: DataKey::derive(&KEY.0), encrypts_all: false }),
             ..ClusterOptions::default()

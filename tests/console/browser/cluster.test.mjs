@@ -13,7 +13,8 @@ stage(
     page = root.page
     await root.signIn(node, { name: 'root', password: rootPassword })
   },
-  { disks: 4, settings: ['storage.ssd_dirs=/'] },
+  // The second machine stays empty, so that the first one serves the page without it.
+  { disks: 4, settings: ['storage.ssd_dirs=/', 'cluster.mirror_after=1h'] },
 )
 after(() => second?.end())
 const total = (name, figure) => page.locator('dl div', { hasText: name }).getByText(figure, { exact: true }).waitFor()

@@ -17,7 +17,7 @@ use super::users::{SIZES, USERS, Users, bucket};
 use crate::durability::disk::{Disk, allocate};
 use crate::http::get;
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, free_address, onggi};
-use crate::place::wait_until_safe;
+use crate::place::{NO_MIRROR, wait_until_safe};
 use crate::s3_client::{pattern, with_retries};
 use crate::until::until;
 
@@ -512,7 +512,7 @@ async fn a_disk_that_is_full_takes_no_objects_from_others_either() {
 
     // Two thirds of the reserve are free: too little for uploads, enough for deletes.
     let mut command = place.command();
-    command.args(["--set", &format!("storage.reserve_bytes={}B", free / 2 * 3)]);
+    command.args(["--set", &format!("storage.reserve_bytes={}B", free / 2 * 3)]).args(NO_MIRROR);
     let first = Node::run(command, &place.data_dirs[0]);
     for node in [&first, &second] {
         let begun = Instant::now();
