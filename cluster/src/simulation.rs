@@ -88,7 +88,8 @@ struct Scenario {
     groups: u32,
     /// The nodes are the disks of one host.
     is_one_host: bool,
-    /// The operator drains and removes nodes until the cluster refuses to let another one leave.
+    /// The operator drains and removes nodes until the cluster refuses to let another one leave, or has three
+    /// machines.
     shrinks: bool,
     /// The owners of a group are the spread buckets of one user with a quota, so that splits fall between them.
     has_spread_buckets: bool,

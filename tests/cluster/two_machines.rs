@@ -45,6 +45,8 @@ async fn with_a_tiebreaker_either_data_machine_may_fail() {
     user.through(&fleet.members[2]).verify(&stored).await;
     let tiebreaker = block_in_place(|| fleet.members[2].admin(&["status"])).unwrap();
     assert_eq!(tiebreaker["chunks"]["live_bytes"], 0, "the tiebreaker stores object data");
+    let refused = block_in_place(|| fleet.members[1].admin(&["node", "drain", "1"])).unwrap_err();
+    assert!(refused.contains("would be left"), "a data machine and a tiebreaker are too few: {refused}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

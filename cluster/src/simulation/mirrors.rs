@@ -4,6 +4,7 @@
 //! lets the survivor take over, and the takeover may lose nothing. After each return, the mirror must become complete.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use onggi_storage_engine::env::simulated_disk::Crash;
 use tokio::time::sleep;
@@ -11,19 +12,22 @@ use tokio_util::sync::CancellationToken;
 
 use super::client::Client;
 use super::domains::Domain;
-use super::failing_disks::{all_nodes_report, until};
+use super::failing_disks::{WAIT_MAX, all_nodes_report, until};
 use super::faults::inject_faults;
 use super::invariants::limits;
 use super::lasting_objects::{LastingObjects, RECODED_BYTES, SIZES};
-use super::outages::{AT_REST_AFTER, Run, any_cluster, bring_back, hosts, take_away};
-use super::topologies::{Mirror, Topology};
+use super::outages::{AT_REST_AFTER, Run, any_cluster, bring_back, drain, hosts, remove, take_away};
+use super::topologies::{Mirror, Topology, TopologyChange};
 use super::world::World;
 use super::{Scenario, node};
 use crate::client::Route;
 use crate::id::NodeId;
-use crate::metadata::membership;
+use crate::metadata::membership::{self, NodeState};
+use crate::peer::{FenceState, HostFence};
 use crate::placement::{MirrorSafety, Safety};
-use crate::recovery::{self, DiskReport};
+use crate::recovery::{self, DiskReport, FenceInputs, FenceStep, Survival};
+
+const FENCE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs all losses. `stop` ends the other clients.
 pub async fn survive(
@@ -41,6 +45,9 @@ pub async fn survive(
     objects.store(&first, &SIZES).await;
     objects.store(&first, &[RECODED_BYTES; 2]).await;
     let mut run = Run { world, topology, client, objects };
+    if let Some((TopologyChange::Drain, _)) = topology.change {
+        drain_third_machine(&mut run).await;
+    }
     until_complete(world, mirror).await;
     run.objects.store(&first, &SIZES).await;
 
@@ -49,15 +56,22 @@ pub async fn survive(
     machines.rotate_left(first_lost);
     for lost in &machines {
         take_away(world, lost);
-        if mirror == Mirror::WithoutTiebreaker {
-            check_nothing_is_served(world).await;
-            take_over(world, scenario, lost).await;
+        match mirror {
+            Mirror::WithTiebreaker => {
+                run.check_service_without(lost).await;
+                // The next loss relies on the status, which must have noticed this one.
+                sleep(AT_REST_AFTER).await;
+                bring_back(world, lost);
+            }
+            Mirror::WithoutTiebreaker => {
+                check_nothing_is_served(world).await;
+                take_over(world, scenario, lost).await;
+                // Only the fence keeps the machines apart. Clients use the lost machine too, if it was only cut off.
+                bring_back(world, lost);
+                run.check_service_without(lost).await;
+                lift_fence(world, lost).await;
+            }
         }
-        run.check_service_without(lost).await;
-        if mirror == Mirror::WithoutTiebreaker {
-            until_fence_may_open(world, lost).await;
-        }
-        bring_back(world, lost);
         until_complete(world, mirror).await;
         world.set_taken_over(false);
     }
@@ -75,6 +89,18 @@ pub async fn survive(
     assert!(run.objects.has_compressed_object(), "no compressed object has gone through the losses");
 }
 
+/// Stores objects in the layout for three machines, and then drains and removes the last machine.
+async fn drain_third_machine(run: &mut Run<'_>) {
+    let world = run.world;
+    let layout = run.topology.layout;
+    let is_ready = |safety: Safety| safety.hosts_may_fail > 0 && safety.layout.to_string() == layout;
+    until(world, &format!("the cluster stores {layout}"), || all_nodes_report(world, is_ready)).await;
+    run.objects.store(&any_cluster(world).await, &SIZES).await;
+    let (_, leaving) = hosts(world).pop_last().expect("has hosts");
+    drain(world, &leaving).await;
+    remove(world, &leaving).await;
+}
+
 async fn until_complete(world: &World, mirror: Mirror) {
     let complete = MirrorSafety { has_tiebreaker: mirror == Mirror::WithTiebreaker, is_complete: true };
     let is_complete = |safety: Safety| {
@@ -89,9 +115,9 @@ async fn until_as_promised(world: &World, topology: Topology) {
     let is_as_promised = |safety: Safety| {
         Domain::ALL.into_iter().all(|domain| domain.may_fail(&safety) >= domain.tolerated(topology.survives))
             && safety.volumes_moving == 0
-            && safety.layout.to_string() == topology.layout
+            && safety.layout.to_string() == topology.final_layout()
     };
-    let promise = format!("{} survive {:?}", topology.layout, topology.survives);
+    let promise = format!("{} survive {:?}", topology.final_layout(), topology.survives);
     until(world, &promise, || all_nodes_report(world, is_as_promised)).await;
     let placement = any_cluster(world).await.placement();
     assert_eq!(limits::unmirrored(&placement, |node| topology.is_tiebreaker(node)), None);
@@ -108,18 +134,13 @@ async fn check_nothing_is_served(world: &World) {
     futures::future::join_all(reads).await;
 }
 
-/// Restarts the other machine, and gives each group to its best replica there, as `onggi recover survivor` does. Cuts in
-/// the network stand for the fence. The lost machine runs behind it, and clients keep using it if it was only cut off.
+/// Restarts the other machine, and lets it fence the lost one and take over, as `onggi recover survivor` does.
 async fn take_over(world: &World, scenario: Scenario, lost: &[NodeId]) {
     let survivors = survivors(world, lost);
     world.note(|| format!("{survivors:?} take over"));
     world.set_taken_over(true);
     for &survivor in &survivors {
         world.keep_down(survivor, Crash::Kill);
-    }
-    world.network().heal_all();
-    for &survivor in &survivors {
-        world.network().isolate(survivor, lost.iter().copied());
     }
 
     let mut engines = Vec::new();
@@ -131,33 +152,69 @@ async fn take_over(world: &World, scenario: Scenario, lost: &[NodeId]) {
         reports.push(DiskReport::read(&engine, survivor).await.expect("reads"));
         engines.push((survivor, engine));
     }
-    let lost_numbers: BTreeSet<u64> = lost.iter().map(|disk| disk.0).collect();
-    let plan = recovery::plan_without_loss(&reports, &lost_numbers).expect("every voter is reported or lost");
-    let groups = reports.iter().map(|report| report.placed.len()).max();
-    assert_eq!(Some(plan.takeovers.len()), groups, "not every group can be taken over: {reports:#?}");
+    let fenced: BTreeSet<u64> = lost.iter().map(|disk| disk.0).collect();
+    let state = fence_of(world, &survivors).state();
+    let survival = Survival::new(&reports, &fenced, &state).expect("a machine of a complete mirror can continue");
+    save_fence(world, &survivors, &survival.raise_fence(&state, world.random_in(0..u64::MAX)));
     for (survivor, engine) in engines {
-        recovery::apply(&plan, survivor, &engine).await.expect("takes over");
+        survival.apply(survivor, &engine).await.expect("takes over");
         engine.close().await.expect("closes");
         // The next process gets its own copy of the disk.
         world.end(survivor, Crash::Kill);
     }
 
-    world.known().into_iter().for_each(|disk| world.let_start(disk));
+    survivors.iter().for_each(|survivor| world.let_start(*survivor));
     let are_up = || survivors.iter().all(|survivor| world.nodes()[survivor].up().is_some());
     until(world, "the survivors are up", are_up).await;
 }
 
-/// Waits until no replica of the survivor counts a lost disk as a voter.
-async fn until_fence_may_open(world: &World, lost: &[NodeId]) {
-    let may_open = || {
-        let has_late_groups = world.up().iter().any(|(node, up)| !lost.contains(node) && up.cluster.has_late_groups());
-        let counts_lost_voter = world
-            .groups()
-            .iter()
-            .any(|(node, _, status)| !lost.contains(node) && status.voters.iter().any(|voter| lost.contains(voter)));
-        !has_late_groups && !counts_lost_voter
-    };
-    until(world, "the survivors have forgotten the lost voters", may_open).await;
+/// Lets both machines exchange their fences, until the survivor has lifted its own.
+async fn lift_fence(world: &World, lost: &[NodeId]) {
+    let survivors = survivors(world, lost);
+    let end = world.elapsed() + WAIT_MAX;
+    while let Some(fence) = fence_of(world, &survivors).state().own {
+        assert!(world.elapsed() < end, "not lifted within {WAIT_MAX:?}: {fence:?}");
+        follow_fence(world, &survivors).await;
+        follow_fence(world, lost).await;
+        sleep(FENCE_INTERVAL).await;
+    }
+    world.note(|| format!("{survivors:?} have lifted their fence"));
+}
+
+/// Takes the next step for the fence of the machine with these disks, as the job of a real server does.
+async fn follow_fence(world: &World, disks: &[NodeId]) {
+    let fence = fence_of(world, disks);
+    let others = fence.exchange(&world.network().peers(disks[0])).await;
+    let state = fence.state();
+    let mut inputs = FenceInputs { others, ..FenceInputs::default() };
+    for (disk, up) in world.up().into_iter().filter(|(disk, up)| disks.contains(disk) && !up.cluster.has_late_groups())
+    {
+        if state.own.as_ref().is_some_and(|own| recovery::follows_takeover(own, &up.cluster.status().groups)) {
+            inputs.following.insert(disk);
+        }
+        let placement = up.cluster.placement();
+        let members = placement.nodes.values().filter(|record| record.state != NodeState::Removed);
+        inputs.members = Some(members.map(|record| (record.node, record.host)).collect());
+    }
+    match recovery::next_fence_step(&state, &inputs) {
+        FenceStep::Nothing => {}
+        FenceStep::Acknowledge(next) | FenceStep::Advance(next) | FenceStep::Lift(next) => {
+            save_fence(world, disks, &next)
+        }
+        FenceStep::TwoHistories => {
+            panic!("only one machine has continued, but {disks:?} find two histories: {inputs:?}")
+        }
+    }
+}
+
+fn fence_of(world: &World, disks: &[NodeId]) -> HostFence {
+    world.nodes()[&disks[0]].fence.clone()
+}
+
+fn save_fence(world: &World, disks: &[NodeId], state: &FenceState) {
+    for disk in disks {
+        world.nodes()[disk].fence.adopt(state.clone());
+    }
 }
 
 fn survivors(world: &World, lost: &[NodeId]) -> Vec<NodeId> {

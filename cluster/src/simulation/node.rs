@@ -1,4 +1,4 @@
-//! A simulated node: what remains when its process ends (disk, database, clock), and the process, if there is one.
+//! A simulated node: what remains when its process ends (disk, database, clock, fence), and the process, if there is one.
 //! Invariant: a process never shares its disk with the previous one. Each uses its own copy of what the other left when
 //! it ended.
 
@@ -25,8 +25,8 @@ use crate::error::Result;
 use crate::id::{ClusterId, NodeId};
 use crate::metadata::membership::disk_kind::DiskKind;
 use crate::metadata::secret_box::MasterKey;
-use crate::peer::AddressBook;
 use crate::peer::memory::Network;
+use crate::peer::{AddressBook, HostFence};
 use crate::raft::RaftOptions;
 
 const DATA_DIR: &str = "/drive";
@@ -53,6 +53,8 @@ pub struct Node {
     pub fs: SimulatedDisk,
     pub database: MemoryDatabase,
     pub clock: Arc<SimulatedClock>,
+    /// Stands for the file in which a machine of a mirror keeps its fence.
+    pub fence: HostFence,
     pub process: Process,
     /// The number of times that a process was started on this node.
     pub starts: u64,
@@ -89,7 +91,15 @@ impl Node {
         let database = MemoryDatabase::default();
         database.set_sync_time(SYNC_TIME);
         let clock = Arc::new(SimulatedClock::new(started_at));
-        Self { fs, database, clock, process: Process::None, starts: 0, health: DiskHealth::Good }
+        Self {
+            fs,
+            database,
+            clock,
+            fence: HostFence::default(),
+            process: Process::None,
+            starts: 0,
+            health: DiskHealth::Good,
+        }
     }
 
     /// Sets the disk's capacity so that `free_bytes` are free. `None` restores the full capacity.
@@ -157,6 +167,7 @@ pub async fn open(
     scenario: Scenario,
     environment: Environment,
     database: MemoryDatabase,
+    fence: HostFence,
     network: Network,
 ) -> Result<Cluster> {
     let engine = open_engine(scenario, environment, database).await?;
@@ -207,10 +218,10 @@ pub async fn open(
         announcement: None,
     };
     let network = ClusterNetwork {
-        peers: network.peers(node),
+        peers: fence.guard(network.peers(node)),
         addresses: AddressBook::new(Default::default()),
         serve: Box::new(move |handlers| {
-            network.serve(node, handlers);
+            network.serve(node, handlers.with_fence(fence));
             Ok(())
         }),
     };

@@ -278,14 +278,14 @@ async fn add_disk_at(world: &World, position: Position) -> NodeId {
     node
 }
 
-async fn drain(world: &World, disks: &[NodeId]) {
+pub async fn drain(world: &World, disks: &[NodeId]) {
     let end = world.elapsed() + WAIT_MAX;
     for disk in disks {
         set_state(world, *disk, NodeState::Draining, end).await;
     }
 }
 
-async fn remove(world: &World, disks: &[NodeId]) {
+pub async fn remove(world: &World, disks: &[NodeId]) {
     let end = world.elapsed() + WAIT_MAX;
     for disk in disks {
         set_state(world, *disk, NodeState::Removed, end).await;

@@ -21,7 +21,7 @@ pub struct Topology {
     pub change: Option<(TopologyChange, &'static str)>,
     /// The losses that the cluster must survive in the end.
     pub survives: FailureTolerance,
-    /// Set if only the first two machines have data disks.
+    /// Set if only the first two machines have data disks, at least after `change`.
     pub mirror: Option<Mirror>,
 }
 
@@ -45,7 +45,7 @@ pub enum TopologyChange {
 /// The number of topologies, from the start of `TOPOLOGIES`, that `make test` runs.
 pub const IN_SHORT_RUN: u64 = 8;
 
-pub const TOPOLOGIES: [Topology; 18] = [
+pub const TOPOLOGIES: [Topology; 19] = [
     Topology::new(&[2, 2, 2], "4+2 shards", [2, 1, 0]),
     Topology::new(&[2, 2, 2, 2], "3 copies", [2, 1, 0]).then(TopologyChange::Upgrade, "6+2 shards"),
     Topology::new(&[2, 2, 2, 2], "6+2 shards", [2, 1, 0]).then(TopologyChange::Drain, "4+2 shards"),
@@ -68,6 +68,9 @@ pub const TOPOLOGIES: [Topology; 18] = [
     Topology::new(&[2, 2], "2+2 shards", [1, 0, 0]).mirrored(Mirror::WithoutTiebreaker),
     Topology::new(&[2, 2, 1], "2+2 shards", [1, 1, 0]).mirrored(Mirror::WithTiebreaker),
     Topology::new(&[1, 1], "2 copies", [0, 0, 0]).mirrored(Mirror::WithoutTiebreaker),
+    Topology::new(&[2, 2, 2], "4+2 shards", [1, 0, 0])
+        .then(TopologyChange::Drain, "2+2 shards")
+        .mirrored(Mirror::WithoutTiebreaker),
 ];
 
 impl Topology {

@@ -262,7 +262,8 @@ impl World {
             None if is_old => Level(id.0 as u8),
             _ => Level::NEWEST,
         };
-        let opening = node::open(id, newest_level, scenario, node.environment(), node.database.clone(), network);
+        let database = node.database.clone();
+        let opening = node::open(id, newest_level, scenario, node.environment(), database, node.fence.clone(), network);
         let world = self.clone();
         node.process = Process::Starting(tokio::spawn(async move {
             match opening.await {
