@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::{Cluster, ClusterNetwork, ClusterOptions, MembershipOptions};
 use crate::client::Route;
 use crate::data::testing::faulty_disk::{Faults, FaultyDisk};
+use crate::data::testing::test_nodes;
 use crate::data::{DataKey, EncryptionOptions};
 use crate::error::ErrorKind;
 use crate::id::{BucketId, ClusterId, GroupId, NodeId, TokenId, UserId};
@@ -267,7 +268,7 @@ async fn one_node_with_data_becomes_three_and_any_of_them_serves() {
     let mut nodes = Nodes::bootstrap().await;
     let bucket = make_bucket(nodes.on(FIRST)).await;
     let small = Bytes::from_static(b"small");
-    let large = Bytes::from(vec![7; 9_000_000]);
+    let large = test_nodes::body(9_000_000, 1);
     put(nodes.on(FIRST), bucket, "small", &small).await.unwrap();
     put(nodes.on(FIRST), bucket, "large", &large).await.unwrap();
     for node in [NodeId(2), NodeId(3)] {
@@ -435,7 +436,7 @@ async fn a_full_disk_refuses_where_it_leads_and_nowhere_else() {
     nodes.wait_for_three_holders().await;
     let group = nodes.on(FIRST).placement().group_of(UserId::ROOT.owner_key());
     let small = Bytes::from_static(b"small");
-    let large = Bytes::from(vec![7; 300_000]);
+    let large = test_nodes::body(300_000, 1);
 
     let replica = |node: NodeId| nodes.on(node).groups().find(group).unwrap();
     let term_led_by = |node: NodeId| replica(node).is_leader().then(|| replica(node).status().term);

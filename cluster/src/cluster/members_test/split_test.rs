@@ -509,7 +509,7 @@ async fn both_halves_move_to_a_new_node() {
     let written = load.end().await;
     // Object data moves with its owner, wherever the boundary of a group lies.
     let roots = make_bucket(nodes.on(FIRST)).await;
-    let body = bytes::Bytes::from(vec![7; 5_000_000]);
+    let body = crate::data::testing::test_nodes::body(5_000_000, 1);
     put(nodes.on(FIRST), roots, "large", &body).await.unwrap();
     let of_root = begin_split(nodes.on(FIRST), UserId::ROOT.owner_key()).await;
     nodes.until_split(of_root).await;
