@@ -65,7 +65,8 @@ fn a_tiebreaker_has_only_its_metadata_disk() {
     let metadata = "storage.metadata_dirs=/none/m";
     let join = "cluster.join=n1.example:9002";
     assert_eq!(disks(&[metadata, join]), [Path::new("/none/m")]);
-    assert_eq!(disks(&[metadata, "data_dir=/none/m"]), [Path::new("/none/m")]);
+    assert_eq!(disks(&[metadata, join, "data_dir=/none/m"]), [Path::new("/none/m")]);
+    assert!(load("", &[], &[metadata, "data_dir=/none/m"]).unwrap_err().contains("cannot found a cluster"));
     assert_eq!(disks(&[metadata, join, "data_dir=/none/d"]), [Path::new("/none/d"), Path::new("/none/m")]);
     assert_eq!(disks(&[metadata]), [Path::new("./onggi-data"), Path::new("/none/m")], "a founder needs a data disk");
 
@@ -73,6 +74,19 @@ fn a_tiebreaker_has_only_its_metadata_disk() {
     std::fs::write(member.path().join("drive.json"), "").unwrap();
     let metadata = format!("storage.metadata_dirs={}", member.path().display());
     assert_eq!(disks(&[metadata.as_str()]), [member.path()], "a restart needs no `join`");
+}
+
+#[test]
+fn a_machine_that_has_lost_the_default_directory_is_no_tiebreaker() {
+    let member = tempfile::tempdir().unwrap();
+    let lost = std::path::absolute("onggi-data").unwrap();
+    let host_file = format!(r#"{{"drives": [{{"path": "{}"}}]}}"#, lost.display());
+    std::fs::create_dir(member.path().join("peer")).unwrap();
+    std::fs::write(member.path().join("peer/host.json"), host_file).unwrap();
+    std::fs::write(member.path().join("drive.json"), "").unwrap();
+    let metadata = format!("storage.metadata_dirs={}", member.path().display());
+    let disks = load("", &[], &[metadata.as_str()]).unwrap().data_dirs();
+    assert_eq!(disks, [Path::new("./onggi-data"), member.path()]);
 }
 
 #[test]

@@ -26,6 +26,8 @@ pub mod web;
 
 use std::path::{Path, PathBuf};
 
+use onggi_metadata::membership::disk_kind::DiskKind;
+
 use crate::cluster::ClusterConfig;
 use crate::drive::DriveConfig;
 use crate::gateway::GatewayConfig;
@@ -40,7 +42,7 @@ use crate::regions::RegionsConfig;
 use crate::s3::S3Config;
 use crate::section::{Key, Section};
 use crate::source::{Assignment, DEFAULT_FILE, Source};
-use crate::storage::StorageConfig;
+use crate::storage::{StorageConfig, absolute};
 use crate::tls::TlsConfig;
 use crate::vault::VaultConfig;
 use crate::web::WebConfig;
@@ -123,14 +125,30 @@ impl Config {
     /// that founds a cluster needs a data disk, and one that already uses the default directory keeps it.
     fn tiebreaker_dir(&self) -> Option<PathBuf> {
         let first = self.storage.metadata_dirs.first()?;
-        let has_data_disk = !self.storage.more_data_dirs.is_empty() || self.node.data_dir.exists();
-        let founds_cluster = self.cluster.join.is_empty() && !first.join("drive.json").exists();
-        if has_data_disk || founds_cluster { None } else { Some(first.clone()) }
+        let has_data_disk = !self.storage.more_data_dirs.is_empty() || self.uses_default_dir();
+        if has_data_disk || self.founds_cluster() { None } else { Some(first.clone()) }
+    }
+
+    /// Returns whether the default `data_dir` exists, or is a lost disk that a metadata disk lists in its host file. A
+    /// lost disk must stay in the list of directories, so that it is reported and can be replaced.
+    fn uses_default_dir(&self) -> bool {
+        let quoted = format!("\"{}\"", absolute(&self.node.data_dir).display());
+        let lists_it = |directory: &PathBuf| {
+            std::fs::read_to_string(directory.join("peer/host.json")).is_ok_and(|text| text.contains(&quoted))
+        };
+        self.node.data_dir.symlink_metadata().is_ok() || self.storage.metadata_dirs.iter().any(lists_it)
+    }
+
+    /// Returns whether a machine that has only metadata disks would found a cluster.
+    fn founds_cluster(&self) -> bool {
+        let is_member = |directory: &PathBuf| directory.join("drive.json").exists();
+        self.cluster.join.is_empty() && !self.storage.metadata_dirs.iter().any(is_member)
     }
 
     /// Returns the directories of all disks, as they were given. `data_dir` may also be listed as a metadata disk.
     pub fn data_dirs(&self) -> Vec<PathBuf> {
-        let metadata_dirs = self.storage.metadata_dirs.iter().filter(|directory| **directory != self.node.data_dir);
+        let first = absolute(&self.node.data_dir);
+        let metadata_dirs = self.storage.metadata_dirs.iter().filter(|directory| absolute(directory) != first);
         let more = self.storage.more_data_dirs.iter().chain(metadata_dirs);
         std::iter::once(&self.node.data_dir).chain(more).cloned().collect()
     }
@@ -217,8 +235,17 @@ impl Config {
             self.traces.problems(),
             self.same_address_twice(),
             self.missing_trusted_proxies(),
+            self.founder_without_data_disk(),
         ]
         .concat()
+    }
+
+    fn founder_without_data_disk(&self) -> Vec<String> {
+        let is_metadata_disk = |directory: &PathBuf| self.storage.kind_of(directory) == Some(DiskKind::Metadata);
+        let is_refused = self.data_dirs().iter().all(is_metadata_disk) && self.founds_cluster();
+        let problem = "a machine that has only metadata disks cannot found a cluster: set `cluster.join` if it is a \
+                       tiebreaker, or give it a data directory that is not in `storage.metadata_dirs`";
+        is_refused.then(|| problem.to_owned()).into_iter().collect()
     }
 
     fn missing_trusted_proxies(&self) -> Vec<String> {
