@@ -141,7 +141,7 @@ impl MirrorState {
             "A tiebreaker decides which machine continues if one fails"
         } else {
             "Reads and writes need both machines: if one is lost, run `onggi recover survivor` on the other. With a \
-             tiebreaker (a third machine that has only `--metadata-dir`), either may fail"
+             tiebreaker (a third machine that has only a metadata disk), either may fail"
         };
         format!("{contents}. {failure}")
     }

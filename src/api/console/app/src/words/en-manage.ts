@@ -135,7 +135,7 @@ export const manage = {
   machine_add: 'Add a machine',
   join_text: 'Install Onggi on the new machine. It then joins with one command, and data moves to it by itself.',
   join_second: 'Two machines become a mirror: each stores everything, and reads and writes need both until a third machine joins.',
-  join_third: 'A small third machine is enough as a tiebreaker: start it with only --metadata-dir.',
+  join_third: 'A small third machine is enough as a tiebreaker: give it the same directory as --data-dir and as --metadata-dir.',
   join_zone: 'Its zone: rack or room (optional)',
   join_create: 'Show the command',
   join_run: 'Run this on the new machine, with an empty data directory. It works for one machine until {date}, and is not shown again.',

@@ -131,7 +131,7 @@ export const manage = {
   machine_add: '장비 추가',
   join_text: '새 장비에 Onggi를 설치하세요. 명령 하나로 합류하며 데이터는 저절로 옮겨집니다.',
   join_second: '장비 두 대는 미러가 됩니다. 각각 모든 데이터를 저장하며, 세 번째 장비가 합류하기 전에는 읽고 쓰는 데 두 대가 모두 필요합니다.',
-  join_third: '타이브레이커로는 작은 장비로도 충분합니다. --metadata-dir만 지정해 시작하세요.',
+  join_third: '타이브레이커로는 작은 장비로도 충분합니다. --data-dir와 --metadata-dir에 같은 디렉터리를 지정해 시작하세요.',
   join_zone: '영역: 랙이나 방(선택)',
   join_create: '명령 보기',
   join_run: '새 장비에서 빈 데이터 디렉터리로 실행하세요. {date}까지 장비 한 대에 쓸 수 있으며 다시 표시되지 않습니다.',
