@@ -62,12 +62,15 @@ class Hosts:
         except (BotoCoreError, ClientError):
             return False
 
-    def spread_buckets(self, host: int, console: str) -> list[str]:
+    def admin(self, host: int, console: str, *arguments: str) -> dict:
         """`console`: the host's MINIO_CONSOLE_ADDRESS."""
         places = ["--endpoint", f"https://{console}", "--data-dir", self.folder / f"data{host}" / ".onggi"]
         keys = {"ONGGI_ROOT_ACCESS_KEY": USER, "ONGGI_ROOT_SECRET_KEY": PASSWORD}
-        command = [BINARY, "admin", *places, "--json", "group", "list"]
-        groups = json.loads(subprocess.check_output(command, env=keys, timeout=WAIT_SECONDS_MAX))["groups"]
+        command = [BINARY, "admin", *places, "--json", *arguments]
+        return json.loads(subprocess.check_output(command, env=keys, timeout=WAIT_SECONDS_MAX))
+
+    def spread_buckets(self, host: int, console: str) -> list[str]:
+        groups = self.admin(host, console, "group", "list")["groups"]
         return sorted(name for group in groups for name in group.get("spread_buckets", []))
 
     def has_store(self, host: int) -> bool:

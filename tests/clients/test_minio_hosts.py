@@ -50,3 +50,18 @@ def test_a_list_of_hosts_forms_one_cluster_and_keeps_it(hosts):
     hosts.start(3, listed=4)
     hosts.wait(lambda: hosts.health(3) == 200 and hosts.has_object(3, NEW_PASSWORD))
     assert not hosts.has_object(3)
+
+
+def test_a_list_of_two_hosts_is_ready_once_it_is_a_mirror(hosts):
+    console = f"127.0.0.1:{free_ports(1)[0]}"
+    hosts.start(0, listed=2, MINIO_CONSOLE_ADDRESS=console)
+    hosts.start(1, listed=2)
+    hosts.wait(lambda: hosts.health(0) == 200)
+    assert hosts.admin(0, console, "status")["safety"]["mirror"]["has_tiebreaker"] is False
+    hosts.s3(0).create_bucket(Bucket="kept")
+    hosts.s3(0).put_object(Bucket="kept", Key="a", Body=b"a" * 100_000)
+    hosts.wait(lambda: hosts.has_object(1))
+    hosts.wait(lambda: hosts.admin(0, console, "status")["safety"]["mirror"]["is_complete"])
+
+    # Requests need both hosts, so neither may be stopped.
+    hosts.wait(lambda: hosts.health(0, "cluster?maintenance=true") == 412)
