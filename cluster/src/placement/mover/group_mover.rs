@@ -238,7 +238,11 @@ impl GroupMover {
             Step::RemoveLearner(node) => group.remove_learner(node).await,
             Step::ChangeVoters(voters) => group.change_voters(voters).await,
             Step::TransferLeader(node) => group.transfer_leader(node, STEP_TIME_MAX).await,
-            Step::Record(new) => self.record(new, record.step).await,
+            Step::Record(new) => {
+                // A replica that returns after a takeover may still consider itself the leader of the old voters.
+                group.read_index().await?;
+                self.record(new, record.step).await
+            }
         }
     }
 

@@ -108,12 +108,13 @@ pub fn next_step(record: &GroupRecord, observed: &ObservedMembers) -> Step {
 /// Returns whether some of the voters have taken over the group. On the way to a target, the voters never get fewer. If
 /// they did, some were lost, and an operator declared them lost (docs/internals/consensus.md).
 ///
-/// A takeover during a move may leave a single voter that is not yet among the recorded voters.
+/// A takeover during a move may leave voters that are not yet on record: a single one, or one host's half of the target.
 fn was_taken_over(record: &GroupRecord, target: &BTreeSet<NodeId>, observed: &ObservedMembers) -> bool {
     let voters: BTreeSet<NodeId> = record.voters.iter().copied().collect();
     let are_fewer = observed.voters.len() < voters.len() && observed.voters.is_subset(&voters);
-    let is_new_and_alone = observed.voters.len() == 1 && observed.voters != voters;
-    (are_fewer || is_new_and_alone) && observed.voters != *target
+    let are_half_of_target = 2 * observed.voters.len() == target.len() && observed.voters.is_subset(target);
+    let are_new = (observed.voters.len() == 1 || are_half_of_target) && observed.voters != voters;
+    (are_fewer || are_new) && observed.voters != *target
 }
 
 fn has_caught_up(observed: &ObservedMembers, node: NodeId) -> bool {
@@ -225,6 +226,13 @@ mod tests {
         for voters in [&[1][..], &[1, 3, 4]] {
             assert_eq!(next_step(&record(voters, &[1, 2, 3, 4]), &observed(&[2])), Step::Record(record(&[2], &[2])));
         }
+        // The same happened in a mirror whose second host has the nodes 5 and 6.
+        for voters in [&[1, 3][..], &[1, 3, 5, 6]] {
+            let step = next_step(&record(voters, &[1, 2, 5, 6]), &observed(&[1, 2]));
+            assert_eq!(step, Step::Record(record(&[1, 2], &[1, 2])));
+        }
+        let returning = next_step(&record(&[1, 2], &[1, 2, 5, 6]), &observed(&[1, 2]));
+        assert_eq!(returning, Step::AddLearner(NodeId(5)));
         // A group that is meant to shrink is not affected.
         let steps = next_step(&record(&[1, 2, 3], &[2]), &observed(&[2]));
         assert_eq!(steps, Step::Record(record(&[2], &[2])));
