@@ -124,13 +124,14 @@ impl Rebalancer {
             self.suspend_moves(&reason);
             return Ok(());
         }
-        self.gone_nodes.set(nodes.iter().filter(|view| !view.up).map(|view| view.node).collect());
+        // Progress reports repeat the plan, so they need the same view of the nodes.
+        let for_groups = self.with_reachable_hosts(placement, nodes.clone());
+        self.gone_nodes.set(for_groups.iter().filter(|view| !view.up).map(|view| view.node).collect());
         self.resume_moves();
         let is_away = |since: &Instant| since.elapsed() >= AWAY_AFTER;
         let away = self.down_since.iter().filter(|(_, since)| is_away(since)).map(|(node, _)| *node).collect();
         self.volumes.rebalance(placement, &nodes, &away).await?;
-        let nodes = self.with_reachable_hosts(placement, nodes);
-        let targets = self.plan(placement, nodes, groups).await?;
+        let targets = self.plan(placement, for_groups, groups).await?;
 
         let moving = placement.groups.values().filter(|record| !record.is_settled()).count();
         let mut moves_left = MOVES_MAX.saturating_sub(moving);
