@@ -125,6 +125,19 @@ fn a_tiebreaker_has_one_voter_and_leads_nothing() {
     }
 }
 
+/// A metadata disk has weight 0 and no role until it has reported its kind.
+#[test]
+fn a_tiebreaker_that_is_still_joining_costs_no_voter() {
+    for (disks, shape) in [([1, 1], "1+1"), ([2, 2], "2+2"), ([4, 1], "1+1")] {
+        let mut cluster = TestCluster::with_disks(&disks, ONE_OF_EACH);
+        cluster.nodes.push(node(cluster.nodes.len() as u64 + 1, "", 0));
+        assert_eq!(cluster.settled_shapes(), [shape]);
+        cluster.nodes.pop();
+        cluster.add_tiebreaker(1);
+        assert_eq!(cluster.settled_shapes(), ["1+1+1"]);
+    }
+}
+
 #[test]
 fn a_lost_tiebreaker_keeps_its_vote_until_it_is_drained_or_replaced() {
     let mut cluster = TestCluster::with_disks(&[2, 2], ONE_OF_EACH);
