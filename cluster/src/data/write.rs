@@ -173,7 +173,24 @@ impl BlobWriter {
             (None, None) => return self.store(bytes).await,
         }
         // The bytes wait for as long as the body may stay inline, where it is not compressed.
-        if self.may_stay_inline() { Ok(()) } else { self.store_ready(false).await }
+        if !self.may_stay_inline() {
+            self.store_ready(false).await?;
+            self.keep_alive_if_due();
+        }
+        Ok(())
+    }
+
+    /// Keeps the holders from sweeping the chunks of a body that still arrives, but shrinks too much to fill the next one.
+    fn keep_alive_if_due(&mut self) {
+        if let Some(WriteTarget::Replicated(target)) = &self.target
+            && self.compressor.is_some()
+            && target.has_sent()
+            && self.blob.is_renewal_due()
+        {
+            let chunk_bytes = self.options.chunk_bytes;
+            target.keep_alive(BlobLayout { blob: self.blob.id(), bytes: self.sent_bytes, chunk_bytes });
+            self.blob.note_renewed();
+        }
     }
 
     /// Compresses, encrypts and stores as much as possible. The volume of a body that has ended must be chosen.
@@ -354,6 +371,7 @@ impl BlobWriter {
         }
         let chunk = self.blob.id().chunk(number);
         self.sent_bytes += bytes as u64;
+        self.blob.note_renewed();
         match self.begin(bytes)? {
             WriteTarget::Local(target) => target.append(chunk, payload).await,
             WriteTarget::Replicated(target) => {

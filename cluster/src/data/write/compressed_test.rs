@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::TryStreamExt;
 
-use crate::data::testing::test_nodes::{CHUNK_BYTES, OWNER, TestNode, TestNodes, body, layout_of, log_lines};
+use crate::data::testing::test_nodes::{CHUNK_BYTES, GRACE, OWNER, TestNode, TestNodes, body, layout_of, log_lines};
 use crate::data::{CompressionMode, DataKey};
 use crate::id::{NodeId, VolumeId};
 use crate::metadata::backup::ReferencedBlob;
@@ -114,6 +114,29 @@ async fn a_body_gets_shards_by_its_plain_size_and_is_read_with_a_holder_down() {
     nodes.network.stop(NodeId(1));
     for (content, plain) in &written {
         assert_reads(node, content, plain).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_body_that_fills_no_chunk_for_long_is_swept_on_no_holder() {
+    let copies = TestNodes::start(4, 3).await;
+    for nodes in [copies, start_with_copies_and_shards().await] {
+        let mut writer = nodes.node(4).data.client().blob_writer(OWNER, false);
+        let mut pieces = vec![log_lines(1 << 20, 1)];
+        pieces.resize(9, Bytes::from(vec![0; 100_000]));
+        for piece in &pieces {
+            writer.push(piece.clone()).await.expect("goes on its way");
+            // Let the calls arrive.
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            nodes.pass_time(GRACE / 2);
+            for node in nodes.all() {
+                node.data.sweeper().pass(&mut None, &Default::default()).await.expect("passes");
+            }
+        }
+        assert!(writer.next_chunk > 0);
+        assert_eq!([1, 2, 3].map(|id| nodes.node(id).data.replication_status().receiving_blobs), [1; 3]);
+        let content = writer.finish().await.expect("is stored");
+        assert_reads(nodes.node(4), &content, &pieces.concat().into()).await;
     }
 }
 

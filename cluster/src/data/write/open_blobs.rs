@@ -47,6 +47,8 @@ pub struct OpenBlob {
     blobs: OpenBlobs,
     blob: BlobId,
     role: Role,
+    /// When the writer last called the other holders.
+    renewed_at: Instant,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,7 +79,7 @@ impl OpenBlobs {
         let mut protected = self.inner.protected.lock();
         let protection = protected.entry(blob.whole()).or_insert(Protection::Open(0));
         *protection = Protection::Open(if let Protection::Open(others) = protection { *others + 1 } else { 1 });
-        OpenBlob { blobs: self.clone(), blob, role }
+        OpenBlob { blobs: self.clone(), blob, role, renewed_at: self.inner.clock.now() }
     }
 
     /// Returns the number of bodies that this node is receiving from clients.
@@ -124,6 +126,16 @@ impl OpenBlobs {
 impl OpenBlob {
     pub fn id(&self) -> BlobId {
         self.blob
+    }
+
+    /// Records that the other holders have been called, which restarts the grace period there.
+    pub fn note_renewed(&mut self) {
+        self.renewed_at = self.blobs.inner.clock.now();
+    }
+
+    /// Returns whether the other holders should be called. That is early enough for a few calls to get lost.
+    pub fn is_renewal_due(&self) -> bool {
+        self.blobs.inner.clock.now().saturating_duration_since(self.renewed_at) >= self.blobs.inner.grace / 4
     }
 
     /// Protects a second ID of the same body.

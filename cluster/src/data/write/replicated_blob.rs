@@ -159,6 +159,19 @@ impl ReplicatedBlob {
         }
     }
 
+    /// Restarts the grace period on the other nodes without sending a chunk: asks them to sync one byte more than was
+    /// sent. They refuse that and keep the blob open, whereas a sync that succeeds would close it.
+    pub fn keep_alive(&self, sent: BlobLayout) {
+        let unfinished = BlobLayout { bytes: sent.bytes + 1, ..sent };
+        for replica in self.quorum.writing() {
+            let part = &self.parts[replica];
+            if matches!(part.replica, Replica::Remote { .. }) {
+                let layout = unfinished.for_shard(part.member.shard, self.set.data_shards);
+                spawn(part.replica.clone().sync(layout, Vec::new()));
+            }
+        }
+    }
+
     /// Waits until the whole body is durable on a write quorum, or should move to another volume.
     pub async fn sync(&mut self, layout: BlobLayout) -> Result<ReplicaWaitOutcome> {
         let mut stalled = Duration::ZERO;
