@@ -30,7 +30,7 @@ const OFFSET_BYTES: usize = 8;
 /// part. A longer body has an entry for every second block, every fourth, and so on. Part of the format, and even.
 const INDEX_ENTRIES_MAX: usize = (5 << 30) / BLOCK_BYTES;
 
-/// The most plain bytes of a piece that is decompressed at once, and the size of a large compressed piece.
+/// The most plain bytes of a piece that is decompressed at once.
 const PIECE_BYTES: usize = 1 << 20;
 
 /// Which new bodies are compressed, if they shrink.

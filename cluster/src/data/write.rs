@@ -120,7 +120,7 @@ impl BlobWriter {
     /// Compresses the body, if the options ask for that and every machine can read it.
     pub(super) fn compressing(mut self) -> Self {
         if self.options.compression.applies(self.encryptor.is_some(), self.destination.level.current()) {
-            self.compressor = Some(Compressor::new(self.options.chunk_bytes));
+            self.compressor = Some(Compressor::new());
         }
         self
     }
@@ -139,7 +139,7 @@ impl BlobWriter {
     pub fn buffer_bytes_max(&self) -> u64 {
         let parity = APPENDS_IN_FLIGHT_MAX * self.destination.parity_chunks_max();
         let chunks = (1 + APPENDS_IN_FLIGHT_MAX + parity) as u64 * u64::from(self.options.chunk_bytes);
-        chunks + self.compressor.as_ref().map_or(0, Compressor::buffer_bytes_max)
+        chunks + if self.compressor.is_some() { Compressor::BUFFER_BYTES_MAX } else { 0 }
     }
 
     /// Appends bytes to the body. Waits while too many of its chunks are in flight. The writer cannot be used after an

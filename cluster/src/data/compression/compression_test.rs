@@ -83,7 +83,7 @@ impl Stored {
 }
 
 fn compress(plain: &Bytes, piece_bytes: usize, index_entries_max: usize) -> (Vec<Bytes>, Option<Compression>) {
-    let mut compressor = Compressor::new(256 << 10);
+    let mut compressor = Compressor::new();
     compressor.index_entries_max = index_entries_max;
     let mut pieces = Vec::new();
     for piece in plain.chunks(piece_bytes).chain([&[][..]]) {

@@ -7,10 +7,9 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use lz4::block::compress_to_buffer;
-use onggi_storage_engine::env::Buffer;
 
 use crate::data::compression::{
-    BLOCK_BYTES, HEADER_BYTES, Header, INDEX_ENTRIES_MAX, OFFSET_BYTES, PIECE_BYTES, STORED_BLOCK_BYTES_MAX,
+    BLOCK_BYTES, HEADER_BYTES, Header, INDEX_ENTRIES_MAX, OFFSET_BYTES, STORED_BLOCK_BYTES_MAX,
 };
 use crate::metadata::object::Compression;
 
@@ -23,6 +22,9 @@ const SAMPLE_BYTES: usize = 4 << 10;
 /// The prefix ends only where this many bytes shrink together. So a file whose header alone shrinks, such as a photo,
 /// is stored byte for byte.
 const TRIAL_BYTES: usize = 4 * BLOCK_BYTES;
+
+/// Compressed blocks are collected until they have this size, so that a chunk does not consist of thousands of pieces.
+const PIECE_BYTES_MIN: usize = BLOCK_BYTES;
 
 /// Returns the largest result that is worth decompressing on every read.
 fn shrunk_bytes_max(plain_bytes: usize) -> usize {
@@ -42,28 +44,23 @@ pub struct Compressor {
     is_stretch_compressible: bool,
     /// `None` within the prefix.
     blocks: Option<BlockWriter>,
-    piece_bytes: usize,
     pub(super) index_entries_max: usize,
 }
 
 impl Compressor {
-    /// Returns a compressor whose buffers suit chunks of this size, which get smaller as memory gets scarce.
-    pub fn new(chunk_bytes: u32) -> Self {
+    /// The most memory that compression keeps between two steps: the buffer, a piece that a chunk shares with the chunk
+    /// before it, and a block of input with its joined copy. The input of a trial is smaller, and comes before them. The
+    /// index is not counted, because it has only 128 bytes for each MiB.
+    pub const BUFFER_BYTES_MAX: u64 = (2 * (PIECE_BYTES_MIN + STORED_BLOCK_BYTES_MAX) + 2 * BLOCK_BYTES) as u64;
+
+    pub fn new() -> Self {
         Self {
             input: Input::default(),
             stretch_end: 0,
             is_stretch_compressible: false,
             blocks: None,
-            piece_bytes: (chunk_bytes as usize).clamp(TRIAL_BYTES, PIECE_BYTES),
             index_entries_max: INDEX_ENTRIES_MAX,
         }
-    }
-
-    /// Returns the most memory that compression takes: the buffer that is being filled, one that a chunk shares with
-    /// the chunk before it, and the index. The input of a trial is smaller than the index, and is gone before that grows.
-    pub fn buffer_bytes_max(&self) -> u64 {
-        let buffers = 2 * (self.piece_bytes + STORED_BLOCK_BYTES_MAX);
-        (buffers + BLOCK_BYTES + self.index_entries_max * OFFSET_BYTES) as u64
     }
 
     pub fn add(&mut self, plain: Bytes) {
@@ -94,9 +91,8 @@ impl Compressor {
     fn next_in_prefix(&mut self, has_ended: bool) -> Option<Vec<Bytes>> {
         if self.is_stretch_compressible {
             let bytes = self.input.available(TRIAL_BYTES, has_ended)?;
-            self.blocks = self.try_blocks(bytes);
-            if let Some(blocks) = &mut self.blocks {
-                return Some(blocks.take_full_piece());
+            if let Some(pieces) = self.try_blocks(bytes) {
+                return Some(pieces);
             }
             self.is_stretch_compressible = false;
         }
@@ -104,25 +100,30 @@ impl Compressor {
         (bytes > 0).then(|| self.input.take(bytes))
     }
 
-    /// Compresses the next `bytes` as the first blocks. If they do not shrink, they stay in the input.
-    fn try_blocks(&mut self, bytes: usize) -> Option<BlockWriter> {
+    /// Compresses the next `bytes` as the first blocks, and returns the pieces that they complete. If they do not
+    /// shrink, they stay in the input.
+    fn try_blocks(&mut self, bytes: usize) -> Option<Vec<Bytes>> {
         let mut input = self.input.clone();
-        let mut blocks = BlockWriter::new(input.position, self.piece_bytes, self.index_entries_max);
+        let mut blocks = BlockWriter::new(input.position, self.index_entries_max);
+        let mut pieces = Vec::new();
         for start in (0..bytes).step_by(BLOCK_BYTES) {
             blocks.compress(&mut input, BLOCK_BYTES.min(bytes - start));
+            pieces.extend(blocks.take_full_piece());
         }
-        if blocks.filled + blocks.index.offsets.len() * OFFSET_BYTES > shrunk_bytes_max(bytes) {
+        let blocks_bytes = (blocks.position - blocks.prefix_bytes) as usize;
+        if blocks_bytes + blocks.index.offsets.len() * OFFSET_BYTES > shrunk_bytes_max(bytes) {
             return None;
         }
         self.input = input;
-        Some(blocks)
+        self.blocks = Some(blocks);
+        Some(pieces)
     }
 
     /// Returns the rest of the compressed body, and the numbers for its record unless nothing has shrunk. Call it once
     /// `next(true)` has returned `None`. If `next` was never called, this returns the whole body as it was added.
     pub fn finish(self) -> (Vec<Bytes>, Option<Compression>) {
         let Some(mut blocks) = self.blocks else { return (self.input.pieces.into(), None) };
-        let mut pieces = blocks.take_partial_piece();
+        let mut pieces = blocks.take_piece();
         let index = Bytes::from(blocks.index.offsets.into_flattened());
         let compressed_bytes = blocks.position + index.len() as u64;
         pieces.push(index);
@@ -189,42 +190,41 @@ struct BlockWriter {
     prefix_bytes: u64,
     /// The position of the next header in the compressed body.
     position: u64,
-    /// Has space for one more block while fewer than `piece_bytes` are filled, and for the blocks of a trial.
-    buffer: Option<Buffer>,
-    filled: usize,
-    piece_bytes: usize,
+    /// The blocks of the next piece.
+    buffer: Vec<u8>,
     index: Index,
 }
 
 impl BlockWriter {
-    fn new(prefix_bytes: u64, piece_bytes: usize, index_entries_max: usize) -> Self {
+    fn new(prefix_bytes: u64, index_entries_max: usize) -> Self {
         let index = Index { offsets: Vec::new(), entries_max: index_entries_max, blocks: 0, stride: 1 };
-        Self { prefix_bytes, position: prefix_bytes, buffer: None, filled: 0, piece_bytes, index }
+        Self { prefix_bytes, position: prefix_bytes, buffer: Vec::new(), index }
     }
 
     /// Appends the next `bytes` of the input to the buffer as a block, which is plain if they do not shrink.
     fn compress(&mut self, input: &mut Input, bytes: usize) {
         let plain = input.peek(bytes);
-        let buffer = self.buffer.get_or_insert_with(|| Buffer::new(self.piece_bytes + STORED_BLOCK_BYTES_MAX));
-        let (header_space, payload) = buffer[self.filled..].split_at_mut(HEADER_BYTES);
+        let start = self.buffer.len();
+        self.buffer.resize(start + HEADER_BYTES + bytes, 0);
+        let (header_space, payload) = self.buffer[start..].split_at_mut(HEADER_BYTES);
         // LZ4 gives up as soon as its output does not fit.
         let header = match compress_to_buffer(plain, None, false, &mut payload[..shrunk_bytes_max(bytes)]) {
             Ok(payload_bytes) => Header { is_plain: false, payload_bytes },
             Err(_) => {
-                payload[..bytes].copy_from_slice(plain);
+                payload.copy_from_slice(plain);
                 Header { is_plain: true, payload_bytes: bytes }
             }
         };
         header_space.copy_from_slice(&header.to_bytes());
         input.take(bytes);
-        self.filled += HEADER_BYTES + header.payload_bytes;
+        self.buffer.truncate(start + HEADER_BYTES + header.payload_bytes);
         self.record(header);
     }
 
     /// Returns the contents of the buffer, and then the next `bytes` of the input as a plain block, uncopied.
     fn pass_through(&mut self, input: &mut Input, bytes: usize) -> Vec<Bytes> {
         let header = Header { is_plain: true, payload_bytes: bytes };
-        let mut pieces = self.take_partial_piece();
+        let mut pieces = self.take_piece();
         pieces.push(Bytes::copy_from_slice(&header.to_bytes()));
         pieces.extend(input.take(bytes));
         self.record(header);
@@ -236,19 +236,18 @@ impl BlockWriter {
         self.position += (HEADER_BYTES + header.payload_bytes) as u64;
     }
 
-    /// Returns the buffer if it is full.
     fn take_full_piece(&mut self) -> Vec<Bytes> {
-        if self.filled < self.piece_bytes {
-            return Vec::new();
-        }
-        let filled = std::mem::take(&mut self.filled);
-        self.buffer.take().map(|buffer| Bytes::from_owner(buffer).slice(..filled)).into_iter().collect()
+        if self.buffer.len() < PIECE_BYTES_MIN { Vec::new() } else { self.take_piece() }
     }
 
-    /// Returns a copy of what the buffer has so far, because a slice would keep the whole buffer in memory.
-    fn take_partial_piece(&mut self) -> Vec<Bytes> {
-        let filled = std::mem::take(&mut self.filled);
-        self.buffer.take().map(|buffer| Bytes::copy_from_slice(&buffer[..filled])).into_iter().collect()
+    /// Returns a copy of what the buffer has so far, because the buffer itself would take its spare capacity along.
+    fn take_piece(&mut self) -> Vec<Bytes> {
+        if self.buffer.is_empty() {
+            return Vec::new();
+        }
+        let piece = Bytes::copy_from_slice(&self.buffer);
+        self.buffer.clear();
+        vec![piece]
     }
 }
 
