@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::{BLOCK_BYTES, CompressedBody, CompressionMode, Compressor, INDEX_ENTRIES_MAX, PIECE_BYTES};
-use crate::data::read::{ContentStream, ReadBudget};
+use crate::data::read::{ContentStream, ReadBudget, failed};
 use crate::data::testing::test_nodes::{body as random, log_lines};
 use crate::error::ErrorKind;
 use crate::metadata::object::Compression;
@@ -239,9 +239,36 @@ async fn readers_that_keep_their_pieces_share_a_bounded_number_of_large_ones() {
         held.extend(first_piece().await);
     }
     let count = |bytes: usize| held.iter().filter(|piece| piece.len() == bytes).count();
-    assert_eq!((count(PIECE_BYTES), count(BLOCK_BYTES)), (24, 76));
+    assert_eq!((count(PIECE_BYTES), count(BLOCK_BYTES / 2)), (24, 76));
     drop(held);
     assert_eq!(first_piece().await.map(|piece| piece.len()), Some(PIECE_BYTES));
+}
+
+#[tokio::test]
+async fn a_reader_without_permits_gets_small_pieces_of_any_range() {
+    let plain = log_lines(5 * BLOCK_BYTES + 9, 1);
+    let stored = Stored::from_plain(&plain);
+    let budget = ReadBudget::new();
+    let _all_spare = budget.try_more_pieces(24).expect("are free");
+    for range in [0..plain.len(), 7..3 * BLOCK_BYTES, BLOCK_BYTES / 2..BLOCK_BYTES + 1, 60_000..200_000] {
+        let read = stored.stream(range.start as u64..range.end as u64, &budget);
+        let pieces: Vec<Bytes> = read.try_collect().await.expect("reads");
+        assert!(pieces.iter().rev().skip(1).all(|piece| piece.len() <= BLOCK_BYTES / 2));
+        assert!(pieces.concat() == plain[range]);
+    }
+}
+
+#[tokio::test]
+async fn errors_of_the_stored_body_keep_their_kinds() {
+    let stored = Stored::from_plain(&log_lines(MIB, 1));
+    for kind in [ErrorKind::NotFound, ErrorKind::Unavailable] {
+        // These ranges need no entry of the index, two entries, and one.
+        for range in [0..stored.plain_bytes, 8 * BLOCK..8 * BLOCK + 1, 8 * BLOCK..stored.plain_bytes] {
+            let body = CompressedBody::new(stored.compression, stored.plain_bytes, move |_| failed(kind, "no".into()));
+            let first = body.read(range, ReadBudget::new()).try_next().await;
+            assert_eq!(first.map_err(|error| error.kind()), Err(kind));
+        }
+    }
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Reads a range of a compressed body: finds its blocks in the index, and decompresses them piece by piece.
 //!
 //! Invariants: no number from the body causes an allocation of more than one block. A piece of more than one block has
-//! a permit of the read budget, so a reader without permits holds one stored piece and produces one block at a time.
+//! a permit of the read budget, so a reader without permits holds one stored piece and produces half a block at a time.
 
 use std::ops::Range;
 
@@ -10,6 +10,7 @@ use futures::future::try_join;
 use futures::{TryStreamExt, stream};
 use lz4::block::decompress_to_buffer;
 use onggi_storage_engine::env::Buffer;
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::data::compression::{
     BLOCK_BYTES, HEADER_BYTES, Header, INDEX_ENTRIES_MAX, OFFSET_BYTES, PIECE_BYTES, STORED_BLOCK_BYTES_MAX,
@@ -24,6 +25,10 @@ const UNINDEXED_BYTES_MAX: u64 = 2 * STORED_BLOCK_BYTES_MAX as u64;
 
 /// Two entries of the index that are at most this far apart are fetched with one read.
 const NEAR_ENTRIES_MAX: u64 = 1024;
+
+/// The size of a piece without a permit. A connection whose client does not read holds several pieces, so each block is
+/// rather decompressed twice.
+const SMALL_PIECE_BYTES: usize = BLOCK_BYTES / 2;
 
 /// Reads a range of the compressed body.
 type ReadBody = Box<dyn Fn(Range<u64>) -> ContentStream + Send + Sync>;
@@ -89,7 +94,7 @@ impl CompressedBody {
         // A read of the whole body includes the index, because whole chunks need fewer reads from shards and hard disks.
         let read_end = if range == (0..self.plain_bytes) { self.compression.compressed_bytes } else { stored.end };
         let input = Input::new((self.read_body)(stored.start..read_end), stored.end - stored.start);
-        Ok(Decompressor { input, budget, prefix_bytes, plain_bytes: self.plain_bytes, position, range })
+        Ok(Decompressor { input, budget, prefix_bytes, plain_bytes: self.plain_bytes, position, range, rest: None })
     }
 
     fn index_layout(&self) -> Option<IndexLayout> {
@@ -189,7 +194,7 @@ struct Block {
 
 impl Block {
     /// Writes the plain bytes to the start of `output`, and returns their number.
-    fn decompress_into(self, output: &mut [u8]) -> Result<usize> {
+    fn decompress_into(&self, output: &mut [u8]) -> Result<usize> {
         let output = &mut output[..self.plain_bytes];
         if self.is_plain {
             output.copy_from_slice(&self.payload);
@@ -201,6 +206,13 @@ impl Block {
             Err(_) => Err(corrupt("a block is not valid LZ4")),
         }
     }
+
+    /// Returns a range of the plain bytes in memory of its own.
+    fn decompress_range(&self, range: Range<usize>) -> Result<Bytes> {
+        let mut plain = vec![0; self.plain_bytes];
+        self.decompress_into(&mut plain)?;
+        Ok(Bytes::copy_from_slice(&plain[range]))
+    }
 }
 
 struct Decompressor {
@@ -211,10 +223,15 @@ struct Decompressor {
     /// The position in the plain body of what comes next in the input. It may be before the range.
     position: u64,
     range: Range<u64>,
+    /// The last block, if a small piece has covered it only up to this offset.
+    rest: Option<(Block, usize)>,
 }
 
 impl Decompressor {
     async fn next_piece(mut self) -> Result<Option<(Bytes, Self)>> {
+        if let Some((block, offset)) = self.rest.take() {
+            return Ok(Some((block.decompress_range(offset..BLOCK_BYTES)?, self)));
+        }
         if self.position >= self.range.end {
             return Ok(None);
         }
@@ -228,18 +245,31 @@ impl Decompressor {
         }
         let start = self.position;
         let block = self.next_block().await?;
-        let plain = if block.is_plain { block.payload } else { self.decompress_from(block).await? };
-        let wanted = self.range.start.saturating_sub(start)..self.range.end.min(self.position) - start;
-        Ok(Some((plain.slice(wanted.start as usize..wanted.end as usize), self)))
+        let offset = self.range.start.saturating_sub(start) as usize;
+        let plain = if block.is_plain {
+            block.payload
+        } else if self.position >= self.range.end {
+            self.decompress_from(block, None).await?
+        } else if let Some(permit) = self.budget.try_more_pieces(1) {
+            self.decompress_from(block, Some(permit)).await?
+        } else {
+            let end = BLOCK_BYTES.min(offset + SMALL_PIECE_BYTES);
+            let piece = block.decompress_range(offset..end)?;
+            self.rest = (end < BLOCK_BYTES).then_some((block, end));
+            return Ok(Some((piece, self)));
+        };
+        let end = (self.range.end.min(self.position) - start) as usize;
+        Ok(Some((plain.slice(offset..end), self)))
     }
 
     /// Decompresses `first`, and with a permit also the blocks after it that fit into a piece.
-    async fn decompress_from(&mut self, first: Block) -> Result<Bytes> {
+    async fn decompress_from(&mut self, first: Block, permit: Option<OwnedSemaphorePermit>) -> Result<Bytes> {
         let wanted_bytes = self.range.end.saturating_sub(self.position).min((PIECE_BYTES - BLOCK_BYTES) as u64);
-        let permit = if wanted_bytes > 0 { self.budget.try_more_pieces(1) } else { None };
         let more_bytes = if permit.is_some() { wanted_bytes.next_multiple_of(BLOCK_BYTES as u64) } else { 0 };
         let mut plain = Buffer::new(first.plain_bytes + more_bytes.min(self.plain_bytes - self.position) as usize);
         let mut filled = first.decompress_into(&mut plain)?;
+        // It may hold the permit of its stored piece.
+        drop(first);
         while filled < plain.len() {
             let block = self.next_block().await?;
             filled += block.decompress_into(&mut plain[filled..])?;
