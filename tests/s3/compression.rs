@@ -63,7 +63,7 @@ async fn ranges_cross_the_prefix_and_the_blocks_with_every_encryption() {
     let client = server.tls_client();
     client.create_bucket().bucket("jars").send().await.unwrap();
     // A plain prefix, compressed blocks, plain blocks, and compressed blocks again, of which the last is short.
-    let body = [pattern(MIB, 1), access_log(2 * MIB, 2), pattern(2 * BLOCK + 5, 3), access_log(BLOCK, 4)].concat();
+    let body = [pattern(MIB, 1), access_log(2 * MIB, 2), pattern(MIB, 3), access_log(BLOCK + 5, 4)].concat();
     let secret = STANDARD.encode([7_u8; 32]);
     let secret_md5 = STANDARD.encode(Md5::digest([7_u8; 32]));
     for key in ["plain", "sse-s3", "sse-c"] {
@@ -78,7 +78,7 @@ async fn ranges_cross_the_prefix_and_the_blocks_with_every_encryption() {
         let before = stored_bytes(&server).await;
         put.send().await.unwrap();
         let stored = stored_bytes(&server).await - before;
-        assert!((MIB..body.len() - MIB / 2).contains(&stored), "{key} takes {stored} bytes");
+        assert!((2 * MIB..body.len() - MIB).contains(&stored), "{key} takes {stored} bytes");
 
         assert!(read(get.clone()).await == body, "{key}");
         // Wherever the prefix ends, one of these ranges crosses its end.
