@@ -112,7 +112,7 @@ impl VolumeLists {
     async fn list(&self, listing: Listing, request: ListRequest) -> Result<List> {
         let map = self.replicas.borrow().clone();
         let volumes: BTreeSet<VolumeId> = request.volumes.into_iter().collect();
-        check_known(&map, listing, &volumes)?;
+        check_known(&map, self.node, listing, &volumes)?;
         let is_wanted = |blob: &BlobId| map.volume_of(*blob).is_some_and(|volume| volumes.contains(&volume));
         // An upload that began before a move may have been acknowledged on the old disks only.
         if listing == Listing::Sealed && request.after.is_none() && self.repairs.awaits_blob(is_wanted) {
@@ -137,12 +137,16 @@ impl VolumeLists {
 }
 
 /// Fails if this node does not know one of the volumes. Old blobs do not name their volume, so they would be left out
-/// of the list.
-fn check_known(map: &ReplicaMap, listing: Listing, volumes: &BTreeSet<VolumeId>) -> Result<()> {
+/// of the list. It also fails if `node` has not learned that a volume is getting a second holder, because its uploads
+/// would then end without notifying that holder.
+fn check_known(map: &ReplicaMap, node: NodeId, listing: Listing, volumes: &BTreeSet<VolumeId>) -> Result<()> {
     for volume in volumes {
         let set = map.set_for_volume(*volume)?;
         if listing == Listing::Sealed && !set.recoding.is_sealed {
             return Err(Error::new(ErrorKind::Unavailable, format!("volume {} is not sealed here yet", volume.0)));
+        }
+        if listing == Listing::Current && set.is_sole_member(node) {
+            return Err(Error::new(ErrorKind::Unavailable, format!("volume {} has no other disk here yet", volume.0)));
         }
     }
     Ok(())
@@ -152,6 +156,8 @@ fn check_known(map: &ReplicaMap, listing: Listing, volumes: &BTreeSet<VolumeId>)
 mod tests {
     use super::*;
     use crate::id::OwnerKey;
+    use crate::metadata::membership::partition_map::PartitionMap;
+    use crate::metadata::volume::VolumeRecord;
 
     /// Different releases in one cluster must understand each other.
     #[test]
@@ -164,5 +170,15 @@ mod tests {
         let bytes = list.to_bytes();
         assert_eq!((bytes[..2].to_vec(), bytes[24..29].to_vec(), bytes.len()), (vec![1, 1], vec![1, 0, 5, 1, 1], 51));
         assert_eq!(List::from_bytes(&bytes).expect("reads"), list);
+    }
+
+    #[test]
+    fn the_only_holder_lists_a_volume_once_it_knows_of_the_newcomer() {
+        let lists = |target: Vec<NodeId>| {
+            let volume = VolumeRecord { target, ..VolumeRecord::settled(VolumeId(1), vec![NodeId(1)], 0) };
+            let map = ReplicaMap::new(PartitionMap::even(1), [], Vec::new()).with_volumes([&volume]);
+            check_known(&map, NodeId(1), Listing::Current, &BTreeSet::from([VolumeId(1)])).is_ok()
+        };
+        assert_eq!([lists(vec![NodeId(1)]), lists(vec![NodeId(1), NodeId(2)])], [false, true]);
     }
 }

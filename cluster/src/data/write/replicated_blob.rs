@@ -371,7 +371,7 @@ impl ReplicatedBlob {
     }
 
     /// Lowers the reported fault tolerance before the reply, if the body is on fewer of the volume's current holders
-    /// than it should be.
+    /// than it should be, or on only one host while the volume moves to another.
     fn note_if_under_replicated(&self) {
         let Ok(set) = self.destination.set_by_id(self.set.id) else { return };
         // The writer refuses such a body, and the volume may have another code by now.
@@ -383,6 +383,16 @@ impl ReplicatedBlob {
         let lacking: Vec<Member> = holders.filter(|holder| !synced.contains(holder)).collect();
         if set.holders.len() - lacking.len() < self.destination.preferred_write_quorum(&set) {
             lacking.iter().for_each(|holder| self.destination.conditions.note_missed_write(holder.node));
+        }
+        // A newcomer on another host may have joined already, without the body and before this node learns of it.
+        let map = self.destination.replicas.borrow().clone();
+        let host_of = |member: &Member| map.domains().host_of(member.node);
+        if let Some(host) = synced.first().map(host_of)
+            && map.domains().tolerance().hosts > 0
+            && synced.iter().all(|member| host_of(member) == host)
+        {
+            let elsewhere = set.newcomers().filter(|newcomer| host_of(newcomer) != host);
+            elsewhere.for_each(|newcomer| self.destination.conditions.note_missed_write(newcomer.node));
         }
     }
 
@@ -568,3 +578,6 @@ impl ReplicatedBlob {
         }
     }
 }
+
+#[cfg(test)]
+mod mirror_test;
