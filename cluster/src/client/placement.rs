@@ -14,7 +14,7 @@ use crate::id::{GroupId, HostId, NodeId, OwnerKey, VolumeId};
 use crate::metadata::key::SystemSpace;
 use crate::metadata::membership::disk_kind::{DiskKindRecord, disk_kinds};
 use crate::metadata::membership::partition_map::PartitionMap;
-use crate::metadata::membership::{self, GroupRecord, HOSTS_MIN, NodeRecord, NodeState, SplitRecord};
+use crate::metadata::membership::{self, GroupRecord, HOSTS_MIN, MIRROR_HOSTS, NodeRecord, NodeState, SplitRecord};
 use crate::metadata::spread;
 use crate::metadata::view::MetadataView;
 use crate::metadata::volume::tolerance::{FailureTolerance, Location};
@@ -145,10 +145,18 @@ impl Placement {
 
     /// Returns the fast disks that hold only groups: those that the operator has reserved for metadata, and SSDs
     /// without volumes. While there are such disks, the cluster spends space to save seeks. That ends when space is so
-    /// short that the SSDs take volumes.
+    /// short that the SSDs take volumes. The disks of a tiebreaker are left out, because they are there to vote.
     pub fn metadata_disks(&self) -> Vec<NodeId> {
         let has_volumes = |node: &NodeId| self.volumes.values().any(|volume| volume.target.contains(node));
-        self.fast_nodes().filter(|node| self.role(*node).is_metadata_only || !has_volumes(node)).collect()
+        let is_data_disk =
+            |record: &&NodeRecord| record.state != NodeState::Removed && !self.role(record.node).is_metadata_only;
+        let data_hosts: BTreeSet<HostId> = self.nodes.values().filter(is_data_disk).map(|record| record.host).collect();
+        let is_mirror =
+            self.domain_tolerance.is_some_and(|recorded| recorded.hosts > 0) && data_hosts.len() == MIRROR_HOSTS;
+        let is_on_tiebreaker =
+            |node: &NodeId| is_mirror && self.nodes.get(node).is_some_and(|record| !data_hosts.contains(&record.host));
+        let without_volumes = self.fast_nodes().filter(|node| self.role(*node).is_metadata_only || !has_volumes(node));
+        without_volumes.filter(|node| !is_on_tiebreaker(node)).collect()
     }
 
     /// Returns the groups that are placed, and the new one of a split in progress.
@@ -279,5 +287,20 @@ mod tests {
         ] {
             assert_eq!(placement.keys_of(group), GroupKeys::new(group, expected));
         }
+    }
+
+    #[test]
+    fn the_disk_of_a_tiebreaker_does_not_count_as_a_metadata_disk() {
+        // The last node is a metadata disk.
+        let found = |hosts: &[u64]| {
+            let mut placement = Placement::unknown();
+            placement.domain_tolerance = Some(FailureTolerance::from_failures(1, true));
+            for (node, host) in (1..).map(NodeId).zip(hosts) {
+                placement.nodes.insert(node, NodeRecord { host: HostId(*host), ..crate::testing::node_record(node) });
+            }
+            placement.roles.insert(NodeId(hosts.len() as u64), DiskRole { tier: Tier::Fast, is_metadata_only: true });
+            placement.metadata_disks().len()
+        };
+        assert_eq!([found(&[1, 2, 3]), found(&[1, 2, 2]), found(&[1, 2, 3, 4])], [0, 1, 1]);
     }
 }
