@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use onggi_types::layout::{Code, Tolerance};
 
 use crate::client::disk_roles::Tier;
-use crate::id::HostId;
+use crate::id::{HostId, NodeId};
 use crate::metadata::membership::HOSTS_MIN;
 pub use crate::metadata::membership::MIRROR_HOSTS;
 use crate::metadata::volume::PARITY_SHARDS_MAX;
@@ -55,7 +55,8 @@ pub fn domain_tolerance(
     nodes: &[NodeView],
     home: HostId,
 ) -> FailureTolerance {
-    if volume_hosts(nodes).len() == MIRROR_HOSTS && (recorded.hosts > 0 || member_hosts(nodes) >= HOSTS_MIN) {
+    let has_two_hosts = volume_hosts(nodes).len() == MIRROR_HOSTS && disks_of_idle_hosts(nodes).is_empty();
+    if has_two_hosts && (recorded.hosts > 0 || member_hosts(nodes) >= HOSTS_MIN) {
         return mirror_tolerance(setting, recorded, nodes);
     }
     let failures = tolerated_failures_after(setting, recorded.failures().into(), code, nodes, home) as u16;
@@ -90,6 +91,19 @@ pub fn volume_hosts(nodes: &[NodeView]) -> BTreeMap<HostId, usize> {
     let mut hosts = BTreeMap::new();
     nodes.iter().filter(|node| takes_volumes(node)).for_each(|node| *hosts.entry(node.host).or_default() += 1);
     hosts
+}
+
+/// Returns the disks of the hosts that stay in the cluster, but have only disks of weight 0. Such a host keeps two
+/// others from being a mirror. A tiebreaker is one of them until it has reported its kind.
+pub fn disks_of_idle_hosts(nodes: &[NodeView]) -> BTreeSet<NodeId> {
+    let weighted: BTreeSet<HostId> = nodes.iter().filter(|node| is_active(node)).map(|node| node.host).collect();
+    let idle = nodes.iter().filter(|node| node.state == NodeState::Active && !weighted.contains(&node.host));
+    idle.map(|node| node.node).collect()
+}
+
+/// Returns whether two hosts have enough disks for a mirror that tolerates as many failed disks as `recorded`.
+pub fn has_disks_for_mirror(recorded: FailureTolerance, nodes: &[NodeView]) -> bool {
+    mirror_tolerance(Tolerance::Three, recorded, nodes).disks >= recorded.disks
 }
 
 /// Returns the tolerance of two hosts that take volumes. Each host needs one disk more than may fail.
@@ -272,7 +286,6 @@ pub fn domains_without_ssds(nodes: &[NodeView], home: HostId) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::NodeId;
 
     fn nodes(count: u64, is_one_host: bool) -> Vec<NodeView> {
         let view = |node| NodeView {
@@ -468,5 +481,23 @@ mod tests {
         assert_eq!(tolerated_failures(Tolerance::Auto, Code::Auto, &six, HostId(1)), 2);
         six[2].state = NodeState::Draining;
         assert_eq!(tolerated_failures(Tolerance::Auto, Code::Auto, &six, HostId(1)), 1);
+    }
+
+    #[test]
+    fn a_small_second_host_does_not_lower_the_tolerance_for_disks() {
+        let allows = |recorded: u16, second: u64| {
+            has_disks_for_mirror(FailureTolerance::from_failures(recorded, false), &disks_of(&[("", 8), ("", second)]))
+        };
+        assert_eq!([1, 2, 3].map(|second| allows(2, second)), [false, false, true]);
+        assert_eq!([allows(1, 1), allows(3, 3), allows(3, 4)], [true, false, true]);
+    }
+
+    #[test]
+    fn a_third_host_of_weight_0_makes_no_mirror() {
+        let mut disks = disks_of(&[("", 3); 3]);
+        disks[6..].iter_mut().for_each(|disk| disk.weight = 0);
+        let recorded = FailureTolerance { disks: 2, hosts: 1, zones: 0 };
+        let tolerance = domain_tolerance(Tolerance::Auto, recorded, Code::Auto, &disks, HostId(1));
+        assert_eq!(tolerance, FailureTolerance::from_failures(1, true));
     }
 }

@@ -193,7 +193,7 @@ impl VolumeRebalancer {
             return Ok(None);
         }
         let is_cluster = spans_hosts(placement.domain_tolerance, nodes);
-        let is_mirror_due = self.is_mirror_due(nodes);
+        let is_mirror_due = self.is_mirror_due(nodes) && tolerance::has_disks_for_mirror(recorded, nodes);
         let kept = if is_cluster {
             recorded
         } else if is_mirror_due {
@@ -202,7 +202,10 @@ impl VolumeRebalancer {
             FailureTolerance::from_failures(kept as u16, false)
         };
         let tolerance = tolerance::domain_tolerance(self.tolerance, kept, self.code, nodes, home);
-        if self.awaits_kinds(is_cluster && tolerance.disks > recorded.disks && has_unreported_kinds(placement, nodes)) {
+        let may_count_ssd = is_cluster && tolerance.disks > recorded.disks && has_unreported_kinds(placement, nodes);
+        let may_miss_tiebreaker = tolerance.disks < recorded.disks
+            && tolerance::disks_of_idle_hosts(nodes).iter().any(|node| !placement.disk_kinds.contains_key(node));
+        if self.awaits_kinds(may_count_ssd || may_miss_tiebreaker) {
             return Ok(None);
         }
         if placement.domain_tolerance != Some(tolerance) {

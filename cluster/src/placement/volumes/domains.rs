@@ -11,7 +11,9 @@ use crate::metadata::volume::VolumeRecord;
 use crate::metadata::volume::tolerance::{DomainLimits, Location};
 use crate::placement::fast_disks;
 use crate::placement::planner::{NodeState, NodeView, tie_breaker};
-use crate::placement::tolerance::{MIRROR_HOSTS, domains_without_ssds, failure_domains, spans_hosts, takes_volumes};
+use crate::placement::tolerance::{
+    MIRROR_HOSTS, disks_of_idle_hosts, domains_without_ssds, failure_domains, spans_hosts, takes_volumes,
+};
 
 /// 1/N of each disk is reserved for new data: what only adds safety to old data does not use it.
 const RESERVED_SPACE_DIVISOR: u64 = 4;
@@ -152,7 +154,11 @@ impl<'a> Disks<'a> {
             planned.iter().copied().filter(|disk| disk.node.up && is_considered(disk)).collect();
         let usable_hosts: BTreeSet<HostId> = usable.iter().map(|disk| disk.node.host).collect();
         let with_shards = volumes.iter().filter(|volume| volume.data_shards > 0);
-        let mirror = if has_domain_limits { Mirror::new(&planned, goal.tolerance) } else { None };
+        // A third host of weight 0 keeps what the others cannot take within the limits.
+        let idle = disks_of_idle_hosts(&nodes);
+        let has_third_host =
+            !idle.is_empty() && volumes.iter().flat_map(VolumeRecord::nodes).any(|node| idle.contains(&node));
+        let mirror = if has_domain_limits && !has_third_host { Mirror::new(&planned, goal.tolerance) } else { None };
         let domains = if mirror.is_some() { MIRROR_HOSTS } else { failure_domains(&nodes, goal.home) };
         let mut collected = Self {
             goal,

@@ -204,6 +204,26 @@ fn three_hosts_are_drained_to_a_mirror() {
 }
 
 #[test]
+fn a_third_host_of_weight_0_keeps_its_volumes() {
+    let mut cluster = Cluster::settled(&[1; 3]);
+    cluster.write();
+    let before = cluster.machines.volumes.clone();
+    cluster.change(&[HostId(3)], |disk| disk.node.weight = 0);
+    cluster.settle();
+    assert_eq!(cluster.machines.volumes, before);
+}
+
+#[test]
+fn a_tiebreaker_that_has_not_reported_its_kind_changes_no_volume() {
+    let mut cluster = Cluster::mirrored([1, 4]);
+    let before = cluster.machines.volumes.clone();
+    cluster.machines.add_host(1);
+    cluster.change(&[HostId(6)], |disk| disk.node.weight = 0);
+    cluster.settle();
+    assert_eq!(cluster.machines.volumes, before);
+}
+
+#[test]
 fn a_tiebreaker_begins_the_mirror_and_its_removal_moves_nothing() {
     for hosts in [[1, 1], [3, 3]] {
         let mut cluster = Cluster::settled(&hosts);
