@@ -2,10 +2,11 @@
 //! (docs/internals/two-machines.md). This module refuses calls from and to fenced disks on any transport, and exchanges
 //! the fences of two machines (`Method::FENCE`). `recovery::survivor` decides when a fence is raised and lifted.
 //!
-//! Invariant: only `Method::FENCE` and the pings of a connection pass a fence.
+//! Invariant: only `Method::FENCE`, `Method::ANNOUNCE` and the pings of a connection pass a fence.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -57,6 +58,8 @@ pub struct LogEnd {
 #[derive(Clone, Default)]
 pub struct HostFence {
     state: Arc<RwLock<FenceState>>,
+    /// Whether `state` has a fence of its own. Without one, a call takes no lock.
+    is_raised: Arc<AtomicBool>,
     /// The states that disks of other machines have sent since the last `exchange`.
     received: Arc<Mutex<BTreeMap<NodeId, FenceState>>>,
 }
@@ -71,16 +74,19 @@ impl HostFence {
         let rank = |state: &FenceState| (state.sequence, state.own.is_some());
         let mut state = self.state.write();
         if rank(&stored) > rank(&state) {
+            self.is_raised.store(stored.own.is_some(), Ordering::Release);
             *state = stored;
         }
     }
 
     pub fn refuses(&self, node: NodeId) -> bool {
-        self.state.read().own.as_ref().is_some_and(|fence| fence.fenced.contains(&node.0))
+        self.is_raised.load(Ordering::Acquire)
+            && self.state.read().own.as_ref().is_some_and(|fence| fence.fenced.contains(&node.0))
     }
 
+    /// Announcements pass, because a machine that returns at a new address could not be sent the fence otherwise.
     pub(super) fn blocks(&self, node: NodeId, method: Method) -> bool {
-        method != Method::FENCE && self.refuses(node)
+        self.refuses(node) && method != Method::FENCE && method != Method::ANNOUNCE
     }
 
     /// Sends this machine's state to `nodes`, and returns the states of those that answer.
@@ -195,12 +201,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_the_question_for_the_fence_passes_it() {
+    async fn only_fences_and_addresses_pass_a_fence() {
         let network = Network::new(NetworkOptions::default());
         let start = |node: NodeId| {
             let fence = HostFence::default();
             let accept = |_: Caller, _: Bytes| -> BoxFuture<'static, Result<Payload>> { Box::pin(ready(Ok(vec![]))) };
-            network.serve(node, Handlers::new().with(Method::RAFT_APPEND, accept).with_fence(fence.clone()));
+            let handlers = Handlers::new().with(Method::RAFT_APPEND, accept).with(Method::ANNOUNCE, accept);
+            network.serve(node, handlers.with_fence(fence.clone()));
             (fence.guard(network.peers(node)), fence)
         };
         let (survivor, survivor_fence) = start(NodeId(1));
@@ -210,6 +217,7 @@ mod tests {
         survivor_fence.adopt(fencing(2));
         assert_eq!(append(&survivor, 2).await.map_err(|error| error.kind()), Err(ErrorKind::Unavailable));
         assert_eq!(append(&other, 1).await.map_err(|error| error.kind()), Err(ErrorKind::Unavailable));
+        assert!(other.call(NodeId(1), Method::ANNOUNCE, Vec::new(), CALL_LIMIT).await.is_ok());
         assert!(!survivor.is_up(NodeId(2)));
         assert_eq!(survivor_fence.exchange(&survivor).await, BTreeMap::from([(NodeId(2), FenceState::default())]));
         assert_eq!(other_fence.exchange(&other).await, BTreeMap::from([(NodeId(1), fencing(2))]));
