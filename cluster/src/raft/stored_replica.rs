@@ -125,8 +125,9 @@ impl StoredReplica {
             Some(found) if found == end && found.term < term => {}
             _ => return Err(Error::new(ErrorKind::Conflict, context("its log does not end where the plan says"))),
         }
-        // An install that was interrupted has not purged the log, which could not continue after a gap.
-        if end_of_log(engine.log_store(), group).await?.is_some_and(|last| position(&last) < end) {
+        // The log could not continue after a gap. It has not been purged if an install was interrupted, or if a split has
+        // created the group and it was never opened.
+        if end_of_log(engine.log_store(), group).await?.is_none_or(|last| position(&last) < end) {
             engine.log_store().purge_through(group.0, end.index, LogIdRecord(self::log_id(end)).to_bytes()).await?;
         }
         // Store the vote of an elected leader.

@@ -3,10 +3,15 @@
 
 use std::collections::BTreeSet;
 
+use onggi_types::format::Record;
+
+use super::floor::first_position;
+use super::options::{Membership, StoredMembership};
 use super::stored_replica::{StoredReplica, TakeOver};
 use super::test_nodes::{ALL, ANNA, BERTA, CLARA, Nodes, create_user, create_users_somewhere};
 use crate::error::{ErrorKind, Result};
 use crate::id::{GroupId, NodeId};
+use crate::metadata::key::GroupSpace;
 use crate::testing::simulate;
 
 async fn replica(nodes: &Nodes, node: NodeId) -> StoredReplica {
@@ -80,5 +85,26 @@ fn a_takeover_is_refused_if_the_log_has_advanced() {
         let refused = take_over(&nodes, ANNA, &now, now.term).await.expect_err("the term has been");
         assert_eq!(refused.kind(), ErrorKind::Conflict);
         assert_eq!(replica(&nodes, ANNA).await, now, "nothing was changed");
+    });
+}
+
+#[test]
+fn a_group_that_was_split_off_but_never_opened_gets_a_log_without_a_gap() {
+    simulate(1, async || {
+        let mut nodes = Nodes::start_as_voters().await;
+        nodes.kill(ANNA).await;
+        let engine = nodes.stores_of_stopped(ANNA).await;
+        let group = GroupId(7);
+        let voters = Membership::new_with_defaults(vec![BTreeSet::from([ANNA.0, BERTA.0])], []);
+        let first = first_position(&StoredMembership::new(None, voters));
+        let mut batch = engine.metadata_store().batch();
+        batch.put(&GroupSpace(group).applied(), &first.to_bytes());
+        engine.metadata_store().apply(batch).expect("writes");
+
+        let end = StoredReplica::read(&engine, group).await.expect("reads").expect("is there").end;
+        StoredReplica::take_over(&engine, group, ANNA, end, 1).await.expect("takes over");
+        let log = engine.log_store().state(group.0).expect("has a log");
+        assert_eq!((log.purged.is_some(), log.first), (true, Some(end.index + 1)));
+        engine.close().await.expect("closes");
     });
 }
