@@ -178,6 +178,12 @@ fn a_takeover_loses_nothing_only_if_half_of_the_voters_are_left() {
 }
 
 #[test]
+fn a_voter_that_was_leaving_may_lack_what_the_new_voters_have_committed() {
+    let plan = plan_without_loss(&[report("1: 1=1,2/2@2.9 2=1,2/1@2.9")], &[2].into()).unwrap();
+    assert_eq!(plan.takeovers.iter().map(|takeover| takeover.group).collect::<Vec<_>>(), [2]);
+}
+
+#[test]
 fn the_plan_names_the_volumes_that_the_remaining_disks_cannot_read() {
     let volume = |volume, holders: &[u64], data_shards| PlacedVolume { volume, holders: holders.to_vec(), data_shards };
     let volumes =
