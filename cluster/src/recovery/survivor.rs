@@ -151,6 +151,12 @@ pub fn follows_takeover(fence: &Fence, groups: &[GroupStatus]) -> bool {
     })
 }
 
+/// Returns whether a group that has no majority without the `unreachable` voters was unknown at the takeover, and still
+/// has fenced voters.
+pub fn was_missed(fence: &Fence, group: GroupId, unreachable: &[NodeId]) -> bool {
+    fence.ends.iter().all(|end| end.group != group.0) && unreachable.iter().any(|node| fence.fenced.contains(&node.0))
+}
+
 /// What a machine knows when it decides about its fence.
 #[derive(Clone, Debug, Default)]
 pub struct FenceInputs {

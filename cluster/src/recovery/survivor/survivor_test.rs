@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{FenceInputs, FenceStep, Survival, SurvivorRefusal, next_fence_step};
-use crate::id::{HostId, NodeId};
+use super::{FenceInputs, FenceStep, Survival, SurvivorRefusal, next_fence_step, was_missed};
+use crate::id::{GroupId, HostId, NodeId};
 use crate::peer::FenceState;
 use crate::raft::LogPosition;
 use crate::recovery::{DiskReport, ReplicaReport};
@@ -149,4 +149,21 @@ fn a_fence_waits_for_the_disks_of_its_machine_and_ends_with_the_removal_of_the_o
     inputs.others.clear();
     inputs.members = Some(BTreeMap::from([(NodeId(1), HostId(1))]));
     assert!(matches!(next_fence_step(&survivor.state, &inputs), FenceStep::Lift(_)));
+}
+
+#[test]
+fn a_group_that_is_split_off_after_the_takeover_is_taken_over_too() {
+    let mut survivor = Machine::new(1);
+    survivor.continue_alone(7);
+    let fence = survivor.state.own.clone().unwrap();
+    assert!(was_missed(&fence, GroupId(4), &[NodeId(2)]));
+    assert!(!was_missed(&fence, GroupId(4), &[NodeId(3)]), "it waits for a disk of this machine");
+
+    let mut disk = report(1, &[&[1]], 2);
+    let end = LogPosition { term: 0, leader: 0, index: 1 };
+    disk.replicas.push(ReplicaReport { group: 4, voters: vec![[1, 2].into()], term: 0, end, is_behind: false });
+    let again = Survival::new(&[disk], &BTreeSet::from([2]), &survivor.state).unwrap();
+    assert_eq!(again.plan.takeovers.iter().map(|takeover| takeover.group).collect::<Vec<_>>(), [4]);
+    let fence = again.raise_fence(&survivor.state, 8).own.unwrap();
+    assert!(!was_missed(&fence, GroupId(4), &[NodeId(2)]), "the process restarts only once");
 }

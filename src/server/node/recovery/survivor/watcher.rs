@@ -24,9 +24,11 @@ use crate::disks::host::Host;
 use crate::disks::local_node::LocalNode;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// A group that the takeover has missed waits for this many rounds, so that all of its disks have opened it.
+const MISSED_ROUNDS: u32 = 5;
 
 pub async fn run(host: Host, stop: CancellationToken) {
-    stop.run_until_cancelled(Watcher { host, saved: BTreeMap::new() }.run()).await;
+    stop.run_until_cancelled(Watcher { host, saved: BTreeMap::new(), missed_rounds: 0 }.run()).await;
     stop.cancelled().await;
 }
 
@@ -34,6 +36,8 @@ struct Watcher {
     host: Host,
     /// The sequence number of the state that this job has last written to each disk.
     saved: BTreeMap<NodeId, u64>,
+    /// For how many rounds a group that the takeover has missed has been waiting.
+    missed_rounds: u32,
 }
 
 impl Watcher {
@@ -45,7 +49,8 @@ impl Watcher {
             nodes.retain(|node| node.failure().is_none());
             let followed = self.follow_fence(&nodes).await;
             let examined = self.examine_requests(&nodes).await;
-            let error = followed.and(examined).err().map(|error| format!("{error:#}"));
+            let completed = self.complete_takeover(&nodes).await;
+            let error = followed.and(examined).and(completed).err().map(|error| format!("{error:#}"));
             if error.is_some() && error != last_error {
                 tracing::warn!(error, "cannot check whether this machine is to continue alone; trying again");
             }
@@ -82,12 +87,35 @@ impl Watcher {
             request.answer(&data_dir, answer)?;
         }
         if is_accepted {
-            tracing::warn!("the process starts again, to continue without the other machine");
-            let system = &self.host.parts().system;
-            system.request_restart();
-            system.survivor().accepted.cancel();
+            self.restart();
         }
         Ok(())
+    }
+
+    /// Restarts the process if a group that did not exist at the takeover waits for the fenced disks. A split that was
+    /// applied only after the takeover creates such a group. Every start with a fence takes over what is left.
+    async fn complete_takeover(&mut self, nodes: &[Arc<LocalNode>]) -> Result<()> {
+        let has_missed = self.host.parts().system.survivor().fence.state().own.is_some_and(|own| {
+            let mut waiting = nodes.iter().flat_map(|node| node.cluster.groups_without_quorum());
+            waiting.any(|group| recovery::was_missed(&own, group.group, &group.unreachable_voters))
+        });
+        self.missed_rounds = if has_missed { self.missed_rounds + 1 } else { 0 };
+        if self.missed_rounds < MISSED_ROUNDS {
+            return Ok(());
+        }
+        self.missed_rounds = 0;
+        let (survival, _) = self.check(nodes).await?;
+        if !survival.plan.takeovers.is_empty() {
+            self.restart();
+        }
+        Ok(())
+    }
+
+    fn restart(&self) {
+        tracing::warn!("the process starts again, to continue without the other machine");
+        let system = &self.host.parts().system;
+        system.request_restart();
+        system.survivor().accepted.cancel();
     }
 
     /// Returns the takeovers and the disks to fence, or why this machine must not continue alone. The next start checks
