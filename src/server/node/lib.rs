@@ -394,7 +394,7 @@ impl Node {
         Mounts::read().remember(&host.data_dirs()?);
         system.survivor().wait_for_volumes(&first).await;
         system.enter(if has_import { Phase::Importing } else { Phase::Serving });
-        system.survivor().answer_requests();
+        system.survivor().answer_requests(&first);
         Ok(root_key)
     }
 

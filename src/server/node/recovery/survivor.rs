@@ -58,7 +58,7 @@ pub struct Survivor {
     pub accepted: CancellationToken,
     has_two_histories: AtomicBool,
     /// The requests that this start has carried out. They are answered when the machine serves clients.
-    carried_out: Mutex<Vec<(PathBuf, SurvivorRequest, SurvivorAnswer)>>,
+    carried_out: Mutex<Vec<(PathBuf, SurvivorRequest)>>,
 }
 
 impl Survivor {
@@ -141,7 +141,7 @@ impl Survivor {
         }
         for (data_dir, request) in requests {
             SurvivorRequest::remove(&data_dir)?;
-            self.carried_out.lock().push((data_dir, request, continues(&survival)));
+            self.carried_out.lock().push((data_dir, request));
         }
         Ok(())
     }
@@ -159,10 +159,17 @@ impl Survivor {
         }
     }
 
-    /// Answers the requests that this start has carried out.
-    pub fn answer_requests(&self) {
+    /// Answers the requests that this start has carried out. The volumes are counted anew, because the takeover saw only
+    /// the records that had been flushed, which may be from before the mirror.
+    pub fn answer_requests(&self, node: &LocalNode) {
         let carried_out = std::mem::take(&mut *self.carried_out.lock());
-        for (data_dir, request, answer) in carried_out {
+        for (data_dir, request) in carried_out {
+            let placement = node.cluster.placement();
+            let unreadable = placement.volumes.values().filter(|volume| {
+                let reachable = volume.holders.iter().filter(|holder| node.cluster.is_up(**holder)).count();
+                reachable < usize::from(volume.data_shards.max(1))
+            });
+            let answer = SurvivorAnswer::Continues { unreadable_volumes: unreadable.count() };
             if let Err(error) = request.answer(&data_dir, answer) {
                 tracing::warn!(error = format!("{error:#}"), "cannot answer `onggi recover survivor`");
             }
@@ -184,10 +191,6 @@ fn plan(reports: &[DiskReport], fenced: &BTreeSet<u64>, state: &FenceState, disk
         reports.len()
     );
     Ok(Survival::new(reports, fenced, state)?)
-}
-
-fn continues(survival: &Survival) -> SurvivorAnswer {
-    SurvivorAnswer::Continues { unreadable_volumes: survival.plan.unreadable_volumes.len() }
 }
 
 fn save_fence(data_dir: &Path, state: &FenceState) -> Result<()> {

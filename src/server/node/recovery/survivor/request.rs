@@ -56,14 +56,21 @@ impl SurvivorRequest {
         read(&request_path(data_dir))
     }
 
-    /// Stores the request for the owner of the directory, because the command may run as root while the server runs as
+    /// Stores the request for the server's user, because the command may run as root while the server runs as
     /// another user.
     pub fn leave(&self, data_dir: &Path) -> Result<()> {
         self.save(data_dir)?;
         let path = request_path(data_dir);
-        let owner = data_dir.metadata().with_context(|| format!("cannot read the owner of {}", data_dir.display()))?;
-        let changed = std::os::unix::fs::lchown(&path, Some(owner.uid()), Some(owner.gid()));
-        changed.with_context(|| format!("cannot change the owner of {} to the server's user", path.display()))
+        // The server has created this directory. The data directory may belong to somebody else.
+        let peer = data_dir.join("peer");
+        let owner = peer.metadata().with_context(|| format!("cannot read the owner of {}", peer.display()))?;
+        match std::os::unix::fs::lchown(&path, Some(owner.uid()), None) {
+            // The server has answered already.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            changed => {
+                changed.with_context(|| format!("cannot change the owner of {} to the server's user", path.display()))
+            }
+        }
     }
 
     pub(super) fn save(&self, data_dir: &Path) -> Result<()> {

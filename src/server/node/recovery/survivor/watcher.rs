@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::request::{Stage, SurvivorAnswer, SurvivorRequest};
-use super::{TWO_HISTORIES, continues, disk_count, plan, save_fence};
+use super::{TWO_HISTORIES, disk_count, plan, save_fence};
 use crate::disks::host::Host;
 use crate::disks::local_node::LocalNode;
 
@@ -76,7 +76,9 @@ impl Watcher {
                     is_accepted = true;
                     continue;
                 }
-                Ok((survival, _)) => continues(survival),
+                Ok((survival, _)) => {
+                    SurvivorAnswer::Continues { unreadable_volumes: survival.plan.unreadable_volumes.len() }
+                }
                 Err(refusal) => {
                     let reason = format!("{refusal:#}");
                     tracing::warn!(why = reason, "a request to continue without the other machine is refused");
