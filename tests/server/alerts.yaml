@@ -202,6 +202,19 @@ tests:
             exp_annotations: { summary: "the background job ldap check failed on n1: its log says why" }
       - { eval_time: 80m, alertname: OnggiJobFailed }
 
+  - name: both machines of a mirror have continued alone
+    interval: 1m
+    input_series:
+      - { series: 'onggi_machines_diverged{instance="n1"}', values: "0x9 1x10" }
+      - { series: 'onggi_machines_diverged{instance="n2"}', values: "0x9 1x10" }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: OnggiMachinesDiverged }
+      - eval_time: 15m
+        alertname: OnggiMachinesDiverged
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations: { summary: "both machines have continued alone: send clients to only one of them" }
+
   - name: a mirror is not complete for most of an hour
     interval: 1m
     input_series:

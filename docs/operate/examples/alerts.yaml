@@ -55,6 +55,10 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations: { summary: "groups are neither read nor written: onggi admin cluster status says which" }
+      - alert: OnggiMachinesDiverged
+        expr: max(onggi_machines_diverged) == 1
+        labels: { severity: page }
+        annotations: { summary: "both machines have continued alone: send clients to only one of them" }
       - alert: OnggiRepairHeld
         expr: max(onggi_repair_held) == 1
         for: 15m

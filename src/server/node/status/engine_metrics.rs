@@ -322,6 +322,11 @@ impl Collector for ProcessMetrics {
                 self.system.damaged_databases().len() as i64,
             ),
             (
+                "machines_diverged",
+                "1 while this machine reaches the other machine of its mirror, and both have continued alone",
+                i64::from(self.system.survivor().has_two_histories()),
+            ),
+            (
                 "files_replaced",
                 "Damaged files and databases that were replaced from good copies in the last day",
                 self.system.damage_log().recent().len() as i64,
