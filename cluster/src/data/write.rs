@@ -294,7 +294,15 @@ impl BlobWriter {
         let blob = self.blob.id();
         let layout = BlobLayout::for_body(blob, body_bytes, chunk_bytes);
         match self.target.take() {
-            Some(WriteTarget::Local(target)) => target.finish().await?,
+            Some(WriteTarget::Local(target)) => {
+                target.finish().await?;
+                // The volume may have got other disks during the upload, which have listed this one without the body.
+                let set = self.destination.replicas.borrow().set_for_blob(blob);
+                let members = set.iter().flat_map(|set| set.members());
+                for other in members.filter(|member| member.node != self.destination.node) {
+                    self.destination.conditions.note_missed_write(other.node);
+                }
+            }
             Some(WriteTarget::Replicated(target)) => target.finish(layout),
             None => return Err(Error::new(ErrorKind::Internal, "the body has no destination")),
         }

@@ -155,8 +155,10 @@ impl<'a> HealthyNodes<'a> {
             return self.tolerated(&complete, to_read, kind);
         }
         // At most this many holders can have missed any one write, because every body was acknowledged by a write
-        // quorum.
-        let left_out = volume.holders.len().saturating_sub(write_quorum(volume));
+        // quorum. One of the two copies in a mirror may have joined while a write to the other one was in progress.
+        let spans_hosts = self.placement.domain_tolerance.is_some_and(|recorded| recorded.hosts > 0);
+        let is_pair = spans_hosts && volume.holders.len() == 2;
+        let left_out = volume.holders.len().saturating_sub(write_quorum(volume)).max(usize::from(is_pair));
         self.tolerated(&complete, to_read, kind).max(self.tolerated(&intact, to_read + left_out, kind))
     }
 

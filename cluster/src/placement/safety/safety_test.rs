@@ -386,3 +386,11 @@ fn a_mirror_is_incomplete_while_either_machine_may_lack_a_write() {
     let outdated = |node: NodeId| Some(Condition { is_complete: node.0 != 3, ..Condition::default() });
     assert!(!is_complete(Safety::compute(&placement, OPTIONS, outdated, |_| None)));
 }
+
+#[test]
+fn a_mirror_with_two_copies_is_incomplete_while_one_of_them_is_outdated() {
+    let placement = mirror(1, true, &[1, 2, 3], &[(0, &[1, 2])]);
+    let outdated = |node: NodeId| Some(Condition { is_complete: node.0 != 2, ..Condition::default() });
+    let safety = Safety::compute(&placement, OPTIONS, outdated, |_| None);
+    assert_eq!((safety.hosts_may_fail, is_complete(safety)), (0, false));
+}

@@ -51,3 +51,13 @@ async fn a_single_copy_is_refused_once_the_other_disk_has_joined() {
     nodes.set_volume(&volume(&[1, 2], &[1, 2]));
     assert_eq!(writer.finish().await.expect_err("has one copy").kind(), ErrorKind::Unavailable);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_from_before_the_mirror_makes_the_new_disk_count_as_outdated() {
+    let nodes = start(&[1]).await;
+    let mut writer = nodes.node(1).data.client().blob_writer(OWNER, false);
+    writer.push(body(2 * CHUNK, 1)).await.expect("goes on its way");
+    nodes.set_volume(&volume(&[1, 2], &[1, 2]));
+    writer.finish().await.expect("is stored");
+    assert!(second_is_notified(&nodes).await);
+}
