@@ -49,8 +49,20 @@ pub use tls::explain;
 /// The body of a request or response. The pieces are concatenated on the wire, without copying them.
 pub type Payload = Vec<Bytes>;
 
-/// State that a node lets the other nodes of its process read without a call. Its type belongs to a higher layer.
-pub type Shared = Arc<dyn Any + Send + Sync>;
+/// State that a node lets the other nodes of its process use without a call: one value for each type. The types belong
+/// to higher layers. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct Shared(Arc<Vec<Arc<dyn Any + Send + Sync>>>);
+
+impl Shared {
+    pub fn get<T: Any>(&self) -> Option<&T> {
+        self.0.iter().find_map(|value| value.downcast_ref::<T>())
+    }
+
+    fn add(&mut self, value: Arc<dyn Any + Send + Sync>) {
+        Arc::make_mut(&mut self.0).push(value);
+    }
+}
 
 /// The caller, as identified by its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

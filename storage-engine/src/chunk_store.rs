@@ -202,6 +202,11 @@ impl ChunkStore {
         self.blocking(move |store| blobs.into_iter().map(|blob| store.index.chunks_of(blob)).collect()).await
     }
 
+    /// Like `chunks_of`, for one chunk: returns its payload bytes if it is durable.
+    pub async fn durable_bytes(&self, chunk: ChunkId) -> Result<Option<u32>> {
+        self.blocking(move |store| store.index.durable_bytes(chunk)).await
+    }
+
     /// Chunks that failed verification and were neither freed nor replaced since.
     pub fn damaged(&self) -> Vec<DamagedChunk> {
         self.store.quarantine.list()

@@ -168,6 +168,8 @@ impl DataNode {
             references: references.clone(),
             received: received.clone(),
             fetcher: ChunkFetcher::new(node, chunks.clone(), remote.clone(), replicas.clone(), repair_rate),
+            peers: peers.clone(),
+            spaces: spaces.clone(),
             queue: queues.repairs.clone(),
             counters: counters.clone(),
         });
@@ -258,6 +260,7 @@ impl DataNode {
         let missing = backfills::handler(self.passes.clone(), self.states.clone());
         let node = self.clone();
         let report = backfills::fill_report_handler(move || node.fill_report());
+        let handlers = self.repairer.share_shard_inbox(handlers);
         self.inbound
             .handlers(self.client.holdings().handlers(self.sizes.handlers(self.recoder.lists.handlers(handlers))))
             .with(Method::BLOB_MISSING, missing)
@@ -278,6 +281,7 @@ impl DataNode {
         tokio::join!(
             supervise("sweep", &stop, || self.sweeper.clone().run(stop.clone())),
             supervise("repair", &stop, || self.repairer.clone().run(stop.clone())),
+            supervise("shard inbox", &stop, || self.repairer.clone().run_shard_inbox(stop.clone())),
             supervise("repair passes", &stop, || self.passes.clone().run(stop.clone())),
             supervise("volume sync", &stop, || self.volume_sync.clone().run(stop.clone())),
             supervise("disk space", &stop, || self.spaces.clone().run(stop.clone())),

@@ -7,6 +7,7 @@ pub(crate) mod holdings;
 mod queue;
 mod rate;
 pub(crate) mod recoder;
+mod shared_restores;
 pub(crate) mod volume_lists;
 pub(crate) mod volume_sync;
 
@@ -27,6 +28,7 @@ use crate::blocking;
 use crate::data::blob_changes::{BlobLayout, StoredChunk};
 use crate::data::chunk_message::ChunkPiece;
 use crate::data::counters::Counters;
+use crate::data::disks::free_space::DiskSpaces;
 use crate::data::garbage::references::BlobReferences;
 use crate::data::read::shards;
 use crate::data::remote_chunks::RemoteChunks;
@@ -35,11 +37,12 @@ use crate::data::write::open_blobs::ReceivedBlobs;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId};
 use crate::metadata::upload;
-use crate::peer::payload_bytes;
+use crate::peer::{Peers, payload_bytes};
 use crate::store_view::StoreView;
 
 pub use queue::{Job, Repair, RepairQueue};
 pub use rate::RepairRate;
+use shared_restores::ShardInbox;
 
 #[derive(Clone, Debug)]
 pub struct RepairOptions {
@@ -81,8 +84,9 @@ const DAMAGED_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub struct Repairer {
     parts: Arc<RepairerParts>,
-    /// When `fetch_chunks` last stored a chunk.
+    /// When `store_fetched` last stored a chunk.
     last_fetched_at: Arc<Mutex<Option<Instant>>>,
+    inbox: Arc<ShardInbox>,
 }
 
 pub struct RepairerParts {
@@ -91,6 +95,8 @@ pub struct RepairerParts {
     pub references: BlobReferences,
     pub received: ReceivedBlobs,
     pub fetcher: ChunkFetcher,
+    pub peers: Peers,
+    pub spaces: DiskSpaces,
     pub queue: RepairQueue,
     pub counters: Arc<Counters>,
 }
@@ -104,7 +110,7 @@ struct NeededRepair {
 
 impl Repairer {
     pub fn new(parts: RepairerParts) -> Self {
-        Self { parts: Arc::new(parts), last_fetched_at: Arc::default() }
+        Self { parts: Arc::new(parts), last_fetched_at: Arc::default(), inbox: Arc::default() }
     }
 
     /// Runs until `stop`; a chunk in progress is finished first.
@@ -141,12 +147,28 @@ impl Repairer {
     /// Fetches these chunks of a blob, and makes them durable.
     pub async fn fetch_chunks(&self, blob: BlobId, chunks: &[StoredChunk]) -> Result<()> {
         for (number, bytes) in chunks {
-            let payload = self.parts.fetcher.chunk(blob.chunk(*number), Some(*bytes)).await?;
-            let appended = self.parts.chunks.append(blob.chunk(*number), vec![payload]).await?;
-            self.parts.chunks.sync(&[appended]).await?;
-            self.parts.counters.count_repaired(1, u64::from(*bytes));
-            *self.last_fetched_at.lock() = Some(Instant::now());
+            let chunk = blob.chunk(*number);
+            if blob.shard_number().is_some() {
+                self.fetch_shard(chunk, *bytes).await?;
+            } else {
+                let payload = self.parts.fetcher.chunk(chunk, Some(*bytes)).await?;
+                self.store_fetched(chunk, payload).await?;
+            }
         }
+        Ok(())
+    }
+
+    /// Makes a chunk of a volume durable, and counts it. The caller has charged it to the rate limit.
+    async fn store_fetched(&self, chunk: ChunkId, payload: Bytes) -> Result<()> {
+        let bytes = payload.len() as u64;
+        let appended = self.parts.chunks.append(chunk, vec![payload]).await?;
+        self.parts.chunks.sync(&[appended]).await?;
+        self.parts.counters.count_repaired(1, bytes);
+        let volume = self.parts.fetcher.replicas.borrow().volume_of(chunk.blob());
+        if let Some(volume) = volume {
+            self.parts.spaces.count_arrived(volume, bytes);
+        }
+        *self.last_fetched_at.lock() = Some(Instant::now());
         Ok(())
     }
 
@@ -410,7 +432,7 @@ impl ChunkFetcher {
     /// answered and none has an intact copy.
     pub async fn chunk(&self, chunk: ChunkId, bytes: Option<u32>) -> Result<Bytes> {
         if chunk.blob().shard_number().is_some() {
-            return self.shard(chunk, bytes).await;
+            return Ok(self.shard(chunk, bytes, &[]).await?.0);
         }
         let mut last_error = Error::new(ErrorKind::NotFound, "there is no other disk");
         let mut all_answered = true;
@@ -435,11 +457,14 @@ impl ChunkFetcher {
     }
 
     /// Returns a shard from the node that had it before, or restores it from the nearest `data_shards` others.
-    async fn shard(&self, chunk: ChunkId, bytes: Option<u32>) -> Result<Bytes> {
+    /// If it was restored, the second result has the same chunk of the shards `siblings`, and otherwise it is empty.
+    async fn shard(&self, chunk: ChunkId, bytes: Option<u32>, siblings: &[BlobId]) -> Result<(Bytes, Vec<Bytes>)> {
         let map = self.replicas.borrow().clone();
         let set = map.set_for_blob(chunk.blob())?;
         let recoded = || Error::new(ErrorKind::Unavailable, format!("{chunk:?} is a shard of another code"));
         let number = set.shard_position(chunk.blob()).ok_or_else(recoded)?;
+        let positions: Option<Vec<u8>> = siblings.iter().map(|sibling| set.shard_position(*sibling)).collect();
+        let positions = positions.ok_or_else(recoded)?;
         let read = |node: NodeId, shard: u8| -> BoxFuture<'static, Result<Bytes>> {
             let chunk = chunk.blob().shard(set.shard_number(shard)).chunk(chunk.number());
             if node == self.node {
@@ -455,13 +480,14 @@ impl ChunkFetcher {
             Some(node) => read(*node, number).await.ok(),
             None => None,
         };
-        let payload = match copied {
-            Some(payload) => payload,
+        let (payload, sibling_payloads) = match copied {
+            Some(payload) => (payload, Vec::new()),
             None => {
                 let others = set.holders.iter().copied().filter(|node| *node != self.node);
                 let others = self.remote.by_distance(map.domains(), self.node, others);
                 let nodes = [self.node].into_iter().chain(others).collect();
-                shards::restore(&set, number, nodes, read).await?
+                let mut restored = shards::restore_with_others(&set, number, &positions, nodes, read).await?;
+                (restored.remove(0), restored)
             }
         };
         if bytes.is_some_and(|bytes| payload.len() as u64 != u64::from(bytes)) {
@@ -469,7 +495,7 @@ impl ChunkFetcher {
             return Err(Error::new(ErrorKind::Corrupt, context));
         }
         self.rate.throttle(payload.len() as u64).await;
-        Ok(payload)
+        Ok((payload, sibling_payloads))
     }
 
     fn sources(&self, chunk: ChunkId) -> Result<Vec<NodeId>> {

@@ -1,5 +1,6 @@
 //! Dispatches calls to the handlers of this node, after checking that the caller may make them.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -100,9 +101,10 @@ impl Handlers {
         self
     }
 
-    /// Sets what `Transport::shared_by` returns for this node.
-    pub fn with_shared(self, shared: Shared) -> Self {
-        Self { shared: Some(shared), ..self }
+    /// Adds a value to what `Transport::shared_by` returns for this node.
+    pub fn with_shared<T: Any + Send + Sync>(mut self, value: Arc<T>) -> Self {
+        self.shared.get_or_insert_default().add(value);
+        self
     }
 
     /// Refuses the calls of the disks in this machine's fence, and answers `Method::FENCE`.

@@ -29,7 +29,7 @@ impl Group {
     /// Returns the replica of `group` on `node`, if that is a working disk of this process.
     pub fn in_process(peers: &Peers, node: NodeId, group: GroupId) -> Option<Arc<Self>> {
         let shared = peers.shared_by(node)?;
-        let groups = shared.downcast_ref::<GroupSet>()?;
+        let groups = shared.get::<GroupSet>()?;
         groups.find(group).filter(|replica| replica.is_healthy())
     }
 

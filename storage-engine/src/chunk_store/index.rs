@@ -291,6 +291,13 @@ impl Index {
         Ok(chunks)
     }
 
+    /// Returns the payload bytes of a chunk, if `chunks_of` lists it.
+    pub fn durable_bytes(&self, chunk: ChunkId) -> Result<Option<u32>> {
+        let Some(location) = self.find_durable(chunk)? else { return Ok(None) };
+        let is_missing = lock(&self.missing).contains(&location.extent);
+        Ok((!is_missing).then_some(location.payload_bytes))
+    }
+
     /// Returns the chunks that the index has in a range of an extent. Reads the whole index, so use it only after
     /// damage.
     pub fn chunks_within(&self, extent: ExtentId, range: Range<u64>) -> Result<Vec<(ChunkId, ChunkLocation)>> {

@@ -27,11 +27,22 @@ pub async fn restore(
     nodes: Vec<NodeId>,
     read: impl Fn(NodeId, u8) -> BoxFuture<'static, Result<Bytes>>,
 ) -> Result<Bytes> {
+    Ok(restore_with_others(set, wanted, &[], nodes, read).await?.remove(0))
+}
+
+/// Like `restore`, and computes the shards `others` from the same reads. Returns `wanted`, followed by `others`.
+pub async fn restore_with_others(
+    set: &ReplicaSet,
+    wanted: u8,
+    others: &[u8],
+    nodes: Vec<NodeId>,
+    read: impl Fn(NodeId, u8) -> BoxFuture<'static, Result<Bytes>>,
+) -> Result<Vec<Bytes>> {
     let mut sources = shard_sources(set, &nodes);
     sources.retain(|(_, shard)| *shard != wanted);
     let answers = hedged_read(attempts(&sources, read), set.data_shards.into(), Duration::MAX, |_| false).await;
-    let mut restored = reconstruct(require_enough_shards(set, answers)?, set.data_shards, vec![wanted]).await?;
-    Ok(restored.remove(0))
+    let all_wanted = [&[wanted][..], others].concat();
+    reconstruct(require_enough_shards(set, answers)?, set.data_shards, all_wanted).await
 }
 
 /// Returns the same range of all data shards, from any `data_shards` shards in `answers`.

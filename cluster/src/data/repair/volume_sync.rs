@@ -320,10 +320,7 @@ impl VolumeSync {
                 return Some((blob, ErrorKind::Unavailable));
             }
             match self.parts.repairer.fetch_chunks(blob, &chunks).await {
-                Ok(()) => {
-                    map.volume_of(blob).inspect(|volume| self.parts.spaces.count_arrived(*volume, bytes_of(&chunks)));
-                    None
-                }
+                Ok(()) => None,
                 Err(error) => {
                     tracing::debug!(?blob, %error, "cannot fetch a blob of a volume yet");
                     Some((blob, error.kind()))
