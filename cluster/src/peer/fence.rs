@@ -2,7 +2,8 @@
 //! (docs/internals/two-machines.md). This module refuses calls from and to fenced disks on any transport, and exchanges
 //! the fences of two machines (`Method::FENCE`). `recovery::survivor` decides when a fence is raised and lifted.
 //!
-//! Invariant: only `Method::FENCE`, `Method::ANNOUNCE` and the pings of a connection pass a fence.
+//! Invariants: only `Method::FENCE`, `Method::ANNOUNCE` and the pings of a connection pass a fence. A machine that has
+//! acknowledged a fence never asks the survivor to elect or to follow a replica that lacks the takeover.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,13 +16,15 @@ use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::NodeId;
-use crate::metadata::field::{Field, Record};
+use crate::id::{GroupId, NodeId};
+use crate::metadata::field::{Decoder, Field, Record};
 use crate::peer::{CallPath, Caller, Handler, Method, Payload, PeerError, Peers, Shared, Transport};
 
 const CALL_LIMIT: Duration = Duration::from_secs(2);
 
 pub(super) const FENCED: &str = "one machine has continued alone, and has fenced the other until it may catch up";
+
+const STALE: &str = "this replica has not caught up with the machine that has continued alone";
 
 /// What a machine stores on each of its disks, and tells the other machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record, Serialize, Deserialize)]
@@ -41,6 +44,8 @@ pub struct Fence {
     pub id: u64,
     /// The disks that are refused.
     pub fenced: Vec<u64>,
+    /// The survivor's disks that took part in the takeover. Every majority of the old voters includes one of them.
+    pub survivors: Vec<u64>,
     /// The survivor's disks that may still have replicas from before the takeover.
     pub outdated: Vec<u64>,
     /// Where the survivor's log of each group ended after the takeover.
@@ -60,6 +65,8 @@ pub struct HostFence {
     state: Arc<RwLock<FenceState>>,
     /// Whether `state` has a fence of its own. Without one, a call takes no lock.
     is_raised: Arc<AtomicBool>,
+    /// Whether `state` has an acknowledged fence. Without one, a call takes no lock.
+    has_acknowledged: Arc<AtomicBool>,
     /// The states that disks of other machines have sent since the last `exchange`.
     received: Arc<Mutex<BTreeMap<NodeId, FenceState>>>,
 }
@@ -75,6 +82,7 @@ impl HostFence {
         let mut state = self.state.write();
         if rank(&stored) > rank(&state) {
             self.is_raised.store(stored.own.is_some(), Ordering::Release);
+            self.has_acknowledged.store(stored.acknowledged.is_some(), Ordering::Release);
             *state = stored;
         }
     }
@@ -87,6 +95,18 @@ impl HostFence {
     /// Announcements pass, because a machine that returns at a new address could not be sent the fence otherwise.
     pub(super) fn blocks(&self, node: NodeId, method: Method) -> bool {
         self.refuses(node) && method != Method::FENCE && method != Method::ANNOUNCE
+    }
+
+    /// Returns whether the call would ask a disk of the survivor to elect or to follow a replica that lacks the
+    /// acknowledged takeover. The survivor's replica may be empty, and would then agree.
+    fn is_stale(&self, to: NodeId, method: Method, payload: &[Bytes]) -> bool {
+        if !self.has_acknowledged.load(Ordering::Acquire) {
+            return false;
+        }
+        let Some((group, term)) = claimed_term(method, payload) else { return false };
+        self.state.read().acknowledged.as_ref().is_some_and(|fence| {
+            fence.survivors.contains(&to.0) && fence.ends.iter().any(|end| end.group == group.0 && term < end.term)
+        })
     }
 
     /// Sends this machine's state to `nodes`, and returns the states of those that answer.
@@ -129,19 +149,50 @@ impl Handler for HostFence {
     }
 }
 
+/// Returns the group of a Raft request, and the term of the leader that sends it or of the candidate's last entry. A
+/// candidate's own term says nothing about its log. `raft::message` writes these fields first, in the first piece.
+///
+/// Heartbeats and leadership transfers are left out, because only a replica that follows the sender heeds them.
+fn claimed_term(method: Method, payload: &[Bytes]) -> Option<(GroupId, u64)> {
+    let is_candidate = method == Method::RAFT_VOTE || method == Method::RAFT_PRE_VOTE;
+    if !is_candidate && method != Method::RAFT_APPEND && method != Method::RAFT_SNAPSHOT_BEGIN {
+        return None;
+    }
+    let mut decoder = Decoder::new(payload.first()?);
+    let _version = decoder.u8().ok()?;
+    let group = GroupId::read(&mut decoder).ok()?;
+    let term = decoder.varint().ok()?;
+    if !is_candidate {
+        return Some((group, term));
+    }
+    let _candidate = decoder.varint().ok()?;
+    let _is_elected = decoder.bool().ok()?;
+    let last_term = decoder.option(Decoder::varint).ok()?;
+    Some((group, last_term.unwrap_or(0)))
+}
+
 struct FencedTransport {
     peers: Peers,
     fence: HostFence,
 }
 
-fn refusal(to: NodeId, method: Method) -> Error {
-    Error::new(ErrorKind::Unavailable, format!("{method:?} to disk {}: {FENCED}", to.0))
+impl FencedTransport {
+    fn refusal(&self, to: NodeId, method: Method, payload: &[Bytes]) -> Option<Error> {
+        let reason = if self.fence.blocks(to, method) {
+            FENCED
+        } else if self.fence.is_stale(to, method, payload) {
+            STALE
+        } else {
+            return None;
+        };
+        Some(Error::new(ErrorKind::Unavailable, format!("{method:?} to disk {}: {reason}", to.0)))
+    }
 }
 
 impl Transport for FencedTransport {
     fn call(&self, to: NodeId, method: Method, payload: Payload, limit: Duration) -> BoxFuture<'static, Result<Bytes>> {
-        if self.fence.blocks(to, method) {
-            return Box::pin(ready(Err(refusal(to, method))));
+        if let Some(refusal) = self.refusal(to, method, &payload) {
+            return Box::pin(ready(Err(refusal)));
         }
         self.peers.call(to, method, payload, limit)
     }
@@ -153,8 +204,8 @@ impl Transport for FencedTransport {
         payload: Payload,
         limit: Duration,
     ) -> BoxFuture<'static, Result<Payload>> {
-        if self.fence.blocks(to, method) {
-            return Box::pin(ready(Err(refusal(to, method))));
+        if let Some(refusal) = self.refusal(to, method, &payload) {
+            return Box::pin(ready(Err(refusal)));
         }
         self.peers.call_for_pieces(to, method, payload, limit)
     }
@@ -196,7 +247,7 @@ mod tests {
 
     fn fencing(node: u64) -> FenceState {
         let ends = vec![LogEnd { group: 0, term: 3, index: 9 }];
-        let fence = Fence { id: 7, fenced: vec![node], outdated: Vec::new(), ends };
+        let fence = Fence { id: 7, fenced: vec![node], survivors: vec![1], outdated: Vec::new(), ends };
         FenceState { sequence: 1, own: Some(fence), acknowledged: None }
     }
 

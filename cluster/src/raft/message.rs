@@ -1,6 +1,7 @@
 //! Onggi's own encoding of the messages between the members of a group, so that releases with different versions of
 //! openraft understand each other: votes, leadership transfers, the steps of a snapshot, appends and heartbeats, with
 //! their answers. Every message begins with a version byte. In requests, the group comes next.
+//! `peer::HostFence` reads the first fields of vote requests, appends and the first step of a snapshot.
 
 use bytes::Bytes;
 use onggi_types::error::{Error, Result};

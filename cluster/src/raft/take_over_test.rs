@@ -2,16 +2,23 @@
 //! replica.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use bytes::Bytes;
+use futures::future::{BoxFuture, ready};
 use onggi_types::format::Record;
+use openraft::raft::VoteRequest;
 
 use super::floor::first_position;
-use super::options::{Membership, StoredMembership};
+use super::message::{AppendRequest, SnapshotBegin, VoteMessage, encode_append};
+use super::options::{LeaderId, LogId, Membership, StoredMembership, Vote};
 use super::stored_replica::{StoredReplica, TakeOver};
 use super::test_nodes::{ALL, ANNA, BERTA, CLARA, Nodes, create_user, create_users_somewhere};
 use crate::error::{ErrorKind, Result};
 use crate::id::{GroupId, NodeId};
 use crate::metadata::key::GroupSpace;
+use crate::peer::memory::{Network, NetworkOptions};
+use crate::peer::{Caller, Fence, FenceState, Handlers, HostFence, LogEnd, Method, Payload};
 use crate::testing::simulate;
 
 async fn replica(nodes: &Nodes, node: NodeId) -> StoredReplica {
@@ -67,6 +74,85 @@ fn the_last_replica_takes_over_alone_and_gains_new_replicas() {
         create_users_somewhere(&nodes, &[ANNA, BERTA], names(20..22)).await;
         nodes.until("Berta has it", |nodes| nodes.users(BERTA).contains("user-21")).await;
     });
+}
+
+fn acknowledged(returning: NodeId, survivors: &[NodeId], end: LogEnd) -> FenceState {
+    let survivors = survivors.iter().map(|node| node.0).collect();
+    let fence = Fence { id: 7, fenced: vec![returning.0], survivors, outdated: Vec::new(), ends: vec![end] };
+    FenceState { sequence: 1, own: None, acknowledged: Some(fence) }
+}
+
+#[test]
+fn a_returning_replica_gets_no_majority_from_an_empty_one_and_leads_once_it_has_caught_up() {
+    // Anna returns as the leader of the old voters, and Clara as a candidate.
+    for (returning, best) in [(ANNA, CLARA), (CLARA, ANNA)] {
+        simulate(1, async || {
+            let mut nodes = Nodes::start_as_voters().await;
+            create_users_somewhere(&nodes, &ALL, names(0..3)).await;
+            nodes.until_all_have(&ALL, &names(0..3)).await;
+            nodes.kill(BERTA).await;
+            nodes.kill(best).await;
+            let stored = replica(&nodes, best).await;
+            let end = LogEnd { group: GroupId::SYSTEM.0, term: stored.term + 1, index: stored.end.index + 1 };
+            take_over(&nodes, best, &stored, end.term).await.expect("takes over");
+            nodes.fences[&returning].adopt(acknowledged(returning, &[best, BERTA], end));
+
+            nodes.wipe(BERTA);
+            nodes.run(BERTA).await;
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            assert!(nodes.system(returning).read_index().await.is_err());
+            assert_eq!((nodes.system(BERTA).leader_hint(), nodes.system(BERTA).status().last_log_index), (None, None));
+
+            nodes.run(best).await;
+            create_users_somewhere(&nodes, &[best], names(3..4)).await;
+            nodes.make_voters(&ALL).await;
+            create_users_somewhere(&nodes, &ALL, names(4..5)).await;
+            nodes.until_all_have(&ALL, &names(0..5)).await;
+
+            // Berta misses a change, so only the replica that has returned can lead her.
+            nodes.kill(BERTA).await;
+            create_users_somewhere(&nodes, &[best, returning], names(5..6)).await;
+            nodes.kill(best).await;
+            nodes.run(BERTA).await;
+            create_users_somewhere(&nodes, &[returning], names(6..7)).await;
+            nodes.until_all_have(&[returning, BERTA], &names(0..7)).await;
+        });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_acknowledged_fence_stops_only_requests_to_the_survivor_from_before_the_takeover() {
+    let methods = [Method::RAFT_VOTE, Method::RAFT_PRE_VOTE, Method::RAFT_APPEND, Method::RAFT_SNAPSHOT_BEGIN];
+    let network = Network::new(NetworkOptions::default());
+    let accept = |_: Caller, _: Bytes| -> BoxFuture<'static, Result<Payload>> { Box::pin(ready(Ok(vec![]))) };
+    for node in ALL {
+        network
+            .serve(node, methods.into_iter().fold(Handlers::new(), |handlers, method| handlers.with(method, accept)));
+    }
+    let fence = HostFence::default();
+    fence.adopt(acknowledged(ANNA, &[BERTA], LogEnd { group: 300, term: 200, index: 9 }));
+    let peers = fence.guard(network.peers(ANNA));
+
+    // Clara stands for a disk that has replaced the survivor, and group 301 for a later split.
+    let cases = [(BERTA, 300, 199, false), (BERTA, 300, 200, true), (BERTA, 301, 1, true), (CLARA, 300, 199, true)];
+    for (to, group, term, is_sent) in cases {
+        let group = GroupId(group);
+        let leader_id = LeaderId { term, node_id: ANNA.0 };
+        let vote = Vote { leader_id, committed: true };
+        let request = VoteRequest {
+            vote: Vote { leader_id: LeaderId { term: 900, node_id: ANNA.0 }, committed: false },
+            last_log_id: Some(LogId { leader_id, index: 500 }),
+            leadership_transfer: false,
+        };
+        let campaign = vec![VoteMessage { group, request }.to_bytes()];
+        let append = AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+        let begin = vec![SnapshotBegin { group, vote, file_bytes: 1 }.to_bytes()];
+        let payloads = [campaign.clone(), campaign, encode_append(group, &append), begin];
+        for (method, payload) in methods.into_iter().zip(payloads) {
+            let answer = peers.call(to, method, payload, Duration::from_secs(1)).await;
+            assert_eq!(answer.is_ok(), is_sent, "{method:?} to {to:?} in {group:?} with term {term}");
+        }
+    }
 }
 
 #[test]

@@ -28,8 +28,8 @@ use crate::metadata::command::{Change, Command};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::view::MetadataView;
-use crate::peer::Handlers;
 use crate::peer::memory::{Network, NetworkOptions};
+use crate::peer::{Handlers, HostFence};
 use crate::store_view::StoreView;
 use crate::testing::{initialization, until};
 
@@ -42,6 +42,7 @@ const SYNC_TIME: Duration = Duration::from_millis(1);
 
 pub struct Nodes {
     pub network: Network,
+    pub fences: BTreeMap<NodeId, HostFence>,
     running: BTreeMap<NodeId, Node>,
     disks: BTreeMap<NodeId, Disk>,
 }
@@ -81,7 +82,8 @@ impl Nodes {
     pub async fn start(options: NetworkOptions) -> Self {
         let network = Network::new(options);
         let disks = ALL.into_iter().map(|node| (node, Disk::new())).collect();
-        let mut nodes = Self { network, running: BTreeMap::new(), disks };
+        let fences = ALL.into_iter().map(|node| (node, HostFence::default())).collect();
+        let mut nodes = Self { network, fences, running: BTreeMap::new(), disks };
         for node in ALL {
             nodes.run(node).await;
         }
@@ -110,7 +112,7 @@ impl Nodes {
             node,
             cluster_name: "test".to_owned(),
             raft: fast_raft_options(),
-            peers: self.network.peers(node),
+            peers: self.fences[&node].guard(self.network.peers(node)),
             log_store: engine.log_store().clone(),
             metadata_store: engine.metadata_store().clone(),
             snapshot_files: SnapshotFiles::from_engine(&engine),

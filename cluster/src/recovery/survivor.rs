@@ -111,7 +111,13 @@ impl Survival {
 
     /// Returns the state that must be on every reported disk before `apply`. `id` is a random number.
     pub fn raise_fence(&self, state: &FenceState, id: u64) -> FenceState {
-        let fence = Fence { id, fenced: self.fenced.clone(), outdated: self.disks.clone(), ends: self.ends.clone() };
+        let fence = Fence {
+            id,
+            fenced: self.fenced.clone(),
+            survivors: self.disks.clone(),
+            outdated: self.disks.clone(),
+            ends: self.ends.clone(),
+        };
         FenceState { sequence: state.sequence + 1, own: Some(fence), acknowledged: state.acknowledged.clone() }
     }
 
