@@ -108,7 +108,7 @@ impl PlanArguments {
                 .map_err(|_| unknown("storage.failures_to_tolerate"))?,
             repair_bytes_per_second: inventory.repair_bytes_per_second,
         };
-        self.plan(&self.changed_hosts(inventory)?, running, Some(inventory.stored_bytes))
+        self.plan(&self.changed_hosts(inventory)?, running, Some(inventory))
     }
 
     fn changed_hosts(&self, inventory: &Inventory) -> Result<Vec<PlannedHost>> {
@@ -145,7 +145,7 @@ impl PlanArguments {
         Ok(hosts)
     }
 
-    fn plan(&self, hosts: &[PlannedHost], defaults: SafetyOptions, stored_bytes: Option<u64>) -> Result<Report> {
+    fn plan(&self, hosts: &[PlannedHost], defaults: SafetyOptions, running: Option<&Inventory>) -> Result<Report> {
         let options = SafetyOptions {
             code: self.code.unwrap_or(defaults.code),
             tolerance: self.failures_to_tolerate.unwrap_or(defaults.tolerance),
@@ -154,7 +154,9 @@ impl PlanArguments {
                 .map_or(defaults.repair_bytes_per_second, |rate| rate.0),
         };
         ensure!(options.repair_bytes_per_second >= ByteSize::mib(1).0, "the repair rate must be at least 1MiB");
-        let forecast = Forecast::compute(hosts, options).map_err(anyhow::Error::msg)?;
+        let spans_hosts = running.is_some_and(|inventory| inventory.spans_hosts);
+        let forecast = Forecast::compute(hosts, options, spans_hosts).map_err(anyhow::Error::msg)?;
+        let stored_bytes = running.map(|inventory| inventory.stored_bytes);
         Ok(Report::new(hosts, &forecast, options.repair_bytes_per_second, stored_bytes))
     }
 }

@@ -17,7 +17,9 @@ use crate::metadata::volume::{Holds, VolumeRecord};
 use crate::placement::planner::{self, GroupView, NodeView};
 use crate::placement::safety::active_nodes;
 use crate::placement::safety::failures::HealthyNodes;
-use crate::placement::tolerance::{MIRROR_HOSTS, domain_tolerance, failures_to_keep, volume_hosts};
+use crate::placement::tolerance::{
+    MIRROR_HOSTS, domain_tolerance, failures_to_keep, has_disks_for_mirror, volume_hosts,
+};
 use crate::placement::volumes::{self, DiskView, VolumeGoal, VolumeStep};
 use crate::placement::{Safety, SafetyOptions};
 
@@ -67,8 +69,9 @@ impl Forecast {
     /// With this limit, no sum of sizes overflows.
     pub const DISK_BYTES_MAX: u64 = 1 << 50;
 
-    /// Plans a cluster. The error is a sentence for the operator.
-    pub fn compute(hosts: &[PlannedHost], options: SafetyOptions) -> Result<Self, String> {
+    /// Plans a cluster. `spans_hosts` says that it already has its data on several hosts. The error is a sentence for
+    /// the operator.
+    pub fn compute(hosts: &[PlannedHost], options: SafetyOptions, spans_hosts: bool) -> Result<Self, String> {
         let disks = || hosts.iter().flat_map(|host| &host.disks);
         if disks().count() > Self::DISKS_MAX {
             return Err(format!("a plan can have at most {} disks", Self::DISKS_MAX));
@@ -79,7 +82,7 @@ impl Forecast {
         let Some(home) = hosts.iter().find(|host| host.disks.iter().any(|disk| disk.kind != DiskKind::Metadata)) else {
             return Err("a cluster needs at least one disk that stores objects".into());
         };
-        let mut model = Model::new(hosts, home.host, options);
+        let mut model = Model::new(hosts, home.host, options, spans_hosts);
         if !(model.settle_volumes() && model.settle_groups()) {
             return Err("the planner finds no stable placement for these disks: please report this as a bug".into());
         }
@@ -109,7 +112,7 @@ struct Model {
 }
 
 impl Model {
-    fn new(hosts: &[PlannedHost], home: HostId, options: SafetyOptions) -> Self {
+    fn new(hosts: &[PlannedHost], home: HostId, options: SafetyOptions, spans_hosts: bool) -> Self {
         let mut nodes = BTreeMap::new();
         let mut disk_kinds = BTreeMap::new();
         let mut spaces = BTreeMap::new();
@@ -133,13 +136,16 @@ impl Model {
         placement.disk_kinds = disk_kinds;
         let views = node_views(&placement, &[]);
         let mut kept = placement.tolerance();
-        if volume_hosts(&views).len() == MIRROR_HOSTS {
-            // The forecast is for the time after `cluster.mirror_after`.
-            kept.hosts = 1;
-        } else if planner::member_hosts(&views) < HOSTS_MIN {
+        if planner::member_hosts(&views) < HOSTS_MIN {
             kept.disks = failures_to_keep(kept.disks.into(), &views, placement.fast_nodes().count()) as u16;
         }
-        let tolerance = domain_tolerance(options.tolerance, kept, options.code, &views, home);
+        let mut tolerance = domain_tolerance(options.tolerance, kept, options.code, &views, home);
+        let has_two_hosts = tolerance.hosts == 0 && volume_hosts(&views).len() == MIRROR_HOSTS;
+        if has_two_hosts && (spans_hosts || has_disks_for_mirror(tolerance, &views)) {
+            // The forecast is for the time after `cluster.mirror_after`.
+            tolerance.hosts = 1;
+            tolerance = domain_tolerance(options.tolerance, tolerance, options.code, &views, home);
+        }
         placement.failures_to_tolerate = tolerance.failures().into();
         placement.domain_tolerance = Some(tolerance);
         Self { placement, spaces, goal: VolumeGoal { home, code: options.code, tolerance, has_domain_layouts: true } }
@@ -306,6 +312,8 @@ pub struct Inventory {
     /// The bytes of users, if all data is stored like new large bodies.
     pub stored_bytes: u64,
     pub options: SafetyOptions,
+    /// The data is on several hosts, so any two that remain are a mirror.
+    pub spans_hosts: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -336,6 +344,7 @@ impl Inventory {
         };
         let used_bytes: u64 = spaces.values().map(|space| space.used_bytes).sum();
         let stored_bytes = used_bytes / layout.width.max(1) * layout.data;
-        Self { disks: active_nodes(placement).map(disk).collect(), stored_bytes, options }
+        let spans_hosts = placement.tolerance().hosts > 0;
+        Self { disks: active_nodes(placement).map(disk).collect(), stored_bytes, options, spans_hosts }
     }
 }

@@ -48,6 +48,8 @@ pub struct Safety {
     pub zone_obstacle: Option<ZoneObstacle>,
     /// There are two hosts, of which one stores nothing, because they are not a mirror.
     pub has_idle_host: bool,
+    /// How many data disks each of two hosts needs, if the lack of them keeps the hosts from becoming a mirror.
+    pub disks_needed_for_mirror: Option<u64>,
     /// The state of the mirror, if the cluster is one (docs/internals/two-machines.md).
     pub mirror: Option<MirrorSafety>,
     /// How many more fast disks it takes to hold a majority of each user group. 0 if there is no fast disk at all.
@@ -181,6 +183,7 @@ impl Safety {
             unmet_tolerance: unmet_tolerance(aim, options),
             zone_obstacle: if could_aim_for_zones { zone_obstacle(placement) } else { None },
             has_idle_host: member_hosts == HOSTS_MIN - 1 && mirror.is_none(),
+            disks_needed_for_mirror: tolerance::disks_needed_for_mirror(placement.tolerance(), &nodes).map(u64::from),
             mirror: mirror.map(|mirror| MirrorSafety {
                 has_tiebreaker: mirror.has_tiebreaker,
                 is_complete: healthy.is_complete(mirror),

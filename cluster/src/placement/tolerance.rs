@@ -106,6 +106,12 @@ pub fn has_disks_for_mirror(recorded: FailureTolerance, nodes: &[NodeView]) -> b
     mirror_tolerance(Tolerance::Three, recorded, nodes).disks >= recorded.disks
 }
 
+/// Returns how many data disks each of two hosts needs, if the lack of them keeps the hosts from becoming a mirror.
+pub fn disks_needed_for_mirror(recorded: FailureTolerance, nodes: &[NodeView]) -> Option<u16> {
+    let is_candidate = recorded.hosts == 0 && volume_hosts(nodes).len() == MIRROR_HOSTS;
+    (is_candidate && !has_disks_for_mirror(recorded, nodes)).then_some(recorded.disks + 1)
+}
+
 /// Returns the tolerance of two hosts that take volumes. Each host needs one disk more than may fail.
 fn mirror_tolerance(setting: Tolerance, recorded: FailureTolerance, nodes: &[NodeView]) -> FailureTolerance {
     let wanted = match setting {

@@ -63,15 +63,22 @@ pub struct List {
 pub enum Goal {
     HostsMayFail(u64),
     /// Each of two hosts has everything. Neither may fail, because requests need both.
-    Mirror,
+    /// `disks_min` is the number of disks of the smaller host. If that is too few for a mirror, there is nothing to
+    /// wait for.
+    Mirror {
+        disks_min: u64,
+    },
 }
 
 impl Goal {
     fn is_reached(self, safety: &Safety) -> bool {
         match self {
             Self::HostsMayFail(hosts) => safety.hosts_may_fail >= hosts,
-            // A third machine may have joined with a token, and ended the mirror.
-            Self::Mirror => safety.mirror.is_some_and(|mirror| mirror.is_complete) || safety.hosts_may_fail > 0,
+            Self::Mirror { disks_min } => {
+                let is_impossible = safety.disks_needed_for_mirror.is_some_and(|needed| needed > disks_min);
+                // A third machine may have joined with a token, and ended the mirror.
+                safety.mirror.is_some_and(|mirror| mirror.is_complete) || safety.hosts_may_fail > 0 || is_impossible
+            }
         }
     }
 }

@@ -255,7 +255,8 @@ fn configure_host_list(
         // If the operator has postponed the mirror, the start must not wait for it.
         let is_postponed = onggi_variable("ONGGI_CLUSTER_MIRROR_AFTER")
             .is_some_and(|text| Duration::parse(text).is_ok_and(|delay| !delay.is_zero()));
-        return Ok(if is_postponed { Goal::HostsMayFail(0) } else { Goal::Mirror });
+        let disks_min = multi_host.disks_min as u64;
+        return Ok(if is_postponed { Goal::HostsMayFail(0) } else { Goal::Mirror { disks_min } });
     }
     // However late the third host is, the first two must not settle on a layout for two.
     settings.set("the list of hosts", "cluster.mirror_after", "3650d");

@@ -41,6 +41,7 @@ fn change(options: &str) -> Result<Report> {
         code: "auto".into(),
         failures_to_tolerate: "auto".into(),
         repair_bytes_per_second: 1 << 25,
+        spans_hosts: true,
     })
 }
 
@@ -119,6 +120,18 @@ fn two_machines_are_a_mirror_that_needs_both_unless_it_has_a_tiebreaker() {
     let with_tiebreaker = plan("--machine 4x8TB,4x8TB,1x1TB@metadata");
     assert_eq!(with_tiebreaker.hosts_may_fail, 1, "{with_tiebreaker}");
     assert!(with_tiebreaker.to_string().contains("A tiebreaker decides"), "{with_tiebreaker}");
+}
+
+#[test]
+fn a_second_machine_stays_empty_if_a_mirror_would_tolerate_fewer_disks() {
+    let idle = plan("--machine 6x8TB,2x8TB");
+    assert_eq!((idle.mirror, idle.disks_may_fail), (None, 2), "{idle}");
+    assert!(idle.warnings.iter().any(|warning| warning.contains("each machine has 3 data disks")), "{idle}");
+    for options in ["--machine 6x8TB,3x8TB", "--machine 6x8TB,2x8TB --failures-to-tolerate 1"] {
+        assert!(plan(options).mirror.is_some(), "{options}");
+    }
+    let shrunk = change("--remove-machine 5 --remove-machine 7 --failures-to-tolerate 2 --add-disks 1:4x6TB").unwrap();
+    assert!(shrunk.mirror.is_some(), "the rest of a cluster is a mirror in any case: {shrunk}");
 }
 
 #[test]

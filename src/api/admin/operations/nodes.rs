@@ -138,6 +138,7 @@ pub async fn get_inventory(State(api): State<AdminApi>) -> Result<Json<Inventory
         code: inventory.options.code.text(),
         failures_to_tolerate: inventory.options.tolerance.text(),
         repair_bytes_per_second: inventory.options.repair_bytes_per_second,
+        spans_hosts: inventory.spans_hosts,
     }))
 }
 

@@ -28,6 +28,8 @@ pub struct MultiHost {
     pub own_name: String,
     /// The largest number of disks that one host has.
     pub disks_max: usize,
+    /// The smallest number of disks that one host has.
+    pub disks_min: usize,
 }
 
 struct Host {
@@ -68,8 +70,9 @@ impl Volumes {
                 let own_index = find_own(&hosts, s3)?;
                 let list = List { origins: hosts.iter().map(|host| host.origin.clone()).collect(), own_index };
                 let disks_max = hosts.iter().map(|host| host.directories.len()).max().unwrap_or(1);
+                let disks_min = hosts.iter().map(|host| host.directories.len()).min().unwrap_or(1);
                 let Host { name, directories, .. } = hosts.remove(own_index);
-                Ok(Self { directories, multi_host: Some(MultiHost { list, own_name: name, disks_max }) })
+                Ok(Self { directories, multi_host: Some(MultiHost { list, own_name: name, disks_max, disks_min }) })
             }
         }
     }

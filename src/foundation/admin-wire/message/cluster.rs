@@ -145,6 +145,10 @@ pub struct Inventory {
     pub failures_to_tolerate: String,
     /// The rate at which each disk repairs data while the cluster serves clients.
     pub repair_bytes_per_second: u64,
+    /// Whether the data is stored on several machines.
+    #[serde(default)]
+    #[schema(required)]
+    pub spans_hosts: bool,
 }
 
 /// The place and the size of one disk.

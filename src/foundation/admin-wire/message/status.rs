@@ -117,6 +117,11 @@ pub struct Safety {
     #[serde(default)]
     #[schema(required)]
     pub mirror: Option<MirrorState>,
+    /// The number of data disks that each of two machines needs, if the lack of them keeps the machines from becoming a
+    /// mirror. Otherwise it is null.
+    #[serde(default)]
+    #[schema(required)]
+    pub disks_needed_for_mirror: Option<u64>,
 }
 
 /// Two machines that each store everything.

@@ -457,6 +457,7 @@ fn safety(safety: onggi_cluster::placement::Safety) -> Safety {
         room_bytes: safety.available_bytes,
         unusable_bytes: safety.unusable_bytes,
         code: safety.layout.to_string(),
+        disks_needed_for_mirror: safety.disks_needed_for_mirror,
         mirror: safety
             .mirror
             .map(|mirror| MirrorState { has_tiebreaker: mirror.has_tiebreaker, is_complete: mirror.is_complete }),

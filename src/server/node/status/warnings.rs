@@ -108,6 +108,13 @@ fn unusable_space(safety: &Safety) -> Option<String> {
 }
 
 fn idle_host(safety: &Safety) -> Option<String> {
+    if let Some(disks) = safety.disks_needed_for_mirror {
+        return Some(format!(
+            "of two machines, one stores nothing and protects nothing, because a mirror would survive fewer failed \
+             disks than the other machine does alone. They become a mirror once each machine has {disks} data disks, \
+             `storage.failures_to_tolerate` is 1, or a tiebreaker joins"
+        ));
+    }
     let text = "of two machines, one stores nothing and protects nothing yet. They become a mirror once both run this \
                 release, both have a data disk, and all disks have been up for `cluster.mirror_after`. Reads and writes \
                 then need both machines, unless a third machine joins";

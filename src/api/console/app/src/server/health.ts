@@ -50,6 +50,7 @@ export function survivalOf(safety: Safety): string {
     ...(zones < safety.zones_to_tolerate ? [t('server_aim_zone')] : []),
     ...(mirror ? [t(mirror.is_complete ? 'server_mirror_complete' : 'server_mirror_incomplete')] : []),
     ...(needsBothMachines(safety) ? [t('server_mirror_needs_both')] : []),
+    ...(safety.disks_needed_for_mirror ? [t('server_mirror_needs_disks', { disks: String(safety.disks_needed_for_mirror) })] : []),
     ...(volumes_moving > 0 ? [t('server_copying', { size: bytes(bytes_moving), left: span(seconds_left) })] : []),
   ]
   return sentences.join(' ')

@@ -528,6 +528,7 @@ export const en = {
   server_fail_stops: 'Loses nothing if a disk fails, but may stop serving.',
   server_mirror_complete: 'Each of the two machines has everything.',
   server_mirror_incomplete: 'The mirror is not complete: one machine is away, or is still getting its copy.',
+  server_mirror_needs_disks: 'One of the two machines stores nothing, because a mirror needs {disks} data disks on each.',
   server_mirror_needs_both: 'Without a tiebreaker, reads and writes need both machines.',
   server_copying: '{size} are being copied to other disks, about {left} left.',
   server_room: 'Users can store {size} more.',

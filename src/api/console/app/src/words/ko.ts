@@ -502,6 +502,7 @@ export const ko: Table = {
   server_fail_stops: '디스크 하나가 고장 나도 데이터는 잃지 않지만 서비스가 멈출 수 있습니다.',
   server_mirror_complete: '두 장비가 각각 모든 데이터를 가지고 있습니다.',
   server_mirror_incomplete: '미러가 완전하지 않습니다. 한 장비가 중단되었거나 아직 사본을 받는 중입니다.',
+  server_mirror_needs_disks: '미러를 만들려면 장비마다 데이터 디스크가 {disks}개 필요하므로 한 장비는 아무것도 저장하지 않습니다.',
   server_mirror_needs_both: '타이브레이커가 없으므로 읽고 쓰려면 두 장비가 모두 필요합니다.',
   server_copying: '다른 디스크로 {size} 복사 중, 약 {left} 남았습니다.',
   server_room: '사용자가 {size} 더 저장할 수 있습니다.',
