@@ -75,6 +75,8 @@ async fn without_a_tiebreaker_the_operator_lets_the_survivor_continue() {
 
     continue_alone(&fleet.members[1]);
     second.verify(&stored).await;
+    let is_alone = |status: &Value| status["safety"]["mirror"]["continues_alone"] == true;
+    until_status(&fleet.members[1], "the machine continues alone", is_alone).await;
     second.verify(&one_object(CHANGED, b"before")).await;
     stored.append(&mut second.store_each_size(2).await);
     second.store(CHANGED, b"after").await;
@@ -140,7 +142,7 @@ fn continue_alone(member: &Member) {
 /// Waits until every machine says that either data machine has everything.
 async fn until_mirrored(fleet: &Fleet) {
     let has_tiebreaker = fleet.members.iter().any(|member| member.is_tiebreaker);
-    let complete = json!({ "has_tiebreaker": has_tiebreaker, "is_complete": true });
+    let complete = json!({ "has_tiebreaker": has_tiebreaker, "is_complete": true, "continues_alone": false });
     let is_mirrored = |status: &Value| {
         let safety = &status["safety"];
         safety["mirror"] == complete && safety["hosts_may_fail"] == u64::from(has_tiebreaker)

@@ -78,9 +78,11 @@ impl Report {
             disks_may_fail: safety.disks_may_fail,
             hosts_may_fail: safety.hosts_may_fail,
             zones_may_fail: safety.zones_may_fail,
-            mirror: safety
-                .mirror
-                .map(|mirror| MirrorState { has_tiebreaker: mirror.has_tiebreaker, is_complete: mirror.is_complete }),
+            mirror: safety.mirror.map(|mirror| MirrorState {
+                has_tiebreaker: mirror.has_tiebreaker,
+                is_complete: mirror.is_complete,
+                continues_alone: false,
+            }),
             repair_bytes_per_second,
             disk_rebuild: forecast.disk_rebuild.map(Rebuild::from),
             host_rebuild: forecast.host_rebuild.map(Rebuild::from),

@@ -132,12 +132,21 @@ pub struct MirrorState {
     /// Whether either machine alone has every acknowledged write. With a tiebreaker, the newest metadata may be on the
     /// tiebreaker instead.
     pub is_complete: bool,
+    /// Whether this machine continues without the other one, after `onggi recover survivor`.
+    pub continues_alone: bool,
 }
 
 impl MirrorState {
     /// Describes what the machines hold, and what happens if one of them fails.
     pub fn describe(self) -> String {
-        let contents = if self.is_complete {
+        if self.continues_alone {
+            return "This machine continues alone, so new writes have no copy on a second machine. When the other machine \
+                    returns, it catches up by itself"
+                .to_owned();
+        }
+        let contents = if self.is_complete && self.has_tiebreaker {
+            "Either data machine has everything together with the tiebreaker, which may hold the newest metadata"
+        } else if self.is_complete {
             "Each of the two machines has everything"
         } else {
             "Not complete: one of the two machines is away, or is still getting its copy"
@@ -345,12 +354,15 @@ mod tests {
 
     #[test]
     fn only_a_complete_mirror_promises_that_nothing_is_lost() {
-        let complete = MirrorState { has_tiebreaker: false, is_complete: true };
+        let complete = MirrorState { has_tiebreaker: false, is_complete: true, continues_alone: false };
         let incomplete = MirrorState { is_complete: false, ..complete };
         assert!(describe_survival(None, Some(complete)).starts_with("Loses nothing"));
         assert!(describe_survival(None, Some(incomplete)).starts_with("Does not survive"));
         assert!(complete.describe().contains("`onggi recover survivor`"));
-        assert!(!MirrorState { has_tiebreaker: true, ..complete }.describe().contains("need both"));
+        let with_tiebreaker = MirrorState { has_tiebreaker: true, ..complete }.describe();
+        assert!(!with_tiebreaker.contains("need both") && with_tiebreaker.contains("together with the tiebreaker"));
+        let alone = MirrorState { continues_alone: true, ..incomplete }.describe();
+        assert!(alone.contains("continues alone") && !alone.contains("recover survivor"));
     }
 
     #[test]

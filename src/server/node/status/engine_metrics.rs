@@ -178,7 +178,7 @@ fn measure(node: &LocalNode, safety: &Safety, compression_saved_bytes: u64) -> (
         ("mirror", "1 if exactly two machines store the data, as a mirror", u64::from(safety.mirror.is_some())),
         (
             "mirror_complete",
-            "1 while either machine of a mirror alone has every acknowledged write",
+            "1 while either machine of a mirror has every acknowledged write, together with the tiebreaker if there is one",
             u64::from(safety.mirror.is_some_and(|mirror| mirror.is_complete)),
         ),
         (

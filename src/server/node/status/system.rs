@@ -290,6 +290,7 @@ impl System for HostSystem {
         let clock_warning = if self.clock().is_far_off() { None } else { clock::warning(self.clock()) };
         let groups_without_majority =
             nodes.iter().map(|node| node.cluster.groups_without_quorum().len()).max().unwrap_or(0);
+        let continues_alone = self.survivor.fence.state().own.is_some();
         let mut status = Status {
             version: env!("CARGO_PKG_VERSION").into(),
             cluster: self.cluster_name.get().cloned().unwrap_or_default(),
@@ -300,7 +301,7 @@ impl System for HostSystem {
             warnings: clock_warning
                 .into_iter()
                 .chain(self.extension.iter().flat_map(|extension| extension.warnings()))
-                .chain(warnings::stopped_mirror(&cluster_safety, groups_without_majority))
+                .chain(warnings::stopped_mirror(&cluster_safety, groups_without_majority).filter(|_| !continues_alone))
                 .chain(self.survivor.warning())
                 .chain(warnings::layout_warnings(&cluster_safety))
                 .chain(nodes.iter().filter_map(|node| warnings::full_fast_disk(node)))
@@ -329,7 +330,7 @@ impl System for HostSystem {
             scrub: self.scrub(),
             sweep: sweep(&clusters),
             repair_is_held: clusters.iter().any(|cluster| cluster.is_repair_suspended),
-            safety: safety(cluster_safety),
+            safety: safety(cluster_safety, continues_alone),
             drives: disks,
             alarms: Vec::new(),
         };
@@ -441,7 +442,7 @@ fn repair(clusters: &[ClusterStatus]) -> Repair {
     total
 }
 
-fn safety(safety: onggi_cluster::placement::Safety) -> Safety {
+fn safety(safety: onggi_cluster::placement::Safety, continues_alone: bool) -> Safety {
     Safety {
         disks_may_fail: safety.disks_may_fail,
         hosts_may_fail: safety.hosts_may_fail,
@@ -458,9 +459,11 @@ fn safety(safety: onggi_cluster::placement::Safety) -> Safety {
         unusable_bytes: safety.unusable_bytes,
         code: safety.layout.to_string(),
         disks_needed_for_mirror: safety.disks_needed_for_mirror,
-        mirror: safety
-            .mirror
-            .map(|mirror| MirrorState { has_tiebreaker: mirror.has_tiebreaker, is_complete: mirror.is_complete }),
+        mirror: safety.mirror.map(|mirror| MirrorState {
+            has_tiebreaker: mirror.has_tiebreaker,
+            is_complete: mirror.is_complete,
+            continues_alone,
+        }),
     }
 }
 

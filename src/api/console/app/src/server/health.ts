@@ -36,8 +36,14 @@ export function machinesOf(cluster: Cluster, here: Status, hosts: Host[] | undef
 
 export const machinesNamed = (ids: number[]): string => ids.map((id) => t('machine', { id: String(id) })).join(', ')
 
-/** Returns whether the cluster is a mirror without a tiebreaker. */
-export const needsBothMachines = (safety: Safety): boolean => safety.mirror?.has_tiebreaker === false
+/** Returns whether the cluster is a mirror without a tiebreaker, and this machine does not continue alone. */
+export const needsBothMachines = (safety: Safety): boolean => safety.mirror?.has_tiebreaker === false && !safety.mirror.continues_alone
+
+function contentsOf(mirror: NonNullable<Safety['mirror']>): string {
+  if (mirror.continues_alone) return t('server_mirror_alone')
+  if (!mirror.is_complete) return t('server_mirror_incomplete')
+  return t(mirror.has_tiebreaker ? 'server_mirror_with_tiebreaker' : 'server_mirror_complete')
+}
 
 export function survivalOf(safety: Safety): string {
   const { disks_may_fail: disks, hosts_may_fail: hosts, zones_may_fail: zones, volumes_moving, bytes_moving, seconds_left, mirror } = safety
@@ -48,7 +54,7 @@ export function survivalOf(safety: Safety): string {
     ...(disks < safety.disks_to_tolerate ? [t('server_aim_disks', { count: safety.disks_to_tolerate })] : []),
     ...(hosts < safety.hosts_to_tolerate ? [t('server_aim_hosts', { count: safety.hosts_to_tolerate })] : []),
     ...(zones < safety.zones_to_tolerate ? [t('server_aim_zone')] : []),
-    ...(mirror ? [t(mirror.is_complete ? 'server_mirror_complete' : 'server_mirror_incomplete')] : []),
+    ...(mirror ? [contentsOf(mirror)] : []),
     ...(needsBothMachines(safety) ? [t('server_mirror_needs_both')] : []),
     ...(safety.disks_needed_for_mirror ? [t('server_mirror_needs_disks', { disks: String(safety.disks_needed_for_mirror) })] : []),
     ...(volumes_moving > 0 ? [t('server_copying', { size: bytes(bytes_moving), left: span(seconds_left) })] : []),

@@ -129,6 +129,7 @@ export const manage = {
   machine_uptime: 'running for {time}',
   machine_down: 'This machine does not answer.',
   machine_replace: 'Start it, or repair its network. If it is lost for ever, add another machine, then drain and remove this one.',
+  machine_fenced: 'The other machine continues alone. Start this one, and it catches up by itself. If it is lost for ever, drain and remove it.',
   machine_survivor: 'Start it, or repair its network: reads and writes need both machines. If it is lost, run “onggi recover survivor” on the other machine.',
   machine_silent: 'It did not tell how full its disks are: it is busy, or has an older release.',
   machine_repair: 'Fetching {size} of missing data',

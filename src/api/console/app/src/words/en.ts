@@ -527,6 +527,8 @@ export const en = {
   server_aim_zone: 'The aim is to survive the loss of 1 zone.',
   server_fail_stops: 'Loses nothing if a disk fails, but may stop serving.',
   server_mirror_complete: 'Each of the two machines has everything.',
+  server_mirror_with_tiebreaker: 'Either data machine has everything together with the tiebreaker, which may hold the newest metadata.',
+  server_mirror_alone: 'This machine continues alone, so new writes have no copy on a second machine. When the other machine returns, it catches up by itself.',
   server_mirror_incomplete: 'The mirror is not complete: one machine is away, or is still getting its copy.',
   server_mirror_needs_disks: 'One of the two machines stores nothing, because a mirror needs {disks} data disks on each.',
   server_mirror_needs_both: 'Without a tiebreaker, reads and writes need both machines.',

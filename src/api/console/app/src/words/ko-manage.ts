@@ -125,6 +125,7 @@ export const manage = {
   machine_uptime: '{time} 동안 실행 중',
   machine_down: '이 장비가 응답하지 않습니다.',
   machine_replace: '장비를 시작하거나 네트워크를 고치세요. 영영 잃었다면 다른 장비를 추가한 뒤 이 장비를 비우고 제거하세요.',
+  machine_fenced: '남은 장비가 혼자 운영 중입니다. 이 장비를 시작하면 스스로 따라잡습니다. 영영 잃었다면 비우고 제거하세요.',
   machine_survivor: '읽고 쓰려면 두 장비가 모두 필요하므로 장비를 시작하거나 네트워크를 고치세요. 장비를 잃었다면 남은 장비에서 “onggi recover survivor”를 실행하세요.',
   machine_silent: '디스크 사용량을 알려 주지 않았습니다. 바쁘거나 이전 릴리스입니다.',
   machine_repair: '빠진 데이터 {size} 가져오는 중',

@@ -501,6 +501,8 @@ export const ko: Table = {
   server_aim_zone: '목표는 영역 1곳의 중단을 견디는 것입니다.',
   server_fail_stops: '디스크 하나가 고장 나도 데이터는 잃지 않지만 서비스가 멈출 수 있습니다.',
   server_mirror_complete: '두 장비가 각각 모든 데이터를 가지고 있습니다.',
+  server_mirror_with_tiebreaker: '어느 데이터 장비든 타이브레이커와 합치면 모든 데이터가 있습니다. 최신 메타데이터는 타이브레이커에 있을 수 있습니다.',
+  server_mirror_alone: '이 장비가 혼자 운영 중이므로 새로 쓴 데이터는 다른 장비에 사본이 없습니다. 다른 장비가 돌아오면 스스로 따라잡습니다.',
   server_mirror_incomplete: '미러가 완전하지 않습니다. 한 장비가 중단되었거나 아직 사본을 받는 중입니다.',
   server_mirror_needs_disks: '미러를 만들려면 장비마다 데이터 디스크가 {disks}개 필요하므로 한 장비는 아무것도 저장하지 않습니다.',
   server_mirror_needs_both: '타이브레이커가 없으므로 읽고 쓰려면 두 장비가 모두 필요합니다.',
