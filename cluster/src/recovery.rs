@@ -11,7 +11,7 @@ mod survivor;
 pub use divergence::have_diverged;
 pub(crate) use lost_logs::positions_handler;
 pub use lost_logs::{ReplacementBlocker, lost_logs};
-pub use plan::{Plan, PlanRefusal, Takeover, outdated_voters, plan, plan_without_loss};
+pub use plan::{Plan, PlanRefusal, Takeover, outdated_voters, plan, plan_for_local_groups, plan_without_loss};
 pub use report::{DiskReport, PlacedGroup, PlacedVolume, ReplicaReport};
 pub use survivor::{
     FenceInputs, FenceStep, Survival, SurvivorRefusal, check_two_machines, follows_takeover, next_fence_step,

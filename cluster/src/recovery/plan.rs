@@ -121,6 +121,33 @@ pub fn plan_without_loss(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result
     Ok(plan)
 }
 
+/// Like `plan_without_loss`, but leaves out the groups that have a voter elsewhere, instead of refusing all groups. Such
+/// groups exist beside local ones while groups move to other machines.
+///
+/// A group cannot have gained such a voter unnoticed, because that change needs a majority of the old voters.
+pub fn plan_for_local_groups(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<Plan, PlanRefusal> {
+    match plan_without_loss(reports, lost) {
+        Err(PlanRefusal::Unheard { .. }) => {}
+        planned => return planned,
+    }
+    let is_local = |node: &u64| lost.contains(node) || reports.iter().any(|report| report.node == *node);
+    let mut spread: BTreeSet<u32> = BTreeSet::new();
+    for replica in reports.iter().flat_map(|report| &report.replicas) {
+        if !replica.voters.iter().flatten().all(is_local) {
+            spread.insert(replica.group);
+        }
+    }
+    // A replica may be left over from a group that has moved away.
+    spread
+        .extend(placed(reports).into_iter().filter(|(_, voters)| !voters.iter().all(is_local)).map(|(group, _)| group));
+    let mut local = reports.to_vec();
+    for report in &mut local {
+        report.replicas.retain(|replica| !spread.contains(&replica.group));
+        report.placed.clear();
+    }
+    plan_without_loss(&local, lost)
+}
+
 /// Finds the replicas that are voters according to their own log, but no longer according to the longest log of their
 /// group. Returns the last index of that longest log, by node and group.
 pub fn outdated_voters(reports: &[DiskReport]) -> BTreeMap<u64, BTreeMap<u32, u64>> {

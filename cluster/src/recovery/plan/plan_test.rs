@@ -184,6 +184,16 @@ fn a_voter_that_was_leaving_may_lack_what_the_new_voters_have_committed() {
 }
 
 #[test]
+fn groups_that_have_moved_to_other_machines_do_not_keep_local_groups_from_a_takeover() {
+    // Group 0 has moved, group 2 is moving, and the replica of group 3 is left over.
+    let mut reports = [report("2: 0=1,2,3,4@2.9 1=1,2@2.9 2=1,2/1,2,3,4@2.9 3=1,2@2.9")];
+    reports[0].placed = vec![PlacedGroup { group: 3, voters: [3, 4].into() }];
+    assert!(plan_without_loss(&reports, &[1].into()).is_err());
+    let plan = plan_for_local_groups(&reports, &[1].into()).unwrap();
+    assert_eq!(plan.takeovers.iter().map(|takeover| (takeover.group, takeover.node)).collect::<Vec<_>>(), [(1, 2)]);
+}
+
+#[test]
 fn the_plan_names_the_volumes_that_the_remaining_disks_cannot_read() {
     let volume = |volume, holders: &[u64], data_shards| PlacedVolume { volume, holders: holders.to_vec(), data_shards };
     let volumes =

@@ -232,7 +232,7 @@ impl Host {
                 takeover::record_missing(opened, &reports, &missing, disks, &witness)?;
             }
         }
-        takeover::execute(opened, reports, declared_lost, &witness).await
+        takeover::execute(opened, reports, declared_lost, disks, &witness).await
     }
 
     /// Records the reports of the disks, so that a disk that missed a takeover begins none before it has caught up.

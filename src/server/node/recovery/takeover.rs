@@ -92,6 +92,8 @@ pub fn record_missing(
     known: &[KnownDisk],
     witness: &Witness,
 ) -> Result<()> {
+    // All groups must be local here. With the votes of another machine, an outdated disk can become ready, and so get
+    // into the witness.
     let plan = recovery::plan_without_loss(reports, &missing.iter().map(|node| node.0).collect());
     let is_halved = plan.is_ok_and(|plan| !plan.takeovers.is_empty());
     if !is_halved {
@@ -149,6 +151,7 @@ pub async fn execute(
     disks: &[OpenDisk],
     mut reports: Vec<DiskReport>,
     declared_lost: &BTreeSet<NodeId>,
+    known: &[KnownDisk],
     witness: &Witness,
 ) -> Result<BTreeSet<NodeId>> {
     let recorded: BTreeSet<u64> = disks.iter().flat_map(|disk| recorded_loss(&disk.data_dir)).collect();
@@ -159,7 +162,7 @@ pub async fn execute(
     reports.retain(|report| !lost.contains(&report.node));
     let survivors = disks.iter().filter_map(|disk| Some((node_of(disk).filter(|node| !lost.contains(&node.0))?, disk)));
     let survivors: BTreeMap<NodeId, &OpenDisk> = survivors.collect();
-    match recovery::plan_without_loss(&reports, &lost) {
+    match recovery::plan_for_local_groups(&reports, &lost) {
         Ok(plan) => {
             if !plan.takeovers.is_empty()
                 && let Err(error) = witness.record_or_remove(&survivors.keys().copied().collect())
@@ -174,14 +177,15 @@ pub async fn execute(
                 }
             }
         }
-        // Some group has voters on other disks, so it can decide without a takeover.
         Err(refusal) if recorded.is_empty() => tracing::debug!(%refusal, "no disk goes on alone"),
         Err(refusal) => tracing::warn!(%refusal, "no disk goes on alone"),
     }
-    // With two voters, the lost disk alone is no majority, so it may return at once. Five or seven voters that are spread
-    // over several hosts are never taken over. A fourth voter may be a disk of this host that could not be opened.
-    let is_local = |node: &u64| lost.contains(node) || survivors.contains_key(&NodeId(*node));
-    let may_outvote = |voters: &BTreeSet<u64>| voters.len() == 4 || (voters.len() > 4 && voters.iter().all(is_local));
+    // With two voters, the lost disk alone is no majority, so it may return at once. Voters that are spread over several
+    // hosts are never taken over, and may need the lost disk back. A known disk may be one that could not be opened.
+    let is_local = |node: &u64| {
+        lost.contains(node) || survivors.contains_key(&NodeId(*node)) || known.iter().any(|disk| disk.node == *node)
+    };
+    let may_outvote = |voters: &BTreeSet<u64>| voters.len() >= 4 && voters.iter().all(is_local);
     if reports.iter().flat_map(|report| &report.replicas).flat_map(|replica| &replica.voters).any(may_outvote) {
         return Ok(recorded.into_iter().map(NodeId).collect());
     }
