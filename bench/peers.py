@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TextIO
 
@@ -27,6 +28,7 @@ from stores import Minio, Onggi, Seaweedfs, Store
 # Before a round, the stores are replaced by empty ones if they hold more than this. One round adds several GiB.
 STORED_BYTES_MAX = 20 << 30
 WARM_UP_SECONDS = 0.3
+PROBE_SECONDS = 0.1
 IDLE_WAIT_SECONDS_MAX = 3
 
 
@@ -46,9 +48,14 @@ class Load:
 
 
 SMALL_PUT = Load("PUT 4 KiB", "put", "4KiB", 32)
-LARGE_LOADS = [Load("PUT 64 MiB", "put", "64MiB", 2), Load("GET 64 MiB", "get", "64MiB", 2, objects=4)]
+# Writes and reads an object.
+PROBE = Load("probe", "get", "1MiB", 1, objects=1)
+LARGE_PUT = Load("PUT 64 MiB", "put", "64MiB", 2)
+LARGE_LOADS = [LARGE_PUT, Load("GET 64 MiB", "get", "64MiB", 2, objects=4)]
 MEDIUM_LOADS = [Load("PUT 1 MiB", "put", "1MiB", 8), Load("GET 1 MiB", "get", "1MiB", 8, objects=64)]
 OBJECT_LOADS = [SMALL_PUT, Load("GET 4 KiB", "get", "4KiB", 32, objects=1000), *MEDIUM_LOADS, *LARGE_LOADS]
+# On sixteen disks, storing all the objects for a GET would take many times as long as the run.
+FEW_OBJECT_LOADS = [replace(load, objects=min(load.objects, load.clients)) for load in OBJECT_LOADS]
 COMPRESSION_LOADS = [
     replace(load, name=f"{load.name}, {content}", content=content) for content in ("text", "random") for load in MEDIUM_LOADS + LARGE_LOADS
 ]
@@ -65,21 +72,29 @@ class Setup:
     loads: list[Load]
     # A factor is the rate of the first store divided by the rate of another store.
     stores: Callable[[argparse.Namespace], list[Store]]
-    # Only for setups whose first store is Onggi on one machine.
+    # Adds a column with the bytes that the first store keeps for each byte.
     shows_stored_ratio: bool = False
+    # Repeats the loads with one machine of each store killed, and compares the space of large objects in both states.
+    kills_machine: bool = False
 
 
-def all_products(binaries: argparse.Namespace, machines: int) -> list[Store]:
+def all_products(binaries: argparse.Namespace, machines: int, codes: tuple[str, ...] = ()) -> list[Store]:
+    products = [Onggi("Onggi", binaries.onggi, machines, codes=codes), Minio("MinIO", binaries.minio, machines)]
+    if not binaries.without_seaweedfs:
+        products.append(Seaweedfs("synced SeaweedFS", binaries.seaweedfs, machines, is_synced=True))
+        products.append(Seaweedfs("SeaweedFS", binaries.seaweedfs, machines))
+    return products
+
+
+def four_machines(binaries: argparse.Namespace) -> list[Store]:
     return [
-        Onggi("Onggi", binaries.onggi, machines, settings=("storage.code=copies",) if machines > 1 else ()),
-        Minio("MinIO", binaries.minio, machines),
-        Seaweedfs("synced SeaweedFS", binaries.seaweedfs, machines, is_synced=True),
-        Seaweedfs("SeaweedFS", binaries.seaweedfs, machines),
+        Onggi("Onggi", binaries.onggi, machines=4, disks=4, codes=("6+2 shards", "4+2 shards")),
+        Minio("MinIO", binaries.minio, machines=4, disks=4),
     ]
 
 
 def six_directories(binaries: argparse.Namespace) -> list[Store]:
-    return [Onggi("Onggi", binaries.onggi, disks=6), Minio("MinIO", binaries.minio, disks=6)]
+    return [Onggi("Onggi", binaries.onggi, disks=6, codes=("3+2 shards",)), Minio("MinIO", binaries.minio, disks=6)]
 
 
 def encryption(binaries: argparse.Namespace) -> list[Store]:
@@ -96,7 +111,8 @@ def compression(binaries: argparse.Namespace) -> list[Store]:
 
 SETUPS = {
     "one-disk": Setup(ALL_LOADS, lambda binaries: all_products(binaries, machines=1)),
-    "cluster": Setup(OBJECT_LOADS, lambda binaries: all_products(binaries, machines=3)),
+    "cluster": Setup(OBJECT_LOADS, lambda binaries: all_products(binaries, machines=3, codes=("2+1 shards",))),
+    "four-machines": Setup(FEW_OBJECT_LOADS, four_machines, kills_machine=True),
     "six-directories": Setup(ALL_LOADS, six_directories),
     "encryption": Setup(LARGE_LOADS, encryption),
     "compression": Setup(COMPRESSION_LOADS, compression, shows_stored_ratio=True),
@@ -112,6 +128,7 @@ class Comparison:
         self.stores = SETUPS[options.setup].stores(options)
         self.running = ExitStack()
         self.used_at_start = 0
+        self.is_machine_down = False
         self.small_puts_per_second: dict[str, float] = {}
 
     def start_empty_stores(self) -> None:
@@ -124,6 +141,21 @@ class Comparison:
         for store in self.stores:
             store.wait_until_ready()
             self.small_puts_per_second[store.name] = rate(self.run(store, SMALL_PUT, WARM_UP_SECONDS, machine=0))
+        if self.is_machine_down:
+            self.kill_machine()
+
+    def kill_machine(self) -> None:
+        """Kills one machine of each store, and returns when all other machines serve requests again."""
+        self.is_machine_down = True
+        for store in self.stores:
+            store.kill_last_machine()
+        for store in self.stores:
+            store.wait_until_ready()
+            store.wait_for(partial(self.is_serving, store))
+
+    def is_serving(self, store: Store) -> bool:
+        machines = range(len(store.s3_addresses))
+        return all(self.run_bench(store, PROBE, PROBE_SECONDS, machine).returncode == 0 for machine in machines)
 
     def measure(self, load: Load) -> dict[str, list[float]]:
         """Returns the rates of each store. Each round has the order A B C C B A, so that drift favours no store."""
@@ -134,20 +166,26 @@ class Comparison:
                 self.start_empty_stores()
             for store in contenders + contenders[::-1]:
                 # The machines take turns, because a request is faster on the machine that leads its bucket.
-                report = self.run(store, load, self.options.seconds, machine=round_number % store.machines)
+                report = self.run(store, load, self.options.seconds, machine=round_number % len(store.s3_addresses))
                 print(json.dumps({"store": store.name, "load": load.name, "report": report}), file=self.raw, flush=True)
                 rates[store.name].append(rate(report))
         return rates
 
-    def stored_ratio(self, load: Load) -> float:
-        """Returns how many bytes the first store keeps for each byte of one more run of a load that writes."""
-        store = self.stores[0]
+    def stored_ratio(self, store: Store, load: Load) -> float:
+        """Returns how many bytes a store keeps for each byte of one more run of a load that writes."""
         before = store.stored_bytes()
         report = self.run(store, load, WARM_UP_SECONDS, machine=0)
         wait_until_idle()
         return (store.stored_bytes() - before) / (report["kinds"][0]["operations"] * report["size"])
 
     def run(self, store: Store, load: Load, seconds: float, machine: int) -> dict:
+        wait_until_idle()
+        result = self.run_bench(store, load, seconds, machine)
+        if result.returncode != 0:
+            sys.exit(f"{load.name} failed on {store.name}:\n{result.stdout}\n{store.log_tail()}")
+        return json.loads(result.stdout)
+
+    def run_bench(self, store: Store, load: Load, seconds: float, machine: int) -> subprocess.CompletedProcess:
         objects = load.objects
         if load.operation == "delete":
             # A fixed number would last a fast store only a moment, or take a slow store too long to prepare.
@@ -155,11 +193,7 @@ class Comparison:
         command = [self.options.bench, "s3", "--json", *store.client_arguments(machine), "--operation", load.operation]
         command += ["--bucket", stores.BUCKET, "--content", load.content]
         command += ["--size", load.size, "--concurrency", load.clients, "--objects", objects, "--duration", seconds]
-        wait_until_idle()
-        result = subprocess.run([str(word) for word in command], stdout=subprocess.PIPE, text=True, check=False)
-        if result.returncode != 0:
-            sys.exit(f"{load.name} failed on {store.name}:\n{result.stdout}\n{store.log_tail()}")
-        return json.loads(result.stdout)
+        return subprocess.run([str(word) for word in command], stdout=subprocess.PIPE, text=True, check=False)
 
 
 def rate(report: dict) -> float:
@@ -202,6 +236,21 @@ def print_row(cells: list[str]) -> None:
     print(f"| {' | '.join(cells)} |", flush=True)
 
 
+def print_loads(comparison: Comparison, setup: Setup, loads: list[Load]) -> None:
+    own, *peers = comparison.stores
+    for load in loads:
+        rates = comparison.measure(load)
+        factors = [factor_cell(rates[own.name], rates.get(peer.name)) for peer in peers]
+        cells = [load.name, str(load.clients), figure(statistics.median(rates[own.name])), *factors]
+        if setup.shows_stored_ratio:
+            cells.append(f"{comparison.stored_ratio(own, load):.3f}" if load.is_write else "")
+        print_row(cells)
+
+
+def describe_space(comparison: Comparison) -> str:
+    return ", ".join(f"{store.name} {comparison.stored_ratio(store, LARGE_PUT):.3f}" for store in comparison.stores)
+
+
 def parse_arguments() -> argparse.Namespace:
     def program(name: str) -> Path:
         return Path(shutil.which(name) or name).absolute()
@@ -212,6 +261,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--onggi", type=program, default="onggi")
     parser.add_argument("--minio", type=program, default="minio", help="conda-forge has it in the package minio-server")
     parser.add_argument("--seaweedfs", type=program, default="weed", help="conda-forge has it in the package seaweedfs")
+    parser.add_argument("--without-seaweedfs", action="store_true", help="compare with MinIO only")
     parser.add_argument("--dir", type=Path, default=".", help="directory for the data, on ext4 or XFS with 35 GB free")
     parser.add_argument("--rounds", type=int, default=3, help="each round measures each store twice")
     parser.add_argument("--seconds", type=float, default=1, help="duration of each run")
@@ -240,13 +290,12 @@ def main() -> None:
         print_row(["---"] * len(heading))
         with comparison.running:
             comparison.start_empty_stores()
-            for load in loads:
-                rates = comparison.measure(load)
-                factors = [factor_cell(rates[own], rates.get(peer)) for peer in peers]
-                cells = [load.name, str(load.clients), figure(statistics.median(rates[own])), *factors]
-                if setup.shows_stored_ratio:
-                    cells.append(f"{comparison.stored_ratio(load):.3f}" if load.is_write else "")
-                print_row(cells)
+            print_loads(comparison, setup, loads)
+            if setup.kills_machine:
+                space = describe_space(comparison)
+                comparison.kill_machine()
+                print_loads(comparison, setup, [replace(load, name=f"{load.name}, one machine down") for load in loads])
+                print(f"\nBytes stored for each byte of large objects: {space}. With one machine down: {describe_space(comparison)}.")
 
 
 if __name__ == "__main__":

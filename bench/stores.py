@@ -45,6 +45,7 @@ class Store(ABC):
     binary: Path
     machines: int = 1
     home: Path = field(init=False)
+    # The addresses and the processes of the machines that are up.
     s3_addresses: list[str] = field(init=False, default_factory=list)
     processes: list[subprocess.Popen] = field(init=False, default_factory=list)
 
@@ -58,17 +59,30 @@ class Store(ABC):
 
     @abstractmethod
     def wait_until_ready(self) -> None:
-        """Returns when the store uses all its machines and disks."""
+        """Returns when the store uses all machines and disks that are up."""
+
+    def stored_bytes(self) -> int:
+        """Returns the size of the large objects on the machines that are up, with their copies and parity."""
+        raise NotImplementedError
 
     def client_arguments(self, machine: int) -> list[str]:
         """Returns the arguments with which `bench s3` reaches this machine."""
         return ["--endpoint", f"http://{ACCESS_KEY}:{SECRET_KEY}@{self.s3_addresses[machine]}"]
+
+    def kill_last_machine(self) -> None:
+        process = self.processes.pop()
+        process.kill()
+        process.wait()
+        self.s3_addresses.pop()
 
     def stop(self) -> None:
         while self.processes:
             process = self.processes.pop()
             process.kill()
             process.wait()
+
+    def data_dir(self, machine: int, disk: int) -> Path:
+        return self.home / f"machine{machine}-disk{disk}"
 
     def log_tail(self) -> str:
         return "\n".join((self.home / "log").read_text(errors="replace").splitlines()[-40:])
@@ -98,15 +112,19 @@ class Onggi(Store):
     disks: int = 1
     settings: tuple[str, ...] = ()
     uses_tls: bool = False
-    first_web_address: str = field(init=False)
+    # The codes that the status must show before a measurement: with all machines, and with one machine down.
+    codes: tuple[str, ...] = ()
+    web_addresses: list[str] = field(init=False)
 
     def start(self, home: Path) -> None:
         self.home = home.absolute()
         self.s3_addresses = []
+        self.web_addresses = []
         first_peer_address = ""
         for machine in range(self.machines):
             s3, web, peer = (f"{LOOPBACK}:{next(ports)}" for _ in range(3))
             self.s3_addresses.append(s3)
+            self.web_addresses.append(web)
             arguments = ["server", "--s3-listen", s3, "--web-listen", web, "--peer-listen", peer]
             arguments += [f"--data-dir={self.data_dir(machine, disk)}" for disk in range(self.disks)]
             # Otherwise all directories would count as one disk.
@@ -114,7 +132,6 @@ class Onggi(Store):
             if self.uses_tls:
                 arguments.append("--tls")
             if machine == 0:
-                self.first_web_address = web
                 first_peer_address = peer
             else:
                 self.wait_for(lambda: self.admin("status"))
@@ -127,7 +144,7 @@ class Onggi(Store):
             return
         leaders = None
         while True:
-            self.wait_for(self.has_all_replicas)
+            self.wait_for(lambda: self.has_all_replicas() and self.uses_expected_code())
             previous_leaders = leaders
             leaders = [group["leader"] for group in self.admin("group", "list")["groups"]]
             if leaders == previous_leaders:
@@ -140,9 +157,16 @@ class Onggi(Store):
         is_moving = status["moves"]["groups_left"] or status["moves"]["volumes_left"]
         return not is_moving and all(len(group["voters"]) >= replicas for group in status["groups"])
 
+    def uses_expected_code(self) -> bool:
+        code = self.codes[self.machines - len(self.processes)]
+        return all(status["safety"]["code"] == code for status in self.statuses())
+
     def stored_bytes(self) -> int:
-        """Returns the size of the chunks on the first machine."""
-        return self.admin("status")["chunks"]["live_bytes"]
+        # The sizes of the files would include preallocated space.
+        return sum(status["chunks"]["live_bytes"] for status in self.statuses())
+
+    def statuses(self) -> list[dict]:
+        return [self.admin("status", machine=machine) for machine in range(len(self.processes))]
 
     def client_arguments(self, machine: int) -> list[str]:
         if not self.uses_tls:
@@ -150,14 +174,11 @@ class Onggi(Store):
         endpoint = f"https://{ACCESS_KEY}:{SECRET_KEY}@{self.s3_addresses[machine]}"
         return ["--endpoint", endpoint, "--ca", str(self.data_dir(machine, 0) / "tls/ca.pem")]
 
-    def data_dir(self, machine: int, disk: int) -> Path:
-        return self.home / f"machine{machine}-disk{disk}"
-
     def keys(self) -> dict[str, str]:
         return {"ONGGI_ROOT_ACCESS_KEY": ACCESS_KEY, "ONGGI_ROOT_SECRET_KEY": SECRET_KEY}
 
-    def admin(self, *arguments: str) -> dict:
-        command = [self.binary, "admin", "--endpoint", f"https://{self.first_web_address}", "--data-dir", self.data_dir(0, 0)]
+    def admin(self, *arguments: str, machine: int = 0) -> dict:
+        command = [self.binary, "admin", "--endpoint", f"https://{self.web_addresses[machine]}", "--data-dir", self.data_dir(machine, 0)]
         result = subprocess.run([*command, *arguments, "--json"], cwd=self.home, env=self.keys(), capture_output=True, check=True)
         return json.loads(result.stdout)
 
@@ -169,10 +190,10 @@ class Minio(Store):
     def start(self, home: Path) -> None:
         self.home = home.absolute()
         self.s3_addresses = [f"{MINIO_HOST}:{next(ports)}" for _ in range(self.machines)]
-        if self.machines == 1:
-            disks = [f"{self.home}/disk{disk}" for disk in range(self.disks)]
-        else:
-            disks = [f"http://{address}{self.home}/machine{machine}" for machine, address in enumerate(self.s3_addresses)]
+        disks = []
+        for machine, address in enumerate(self.s3_addresses):
+            origin = f"http://{address}" if self.machines > 1 else ""
+            disks += [f"{origin}{self.data_dir(machine, disk)}" for disk in range(self.disks)]
         variables = {"MINIO_ROOT_USER": ACCESS_KEY, "MINIO_ROOT_PASSWORD": SECRET_KEY, "MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
         # Otherwise MinIO refuses directories on the disk of the root file system.
         variables["MINIO_CI_CD"] = "1"
@@ -180,7 +201,14 @@ class Minio(Store):
             self.spawn(["server", "--address", address, *disks], variables)
 
     def wait_until_ready(self) -> None:
-        self.wait_for(lambda: [fetch(address, "/minio/health/cluster") for address in self.s3_addresses])
+        # The plain check passes with a quorum. With this query, a machine answers only if the others have a quorum without it.
+        query = "?maintenance=true" if 1 < self.machines == len(self.processes) else ""
+        self.wait_for(lambda: [fetch(address, f"/minio/health/cluster{query}") for address in self.s3_addresses])
+
+    def stored_bytes(self) -> int:
+        buckets = [self.data_dir(machine, disk) / BUCKET for machine in range(len(self.processes)) for disk in range(self.disks)]
+        sizes = subprocess.run(["du", "--summarize", "--bytes", *buckets], stdout=subprocess.PIPE, text=True, check=True).stdout
+        return sum(int(line.split()[0]) for line in sizes.splitlines())
 
 
 @dataclass
