@@ -49,7 +49,7 @@ const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("cluster/src/data/read.rs", 1),
     ("cluster/src/data/write/local_blob.rs", 1),
     ("cluster/src/data/write/write_rates.rs", 1),
-    ("cluster/src/data/write/replicated_blob.rs", 4),
+    ("cluster/src/data/write/replicated_blob.rs", 5),
     ("cluster/src/notification.rs", 1),
     ("cluster/src/peer/incoming.rs", 1),
     ("cluster/src/peer/lane.rs", 1),

@@ -13,7 +13,8 @@ use crate::placement::planner::{NodeState, NodeView, leaders_in};
 impl TestCluster {
     fn add_host(&mut self, disks: u64, role: DiskRole) {
         let first = self.nodes.len() as u64 + 1;
-        self.nodes.extend((first..first + disks).map(|id| NodeView { role, ..on_host(first, node(id, "", 100)) }));
+        let zone = self.nodes[0].zone.clone();
+        self.nodes.extend((first..first + disks).map(|id| NodeView { role, ..on_host(first, node(id, &zone, 100)) }));
     }
 
     fn add_tiebreaker(&mut self, disks: u64) {
