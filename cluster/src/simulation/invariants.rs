@@ -39,7 +39,7 @@ pub async fn watch(world: World) {
         tokio::time::sleep(POLL_INTERVAL).await;
         let groups = world.groups();
         failures::check(&groups);
-        replicas.check(&groups, world.voters_kept());
+        replicas.check(&groups, &world);
         if round.is_multiple_of(WALK_EVERY) {
             promotions.check(&world).await;
         }

@@ -149,7 +149,9 @@ async fn take_over(world: &World, scenario: Scenario, lost: &[NodeId]) {
         let environment = world.nodes()[&survivor].environment();
         let database = world.nodes()[&survivor].database.clone();
         let engine = node::open_engine(scenario, environment, database).await.expect("opens");
-        reports.push(DiskReport::read(&engine, survivor).await.expect("reads"));
+        let report = DiskReport::read(&engine, survivor).await.expect("reads");
+        // Each simulated disk is formatted with a cluster id of its own.
+        reports.push(DiskReport { cluster: String::new(), ..report });
         engines.push((survivor, engine));
     }
     let fenced: BTreeSet<u64> = lost.iter().map(|disk| disk.0).collect();

@@ -193,14 +193,17 @@ impl World {
         self.up().into_iter().flat_map(groups_of_node).collect()
     }
 
-    /// Returns how many voters a group keeps whatever fails, once it has had them.
-    pub fn voters_kept(&self) -> usize {
-        match self.inner.scenario.topology.and_then(|topology| topology.mirror) {
-            _ if self.inner.is_taken_over.load(Ordering::Relaxed) => 1,
+    /// Returns how many voters a group keeps whatever fails, once it has had `voters`.
+    pub fn voters_kept(&self, voters: usize) -> usize {
+        let may_drain_second_disk =
+            voters == 2 && self.inner.scenario.is_one_host && !self.inner.drained.lock().is_empty();
+        let kept = match self.inner.scenario.topology.and_then(|topology| topology.mirror) {
+            _ if may_drain_second_disk || self.inner.is_taken_over.load(Ordering::Relaxed) => 1,
             // A lost disk costs the other machine a voter too.
             Some(Mirror::WithoutTiebreaker) => 2,
             Some(Mirror::WithTiebreaker) | None => 3,
-        }
+        };
+        kept.min(voters)
     }
 
     pub fn set_taken_over(&self, is_taken_over: bool) {

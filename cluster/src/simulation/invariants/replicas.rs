@@ -15,8 +15,8 @@ pub struct Replicas {
 
 impl Replicas {
     /// Compares the voters that a leader sees with the most that were ever on record. While one set replaces another,
-    /// both count for a moment. A group may give up voters beyond `voters_kept`.
-    pub fn check(&mut self, groups: &[(NodeId, Up, GroupStatus)], voters_kept: usize) {
+    /// both count for a moment. A group may give up voters beyond `World::voters_kept`.
+    pub fn check(&mut self, groups: &[(NodeId, Up, GroupStatus)], world: &World) {
         for (id, up, status) in groups {
             // A group that came back to this node still has its old vote, and no members yet.
             if status.leader != Some(*id) || status.voters.is_empty() {
@@ -28,7 +28,7 @@ impl Replicas {
             *max_voters = on_record.max(*max_voters);
             let voters = status.voters.len();
             assert!(
-                voters >= (*max_voters).min(voters_kept),
+                voters >= world.voters_kept(*max_voters),
                 "group {} has {voters} of {max_voters} replicas left",
                 status.group.0
             );
