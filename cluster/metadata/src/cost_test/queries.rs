@@ -152,6 +152,7 @@ fn measure_cluster(bed: &mut Bed) {
         region::query::mirrored_users(view, &id(1), 1..=5);
         region::query::users_between(view, 1..=5);
         region::query::predecessor(view, &any());
+        object::saving::saved_bytes(view, &[owner()]);
         backup::restore(view);
         backup::restored_blob(view, any());
         backup::translate(view, owner(), &mut [], Level::NEWEST);
