@@ -50,7 +50,7 @@
     </Card>
   {/if}
   {#each machines as machine (machine.id)}
-    <Machine {machine} machineCount={machines.length} needsBoth={needsBothMachines(status.safety)} isAlone={status.safety.mirror?.continues_alone === true} isBehind={behind.includes(machine)} answering={status.node} changed={overview.ask} />
+    <Machine {machine} machineCount={machines.length} needsBoth={needsBothMachines(status.safety)} continuesAlone={status.safety.mirror?.continues_alone === true} isBehind={behind.includes(machine)} answering={status.node} changed={overview.ask} />
   {/each}
   <p class="note">{t('cluster_names')}</p>
   {#if behind.length === 0}

@@ -11,9 +11,9 @@
   import Disk from './Disk.svelte'
   import { isEmpty, type Machine } from './health'
 
-  /** `answering`: the node that serves this page, which cannot remove itself. `needsBoth`: it is a mirror without a tiebreaker. `isAlone`: the answering machine continues alone. */
-  type Props = { machine: Machine; machineCount: number; needsBoth: boolean; isAlone: boolean; isBehind: boolean; answering: number; changed: () => Promise<unknown> }
-  const { machine, machineCount, needsBoth, isAlone, isBehind, answering, changed }: Props = $props()
+  /** `answering`: the node that serves this page, which cannot remove itself. `needsBoth`: it is a mirror without a tiebreaker. `continuesAlone`: the answering machine continues alone. */
+  type Props = { machine: Machine; machineCount: number; needsBoth: boolean; continuesAlone: boolean; isBehind: boolean; answering: number; changed: () => Promise<unknown> }
+  const { machine, machineCount, needsBoth, continuesAlone, isBehind, answering, changed }: Props = $props()
   const { nodes, status } = $derived(machine)
   const isAlone = $derived(machineCount === 1)
   /** With fewer than three machines, the copies need up to three disks of each machine that stores data. */
@@ -68,7 +68,7 @@
 <Card {title}>
   <p class="note">{facts.join(' · ')}</p>
   {#if !machine.isUp}
-    <Notice><p><strong>{t('machine_down')}</strong> {t(isAlone ? 'machine_fenced' : needsBoth ? 'machine_survivor' : 'machine_replace')}</p></Notice>
+    <Notice><p><strong>{t('machine_down')}</strong> {t(continuesAlone ? 'machine_fenced' : needsBoth ? 'machine_survivor' : 'machine_replace')}</p></Notice>
   {:else if status === null}
     <p class="note">{t('machine_silent')}</p>
   {/if}
