@@ -13,6 +13,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 ACCESS_KEY = "bench"
 SECRET_KEY = "bench-secret-key"
@@ -20,7 +21,7 @@ BUCKET = "bench"
 LOOPBACK = "127.0.0.1"
 # In a container, MinIO refuses loopback addresses for a cluster. This address exists only in the namespace.
 MINIO_HOST = "10.77.0.1"
-START_SECONDS_MAX = 120
+START_SECONDS_MAX = 300
 # Longer than the interval of 5 s in which Onggi's disks hand over groups.
 STABLE_SECONDS = 6
 
@@ -93,13 +94,14 @@ class Store(ABC):
             command = [self.binary, *arguments]
             self.processes.append(subprocess.Popen(command, cwd=self.home, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
 
-    def wait_for(self, condition: Callable[[], object]) -> None:
+    def wait_for(self, condition: Callable[[], Any]) -> Any:
+        """Returns the first result of `condition` that is true."""
         deadline = time.monotonic() + START_SECONDS_MAX
         last_error = None
         while time.monotonic() < deadline and all(process.poll() is None for process in self.processes):
             try:
-                if condition():
-                    return
+                if result := condition():
+                    return result
             except (OSError, subprocess.CalledProcessError) as error:
                 last_error = error
             time.sleep(0.25)
@@ -134,19 +136,21 @@ class Onggi(Store):
             if machine == 0:
                 first_peer_address = peer
             else:
-                self.wait_for(lambda: self.admin("status"))
-                arguments += ["--join", first_peer_address, "--join-token", self.admin("token", "create")["token"]]
+                token = self.wait_for(lambda: self.admin("token", "create"))["token"]
+                arguments += ["--join", first_peer_address, "--join-token", token]
             self.spawn(arguments, self.keys())
 
     def wait_until_ready(self) -> None:
         self.wait_for(lambda: self.admin("status"))
         if self.machines * self.disks == 1:
             return
+        # Moves that involve a machine that is down may never finish.
+        is_machine_down = len(self.processes) < self.machines
         leaders = None
         while True:
-            self.wait_for(lambda: self.has_all_replicas() and self.uses_expected_code())
+            self.wait_for(lambda: (is_machine_down or self.has_all_replicas()) and self.uses_expected_code())
             previous_leaders = leaders
-            leaders = [group["leader"] for group in self.admin("group", "list")["groups"]]
+            leaders = [group["leader"] for group in self.wait_for(lambda: self.admin("group", "list"))["groups"]]
             if leaders == previous_leaders:
                 return
             time.sleep(STABLE_SECONDS)
@@ -155,7 +159,8 @@ class Onggi(Store):
         status = self.admin("cluster", "status")
         replicas = 5 if self.machines * self.disks >= 6 else 3
         is_moving = status["moves"]["groups_left"] or status["moves"]["volumes_left"]
-        return not is_moving and all(len(group["voters"]) >= replicas for group in status["groups"])
+        has_all_disks = len(status["nodes"]) == self.machines * self.disks
+        return has_all_disks and not is_moving and all(len(group["voters"]) >= replicas for group in status["groups"])
 
     def uses_expected_code(self) -> bool:
         code = self.codes[self.machines - len(self.processes)]
