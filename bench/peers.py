@@ -19,6 +19,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import product
 from pathlib import Path
 from typing import TextIO
 
@@ -87,8 +88,10 @@ def all_products(binaries: argparse.Namespace, machines: int, codes: tuple[str, 
 
 
 def four_machines(binaries: argparse.Namespace) -> list[Store]:
+    # A rebuild would end the state that is measured with one machine down.
+    settings = ("cluster.repair_after=24h",)
     return [
-        Onggi("Onggi", binaries.onggi, machines=4, disks=4, codes=("6+2 shards", "4+2 shards")),
+        Onggi("Onggi", binaries.onggi, machines=4, disks=4, settings=settings, codes=("6+2 shards", "4+2 shards")),
         Minio("MinIO", binaries.minio, machines=4, disks=4),
     ]
 
@@ -122,8 +125,9 @@ SETUPS = {
 class Comparison:
     """The running stores of one setup."""
 
-    def __init__(self, options: argparse.Namespace, raw: TextIO) -> None:
+    def __init__(self, options: argparse.Namespace, loads: list[Load], raw: TextIO) -> None:
         self.options = options
+        self.loads = loads
         self.raw = raw
         self.stores = SETUPS[options.setup].stores(options)
         self.running = ExitStack()
@@ -146,12 +150,21 @@ class Comparison:
 
     def kill_machine(self) -> None:
         """Kills one machine of each store, and returns when all other machines serve requests again."""
+        self.store_objects_for_reads()
         self.is_machine_down = True
         for store in self.stores:
             store.kill_last_machine()
         for store in self.stores:
             store.wait_until_ready()
             store.wait_for(partial(self.is_serving, store))
+
+    def store_objects_for_reads(self) -> None:
+        """Stores what is read with a machine down. Each run gets its own objects, so that no run warms a cache for another."""
+        reads = [load for load in self.loads if not load.is_write]
+        for store, load, run_number in product(self.stores, reads, range(2 * self.options.rounds)):
+            arguments = ("--prefix", key_prefix(load, run_number), "--count", "0")
+            self.run(store, load, self.options.seconds, machine=0, arguments=arguments)
+        wait_until_idle()
 
     def is_serving(self, store: Store) -> bool:
         machines = range(len(store.s3_addresses))
@@ -165,35 +178,46 @@ class Comparison:
             if shutil.disk_usage(self.options.dir).used - self.used_at_start > STORED_BYTES_MAX:
                 self.start_empty_stores()
             for store in contenders + contenders[::-1]:
+                arguments: tuple[str, ...] = ()
+                if self.is_machine_down and not load.is_write:
+                    arguments = ("--prefix", key_prefix(load, run_number=len(rates[store.name])), "--reuse-objects")
                 # The machines take turns, because a request is faster on the machine that leads its bucket.
-                report = self.run(store, load, self.options.seconds, machine=round_number % len(store.s3_addresses))
+                machine = round_number % len(store.s3_addresses)
+                report = self.run(store, load, self.options.seconds, machine, arguments)
                 print(json.dumps({"store": store.name, "load": load.name, "report": report}), file=self.raw, flush=True)
                 rates[store.name].append(rate(report))
         return rates
 
     def stored_ratio(self, store: Store, load: Load) -> float:
         """Returns how many bytes a store keeps for each byte of one more run of a load that writes."""
+        wait_until_idle()
         before = store.stored_bytes()
         report = self.run(store, load, WARM_UP_SECONDS, machine=0)
         wait_until_idle()
         return (store.stored_bytes() - before) / (report["kinds"][0]["operations"] * report["size"])
 
-    def run(self, store: Store, load: Load, seconds: float, machine: int) -> dict:
+    def run(self, store: Store, load: Load, seconds: float, machine: int, arguments: tuple[str, ...] = ()) -> dict:
         wait_until_idle()
-        result = self.run_bench(store, load, seconds, machine)
+        result = self.run_bench(store, load, seconds, machine, arguments)
         if result.returncode != 0:
             sys.exit(f"{load.name} failed on {store.name}:\n{result.stdout}\n{store.log_tail()}")
         return json.loads(result.stdout)
 
-    def run_bench(self, store: Store, load: Load, seconds: float, machine: int) -> subprocess.CompletedProcess:
+    def run_bench(
+        self, store: Store, load: Load, seconds: float, machine: int, arguments: tuple[str, ...] = ()
+    ) -> subprocess.CompletedProcess:
         objects = load.objects
         if load.operation == "delete":
             # A fixed number would last a fast store only a moment, or take a slow store too long to prepare.
             objects = max(objects, int(self.small_puts_per_second[store.name] * seconds))
         command = [self.options.bench, "s3", "--json", *store.client_arguments(machine), "--operation", load.operation]
-        command += ["--bucket", stores.BUCKET, "--content", load.content]
+        command += ["--bucket", stores.BUCKET, "--content", load.content, *arguments]
         command += ["--size", load.size, "--concurrency", load.clients, "--objects", objects, "--duration", seconds]
         return subprocess.run([str(word) for word in command], stdout=subprocess.PIPE, text=True, check=False)
+
+
+def key_prefix(load: Load, run_number: int) -> str:
+    return f"{load.operation}-{load.size}-{load.content}-{run_number}"
 
 
 def rate(report: dict) -> float:
@@ -238,6 +262,11 @@ def print_row(cells: list[str]) -> None:
 
 def print_loads(comparison: Comparison, setup: Setup, loads: list[Load]) -> None:
     own, *peers = comparison.stores
+    heading = ["Load", "Clients", f"{own.name}, requests per second", *(f"Beside {peer.name}" for peer in peers)]
+    if setup.shows_stored_ratio:
+        heading.append("Bytes stored for each byte")
+    print_row(heading)
+    print_row(["---"] * len(heading))
     for load in loads:
         rates = comparison.measure(load)
         factors = [factor_cell(rates[own.name], rates.get(peer.name)) for peer in peers]
@@ -247,8 +276,9 @@ def print_loads(comparison: Comparison, setup: Setup, loads: list[Load]) -> None
         print_row(cells)
 
 
-def describe_space(comparison: Comparison) -> str:
-    return ", ".join(f"{store.name} {comparison.stored_ratio(store, LARGE_PUT):.3f}" for store in comparison.stores)
+def print_space(comparison: Comparison) -> None:
+    ratios = ", ".join(f"{store.name} {comparison.stored_ratio(store, LARGE_PUT):.3f}" for store in comparison.stores)
+    print(f"\nBytes stored for each byte of new large objects: {ratios}.\n", flush=True)
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -281,21 +311,15 @@ def main() -> None:
     setup = SETUPS[options.setup]
     loads = [load for load in setup.loads if not options.load or load.name in options.load]
     with options.raw.open("a") as raw:
-        comparison = Comparison(options, raw)
-        own, *peers = (store.name for store in comparison.stores)
-        heading = ["Load", "Clients", f"{own}, requests per second", *(f"Beside {peer}" for peer in peers)]
-        if setup.shows_stored_ratio:
-            heading.append("Bytes stored for each byte")
-        print_row(heading)
-        print_row(["---"] * len(heading))
+        comparison = Comparison(options, loads, raw)
         with comparison.running:
             comparison.start_empty_stores()
             print_loads(comparison, setup, loads)
             if setup.kills_machine:
-                space = describe_space(comparison)
+                print_space(comparison)
                 comparison.kill_machine()
                 print_loads(comparison, setup, [replace(load, name=f"{load.name}, one machine down") for load in loads])
-                print(f"\nBytes stored for each byte of large objects: {space}. With one machine down: {describe_space(comparison)}.")
+                print_space(comparison)
 
 
 if __name__ == "__main__":

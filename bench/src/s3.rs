@@ -72,6 +72,12 @@ pub struct LoadOptions {
     /// Objects to store before the run, for operations that need them.
     #[arg(long, default_value_t = 1000)]
     pub objects: u64,
+    /// Prefix of all keys, of letters, digits and hyphens. By default, each run has a random prefix.
+    #[arg(long)]
+    pub prefix: Option<String>,
+    /// Store no objects before the run, and use those of an earlier run with the same prefix, size and content.
+    #[arg(long, requires = "prefix")]
+    pub reuse_objects: bool,
     /// Bucket to use; created if it does not exist.
     #[arg(long, default_value = "bench")]
     pub bucket: String,
@@ -102,6 +108,8 @@ impl LoadOptions {
             count: None,
             rate: None,
             objects: 0,
+            prefix: None,
+            reuse_objects: false,
             bucket,
             signed: false,
             verify: false,
@@ -128,7 +136,9 @@ pub async fn measure(
     options: &LoadOptions,
 ) -> anyhow::Result<Report> {
     let workload = Arc::new(Workload::new(options));
-    load::prepare(endpoint, &workload, options.concurrency).await.context("prepare objects")?;
+    if !options.reuse_objects {
+        load::prepare(endpoint, &workload, options.concurrency).await.context("prepare objects")?;
+    }
     let counters_before = pid.map(ProcessCounters::read).transpose()?;
     let samples_before = match metrics {
         Some((endpoint, path)) => Some(prometheus::scrape(endpoint, path).await?),

@@ -40,7 +40,7 @@ pub struct Workload {
     size: u64,
     part_size: u64,
     payload: Bytes,
-    /// Random prefix of all keys, so that two runs in one bucket do not overwrite each other's objects.
+    /// Prefix of all keys. It is random by default, so that two runs do not overwrite each other's objects.
     run: String,
     /// Number of the next object to store. Prepared objects have the first numbers.
     next_put: AtomicU64,
@@ -73,7 +73,7 @@ impl Workload {
             size: options.size,
             part_size: options.part_size,
             payload: payload.into(),
-            run: format!("{:08x}", rand::rng().random::<u32>()),
+            run: options.prefix.clone().unwrap_or_else(|| format!("{:08x}", rand::rng().random::<u32>())),
             next_put: AtomicU64::new(objects),
             next_once: AtomicU64::new(0),
             reads_once: false,
