@@ -15,7 +15,7 @@ pub use plan::{Plan, PlanRefusal, Takeover, outdated_voters, plan, plan_for_loca
 pub use report::{DiskReport, PlacedGroup, PlacedVolume, ReplicaReport};
 pub use survivor::{
     FenceInputs, FenceStep, Survival, SurvivorRefusal, check_two_machines, follows_takeover, next_fence_step,
-    was_missed,
+    retired_disks, was_missed,
 };
 
 use onggi_storage_engine::StorageEngine;

@@ -53,13 +53,27 @@ pub struct Survival {
     ends: Vec<LogEnd>,
 }
 
-/// Checks that the cluster has two machines with data disks, with or without a tiebreaker.
+/// Returns the disks of the machines that are being drained and have no vote left. Such a machine decides nothing, so
+/// it may answer. It is not fenced either, because a fence would wait for it even if it is dead.
+pub fn retired_disks(placement: &Placement) -> BTreeSet<NodeId> {
+    let voters: BTreeSet<NodeId> = placement.groups.values().flat_map(|record| record.nodes()).collect();
+    let members = || placement.nodes.values().filter(|record| record.state != NodeState::Removed);
+    let in_use = members().filter(|record| record.state == NodeState::Active || voters.contains(&record.node));
+    let hosts_in_use: BTreeSet<HostId> = in_use.map(|record| record.host).collect();
+    members().filter(|record| !hosts_in_use.contains(&record.host)).map(|record| record.node).collect()
+}
+
+/// Checks that the cluster has two machines with data disks, with or without a tiebreaker and retired machines.
 pub fn check_two_machines(placement: &Placement) -> Result<(), SurvivorRefusal> {
     // The kind is used instead of the role, which a disk loses while it is drained.
     let has_data = |node: NodeId| placement.disk_kinds.get(&node).is_none_or(|disk| disk.kind != DiskKind::Metadata);
     let members = placement.nodes.values().filter(|record| record.state != NodeState::Removed);
-    let hosts: BTreeSet<HostId> = members.filter(|record| has_data(record.node)).map(|record| record.host).collect();
-    if hosts.len() != 2 {
+    let data_disks = members.filter(|record| has_data(record.node));
+    let hosts: BTreeSet<HostId> = data_disks.clone().map(|record| record.host).collect();
+    let retired = retired_disks(placement);
+    let hosts_in_use: BTreeSet<HostId> =
+        data_disks.filter(|record| !retired.contains(&record.node)).map(|record| record.host).collect();
+    if hosts.len() != 2 && hosts_in_use.len() != 2 {
         return Err(SurvivorRefusal::NotTwoMachines(hosts.len()));
     }
     // Below format level 4, the other machine may run a release that cannot acknowledge a fence.

@@ -2,11 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{FenceInputs, FenceStep, Survival, SurvivorRefusal, next_fence_step, was_missed};
+use super::{
+    FenceInputs, FenceStep, Survival, SurvivorRefusal, check_two_machines, next_fence_step, retired_disks, was_missed,
+};
+use crate::client::placement::Placement;
 use crate::id::{GroupId, HostId, NodeId};
+use crate::metadata::membership::{GroupRecord, NodeRecord, NodeState};
+use crate::metadata::volume::tolerance::FailureTolerance;
 use crate::peer::FenceState;
 use crate::raft::LogPosition;
 use crate::recovery::{DiskReport, ReplicaReport};
+use crate::testing::node_record;
 
 /// Returns the report of a disk with one group, whose log ends in `term`.
 fn report(node: u64, voters: &[&[u64]], term: u64) -> DiskReport {
@@ -36,6 +42,26 @@ fn a_machine_continues_only_with_half_of_every_set_of_voters() {
     assert_eq!(voters_after(&[1], &[&[5], &[1, 5]]), refused, "it was being promoted");
     assert_eq!(voters_after(&[1], &[&[1, 5], &[5]]), refused, "it was being drained");
     assert_eq!(voters_after(&[1], &[&[1, 5, 7]]), refused, "the tiebreaker is away too");
+}
+
+#[test]
+fn a_drained_machine_without_votes_is_neither_counted_nor_fenced() {
+    use NodeState::{Active, Draining};
+    // Each machine has one disk.
+    let check = |states: &[NodeState], voters: &[u64]| {
+        let mut placement = Placement::unknown();
+        placement.domain_tolerance = Some(FailureTolerance::from_failures(1, true));
+        for (node, state) in (1..).map(NodeId).zip(states) {
+            placement.nodes.insert(node, NodeRecord { state: *state, ..node_record(node) });
+        }
+        let voters = voters.iter().copied().map(NodeId).collect();
+        placement.groups.insert(GroupId::SYSTEM, GroupRecord::settled(GroupId::SYSTEM, voters));
+        check_two_machines(&placement).map(|()| retired_disks(&placement))
+    };
+    assert_eq!(check(&[Active, Active, Draining], &[1, 2]), Ok(BTreeSet::from([NodeId(3)])));
+    assert_eq!(check(&[Active, Draining], &[1, 2]), Ok(BTreeSet::new()));
+    assert_eq!(check(&[Active, Active, Draining], &[1, 2, 3]), Err(SurvivorRefusal::NotTwoMachines(3)));
+    assert_eq!(check(&[Active, Active, Active], &[1, 2]), Err(SurvivorRefusal::NotTwoMachines(3)));
 }
 
 /// A machine with one disk and one group.

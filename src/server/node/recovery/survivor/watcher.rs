@@ -136,6 +136,8 @@ impl Watcher {
         let mut others: BTreeSet<NodeId> = members(&node).into_keys().collect();
         others.extend(node.cluster.peer_addresses().into_iter().map(|(other, _)| other));
         others.retain(|other| !is_local(other));
+        let retired = recovery::retired_disks(&placement);
+        others.retain(|other| !retired.contains(other) || fence.refuses(*other));
         let unfenced: Vec<NodeId> = others.iter().copied().filter(|other| !fence.refuses(*other)).collect();
         let answers = fence.ask(&node.peers, &unfenced).await;
         ensure!(
