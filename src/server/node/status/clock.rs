@@ -49,7 +49,9 @@ pub fn warning(status: ClockStatus) -> Option<String> {
         }
         ClockStatus::Disputed { ahead_ms } => {
             let effect = "Deletions and the end of locks go by the earlier one";
-            (ahead_ms, format!("that of another machine, and no majority says which is wrong. {effect}: {SET_IT}"))
+            let advice =
+                format!("If this clock is wrong, {SET_IT}; if it is right, run `onggi admin clock confirm` here");
+            (ahead_ms, format!("that of another machine, and no majority says which is wrong. {effect}. {advice}"))
         }
         ClockStatus::Jumped { ahead_ms, wait_ms } if ahead_ms.unsigned_abs() > FAR_OFF_MS => {
             let effect = if ahead_ms > 0 {
@@ -111,5 +113,6 @@ mod tests {
         assert_eq!(jumped(600_000), None);
         assert!(jumped(60 * 86_400_000 - 5).unwrap().contains("60 days ahead of the last known time"));
         assert!(jumped(3_600_000).unwrap().contains("wait for 40 s more"));
+        assert!(warning(ClockStatus::Disputed { ahead_ms: 60_000 }).unwrap().contains("onggi admin clock confirm"));
     }
 }
