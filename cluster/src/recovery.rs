@@ -14,8 +14,8 @@ pub use lost_logs::{ReplacementBlocker, lost_logs};
 pub use plan::{Plan, PlanRefusal, Takeover, outdated_voters, plan, plan_for_local_groups, plan_without_loss};
 pub use report::{DiskReport, PlacedGroup, PlacedVolume, ReplicaReport};
 pub use survivor::{
-    FenceInputs, FenceStep, Survival, SurvivorRefusal, check_two_machines, follows_takeover, next_fence_step,
-    retired_disks, was_missed,
+    FenceInputs, FenceStep, Survival, SurvivorRefusal, after_recovery, check_two_machines, follows_takeover,
+    next_fence_step, retired_disks, was_missed,
 };
 
 use onggi_storage_engine::StorageEngine;

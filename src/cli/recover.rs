@@ -17,7 +17,7 @@ use onggi_cli_support::output;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::recovery::{self, DiskReport, Plan};
 use onggi_formats::text::counted;
-use onggi_node::load_identity;
+use onggi_node::{load_identity, update_fence_after_recovery};
 use onggi_services::KeyPair;
 use onggi_storage_engine::env::{Environment, ProcessLock};
 use onggi_storage_engine::{EngineOptions, StorageEngine};
@@ -124,6 +124,10 @@ pub async fn run(command: RecoverCommand) -> Result<()> {
                 let applied = disk.apply(&file.plan).await;
                 disk.engine.close().await?;
                 eprint!("{}", applied?);
+                // A damaged fence must not keep the other disks from being recovered.
+                if let Err(error) = update_fence_after_recovery(data_dir, &file.plan) {
+                    eprintln!("the plan is applied, but the fence cannot be updated: {error:#}");
+                }
             }
             Ok(())
         }

@@ -229,6 +229,19 @@ pub fn next_fence_step(state: &FenceState, inputs: &FenceInputs) -> FenceStep {
     FenceStep::Advance(with_own(Some(Fence { outdated, ..own.clone() })))
 }
 
+/// Returns the state without the acknowledged takeovers that a recovery by `plan` discards. They would keep the recovered
+/// groups from calling the other machine's disks, and this machine from ever continuing alone. The fence keeps its id, so
+/// that it is not acknowledged again, and still holds back stale replicas of all other groups.
+pub fn after_recovery(state: &FenceState, plan: &Plan) -> FenceState {
+    let is_discarded =
+        |end: &LogEnd| plan.takeovers.iter().any(|takeover| takeover.group == end.group && takeover.term < end.term);
+    let mut state = state.clone();
+    if let Some(fence) = &mut state.acknowledged {
+        fence.ends.retain(|end| !is_discarded(end));
+    }
+    state
+}
+
 fn has_acknowledged(state: &FenceState, fence: &Fence) -> bool {
     state.acknowledged.as_ref().is_some_and(|acknowledged| acknowledged.id == fence.id)
 }

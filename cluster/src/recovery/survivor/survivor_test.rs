@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    FenceInputs, FenceStep, Survival, SurvivorRefusal, check_two_machines, next_fence_step, retired_disks, was_missed,
+    FenceInputs, FenceStep, Survival, SurvivorRefusal, after_recovery, check_two_machines, next_fence_step,
+    retired_disks, was_missed,
 };
 use crate::client::placement::Placement;
 use crate::id::{GroupId, HostId, NodeId};
@@ -11,7 +12,7 @@ use crate::metadata::membership::{GroupRecord, NodeRecord, NodeState};
 use crate::metadata::volume::tolerance::FailureTolerance;
 use crate::peer::FenceState;
 use crate::raft::LogPosition;
-use crate::recovery::{DiskReport, ReplicaReport};
+use crate::recovery::{DiskReport, ReplicaReport, plan};
 use crate::testing::node_record;
 
 /// Returns the report of a disk with one group, whose log ends in `term`.
@@ -192,4 +193,19 @@ fn a_group_that_is_split_off_after_the_takeover_is_taken_over_too() {
     assert_eq!(again.plan.takeovers.iter().map(|takeover| takeover.group).collect::<Vec<_>>(), [4]);
     let fence = again.raise_fence(&survivor.state, 8).own.unwrap();
     assert!(!was_missed(&fence, GroupId(4), &[NodeId(2)]), "the process restarts only once");
+}
+
+#[test]
+fn a_recovery_forgets_the_takeover_that_it_discards() {
+    let mut survivor = Machine::new(1);
+    survivor.history = vec![5, 6];
+    survivor.continue_alone(7);
+    let mut other = Machine::new(2);
+    other.hear(&survivor);
+    let ends_after = |term: u64| {
+        let recovery = plan(&[report(2, &[&[1, 2]], term)], &BTreeSet::from([1])).unwrap();
+        after_recovery(&other.state, &recovery).acknowledged.unwrap().ends.len()
+    };
+    assert_eq!(ends_after(1), 0);
+    assert_eq!(ends_after(4), 1, "the recovered log includes the takeover");
 }

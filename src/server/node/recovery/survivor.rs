@@ -18,7 +18,7 @@ use anyhow::{Context, Result, ensure};
 use onggi_cluster::ErrorKind;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::peer::{FenceState, HostFence};
-use onggi_cluster::recovery::{DiskReport, Survival};
+use onggi_cluster::recovery::{DiskReport, Plan, Survival, after_recovery};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -191,6 +191,13 @@ fn plan(reports: &[DiskReport], fenced: &BTreeSet<u64>, state: &FenceState, disk
         reports.len()
     );
     Ok(Survival::new(reports, fenced, state)?)
+}
+
+/// Updates the fence on a disk of a stopped machine, to which `onggi recover apply` has applied `plan`. The sequence
+/// number stays, so the same disk has the newest state as before.
+pub fn update_fence_after_recovery(data_dir: &Path, plan: &Plan) -> Result<()> {
+    let Some(state) = request::read::<FenceState>(&data_dir.join(FENCE_FILE))? else { return Ok(()) };
+    save_fence(data_dir, &after_recovery(&state, plan))
 }
 
 fn save_fence(data_dir: &Path, state: &FenceState) -> Result<()> {
