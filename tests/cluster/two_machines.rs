@@ -69,6 +69,7 @@ async fn without_a_tiebreaker_the_operator_lets_the_survivor_continue() {
     let warned = block_in_place(|| fleet.members[1].recover_survivor(&[]));
     assert!(!warned.status.success());
     assert!(error_of(&warned).contains("--accept-risk"), "{}", error_of(&warned));
+    assert!(!error_of(&warned).contains("\\n"), "line ends are escaped: {}", error_of(&warned));
     assert_eq!(peer_files(&fleet.members[1]), files);
     // Neither of the two commands takes effect later.
     until("the second machine answers 503", async || second.refusal_of_read(CHANGED).await == Some(503)).await;

@@ -26,7 +26,8 @@ const ANSWER_POLL: Duration = Duration::from_millis(100);
 
 pub async fn run(data_dirs: &[PathBuf], accept_risk: bool) -> Result<()> {
     let (data_dir, is_running) = choose_directory(data_dirs)?;
-    eprintln!("{RISKS}");
+    eprint!("{RISKS}");
+    eprintln!();
     if !accept_risk {
         if !is_running {
             eprintln!("To learn which volumes this machine cannot read, start the server and repeat this command.");
@@ -41,7 +42,8 @@ pub async fn run(data_dirs: &[PathBuf], accept_risk: bool) -> Result<()> {
         return Ok(());
     }
     let volumes = ask(data_dir, true).await?;
-    println!("This machine continues alone. The other machine catches up when it returns.\n{}", unreadable(volumes));
+    println!("This machine continues alone. The other machine catches up when it returns.");
+    println!("{}", unreadable(volumes));
     Ok(())
 }
 
