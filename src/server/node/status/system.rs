@@ -291,6 +291,8 @@ impl System for HostSystem {
         let groups_without_majority =
             nodes.iter().map(|node| node.cluster.groups_without_quorum().len()).max().unwrap_or(0);
         let continues_alone = self.survivor.fence.state().own.is_some();
+        let stopped_mirror =
+            if continues_alone { None } else { warnings::stopped_mirror(&cluster_safety, groups_without_majority) };
         let mut status = Status {
             version: env!("CARGO_PKG_VERSION").into(),
             cluster: self.cluster_name.get().cloned().unwrap_or_default(),
@@ -301,7 +303,7 @@ impl System for HostSystem {
             warnings: clock_warning
                 .into_iter()
                 .chain(self.extension.iter().flat_map(|extension| extension.warnings()))
-                .chain(warnings::stopped_mirror(&cluster_safety, groups_without_majority).filter(|_| !continues_alone))
+                .chain(stopped_mirror)
                 .chain(self.survivor.warning())
                 .chain(warnings::layout_warnings(&cluster_safety))
                 .chain(nodes.iter().filter_map(|node| warnings::full_fast_disk(node)))
