@@ -13,6 +13,7 @@ pub mod backup;
 pub mod bucket;
 pub mod command;
 pub mod contents;
+pub mod dialect;
 pub mod error;
 pub mod expiry;
 pub mod field;
