@@ -113,9 +113,9 @@ pub fn plan_without_loss(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result
         let is_half_left = |voters: &BTreeSet<u64>| {
             2 * voters.iter().filter(|voter| remaining.contains_key(voter)).count() >= voters.len()
         };
-        // While one set of voters replaces another, the new set counts: it may have completed the change and gone on
-        // without telling the voters that left.
-        let has_half = remaining.get(&takeover.node).is_some_and(|best| best.voters.last().is_some_and(is_half_left));
+        // While one set of voters replaces another, either set may have gone on alone: the new one after completing the
+        // change, and the old one under a leader that never got the change.
+        let has_half = remaining.get(&takeover.node).is_some_and(|best| best.voters.iter().all(is_half_left));
         has_half && remaining.values().all(|replica| replica.end <= takeover.end)
     });
     Ok(plan)

@@ -167,14 +167,14 @@ fn inconsistent_reports_are_refused() {
 
 #[test]
 fn a_takeover_loses_nothing_only_if_half_of_the_voters_are_left() {
-    // Group 3 had three voters, group 4 was getting a fourth one, and node 2 has seen group 5 move to other nodes.
+    // Group 3 had three voters, and so had group 4, which was getting a fourth one. Node 2 has seen group 5 move away.
     let reports = [
         report("1: 1=1,2,3,4@2.9 2=1,3@2.9 3=1,3,4@2.9 4=1,3,4/1,2,3,4@2.9 5=1,2,3,4@2.9 6=1,2,3,4@2.9"),
         report("2: 1=1,2,3,4@2.11 4=1,3,4@2.7 5=3,4@2.12"),
     ];
     let plan = plan_without_loss(&reports, &[3, 4].into()).unwrap();
     let taken: Vec<(u32, u64)> = plan.takeovers.iter().map(|takeover| (takeover.group, takeover.node)).collect();
-    assert_eq!(taken, [(1, 2), (2, 1), (4, 1)]);
+    assert_eq!(taken, [(1, 2), (2, 1)]);
 }
 
 #[test]
@@ -191,6 +191,12 @@ fn groups_that_have_moved_to_other_machines_do_not_keep_local_groups_from_a_take
     assert!(plan_without_loss(&reports, &[1].into()).is_err());
     let plan = plan_for_local_groups(&reports, &[1].into()).unwrap();
     assert_eq!(plan.takeovers.iter().map(|takeover| (takeover.group, takeover.node)).collect::<Vec<_>>(), [(1, 2)]);
+}
+
+#[test]
+fn the_old_voters_may_have_gone_on_without_a_change_that_was_never_committed() {
+    let plan = plan_without_loss(&[report("1: 1=1,2,3/1,2@2.9 2=2/1,2@2.9 3=1,3/1,2@2.9")], &[2, 3].into()).unwrap();
+    assert_eq!(plan.takeovers.iter().map(|takeover| takeover.group).collect::<Vec<_>>(), [3]);
 }
 
 #[test]
