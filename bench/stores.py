@@ -24,6 +24,8 @@ MINIO_HOST = "10.77.0.1"
 START_SECONDS_MAX = 300
 # Longer than the interval of 5 s in which Onggi's disks hand over groups.
 STABLE_SECONDS = 6
+# Longer than Onggi keeps a shard that has moved.
+SWEEP_SECONDS = 15
 
 # Nothing else listens in the namespace. SeaweedFS also takes each of its ports plus 10,000.
 ports = itertools.count(11000)
@@ -167,6 +169,14 @@ class Onggi(Store):
         return all(status["safety"]["code"] == code for status in self.statuses())
 
     def stored_bytes(self) -> int:
+        # A shard that moves to an emptier disk is stored twice for some seconds.
+        previous = None
+        while (current := self.live_bytes()) != previous and self.machines * self.disks > 1:
+            previous = current
+            time.sleep(SWEEP_SECONDS)
+        return current
+
+    def live_bytes(self) -> int:
         # The sizes of the files would include preallocated space.
         return sum(status["chunks"]["live_bytes"] for status in self.statuses())
 
