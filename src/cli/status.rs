@@ -22,6 +22,7 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
     let rows = [
         ("state", state),
         ("cluster", format!("{}, disk {}, version {}", status.cluster, status.node, status.version)),
+        ("dialect", if status.dialect == "minio" { "MinIO".to_owned() } else { String::new() }),
         ("up", format!("{} s", status.uptime_seconds)),
         ("data", data(&status)),
         ("free", free(&status)),

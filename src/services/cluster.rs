@@ -19,7 +19,7 @@ use super::metadata_access::MetadataAccess;
 
 #[derive(Clone)]
 pub struct ClusterService {
-    metadata: MetadataAccess,
+    pub(crate) metadata: MetadataAccess,
     membership: Membership,
 }
 

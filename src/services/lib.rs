@@ -8,6 +8,7 @@ pub mod access;
 pub mod accounts;
 pub mod buckets;
 pub mod cluster;
+pub mod dialect;
 pub mod drive;
 pub mod error;
 pub mod mail;
@@ -117,6 +118,8 @@ pub struct ServiceOptions {
     pub single_sign_on: SingleSignOnOptions,
     /// Shared by the nodes of a process.
     pub live_events: Arc<LiveEvents>,
+    /// Shared by the nodes of a process.
+    pub dialect: Arc<dialect::DialectState>,
     /// The length of a day for new lifecycle rules, in tests.
     pub lifecycle_day: Option<Duration>,
     /// Whether new buckets start with `IgnorePublicAcls`.
@@ -137,7 +140,7 @@ impl Services {
         let keys = KeyRing::new(metadata.clone(), Arc::new(SecretBox::new(master_key)), options.key_service);
         let backups = Backups::new(metadata.clone(), data.clone());
         let losses = Losses::new(metadata.clone(), data.clone());
-        let metadata = MetadataAccess::new(metadata);
+        let metadata = MetadataAccess::new(metadata).with_dialect(options.dialect);
         let encryption = EncryptionService::new(metadata.clone(), keys);
         let live_events = options.live_events;
         let read_events = ReadEventService::new(metadata.clone(), live_events.clone());

@@ -16,6 +16,7 @@ use onggi_cluster::id::{GroupId, OwnerKey, UserId};
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::{self, BucketNameRecord, BucketRecord};
 use onggi_cluster::metadata::command::Change;
+use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::field::Field;
 use onggi_cluster::metadata::limits::{check_change, check_text};
@@ -32,6 +33,7 @@ use onggi_types::format::Level;
 use crate::access::authorization::authorize;
 use crate::access::credential_check::CredentialCheck;
 use crate::access::principal::Principal;
+use crate::dialect::DialectState;
 use crate::error::{Error, Result};
 use crate::name::BucketName;
 use crate::objects::bucket_view;
@@ -54,6 +56,7 @@ pub(super) struct MetadataAccess {
     owner_key_cache: Arc<ShortCache<String, (UserId, OwnerKey)>>,
     /// A cache of each user's teams. It is kept here so that all `TeamService` values of a node share it.
     pub teams: Arc<ShortCache<UserId, Vec<UserId>>>,
+    pub dialect_state: Arc<DialectState>,
 }
 
 /// A consistent snapshot of a bucket that the principal may use, with the result of a query.
@@ -65,7 +68,15 @@ pub(super) struct InBucket<T> {
 
 impl MetadataAccess {
     pub fn new(client: MetadataClient) -> Self {
-        Self { client, owner_key_cache: Arc::default(), teams: Arc::default() }
+        Self { client, owner_key_cache: Arc::default(), teams: Arc::default(), dialect_state: Arc::default() }
+    }
+
+    pub fn with_dialect(self, dialect_state: Arc<DialectState>) -> Self {
+        Self { dialect_state, ..self }
+    }
+
+    pub fn dialect(&self) -> Dialect {
+        self.dialect_state.current()
     }
 
     /// Returns the format level that every node of the cluster can read.

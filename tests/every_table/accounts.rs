@@ -9,6 +9,7 @@ use onggi_cluster::metadata::account::iam::{IamChange, IamKind};
 use onggi_cluster::metadata::account::person::PersonChange;
 use onggi_cluster::metadata::account::team::{self, TeamChange};
 use onggi_cluster::metadata::account::{GrantKind, GrantRecord, PasswordHash, SetPassword};
+use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::mail::{MailChange, MailKind};
 use onggi_cluster::metadata::membership::disk_kind::{DiskKind, DiskKindRecord};
 use onggi_cluster::metadata::owner_change::OwnerChange;
@@ -71,6 +72,7 @@ pub async fn fill(home: &Store, other: &Store, webhook: SocketAddr) -> Owners {
     fill_mail(home, ben).await;
     fill_transfers(home, ann, ben).await;
     home.commit_system(SystemChange::SetTolerance { failures: 1 }).await;
+    home.commit_system(SystemChange::SetDialect { dialect: Dialect::Onggi, expected: Dialect::Onggi }).await;
     home.commit_system(SystemChange::ReportDiskKind(DiskKindRecord {
         node: NodeId(1),
         kind: DiskKind::Ssd,

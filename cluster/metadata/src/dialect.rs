@@ -1,6 +1,11 @@
 //! Whose behaviour the store has where MinIO and Amazon differ (docs/internals/minio-dialect.md).
 
+use crate::apply::{Decision, Draft};
+use crate::error::Result;
 use crate::field::{Field, Record};
+use crate::key::SystemSpace;
+use crate::outcome::Outcome;
+use crate::view::{MetadataView, record};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
 pub enum Dialect {
@@ -26,6 +31,13 @@ impl Dialect {
     /// The dialect of a store that has been MinIO's since it was created.
     pub const MINIO: Self = Self::Minio { has_literal_keys: false, has_earlier_rights: false };
 
+    /// The dialect of a store that ran with MinIO's command line below format level 4.
+    pub const UPGRADED: Self = Self::Minio { has_literal_keys: true, has_earlier_rights: true };
+
+    pub fn has_earlier_rights(self) -> bool {
+        matches!(self, Self::Minio { has_earlier_rights: true, .. })
+    }
+
     pub fn is_minio(self) -> bool {
         self != Self::Onggi
     }
@@ -38,4 +50,15 @@ impl Dialect {
     pub fn has_minio_rights(self) -> bool {
         matches!(self, Self::Minio { has_earlier_rights: false, .. })
     }
+}
+
+pub fn stored_dialect(view: &dyn MetadataView) -> Result<Dialect> {
+    Ok(record::<DialectRecord>(view, &SystemSpace.dialect())?.map(|record| record.dialect).unwrap_or_default())
+}
+
+pub(crate) fn set(draft: &mut Draft<'_>, dialect: Dialect, expected: Dialect) -> Decision<Outcome> {
+    if stored_dialect(draft.view())? == expected {
+        draft.put(SystemSpace.dialect(), &DialectRecord { dialect });
+    }
+    Ok(Outcome::Done)
 }

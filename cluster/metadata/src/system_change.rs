@@ -10,6 +10,7 @@ use crate::account::team::TeamChange;
 use crate::account::{AccessKeyRecord, SetPassword};
 use crate::backup::RestoreCluster;
 use crate::command::effects::Effects;
+use crate::dialect::Dialect;
 use crate::field::Field;
 use crate::id::{BucketId, ClusterId, GroupId, HostId, NodeId, OwnerKey, RequestId, TokenId, UserId, VolumeId};
 use crate::mail::MailChange;
@@ -279,6 +280,10 @@ pub enum SystemChange {
     #[tag(96, level = 3)]
     #[effects(regions = Local)]
     SetMasterKeys(MasterKeysRecord),
+    /// Does nothing unless the store's dialect is `expected`, so that a late command cannot undo a later one.
+    #[tag(240, level = 4 as DIALECT_LEVEL)]
+    #[effects(regions = Local)]
+    SetDialect { dialect: Dialect, expected: Dialect },
     /// A record without rates removes the limit.
     #[tag(110, level = 3)]
     #[effects(regions = Local)]

@@ -32,6 +32,10 @@ pub struct Setup {
     pub takeover: Option<Takeover>,
     /// Whether an identity provider or a directory is configured, whose users may get policies.
     pub has_provider: bool,
+    /// Whether MinIO's LDAP variables are switched on, even if they cannot be translated.
+    pub has_ldap: bool,
+    /// Whether the store was created with Onggi's own command line, and so keeps its dialect.
+    pub keeps_dialect: bool,
 }
 
 pub struct Webhook {
@@ -124,6 +128,9 @@ impl Setup {
     }
 
     pub async fn apply(&self, services: &Services, cluster_name: &str) -> Result<()> {
+        if !self.keeps_dialect {
+            services.cluster.start_as_minio().await.context("record the dialect")?;
+        }
         services.identity.initialize(cluster_name, &self.root).await.context("create user root")?;
         if !self.hosts.as_ref().is_some_and(Hosts::has_same_root) {
             self.set_root_key(services).await.context("apply MINIO_ROOT_USER and MINIO_ROOT_PASSWORD")?;

@@ -182,7 +182,10 @@ impl Start {
             data_dirs[0]
         );
         setup.has_provider = external::openid(&mut environment, &mut settings, &mut ignored)?;
-        setup.has_provider |= ldap::translate(&mut environment, &mut settings, &mut ignored)?;
+        ldap::translate(&mut environment, &mut settings, &mut ignored, &mut setup)?;
+        // A machine that is told to join a cluster takes the dialect that the cluster has.
+        let joins = variables.iter().any(|(name, value)| name == "ONGGI_CLUSTER_JOIN" && !value.is_empty());
+        setup.keeps_dialect = joins || !data_dirs.iter().all(|data_dir| data_dir.ends_with(OWN_FOLDER));
         external::web_origin(&mut environment, &mut settings, &mut ignored);
         external::audit(&mut environment, &mut settings, &mut ignored)?;
         let master_key = environment.master_key(&mut setup)?;

@@ -21,7 +21,7 @@ use crate::tree::twins::{OtherDriveId, SideEntry};
 use crate::tree::{comments, dav, query as tree};
 use crate::upload::query::ListUploads;
 use crate::{
-    backup, bucket, lifecycle, master_keys, membership, named_key, notification, object, rate_limit, region,
+    backup, bucket, dialect, lifecycle, master_keys, membership, named_key, notification, object, rate_limit, region,
     replication, spread, upload, usage, volume,
 };
 
@@ -135,6 +135,7 @@ fn measure_cluster(bed: &mut Bed) {
         volume::volume(view, VolumeId(1));
         volume::recorded_tolerance(view);
         master_keys::stored_record(view);
+        dialect::stored_dialect(view);
         named_key::named_key(view, "key");
         named_key::named_keys(view);
         notification::query::notification_targets(view);

@@ -8,6 +8,7 @@ use crate::account::person::PersonChange;
 use crate::account::team::{self, TeamChange, TeamName};
 use crate::backup::RestoreCluster;
 use crate::command::Split;
+use crate::dialect::Dialect;
 use crate::id::{EntryId, GroupId, HostId, NodeId, OwnerKey, TokenId, VolumeId};
 use crate::master_keys::MasterKeysRecord;
 use crate::membership::disk_kind::{DiskKind, DiskKindRecord};
@@ -157,6 +158,7 @@ fn iam(bed: &mut Bed) {
 }
 
 fn accounts(bed: &mut Bed) {
+    bed.flat(SystemChange::SetDialect { dialect: Dialect::Onggi, expected: Dialect::Onggi });
     let subject = RateSubject::User(ANN);
     bed.flat(SystemChange::SetRateLimit(RateLimitRecord {
         subject,

@@ -197,6 +197,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (SystemSpace.password(UserId(2)), Key::System(SystemKey::Password(UserId(2)))),
         (SystemSpace.factors(UserId(2)), Key::System(SystemKey::Factors(UserId(2)))),
         (SystemSpace.factor_demand(), Key::System(SystemKey::FactorDemand)),
+        (SystemSpace.dialect(), Key::System(SystemKey::Dialect)),
         (SystemSpace.contact(UserId(2)), Key::System(SystemKey::Contact(UserId(2)))),
         (SystemSpace.mail_link(UserId(2), 1), Key::System(SystemKey::MailLink { user: UserId(2), kind: 1 })),
         (SystemSpace.queued_mail(UserId(2), 1), Key::System(SystemKey::QueuedMail { user: UserId(2), kind: 1 })),

@@ -81,6 +81,9 @@ keys! {
         /// `FactorDemandRecord`
         0x81 factor_demand = FactorDemand;
             backup: Copied, regions: Decides, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;
+        /// `DialectRecord`
+        0x82 dialect = Dialect;
+            backup: Copied, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;
         /// `LevelsRecord`
         0x19 levels = Levels;
             backup: Omitted, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;

@@ -182,6 +182,8 @@ impl Environment {
             hosts: None,
             takeover: None,
             has_provider: false,
+            has_ldap: false,
+            keeps_dialect: false,
         })
     }
 

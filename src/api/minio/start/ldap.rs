@@ -5,6 +5,7 @@
 
 use anyhow::Result;
 
+use crate::setup::Setup;
 use crate::start::Settings;
 use crate::start::environment::Environment;
 use crate::start::external::in_memory_file;
@@ -15,14 +16,20 @@ fn variable(key: &str) -> String {
     format!("MINIO_IDENTITY_LDAP_{key}")
 }
 
-/// Translates the LDAP variables, and returns whether a directory is configured. If not, the other variables stay
-/// untranslated, and so cause warnings.
-pub fn translate(environment: &mut Environment, settings: &mut Settings, ignored: &mut Vec<String>) -> Result<bool> {
+/// Translates the LDAP variables. If no directory is configured, the other variables stay untranslated, and so cause
+/// warnings.
+pub fn translate(
+    environment: &mut Environment,
+    settings: &mut Settings,
+    ignored: &mut Vec<String>,
+    setup: &mut Setup,
+) -> Result<()> {
     let is_off = environment.switch(&variable("ENABLE"))? == Some(false);
-    let Some(addresses) = environment.take(ORIGIN) else { return Ok(false) };
+    let Some(addresses) = environment.take(ORIGIN) else { return Ok(()) };
     if is_off {
-        return Ok(false);
+        return Ok(());
     }
+    setup.has_ldap = true;
     let mut is_on = |key: &str| environment.switch(&variable(key)).map(|value| value == Some(true));
     let is_insecure = is_on("SERVER_INSECURE")?;
     let starts_tls = is_on("SERVER_STARTTLS")?;
@@ -38,7 +45,7 @@ pub fn translate(environment: &mut Environment, settings: &mut Settings, ignored
             "{ORIGIN} is ignored, and the directory's passwords are refused: it needs a base and a filter to search \
              for users, and servers that are not named by SRV records"
         ));
-        return Ok(false);
+        return Ok(());
     };
     let mut set = |setting: &str, value: &str| settings.set(ORIGIN, &format!("ldap.{setting}"), value);
     let scheme = if is_insecure || starts_tls { "ldap" } else { "ldaps" };
@@ -67,5 +74,6 @@ pub fn translate(environment: &mut Environment, settings: &mut Settings, ignored
          what `mc idp ldap policy attach` has set is not used. Signing in on the web page needs \
          ONGGI_LDAP_WEB_SIGN_IN=true (docs/ldap.md)"
     ));
-    Ok(true)
+    setup.has_provider = true;
+    Ok(())
 }

@@ -13,6 +13,10 @@ pub struct Status {
     pub version: String,
     /// The name of the cluster.
     pub cluster: String,
+    /// Whose behaviour the store has where MinIO and Amazon differ: `onggi`, which follows Amazon, or `minio`.
+    #[serde(default)]
+    #[schema(required)]
+    pub dialect: String,
     /// The ID of the disk that responds.
     pub node: u64,
     /// The time since the machine's process started.

@@ -182,6 +182,7 @@ impl StartingNode {
                 jobs.spawn("search indexer", search, |(search, services, disk), stop| search.run(services, disk, stop));
             }
             jobs.spawn("account mirror", mirror, MirrorSender::run);
+            jobs.spawn("dialect", services.cluster.clone(), |cluster, stop| cluster.follow_dialect(stop));
             jobs.spawn("folder transfers", services.transfers.clone(), |transfers, stop| transfers.run(stop));
             jobs.spawn("team departures", services.teams.clone(), |teams, stop| teams.finish_departures(stop));
             jobs.spawn("drive replication", drive_sync, DriveSyncJob::run);
@@ -207,7 +208,8 @@ impl LocalNode {
     pub async fn open(parts: &HostParts, disk: OpenDisk) -> Result<StartingNode> {
         let OpenDisk { data_dir, engine } = disk;
         let master_key = parts.master_key()?;
-        let service_options = options::services(&parts.config, parts.system.live_events())?;
+        let mut service_options = options::services(&parts.config, parts.system.live_events())?;
+        service_options.dialect = parts.system.dialect();
         let established = member::establish(&data_dir, &engine, master_key)?;
         let EstablishedIdentity { identity, .. } = &established;
         let identity = identity.clone();

@@ -38,6 +38,7 @@ pub async fn prepare(
     extension.iter().flat_map(|extension| extension.warnings()).for_each(|warning| tracing::warn!("{warning}"));
     loop {
         let prepared = async {
+            services.cluster.load_dialect().await.context("read the dialect")?;
             if let Some(extension) = extension {
                 extension.prepare(services, cluster_name).await?;
             }

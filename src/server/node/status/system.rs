@@ -19,6 +19,7 @@ use onggi_gateway::extension::Extension;
 use onggi_gateway::tls::Certificates;
 use onggi_observability::recent::Recent;
 use onggi_services::buckets::live_events::LiveEvents;
+use onggi_services::dialect::DialectState;
 use onggi_types::error::DiskFault;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -61,6 +62,7 @@ pub struct HostSystem {
     certificates: Arc<Certificates>,
     recent: Arc<Recent>,
     live_events: Arc<LiveEvents>,
+    dialect: Arc<DialectState>,
     damage: Arc<DamageLog>,
     extension: Option<Arc<dyn Extension>>,
 }
@@ -91,6 +93,7 @@ impl HostSystem {
             certificates,
             recent,
             live_events: Arc::default(),
+            dialect: Arc::default(),
             damage,
             extension,
         }
@@ -98,6 +101,10 @@ impl HostSystem {
 
     pub fn extension(&self) -> Option<&dyn Extension> {
         self.extension.as_deref()
+    }
+
+    pub fn dialect(&self) -> Arc<DialectState> {
+        self.dialect.clone()
     }
 
     pub fn live_events(&self) -> Arc<LiveEvents> {
@@ -296,6 +303,7 @@ impl System for HostSystem {
         let mut status = Status {
             version: env!("CARGO_PKG_VERSION").into(),
             cluster: self.cluster_name.get().cloned().unwrap_or_default(),
+            dialect: if self.dialect.current().is_minio() { "minio" } else { "onggi" }.to_owned(),
             node: self.node().0,
             uptime_seconds: self.started.elapsed().as_secs(),
             ready: problems.is_empty(),
