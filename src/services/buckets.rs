@@ -60,6 +60,7 @@ impl BucketService {
     }
 
     pub async fn create(&self, principal: &Principal, name: &BucketName, settings: NewBucket) -> Result<()> {
+        name.check_reserved(self.metadata.dialect())?;
         // A drive is created at its first use, and this request counts as one.
         if name.is_drive() && !drive::bucket_names(principal).contains(&name.to_string()) {
             return Err(Error::InvalidBucketName("the suffix --drive is reserved for the buckets of drives"));

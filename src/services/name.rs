@@ -3,8 +3,9 @@
 
 use std::fmt;
 
+use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::limits;
-use onggi_cluster::metadata::names::{DRIVE_SUFFIX, check_bucket_name};
+use onggi_cluster::metadata::names::{DRIVE_SUFFIX, check_bucket_not_reserved, check_bucket_syntax};
 
 use super::error::{Error, Result};
 
@@ -13,8 +14,13 @@ pub struct BucketName(String);
 
 impl BucketName {
     pub fn parse(name: &str) -> Result<Self> {
-        check_bucket_name(name).map_err(Error::InvalidBucketName)?;
+        check_bucket_syntax(name).map_err(Error::InvalidBucketName)?;
         Ok(Self(name.to_owned()))
+    }
+
+    /// Refuses a name that Amazon reserves, except in MinIO's dialect.
+    pub fn check_reserved(&self, dialect: Dialect) -> Result<()> {
+        if dialect.is_minio() { Ok(()) } else { check_bucket_not_reserved(&self.0).map_err(Error::InvalidBucketName) }
     }
 
     /// Returns whether this is the bucket of a drive, which can only be created together with the drive.
@@ -75,6 +81,13 @@ pub struct ObjectTarget {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_minios_dialect_has_the_names_that_amazon_reserves() {
+        let name = BucketName::parse("xn--abc").unwrap();
+        assert!(name.check_reserved(Dialect::MINIO).is_ok());
+        assert!(name.check_reserved(Dialect::Onggi).is_err());
+    }
 
     #[test]
     fn keys_are_counted_in_bytes() {

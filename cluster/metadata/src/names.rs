@@ -49,6 +49,12 @@ pub fn check_team_name(name: &str) -> Result<(), InvalidName> {
 
 /// Returns what is wrong with a bucket name.
 pub fn check_bucket_name(name: &str) -> Result<(), &'static str> {
+    check_bucket_syntax(name)?;
+    check_bucket_not_reserved(name)
+}
+
+/// Like `check_bucket_name`, but accepts the names that Amazon reserves, as MinIO does.
+pub fn check_bucket_syntax(name: &str) -> Result<(), &'static str> {
     let bytes = name.as_bytes();
     let is_letter_or_digit = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     if !BUCKET_NAME_BYTES.contains(&bytes.len()) {
@@ -66,6 +72,11 @@ pub fn check_bucket_name(name: &str) -> Result<(), &'static str> {
     if name.parse::<Ipv4Addr>().is_ok() {
         return Err("it looks like an IP address");
     }
+    Ok(())
+}
+
+/// Refuses the prefixes and suffixes that Amazon reserves.
+pub fn check_bucket_not_reserved(name: &str) -> Result<(), &'static str> {
     let reserved = RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         || RESERVED_SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
     if reserved {

@@ -17,6 +17,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use http_body_util::BodyExt;
 use onggi_admission::ticket::{self, Sender};
 use onggi_cluster::metadata::bucket::{BucketRecord, Ownership};
+use onggi_cluster::metadata::dialect::Dialect;
 use onggi_formats::http::host_of;
 use onggi_observability::access;
 use onggi_services::access::authorization::{Admission, RequestSender};
@@ -37,7 +38,7 @@ use crate::request::Request;
 use crate::request_body::{Incoming, RequestBody};
 use crate::router::target::virtual_host_bucket;
 use crate::router::{self, Operation, Query, Route, Target};
-use crate::{authorize, condition_keys, owner, request_fields};
+use crate::{authorize, condition_keys, dialect, owner, request_fields};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 const HOST_ID_HEADER: HeaderName = HeaderName::from_static("x-amz-id-2");
@@ -159,6 +160,12 @@ impl S3Api {
             return add_common_headers(Box::pin(self.iam.answer(request, &info)).await, &info.id);
         }
         let routed = router::route(request.method(), request.uri(), request.headers(), &self.options.domains);
+        let routed = routed.and_then(|route| {
+            if let Target::Bucket { bucket } | Target::Object { bucket, .. } = &route.target {
+                bucket.check_reserved(self.services.dialect())?;
+            }
+            Ok(route)
+        });
         let reply = match routed {
             Ok(route) => {
                 let operation = route.operation;
@@ -326,6 +333,9 @@ impl S3Api {
             _ => self.run(request, route, info).await,
         };
         let outcome = outcome.map_err(|error| if is_s3_control { error.for_s3_control() } else { error });
+        let outcome = outcome.map_err(|error| {
+            if is_head && self.services.dialect().is_minio() { dialect::with_error_headers(error) } else { error }
+        });
         let mut reply = outcome.unwrap_or_else(|error| error_reply(error, &path, &info.id, is_head));
         reply.headers_mut().extend(cors);
         reply
@@ -360,7 +370,11 @@ impl S3Api {
     async fn run_admitted(&self, operation: Operation, request: Request) -> Result<Reply> {
         let key = request.target.object().map_or("", |(_, key)| key);
         let hides_missing_keys = authorize::hides_missing(request.restricted.as_ref(), key);
-        let reply = operation.run(&self.services, request).await;
+        let reply = if request.dialect.is_minio() {
+            Box::pin(dialect::run(&self.services, operation, request)).await
+        } else {
+            operation.run(&self.services, request).await
+        };
         reply.map_err(|error| if hides_missing_keys { authorize::mask_missing_key(error) } else { error })
     }
 
@@ -384,6 +398,10 @@ impl S3Api {
         info: &RequestInfo,
     ) -> Result<Request> {
         remove_unset(&mut headers);
+        let dialect = self.dialect_of(&route);
+        if dialect.is_minio() {
+            dialect::keys::check_exact(dialect, &route)?;
+        }
         let now = self.services.accounts.latest_time();
         let sender = condition_keys::sender(Some(user), info.origin(), None, &headers, now);
         let (mut head, ()) = http::Request::new(()).into_parts();
@@ -393,7 +411,7 @@ impl S3Api {
 
     /// Authenticates the request and determines the owner in whose name it runs. The body has not been read at this
     /// point.
-    async fn admit(&self, request: http::Request<Incoming>, route: Route, info: &RequestInfo) -> Result<Request> {
+    async fn admit(&self, request: http::Request<Incoming>, mut route: Route, info: &RequestInfo) -> Result<Request> {
         let (mut head, incoming) = request.into_parts();
         let latest = self.services.accounts.latest_time();
         let signed = SignedRequest {
@@ -424,8 +442,18 @@ impl S3Api {
         if is_presigned {
             hoisted::add_to(&mut head.headers, &route.query, route.operation)?;
         }
+        let dialect = self.dialect_of(&route);
+        if dialect.is_minio() {
+            dialect::headers::remove_ignored(route.operation, &mut head.headers);
+            route.query.remove_if_empty("versionId");
+            Box::pin(dialect::keys::resolve_route(&self.services, dialect, &mut route)).await?;
+        }
         let sender = condition_keys::sender(principal, info.origin(), signature, &head.headers, latest);
         self.admit_as(sender, head, RequestBody::new(incoming, body), route, info).await
+    }
+
+    fn dialect_of(&self, route: &Route) -> Dialect {
+        dialect::for_bucket(&self.services, route.target.bucket().ok())
     }
 
     async fn admit_as(
@@ -443,10 +471,16 @@ impl S3Api {
         let Admission { principal, restricted, .. } =
             authorize_and_count(&self.services, sender, &route, &headers, &info.id).await?;
         require_text(&headers)?;
-        request_fields::check_headers(route.operation, &headers)?;
+        let dialect = self.dialect_of(&route);
+        if dialect.is_minio() {
+            dialect::headers::check(route.operation, &headers)?;
+        } else {
+            request_fields::check_headers(route.operation, &headers)?;
+        }
         owner::check_expected(&headers, "x-amz-expected-bucket-owner", &principal)?;
         Ok(Request {
             options: self.options.clone(),
+            dialect,
             principal,
             restricted,
             origin,

@@ -31,8 +31,9 @@ use onggi_services::{BucketName, Error, Principal, Services};
 
 use crate::api::S3Options;
 use crate::condition_keys;
+use crate::dialect::headers::FORCE_CREATE;
 use crate::error::{ErrorCode, Result, S3Error};
-use crate::object::tagging::check_bucket_tags;
+use crate::object::tagging::check_bucket_tags_in;
 use crate::reply::{self, Reply};
 use crate::request::Request;
 use crate::request_body::DocumentChecksum;
@@ -149,6 +150,7 @@ const LENIENT_REGION: &str = "us-east-1";
 
 pub async fn create_bucket(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
+    let may_exist = !request.dialect.is_minio() || request.header(FORCE_CREATE) == Some("true");
     let object_lock = object_lock::is_enabled(&request.headers)?;
     let default = if bucket.is_drive() { Ownership::Unset } else { request.options.ownership };
     let requested_ownership = access::ownership_from_header(&request.headers)?;
@@ -157,13 +159,14 @@ pub async fn create_bucket(services: &Services, request: Request) -> Result<Repl
     let (requested_acl, acl) = acl::for_new_bucket(services, &request.headers, &access).await?;
     let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let new = NewBucket { object_lock, ownership, acl, ..parse_create_bucket(&document)? };
-    check_bucket_tags(&new.tags)?;
+    check_bucket_tags_in(request.dialect, &new.tags)?;
     if let Some(restricted) = &request.restricted {
         authorize_creation(restricted, &new, requested_acl.as_ref(), requested_ownership)?;
     }
     match services.buckets.create(&request.principal, &bucket, new.clone()).await {
         Err(Error::Refused(Refusal::BucketOwnedByYou))
-            if may_be_created_again(services, &request.options, &request.principal, &bucket, &new).await? => {}
+            if may_exist
+                && may_be_created_again(services, &request.options, &request.principal, &bucket, &new).await? => {}
         created => {
             created?;
             services.live_events.bucket_changed(BUCKET_CREATED, &request.principal, bucket.as_str());

@@ -224,6 +224,8 @@ error_codes! {
     NotImplemented NOT_IMPLEMENTED "A header or operation you provided implies functionality that is not implemented.";
     RequestHeaderSectionTooLarge BAD_REQUEST "Your request header section exceeds the maximum allowed size.";
     TooManyBuckets BAD_REQUEST "You have attempted to create more buckets than allowed.";
+    XMinioInvalidObjectName BAD_REQUEST "Object name contains unsupported characters.";
+    XMinioInvalidResourceName BAD_REQUEST "A key must not have `.` or `..` between its slashes.";
 
     // Request bodies.
     BadDigest BAD_REQUEST "The Content-MD5 or checksum value that you specified did not match what the server received.";
@@ -244,6 +246,7 @@ error_codes! {
     RequestIsNotMultiPartContent BAD_REQUEST "Bucket POST must be of the enclosure-type multipart/form-data.";
     RequestTimeout BAD_REQUEST "Your socket connection to the server was not read from or written to within the timeout period.";
     UnexpectedContent BAD_REQUEST "This request does not support content";
+    XAmzContentChecksumMismatch BAD_REQUEST "The provided 'x-amz-checksum' header does not match what was computed.";
     XAmzContentSHA256Mismatch BAD_REQUEST "The provided 'x-amz-content-sha256' header does not match what was computed.";
 
     // POST forms.

@@ -13,6 +13,7 @@ pub mod bucket;
 pub mod checksum;
 pub mod condition_keys;
 pub mod conditional;
+pub mod dialect;
 pub mod error;
 pub mod event_message;
 pub mod headers;

@@ -4,8 +4,9 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName};
-use onggi_cluster::metadata::object::Pairs;
+use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::object::command::VersionSelector;
+use onggi_cluster::metadata::object::{ObjectHeaders, Pairs};
 use onggi_services::access::authorization::{RequestSender, RestrictedCaller};
 use onggi_services::access::policy::{Facts, RequestOrigin};
 use onggi_services::objects::multipart::UploadTarget;
@@ -18,9 +19,12 @@ use crate::object::multipart::parse_part_number;
 use crate::object::tagging;
 use crate::request_body::RequestBody;
 use crate::router::{Query, Target};
+use crate::{dialect, headers};
 
 pub struct Request {
     pub options: Arc<S3Options>,
+    /// The store's dialect, or Onggi's own for the bucket of a drive.
+    pub dialect: Dialect,
     /// The user in whose name the operation runs: the caller, or the owner of the bucket if its policy admits the
     /// caller.
     pub principal: Principal,
@@ -93,7 +97,16 @@ impl Request {
 
     /// Parses `x-amz-tagging`.
     pub fn tags(&self) -> Result<Pairs> {
-        self.header("x-amz-tagging").map_or(Ok(Pairs::new()), tagging::parse_header)
+        self.header("x-amz-tagging").map_or(Ok(Pairs::new()), |header| tagging::parse_header(header, self.dialect))
+    }
+
+    /// Returns the headers that are stored with a new object.
+    pub fn object_headers(&self) -> Result<ObjectHeaders> {
+        if self.dialect.is_minio() {
+            dialect::headers::from_request(&self.headers)
+        } else {
+            headers::object_headers(&self.headers)
+        }
     }
 
     /// Parses a header with a number.

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use Treatment::{Ignored, Invalid, Only, Refused, Supported};
-use http::HeaderMap;
+use http::{HeaderName, HeaderValue};
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::router::Operation::{
@@ -267,7 +267,10 @@ pub type Document = &'static [DocumentElement];
 pub const TAG: DocumentElement = ("Tag", "Key Value", "");
 
 /// Checks the headers of any request, after its authentication.
-pub fn check_headers(operation: Operation, headers: &HeaderMap) -> Result<()> {
+pub fn check_headers<'a>(
+    operation: Operation,
+    headers: impl IntoIterator<Item = (&'a HeaderName, &'a HeaderValue)>,
+) -> Result<()> {
     for (name, value) in headers {
         let name = name.as_str();
         let is_refused = match treatment(operation, name) {

@@ -4,8 +4,8 @@
 use onggi_cluster::id::VersionId;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::query::{ListObjects, ListVersions, ObjectPage, VersionPage, VersionsAfter};
-use onggi_cluster::metadata::upload;
 use onggi_cluster::metadata::upload::query::{ListUploads, UploadPage};
+use onggi_cluster::metadata::{bucket, upload};
 
 use super::bucket_view;
 use crate::access::principal::Principal;
@@ -64,6 +64,33 @@ impl ListingService {
             })
             .await?;
         Ok(in_bucket.found)
+    }
+
+    /// Returns whether exactly this key has a version or an upload. It authorizes nobody, because the answer decides
+    /// which key a request is authorized for.
+    pub async fn has_key(&self, bucket: &BucketName, key: &str) -> Result<bool> {
+        let name = bucket.as_str().to_owned();
+        let owner = self
+            .metadata
+            .read_system(move |view| {
+                let record = bucket::query::bucket_name(view, &name)?;
+                record.map(|record| bucket::query::key_of_name(view, record.owner, &name)).transpose()
+            })
+            .await?;
+        let Some(owner) = owner else { return Ok(false) };
+        let name = bucket.as_str().to_owned();
+        let list = ListUploads { prefix: key.to_owned(), delimiter: None, after: None, limit: 1 };
+        self.metadata
+            .read_owner(owner, move |view| {
+                let Some(bucket) = bucket::query::bucket(view, owner, &name)? else { return Ok(false) };
+                if bucket_view::version(view, owner, &bucket, &list.prefix, VersionSelector::Latest)?.is_some() {
+                    return Ok(true);
+                }
+                // The key itself sorts before all longer keys with this prefix.
+                let page = upload::query::list_uploads(view, owner, bucket.id, &list)?;
+                Ok(page.uploads.first().is_some_and(|upload| upload.key == list.prefix))
+            })
+            .await
     }
 
     /// Lists multipart uploads in progress, by key and then by age.

@@ -123,6 +123,11 @@ impl PostForm {
         self.fields.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
+    /// Returns the form without the fields whose names match.
+    pub fn without(&self, is_left_out: impl Fn(&str) -> bool) -> Self {
+        Self { fields: self.fields.iter().filter(|(name, _)| !is_left_out(name)).cloned().collect() }
+    }
+
     /// Returns whether the form contains any authentication field. If it does, authentication must succeed.
     pub fn claims_identity(&self) -> bool {
         self.iter().any(|(name, _)| AUTH_FIELDS.contains(&name))

@@ -28,14 +28,13 @@ use crate::checksum::type_name;
 use crate::conditional::{self, ReadConditions};
 use crate::error::{Result, S3Error};
 use crate::object::new_object::NewObject;
-use crate::object::tagging;
 use crate::range::copy_source_range;
 use crate::reply::{self, Reply, write_new_version};
 use crate::request::Request;
 use crate::router::query::{Query, decode_form};
 use crate::router::target::check_key;
 use crate::xml::write_checksum;
-use crate::{authorize, headers, object_lock, owner};
+use crate::{authorize, dialect, headers, object_lock, owner};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct CopySource {
@@ -68,8 +67,11 @@ impl CopySource {
         Ok(Self { bucket, key: key.to_owned(), version })
     }
 
-    fn from_request(request: &Request) -> Result<Self> {
-        Self::parse(request.header("x-amz-copy-source").unwrap_or(""))
+    async fn from_request(services: &Services, request: &Request) -> Result<Self> {
+        let Self { bucket, key, version } = Self::parse(request.header("x-amz-copy-source").unwrap_or(""))?;
+        bucket.check_reserved(services.dialect())?;
+        let key = dialect::keys::resolve(services, &bucket, key).await?;
+        Ok(Self { bucket, key, version })
     }
 
     /// Returns the condition key `s3:x-amz-copy-source` in normalized form, however the client encoded the source.
@@ -139,7 +141,7 @@ pub async fn copy_object(services: &Services, mut request: Request) -> Result<Re
 async fn copy(services: &Services, request: &mut Request) -> Result<Reply> {
     let target = request.object()?;
     let mut options = options(request)?;
-    let copy_source = CopySource::from_request(request)?;
+    let copy_source = CopySource::from_request(services, request).await?;
     // A client that specifies a storage class wants the object to be rewritten, even if the class stays the same.
     let has_changes = options.headers.is_some()
         || options.redirect.is_some()
@@ -210,13 +212,9 @@ fn options(request: &Request) -> Result<CopyOptions> {
     let replaces_headers = replaces("x-amz-metadata-directive")?;
     let replaces_tags = replaces("x-amz-tagging-directive")?;
     Ok(CopyOptions {
-        headers: if replaces_headers { Some(headers::object_headers(&request.headers)?) } else { None },
+        headers: if replaces_headers { Some(request.object_headers()?) } else { None },
         redirect: headers::redirect_location(&request.headers)?,
-        tags: if replaces_tags {
-            Some(tagging::parse_header(request.header("x-amz-tagging").unwrap_or(""))?)
-        } else {
-            None
-        },
+        tags: if replaces_tags { Some(request.tags()?) } else { None },
         condition: conditional::write_condition(&request.headers)?,
         checksum: requested_algorithm(&request.headers)?,
         lock: object_lock::from_headers(&request.headers)?,
@@ -303,7 +301,7 @@ async fn copy_part(services: &Services, request: &mut Request) -> Result<Reply> 
     let target = request.upload()?;
     let number = request.required_part_number()?;
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
-    let copy_source = CopySource::from_request(request)?;
+    let copy_source = CopySource::from_request(services, request).await?;
     let actor = (&mut request.principal, request.restricted.as_ref());
     authorize::authorize_copied_part(services, actor, &copy_source.facts())?;
     encryption::require_same_as_upload(services, request).await?;

@@ -9,7 +9,6 @@ use onggi_services::objects::Deletion;
 use onggi_services::{BucketName, Error, ObjectKey, Principal, Services};
 
 use crate::api::note_object;
-use crate::authorize;
 use crate::bucket::{is_forced, logging, versioning};
 use crate::conditional::{self, if_match};
 use crate::error::{Result, S3Error};
@@ -21,6 +20,7 @@ use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
 use crate::service_error::{DELETE_MARKER, OperationError, VERSION_ID};
 use crate::xml::reader::{malformed, parse};
+use crate::{authorize, dialect};
 
 /// The elements of the DeleteObjects document. `LastModifiedTime` and `Size` are accepted here, and refused separately
 /// for each key that has them.
@@ -151,18 +151,26 @@ pub async fn delete_objects(services: &Services, mut request: Request) -> Result
     // The document is read only after the access to the bucket has been checked.
     services.buckets.get(&request.principal, &bucket).await?;
     let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
-    let delete = parse_request(&document)?;
+    let mut delete = parse_request(&document)?;
+    let mut refused = Vec::new();
+    if request.dialect.is_minio() {
+        for entry in std::mem::take(&mut delete.objects) {
+            let version_id = entry.version_id.clone().filter(|id| !id.is_empty());
+            match dialect::keys::resolve(services, &bucket, entry.key.clone()).await {
+                Ok(key) => delete.objects.push(DeleteEntry { key, version_id, ..entry }),
+                Err(error) => refused.push((entry, error)),
+            }
+        }
+    }
     let bypass = bypasses_governance(&request.headers)?;
     let actor = (&mut request.principal, request.restricted.as_ref());
     let outcomes = delete_entries(services, actor, &bucket, &delete.objects, bypass).await?;
     let replies: Vec<_> = outcomes
         .into_iter()
+        .map(|outcome| outcome.map_err(S3Error::from))
         .zip(&delete.objects)
-        .map(|(outcome, entry)| DeleteReply {
-            key: &entry.key,
-            version_id: entry.version_id.as_deref(),
-            outcome: outcome.map_err(S3Error::from),
-        })
+        .chain(refused.iter().map(|(entry, error)| (Err(error.clone()), entry)))
+        .map(|(outcome, entry)| DeleteReply { key: &entry.key, version_id: entry.version_id.as_deref(), outcome })
         .collect();
     Ok(reply::xml(to_xml(&replies, delete.quiet)))
 }

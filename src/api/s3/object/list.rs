@@ -3,10 +3,11 @@
 use onggi_cluster::metadata::object::query::{After, ObjectPage};
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, ChecksumType, ETag, StorageClass, VersionKind};
 use onggi_formats::http::etag;
-use onggi_formats::http::timestamp::iso_8601;
 use onggi_formats::http::xml_writer::XmlWriter;
-use onggi_services::{BucketName, Services};
+use onggi_services::Services;
 
+use crate::dialect;
+use crate::dialect::listing::Details;
 use crate::error::Result;
 use crate::headers::storage_class_name;
 use crate::listing::{self, Listing};
@@ -24,6 +25,8 @@ pub struct ObjectEntry<'a> {
     pub checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
     pub storage_class: StorageClass,
     pub owner: Option<&'a Owner>,
+    /// Set in MinIO's dialect.
+    pub details: Option<Details<'a>>,
 }
 
 /// The fields that the responses of ListObjects and ListObjectsV2 have in common.
@@ -75,14 +78,19 @@ impl ObjectListing<'_> {
         for object in &self.objects {
             xml.nest("Contents", |xml| {
                 xml.text("Key", &self.encoding.encode(object.key));
-                xml.text("LastModified", &iso_8601(object.modified_ms));
+                xml.text("LastModified", &dialect::listing::modified(object.modified_ms, object.details));
                 xml.text("ETag", &etag::quoted(object.etag));
-                write_checksum_kind(xml, object.checksum);
+                if object.details.is_none() {
+                    write_checksum_kind(xml, object.checksum);
+                }
                 xml.number("Size", object.bytes);
                 if let Some(owner) = object.owner {
                     owner.write(xml, "Owner");
                 }
                 xml.text("StorageClass", storage_class_name(object.storage_class));
+                if let Some(details) = object.details {
+                    details.write(xml);
+                }
             });
         }
         self.encoding.write_common_prefixes(xml, self.common_prefixes);
@@ -92,7 +100,7 @@ impl ObjectListing<'_> {
 pub async fn list_objects(services: &Services, request: Request) -> Result<Reply> {
     let (listing, page) = read_page(services, &request).await?;
     let owner = owner::from_principal(&request.principal);
-    let document = document(request.bucket()?, &listing, &page, Some(&owner));
+    let document = document(&request, &listing, &page, Some(&owner))?;
     Ok(reply::xml(document.to_v1(request.query.get("marker").unwrap_or(""), page.next.as_deref())))
 }
 
@@ -106,26 +114,26 @@ pub async fn read_page(services: &Services, request: &Request) -> Result<(Listin
 }
 
 /// Builds the part of the response that ListObjects and ListObjectsV2 have in common.
-pub(crate) fn document<'a>(
-    bucket: &'a BucketName,
+fn document<'a>(
+    request: &'a Request,
     listing: &'a Listing,
     page: &'a ObjectPage,
     owner: Option<&'a Owner>,
-) -> ObjectListing<'a> {
-    ObjectListing {
-        bucket: bucket.as_str(),
+) -> Result<ObjectListing<'a>> {
+    Ok(ObjectListing {
+        bucket: request.bucket()?.as_str(),
         prefix: &listing.prefix,
         delimiter: listing.delimiter.as_deref(),
         encoding: listing.encoding,
         max_keys: listing.limit,
         is_truncated: page.next.is_some(),
-        objects: entries(page, owner),
+        objects: entries(page, owner, request.dialect.is_minio().then(Details::default)),
         common_prefixes: &page.common_prefixes,
-    }
+    })
 }
 
 /// Returns the objects of a page. Keys whose latest version is a delete marker are omitted.
-fn entries<'a>(page: &'a ObjectPage, owner: Option<&'a Owner>) -> Vec<ObjectEntry<'a>> {
+fn entries<'a>(page: &'a ObjectPage, owner: Option<&'a Owner>, details: Option<Details<'a>>) -> Vec<ObjectEntry<'a>> {
     let objects = page.objects.iter().filter_map(|(key, version)| match &version.kind {
         VersionKind::Object(object) => Some((key, version, object)),
         VersionKind::DeleteMarker => None,
@@ -139,6 +147,7 @@ fn entries<'a>(page: &'a ObjectPage, owner: Option<&'a Owner>) -> Vec<ObjectEntr
             bytes: object.bytes,
             checksum: object.checksum.as_ref().map(|checksum| (checksum.algorithm, checksum.kind)),
             owner,
+            details,
         })
         .collect()
 }
@@ -153,10 +162,21 @@ pub async fn list_objects_v2(services: &Services, request: Request) -> Result<Re
         (None, None) => None,
     };
     let bucket = request.bucket()?;
-    let page = services.listing.objects(&request.principal, bucket, listing.objects(after)).await?;
+    let mut page = services.listing.objects(&request.principal, bucket, listing.objects(after)).await?;
+    let wants_metadata = dialect::listing::wants_metadata(&request);
+    if wants_metadata {
+        dialect::listing::bound_objects(&mut page);
+    }
 
     let owner = (request.query.get("fetch-owner") == Some("true")).then(|| owner::from_principal(&request.principal));
-    let document = document(bucket, &listing, &page, owner.as_ref());
+    let mut document = document(&request, &listing, &page, owner.as_ref())?;
+    if wants_metadata {
+        let objects: Vec<_> =
+            page.objects.iter().filter(|(_, record)| record.kind != VersionKind::DeleteMarker).collect();
+        for (entry, (key, record)) in document.objects.iter_mut().zip(objects) {
+            entry.details = Some(dialect::listing::details(&request, key, record, true).await?);
+        }
+    }
     let next_token = page.next.as_deref().map(listing::token);
     Ok(reply::xml(document.to_v2(start_after, token, next_token.as_deref())))
 }
@@ -189,6 +209,7 @@ mod tests {
                 storage_class: StorageClass::Standard,
                 checksum: Some((ChecksumAlgorithm::Crc64Nvme, ChecksumType::FullObject)),
                 owner,
+                details: None,
             }],
             common_prefixes: &prefixes,
         };

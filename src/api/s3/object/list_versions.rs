@@ -4,11 +4,12 @@ use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::query::{ListVersions, ListedVersion, VersionPage};
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, ChecksumType, ETag, StorageClass, VersionKind};
 use onggi_formats::http::etag;
-use onggi_formats::http::timestamp::iso_8601;
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
 
 use crate::bucket::versioning;
+use crate::dialect;
+use crate::dialect::listing::Details;
 use crate::error::{Result, S3Error};
 use crate::headers::storage_class_name;
 use crate::listing::{Listing, MarkedPage};
@@ -26,6 +27,8 @@ pub struct VersionEntry<'a> {
     pub modified_ms: u64,
     /// `None` for a delete marker.
     pub object: Option<VersionObject<'a>>,
+    /// Set in MinIO's dialect.
+    pub details: Option<Details<'a>>,
 }
 
 pub struct VersionObject<'a> {
@@ -57,15 +60,20 @@ fn write_version(xml: &mut XmlWriter, page: &MarkedPage<'_>, version: &VersionEn
         xml.text("Key", &page.listing.encoding.encode(version.key));
         xml.text("VersionId", &version.version_id);
         xml.number("IsLatest", version.is_latest);
-        xml.text("LastModified", &iso_8601(version.modified_ms));
+        xml.text("LastModified", &dialect::listing::modified(version.modified_ms, version.details));
         if let Some(object) = &version.object {
             xml.text("ETag", &etag::quoted(object.etag));
-            write_checksum_kind(xml, object.checksum);
+            if version.details.is_none() {
+                write_checksum_kind(xml, object.checksum);
+            }
             xml.number("Size", object.bytes);
         }
         page.owner.write(xml, "Owner");
         if let Some(object) = &version.object {
             xml.text("StorageClass", storage_class_name(object.storage_class));
+        }
+        if let Some(details) = version.details {
+            details.write(xml);
         }
     });
 }
@@ -91,7 +99,20 @@ fn markers(request: &Request) -> (&str, &str) {
 }
 
 pub async fn list_object_versions(services: &Services, request: Request) -> Result<Reply> {
-    let (listing, page) = read_page(services, &request).await?;
+    let (listing, mut page) = read_page(services, &request).await?;
+    let wants_metadata = dialect::listing::wants_metadata(&request);
+    if wants_metadata {
+        dialect::listing::bound_versions(&mut page);
+    }
+    let mut entries = Vec::with_capacity(page.versions.len());
+    for version in &page.versions {
+        let details = if wants_metadata {
+            Some(dialect::listing::details(&request, &version.key, &version.record, version.is_latest).await?)
+        } else {
+            request.dialect.is_minio().then(Details::default)
+        };
+        entries.push(entry(version, details));
+    }
     let (key_marker, version_marker) = markers(&request);
     let bucket = request.bucket()?;
     let marked = MarkedPage {
@@ -103,7 +124,7 @@ pub async fn list_object_versions(services: &Services, request: Request) -> Resu
         owner: &owner::from_principal(&request.principal),
         common_prefixes: &page.common_prefixes,
     };
-    Ok(reply::xml(to_xml(&marked, &page.versions.iter().map(entry).collect::<Vec<_>>())))
+    Ok(reply::xml(to_xml(&marked, &entries)))
 }
 
 fn parse_markers(key_marker: &str, version_marker: &str) -> Result<Option<(String, VersionSelector)>> {
@@ -118,7 +139,7 @@ fn parse_markers(key_marker: &str, version_marker: &str) -> Result<Option<(Strin
     }
 }
 
-fn entry(version: &ListedVersion) -> VersionEntry<'_> {
+fn entry<'a>(version: &'a ListedVersion, details: Option<Details<'a>>) -> VersionEntry<'a> {
     let record = &version.record;
     let object = match &record.kind {
         VersionKind::DeleteMarker => None,
@@ -135,6 +156,7 @@ fn entry(version: &ListedVersion) -> VersionEntry<'_> {
         is_latest: version.is_latest,
         modified_ms: record.modified_ms,
         object,
+        details,
     }
 }
 
@@ -157,6 +179,7 @@ mod tests {
             is_latest,
             modified_ms: 0,
             object,
+            details: None,
         };
         let page = MarkedPage {
             bucket: "photos",

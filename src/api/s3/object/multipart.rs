@@ -187,7 +187,7 @@ pub async fn create_multipart_upload(services: &Services, mut request: Request) 
 pub async fn begin_upload(services: &Services, request: &mut Request) -> Result<CreatedUpload, OperationError> {
     let target = request.object()?;
     let mut options = CreateOptions {
-        headers: headers::object_headers(&request.headers)?,
+        headers: request.object_headers()?,
         tags: request.tags()?,
         checksum: upload_checksum(&request.headers)?,
         lock: object_lock::from_headers(&request.headers)?,

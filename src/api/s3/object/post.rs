@@ -8,6 +8,7 @@ use http::header::LOCATION;
 use http::{HeaderMap, StatusCode};
 use http_body_util::BodyDataStream;
 use onggi_admission::ticket;
+use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::notification::EventKind;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::ObjectWritten;
@@ -29,12 +30,12 @@ use crate::headers::{object_headers, storage_class};
 use crate::object::copy::form_uploaded;
 use crate::object::new_object::NewObject;
 use crate::object::origin;
-use crate::object::tagging::check_object_tags;
+use crate::object::tagging::check_object_tags_in;
 use crate::reply::{self, Reply};
 use crate::request_body::{Incoming, UPLOAD_BYTES_MAX, checksum_claim};
 use crate::router::{Operation, Query, Route, Target};
 use crate::xml::KeyEncoding;
-use crate::{condition_keys, conditional, object_lock, request_fields};
+use crate::{condition_keys, conditional, dialect, object_lock, request_fields};
 
 pub struct FormRequest<'a> {
     pub bucket: &'a BucketName,
@@ -78,12 +79,21 @@ pub async fn post_object(
         };
     let sender = condition_keys::sender(principal, request.origin, signature, request.headers, now);
 
-    let headers = form.to_headers()?;
-    request_fields::check_headers(Operation::PutObject, &headers)?;
-    let target = ObjectTarget { bucket: request.bucket.clone(), key: ObjectKey::parse(form.key()?)? };
+    let dialect = dialect::for_bucket(services, Some(request.bucket));
+    let (headers, stored_headers) = if dialect.is_minio() {
+        dialect::headers::from_form(&form)?
+    } else {
+        let headers = form.to_headers()?;
+        request_fields::check_headers(Operation::PutObject, &headers)?;
+        let stored_headers = object_headers(&headers)?;
+        (headers, stored_headers)
+    };
+    let key = form.key()?.to_owned();
+    let key = dialect::keys::resolve(services, request.bucket, key).await?;
+    let target = ObjectTarget { bucket: request.bucket.clone(), key: ObjectKey::parse(key)? };
     let mut options = PutOptions {
-        headers: object_headers(&headers)?,
-        tags: tags(&form)?,
+        headers: stored_headers,
+        tags: tags(&form, dialect)?,
         lock: object_lock::from_headers(&headers)?,
         condition: conditional::write_condition(&headers)?,
         acl: None,
@@ -110,9 +120,9 @@ pub async fn post_object(
 }
 
 /// Parses the tags of a form, which are an XML document.
-fn tags(form: &PostForm) -> Result<Pairs> {
+fn tags(form: &PostForm, dialect: Dialect) -> Result<Pairs> {
     let tags = form.get("tagging").map_or(Ok(Pairs::new()), |document| parse_tagging(document.as_bytes()))?;
-    check_object_tags(&tags)?;
+    check_object_tags_in(dialect, &tags)?;
     Ok(tags)
 }
 

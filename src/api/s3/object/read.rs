@@ -22,7 +22,7 @@ use crate::error::{ErrorCode, Result, S3Error};
 use crate::range;
 use crate::reply::{self, Reply, ReplyBody, write_checksum, write_version};
 use crate::request::Request;
-use crate::{authorize, headers, object_lock};
+use crate::{authorize, dialect, headers, object_lock};
 
 const PARTS_COUNT: HeaderName = HeaderName::from_static("x-amz-mp-parts-count");
 
@@ -137,7 +137,11 @@ impl ObjectRead {
         if self.is_partial {
             reply::insert(reply, CONTENT_RANGE, content_range(&self.range, object.bytes));
         }
-        headers::write_object_headers(&object.headers, reply);
+        if request.dialect.is_minio() {
+            dialect::headers::write(&object.headers, reply);
+        } else {
+            headers::write_object_headers(&object.headers, reply);
+        }
         encryption::write(&self.found.encryption(), reply);
         headers::write_storage_class(self.found.storage_class, reply);
         headers::override_from_query(&request.query, reply)?;

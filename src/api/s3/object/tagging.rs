@@ -3,6 +3,7 @@
 
 use http::StatusCode;
 use onggi_cluster::metadata::bucket::Versioning;
+use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::limits;
 use onggi_cluster::metadata::object::Pairs;
 
@@ -24,25 +25,34 @@ const KEY_CHARACTERS_MAX: usize = limits::TAG_KEY_CHARACTERS;
 const VALUE_CHARACTERS_MAX: usize = limits::TAG_VALUE_CHARACTERS;
 
 /// Parses `k1=v1&k2=v2`, percent-encoded. A value may contain `=`.
-pub fn parse_header(header: &str) -> Result<Pairs> {
+pub fn parse_header(header: &str, dialect: Dialect) -> Result<Pairs> {
     let Ok(query) = Query::parse(header) else {
         let message = "The header 'x-amz-tagging' shall be encoded as UTF-8 then URLEncoded URL query parameters without tag name duplicates.";
         return Err(S3Error::invalid_argument(message, "x-amz-tagging", header));
     };
     let tags = query.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    check_object_tags(&tags)?;
+    check_object_tags_in(dialect, &tags)?;
     Ok(tags)
 }
 
 pub fn check_object_tags(tags: &Pairs) -> Result<()> {
-    check(tags, OBJECT_TAGS_MAX, "Object")
+    check_object_tags_in(Dialect::Onggi, tags)
 }
 
 pub fn check_bucket_tags(tags: &Pairs) -> Result<()> {
-    check(tags, BUCKET_TAGS_MAX, "Bucket")
+    check_bucket_tags_in(Dialect::Onggi, tags)
 }
 
-fn check(tags: &Pairs, count_max: usize, resource_kind: &str) -> Result<()> {
+/// Like `check_object_tags`, but MinIO's dialect does not reserve the prefix `aws:`.
+pub fn check_object_tags_in(dialect: Dialect, tags: &Pairs) -> Result<()> {
+    check(dialect, tags, OBJECT_TAGS_MAX, "Object")
+}
+
+pub fn check_bucket_tags_in(dialect: Dialect, tags: &Pairs) -> Result<()> {
+    check(dialect, tags, BUCKET_TAGS_MAX, "Bucket")
+}
+
+fn check(dialect: Dialect, tags: &Pairs, count_max: usize, resource_kind: &str) -> Result<()> {
     if tags.len() > count_max {
         let message = format!("{resource_kind} tags cannot be greater than {count_max}");
         return Err(S3Error::with_message(ErrorCode::BadRequest, message));
@@ -51,7 +61,7 @@ fn check(tags: &Pairs, count_max: usize, resource_kind: &str) -> Result<()> {
         if !is_valid(key, KEY_CHARACTERS_MAX) || key.is_empty() {
             return Err(invalid_tag("The TagKey you have provided is invalid", key));
         }
-        if key.starts_with("aws:") {
+        if key.starts_with("aws:") && !dialect.is_minio() {
             return Err(invalid_tag("System tags cannot be added/updated by requester", key));
         }
         if !is_valid(value, VALUE_CHARACTERS_MAX) {
@@ -88,7 +98,7 @@ pub async fn put_object_tagging(services: &Services, mut request: Request) -> Re
     let version = request.version()?;
     let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let tags = bucket::parse_tagging(&document)?;
-    check_object_tags(&tags)?;
+    check_object_tags_in(request.dialect, &tags)?;
     let mut facts = Facts::default();
     condition_keys::add_new_tags(&mut facts, &tags);
     authorize::reauthorize(services, (&mut request.principal, request.restricted.as_ref()), &facts, &[])?;
@@ -110,10 +120,12 @@ pub async fn delete_object_tagging(services: &Services, request: Request) -> Res
 
 #[cfg(test)]
 mod tests {
+    use onggi_cluster::metadata::dialect::Dialect;
+
     use crate::object::tagging::{check_bucket_tags, parse_header};
 
     fn parsed(header: &str) -> String {
-        match parse_header(header) {
+        match parse_header(header, Dialect::Onggi) {
             Ok(tags) => format!("{tags:?}"),
             Err(error) => error.code.as_str().to_owned(),
         }
@@ -133,6 +145,7 @@ mod tests {
         assert_eq!(parsed("=v"), "InvalidTag");
         assert_eq!(parsed("a=1&a=2"), "InvalidTag");
         assert_eq!(parsed("aws:x=1"), "InvalidTag");
+        assert!(parse_header("aws:x=1", Dialect::MINIO).is_ok());
         assert_eq!(parsed("a=%00"), "InvalidTag");
         assert_eq!(parsed("a=%0A"), "InvalidTag");
         assert_eq!(parsed("a=<b>"), "InvalidTag");

@@ -13,7 +13,7 @@ use crate::object::{copy, origin};
 use crate::reply::{self, Reply};
 use crate::request::Request;
 use crate::service_error::OperationError;
-use crate::{authorize, condition_keys, conditional, headers, object_lock};
+use crate::{authorize, condition_keys, conditional, dialect, headers, object_lock};
 use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::{Access, AccessTarget, Action};
 use onggi_services::objects::{PutOptions, RenameOptions, Written};
@@ -32,7 +32,7 @@ pub async fn put_object(services: &Services, request: Request) -> Result<Reply> 
 pub async fn store_object(services: &Services, mut request: Request) -> Result<Written, OperationError> {
     let target = request.object()?;
     let mut options = PutOptions {
-        headers: headers::object_headers(&request.headers)?,
+        headers: request.object_headers()?,
         tags: request.tags()?,
         lock: object_lock::from_headers(&request.headers)?,
         condition: conditional::write_condition(&request.headers)?,
@@ -53,8 +53,10 @@ pub async fn rename_object(services: &Services, request: Request) -> Result<Repl
     let Some(source) = request.header("x-amz-rename-source") else {
         return Err(S3Error::invalid_request("Missing required header for this request: x-amz-rename-source"));
     };
+    let source = copy::rename_source(source, &target.bucket)?;
+    let source = dialect::keys::resolve(services, &target.bucket, source).await?;
     let options = RenameOptions {
-        source: ObjectKey::parse(copy::rename_source(source, &target.bucket)?)?,
+        source: ObjectKey::parse(source)?,
         source_condition: conditional::rename_source_condition(&request.headers)?,
         target_condition: conditional::write_condition(&request.headers)?,
         token: client_token(&request)?,

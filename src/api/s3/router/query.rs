@@ -35,6 +35,11 @@ impl Query {
         self.pairs.iter().find(|(existing, _)| existing.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
     }
 
+    /// Removes the parameter if its value is empty.
+    pub fn remove_if_empty(&mut self, name: &str) {
+        self.pairs.retain(|(existing, value)| existing != name || !value.is_empty());
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.pairs.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
