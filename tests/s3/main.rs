@@ -18,6 +18,7 @@ mod imported_ids;
 mod lifecycle;
 mod listing;
 mod logging;
+mod minio_requests;
 mod multipart;
 mod object_lock;
 mod objects;

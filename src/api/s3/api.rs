@@ -333,10 +333,10 @@ impl S3Api {
             _ => self.run(request, route, info).await,
         };
         let outcome = outcome.map_err(|error| if is_s3_control { error.for_s3_control() } else { error });
-        let outcome = outcome.map_err(|error| {
-            if is_head && self.services.dialect().is_minio() { dialect::with_error_headers(error) } else { error }
-        });
         let mut reply = outcome.unwrap_or_else(|error| error_reply(error, &path, &info.id, is_head));
+        if reply.status().is_client_error() && self.services.dialect().is_minio() {
+            dialect::adapt_error_reply(&mut reply, is_head);
+        }
         reply.headers_mut().extend(cors);
         reply
     }
@@ -444,7 +444,7 @@ impl S3Api {
         }
         let dialect = self.dialect_of(&route);
         if dialect.is_minio() {
-            dialect::headers::remove_ignored(route.operation, &mut head.headers);
+            dialect::headers::translate(route.operation, &mut head.headers);
             route.query.remove_if_empty("versionId");
             Box::pin(dialect::keys::resolve_route(&self.services, dialect, &mut route)).await?;
         }

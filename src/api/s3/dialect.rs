@@ -6,14 +6,20 @@ pub(crate) mod keys;
 pub(crate) mod listing;
 mod snowball;
 
-use http::{HeaderName, HeaderValue, StatusCode};
+use http::header::ETAG;
+use http::{HeaderMap, HeaderName, StatusCode};
+use onggi_admission::ticket;
 use onggi_cluster::metadata::dialect::Dialect;
+use onggi_cluster::metadata::outcome::ObjectWritten;
+use onggi_formats::http::etag;
 use onggi_services::{BucketName, Services};
 
-use crate::error::{ErrorCode, Result, S3Error};
+use crate::checksum;
+use crate::error::{ErrorCode, Result};
 use crate::reply::{self, Reply};
 use crate::request::Request;
 use crate::router::Operation;
+use crate::service_error::VERSION_ID;
 
 /// Returns the dialect of requests for a bucket, or for the service. Drives work alike in both dialects.
 pub(crate) fn for_bucket(services: &Services, bucket: Option<&BucketName>) -> Dialect {
@@ -25,7 +31,11 @@ pub(crate) fn for_bucket(services: &Services, bucket: Option<&BucketName>) -> Di
 pub(crate) async fn run(services: &Services, operation: Operation, request: Request) -> Result<Reply> {
     use Operation::{AbortMultipartUpload, GetObject, HeadObject, PutObject, UploadPart};
     if operation == PutObject && snowball::is_requested(&request.headers) {
-        return Box::pin(snowball::extract(services, request)).await;
+        return ticket::keeping_connection(Box::pin(snowball::extract(services, request))).await;
+    }
+    // The paths below `/minio/` belong to MinIO's other APIs.
+    if operation == Operation::CreateBucket && request.bucket()?.as_str() == "minio" {
+        return Err(ErrorCode::AllAccessDisabled.into());
     }
     let is_valid_abort = operation == AbortMultipartUpload && request.upload().is_ok();
     let has_md5 = request.headers.contains_key("content-md5");
@@ -35,6 +45,9 @@ pub(crate) async fn run(services: &Services, operation: Operation, request: Requ
         Ok(mut reply) => {
             if matches!(operation, PutObject | GetObject | HeadObject) {
                 reply.headers_mut().remove("x-amz-checksum-type");
+                if reply.headers().get(VERSION_ID).is_some_and(|id| id == "null") {
+                    reply.headers_mut().remove(VERSION_ID);
+                }
             }
             Ok(reply)
         }
@@ -49,13 +62,24 @@ pub(crate) async fn run(services: &Services, operation: Operation, request: Requ
     }
 }
 
-/// Repeats an error in headers, where MinIO's SDKs look for it if the response has no body.
-pub(crate) fn with_error_headers(error: S3Error) -> S3Error {
-    let code = HeaderValue::from_static(error.code.as_str());
-    let description = HeaderValue::try_from(format!("\"{}\"", error.code.default_message()));
-    let error = error.header(HeaderName::from_static("x-minio-error-code"), code);
-    match description {
-        Ok(description) => error.header(HeaderName::from_static("x-minio-error-desc"), description),
-        Err(_) => error,
+/// Repeats the ETag and the checksum of a copy or a completed upload in headers.
+pub(crate) fn write_result_headers(headers: &mut HeaderMap, written: &ObjectWritten) {
+    reply::insert(headers, ETAG, etag::quoted(&written.etag));
+    if let Some(stored) = &written.checksum {
+        reply::insert(headers, checksum::header_name(stored.algorithm), checksum::text(stored, written.etag.parts));
+    }
+}
+
+/// Gives the response to an error MinIO's status. The response to HEAD has no body, so MinIO's SDKs look for the error
+/// in headers.
+pub(crate) fn adapt_error_reply(reply: &mut Reply, is_head: bool) {
+    let Some(code) = reply.extensions().get::<ErrorCode>().copied() else { return };
+    if matches!(code, ErrorCode::InvalidBucketState | ErrorCode::NoSuchObjectLockConfiguration) {
+        *reply.status_mut() = StatusCode::BAD_REQUEST;
+    }
+    if is_head {
+        let description = format!("\"{}\"", code.default_message());
+        reply::insert(reply.headers_mut(), HeaderName::from_static("x-minio-error-code"), code.as_str());
+        reply::insert(reply.headers_mut(), HeaderName::from_static("x-minio-error-desc"), description);
     }
 }

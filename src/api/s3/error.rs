@@ -187,11 +187,13 @@ error_codes! {
     // Authentication and authorization.
     AccessDenied FORBIDDEN "Access Denied";
     AccessForbidden FORBIDDEN "CORSResponse: This CORS request is not allowed. This is usually because the evaluation of Origin, request method / Access-Control-Request-Method or Access-Control-Request-Headers are not whitelisted by the resource's CORS spec.";
+    AllAccessDisabled FORBIDDEN "All access to this resource has been disabled.";
     AuthorizationHeaderMalformed BAD_REQUEST "The authorization header that you provided is not valid.";
     AuthorizationQueryParametersError BAD_REQUEST "The authorization query parameters that you provided are not valid.";
     CredentialsNotSupported BAD_REQUEST "This request does not support credentials.";
     ExpiredToken BAD_REQUEST "The provided token has expired.";
     InvalidAccessKeyId FORBIDDEN "The AWS Access Key Id you provided does not exist in our records.";
+    InvalidObjectState FORBIDDEN "The operation is not valid for the current state of the object.";
     InvalidToken BAD_REQUEST "The provided token is malformed or otherwise not valid.";
     MissingSecurityHeader BAD_REQUEST "Your request was missing a required header.";
     RequestTimeTooSkewed FORBIDDEN "The difference between the request time and the current time is too large.";

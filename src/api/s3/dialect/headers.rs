@@ -4,13 +4,14 @@
 //! Invariant: storing never fails because of the characters in a name or a value, and no stored value splits a header.
 
 use std::borrow::Cow;
+use std::time::SystemTime;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::header::{CONTENT_TYPE, EXPIRES, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_UNMODIFIED_SINCE, RANGE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use onggi_cluster::metadata::object::ObjectHeaders;
-use onggi_formats::http::timestamp::{http_date, parse_date};
+use onggi_formats::http::timestamp::{http_date, parse_date, unix_seconds};
 
 use crate::auth::post_form::PostForm;
 use crate::checksum::request::is_checksum_header;
@@ -32,8 +33,9 @@ const REDIRECT: &str = "x-amz-website-redirect-location";
 /// Makes CreateBucket succeed if the bucket exists.
 pub(crate) const FORCE_CREATE: &str = "x-minio-force-create";
 
-/// Removes the headers that MinIO ignores and Onggi would refuse. This must follow the verification of the signature.
-pub(crate) fn remove_ignored(operation: Operation, headers: &mut HeaderMap) {
+/// Removes the headers that MinIO ignores and Onggi would refuse, and rewrites those that it reads differently.
+/// This must follow the verification of the signature.
+pub(crate) fn translate(operation: Operation, headers: &mut HeaderMap) {
     headers.remove("x-amz-expected-bucket-owner");
     headers.remove("x-amz-source-expected-bucket-owner");
     if redirect_location(headers).is_err() {
@@ -50,9 +52,17 @@ pub(crate) fn remove_ignored(operation: Operation, headers: &mut HeaderMap) {
                 headers.remove(IF_NONE_MATCH);
             }
         }
-        Operation::GetObject | Operation::HeadObject if headers.get(RANGE).is_some_and(is_reversed_range) => {
-            // MinIO answers as to any other range that no object satisfies.
-            headers.insert(RANGE, HeaderValue::from_static("bytes=-0"));
+        Operation::GetObject | Operation::HeadObject => {
+            if headers.get(RANGE).is_some_and(is_reversed_range) {
+                // MinIO answers as to any other range that no object satisfies.
+                headers.insert(RANGE, HeaderValue::from_static("bytes=-0"));
+            }
+            // MinIO does not ignore a date in the future.
+            let since = headers.get(IF_MODIFIED_SINCE).and_then(|value| value.to_str().ok()).and_then(parse_date);
+            let now = unix_seconds(SystemTime::now());
+            if since.is_some_and(|since| since > now) {
+                reply::insert(headers, IF_MODIFIED_SINCE, http_date(now * 1000));
+            }
         }
         _ => {}
     }
@@ -86,7 +96,7 @@ pub(crate) fn from_request(headers: &HeaderMap) -> Result<ObjectHeaders> {
 pub(crate) fn from_form(form: &PostForm) -> Result<(HeaderMap, ObjectHeaders)> {
     let is_stored = |name: &str| metadata_name(name).is_some() || slot(&mut ObjectHeaders::default(), name).is_some();
     let mut headers = form.without(is_stored).to_headers()?;
-    remove_ignored(Operation::PutObject, &mut headers);
+    translate(Operation::PutObject, &mut headers);
     check(Operation::PutObject, &headers)?;
     let mut stored = to_stored(form.iter().map(|(name, value)| (name, value.as_bytes())));
     stored.content_type.get_or_insert_with(|| "application/octet-stream".to_owned());
@@ -104,7 +114,9 @@ pub fn to_stored<'a>(fields: impl IntoIterator<Item = (&'a str, &'a [u8])>) -> O
                 Some((_, existing)) => *existing = joined(existing, value),
                 None => stored.user_metadata.push((name, to_text(value))),
             }
-        } else if let Some(slot) = slot(&mut stored, &name).filter(|_| !value.is_empty()) {
+        } else if let Some(slot) = slot(&mut stored, &name)
+            && !value.is_empty()
+        {
             *slot = Some(slot.as_deref().map_or_else(|| to_text(value), |existing| joined(existing, value)));
         }
     }
@@ -205,7 +217,7 @@ mod tests {
     use http::{HeaderMap, HeaderValue};
 
     use crate::auth::post_form::PostForm;
-    use crate::dialect::headers::{check, from_form, remove_ignored, to_stored, write};
+    use crate::dialect::headers::{check, from_form, to_stored, translate, write};
     use crate::router::Operation;
 
     fn served(name: &str, value: &[u8]) -> Option<Vec<u8>> {
@@ -244,7 +256,7 @@ mod tests {
         for name in ["x-minio-source-mtime", "x-minio-extract", "x-minio-force-delete"] {
             let mut headers = HeaderMap::new();
             headers.insert(name, HeaderValue::from_static("true"));
-            remove_ignored(Operation::DeleteObject, &mut headers);
+            translate(Operation::DeleteObject, &mut headers);
             assert!(check(Operation::DeleteObject, &headers).is_err(), "{name}");
         }
     }

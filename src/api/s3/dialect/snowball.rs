@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use http::header::ETAG;
 use http::{HeaderMap, StatusCode};
+use onggi_admission::ticket;
 use onggi_cluster::metadata::notification::EventKind;
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, ETag, Pairs};
 use onggi_formats::http::etag;
@@ -40,6 +41,8 @@ const IGNORE_DIRECTORIES: &str = "x-amz-meta-minio-snowball-ignore-dirs";
 const IGNORE_ERRORS: &str = "x-amz-meta-minio-snowball-ignore-errors";
 /// The start of the PAX records that hold the headers of an entry.
 const PAX_HEADER: &str = "minio.metadata.";
+/// The memory for decompressing, and for storing one entry after the other.
+const MEMORY_BYTES: u64 = 16 << 20;
 
 pub(super) fn is_requested(headers: &HeaderMap) -> bool {
     headers.get(AUTO_EXTRACT).is_some_and(|value| value == "true")
@@ -48,6 +51,7 @@ pub(super) fn is_requested(headers: &HeaderMap) -> bool {
 pub(super) async fn extract(services: &Services, mut request: Request) -> Result<Reply> {
     origin::refuse(&request.headers)?;
     services.buckets.get(&request.principal, request.bucket()?).await?;
+    ticket::buffer_upload(MEMORY_BYTES).await?;
     let body = std::mem::replace(&mut request.body, RequestBody::from_bytes(Bytes::new()));
     let mut archive = Archive::new(body.into_upload(&request.headers)?);
     let is_set = |name| request.header(name).is_some_and(|value| value.eq_ignore_ascii_case("true"));

@@ -169,6 +169,9 @@ async fn copy(services: &Services, request: &mut Request) -> Result<Reply> {
             outcome => {
                 let written = outcome?;
                 let mut reply = copy_reply(&source, &written.object);
+                if request.dialect.is_minio() {
+                    dialect::write_result_headers(reply.headers_mut(), &written.object);
+                }
                 lifecycle::write(written.expiry.as_ref(), reply.headers_mut());
                 encryption::write(&written.encryption, reply.headers_mut());
                 return Ok(reply);

@@ -29,7 +29,7 @@ use crate::request_fields::Document;
 use crate::service_error::OperationError;
 use crate::xml::reader::{Element, malformed, parse};
 use crate::xml::{KeyEncoding, Owner, write_checksum, write_checksum_kind};
-use crate::{authorize, conditional, headers, object_lock, owner};
+use crate::{authorize, conditional, dialect, headers, object_lock, owner};
 
 /// The elements of the CompleteMultipartUpload document. `LastModified` and `Size` are accepted, because clients that
 /// resume an upload send the parts as ListParts returned them. The ETag alone identifies a part.
@@ -270,6 +270,7 @@ pub async fn complete_upload(
 pub async fn complete_multipart_upload(services: &Services, request: Request) -> Result<Reply> {
     let object = request.upload()?.target;
     let bucket_url = request.bucket_url.clone();
+    let is_minio = request.dialect.is_minio();
     let completed = complete_upload(services, request, PartList::InBody).await;
     let Written { object: written, expiry, encryption, alias } = completed.map_err(part_error)?;
     let path = KeyEncoding::Url.encode(object.key.as_str());
@@ -282,6 +283,9 @@ pub async fn complete_multipart_upload(services: &Services, request: Request) ->
     };
     let mut reply = reply::xml(document.to_xml());
     write_new_version(reply.headers_mut(), &written);
+    if is_minio {
+        dialect::write_result_headers(reply.headers_mut(), &written);
+    }
     origin::write_alias(alias, reply.headers_mut());
     lifecycle::write(expiry.as_ref(), reply.headers_mut());
     encryption::write(&encryption, reply.headers_mut());
