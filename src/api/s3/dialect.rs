@@ -10,12 +10,12 @@ use http::header::ETAG;
 use http::{HeaderMap, HeaderName, StatusCode};
 use onggi_admission::ticket;
 use onggi_cluster::metadata::dialect::Dialect;
-use onggi_cluster::metadata::outcome::ObjectWritten;
+use onggi_cluster::metadata::outcome::{ObjectWritten, Refusal};
 use onggi_formats::http::etag;
-use onggi_services::{BucketName, Services};
+use onggi_services::{BucketName, Error, Services};
 
 use crate::checksum;
-use crate::error::{ErrorCode, Result};
+use crate::error::{ErrorCode, Result, S3Error};
 use crate::reply::{self, Reply};
 use crate::request::Request;
 use crate::router::Operation;
@@ -57,9 +57,16 @@ pub(crate) async fn run(services: &Services, operation: Operation, request: Requ
                 Err(ErrorCode::XAmzContentChecksumMismatch.into())
             }
             ErrorCode::InvalidArgument if has_invalid_part => Err(ErrorCode::InvalidPart.into()),
+            ErrorCode::AccessDenied if is_about_lock(&error) => {
+                Err(S3Error::invalid_request("Object is WORM protected and cannot be overwritten"))
+            }
             _ => Err(error),
         },
     }
+}
+
+fn is_about_lock(error: &S3Error) -> bool {
+    error.message == S3Error::from(Error::Refused(Refusal::VersionLocked)).message
 }
 
 /// Repeats the ETag and the checksum of a copy or a completed upload in headers.
