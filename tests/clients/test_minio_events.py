@@ -196,15 +196,32 @@ def test_an_event_names_its_request(store):
         s3.head_object(Bucket="traced", Key="copy"),
         s3.delete_object(Bucket="traced", Key="copy"),
     ]
-    senders = {answer["ResponseMetadata"]["RequestId"]: "000000000001" for answer in answers}
+    senders = {answer["ResponseMetadata"]["RequestId"]: ROOT for answer in answers}
     anonymous = urllib3.request("PUT", f"http://{store.endpoint.host}/traced/dropped", body=b"x")
-    senders[anonymous.headers["x-amz-request-id"]] = "Anonymous"
+    senders[anonymous.headers["x-amz-request-id"]] = ""
 
     records = [posted.get(timeout=PATIENCE)["Records"][0] for _ in senders]
     records.append(next(record for line in watched for record in json.loads(line)["Records"] or []))
     watched.close()
     assert {one["responseElements"]["x-amz-request-id"]: one["userIdentity"]["principalId"] for one in records} == senders
     assert {one["requestParameters"]["sourceIPAddress"] for one in records} == {"127.0.0.1"}
+
+
+def test_events_have_the_fields_and_names_of_minio(store):
+    s3, named = client(store), {"Bucket": "fields", "Key": "d/a b"}
+    s3.create_bucket(Bucket="fields")
+    overlapping = [["s3:ObjectCreated:*", "s3:Replication:*"], ["s3:ObjectCreated:Put", "s3:ObjectRemoved:*"]]
+    rules = [{"QueueArn": "arn:minio:sqs::ORDERS:webhook", "Events": names} for names in overlapping]
+    s3.put_bucket_notification_configuration(Bucket="fields", NotificationConfiguration={"QueueConfigurations": rules})
+    s3.put_object(**named, Body=b"x", ContentType="a/b", Metadata={"my-key": "v"})
+    s3.put_object_tagging(**named, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+    s3.delete_object(Bucket="fields", Key="missing")
+    records = {one["eventName"]: one for one in [posted.get(timeout=PATIENCE)["Records"][0] for _ in range(3)]}
+    assert set(records) == {"s3:ObjectCreated:Put", "s3:ObjectCreated:PutTagging", "s3:ObjectRemoved:NoOP"}
+    put = records["s3:ObjectCreated:Put"]
+    assert (put["eventSource"], put["s3"]["object"]["key"]) == ("minio:s3", "d%2Fa+b")
+    assert put["s3"]["object"]["userMetadata"] == {"X-Amz-Meta-My-Key": "v", "content-type": "a/b"}
+    assert put["source"]["userAgent"].startswith("Boto3")
 
 
 def test_a_user_sees_the_buckets_that_it_may_list(store, tmp_path):

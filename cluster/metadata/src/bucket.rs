@@ -3,11 +3,13 @@
 
 pub(crate) mod apply;
 pub(crate) mod draft;
+pub mod exclusions;
 pub(crate) mod lock_check;
 pub(crate) mod name;
 pub mod query;
 pub mod quota;
 pub(crate) mod removal;
+pub mod wildcard;
 
 use bytes::Bytes;
 use onggi_types::format::Level;
@@ -15,8 +17,10 @@ use onggi_types::format::Level;
 use crate::acl::Acl;
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
+use crate::bucket::exclusions::VersioningExclusions;
 use crate::field::{Field, Record};
 use crate::id::{BucketId, OwnerKey, RequestId, UserId};
+use crate::notification::{self, NotificationRecord};
 use crate::object::Pairs;
 use crate::object::lock::{BucketLock, DefaultRetention};
 use crate::outcome::{Outcome, Refusal};
@@ -70,6 +74,12 @@ pub struct BucketRecord {
     /// The website configuration as canonical XML, already validated. Empty if there is none.
     #[since(level = 2)]
     pub website: Bytes,
+    /// The keys that get no versions although versioning is enabled. Empty if the bucket has Object Lock.
+    #[since(level = 4)]
+    pub exclusions: VersioningExclusions,
+    /// Whether the notification rules have MinIO's meaning (`notification::minio`).
+    #[since(level = 4)]
+    pub has_minio_notifications: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
@@ -145,6 +155,8 @@ impl BucketRecord {
             quota_bytes: None,
             log_target: None,
             website: Bytes::new(),
+            exclusions: VersioningExclusions::default(),
+            has_minio_notifications: false,
         }
     }
 }
@@ -220,7 +232,7 @@ pub struct PublicAccessBlock {
 /// setting gets a new number, and the format level of the next release (docs/internals/data-layout.md).
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum BucketSetting {
-    /// Versioning can be suspended, but not turned off again.
+    /// Versioning can be suspended, but not turned off again. It removes the exclusions.
     #[tag(3, level = 1)]
     Versioning(Versioning),
     /// An empty list removes all tags.
@@ -255,6 +267,12 @@ pub enum BucketSetting {
     /// Canonical XML. If empty, the configuration is removed.
     #[tag(91, level = 2)]
     Website(Bytes),
+    /// Like `Versioning`, but some keys get no versions.
+    #[tag(205, level = 4)]
+    VersioningExcept { versioning: Versioning, exclusions: VersioningExclusions },
+    /// Like `SetNotifications`, but the rules have MinIO's meaning.
+    #[tag(206, level = 4)]
+    MinioNotifications(NotificationRecord),
 }
 
 impl BucketSetting {
@@ -265,7 +283,11 @@ impl BucketSetting {
             _ => BucketDraft::open_objects(draft, owner, bucket)?,
         };
         match self {
-            Self::Versioning(versioning) => set_versioning(&mut bucket, *versioning)?,
+            Self::Versioning(versioning) => set_versioning(&mut bucket, *versioning, VersioningExclusions::default())?,
+            Self::VersioningExcept { versioning, exclusions } => {
+                set_versioning(&mut bucket, *versioning, exclusions.clone())?
+            }
+            Self::MinioNotifications(rules) => return notification::apply::store_rules(bucket, rules, true),
             Self::Tags(tags) => bucket.record.tags.clone_from(tags),
             Self::Cors(cors) => bucket.record.cors.clone_from(cors),
             Self::ObjectLock(default_retention) => set_object_lock(&mut bucket, *default_retention)?,
@@ -290,11 +312,15 @@ impl BucketSetting {
     }
 }
 
-fn set_versioning(bucket: &mut BucketDraft<'_, '_>, versioning: Versioning) -> Result<(), Refusal> {
+fn set_versioning(
+    bucket: &mut BucketDraft<'_, '_>,
+    versioning: Versioning,
+    exclusions: VersioningExclusions,
+) -> Result<(), Refusal> {
     if versioning != Versioning::Enabled && is_replicated(bucket) {
         return Err(Refusal::ReplicationStands);
     }
-    if versioning != Versioning::Enabled && bucket.record.object_lock.is_some() {
+    if (versioning != Versioning::Enabled || !exclusions.is_empty()) && bucket.record.object_lock.is_some() {
         return Err(Refusal::ObjectLockStands);
     }
     bucket.record.versioning = match (bucket.record.versioning, versioning) {
@@ -303,6 +329,7 @@ fn set_versioning(bucket: &mut BucketDraft<'_, '_>, versioning: Versioning) -> R
         (_, Versioning::Enabled) => Versioning::Enabled,
         (_, Versioning::Suspended | Versioning::Never) => Versioning::Suspended,
     };
+    bucket.record.exclusions = exclusions;
     Ok(())
 }
 
@@ -310,7 +337,7 @@ fn set_object_lock(
     bucket: &mut BucketDraft<'_, '_>,
     default_retention: Option<DefaultRetention>,
 ) -> Result<(), Refusal> {
-    if bucket.record.versioning != Versioning::Enabled {
+    if bucket.record.versioning != Versioning::Enabled || !bucket.record.exclusions.is_empty() {
         return Err(Refusal::LockNeedsVersioning);
     }
     if is_replicated(bucket) {

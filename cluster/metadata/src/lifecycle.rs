@@ -4,10 +4,12 @@
 //! Invariant: what has expired stays expired, as long as nothing but the time changes.
 
 pub(crate) mod apply;
+pub mod minio;
 pub mod query;
 
 use crate::field::{Field, Record};
 use crate::id::{BucketId, VersionId};
+use crate::lifecycle::minio::MinioExpiration;
 use crate::object::lock::check_removal;
 use crate::object::{Pairs, VersionKind, VersionRecord};
 use crate::replication::ReplicationState;
@@ -36,6 +38,16 @@ pub(crate) enum VersionPosition {
     Latest { is_alone: bool },
     /// `since_ms`: when the next newer version was written. `newer`: number of newer versions, without the latest one.
     Noncurrent { since_ms: u64, newer: u32 },
+}
+
+impl<'a> ObjectTraits<'a> {
+    /// Returns `None` for a delete marker.
+    fn from_version(version: &'a VersionRecord) -> Option<Self> {
+        match &version.kind {
+            VersionKind::Object(object) => Some(Self { bytes: object.bytes, tags: &object.tags }),
+            VersionKind::DeleteMarker => None,
+        }
+    }
 }
 
 impl VersionPosition {
@@ -77,19 +89,17 @@ impl LifecycleRecord {
         position: VersionPosition,
         now_ms: u64,
     ) -> bool {
-        let object = match &version.kind {
-            VersionKind::Object(object) => Some(ObjectTraits { bytes: object.bytes, tags: &object.tags }),
-            VersionKind::DeleteMarker => None,
-        };
+        let object = ObjectTraits::from_version(version);
         let expiry = match (position, object) {
             (VersionPosition::Latest { .. }, Some(object)) => self.object_expiry(key, object, version.modified_ms),
             (VersionPosition::Latest { is_alone: true }, None) => {
                 self.earliest_expiry(key, None, |rule| rule.marker_expires_ms(version.modified_ms, self.day_ms()))
             }
             (VersionPosition::Latest { is_alone: false }, None) => None,
-            (VersionPosition::Noncurrent { since_ms, newer }, object) => {
-                self.earliest_expiry(key, object, |rule| rule.noncurrent_expires_ms(since_ms, newer, self.day_ms()))
-            }
+            (VersionPosition::Noncurrent { since_ms, newer }, object) => self.earliest_expiry(key, object, |rule| {
+                let at_ms = rule.noncurrent_expires_ms(since_ms, newer, self.day_ms())?;
+                (!self.ignores_version_limit(rule, key)).then_some(at_ms)
+            }),
         };
         // The latest object is only hidden by a delete marker, so its lock does not matter.
         let is_locked = matches!(position, VersionPosition::Noncurrent { .. })
@@ -122,7 +132,7 @@ impl LifecycleRecord {
         object: Option<ObjectTraits<'_>>,
         expires_ms: impl Fn(&LifecycleRule) -> Option<u64>,
     ) -> Option<Expiry<'_>> {
-        let matching = self.rules.iter().filter(|rule| rule.enabled && rule.filter.matches(key, object));
+        let matching = self.rules.iter().filter(|rule| rule.applies_to(key, object));
         let expiries = matching.filter_map(|rule| Some(Expiry { at_ms: expires_ms(rule)?, rule: &rule.id }));
         expiries.min_by_key(|expiry| expiry.at_ms)
     }
@@ -138,11 +148,16 @@ impl LifecycleRecord {
 }
 
 impl LifecycleRule {
+    fn applies_to(&self, key: &str, object: Option<ObjectTraits<'_>>) -> bool {
+        self.enabled && (self.filter.matches(key, object) || (object.is_none() && self.applies_to_minio_marker(key)))
+    }
+
     fn object_expires_ms(&self, modified_ms: u64, day_ms: u64) -> Option<u64> {
         match self.expiration? {
             Expiration::Days(days) => Some(midnight_after(modified_ms, days, day_ms)),
             Expiration::Date(at_ms) => Some(at_ms),
             Expiration::DeleteMarkers(_) => None,
+            Expiration::Minio(minio) => minio.object_expires_ms(modified_ms, day_ms),
         }
     }
 
@@ -151,13 +166,15 @@ impl LifecycleRule {
         match self.expiration? {
             Expiration::DeleteMarkers(wanted) => wanted.then_some(modified_ms),
             Expiration::Days(_) | Expiration::Date(_) => self.object_expires_ms(modified_ms, day_ms),
+            Expiration::Minio(minio) => minio.marker_expires_ms(modified_ms, day_ms),
         }
     }
 
     fn noncurrent_expires_ms(&self, since_ms: u64, newer: u32, day_ms: u64) -> Option<u64> {
         let noncurrent = self.noncurrent?;
         let is_kept = noncurrent.kept.is_some_and(|kept| newer < kept);
-        (!is_kept).then(|| midnight_after(since_ms, noncurrent.days, day_ms))
+        let is_immediate = noncurrent.days == 0 && self.minio().is_some();
+        (!is_kept).then(|| if is_immediate { since_ms } else { midnight_after(since_ms, noncurrent.days, day_ms) })
     }
 }
 
@@ -255,35 +272,41 @@ pub struct LifecycleFilter {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
 pub enum FilterForm {
     /// The legacy form, with `Prefix` in the rule itself.
-    #[tag(0)]
+    #[tag(0, level = 1)]
     OfRule,
     /// `Filter`, with one criterion or none.
     #[default]
-    #[tag(1)]
+    #[tag(1, level = 1)]
     Filter,
     /// `And` in the `Filter`.
-    #[tag(2)]
+    #[tag(2, level = 1)]
     And,
+    /// `Prefix` in the rule itself, and the other criteria in a `Filter`. Only MinIO's dialect has this form.
+    #[tag(3, level = 4)]
+    PrefixBesideFilter,
 }
 
 /// When the latest version of a key expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub enum Expiration {
-    #[tag(1)]
+    #[tag(1, level = 1)]
     Days(u32),
     /// Unix ms, always a midnight UTC.
-    #[tag(2)]
+    #[tag(2, level = 1)]
     Date(u64),
     /// `ExpiredObjectDeleteMarker`. `true` deletes only delete markers, as soon as their keys have no other versions;
     /// `false` deletes nothing.
-    #[tag(3)]
+    #[tag(3, level = 1)]
     DeleteMarkers(bool),
+    /// The whole rule has MinIO's meaning.
+    #[tag(4, level = 4)]
+    Minio(MinioExpiration),
 }
 
 /// When the noncurrent versions of a key expire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub struct NoncurrentExpiration {
-    /// Days since the version stopped being the latest.
+    /// Days since the version stopped being the latest. In a rule with MinIO's meaning, 0 stands for at once.
     pub days: u32,
     /// How many of the newest noncurrent versions are kept, whatever their age.
     pub kept: Option<u32>,

@@ -2,6 +2,7 @@
 //! targets, as clients write them. It is pure, so that `apply` and the APIs decide alike.
 
 pub(crate) mod apply;
+pub mod minio;
 pub mod query;
 
 use bytes::Bytes;
@@ -9,8 +10,8 @@ use bytes::Bytes;
 use crate::field::{Field, Record};
 use crate::id::{BucketId, VersionId};
 use crate::limits;
-use crate::object::ETag;
 use crate::object::alias::VersionAlias;
+use crate::object::{ETag, ObjectHeaders};
 
 const NAME_BYTES_MAX: usize = limits::NOTIFICATION_TARGET_NAME_BYTES;
 
@@ -60,6 +61,32 @@ pub fn pattern_matches_event(pattern: &str, event: &str) -> bool {
 /// Returns the names of all events that a rule can ask for.
 pub fn event_names() -> impl Iterator<Item = &'static str> {
     EventKind::ALL.into_iter().map(EventKind::name).chain([OBJECT_GET, OBJECT_HEAD])
+}
+
+impl NotificationRecord {
+    /// Returns each target that asks for the event, with its first matching rule. `is_minio` says whether the rules have
+    /// MinIO's meaning. Otherwise no two of them match the same event.
+    pub fn recipients(&self, is_minio: bool, event: &str, key: &str) -> Vec<(&str, &NotificationRule)> {
+        let mut recipients: Vec<(&str, &NotificationRule)> = Vec::new();
+        let mut steps_left = minio::MATCH_STEPS_MAX;
+        for rule in &self.rules {
+            let is_match = if is_minio {
+                rule.includes_event(event) && minio::matches_key(rule, key, &mut steps_left)
+            } else {
+                rule.matches_event_name(event, key)
+            };
+            if is_match
+                && let Some(target) = rule.target()
+                && recipients.iter().all(|(known, _)| *known != target)
+            {
+                recipients.push((target, rule));
+                if !is_minio {
+                    break;
+                }
+            }
+        }
+        recipients
+    }
 }
 
 impl NotificationRule {
@@ -192,6 +219,18 @@ pub struct EventRecord {
     /// `None` if no request has caused the event, or if an older release has recorded it.
     #[since(level = 4)]
     pub request: Option<EventRequest>,
+    /// Set if a rule with MinIO's meaning has asked for the event.
+    #[since(level = 4)]
+    pub minio: Option<MinioEvent>,
+}
+
+/// What an event has in MinIO's dialect, besides the fields that it has in Amazon S3.
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct MinioEvent {
+    /// It replaces the name of the event's kind.
+    pub name: String,
+    /// The headers of the object that was written.
+    pub headers: Option<ObjectHeaders>,
 }
 
 /// The request that caused an event, in the form in which the event's message reports it.
@@ -201,6 +240,10 @@ pub struct EventRequest {
     /// Empty if only a proxy knows the address.
     pub source_ip: String,
     pub request_id: String,
+    /// This field and the next are empty unless the events have MinIO's form.
+    pub user_agent: String,
+    /// The URL at which the client has reached the store.
+    pub endpoint: String,
 }
 
 /// Counts of the events of one owner's buckets that were not delivered to a target.

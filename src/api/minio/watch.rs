@@ -22,6 +22,7 @@ use onggi_gateway::extension::StreamingContext;
 use onggi_s3::S3Api;
 use onggi_s3::api::refusal;
 use onggi_s3::authorize;
+use onggi_s3::dialect;
 use onggi_s3::error::{ErrorCode, Result, S3Error};
 use onggi_s3::event_message::build_message;
 use onggi_s3::reply::{self, Reply, ReplyBody};
@@ -106,7 +107,11 @@ impl Watcher {
         if let Some(bucket) = &bucket {
             node.services.notifications.require_events(&admitted, bucket).await?;
         }
-        let filter = EventFilter { owner: user.0, bucket: bucket.as_ref().map(ToString::to_string), ..filter(&query)? };
+        let filter = EventFilter {
+            owner: user.0,
+            bucket: bucket.as_ref().map(ToString::to_string),
+            ..filter(&query, node.services.dialect().is_minio())?
+        };
         let ping = query.get("ping").and_then(|seconds| seconds.parse::<u64>().ok()).unwrap_or(PING_SECONDS_MAX);
         let slot = head.extensions.get::<RequestSlot>().map(|slot| slot.wait(user)).transpose();
         let mut watcher = Self {
@@ -142,7 +147,7 @@ impl Watcher {
                 self.remove_denied(&mut events).await?;
             }
             if !events.is_empty() {
-                return Ok(lines(&events, &self.region));
+                return Ok(lines(&events, &self.region, self.services.notifications.has_minio_events()));
             }
         }
         Ok(Bytes::from_static(PING))
@@ -225,13 +230,15 @@ fn unavailable(reason: &'static str) -> S3Error {
 }
 
 /// Parses the event filter from the query. The result has no owner and no bucket yet.
-fn filter(query: &Query) -> Result<EventFilter> {
+fn filter(query: &Query, is_minio: bool) -> Result<EventFilter> {
     // Lifecycle expiration cannot be watched, because no request causes it.
     let object_events = event_names().filter(|name| !name.starts_with("s3:LifecycleExpiration:"));
     let known: Vec<&str> = object_events.chain([BUCKET_CREATED, BUCKET_REMOVED]).collect();
     let mut events = BTreeSet::new();
     for (_, pattern) in query.iter().filter(|(name, _)| *name == "events") {
-        if !known.iter().any(|name| pattern_matches_event(pattern, name)) {
+        let is_known = known.iter().any(|name| pattern_matches_event(pattern, name))
+            || (is_minio && dialect::notification::is_minio_event(pattern));
+        if !is_known {
             return Err(S3Error::not_implemented(&format!("Watching the event {pattern}")));
         }
         events.insert(pattern.to_owned());
@@ -246,8 +253,11 @@ fn filter(query: &Query) -> Result<EventFilter> {
 
 /// Formats events as lines of JSON. Unlike in a message for a notification target, the event's name begins with `s3:`,
 /// and the key is not encoded.
-fn lines(events: &[BucketEvent], region: &str) -> Bytes {
+fn lines(events: &[BucketEvent], region: &str, has_minio_form: bool) -> Bytes {
     let line = |event: &BucketEvent| {
+        if has_minio_form {
+            return format!("{}\n", json!({"Records": [dialect::events::record(event, event.time_ms << 16, region)]}));
+        }
         let mut record = build_message(event, "Config", event.time_ms << 16, region)["Records"][0].take();
         record["eventName"] = json!(event.name);
         record["s3"]["object"]["key"] = json!(event.key);
@@ -265,10 +275,11 @@ mod tests {
 
     #[test]
     fn events_that_would_never_come_are_refused() {
-        let asked = |query: &str| filter(&Query::parse(query).unwrap()).map(|filter| filter.events.len());
+        let asked = |query: &str| filter(&Query::parse(query).unwrap(), false).map(|filter| filter.events.len());
         assert_eq!(asked("events=s3:ObjectAccessed:*&events=s3:BucketCreated:*&prefix=&suffix=").unwrap(), 2);
         for events in ["s3:LifecycleExpiration:*", "s3:Replication:*", ""] {
             assert_eq!(asked(&format!("events={events}")).unwrap_err().code, ErrorCode::NotImplemented);
         }
+        assert!(filter(&Query::parse("events=s3:Replication:*").unwrap(), true).is_ok(), "MinIO accepts it");
     }
 }

@@ -10,7 +10,7 @@ use onggi_cluster::notification::Event;
 use onggi_formats::http::{etag, timestamp};
 use onggi_services::access::authorization::RequestSender;
 use onggi_services::account_id;
-use onggi_services::buckets::live_events::BucketEvent;
+use onggi_services::buckets::live_events::{BucketEvent, header_pairs};
 use serde_json::{Value, json};
 
 use crate::api::HOST_ID;
@@ -28,13 +28,19 @@ pub fn event_request(sender: &RequestSender, request_id: &str) -> Arc<EventReque
         Some(principal) => principal.unique_id(),
     };
     let source_ip = sender.origin.source.map(|address| address.to_string()).unwrap_or_default();
-    Arc::new(EventRequest { principal_id, source_ip, request_id: request_id.to_owned() })
+    Arc::new(EventRequest { principal_id, source_ip, request_id: request_id.to_owned(), ..EventRequest::default() })
 }
 
 pub fn event_message(event: &Event, region: &str) -> Value {
+    build_message(&bucket_event(event), &event.record.rule, event.clock, region)
+}
+
+pub(crate) fn bucket_event(event: &Event) -> BucketEvent {
     let record = &event.record;
-    let bucket_event = BucketEvent {
-        name: record.kind.name().to_owned(),
+    let minio = record.minio.as_ref();
+    BucketEvent {
+        name: minio.map_or(record.kind.name(), |minio| minio.name.as_str()).to_owned(),
+        headers: minio.and_then(|minio| minio.headers.as_ref()).map(header_pairs).unwrap_or_default(),
         time_ms: record.time_ms,
         owner: event.user.0,
         bucket: record.bucket.clone(),
@@ -43,8 +49,7 @@ pub fn event_message(event: &Event, region: &str) -> Value {
         bytes: record.bytes,
         etag: record.etag.as_ref().map(etag::bare),
         ..BucketEvent::caused_by(record.request.as_ref())
-    };
-    build_message(&bucket_event, &record.rule, event.clock, region)
+    }
 }
 
 /// Builds the JSON message of an event. `rule` is the id of the notification rule that matched it.
@@ -113,6 +118,7 @@ mod tests {
             etag: None,
             alias: None,
             request: None,
+            minio: None,
         };
         Event { user: UserId(1), clock: 0x19b_0000, record }
     }
@@ -127,6 +133,7 @@ mod tests {
             principal_id: "AWS:AIDA7".to_owned(),
             source_ip: "192.0.2.7".to_owned(),
             request_id: "18F0".to_owned(),
+            ..EventRequest::default()
         });
         expect![[r#"
             {

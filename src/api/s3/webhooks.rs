@@ -25,7 +25,8 @@ use onggi_services::buckets::notifications::NotificationService;
 use onggi_services::buckets::read_events::{ReadEvent, ReadEventTransport};
 use tokio::time::timeout;
 
-use crate::event_message::{build_message, event_message};
+use crate::dialect;
+use crate::event_message::{bucket_event, build_message, event_message};
 
 /// The time limit for a delivery, from the start of the connection to the response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -82,10 +83,12 @@ impl Webhooks {
         let token =
             token.map_err(|cause| Error::caused_by(ErrorKind::Internal, "cannot decrypt the target's token", cause))?;
         if let Some(token) = token {
-            let mut bearer = HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat())
+            let has_scheme = self.notifications.has_minio_events() && dialect::events::has_scheme(&token);
+            let scheme: &[u8] = if has_scheme { b"" } else { b"Bearer " };
+            let mut credentials = HeaderValue::from_bytes(&[scheme, &token[..]].concat())
                 .map_err(|cause| Error::caused_by(ErrorKind::Conflict, "cannot send the token of the target", cause))?;
-            bearer.set_sensitive(true);
-            request.headers_mut().insert(AUTHORIZATION, bearer);
+            credentials.set_sensitive(true);
+            request.headers_mut().insert(AUTHORIZATION, credentials);
         }
         Ok(request)
     }
@@ -121,7 +124,11 @@ impl NotificationLink for Webhooks {
         event: Event,
     ) -> BoxFuture<'static, Result<(), DeliveryError>> {
         let webhooks = self.clone();
-        let message = event_message(&event, &self.region).to_string();
+        let message = if self.notifications.has_minio_events() {
+            dialect::events::message(&bucket_event(&event), event.clock, &self.region).to_string()
+        } else {
+            event_message(&event, &self.region).to_string()
+        };
         async move { webhooks.deliver(&target, message).await }.boxed()
     }
 }
@@ -134,7 +141,12 @@ impl ReadEventTransport for Webhooks {
     ) -> BoxFuture<'a, Result<(), DeliveryError>> {
         // A read has no entry in the Raft log, so its sequencer is the clock value that a change at the same time would
         // have.
-        let message = build_message(&read.event, &read.rule, read.event.time_ms << 16, &self.region);
+        let sequencer = read.event.time_ms << 16;
+        let message = if self.notifications.has_minio_events() {
+            dialect::events::message(&read.event, sequencer, &self.region)
+        } else {
+            build_message(&read.event, &read.rule, sequencer, &self.region)
+        };
         self.deliver(target, message.to_string()).boxed()
     }
 }

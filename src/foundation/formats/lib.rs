@@ -13,4 +13,5 @@ pub mod policy_action;
 pub mod reason;
 pub mod text;
 pub mod user_name;
-pub mod wildcard;
+
+pub use onggi_metadata::bucket::wildcard;

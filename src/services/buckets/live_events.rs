@@ -11,6 +11,7 @@ use std::time::Duration;
 use onggi_cluster::metadata::bucket::BucketRecord;
 use onggi_cluster::metadata::notification::{EventKind, EventRequest, pattern_matches_event};
 use onggi_cluster::metadata::object::command::VersionSelector;
+use onggi_cluster::metadata::object::{ObjectHeaders, Pairs};
 use onggi_cluster::metadata::outcome::{ObjectDeleted, ObjectWritten};
 use onggi_formats::http::etag;
 use parking_lot::Mutex;
@@ -31,7 +32,7 @@ const LEASE: Duration = Duration::from_secs(10);
 /// The most watchers, which bounds the cost of an event. Further watchers get `Missed`.
 const WATCHERS_MAX: usize = 1024;
 const BUFFER_BYTES_MAX: usize = 8 << 20;
-/// The approximate memory that an event takes, besides its key.
+/// The approximate memory that an event takes, besides its key, its headers and the name of its client.
 const EVENT_BYTES: usize = 480;
 const PAGE_EVENTS: usize = 500;
 
@@ -48,7 +49,7 @@ pub struct BucketEvent {
     pub version: Option<String>,
     pub bytes: Option<u64>,
     pub etag: Option<String>,
-    /// This field and the next two describe the request. They are empty if it is unknown, as in the events of older
+    /// This field and the next four describe the request. They are empty if it is unknown, as in the events of older
     /// releases.
     #[serde(default)]
     pub principal_id: String,
@@ -56,6 +57,40 @@ pub struct BucketEvent {
     pub source_ip: String,
     #[serde(default)]
     pub request_id: String,
+    #[serde(default)]
+    pub user_agent: String,
+    #[serde(default)]
+    pub endpoint: String,
+    /// The stored headers of the object, with names in lower case.
+    #[serde(default)]
+    pub headers: Pairs,
+}
+
+/// An object whose change somebody may be watching.
+pub(crate) struct WatchedObject {
+    key: String,
+    headers: Pairs,
+}
+
+impl WatchedObject {
+    pub(crate) fn with_headers(self, headers: &ObjectHeaders) -> Self {
+        Self { headers: header_pairs(headers), ..self }
+    }
+}
+
+/// Returns the value of `BucketEvent::headers`.
+pub fn header_pairs(headers: &ObjectHeaders) -> Pairs {
+    let standard = [
+        ("content-type", &headers.content_type),
+        ("content-encoding", &headers.content_encoding),
+        ("content-language", &headers.content_language),
+        ("content-disposition", &headers.content_disposition),
+        ("cache-control", &headers.cache_control),
+        ("expires", &headers.expires),
+    ];
+    let standard = standard.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value.clone()?)));
+    let own = headers.user_metadata.iter().map(|(name, value)| (format!("x-amz-meta-{name}"), value.clone()));
+    standard.chain(own).collect()
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -119,8 +154,14 @@ impl BucketEvent {
 
     /// Returns an event of which only the request is known.
     pub fn caused_by(request: Option<&EventRequest>) -> Self {
-        let EventRequest { principal_id, source_ip, request_id } = request.cloned().unwrap_or_default();
-        Self { principal_id, source_ip, request_id, ..Self::default() }
+        let EventRequest { principal_id, source_ip, request_id, user_agent, endpoint } =
+            request.cloned().unwrap_or_default();
+        Self { principal_id, source_ip, request_id, user_agent, endpoint, ..Self::default() }
+    }
+
+    fn memory_bytes(&self) -> usize {
+        let header_bytes: usize = self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+        EVENT_BYTES + self.key.len() + self.user_agent.len() + header_bytes
     }
 
     pub(crate) fn for_read(name: &str, owner: &Principal, found: &FoundObject) -> Self {
@@ -128,6 +169,7 @@ impl BucketEvent {
             version: (!found.is_null).then(|| found.id_text()),
             bytes: Some(found.object.bytes),
             etag: Some(etag::bare(&found.object.etag)),
+            headers: header_pairs(&found.object.headers),
             ..Self::new(name, owner, &found.bucket.name, found.key.as_str())
         }
     }
@@ -176,20 +218,22 @@ impl LiveEvents {
     }
 
     /// Returns a copy of the key if somebody may want its event. Drives have their own feed.
-    pub(crate) fn key_if_watched(&self, bucket: &BucketRecord, key: &str) -> Option<String> {
-        (self.is_watched() && !bucket_view::is_drive(bucket)).then(|| key.to_owned())
+    pub(crate) fn key_if_watched(&self, bucket: &BucketRecord, key: &str) -> Option<WatchedObject> {
+        (self.is_watched() && !bucket_view::is_drive(bucket))
+            .then(|| WatchedObject { key: key.to_owned(), headers: Pairs::new() })
     }
 
-    /// Records that an object was written. `key` comes from `key_if_watched`, as in `deleted`.
+    /// Records that an object was written. `watched` comes from `key_if_watched`, as in `record_delete`.
     pub(crate) fn record_write(
         &self,
         kind: EventKind,
         (owner, bucket): (&Principal, &BucketRecord),
-        key: Option<String>,
+        watched: Option<WatchedObject>,
         written: &ObjectWritten,
     ) {
-        let Some(key) = key else { return };
+        let Some(WatchedObject { key, headers }) = watched else { return };
         self.add(BucketEvent {
+            headers,
             version: (!written.is_null).then(|| written.version.to_string()),
             bytes: Some(written.bytes),
             etag: Some(etag::bare(&written.etag)),
@@ -201,11 +245,11 @@ impl LiveEvents {
     pub(crate) fn record_delete(
         &self,
         (owner, bucket): (&Principal, &BucketRecord),
-        key: Option<String>,
+        watched: Option<WatchedObject>,
         deleted: &ObjectDeleted,
         selector: VersionSelector,
     ) {
-        let Some(key) = key else { return };
+        let Some(WatchedObject { key, .. }) = watched else { return };
         let is_marker = selector == VersionSelector::Latest && deleted.delete_marker;
         let kind = if is_marker { EventKind::DeleteMarkerCreated } else { EventKind::Delete };
         let version = if deleted.is_null { None } else { deleted.id_text(selector) };
@@ -248,12 +292,12 @@ impl Buffer {
     }
 
     fn push(&mut self, event: BucketEvent) {
-        self.bytes += EVENT_BYTES + event.key.len();
+        self.bytes += event.memory_bytes();
         self.events.push_back(event);
         while self.bytes > BUFFER_BYTES_MAX
             && let Some(oldest) = self.events.pop_front()
         {
-            self.bytes -= EVENT_BYTES + oldest.key.len();
+            self.bytes -= oldest.memory_bytes();
             self.first_position += 1;
         }
     }

@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use onggi_cluster::metadata::bucket::BucketSetting;
+use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::notification::{
     self, EventCounts, NotificationRecord, NotificationRule, NotificationTargetRecord, OBJECT_GET, OBJECT_HEAD,
@@ -36,6 +38,11 @@ impl NotificationService {
         Self { metadata, secret_box: Arc::new(SecretBox::new(master_key)), reads }
     }
 
+    /// Returns whether events have MinIO's form.
+    pub fn has_minio_events(&self) -> bool {
+        has_minio_events(self.metadata.dialect())
+    }
+
     /// Fails unless the principal owns this bucket and it is not a drive's bucket. Drives have no events.
     pub async fn require_events(&self, principal: &Principal, bucket: &BucketName) -> Result<()> {
         let in_bucket = self.metadata.read_bucket(principal, bucket, |_, _, _| Ok(())).await?;
@@ -59,6 +66,26 @@ impl NotificationService {
         name: &BucketName,
         rules: Vec<NotificationRule>,
     ) -> Result<()> {
+        self.store_rules(principal, name, rules, self.has_minio_events()).await
+    }
+
+    /// Like `set_rules`, but the rules have MinIO's meaning even if the events do not have MinIO's form.
+    pub async fn set_minio_rules(
+        &self,
+        principal: &Principal,
+        name: &BucketName,
+        rules: Vec<NotificationRule>,
+    ) -> Result<()> {
+        self.store_rules(principal, name, rules, true).await
+    }
+
+    async fn store_rules(
+        &self,
+        principal: &Principal,
+        name: &BucketName,
+        rules: Vec<NotificationRule>,
+        is_minio: bool,
+    ) -> Result<()> {
         let in_bucket = self.metadata.read_bucket(principal, name, |_, _, _| Ok(())).await?;
         if rules.iter().any(asks_for_reads) {
             // Older releases would not report the reads that they serve.
@@ -74,8 +101,14 @@ impl NotificationService {
             // The mark comes first, so that no event is left unsent.
             self.metadata.commit_system(SystemChange::MarkNotified { user: principal.user }).await?;
         }
-        let set = SetNotifications { bucket: in_bucket.bucket.id, notifications: NotificationRecord { rules } };
-        self.metadata.commit(&principal.credential_check, in_bucket.owner, OwnerChange::SetNotifications(set)).await?;
+        let bucket = in_bucket.bucket.id;
+        let notifications = NotificationRecord { rules };
+        let change = if is_minio {
+            OwnerChange::SetBucketSetting { bucket, setting: BucketSetting::MinioNotifications(notifications) }
+        } else {
+            OwnerChange::SetNotifications(SetNotifications { bucket, notifications })
+        };
+        self.metadata.commit(&principal.credential_check, in_bucket.owner, change).await?;
         self.reads.clear_rule_cache();
         Ok(())
     }
@@ -125,6 +158,11 @@ impl NotificationService {
         let token = sealed.map(|sealed| self.secret_box.open(&sealed_name(&target.name), sealed)).transpose()?;
         Ok(token.filter(|token| !token.is_empty()))
     }
+}
+
+/// A store with literal keys has already sent events in Amazon's form, and its receivers may rely on that form.
+fn has_minio_events(dialect: Dialect) -> bool {
+    dialect.is_minio() && !dialect.has_literal_keys()
 }
 
 fn asks_for_reads(rule: &NotificationRule) -> bool {

@@ -1,5 +1,6 @@
 //! Sends events about the reads that this node has served to the targets whose rules ask for them
-//! (docs/s3/notifications.md). Each target has one queue in memory. The caller of `run` provides the transport.
+//! (docs/s3/notifications.md), and in MinIO's dialect also about changes of tags and locks. Each target has one queue
+//! in memory. The caller of `run` provides the transport.
 //!
 //! Invariants: a read never waits for a target. Each event is sent at most once, and an event that is not accepted is
 //! counted.
@@ -111,9 +112,7 @@ impl ReadEventService {
                 record
             }
         };
-        if let Some(rule) = record.rules.iter().find(|rule| rule.matches_event_name(name, found.key.as_str()))
-            && let Some(target) = rule.target()
-        {
+        for (target, rule) in record.recipients(found.bucket.has_minio_notifications, name, found.key.as_str()) {
             self.queues.push(
                 target,
                 ReadEvent { rule: rule.id.clone(), event: BucketEvent::for_read(name, principal, found) },

@@ -83,5 +83,6 @@ fn event(kind: EventKind) -> EventRecord {
         etag: Some(ETag { md5: [7; 16], parts: Some(2) }),
         alias: None,
         request: None,
+        minio: None,
     }
 }

@@ -8,6 +8,7 @@ use crate::bucket::draft::BucketDraft;
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, RequestId, UserId, VersionId};
 use crate::key::SystemSpace;
+use crate::lifecycle::minio::is_removable;
 use crate::lifecycle::{ExpireVersions, LifecycleMarkRecord, LifecycleRecord, SetLifecycle, VersionPosition, query};
 use crate::object::VersionKind;
 use crate::object::apply::delete_object;
@@ -65,7 +66,16 @@ fn expire_version(
     let Some((record, position)) = found else {
         return Ok(Err(Refusal::NoSuchVersion));
     };
-    if !lifecycle.may_delete(key, &record, position, bucket.draft.earliest_ms) {
+    let now_ms = bucket.draft.earliest_ms;
+    if bucket.record.object_lock.is_none()
+        && query::has_key_expired(bucket.draft.view(), bucket.space, lifecycle, key, now_ms)?
+    {
+        if position == (VersionPosition::Latest { is_alone: false }) || !is_removable(&record, now_ms) {
+            return Ok(Err(Refusal::PreconditionFailed));
+        }
+        return bucket.remove_version(key, record.selector(), false);
+    }
+    if !lifecycle.may_delete(key, &record, position, now_ms) {
         return Ok(Err(Refusal::PreconditionFailed));
     }
     let is_latest_object = matches!((position, &record.kind), (VersionPosition::Latest { .. }, VersionKind::Object(_)));

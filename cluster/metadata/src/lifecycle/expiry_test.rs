@@ -6,9 +6,11 @@ use expect_test::{Expect, expect};
 use onggi_types::format::Level;
 use proptest::prelude::*;
 
+use crate::bucket::exclusions::VersioningExclusions;
 use crate::bucket::{BucketSetting, Versioning};
 use crate::id::{BucketId, UserId, VersionId};
 use crate::key::BucketSpace;
+use crate::lifecycle::minio::MinioExpiration;
 use crate::lifecycle::{
     DAY_MS, Expiration, ExpireVersions, LifecycleFilter, LifecycleRecord, LifecycleRule, NoncurrentExpiration,
     SetLifecycle, query,
@@ -102,6 +104,48 @@ impl Bucket {
         };
         self.versions().iter().map(line).collect()
     }
+}
+
+fn minio(expiration: MinioExpiration) -> Option<Expiration> {
+    Some(Expiration::Minio(expiration))
+}
+
+#[test]
+fn all_versions_expire_with_an_old_latest_version() {
+    let mut bucket = Bucket::new(Versioning::Enabled);
+    ["deleted", "deleted", "fresh", "old", "old", "old"].into_iter().for_each(|key| bucket.put(key));
+    bucket.delete("deleted", VersionSelector::Latest);
+    let all = MinioExpiration { days: Some(1), all_versions: Some(true), ..MinioExpiration::default() };
+    bucket.set_rules(vec![rule(minio(MinioExpiration { marker_days: Some(5), ..all }), None)]);
+    bucket.wait(2);
+    bucket.put("fresh");
+    assert_eq!(bucket.pass(), "deleted marker\ndeleted object\ndeleted object\nfresh object\nfresh object\n");
+    bucket.wait(4);
+    assert_eq!(bucket.pass(), "");
+}
+
+#[test]
+fn only_the_first_limit_of_versions_applies_and_needs_no_days() {
+    let mut bucket = Bucket::new(Versioning::Enabled);
+    (0..5).for_each(|_| bucket.put("k"));
+    let keep = |kept| rule(minio(MinioExpiration::default()), Some(NoncurrentExpiration { days: 0, kept: Some(kept) }));
+    bucket.set_rules(vec![keep(2), keep(1)]);
+    bucket.0.time_ms += 1000;
+    assert_eq!(bucket.pass(), "k object\n".repeat(3));
+}
+
+#[test]
+fn an_excluded_key_gets_no_versions_and_keeps_its_earlier_ones() {
+    let mut bucket = Bucket::new(Versioning::Enabled);
+    bucket.put("a/tmp/k");
+    let exclusions = VersioningExclusions { prefixes: vec!["*/tmp/".to_owned()], folders: true };
+    let setting = BucketSetting::VersioningExcept { versioning: Versioning::Enabled, exclusions };
+    assert_eq!(bucket.0.commit(OwnerChange::SetBucketSetting { bucket: BUCKET, setting }), Outcome::Done);
+    let keys = ["a/tmp/k", "f/", "k"];
+    keys.repeat(2).into_iter().for_each(|key| bucket.put(key));
+    assert_eq!(bucket.pass(), "a/tmp/k object null\na/tmp/k object\nf/ object null\nk object\nk object\n");
+    keys.into_iter().for_each(|key| bucket.delete(key, VersionSelector::Latest));
+    assert_eq!(bucket.pass(), "a/tmp/k object\nk marker\nk object\nk object\n");
 }
 
 fn rule(expiration: Option<Expiration>, noncurrent: Option<NoncurrentExpiration>) -> LifecycleRule {

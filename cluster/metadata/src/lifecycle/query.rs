@@ -68,9 +68,13 @@ pub fn expired_versions(
     let page = list_versions(view, space.owner, space.bucket, list)?;
     let mut expired = Vec::new();
     let mut newer: Option<(&str, u64, VersionPosition)> = None;
+    let mut is_key_expired = false;
     for (index, listed) in page.versions.iter().enumerate() {
         let key = listed.key.as_str();
         let record = &listed.record;
+        if newer.is_none_or(|(newer_key, ..)| newer_key != key) {
+            is_key_expired = has_key_expired(view, space, &rules, key, now_ms)?;
+        }
         let position = match newer {
             _ if listed.is_latest => {
                 // At the end of a page this is a guess, which `apply` checks.
@@ -83,12 +87,27 @@ pub fn expired_versions(
             }
         };
         let Some(position) = position else { continue };
-        if rules.may_delete(key, record, position, now_ms) {
+        if is_key_expired || rules.may_delete(key, record, position, now_ms) {
             expired.push((listed.key.clone(), record.version));
         }
         newer = Some((key, record.modified_ms, position));
     }
     Ok(ExpiredPage { versions: expired, next: page.next })
+}
+
+/// Returns whether all versions of the key have expired. Reads nothing unless a rule can have this effect.
+pub(crate) fn has_key_expired(
+    view: &dyn MetadataView,
+    space: BucketSpace,
+    rules: &LifecycleRecord,
+    key: &str,
+    now_ms: u64,
+) -> Result<bool> {
+    if !rules.expires_keys() {
+        return Ok(false);
+    }
+    let latest = version(view, space.owner, space.bucket, key, VersionSelector::Latest)?;
+    Ok(latest.is_some_and(|(latest, _)| rules.has_key_expired(key, &latest, now_ms)))
 }
 
 /// Returns a version and its position among the versions of its key. Newer noncurrent versions are counted up to

@@ -9,7 +9,9 @@ use crate::bucket::draft::BucketDraft;
 use crate::error::Result;
 use crate::id::OwnerKey;
 use crate::key::{BucketSpace, OwnerSpace, SystemSpace};
-use crate::notification::{EventCounts, EventKind, EventRecord, SetNotifications, SettleEvents, query};
+use crate::notification::{
+    EventCounts, EventKind, EventRecord, MinioEvent, NotificationRecord, SetNotifications, SettleEvents, minio, query,
+};
 use crate::object::{VersionKind, VersionRecord};
 use crate::outcome::{Outcome, Refusal};
 use crate::spread;
@@ -19,10 +21,20 @@ const WAITING_MAX: u64 = 100_000;
 
 /// Replaces the rules. Refused for a drive's bucket, whose changes the drive's own feed reports.
 pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetNotifications) -> Decision<Outcome> {
-    let BucketDraft { draft, space, mut record, .. } = BucketDraft::open_objects(draft, owner, set.bucket)?;
-    record.has_notifications = !set.notifications.rules.is_empty();
+    store_rules(BucketDraft::open_objects(draft, owner, set.bucket)?, &set.notifications, false)
+}
+
+/// `is_minio` says whether the rules have MinIO's meaning.
+pub(crate) fn store_rules(
+    bucket: BucketDraft<'_, '_>,
+    notifications: &NotificationRecord,
+    is_minio: bool,
+) -> Decision<Outcome> {
+    let BucketDraft { draft, space, mut record, .. } = bucket;
+    record.has_notifications = !notifications.rules.is_empty();
+    record.has_minio_notifications = is_minio && record.has_notifications;
     if record.has_notifications {
-        draft.put(space.notifications(), &set.notifications)
+        draft.put(space.notifications(), notifications)
     } else {
         draft.delete(space.notifications())
     }
@@ -117,38 +129,65 @@ impl BucketDraft<'_, '_> {
     }
 
     pub(crate) fn queue_event(&mut self, kind: EventKind, key: &str, record: Option<&VersionRecord>) -> Result<()> {
-        // No two rules match the same event.
-        let rule = self.notifications.rules.iter().find(|rule| rule.matches(kind, key));
-        let Some((rule, target)) = rule.and_then(|rule| Some((rule, rule.target()?))) else {
-            return Ok(());
-        };
-        let space = OwnerSpace(self.space.owner);
-        let counts_key = space.event_counts(target);
-        let mut counts: EventCounts = self.draft.get(&counts_key)?.unwrap_or_default();
-        if counts.waiting < WAITING_MAX {
-            counts.waiting += 1;
-            let object = record.and_then(|record| match &record.kind {
-                VersionKind::Object(object) => Some(object),
-                VersionKind::DeleteMarker => None,
-            });
-            let event = EventRecord {
-                kind,
-                time_ms: self.draft.time_ms,
-                rule: rule.id.clone(),
-                bucket: self.record.name.clone(),
-                key: key.to_owned(),
-                version: record.filter(|record| !record.is_null).map(|record| record.version),
-                bytes: object.map(|object| object.bytes),
-                etag: object.map(|object| object.etag),
-                alias: record.and_then(|record| record.options.alias()),
-                request: self.draft.event_request.clone(),
-            };
-            let clock = self.draft.next_clock();
-            self.draft.put(space.event(target, clock), &event);
-        } else {
-            counts.dropped += 1;
+        let name = if self.record.has_minio_notifications { minio::event_name(kind) } else { kind.name() };
+        self.queue_named_event(kind, name, key, record)?;
+        if self.record.has_minio_notifications && name != kind.name() {
+            // A rule may also ask for an expiry by Amazon's name.
+            self.queue_named_event(kind, kind.name(), key, record)?;
         }
-        self.draft.put(counts_key, &counts);
+        Ok(())
+    }
+
+    /// Queues the event of a delete that has found no object. Only MinIO has this event.
+    pub(crate) fn queue_no_op_event(&mut self, key: &str) -> Result<()> {
+        if self.record.has_minio_notifications {
+            self.queue_named_event(EventKind::Delete, minio::NO_OP, key, None)?;
+        }
+        Ok(())
+    }
+
+    fn queue_named_event(
+        &mut self,
+        kind: EventKind,
+        name: &str,
+        key: &str,
+        record: Option<&VersionRecord>,
+    ) -> Result<()> {
+        let is_minio = self.record.has_minio_notifications;
+        let space = OwnerSpace(self.space.owner);
+        for (target, rule) in self.notifications.recipients(is_minio, name, key) {
+            let counts_key = space.event_counts(target);
+            let mut counts: EventCounts = self.draft.get(&counts_key)?.unwrap_or_default();
+            if counts.waiting < WAITING_MAX {
+                counts.waiting += 1;
+                let object = record.and_then(|record| match &record.kind {
+                    VersionKind::Object(object) => Some(object),
+                    VersionKind::DeleteMarker => None,
+                });
+                let written = if name.starts_with("s3:ObjectCreated:") { object } else { None };
+                let event = EventRecord {
+                    kind,
+                    time_ms: self.draft.time_ms,
+                    rule: rule.id.clone(),
+                    bucket: self.record.name.clone(),
+                    key: key.to_owned(),
+                    version: record.filter(|record| !record.is_null).map(|record| record.version),
+                    bytes: object.map(|object| object.bytes),
+                    etag: object.map(|object| object.etag),
+                    alias: record.and_then(|record| record.options.alias()),
+                    request: self.draft.event_request.clone(),
+                    minio: is_minio.then(|| MinioEvent {
+                        name: name.to_owned(),
+                        headers: written.map(|object| object.headers.clone()),
+                    }),
+                };
+                let clock = self.draft.next_clock();
+                self.draft.put(space.event(target, clock), &event);
+            } else {
+                counts.dropped += 1;
+            }
+            self.draft.put(counts_key, &counts);
+        }
         Ok(())
     }
 }

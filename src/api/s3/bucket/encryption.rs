@@ -279,6 +279,8 @@ pub async fn get_bucket_encryption(services: &Services, request: Request) -> Res
     }
     if encryption == BucketEncryption::default() {
         Err(ErrorCode::ServerSideEncryptionConfigurationNotFoundError.into())
+    } else if request.dialect.is_minio() {
+        Ok(reply::xml(configuration(&encryption).replace("<BucketKeyEnabled>false</BucketKeyEnabled>", "")))
     } else {
         Ok(reply::xml(configuration(&encryption)))
     }

@@ -20,6 +20,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use crate::bucket::rules::{
     RULES_MAX, assign_missing_ids, find_repeated, parse_id, parse_prefix, parse_status, write_status,
 };
+use crate::dialect;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::object::tagging::check_object_tags;
 use crate::reply::{self, Reply};
@@ -44,7 +45,7 @@ pub const DOCUMENT: Document = &[
     ("AbortIncompleteMultipartUpload", "DaysAfterInitiation", ""),
 ];
 
-const DAY_S: u64 = 86_400;
+pub(crate) const DAY_S: u64 = 86_400;
 
 /// The largest number of days. Amazon's SDKs use signed integers for days.
 const DAYS_MAX: u32 = i32::MAX as u32;
@@ -160,7 +161,7 @@ fn parse_noncurrent(expiration: &Element) -> Result<NoncurrentExpiration> {
     })
 }
 
-fn parse_upload_days(abort: &Element) -> Result<u32> {
+pub(crate) fn parse_upload_days(abort: &Element) -> Result<u32> {
     parse_count(abort.require("DaysAfterInitiation")?, "AbortIncompleteMultipartUpload", DAYS_MAX)
 }
 
@@ -210,14 +211,18 @@ fn write_rule(xml: &mut XmlWriter, rule: &LifecycleRule) {
         FilterForm::OfRule => write_criteria(xml, &rule.filter),
         FilterForm::Filter => xml.nest("Filter", |xml| write_criteria(xml, &rule.filter)),
         FilterForm::And => xml.nest("Filter", |xml| xml.nest("And", |xml| write_criteria(xml, &rule.filter))),
+        FilterForm::PrefixBesideFilter => dialect::lifecycle::write_filter(xml, &rule.filter),
     }
     write_status(xml, rule.enabled);
-    if let Some(expiration) = rule.expiration {
-        xml.nest("Expiration", |xml| match expiration {
-            Expiration::Days(days) => xml.number("Days", days),
-            Expiration::Date(at_ms) => xml.text("Date", &iso_8601(at_ms)),
-            Expiration::DeleteMarkers(is_enabled) => xml.number("ExpiredObjectDeleteMarker", is_enabled),
-        });
+    match rule.expiration {
+        None => {}
+        Some(Expiration::Days(days)) => xml.nest("Expiration", |xml| xml.number("Days", days)),
+        Some(Expiration::Date(at_ms)) => xml.nest("Expiration", |xml| xml.text("Date", &iso_8601(at_ms))),
+        Some(Expiration::DeleteMarkers(is_enabled)) => {
+            xml.nest("Expiration", |xml| xml.number("ExpiredObjectDeleteMarker", is_enabled));
+        }
+        // A mirror of another region's bucket can have such a rule in any dialect.
+        Some(Expiration::Minio(minio)) => dialect::lifecycle::write_expiration(xml, minio),
     }
     if let Some(noncurrent) = rule.noncurrent {
         xml.nest("NoncurrentVersionExpiration", |xml| {
@@ -230,14 +235,14 @@ fn write_rule(xml: &mut XmlWriter, rule: &LifecycleRule) {
     }
 }
 
-fn write_criteria(xml: &mut XmlWriter, filter: &LifecycleFilter) {
+pub(crate) fn write_criteria(xml: &mut XmlWriter, filter: &LifecycleFilter) {
     xml.text_if("Prefix", filter.prefix.as_deref());
     write_tags(xml, &filter.tags);
     write_if(xml, "ObjectSizeGreaterThan", filter.larger_than_bytes);
     write_if(xml, "ObjectSizeLessThan", filter.smaller_than_bytes);
 }
 
-fn write_if(xml: &mut XmlWriter, name: &str, number: Option<impl std::fmt::Display>) {
+pub(crate) fn write_if(xml: &mut XmlWriter, name: &str, number: Option<impl std::fmt::Display>) {
     if let Some(number) = number {
         xml.number(name, number);
     }
@@ -245,7 +250,7 @@ fn write_if(xml: &mut XmlWriter, name: &str, number: Option<impl std::fmt::Displ
 
 // Headers of lifecycle rules: the expiration of objects and uploads, and the setting for transitions.
 
-const EXPIRATION: HeaderName = HeaderName::from_static("x-amz-expiration");
+pub(crate) const EXPIRATION: HeaderName = HeaderName::from_static("x-amz-expiration");
 
 const ABORT_DATE: HeaderName = HeaderName::from_static("x-amz-abort-date");
 
@@ -293,6 +298,9 @@ pub fn parse_small_objects(name: Option<&str>) -> Result<SmallObjects> {
 pub async fn get_bucket_lifecycle_configuration(services: &Services, request: Request) -> Result<Reply> {
     let existing = services.lifecycle.rules(&request.principal, request.bucket()?).await?;
     let existing = existing.ok_or(ErrorCode::NoSuchLifecycleConfiguration)?;
+    if request.dialect.is_minio() {
+        return Ok(reply::xml(dialect::lifecycle::to_xml(&existing.rules)));
+    }
     let mut reply = reply::xml(to_xml(&existing.rules));
     reply::insert(reply.headers_mut(), SMALL_OBJECTS, small_objects_name(existing.options.small_objects()));
     Ok(reply)
@@ -302,7 +310,11 @@ pub async fn put_bucket_lifecycle_configuration(services: &Services, request: Re
     let bucket = request.bucket()?.clone();
     let small_objects = parse_small_objects(request.header(SMALL_OBJECTS.as_str()))?;
     let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
-    let rules = parse_configuration(&document)?;
+    let rules = if request.dialect.is_minio() {
+        dialect::lifecycle::parse_for_bucket(services, &request.principal, &bucket, &document).await?
+    } else {
+        parse_configuration(&document)?
+    };
     match services.lifecycle.set_rules(&request.principal, &bucket, rules, small_objects).await {
         Err(Error::Refused(Refusal::WrongBucketKind)) => {
             let message =

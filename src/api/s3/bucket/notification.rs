@@ -12,6 +12,7 @@ use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::{ObjectKey, Services};
 
 use crate::bucket::rules::{assign_missing_ids, find_repeated, parse_id};
+use crate::dialect;
 use crate::error::{Result, S3Error};
 use crate::reply::{self, Reply};
 use crate::request::Request;
@@ -90,7 +91,7 @@ fn parse_event(event: &Element) -> Result<String> {
 }
 
 /// Parses the prefix and suffix. Clients capitalize their names differently.
-fn parse_filter(filter: &Element) -> Result<[Option<String>; 2]> {
+pub(crate) fn parse_filter(filter: &Element) -> Result<[Option<String>; 2]> {
     let Some(rules) = filter.child("S3Key") else { return Ok([None, None]) };
     let mut affixes = [None, None];
     let mut seen = HashSet::new();
@@ -154,8 +155,12 @@ pub async fn get_bucket_notification_configuration(services: &Services, request:
 pub async fn put_bucket_notification_configuration(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
     let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
-    let rules = parse_configuration(&document)?;
-    services.notifications.set_rules(&request.principal, &bucket, rules).await?;
+    if request.dialect.is_minio() {
+        dialect::notification::put(services, &request.principal, &bucket, &document).await?;
+    } else {
+        let rules = parse_configuration(&document)?;
+        services.notifications.set_rules(&request.principal, &bucket, rules).await?;
+    }
     Ok(reply::empty(StatusCode::OK))
 }
 

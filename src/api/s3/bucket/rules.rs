@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 
 use onggi_cluster::metadata::limits;
+use onggi_formats::http::xml_reader::parse_tree;
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::ObjectKey;
 
@@ -13,6 +14,13 @@ use crate::xml::reader::{Element, malformed};
 /// Limit per configuration (Amazon S3 API Reference, "ReplicationConfiguration" and "PutBucketLifecycleConfiguration").
 pub(crate) const RULES_MAX: usize = 1000;
 const ID_CHARACTERS_MAX: usize = limits::RULE_ID_CHARACTERS;
+
+/// Parses a document whose root has one of these names, and leaves it to the caller to check the elements.
+pub(crate) fn parse_unchecked(document: &[u8], roots: &[&str]) -> Result<Element> {
+    let text = std::str::from_utf8(document).map_err(|_| malformed())?;
+    let root = parse_tree(text.trim_start_matches('\u{feff}'))?;
+    if roots.contains(&root.name.as_str()) { Ok(root) } else { Err(malformed()) }
+}
 
 /// Returns the ID of a rule unchanged, so that clients recognize it, or an empty string if it has none. `name` is the
 /// name of the XML element.

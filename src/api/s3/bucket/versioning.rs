@@ -7,6 +7,7 @@ use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::VersionSelector;
 
 use crate::bucket;
+use crate::dialect;
 use crate::error::{Result, S3Error};
 use crate::reply::{self, Reply};
 use crate::request::Request;
@@ -20,13 +21,20 @@ pub const DOCUMENT: Document =
 
 pub async fn get_bucket_versioning(services: &Services, request: Request) -> Result<Reply> {
     let bucket = services.buckets.get(&request.principal, request.bucket()?).await?;
+    if !bucket.exclusions.is_empty() {
+        return Ok(reply::xml(dialect::versioning::to_xml(&bucket)));
+    }
     Ok(reply::xml(bucket::versioning(bucket.versioning)))
 }
 
 pub async fn put_bucket_versioning(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
     let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
-    let setting = BucketSetting::Versioning(bucket::parse_versioning(&document)?);
+    let setting = if request.dialect.is_minio() {
+        dialect::versioning::parse_configuration(&document)?
+    } else {
+        BucketSetting::Versioning(bucket::parse_versioning(&document)?)
+    };
     services.buckets.set_bucket_setting(&request.principal, &bucket, setting).await?;
     Ok(reply::empty(StatusCode::OK))
 }

@@ -1,4 +1,6 @@
-//! The wildcards of policies. `*` matches any text, including empty text, and `?` matches one character.
+//! The wildcards of policies and of bucket settings. `*` matches any text, including empty text, and `?` matches one
+//! character.
+//! Invariant: `apply` decides by the result and by the number of steps, so neither changes.
 
 /// Placeholders for a literal `*` and `?`. A policy cannot contain the placeholder characters.
 const LITERALS: [(char, char); 2] = [('*', '\u{10FFFE}'), ('?', '\u{10FFFF}')];
