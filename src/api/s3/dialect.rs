@@ -1,10 +1,14 @@
 //! MinIO's dialect of S3 (docs/internals/minio-dialect.md). This file has the differences in the outcome of operations,
 //! and its modules have the others. A request in Onggi's own dialect only passes the tests for the dialect.
 
+pub mod events;
 pub mod headers;
 pub(crate) mod keys;
+pub(crate) mod lifecycle;
 pub(crate) mod listing;
+pub mod notification;
 mod snowball;
+pub(crate) mod versioning;
 
 use http::header::ETAG;
 use http::{HeaderMap, HeaderName, StatusCode};

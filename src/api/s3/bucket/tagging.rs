@@ -2,15 +2,13 @@
 
 use http::StatusCode;
 use onggi_cluster::metadata::bucket::BucketSetting;
-use onggi_cluster::metadata::limits::BUCKET_TAGS;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
 
 use crate::bucket;
-use crate::bucket::rules::find_repeated;
 use crate::error::{ErrorCode, Result};
-use crate::object::tagging::check_bucket_tags;
+use crate::object::tagging::check_bucket_tags_in;
 use crate::reply::{self, Reply};
 use crate::request::Request;
 use crate::request_body::DocumentChecksum;
@@ -36,27 +34,9 @@ pub async fn put_bucket_tagging(services: &Services, request: Request) -> Result
     let bucket = request.bucket()?.clone();
     let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let tags = bucket::parse_tagging(&document)?;
-    if request.dialect.is_minio() {
-        check_minio_tags(&tags)?;
-    } else {
-        check_bucket_tags(&tags)?;
-    }
+    check_bucket_tags_in(request.dialect, &tags)?;
     services.buckets.set_bucket_setting(&request.principal, &bucket, BucketSetting::Tags(tags)).await?;
     Ok(reply::empty(StatusCode::NO_CONTENT))
-}
-
-/// Checks only the number of tags, their lengths and that their keys differ. MinIO has no reserved keys, and its earlier
-/// releases stored any characters.
-fn check_minio_tags(tags: &Pairs) -> Result<()> {
-    let is_valid =
-        |(key, value): &(String, String)| (1..=128).contains(&key.chars().count()) && value.chars().count() <= 256;
-    if tags.len() <= BUCKET_TAGS
-        && tags.iter().all(is_valid)
-        && find_repeated(tags.iter().map(|(key, _)| key)).is_none()
-    {
-        return Ok(());
-    }
-    Err(ErrorCode::MalformedXML.into())
 }
 
 pub async fn delete_bucket_tagging(services: &Services, request: Request) -> Result<Reply> {
@@ -77,7 +57,7 @@ pub async fn tag_resource(services: &Services, request: Request) -> Result<Reply
     let bucket = request.bucket()?.clone();
     let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let tags = parse(&document)?;
-    check_bucket_tags(&tags)?;
+    check_bucket_tags_in(request.dialect, &tags)?;
     services.buckets.change_tags(&request.principal, &bucket, tags, Vec::new()).await?;
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }

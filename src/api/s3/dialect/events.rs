@@ -28,7 +28,12 @@ const DEFAULT_REGION: &str = "us-east-1";
 const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 
 /// Returns the details of a request that the store's event messages contain.
-pub fn event_request(services: &Services, sender: &RequestSender, headers: &HeaderMap, request_id: &str) -> Arc<EventRequest> {
+pub fn event_request(
+    services: &Services,
+    sender: &RequestSender,
+    headers: &HeaderMap,
+    request_id: &str,
+) -> Arc<EventRequest> {
     if !services.notifications.has_minio_events() {
         return event_message::event_request(sender, request_id);
     }
@@ -75,7 +80,8 @@ impl PendingEvent {
             _ => return None,
         };
         // The request may change the tags by which it was allowed.
-        let principal = Principal { tags_seen: None, ..request.principal.clone() };
+        let mut principal = request.principal.clone();
+        principal.tags_seen = None;
         Some(Box::new(Self { name, principal, target: request.object().ok()?, version: request.version().ok()? }))
     }
 

@@ -4,7 +4,9 @@
 
 use http::HeaderMap;
 use onggi_cluster::metadata::lifecycle::minio::MinioExpiration;
-use onggi_cluster::metadata::lifecycle::{Expiration, FilterForm, LifecycleFilter, LifecycleRule, NoncurrentExpiration};
+use onggi_cluster::metadata::lifecycle::{
+    Expiration, FilterForm, LifecycleFilter, LifecycleRule, NoncurrentExpiration,
+};
 use onggi_cluster::metadata::object::Pairs;
 use onggi_formats::http::timestamp::{iso_8601, parse_date_rounding_up};
 use onggi_formats::http::xml_writer::XmlWriter;
@@ -12,7 +14,9 @@ use onggi_services::{BucketName, Principal, Services};
 use percent_encoding::percent_decode_str;
 
 use crate::bucket::lifecycle::{self, DAY_S, EXPIRATION, parse_upload_days, write_criteria, write_if};
-use crate::bucket::rules::{RULES_MAX, assign_missing_ids, find_repeated, parse_id, parse_prefix, parse_status, parse_unchecked, write_status};
+use crate::bucket::rules::{
+    RULES_MAX, assign_missing_ids, find_repeated, parse_id, parse_prefix, parse_status, parse_unchecked, write_status,
+};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::reply;
 use crate::xml::reader::{Element, malformed};
@@ -20,7 +24,12 @@ use crate::xml::reader::{Element, malformed};
 const CRITERIA: [&str; 4] = ["Prefix", "Tag", "ObjectSizeGreaterThan", "ObjectSizeLessThan"];
 
 /// Parses the rules for a bucket.
-pub async fn parse_for_bucket(services: &Services, principal: &Principal, bucket: &BucketName, document: &[u8]) -> Result<Vec<LifecycleRule>> {
+pub async fn parse_for_bucket(
+    services: &Services,
+    principal: &Principal,
+    bucket: &BucketName,
+    document: &[u8],
+) -> Result<Vec<LifecycleRule>> {
     // A document that such a store has always accepted keeps its meaning.
     if services.dialect().has_literal_keys()
         && let Ok(rules) = lifecycle::parse_configuration(document)
@@ -56,7 +65,10 @@ fn parse_rule(rule: &Element) -> Result<LifecycleRule> {
     if rule.child("Transition").or(rule.child("NoncurrentVersionTransition")).is_some() {
         return Err(S3Error::with_message(ErrorCode::InvalidStorageClass, "There are no tiers to move objects to."));
     }
-    if ["Filter", "Prefix", "Expiration", "NoncurrentVersionExpiration"].iter().any(|name| rule.children(name).count() > 1) {
+    if ["Filter", "Prefix", "Expiration", "NoncurrentVersionExpiration"]
+        .iter()
+        .any(|name| rule.children(name).count() > 1)
+    {
         return Err(invalid("An element occurs twice in a rule."));
     }
     let filter = parse_filter(rule)?;
@@ -70,7 +82,11 @@ fn parse_rule(rule: &Element) -> Result<LifecycleRule> {
     if minio.marker_days.is_some() && !filter.tags.is_empty() {
         return Err(invalid("DelMarkerExpiration cannot be specified with Tags."));
     }
-    if upload_days.is_some() && minio == MinioExpiration::default() && noncurrent.is_none() && (has_size || !filter.tags.is_empty()) {
+    if upload_days.is_some()
+        && minio == MinioExpiration::default()
+        && noncurrent.is_none()
+        && (has_size || !filter.tags.is_empty())
+    {
         return Err(invalid("AbortIncompleteMultipartUpload cannot be specified with Tags or Object Size."));
     }
     // A rule that means the same in Amazon S3 is stored in that form, which every release can read.
@@ -142,7 +158,8 @@ fn count(filter: &LifecycleFilter) -> usize {
 fn parse_expiration(rule: &Element) -> Result<MinioExpiration> {
     let mut minio = MinioExpiration::default();
     if let Some(marker) = rule.child("DelMarkerExpiration") {
-        minio.marker_days = Some(parse_days(marker, "Days")?.ok_or_else(|| invalid("DelMarkerExpiration needs Days."))?);
+        minio.marker_days =
+            Some(parse_days(marker, "Days")?.ok_or_else(|| invalid("DelMarkerExpiration needs Days."))?);
     }
     let Some(expiration) = rule.child("Expiration") else { return Ok(minio) };
     let flag = |name: &str| expiration.text(name).map(str::parse::<bool>).transpose().map_err(|_| malformed());
@@ -168,7 +185,8 @@ fn parse_midnight(text: &str) -> Result<u64> {
 fn parse_noncurrent(expiration: &Element) -> Result<NoncurrentExpiration> {
     let days = parse_days(expiration, "NoncurrentDays")?;
     // The second name is that of MinIO's releases of 2021.
-    let kept = [parse_number(expiration, "NewerNoncurrentVersions")?, parse_number(expiration, "MaxNoncurrentVersions")?];
+    let kept =
+        [parse_number(expiration, "NewerNoncurrentVersions")?, parse_number(expiration, "MaxNoncurrentVersions")?];
     let kept = kept.into_iter().flatten().max().filter(|kept| *kept > 0).map(saturated);
     if days.is_none() && kept.is_none() {
         return Err(invalid("NoncurrentVersionExpiration needs NoncurrentDays or NewerNoncurrentVersions."));

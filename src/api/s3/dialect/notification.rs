@@ -69,7 +69,11 @@ fn parse_rule(rule: &Element) -> Result<NotificationRule> {
     for event in rule.children("Event") {
         let name = event.text.trim();
         if !is_minio_event(name) && !event_names().any(|known| pattern_matches_event(name, known)) {
-            return Err(S3Error::invalid_argument("A specified event is not supported for notifications.", "Event", name));
+            return Err(S3Error::invalid_argument(
+                "A specified event is not supported for notifications.",
+                "Event",
+                name,
+            ));
         }
         if events.iter().all(|earlier| earlier != name) {
             events.push(name.to_owned());
@@ -96,13 +100,18 @@ mod tests {
     fn rules_may_overlap_but_not_repeat() {
         let check = |events: &[&str]| {
             let rule = |event: &&str| {
-                format!("<QueueConfiguration><Id/><Filter/><Event>s3:{event}</Event><Queue>arn:minio:sqs::_:webhook</Queue></QueueConfiguration>")
+                format!(
+                    "<QueueConfiguration><Id/><Filter/><Event>s3:{event}</Event><Queue>arn:minio:sqs::_:webhook</Queue></QueueConfiguration>"
+                )
             };
             let rules: String = events.iter().map(rule).collect();
             let document = format!("<NotificationConfiguration>{rules}</NotificationConfiguration>");
             parse_configuration(document.as_bytes()).map(|rules| rules.len()).map_err(|error| error.code)
         };
-        assert_eq!(check(&["ObjectCreated:*", "ObjectCreated:Put", "ObjectCreated:PutTagging", "Replication:*"]), Ok(4));
+        assert_eq!(
+            check(&["ObjectCreated:*", "ObjectCreated:Put", "ObjectCreated:PutTagging", "Replication:*"]),
+            Ok(4)
+        );
         assert_eq!(check(&["ObjectCreated:*", "ObjectCreated:*"]), Err(ErrorCode::InvalidArgument));
         assert_eq!(check(&["Nonsense"]), Err(ErrorCode::InvalidArgument));
     }

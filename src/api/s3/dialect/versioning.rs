@@ -13,13 +13,15 @@ const PREFIXES_MAX: usize = 10;
 /// Parses a configuration. Like MinIO, it ignores other elements, also `MfaDelete`.
 pub fn parse_configuration(document: &[u8]) -> Result<BucketSetting> {
     let root = parse_unchecked(document, &["VersioningConfiguration"])?;
-    let illegal = |message: &'static str| S3Error::with_message(ErrorCode::IllegalVersioningConfigurationException, message);
+    let illegal =
+        |message: &'static str| S3Error::with_message(ErrorCode::IllegalVersioningConfigurationException, message);
     let versioning = match root.text("Status") {
         Some("Enabled") => Versioning::Enabled,
         Some("Suspended") => Versioning::Suspended,
         _ => return Err(illegal("The status must be Enabled or Suspended.")),
     };
-    let prefixes = root.children("ExcludedPrefixes").map(|excluded| parse_prefix(excluded).map(Option::unwrap_or_default));
+    let prefixes =
+        root.children("ExcludedPrefixes").map(|excluded| parse_prefix(excluded).map(Option::unwrap_or_default));
     let prefixes: Vec<String> = prefixes.collect::<Result<_>>()?;
     if prefixes.len() > PREFIXES_MAX {
         return Err(illegal("At most 10 prefixes can be excluded."));
