@@ -9,6 +9,7 @@ mod counters;
 mod disks;
 pub(crate) mod encryption;
 pub mod erasure;
+mod external;
 mod garbage;
 mod group_state;
 mod node;
@@ -56,6 +57,7 @@ pub use disks::free_space::{DiskSpace, DiskSpaces, Incoming};
 pub use disks::latency::LatencyMonitor;
 pub use disks::volume_sizes::VolumeSizes;
 pub use encryption::{DataKey, EncryptionOptions};
+pub use external::{ExternalFault, ExternalSource, ExternalSourceHandle, ExternalStream, ReadPurpose};
 pub use garbage::{SweepOptions, SweepStatus};
 pub use group_state::{GroupState, GroupStates};
 pub use node::{DataNode, DataNodeOptions};
@@ -85,6 +87,7 @@ pub struct DataOptions {
     pub code: Code,
     /// Encryption at rest. With `None`, bodies are stored unencrypted.
     pub encryption: Option<Encryption>,
+    pub external_source: ExternalSourceHandle,
 }
 
 impl DataOptions {
@@ -253,6 +256,10 @@ impl DataClient {
         self.pin([&content]).attach_to(Box::pin(stored.map_ok(Piece::into_bytes)))
     }
 
+    pub fn external_source(&self) -> &ExternalSourceHandle {
+        &self.inner.options.external_source
+    }
+
     /// Fails if no disk takes a new body at the moment.
     pub fn check_space(&self) -> Result<()> {
         self.inner.destination.check_space()
@@ -267,6 +274,14 @@ impl DataClient {
 
     /// Like `read`, for content that was written with this key.
     pub fn read_with(&self, key: Option<&DataKey>, content: &Content, bytes: u64, range: Range<u64>) -> ContentStream {
+        if let Some(reason) = content.left_out() {
+            return external::failed(ExternalFault::Unreadable(reason.to_owned()));
+        }
+        if let Some(body) = content.external()
+            && range.end <= bytes
+        {
+            return self.external_source().read(body, range, ReadPurpose::Serve);
+        }
         let pin = self.pin([content]);
         if pin.is_late() {
             return read::failed(ErrorKind::NotFound, "the content was deleted".to_owned());
@@ -313,7 +328,7 @@ impl DataClient {
 fn content_blob(content: &Content) -> Option<BlobId> {
     match content {
         Content::Inline { blob } | Content::Blob { blob, .. } => Some(*blob),
-        Content::Empty | Content::Parts { .. } => None,
+        Content::Empty | Content::Parts { .. } | Content::External { .. } => None,
     }
 }
 
@@ -330,6 +345,7 @@ mod tests {
             background_bodies_max: 64,
             code: Code::Auto,
             encryption: None,
+            external_source: ExternalSourceHandle::default(),
         }
     }
 

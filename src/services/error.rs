@@ -4,6 +4,7 @@
 use std::sync::LazyLock;
 
 use onggi_admission::Overload;
+use onggi_cluster::data::ExternalFault;
 use onggi_cluster::key_ring::KeyFault;
 use onggi_cluster::key_ring::deletion::LockedVersion;
 use onggi_cluster::metadata::limits::TooLong;
@@ -109,6 +110,9 @@ pub enum Error {
     /// The version was replaced while it was being opened; resolve it again.
     #[error("the version was replaced or deleted while it was being opened")]
     Vanished,
+    /// The body is external, and its source cannot read it. Trying again does not help.
+    #[error("the data of this object could not be taken over from the earlier store: {0}")]
+    LeftOut(String),
     #[error("the content hash of a file is being computed: try again")]
     HashPending,
     /// `bucket` has content that must be kept.
@@ -163,10 +167,18 @@ impl Error {
     pub(crate) fn into_source_error(self) -> Self {
         match self {
             Self::Body(source) => match source.downcast::<onggi_cluster::Error>() {
-                Ok(cluster) => Self::Cluster(*cluster),
+                Ok(cluster) => Self::from_read(*cluster),
                 Err(source) => source.downcast::<Self>().map_or(Self::Vanished, |error| *error),
             },
             error => error,
+        }
+    }
+
+    /// Converts the error of a read of stored data.
+    pub(crate) fn from_read(error: onggi_cluster::Error) -> Self {
+        match ExternalFault::from_error(&error) {
+            Some(ExternalFault::Unreadable(reason)) => Self::LeftOut(reason.clone()),
+            Some(ExternalFault::Unavailable(_)) | None => Self::Cluster(error),
         }
     }
 
@@ -210,7 +222,7 @@ impl Error {
             | Self::BucketBlocksHandover(_)
             | Self::InvalidHandoverTarget
             | Self::SecretIsPassword => ErrorKind::Conflict,
-            Self::NamedKey(_) | Self::KeyInUseByLockedVersion(_) => ErrorKind::Conflict,
+            Self::NamedKey(_) | Self::KeyInUseByLockedVersion(_) | Self::LeftOut(_) => ErrorKind::Conflict,
             Self::Vanished | Self::SearchIndexBusy => ErrorKind::Unavailable,
             Self::HashPending | Self::TooManyArchives { .. } | Self::Busy(_) | Self::Overload(_) => {
                 ErrorKind::Overloaded
@@ -367,7 +379,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         // The copy was removed, because too much time passed between two of its steps. Copying again may succeed.
         Refusal::NoSuchCopy => ErrorKind::Unavailable,
         Refusal::NotYourComment => ErrorKind::Denied,
-        Refusal::FolderSealed => ErrorKind::Unavailable,
+        Refusal::FolderSealed | Refusal::ExternalBody => ErrorKind::Unavailable,
         Refusal::QuotaExceeded => ErrorKind::QuotaExceeded,
         Refusal::RequestTooOld => ErrorKind::OutcomeUnknown,
     }

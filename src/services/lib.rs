@@ -11,6 +11,7 @@ pub mod cluster;
 pub mod dialect;
 pub mod drive;
 pub mod error;
+pub mod external;
 pub mod mail;
 pub mod objects;
 pub mod presign;
@@ -54,6 +55,7 @@ use cluster::ClusterService;
 use drive::DriveService;
 use drive::shares::{ShareKey, ShareService};
 use drive::transfer::TransferService;
+use external::ExternalService;
 use mail::{MailOptions, MailService};
 use metadata_access::MetadataAccess;
 use objects::ObjectService;
@@ -78,6 +80,7 @@ use replication::regions::RegionService;
 pub struct Services {
     pub access_logs: AccessLogService,
     pub backups: Backups,
+    pub external: ExternalService,
     pub losses: Losses,
     pub mail: MailService,
     pub master_keys: MasterKeys,
@@ -155,6 +158,7 @@ impl Services {
         Self {
             access_logs: AccessLogService::new(identity.clone(), objects.clone()),
             backups,
+            external: objects.external.clone(),
             losses,
             master_keys: master_key.clone(),
             shares: ShareService::new(

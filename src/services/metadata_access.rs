@@ -19,7 +19,7 @@ use onggi_cluster::metadata::command::Change;
 use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::field::Field;
-use onggi_cluster::metadata::limits::{check_change, check_text};
+use onggi_cluster::metadata::limits::{check_text, check_texts};
 use onggi_cluster::metadata::notification::EventRequest;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
 use onggi_cluster::metadata::object::{self, VersionKind, VersionOptions};
@@ -441,7 +441,7 @@ impl MetadataAccess {
                 check.repeat_if_stale().await?;
             }
             let _step = access::commit_step();
-            check_change(&change)?;
+            check_texts(&change, self.dialect())?;
             refusal_to_error(self.client.commit_for(request, change).await?)
         })
     }

@@ -46,8 +46,9 @@ use crate::access::principal::Principal;
 use crate::buckets::lifecycle::{Expiry, expiry_after_write};
 use crate::buckets::live_events::LiveEvents;
 use crate::drive::drive_bucket::DriveBucket;
+use crate::external::{BucketSpace, ExternalService};
 use crate::metadata_access;
-use crate::objects::body::{Body, BodyClaims};
+use crate::objects::body::{Body, BodyClaims, ChecksumClaim};
 use crate::objects::encryption::{CustomerKey, Encryption, EncryptionService, TargetBucket};
 use crate::objects::found::ContentReader;
 use crate::objects::found::{FoundObject, ObjectBytes};
@@ -58,6 +59,7 @@ pub struct ObjectService {
     data: DataClient,
     content: ContentReader,
     encryption: EncryptionService,
+    pub(super) external: ExternalService,
     live_events: Arc<LiveEvents>,
 }
 
@@ -110,7 +112,8 @@ impl ObjectService {
         live_events: Arc<LiveEvents>,
     ) -> Self {
         let content = ContentReader::new(metadata.clone(), data.clone());
-        Self { metadata, data, content, encryption, live_events }
+        let external = ExternalService::new(metadata.clone(), data.clone(), encryption.key_ring());
+        Self { metadata, data, content, encryption, external, live_events }
     }
 
     /// Returns whether every new object is encrypted.
@@ -154,6 +157,10 @@ impl ObjectService {
         let expiry = expiry_after_write(rules, key.as_str(), &options.tags);
         ticket::expect_upload(body.bytes);
         let writer = self.metadata.blob_writer(&self.data, owner, encryption == Encryption::Cluster, own_key).await?;
+        // MinIO reports a checksum only if the client has sent one.
+        let keeps_checksum = body.claims.checksum != ChecksumClaim::None
+            || !self.metadata.dialect().is_minio()
+            || bucket_view::is_drive(&bucket);
         let mut received = Box::pin(body::receive(body, writer, None)).await?;
         if matches!(encryption, Encryption::None | Encryption::Cluster) {
             encryption = Encryption::from_stored(received.content.content.is_encrypted(), None, None);
@@ -169,7 +176,7 @@ impl ObjectService {
             condition: options.condition,
             content: received.content,
             etag: ETag { md5: received.md5, parts: None },
-            checksum: Some(received.checksum),
+            checksum: keeps_checksum.then_some(received.checksum),
             headers: options.headers,
             tags: options.tags,
             lock: options.lock,
@@ -311,6 +318,9 @@ impl ObjectService {
 
     /// Reads the data of a version. Returns `Vanished` if the version was replaced since it was found.
     pub async fn read(&self, found: &FoundObject, range: Range<u64>) -> Result<ObjectBytes> {
+        if let Some(reason) = found.object.content.left_out() {
+            return Err(Error::LeftOut(reason.to_owned()));
+        }
         CustomerKey::check(found.customer_key.as_ref(), found.customer_key_check.as_ref())?;
         let own_key = self.encryption.key_for_stored(found.sealed_key.as_ref(), found.customer_key.as_ref()).await?;
         self.content.read_with(own_key, &found.stored(), range).await
@@ -358,7 +368,7 @@ impl ObjectService {
         let random = fresh::random();
         let rename =
             OwnerChange::RenameObject { token, bucket, source, target, source_condition, target_condition, random };
-        let written = self.write(principal, (in_bucket.owner, &in_bucket.bucket), rename).await?;
+        let written = self.write_sharing(principal, (in_bucket.owner, &in_bucket.bucket), rename).await?;
         if written.versioned {
             Box::pin(self.encryption.keys.confirm_version(in_bucket.owner, bucket, &target_key, written.version))
                 .await?;
@@ -481,6 +491,28 @@ impl ObjectService {
         bucket: &'a BucketRecord,
     ) -> DriveBucket<'a> {
         DriveBucket { metadata: &self.metadata, principal, owner, bucket }
+    }
+
+    /// Commits a copy or a rename. If the source has external bodies, they are copied in first.
+    async fn write_sharing(
+        &self,
+        principal: &Principal,
+        target_bucket: (OwnerKey, &BucketRecord),
+        change: OwnerChange,
+    ) -> Result<ObjectWritten> {
+        match self.write(principal, target_bucket, change.clone()).await {
+            Err(Error::Refused(Refusal::ExternalBody)) => {}
+            result => return result,
+        }
+        let (bucket, key, selector) = match &change {
+            OwnerChange::CopyObject { copy, .. } => {
+                (copy.source_bucket, &copy.source_key, VersionSelector::Id(copy.source_version))
+            }
+            OwnerChange::RenameObject { bucket, source, .. } => (*bucket, source, VersionSelector::Latest),
+            _ => return Err(Error::Refused(Refusal::ExternalBody)),
+        };
+        Box::pin(self.external.copy_version(BucketSpace::new(target_bucket.0, bucket), key, selector)).await?;
+        self.write(principal, target_bucket, change).await
     }
 
     async fn write(

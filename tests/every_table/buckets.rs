@@ -10,9 +10,10 @@ use onggi_cluster::metadata::lifecycle::{Expiration, LifecycleFilter, LifecycleR
 use onggi_cluster::metadata::notification::{NotificationRecord, NotificationRule, SetNotifications};
 use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::{DeleteObject, PutObject, VersionSelector, WriteCondition};
+use onggi_cluster::metadata::object::external::{ExternalContent, ImportedContent, ImportedObject, ImportedVersion};
 use onggi_cluster::metadata::object::import::{Origin, OriginId};
 use onggi_cluster::metadata::object::lock::ObjectLock;
-use onggi_cluster::metadata::object::{ObjectHeaders, VersionOptions};
+use onggi_cluster::metadata::object::{ETag, ObjectHeaders, StorageClass, VersionOptions};
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::region::{MirrorBucket, MirroredSettings};
@@ -124,6 +125,7 @@ async fn fill_plain(bucket: &Bucket<'_>) {
     let notifications = NotificationRecord { rules: vec![rule] };
     bucket.commit(OwnerChange::SetNotifications(SetNotifications { bucket: bucket.id, notifications })).await;
     bucket.store.commit_system(SystemChange::MarkNotified { user: bucket.user }).await;
+    bucket.import_left_out("left out").await;
     bucket.begin_upload("unfinished", UploadId([2; 16])).await;
     bucket.put("draft", LARGE).await;
     let rename = OwnerChange::RenameObject {
@@ -232,6 +234,32 @@ impl<'s> Bucket<'s> {
             Outcome::ObjectWritten(written) => written.version,
             outcome => panic!("{outcome:?}"),
         }
+    }
+
+    /// Imports a version with an external body. It is left out, because a backup fails while a body waits.
+    async fn import_left_out(&self, key: &str) {
+        let content = ExternalContent {
+            bytes: 300,
+            locator: "somewhere".into(),
+            is_encrypted: false,
+            is_etag_md5: true,
+            left_out: Some("it is damaged".to_owned()),
+            upload: UploadId([3; 16]),
+            parts: Vec::new(),
+        };
+        let object = ImportedObject {
+            etag: ETag { md5: [1; 16], parts: None },
+            checksum: None,
+            headers: ObjectHeaders::default(),
+            tags: Vec::new(),
+            lock: ObjectLock::NONE,
+            storage_class: StorageClass::Standard,
+            sealed_key: None,
+            content: ImportedContent::External(content),
+        };
+        let origin = Origin { version: VersionId::new(1 << 16, 1), modified_ms: 1, id: OriginId::Null };
+        let versions = vec![ImportedVersion { key: key.to_owned(), origin, object: Some(object) }];
+        self.commit(OwnerChange::ImportVersions { bucket: self.id, versions }).await;
     }
 
     async fn delete(&self, key: &str, version: VersionSelector, times: usize) {

@@ -168,6 +168,10 @@ impl Store {
     async fn digest(&self, pieces: &[(Content, u64)]) -> onggi_cluster::Result<String> {
         let mut md5 = Md5::new();
         for (content, bytes) in pieces {
+            if let Some(reason) = content.left_out() {
+                md5.update(reason);
+                continue;
+            }
             let read: Vec<Bytes> = self.cluster.data().read(content, *bytes, 0..*bytes).try_collect().await?;
             read.iter().for_each(|piece| md5.update(piece));
         }

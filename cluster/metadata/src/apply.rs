@@ -276,6 +276,10 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
         OwnerChange::ImportMarker { bucket, key, origin } => {
             object::import::import_marker(draft, owner, *bucket, key, *origin)
         }
+        OwnerChange::ImportVersions { bucket, versions } => {
+            object::external::apply::import_versions(draft, owner, *bucket, versions)
+        }
+        OwnerChange::SettleBody(settle) => object::external::apply::settle_body(draft, owner, settle),
         OwnerChange::SetObjectAcl { bucket, key, version, acl } => {
             acl::set_object_acl(draft, owner, *bucket, key, *version, acl.as_ref())
         }

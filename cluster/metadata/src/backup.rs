@@ -14,6 +14,7 @@ use crate::account::{self, ClusterRecord};
 use crate::apply::{Decision, Draft};
 use crate::bucket::{self, BucketNameRecord, OwnerRecord};
 use crate::contents::{self, ReferencingRecord};
+use crate::dialect::{self, Dialect, DialectRecord};
 use crate::error::{Error, ErrorKind, Result};
 use crate::field::{Field, Record};
 use crate::id::{BlobId, BucketId, OwnerKey, RequestId, UserId, VolumeId};
@@ -24,6 +25,7 @@ use crate::key::{
 use crate::lifecycle::LifecycleMarkRecord;
 use crate::master_keys::MasterKeysRecord;
 use crate::object::command::NewContent;
+use crate::object::external::{ExternalBodyRecord, ExternalTotals};
 use crate::object::{Compression, Content, references};
 use crate::outcome::{Outcome, Refusal};
 use crate::segments::stored_bytes;
@@ -175,6 +177,7 @@ pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow
                 row.value = format::Record::to_bytes_at(&tree, level.max(Level(3)));
             }
         }
+        leave_out_external(row, level)?;
         let Some(mut referencing) = ReferencingRecord::read(&row.key, &row.value)? else { continue };
         if let ReferencingRecord::Version(version) = &referencing {
             clock = clock.max(version.version.clock());
@@ -187,6 +190,34 @@ pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow
         }
     }
     Ok(clock)
+}
+
+/// Marks the external bodies that waited when the backup was made as left out, in every record that says so. Otherwise,
+/// their readers would wait for a source that the restored cluster does not have.
+fn leave_out_external(row: &mut StoredRow, level: Level) -> Result<()> {
+    let reason = || "it had not been copied from the earlier store when the restored backup was made".to_owned();
+    let level = level.max(Level(4));
+    match key::parse(&row.key)? {
+        Key::Owner(_, OwnerTableKey::ExternalTotals) => {
+            let totals = <ExternalTotals as format::Record>::from_bytes(&row.value)?;
+            let totals = ExternalTotals { left_out: totals.left_out + totals.waiting, ..ExternalTotals::default() };
+            row.value = format::Record::to_bytes_at(&totals, level);
+        }
+        Key::Bucket(_, BucketKey::ExternalBody { .. }) => {
+            let mut body = <ExternalBodyRecord as format::Record>::from_bytes(&row.value)?;
+            body.left_out.get_or_insert_with(reason);
+            row.value = format::Record::to_bytes_at(&body, level);
+        }
+        _ => {
+            if let Some(mut referencing) = ReferencingRecord::read(&row.key, &row.value)?
+                && let Some((Content::External { body }, _)) = referencing.content()
+            {
+                body.left_out.get_or_insert_with(reason);
+                row.value = referencing.to_bytes_at(level);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns the ID that the blob has in this cluster, or `None` if it keeps its ID, as inline payloads do.
@@ -262,6 +293,10 @@ pub(crate) fn change_cluster(draft: &mut Draft<'_>, change: &RestoreCluster) -> 
         (RestoreCluster::BeginRestore { .. }, Some(true)) => {}
         (RestoreCluster::BeginRestore { .. }, None) => {
             free_numbers(draft)?;
+            // A backup that has the record replaces it. One without it is older than level 4, and must gain no rights.
+            if dialect::stored_dialect(draft.view())?.is_minio() {
+                draft.put(SystemSpace.dialect(), &DialectRecord { dialect: Dialect::UPGRADED });
+            }
             draft.put(SystemSpace.restore(), &RestoreRecord { backup_ms, has_accounts: false });
         }
         (_, None) => return Err(Refusal::NoRestore.into()),

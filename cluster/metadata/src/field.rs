@@ -194,6 +194,28 @@ impl<T: Field> Field for Option<T> {
     }
 }
 
+impl<T: Field> Field for Box<T> {
+    fn write(&self, encoder: &mut Encoder) {
+        T::write(self, encoder);
+    }
+
+    fn read(decoder: &mut Decoder<'_>) -> Result<Self> {
+        T::read(decoder).map(Self::new)
+    }
+
+    fn needed_level(&self) -> Level {
+        T::needed_level(self)
+    }
+
+    fn text_bytes(&self) -> usize {
+        T::text_bytes(self)
+    }
+
+    fn visit_texts(&self, holder: &'static str, visit: &mut dyn FnMut(&'static str, usize)) {
+        T::visit_texts(self, holder, visit);
+    }
+}
+
 impl<T: Field> Field for Vec<T> {
     fn write(&self, encoder: &mut Encoder) {
         encoder.list(self, |encoder, item| item.write(encoder));

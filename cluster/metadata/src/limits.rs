@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use super::command::Change;
+use crate::dialect::Dialect;
 use crate::field::Field;
 use crate::membership::text::{HOST_PORT_BYTES_MAX, ZONE_CHARS_MAX};
 
@@ -40,6 +40,9 @@ pub const ENCRYPTION_CONTEXT_BYTES: usize = 2048;
 pub const REFRESH_TOKEN_BYTES: usize = 8 << 10;
 pub const REDIRECT_URI_BYTES: usize = 2000;
 pub const ACCESS_KEY_BYTES: usize = 128;
+pub const MINIO_ACCESS_KEY_BYTES: usize = 255;
+/// In MinIO's dialect, the distinguished names of LDAP are names, too.
+pub const MINIO_IAM_NAME_BYTES: usize = 512;
 pub const SECRET_KEY_BYTES: usize = 256;
 /// Argon2id as a PHC string.
 pub const PASSWORD_HASH_BYTES: usize = 256;
@@ -70,6 +73,8 @@ pub const USER_METADATA_BYTES: usize = 2048;
 pub const MEDIA_TYPE_BYTES: usize = 1024;
 /// Limit for each other header that is returned with an object. Amazon S3 accepts 8 KB of headers in total.
 pub const STORED_HEADER_BYTES: usize = 8 << 10;
+/// In MinIO's dialect, the limit for each header of an object, and for its user metadata.
+pub const MINIO_HEADER_BYTES: usize = 64 << 10;
 pub const OBJECT_TAGS: usize = 10;
 pub const BUCKET_TAGS: usize = 50;
 pub const TAG_KEY_CHARACTERS: usize = 128;
@@ -116,6 +121,11 @@ const fn tags(count: usize) -> usize {
 /// Number of bytes that sealing may add to a secret (`secret_box`).
 const SEAL_BYTES: usize = 64;
 
+// The subjects of the rows that have wider limits in MinIO's dialect.
+const ACCESS_KEY: &str = "the access key";
+const IAM_NAME: &str = "the name of the IAM user or policy";
+const IAM_GROUPS: &str = "the list of IAM groups";
+
 static TABLE: &[Row] = &[
     row("the name of the cluster", 64, &["InitializeCluster.cluster_name"]),
     // The folded form of a name may be longer than the name.
@@ -126,7 +136,7 @@ static TABLE: &[Row] = &[
         &["CreateUser.name", "CreateSpace.name", "MirroredUser.name", "SignedIn.name", "CreateKeyAsAdmin.maker"],
     ),
     row(
-        "the access key",
+        ACCESS_KEY,
         ACCESS_KEY_BYTES,
         &[
             "AccessKeyRecord.access_key",
@@ -137,7 +147,7 @@ static TABLE: &[Row] = &[
     ),
     row("the description", DESCRIPTION_BYTES, &["AccessKeyRecord.description"]),
     row(
-        "the name of the IAM user or policy",
+        IAM_NAME,
         IAM_NAME_BYTES,
         &[
             "ChangeIamUser.name",
@@ -166,7 +176,7 @@ static TABLE: &[Row] = &[
     row("the subject", 1024, &["SignedIn.subject", "LinkSubject.subject", "SetDirectoryGroups.subject"]),
     row("the name of the directory's group", 4096, &["DirectoryGroup.dn", "DirectoryGroup.names"]),
     row("the refresh token", REFRESH_TOKEN_BYTES + SEAL_BYTES, &["SignedIn.sealed_token", "EndCheck.sealed_token"]),
-    row("the list of IAM groups", IAM_LINKS * IAM_NAME_BYTES, &["SetIamGroups.groups", "LeaveIamGroups.groups"]),
+    row(IAM_GROUPS, IAM_LINKS * IAM_NAME_BYTES, &["SetIamGroups.groups", "LeaveIamGroups.groups"]),
     row("the path of the IAM user", IAM_PATH_BYTES, &["Create.path", "IamUpdate.path"]),
     row(
         "the policy",
@@ -284,6 +294,8 @@ static TABLE: &[Row] = &[
             "CreateUpload.key",
             "SetObjectAcl.key",
             "ImportMarker.key",
+            "ImportedVersion.key",
+            "BodyId.key",
             "PutPart.key",
             "CompleteUpload.key",
             "AbortUpload.key",
@@ -293,6 +305,8 @@ static TABLE: &[Row] = &[
             "SetReplicaAlias.key",
         ],
     ),
+    row("the locator", 8 << 10, &["ExternalBody.locator", "ExternalContent.locator"]),
+    row("the reason", FOREIGN_PROBLEM_BYTES, &["ExternalBody.left_out", "ExternalContent.left_out", "LeftOut.reason"]),
     row("the client token", CLIENT_TOKEN_BYTES, &["RenameObject.token"]),
     row("the list of versions", 1000 * OBJECT_KEY_BYTES, &["ExpireVersions.versions"]),
     row("the prefix", OBJECT_KEY_BYTES, &["LifecycleFilter.prefix", "RuleFilter.prefix", "NotificationRule.prefix"]),
@@ -317,6 +331,7 @@ static TABLE: &[Row] = &[
         tags(OBJECT_TAGS),
         &[
             "PutObject.tags",
+            "ImportedObject.tags",
             "CopyObject.tags",
             "SetObjectTags.tags",
             "CreateUpload.tags",
@@ -400,15 +415,28 @@ pub fn check_text(field: &'static str, bytes: usize) -> Result<(), TooLong> {
     if bytes <= bytes_max { Ok(()) } else { Err(TooLong { field, subject, bytes, bytes_max }) }
 }
 
-/// Checks all texts of a change, and returns the first one that is too long.
-pub fn check_change(change: &Change) -> Result<(), TooLong> {
+/// Checks all texts of a change, or of a part of one, and returns the first one that is too long.
+pub fn check_texts(value: &impl Field, dialect: Dialect) -> Result<(), TooLong> {
     let mut checked = Ok(());
-    change.visit_texts("", &mut |field, bytes| {
+    value.visit_texts("", &mut |field, bytes| {
         if checked.is_ok() {
-            checked = check_text(field, bytes);
+            checked = check_text(field, bytes).or_else(|too_long| check_in_dialect(too_long, dialect));
         }
     });
     checked
+}
+
+/// Checks a text that exceeds the limit of its row against the wider limit that the dialect may have.
+fn check_in_dialect(too_long: TooLong, dialect: Dialect) -> Result<(), TooLong> {
+    let bytes_max = match too_long.subject {
+        _ if !dialect.is_minio() => return Err(too_long),
+        _ if too_long.field.starts_with("ObjectHeaders.") => MINIO_HEADER_BYTES,
+        ACCESS_KEY => MINIO_ACCESS_KEY_BYTES,
+        IAM_NAME => MINIO_IAM_NAME_BYTES,
+        IAM_GROUPS => IAM_LINKS * MINIO_IAM_NAME_BYTES,
+        _ => return Err(too_long),
+    };
+    if too_long.bytes <= bytes_max { Ok(()) } else { Err(TooLong { bytes_max, ..too_long }) }
 }
 
 #[cfg(test)]
@@ -416,7 +444,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::command::Command;
+    use crate::command::{Change, Command};
     use crate::field::Sample as _;
     use crate::system_change::SystemChange;
 
@@ -427,12 +455,21 @@ mod tests {
             command.visit_texts("", &mut |field, _| {
                 met.insert(field);
             });
-            assert_eq!(check_change(&command.change), Ok(()));
+            assert_eq!(check_texts(&command.change, Dialect::Onggi), Ok(()));
         }
         let rows: Vec<_> = TABLE.iter().flat_map(|row| row.fields).copied().collect();
         let listed: BTreeSet<_> = rows.iter().copied().collect();
         assert_eq!(rows.len(), listed.len(), "a field has two rows");
         assert_eq!(met.difference(&listed).collect::<Vec<_>>(), Vec::<&&str>::new(), "without a row");
+    }
+
+    #[test]
+    fn only_minios_dialect_has_longer_headers() {
+        let headers =
+            |bytes| crate::object::ObjectHeaders { content_type: Some("x".repeat(bytes)), ..Default::default() };
+        assert!(check_texts(&headers(MEDIA_TYPE_BYTES + 1), Dialect::Onggi).is_err());
+        assert_eq!(check_texts(&headers(MINIO_HEADER_BYTES), Dialect::MINIO), Ok(()));
+        assert!(check_texts(&headers(MINIO_HEADER_BYTES + 1), Dialect::MINIO).is_err());
     }
 
     #[test]
@@ -455,8 +492,8 @@ mod tests {
                 spreads: false,
             })
         };
-        assert_eq!(check_change(&change(LOCATION_BYTES)), Ok(()));
-        let refused = check_change(&change(4 << 20)).unwrap_err();
+        assert_eq!(check_texts(&change(LOCATION_BYTES), Dialect::Onggi), Ok(()));
+        let refused = check_texts(&change(4 << 20), Dialect::Onggi).unwrap_err();
         assert_eq!(
             refused.to_string(),
             "the location constraint is too long: it has 4194304 bytes, and the limit is 128"

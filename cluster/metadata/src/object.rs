@@ -4,6 +4,7 @@ pub mod alias;
 pub mod apply;
 pub mod checksum;
 pub mod command;
+pub mod external;
 pub mod import;
 pub mod lock;
 pub mod query;
@@ -16,6 +17,7 @@ use crate::acl::Acl;
 use crate::field::{Field, Record};
 use crate::id::{BlobId, BucketId, UploadId, VersionId};
 use crate::named_key::SealedKey;
+use crate::object::external::ExternalBody;
 use crate::object::import::Origin;
 use crate::object::lock::ObjectLock;
 use crate::outcome::ObjectWritten;
@@ -107,12 +109,28 @@ pub enum Content {
     /// copy in another bucket refers to them and the upload's bucket is deleted.
     #[tag(3, level = 1)]
     Parts { bucket: BucketId, upload: UploadId },
+    /// Still outside the store (docs/internals/external-bodies.md).
+    #[tag(5, level = 4)]
+    External { body: Box<ExternalBody> },
 }
 
 impl Content {
     /// Returns whether the bytes are encrypted. Each part of an upload has its own content.
     pub fn is_encrypted(&self) -> bool {
-        matches!(self, Self::Inline { blob } | Self::Blob { blob, .. } if blob.is_encrypted())
+        match self {
+            Self::Inline { blob } | Self::Blob { blob, .. } => blob.is_encrypted(),
+            Self::External { body } => body.is_encrypted,
+            Self::Empty | Self::Parts { .. } => false,
+        }
+    }
+
+    pub fn external(&self) -> Option<&ExternalBody> {
+        if let Self::External { body } = self { Some(body) } else { None }
+    }
+
+    /// Returns why the bytes cannot be read, if they are an external body that is left out.
+    pub fn left_out(&self) -> Option<&str> {
+        self.external()?.left_out.as_deref()
     }
 }
 

@@ -91,6 +91,9 @@ pub enum Outcome {
     /// The command did only a part of its work, and must be sent again (`Change::may_be_unfinished`).
     #[tag(41)]
     Unfinished,
+    /// One result for each version, in order. If there are fewer, the command was full, and the rest must be sent again.
+    #[tag(50)]
+    VersionsImported(Vec<Result<(), Refusal>>),
 }
 
 /// An entry after it was changed.

@@ -14,6 +14,7 @@ use crate::named_key::SealedKey;
 use crate::notification::{EventKind, SetNotifications, SettleEvents};
 use crate::object::alias::VersionAlias;
 use crate::object::command::{CopyObject, DeleteObject, PutObject, VersionSelector, WriteCondition};
+use crate::object::external::{ImportedVersion, SettleBody};
 use crate::object::import::Origin;
 use crate::object::lock::{ObjectLock, Retention};
 use crate::object::{ChecksumAlgorithm, ChecksumType, ObjectHeaders, Pairs, VersionOptions};
@@ -79,6 +80,13 @@ pub enum OwnerChange {
     #[tag(93, level = 2)]
     #[effects(regions = Sent, quota = Free)]
     ImportMarker { bucket: BucketId, key: String, origin: Origin },
+    /// Imports versions whose bodies may stay outside the store. Each version is decided separately.
+    #[tag(236, level = 4 as EXTERNAL_BODIES_LEVEL)]
+    #[effects(regions = Sent, quota = Exempt)]
+    ImportVersions { bucket: BucketId, versions: Vec<ImportedVersion> },
+    #[tag(237, level = 4)]
+    #[effects(regions = Local, quota = Free)]
+    SettleBody(SettleBody),
     /// Renames an object. With versioning, the source stays as an older version. It counts against the quota, but no
     /// byte is stored again.
     #[tag(8, level = 1, omits(token))]

@@ -209,6 +209,8 @@ refusals! {
         "this cluster has had users, or has buckets (signing in on the web page makes one): restore into a new one"
     ),
     183 => InvalidRestore ("these are no records of a backup"),
+    /// The proposer copies the body in, and tries again.
+    240 => ExternalBody ("the object is still being copied from the store that is taken over; try again"),
 }
 
 fn too_few_nodes(needed: u32) -> String {

@@ -163,6 +163,7 @@ impl TestGroup {
         found.check_counters(&self.records);
         found.check_places();
         check_saving(&self.records);
+        crate::object::external::tests::check_rows(&self.records);
 
         let freed: BTreeSet<BlobId> = self.freed.iter().copied().collect();
         assert_eq!(freed.len(), self.freed.len(), "a blob is freed twice");
@@ -315,6 +316,7 @@ impl Found {
             | BucketKey::LockCheck
             | BucketKey::CompletedUpload { .. }
             | BucketKey::Rename { .. }
+            | BucketKey::ExternalBody { .. }
             | BucketKey::Replication(_) => {}
         }
     }
@@ -348,7 +350,7 @@ impl Found {
 
     fn name(&mut self, content: &Content) {
         match content {
-            Content::Empty => {}
+            Content::Empty | Content::External { .. } => {}
             Content::Inline { blob } => *self.inline.entry(*blob).or_default() += 1,
             Content::Blob { blob, .. } => *self.blobs.entry(*blob).or_default() += 1,
             Content::Parts { upload, .. } => *self.uploads.entry(Referent::Upload(*upload)).or_default() += 1,

@@ -13,6 +13,7 @@ use crate::metadata::backup::RestoreOwner;
 use crate::metadata::command::{Change, Command};
 use crate::metadata::object::Content;
 use crate::metadata::object::command::NewContent;
+use crate::metadata::object::external::{BodyResult, SettleBody};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::replication::ReplicaContent;
 use crate::metadata::tree::command::TreeChange;
@@ -87,7 +88,12 @@ fn write_purpose(change: &Change) -> WritePurpose {
 fn owner_change_purpose(change: &OwnerChange) -> WritePurpose {
     match change {
         OwnerChange::PutObject { put, .. } => content_purpose(&put.content),
-        OwnerChange::Restore(RestoreOwner::RestoreRows { .. }) => WritePurpose::StoreData,
+        OwnerChange::Restore(RestoreOwner::RestoreRows { .. }) | OwnerChange::ImportVersions { .. } => {
+            WritePurpose::StoreData
+        }
+        OwnerChange::SettleBody(SettleBody { result: BodyResult::Copied { content, .. }, .. }) => {
+            content_purpose(content)
+        }
         OwnerChange::CopyObject { .. } => WritePurpose::AddReference,
         OwnerChange::PutPart { part, .. } => content_purpose(&part.content),
         OwnerChange::PutReplica(put) => match &put.content {
@@ -120,7 +126,7 @@ fn tree_change_purpose(change: &TreeChange) -> WritePurpose {
 
 fn content_purpose(content: &NewContent) -> WritePurpose {
     match &content.content {
-        Content::Empty => WritePurpose::AddReference,
+        Content::Empty | Content::External { .. } => WritePurpose::AddReference,
         Content::Blob { blob, .. } if blob.volume().is_some() => WritePurpose::AddReference,
         // The bytes are in the command, or on the disks of the group.
         Content::Inline { .. } | Content::Blob { .. } | Content::Parts { .. } => WritePurpose::StoreData,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use onggi_types::format::Level;
 use onggi_types::layout::{Code, SpreadBuckets, Tolerance};
 
-use crate::data::{CompressionMode, Device, EncryptionOptions, RepairOptions};
+use crate::data::{CompressionMode, Device, EncryptionOptions, ExternalSourceHandle, RepairOptions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::ThisHost;
 use crate::id::NodeId;
@@ -79,6 +79,8 @@ pub struct ClusterOptions {
     pub raft: RaftOptions,
     /// Encryption at rest. With `None`, bodies are stored unencrypted.
     pub encryption: Option<EncryptionOptions>,
+    /// Reads the bodies that are still outside the store.
+    pub external_source: ExternalSourceHandle,
 }
 
 impl Default for ClusterOptions {
@@ -111,6 +113,7 @@ impl Default for ClusterOptions {
             trees: TreeRetention::default(),
             raft: RaftOptions::default(),
             encryption: None,
+            external_source: ExternalSourceHandle::default(),
         }
     }
 }

@@ -86,6 +86,7 @@ impl From<Error> for S3Error {
                 S3Error::with_message(code, fault.to_string())
             }
             Error::Destination(fault) => S3Error::invalid_request(fault.to_string()),
+            error @ Error::LeftOut(_) => S3Error::with_message(ErrorCode::InvalidObjectState, error.to_string()),
             Error::KeyTooLong => S3Error::new(ErrorCode::KeyTooLongError),
             Error::TextTooLong(text) if text.field == "CreateBucket.location" => {
                 S3Error::new(ErrorCode::InvalidLocationConstraint)

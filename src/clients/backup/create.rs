@@ -25,7 +25,9 @@ use onggi_metadata::object::Content;
 use onggi_observability::recent::unix_ms;
 use parking_lot::Mutex;
 
-use crate::repository::{Damaged, FORMAT, Owner, Snapshot, UserPacks, blob_name, blobs_in, describe, pieces};
+use crate::repository::{
+    Damaged, FORMAT, Owner, Snapshot, UserPacks, blob_name, blobs_in, describe, external_bodies_in, pieces,
+};
 use crate::{JOBS, Job};
 
 /// The most passes. A pass is repeated if a blob was freed before it was copied. Each pass is shorter than the last,
@@ -54,6 +56,8 @@ struct Stored {
     packs: HashSet<String>,
     /// The blobs of each pack that this run has stored. These blobs may still be missing.
     unfinished: HashMap<String, Vec<ReferencedBlob>>,
+    /// The number of waiting external bodies in each pack that this run has stored. Earlier packs have none.
+    waiting_bodies: HashMap<String, u64>,
     /// Whether existing files are written again.
     is_full: bool,
 }
@@ -74,9 +78,10 @@ impl Job<'_> {
             // If the level has risen meanwhile, the packs may have records that a cluster at the earlier level cannot read.
             snapshot.level = snapshot.level.max(current.level);
             self.repository.put_snapshot(&snapshot).await?;
+            self.report.waiting_bodies(&snapshot);
             // No backups are deleted if data is lost, because an older backup may be the only one that has it.
             if let Some(keep) = options.keep
-                && snapshot.users.iter().all(|user| user.lost.is_empty())
+                && snapshot.users.iter().all(UserPacks::is_complete)
             {
                 let deleted = self.repository.prune(keep as usize).await;
                 self.report.counts.lock().deleted_backups =
@@ -117,7 +122,7 @@ impl Job<'_> {
                     );
                     // The new backup must sort last by name, whatever the clock says.
                     time_ms = time_ms.max(last.time_ms + 1);
-                    let complete = last.users.into_iter().filter(|user| user.lost.is_empty() && !is_full);
+                    let complete = last.users.into_iter().filter(|user| user.is_complete() && !is_full);
                     known_packs.extend(complete.map(|user| (user.id, user.packs)));
                 }
             },
@@ -145,7 +150,7 @@ impl Job<'_> {
                 if is_last_pass {
                     break;
                 }
-                let complete = copied.drain(..).filter(|user| user.lost.is_empty());
+                let complete = copied.drain(..).filter(UserPacks::is_complete);
                 known_packs.extend(complete.map(|user| (user.id, user.packs)));
             }
             for user in &copied {
@@ -155,7 +160,14 @@ impl Job<'_> {
                 // If owners keep being created, the new owners of the last pass are backed up in their initial, empty
                 // state.
                 for (id, Owner { name, is_space }) in owners {
-                    copied.push(UserPacks { id, name, is_space, packs: Vec::new(), lost: Vec::new() });
+                    copied.push(UserPacks {
+                        id,
+                        name,
+                        is_space,
+                        packs: Vec::new(),
+                        lost: Vec::new(),
+                        waiting_bodies: 0,
+                    });
                 }
                 return Ok((accounts, copied));
             }
@@ -188,7 +200,16 @@ impl Job<'_> {
             if failed.is_subset(&unreadable) {
                 self.report_lost(&owner.name, &packs, &failed).await?;
                 let lost = failed.into_iter().collect();
-                return Ok(UserPacks { id, name: owner.name.clone(), is_space: owner.is_space, packs, lost });
+                let waiting_bodies: u64 =
+                    packs.iter().filter_map(|pack| stored.lock().waiting_bodies.get(pack).copied()).sum();
+                return Ok(UserPacks {
+                    id,
+                    name: owner.name.clone(),
+                    is_space: owner.is_space,
+                    packs,
+                    lost,
+                    waiting_bodies,
+                });
             }
             copied.extend(blobs.into_keys().filter(|name| !failed.contains(name)));
             unreadable = failed;
@@ -226,6 +247,13 @@ impl Job<'_> {
         let store = async |(name, records, payloads): (String, Bytes, Bytes)| {
             if !records.is_empty() {
                 let blobs = blobs_in(&records)?;
+                let mut waiting_bodies = 0;
+                for (key, body) in external_bodies_in(&records)? {
+                    match body.left_out {
+                        Some(reason) => eprintln!("the takeover has left out the data of `{key}`: {reason}"),
+                        None => waiting_bodies += 1,
+                    }
+                }
                 let bytes = records.len() + payloads.len();
                 let replace = stored.lock().is_full;
                 if self.repository.put_pack(&name, records, payloads, replace).await? {
@@ -233,6 +261,7 @@ impl Job<'_> {
                 }
                 let mut stored = stored.lock();
                 stored.unfinished.insert(name.clone(), blobs.into_iter().map(|(layout, _)| layout).collect());
+                stored.waiting_bodies.insert(name.clone(), waiting_bodies);
                 stored.packs.insert(name.clone());
             }
             Ok(name)

@@ -108,12 +108,14 @@ async fn execute(connection: &ConnectionArguments, command: BackupCommand) -> Re
             let repository = place.open()?;
             let snapshot = repository.latest(&at).await?;
             check(&repository, &snapshot, &report).await?;
+            report.waiting_bodies(&snapshot);
             ("verified", snapshot.name())
         }
         BackupCommand::Restore { which, options } => {
             let job = Job { admin: AdminClient::new(connection)?, repository: which.place.open()?, report: &report };
             let snapshot = job.repository.latest(&which.at).await?;
             job.restore(&snapshot, options).await?;
+            report.waiting_bodies(&snapshot);
             ("restored", snapshot.name())
         }
     };
@@ -246,6 +248,17 @@ impl Report {
         counts.problem_count += 1;
         if counts.problems.len() < LISTED_MAX {
             counts.problems.push(text);
+        }
+    }
+
+    /// Reports the external bodies that a backup lacks.
+    fn waiting_bodies(&self, snapshot: &Snapshot) {
+        for user in snapshot.users.iter().filter(|user| user.waiting_bodies > 0) {
+            self.problem(format!(
+                "{}: the backup lacks the data of {} objects or parts, which the takeover had not copied yet: make a \
+                 backup when the takeover has finished",
+                user.name, user.waiting_bodies
+            ));
         }
     }
 

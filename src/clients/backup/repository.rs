@@ -14,6 +14,7 @@ use onggi_cli_support::output;
 use onggi_metadata::account::UserRecord;
 use onggi_metadata::backup::{LEVEL, Pack, ReferencedBlob, StoredRow};
 use onggi_metadata::key::{self, BucketKey, Key, SystemKey, TreeKey};
+use onggi_metadata::object::external::ExternalBodyRecord;
 use onggi_observability::logging::machine;
 use onggi_observability::recent::unix_ms;
 use onggi_tasks::spawn_blocking;
@@ -60,6 +61,16 @@ pub struct UserPacks {
     pub packs: Vec<String>,
     /// Blobs that the cluster could not read.
     pub lost: Vec<String>,
+    /// The number of external bodies that were not copied into the cluster yet.
+    #[serde(default)]
+    pub waiting_bodies: u64,
+}
+
+impl UserPacks {
+    /// Returns whether the backup has all bytes that the packs refer to, except the bodies that are left out.
+    pub fn is_complete(&self) -> bool {
+        self.lost.is_empty() && self.waiting_bodies == 0
+    }
 }
 
 /// A user or a team space.
@@ -354,4 +365,15 @@ pub fn blobs_in(records: &[u8]) -> Result<Vec<(ReferencedBlob, Bytes)>> {
         blobs.extend(ReferencedBlob::from_row(&row)?.map(|layout| (layout, row.key)));
     }
     Ok(blobs)
+}
+
+/// Returns the external bodies in a pack, each with the key of its object.
+pub fn external_bodies_in(records: &[u8]) -> Result<Vec<(String, ExternalBodyRecord)>> {
+    let mut bodies = Vec::new();
+    for row in Pack::from_bytes(records)?.rows {
+        if let Key::Bucket(_, BucketKey::ExternalBody { key, .. }) = key::parse(&row.key)? {
+            bodies.push((key, ExternalBodyRecord::from_bytes(&row.value)?));
+        }
+    }
+    Ok(bodies)
 }

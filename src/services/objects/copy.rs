@@ -108,7 +108,7 @@ impl ObjectService {
         };
         let watched = self.live_events.key_if_watched(&bucket, &copy.key);
         let change = OwnerChange::CopyObject { options: self.metadata.storable_options(version_options).await?, copy };
-        let written = self.write(principal, (owner, &bucket), change).await?;
+        let written = self.write_sharing(principal, (owner, &bucket), change).await?;
         self.live_events.record_write(EventKind::Copy, (principal, &bucket), watched, &written);
         Ok(Written { expiry: expiry(&written), object: written, encryption, alias: None })
     }
@@ -174,7 +174,7 @@ impl ObjectService {
         hasher.update(&bytes.first);
         let mut rest = futures::stream::iter(bytes.rest).flatten();
         while let Some(piece) = rest.next().await {
-            hasher.update(&piece?);
+            hasher.update(&piece.map_err(Error::from_read)?);
         }
         Ok(hasher.finish())
     }

@@ -12,7 +12,7 @@ use onggi_cluster::metadata::named_key::SealedKey;
 use onggi_cluster::metadata::object::alias::{self, VersionAlias};
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::lock::ObjectLock;
-use onggi_cluster::metadata::object::{Content, CustomerKeyCheck, ObjectRecord, StorageClass};
+use onggi_cluster::metadata::object::{Content, CustomerKeyCheck, ObjectRecord, StorageClass, external};
 use onggi_cluster::metadata::replication::ReplicationState;
 use onggi_cluster::metadata::upload::{self, ManifestRecord, PartRecord};
 use onggi_cluster::{ContentStream, DataClient, DataKey, ErrorKind as ClusterErrorKind};
@@ -183,6 +183,9 @@ impl ContentReader {
         range: Range<u64>,
     ) -> Result<ObjectBytes> {
         let mut segments = self.segments(stored, range.clone()).await?;
+        if let Some(reason) = segments.iter().find_map(|segment| segment.content.left_out()) {
+            return Err(Error::LeftOut(reason.to_owned()));
+        }
         let segments_to_pin = if segments.len() > 1 { &segments[..] } else { &[] };
         let pin = self.data.pin(segments_to_pin.iter().map(|segment| &segment.content));
         if pin.is_late() {
@@ -192,20 +195,20 @@ impl ContentReader {
         let is_small = |last: &Segment| matches!(last.content, Content::Inline { .. });
         let last = if segments_to_pin.last().is_some_and(is_small) { segments.pop() } else { None };
         let last: Vec<_> = match last {
-            Some(last) => stream(self.data.clone(), key.clone(), vec![last]).collect().await,
+            Some(last) => self.stream(stored.owner, key.clone(), vec![last]).collect().await,
             None => Vec::new(),
         };
         if last.iter().any(|piece| piece.as_ref().is_err_and(|error| error.kind() == ClusterErrorKind::NotFound)) {
             return Err(Error::Vanished);
         }
-        let mut stream = pin.attach_to(stream(self.data.clone(), key, segments));
+        let mut stream = pin.attach_to(self.stream(stored.owner, key, segments));
         if !last.is_empty() {
             stream = Box::pin(stream.chain(futures::stream::iter(last)));
         }
         let first = match stream.next().await {
             None => return Ok(ObjectBytes::default()),
             Some(Err(error)) if error.kind() == ClusterErrorKind::NotFound => return Err(Error::Vanished),
-            Some(piece) => piece?,
+            Some(piece) => piece.map_err(Error::from_read)?,
         };
         let is_whole = first.len() as u64 == range.end - range.start;
         Ok(ObjectBytes { first, rest: (!is_whole).then_some(stream) })
@@ -236,6 +239,33 @@ impl ContentReader {
             .await?;
         segments.ok_or(Error::Vanished)
     }
+
+    /// Reads the segments one after the other. Each is opened when the one before it was read.
+    fn stream(&self, owner: OwnerKey, key: Option<DataKey>, segments: Vec<Segment>) -> ContentStream {
+        if let [only] = &segments[..]
+            && only.content.external().is_none()
+        {
+            return self.open(key.as_ref(), only);
+        }
+        let reader = self.clone();
+        let open = move |segment: Segment| -> ContentStream {
+            let pieces = reader.open(key.as_ref(), &segment);
+            if segment.content.external().is_none() {
+                return pieces;
+            }
+            let read = ExternalRead { reader: reader.clone(), owner, key: key.clone(), segment, pieces };
+            Box::pin(futures::stream::try_unfold(read, ExternalRead::next_piece))
+        };
+        Box::pin(futures::stream::iter(segments).map(open).flatten())
+    }
+
+    fn open(&self, key: Option<&DataKey>, segment: &Segment) -> ContentStream {
+        let Segment { content, bytes, range } = segment;
+        match key {
+            Some(key) => self.data.read_with(Some(key), content, *bytes, range.clone()),
+            None => self.data.read(content, *bytes, range.clone()),
+        }
+    }
 }
 
 /// A range of one stored piece of content.
@@ -247,18 +277,45 @@ struct Segment {
     range: Range<u64>,
 }
 
-/// Reads the segments one after the other. Each is opened when the one before it was read.
-fn stream(data: DataClient, key: Option<DataKey>, mut segments: Vec<Segment>) -> ContentStream {
-    let open = move |Segment { content, bytes, range }| match &key {
-        Some(key) => data.read_with(Some(key), &content, bytes, range),
-        None => data.read(&content, bytes, range),
-    };
-    if segments.len() == 1
-        && let Some(segment) = segments.pop()
-    {
-        return open(segment);
+/// A read of an external body, which may be copied in, and freed at its source, while it is read.
+struct ExternalRead {
+    reader: ContentReader,
+    owner: OwnerKey,
+    key: Option<DataKey>,
+    /// What is left to read.
+    segment: Segment,
+    pieces: ContentStream,
+}
+
+impl ExternalRead {
+    async fn next_piece(mut self) -> onggi_cluster::Result<Option<(Bytes, Self)>> {
+        loop {
+            match self.pieces.next().await {
+                None => return Ok(None),
+                Some(Ok(piece)) => {
+                    self.segment.range.start += piece.len() as u64;
+                    return Ok(Some((piece, self)));
+                }
+                Some(Err(error)) => self.continue_from_copy(error).await?,
+            }
+        }
     }
-    Box::pin(futures::stream::iter(segments).map(open).flatten())
+
+    /// Fails with `error` unless the body was copied in meanwhile.
+    async fn continue_from_copy(&mut self, error: onggi_cluster::Error) -> onggi_cluster::Result<()> {
+        let Some(id) = self.segment.content.external().map(|body| body.id.clone()) else { return Err(error) };
+        let owner = self.owner;
+        let found = self.reader.metadata.read_owner(owner, move |view| external::query::body(view, owner, &id)).await;
+        match found.map_err(|error| onggi_cluster::Error::from_source(ClusterErrorKind::Unavailable, error))? {
+            Some(found) if found.content.external().is_some() => Err(error),
+            Some(found) if found.bytes == self.segment.bytes => {
+                self.segment.content = found.content;
+                self.pieces = self.reader.open(self.key.as_ref(), &self.segment);
+                Ok(())
+            }
+            _ => Err(onggi_cluster::Error::new(ClusterErrorKind::NotFound, "the content was deleted")),
+        }
+    }
 }
 
 /// Returns which bytes of each part belong to `range` of the whole object: `(index into the manifest, range within the

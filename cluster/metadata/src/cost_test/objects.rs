@@ -14,6 +14,7 @@ use crate::lifecycle::{
 use crate::notification::{self, EventKind, NotificationRecord, NotificationRule, SetNotifications, SettleEvents};
 use crate::object::alias::VersionAlias;
 use crate::object::command::{CopyObject, DeleteObject, NewContent, PutObject, VersionSelector, WriteCondition};
+use crate::object::external::{self, BodyResult};
 use crate::object::import::{Origin, OriginId};
 use crate::object::lock::ObjectLock;
 use crate::object::query::{self, ListVersions};
@@ -192,6 +193,11 @@ fn writes(bed: &mut Bed) {
     bed.flat(OwnerChange::SetObjectTags { bucket, key: key(), version: VersionSelector::Id(version), tags: any() });
     let origin = Origin { version: VersionId::new(1, 1), modified_ms: 1, id: OriginId::Alias(VersionAlias([1; 16])) };
     bed.flat(OwnerChange::ImportMarker { bucket, key: key(), origin });
+    let imported = external::tests::version("imported", 2, &[]);
+    bed.flat(OwnerChange::ImportVersions { bucket, versions: vec![imported] });
+    let listed = external::query::page(&bed.disk, BucketSpace::new(owner(), bucket), None, 1).unwrap().remove(0);
+    let settle = external::tests::settlement(&bed.disk, &listed.id, BodyResult::LeftOut { reason: any() });
+    bed.flat(settle);
     let source = key();
     let target = "new".to_owned();
     let source_condition = always();

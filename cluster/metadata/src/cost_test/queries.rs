@@ -242,6 +242,11 @@ fn measure_buckets(bed: &mut Bed) {
         replication::query::marks(view, main);
         Source::read(view, owner, MAIN, &row);
         source::parts(view, owner, &Content::Empty);
+        object::external::query::body(view, owner, &any());
+        object::external::query::page(view, main, None, PAGE);
+        object::external::query::of_version(view, main, &key, any(), PAGE);
+        object::external::query::has_bodies(view, main, &key);
+        object::external::query::totals(view, owner);
     }
     measure! { bed, view, LINEAR:
         bucket::query::drop_refusal(view, owner, &locked, now_ms, Level::NEWEST);

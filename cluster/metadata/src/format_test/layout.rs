@@ -143,6 +143,12 @@ impl<T: Sample> Sample for Option<T> {
     }
 }
 
+impl<T: Sample> Sample for Box<T> {
+    fn samples() -> Vec<Self> {
+        T::samples().into_iter().map(Self::new).collect()
+    }
+}
+
 impl<T: Sample> Sample for Vec<T> {
     fn samples() -> Vec<Self> {
         T::samples().into_iter().map(|item| vec![item]).chain([Vec::new()]).collect()

@@ -59,6 +59,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (OwnerSpace(owner).total(), table(OwnerTableKey::Total)),
         (OwnerSpace(owner).deleted_usage(), table(OwnerTableKey::DeletedUsage)),
         (OwnerSpace(owner).saving(), table(OwnerTableKey::Saving)),
+        (OwnerSpace(owner).external_totals(), table(OwnerTableKey::ExternalTotals)),
         (bucket().bucket(), of_bucket(BucketKey::Bucket)),
         (bucket().counters(), of_bucket(BucketKey::Counters)),
         (bucket().policy(), of_bucket(BucketKey::Policy)),
@@ -76,6 +77,10 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (bucket().manifest(upload), of_bucket(BucketKey::Manifest { upload })),
         (bucket().completed_upload(upload), of_bucket(BucketKey::CompletedUpload { upload })),
         (bucket().rename("token"), of_bucket(BucketKey::Rename { token: "token".to_owned() })),
+        (
+            bucket().external_body(&key, version, 3),
+            of_bucket(BucketKey::ExternalBody { key: key.clone(), version, part: 3 }),
+        ),
         (bucket().replication(), of_replication(ReplicationKey::Rules)),
         (bucket().outbox_row(there, 300), of_replication(ReplicationKey::Outbox { destination: there, clock: 300 })),
         (

@@ -65,6 +65,9 @@ keys! {
         /// `SavingRecord`, while the owner has blobs that compression has made smaller.
         0x70 saving = Saving;
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `ExternalTotals`, while the owner has external bodies.
+        0x71 external_totals = ExternalTotals;
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
     }
 
     BucketSpace => BucketKey {
@@ -118,6 +121,12 @@ keys! {
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         /// A rename that was done under this token.
         0x34 rename = Rename { token: String }, renames();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `ExternalBodyRecord`. It sorts after the versions, so a dropped bucket has none left when `clear` gets here.
+        0x35 external_body = ExternalBody { key: Escaped, version: VersionId, part: u16 },
+            external_bodies(),
+            external_bodies_of(key: Escaped),
+            external_parts(key: Escaped, version: VersionId);
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         else Replication(ReplicationKey);
         else Tree(TreeKey);

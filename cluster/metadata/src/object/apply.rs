@@ -6,10 +6,11 @@ use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey};
+use crate::key::BucketSpace;
 use crate::notification::EventKind;
 use crate::object::command::{CopyObject, DeleteObject, PutObject, VersionSelector, WriteCondition};
 use crate::object::versions::NewVersionAttributes;
-use crate::object::{ETag, ObjectRecord, Pairs, VersionKind, VersionOptions, query, references};
+use crate::object::{ETag, ObjectRecord, Pairs, VersionKind, VersionOptions, external, query, references};
 use crate::outcome::{ObjectDeleted, Outcome, Refusal};
 
 pub(crate) fn put_object(
@@ -54,6 +55,14 @@ pub(crate) fn copy_object(
     check_condition(&copy.condition, bucket.current_etag(&copy.key)?.as_ref())?;
 
     let lock = bucket.new_lock(copy.lock)?;
+    let source_space = BucketSpace::new(owner, copy.source_bucket);
+    external::apply::check_shareable(
+        bucket.draft,
+        source_space,
+        &copy.source_key,
+        copy.source_version,
+        &source.content,
+    )?;
     // Add the reference before the target's old version is released: that may be the source itself.
     references::add_reference(bucket.draft, owner, &source.content)?;
     let object = ObjectRecord {

@@ -7,6 +7,7 @@ use onggi_types::format::{Decoder, Encoder, Level};
 use crate::field::Field;
 use crate::id::{BlobId, BucketId, NodeId, UploadId, VersionId};
 use crate::object::alias::VersionAlias;
+use crate::object::external::ExternalBody;
 use crate::object::lock::ObjectLock;
 use crate::object::{Checksum, Compression, Content, ETag, ObjectHeaders, Pairs};
 
@@ -35,6 +36,7 @@ impl Field for NewContent {
             }
             (Content::Blob { blob, chunk_bytes, compression }, _) => Carried::Blob { blob, chunk_bytes, compression },
             (Content::Parts { bucket, upload }, _) => Carried::Parts { bucket, upload },
+            (Content::External { body }, _) => Carried::External { body },
         }
         .write(encoder);
         self.inline.write(encoder);
@@ -49,6 +51,7 @@ impl Field for NewContent {
                 (Content::Blob { blob, chunk_bytes, compression }, None)
             }
             Carried::Parts { bucket, upload } => (Content::Parts { bucket, upload }, None),
+            Carried::External { body } => (Content::External { body }, None),
             Carried::SyncedBlob { blob, chunk_bytes, synced_on } => {
                 (Content::Blob { blob, chunk_bytes, compression: None }, Some(synced_on))
             }
@@ -178,4 +181,7 @@ enum Carried {
     Parts { bucket: BucketId, upload: UploadId },
     #[tag(4, level = 1)]
     SyncedBlob { blob: BlobId, chunk_bytes: u32, synced_on: Vec<NodeId> },
+    /// `apply` refuses it, because only an import creates external bodies.
+    #[tag(6, level = 4)]
+    External { body: Box<ExternalBody> },
 }

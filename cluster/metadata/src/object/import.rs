@@ -1,18 +1,23 @@
 //! Imports a version from another store, with the time and the position among versions that it had there
 //! (docs/cookbook/from-minio.md).
-//! Invariant: an import never replaces a version, except an older null version. It gets no default retention, and is
-//! not reported to notification targets.
+//! Cost: the import of a version that exists is linear in the external parts of that version.
+//! Invariant: an import never replaces a version, except an older null version and the content of one that is left out.
+//! It gets no default retention, and is not reported to notification targets.
+
+use onggi_types::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::Versioning;
 use crate::bucket::draft::BucketDraft;
+use crate::error::Result;
 use crate::field::Field;
 use crate::id::{BucketId, OwnerKey, VersionId};
 use crate::notification::NotificationRecord;
 use crate::object::alias::VersionAlias;
 use crate::object::command::VersionSelector;
 use crate::object::lock::ObjectLock;
-use crate::object::{VersionKind, VersionOptions, VersionRecord, query};
+use crate::object::versions::NewVersionAttributes;
+use crate::object::{VersionKind, VersionOptions, VersionRecord, external, query};
 use crate::outcome::{Outcome, Refusal};
 use crate::replication::Replication;
 use crate::replication::apply::outbox::NewOutboxRow;
@@ -55,37 +60,46 @@ pub(crate) fn import_marker(
     if bucket.record.versioning == Versioning::Never {
         return Err(Refusal::NotVersioned.into());
     }
-    bucket.import(key, VersionKind::DeleteMarker, VersionOptions::default(), origin)?;
+    let attributes = NewVersionAttributes { lock: ObjectLock::NONE, options: VersionOptions::default() };
+    bucket.import(key, VersionKind::DeleteMarker, attributes, origin)??;
     bucket.close(None)?;
     Ok(Outcome::Done)
 }
 
 impl BucketDraft<'_, '_> {
     /// Inserts an imported version. Refused with `PreconditionFailed` if the version, its alias or a later null version
-    /// exists already.
+    /// exists already, unless that is left out. A refusal has changed nothing.
     pub(crate) fn import(
         &mut self,
         key: &str,
         kind: VersionKind,
-        mut options: VersionOptions,
+        attributes: NewVersionAttributes,
         origin: Origin,
-    ) -> Decision<VersionRecord> {
+    ) -> Result<Result<VersionRecord, Refusal>> {
         let Origin { version, modified_ms, id } = origin;
         let is_null = id == OriginId::Null || self.record.versioning == Versioning::Never;
         if is_null && origin.alias().is_some() {
-            return Err(Refusal::NotVersioned.into());
+            return Ok(Err(Refusal::NotVersioned));
         }
+        if kind != VersionKind::DeleteMarker
+            && let Some(left_out) = self.left_out_version(key, origin)?
+        {
+            return self.replace_left_out(key, left_out, kind, attributes).map(Ok);
+        }
+        let NewVersionAttributes { lock, mut options } = attributes;
         let find = |selector| query::version(self.draft.view(), self.space.owner, self.space.bucket, key, selector);
         let null = if is_null { find(VersionSelector::Null)? } else { None };
         if find(VersionSelector::Id(version))?.is_some()
             || origin.alias().map(VersionSelector::Alias).map(find).transpose()?.flatten().is_some()
             || null.as_ref().is_some_and(|(null, _)| null.modified_ms > modified_ms)
         {
-            return Err(Refusal::PreconditionFailed.into());
+            return Ok(Err(Refusal::PreconditionFailed));
         }
         if null.is_some() {
             self.notifications = NotificationRecord::default();
-            self.remove_version(key, VersionSelector::Null, false)??;
+            if let Err(refusal) = self.remove_version(key, VersionSelector::Null, false)? {
+                return Ok(Err(refusal));
+            }
         }
         if let Some(alias) = origin.alias() {
             options.origin = Some(origin);
@@ -93,7 +107,6 @@ impl BucketDraft<'_, '_> {
         }
         self.draft.observe_clock(version.clock());
         let replication = Replication::default();
-        let lock = ObjectLock::NONE;
         let mut record = VersionRecord { version, is_null, modified_ms, kind, replication, lock, options };
         if let Some(rules) = self.rules.as_ref()
             && !is_null
@@ -104,6 +117,45 @@ impl BucketDraft<'_, '_> {
             self.enqueue(key, &mut record, &wanted, NewOutboxRow::for_version(clock))?;
         }
         self.insert(key, &record)?;
+        Ok(Ok(record))
+    }
+
+    /// Returns the version that has this origin, if its body or one of its parts is left out.
+    pub(crate) fn left_out_version(&self, key: &str, origin: Origin) -> Result<Option<VersionRecord>> {
+        if self.draft.level < Level(4) {
+            return Ok(None);
+        }
+        let view = self.draft.view();
+        let selector = match origin.id {
+            OriginId::Alias(alias) => VersionSelector::Alias(alias),
+            OriginId::Own if self.record.versioning != Versioning::Never => VersionSelector::Id(origin.version),
+            OriginId::Own | OriginId::Null => VersionSelector::Null,
+        };
+        let Some((found, _)) = query::version(view, self.space.owner, self.space.bucket, key, selector)? else {
+            return Ok(None);
+        };
+        // All null versions have the same id, so only the date tells them apart.
+        if found.is_null && found.version != origin.version && found.modified_ms != origin.modified_ms {
+            return Ok(None);
+        }
+        let bodies = external::query::of_version(view, self.space, key, found.version, usize::MAX)?;
+        Ok(bodies.iter().any(|body| body.left_out.is_some()).then_some(found))
+    }
+
+    /// Gives a version that is left out another object. It keeps its ids, its date, its place and its lock.
+    fn replace_left_out(
+        &mut self,
+        key: &str,
+        old: VersionRecord,
+        kind: VersionKind,
+        attributes: NewVersionAttributes,
+    ) -> Result<VersionRecord> {
+        self.discard(&old)?;
+        let lock = if old.lock == ObjectLock::NONE { attributes.lock } else { old.lock };
+        let options = VersionOptions { origin: old.options.origin, ..attributes.options };
+        let record = VersionRecord { kind, lock, options, ..old };
+        self.count(&record, 1);
+        self.replace_in_place(key, &record)?;
         Ok(record)
     }
 }

@@ -11,7 +11,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, UploadId};
 use crate::key::{BucketSpace, OwnerSpace, Referent};
 use crate::object::command::NewContent;
-use crate::object::{Compression, Content, ReferenceRecord, saving};
+use crate::object::{Compression, Content, ReferenceRecord, external, saving};
 use crate::outcome::Refusal;
 use crate::spread;
 use crate::upload::{ManifestRecord, PartRecord};
@@ -43,16 +43,18 @@ pub(crate) fn add_first_reference(draft: &mut Draft<'_>, owner: OwnerKey, new: &
             Ok(add_reference(draft, owner, &new.content)?)
         }
         Content::Empty | Content::Parts { .. } => Ok(add_reference(draft, owner, &new.content)?),
+        Content::External { .. } => Err(Refusal::ExternalBody.into()),
     }
 }
 
-/// Adds a reference to bytes that are stored already.
+/// Adds a reference to bytes that are stored already. For the content of a version, call `check_shareable` first.
 pub(crate) fn add_reference(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content) -> Result<()> {
     let (referent, count_if_absent) = match content {
         Content::Empty => return Ok(()),
         Content::Inline { blob } => (Referent::Blob(*blob), 1),
         Content::Blob { blob, .. } => (Referent::Blob(*blob), 0),
         Content::Parts { upload, .. } => (Referent::Upload(*upload), 0),
+        Content::External { .. } => return Err(Error::new(ErrorKind::Internal, "an external body cannot be shared")),
     };
     let key = OwnerSpace(owner).reference(&referent);
     let count = draft.get::<ReferenceRecord>(&key)?.map_or(count_if_absent, |reference| reference.count);
@@ -64,6 +66,7 @@ pub(crate) fn add_reference(draft: &mut Draft<'_>, owner: OwnerKey, content: &Co
 pub(crate) fn release(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content, plain_bytes: u64) -> Result<()> {
     match content {
         Content::Empty => {}
+        Content::External { body } => external::apply::delete_row(draft, owner, body, plain_bytes)?,
         Content::Inline { blob } => {
             let key = OwnerSpace(owner).reference(&Referent::Blob(*blob));
             match draft.get::<ReferenceRecord>(&key)? {

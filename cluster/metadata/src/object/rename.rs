@@ -17,7 +17,7 @@ use crate::notification::EventKind;
 use crate::object::command::WriteCondition;
 use crate::object::lock::ObjectLock;
 use crate::object::versions::{NewVersionAttributes, written};
-use crate::object::{RenameRecord, VersionKind, VersionOptions, apply, references};
+use crate::object::{RenameRecord, VersionKind, VersionOptions, apply, external, references};
 use crate::outcome::{Outcome, Refusal};
 use crate::view::{KeyRange, first_keys};
 
@@ -58,6 +58,7 @@ pub(crate) fn rename_object(
     };
 
     let lock = bucket.new_lock(ObjectLock::NONE)?;
+    external::apply::check_shareable(bucket.draft, bucket.space, rename.source, source.version, &object.content)?;
     references::add_reference(bucket.draft, owner, &object.content)?;
     let attributes = NewVersionAttributes { lock, options: VersionOptions { origin: None, ..source.options } };
     let written = bucket.write(EventKind::Copy, rename.target, object, attributes, rename.random)?;

@@ -50,10 +50,9 @@ impl BucketDraft<'_, '_> {
     ) -> Decision<ObjectWritten> {
         let is_versioned = self.record.versioning != Versioning::Never;
         if let Some(origin) = attributes.options.origin.take() {
-            return Ok(written(
-                &self.import(key, VersionKind::Object(object), attributes.options, origin)?,
-                is_versioned,
-            )?);
+            attributes.lock = ObjectLock::NONE;
+            let record = self.import(key, VersionKind::Object(object), attributes, origin)??;
+            return Ok(written(&record, is_versioned)?);
         }
         let is_null = self.record.versioning != Versioning::Enabled;
         self.demote_latest(key, is_null)?;
@@ -241,7 +240,7 @@ impl BucketDraft<'_, '_> {
     }
 
     /// Removes the version from the counters and releases its bytes.
-    fn discard(&mut self, record: &VersionRecord) -> Result<()> {
+    pub(super) fn discard(&mut self, record: &VersionRecord) -> Result<()> {
         self.count(record, -1);
         match &record.kind {
             VersionKind::Object(object) => {
@@ -251,7 +250,7 @@ impl BucketDraft<'_, '_> {
         }
     }
 
-    fn count(&mut self, record: &VersionRecord, sign: i64) {
+    pub(super) fn count(&mut self, record: &VersionRecord, sign: i64) {
         match &record.kind {
             VersionKind::Object(object) => {
                 self.change.versions += sign;

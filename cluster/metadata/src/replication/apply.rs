@@ -6,7 +6,7 @@
 
 mod marks;
 pub(crate) mod outbox;
-mod put_replica;
+pub(crate) mod put_replica;
 pub(crate) mod rows;
 mod rules;
 

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
+use md5::{Digest, Md5};
 use onggi_cluster::data::ContentStream;
 use onggi_cluster::key_ring::{KeyChoice, KeyFault};
 use onggi_cluster::{Error, ErrorKind, Result};
@@ -19,7 +20,7 @@ use onggi_metadata::object::{Checksum, Content};
 use onggi_metadata::outcome::{Outcome, Refusal};
 use onggi_metadata::owner_change::OwnerChange;
 use onggi_metadata::replication::source::{Source, SourceVersion};
-use onggi_metadata::replication::{Destination, PutReplica, ReplicaContent, SetReplicaTags};
+use onggi_metadata::replication::{Destination, PutReplica, Replica, ReplicaContent, SetReplicaTags};
 use onggi_metadata::upload::PartReference;
 use onggi_types::format::Record;
 use tokio::time::Instant;
@@ -138,7 +139,11 @@ impl Delivery<'_> {
                 if owner != self.owner {
                     return self.calls(plain).into_iter().chain(self.rewrites(shared)).collect();
                 }
-                return self.calls(plain).into_iter().chain(shared.into_iter().map(copy)).collect();
+                // An external body is never shared.
+                let (external, shared): (Vec<_>, Vec<_>) =
+                    shared.into_iter().partition(|(_, source)| is_external(source));
+                let written = self.calls(plain).into_iter().chain(self.rewrites(external));
+                return written.chain(shared.into_iter().map(copy)).collect();
             }
             Ok(None) => format!("there is no bucket {}", self.destination.bucket),
             Err(error) => error.to_string(),
@@ -212,6 +217,8 @@ impl Delivery<'_> {
             Default::default();
         for (clock, source) in sources {
             let bytes = match source {
+                // Reading it as a whole fails at once, with the reason.
+                Source::Version(ref version) if version.content.left_out().is_some() => 0,
                 Source::Version(version) if version.bytes() > SMALL_BYTES_MAX || !version.parts.is_empty() => {
                     calls.push(self.send_large(clock, version).boxed());
                     continue;
@@ -288,7 +295,8 @@ impl Delivery<'_> {
             Ok([only]) => only,
             Err(pieces) => pieces.concat().into(),
         };
-        Ok(SentVersion::Whole { replica: source.replica, payload })
+        let replica = replica_with_etag(&source, || Md5::digest(&payload).into());
+        Ok(SentVersion::Whole { replica, payload })
     }
 
     /// Reads a range of the version's content, or of a part of it. If its named key cannot be opened, the content
@@ -320,8 +328,31 @@ fn alias_of(source: &Source) -> Option<SentVersion> {
 /// Returns whether some bytes of the version are stored without encryption.
 fn is_plain(source: &Source) -> bool {
     let Source::Version(version) = source else { return false };
-    let mut contents = version.parts.iter().map(|part| &part.content).chain([&version.content]);
-    contents.any(|content| matches!(content, Content::Inline { .. } | Content::Blob { .. }) && !content.is_encrypted())
+    contents_of(version)
+        .any(|content| !matches!(content, Content::Empty | Content::Parts { .. }) && !content.is_encrypted())
+}
+
+fn is_external(source: &Source) -> bool {
+    let Source::Version(version) = source else { return false };
+    contents_of(version).any(|content| content.external().is_some())
+}
+
+fn contents_of(version: &SourceVersion) -> impl Iterator<Item = &Content> {
+    version.parts.iter().map(|part| &part.content).chain([&version.content])
+}
+
+/// Returns the replica to send. The destination refuses an ETag that does not follow from the bytes, and a version that
+/// was imported may have such an ETag. Its replica gets the one that `md5` computes.
+fn replica_with_etag(source: &SourceVersion, md5: impl FnOnce() -> [u8; 16]) -> Replica {
+    let mut replica = source.replica.clone();
+    let is_unverified = contents_of(source).filter_map(Content::external).any(|body| body.is_etag_md5);
+    if let Some(object) = &mut replica.object
+        && source.alias.is_some()
+        && !is_unverified
+    {
+        object.etag.md5 = md5();
+    }
+    replica
 }
 
 /// Returns whether content is lost in this cluster. The cause then is the version, not the destination.
@@ -388,7 +419,12 @@ impl<'a> LargeTransfer<'a> {
         let sent = run_concurrently(sending, PIECES_AT_ONCE_MAX, Result::is_err).await;
         let mut pieces: Vec<PartReference> = sent.into_iter().collect::<Result<_>>()?;
         pieces.sort_unstable_by_key(|piece| piece.number);
-        let finish = FinishVersion { target: self.delivery.target(), replica: self.source.replica.clone(), pieces };
+        let is_multipart = self.source.replica.object.as_ref().is_some_and(|object| object.etag.parts.is_some());
+        let md5_of_parts =
+            || pieces.iter().fold(Md5::new(), |md5, piece| md5.chain_update(piece.md5)).finalize().into();
+        let replica =
+            if is_multipart { replica_with_etag(&self.source, md5_of_parts) } else { self.source.replica.clone() };
+        let finish = FinishVersion { target: self.delivery.target(), replica, pieces };
         let call = RegionCall { method: RegionMethod::FinishVersion, head: finish.to_bytes(), body: None };
         self.delivery.sender.link.call(&self.delivery.destination.region, call).await.map(drop)
     }
@@ -403,7 +439,8 @@ impl<'a> LargeTransfer<'a> {
                 content: part.content.clone(),
                 content_bytes: part.bytes,
                 range: 0..part.bytes,
-                md5: Some(part.md5),
+                // The MD5 of an external part is not known yet.
+                md5: if part.content.external().is_some() { None } else { Some(part.md5) },
                 checksum: part.checksum.clone(),
             };
             return parts.iter().map(as_piece).collect();

@@ -219,6 +219,7 @@ impl TestNodes {
                 background_bodies_max: 64,
                 code: crate::Code::Auto,
                 encryption: None,
+                external_source: crate::data::ExternalSourceHandle::default(),
             },
             repair_interval: Duration::from_secs(3600),
             repair_rate: Arc::new(RepairRate::fixed(64 << 20)),

@@ -10,6 +10,7 @@ use crate::bucket::Versioning;
 use crate::bucket::draft::BucketDraft;
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, UploadId};
+use crate::key::BucketSpace;
 use crate::named_key::SealedKey;
 use crate::object::command::VersionSelector;
 use crate::object::lock::ObjectLock;
@@ -25,7 +26,7 @@ use crate::upload::{self, PartRecord, PartReference, UploadRecord};
 
 /// How far a replica's clock may be ahead. A clock that is further ahead would keep its writes above all others for as
 /// long.
-const CLOCK_AHEAD_MS_MAX: u64 = 60 * 60 * 1000;
+pub(crate) const CLOCK_AHEAD_MS_MAX: u64 = 60 * 60 * 1000;
 
 pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open_objects(draft, owner, put.bucket)?;
@@ -118,6 +119,9 @@ fn content(bucket: &mut BucketDraft<'_, '_>, put: &PutReplica, object: &ReplicaO
         ReplicaContent::Sealed { content, sealed_key } => (content, Some(sealed_key.clone())),
         ReplicaContent::SameAs { bucket: source } => {
             let stored = content_of_source(bucket, *source, &put.replica)?;
+            let space = BucketSpace::new(owner, *source);
+            let Replica { key, version, .. } = &put.replica;
+            object::external::apply::check_shareable(bucket.draft, space, key, *version, &stored.0)?;
             object::references::add_reference(bucket.draft, owner, &stored.0)?;
             return Ok(Some(stored));
         }

@@ -71,6 +71,7 @@ fn referenced_by(key: &[u8], value: &[u8]) -> Result<Option<BlobLayout>> {
             Ok(Some(BlobLayout::for_body(blob, Compression::body_bytes(compression, bytes), chunk_bytes).check()?))
         }
         // Parts have records of their own.
-        Some((Content::Empty | Content::Inline { .. } | Content::Parts { .. }, _)) | None => Ok(None),
+        Some((Content::Empty | Content::Inline { .. } | Content::Parts { .. } | Content::External { .. }, _))
+        | None => Ok(None),
     }
 }

@@ -1,0 +1,118 @@
+//! Reads external bodies from their source (docs/internals/external-bodies.md).
+//! Invariant: a read returns exactly the bytes of its range, or ends with an error.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::{self, BoxStream};
+use parking_lot::RwLock;
+
+use crate::data::ContentStream;
+use crate::error::{Error, ErrorKind};
+use crate::metadata::object::external::ExternalBody;
+
+pub type ExternalStream = BoxStream<'static, Result<Bytes, ExternalFault>>;
+
+/// Reads the versions of another store.
+pub trait ExternalSource: Send + Sync + 'static {
+    /// Reads and verifies a range of the version that `locator` names. The range is never empty. It counts from the
+    /// start of the whole version, and lies within one part. The function must not block.
+    fn read(&self, locator: &Bytes, range: Range<u64>, purpose: ReadPurpose) -> ExternalStream;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadPurpose {
+    /// A client or a replication rule waits for the bytes.
+    Serve,
+    /// The body is copied in the background, so the source may pace the read.
+    Copy,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ExternalFault {
+    /// The source does not answer. A later read may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The source cannot read the body. Clients see the reason.
+    #[error("{0}")]
+    Unreadable(String),
+}
+
+impl ExternalFault {
+    /// Returns the fault of the source, if it has caused the error.
+    pub fn from_error(error: &Error) -> Option<&Self> {
+        std::error::Error::source(error)?.downcast_ref()
+    }
+}
+
+impl From<ExternalFault> for Error {
+    fn from(fault: ExternalFault) -> Self {
+        let kind = match fault {
+            ExternalFault::Unavailable(_) => ErrorKind::Unavailable,
+            ExternalFault::Unreadable(_) => ErrorKind::Corrupt,
+        };
+        Self::from_source(kind, fault)
+    }
+}
+
+/// The external source of a node, which can be set after the node has started. Clones share the source.
+#[derive(Clone, Default)]
+pub struct ExternalSourceHandle(Arc<RwLock<Option<Arc<dyn ExternalSource>>>>);
+
+impl fmt::Debug for ExternalSourceHandle {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("ExternalSourceHandle")
+    }
+}
+
+impl ExternalSourceHandle {
+    pub fn set(&self, source: Arc<dyn ExternalSource>) {
+        *self.0.write() = Some(source);
+    }
+
+    /// Reads a range of a body, even if it is left out. The range counts from the start of the body.
+    pub fn read(&self, body: &ExternalBody, range: Range<u64>, purpose: ReadPurpose) -> ContentStream {
+        if range.is_empty() {
+            return Box::pin(stream::empty());
+        }
+        let Some(source) = self.0.read().clone() else {
+            let reason = "the object is still in the store that is being taken over, which this machine cannot read";
+            return failed(ExternalFault::Unavailable(reason.to_owned()));
+        };
+        let pieces = source.read(&body.locator, body.offset + range.start..body.offset + range.end, purpose);
+        Box::pin(stream::try_unfold((pieces, range.end - range.start), next_piece))
+    }
+}
+
+pub(super) fn failed(fault: ExternalFault) -> ContentStream {
+    Box::pin(stream::iter([Err(Error::from(fault))]))
+}
+
+/// The pieces of the source, and the number of bytes that are still expected.
+type Reading = (ExternalStream, u64);
+
+/// Returns the last piece only when the source has ended without an error, because a source may verify at the end.
+async fn next_piece((mut pieces, expected): Reading) -> Result<Option<(Bytes, Reading)>, Error> {
+    if expected == 0 {
+        return Ok(None);
+    }
+    let wrong_size = || Error::from(ExternalFault::Unreadable("its data has another size than its record says".into()));
+    let piece = next_bytes(&mut pieces).await?.ok_or_else(wrong_size)?;
+    let left = expected.checked_sub(piece.len() as u64).ok_or_else(wrong_size)?;
+    if left == 0 && next_bytes(&mut pieces).await?.is_some() {
+        return Err(wrong_size());
+    }
+    Ok(Some((piece, (pieces, left))))
+}
+
+async fn next_bytes(pieces: &mut ExternalStream) -> Result<Option<Bytes>, ExternalFault> {
+    loop {
+        match pieces.next().await.transpose()? {
+            Some(piece) if piece.is_empty() => {}
+            piece => return Ok(piece),
+        }
+    }
+}

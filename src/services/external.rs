@@ -1,0 +1,69 @@
+//! The service for external bodies (docs/internals/external-bodies.md): it imports versions whose bytes are still in
+//! another store, lists their bodies, and copies them in. It authorizes nobody, so no API may pass a request to it.
+
+mod copy;
+mod import;
+
+pub use copy::CopyResult;
+pub use import::{ImportEncryption, ImportResult, NewObject, NewVersion};
+pub use onggi_cluster::metadata::key::BucketSpace;
+pub use onggi_cluster::metadata::object::external::query::ListedBody;
+pub use onggi_cluster::metadata::object::external::{BodyId, ExternalPart, ExternalTotals};
+
+use onggi_cluster::DataClient;
+use onggi_cluster::data::ExternalSourceHandle;
+use onggi_cluster::id::UserId;
+use onggi_cluster::key_ring::KeyRing;
+use onggi_cluster::metadata::bucket;
+use onggi_cluster::metadata::object::external::query;
+
+use crate::error::Result;
+use crate::metadata_access::MetadataAccess;
+
+#[derive(Clone)]
+pub struct ExternalService {
+    metadata: MetadataAccess,
+    data: DataClient,
+    keys: KeyRing,
+}
+
+impl ExternalService {
+    pub(crate) fn new(metadata: MetadataAccess, data: DataClient, keys: KeyRing) -> Self {
+        Self { metadata, data, keys }
+    }
+
+    /// Returns the handle through which this node reads external bodies.
+    pub fn source(&self) -> &ExternalSourceHandle {
+        self.data.external_source()
+    }
+
+    /// Finds the bucket of this name, whoever owns it. The result never comes to mean another bucket.
+    pub async fn bucket(&self, name: &str) -> Result<Option<BucketSpace>> {
+        let lookup_name = name.to_owned();
+        let owner = self.metadata.read_system(move |view| match bucket::query::bucket_name(view, &lookup_name)? {
+            Some(record) => bucket::query::key_of_name(view, record.owner, &lookup_name).map(Some),
+            None => Ok(None),
+        });
+        let Some(owner) = owner.await? else { return Ok(None) };
+        let name = name.to_owned();
+        let found = self.metadata.read_owner(owner, move |view| bucket::query::bucket(view, owner, &name)).await?;
+        Ok(found.map(|record| BucketSpace::new(owner, record.id)))
+    }
+
+    /// Returns the next external bodies of a bucket in the order of their keys, including those that are left out.
+    pub async fn page(&self, bucket: BucketSpace, after: Option<BodyId>, limit: usize) -> Result<Vec<ListedBody>> {
+        self.metadata.read_owner(bucket.owner, move |view| query::page(view, bucket, after.as_ref(), limit)).await
+    }
+
+    /// Returns whether any version of the key still needs the source, because a body waits or is left out.
+    pub async fn has_bodies(&self, bucket: BucketSpace, key: &str) -> Result<bool> {
+        let key = key.to_owned();
+        self.metadata.read_owner(bucket.owner, move |view| query::has_bodies(view, bucket, &key)).await
+    }
+
+    /// Returns the totals of all buckets of a user. A deleted bucket counts until its records are cleared.
+    pub async fn totals(&self, user: UserId) -> Result<ExternalTotals> {
+        let totals = self.metadata.read_keys(user, query::totals).await?;
+        Ok(totals.into_iter().fold(ExternalTotals::default(), ExternalTotals::plus))
+    }
+}

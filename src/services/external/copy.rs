@@ -1,0 +1,165 @@
+//! Copies an external body into the store, and puts the copy in its place.
+//! Invariant: a copy replaces its body only after it was read back. Only a fault of the body itself leaves it out.
+
+use futures::{StreamExt, TryStreamExt};
+use onggi_cluster::data::{ExternalFault, ReadPurpose};
+use onggi_cluster::id::OwnerKey;
+use onggi_cluster::metadata::key::BucketSpace;
+use onggi_cluster::metadata::limits::FOREIGN_PROBLEM_BYTES;
+use onggi_cluster::metadata::object::checksum::ChecksumHasher;
+use onggi_cluster::metadata::object::command::VersionSelector;
+use onggi_cluster::metadata::object::external::query::{self, FoundBody};
+use onggi_cluster::metadata::object::external::{BodyId, BodyResult, ExternalBody, SettleBody};
+use onggi_cluster::metadata::object::{self, Content};
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_cluster::metadata::view::MetadataView;
+use onggi_cluster::{ContentStream, DataKey, ErrorKind as ClusterErrorKind};
+
+use crate::CredentialCheck;
+use crate::error::{BoxError, Error, ErrorKind, Result};
+use crate::external::ExternalService;
+use crate::objects::body::{self, Body, BodyClaims, BodyPiece, ReceivedBody};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CopyResult {
+    Copied,
+    /// The version was deleted or replaced, or somebody else has copied the body.
+    Gone,
+    /// The body is marked as left out, for this reason.
+    LeftOut(String),
+    /// The source does not answer. Try again later.
+    SourceUnavailable(String),
+    StoreFull,
+}
+
+impl ExternalService {
+    /// Copies one body in, even if it was left out. After an error the body is as it was, or copied.
+    pub async fn copy(&self, bucket: BucketSpace, id: &BodyId) -> Result<CopyResult> {
+        match Box::pin(self.copy_body(bucket.owner, id, ReadPurpose::Copy)).await {
+            Err(error) if error.kind() == ErrorKind::Full => Ok(CopyResult::StoreFull),
+            result => result,
+        }
+    }
+
+    /// Copies all external bodies of a version in, so that another version can share its bytes.
+    pub(crate) async fn copy_version(&self, bucket: BucketSpace, key: &str, selector: VersionSelector) -> Result<()> {
+        let key = key.to_owned();
+        let read = move |view: &dyn MetadataView| match object::query::version(
+            view,
+            bucket.owner,
+            bucket.bucket,
+            &key,
+            selector,
+        )? {
+            Some((record, _)) => query::of_version(view, bucket, &key, record.version, usize::MAX),
+            None => Ok(Vec::new()),
+        };
+        let bodies = self.metadata.read_owner(bucket.owner, read).await?;
+        if let Some(reason) = bodies.iter().find_map(|listed| listed.left_out.clone()) {
+            return Err(Error::LeftOut(reason));
+        }
+        for listed in bodies {
+            match self.copy_body(bucket.owner, &listed.id, ReadPurpose::Serve).await? {
+                CopyResult::LeftOut(reason) => return Err(Error::LeftOut(reason)),
+                CopyResult::SourceUnavailable(reason) => {
+                    return Err(Error::Cluster(ExternalFault::Unavailable(reason).into()));
+                }
+                CopyResult::Copied | CopyResult::Gone | CopyResult::StoreFull => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn copy_body(&self, owner: OwnerKey, id: &BodyId, purpose: ReadPurpose) -> Result<CopyResult> {
+        let id = id.clone();
+        let found = self.metadata.read_owner(owner, move |view| query::body(view, owner, &id)).await?;
+        let Some(FoundBody { version, content: Content::External { body }, bytes, .. }) = found else {
+            return Ok(CopyResult::Gone);
+        };
+        // Such a body only stands for a version of which too little is known. Its copy would be an empty object.
+        if let Some(reason) = &body.left_out
+            && (bytes == 0 || body.locator.is_empty())
+        {
+            return Ok(CopyResult::LeftOut(reason.clone()));
+        }
+        let body: ExternalBody = *body;
+        let sealed_key = version.options.sealed_key;
+        let own_key = match &sealed_key {
+            Some(sealed) => Some(self.keys.open(sealed).await?),
+            None => None,
+        };
+        let settle = |result| SettleBody { body: body.clone(), sealed_key: sealed_key.clone(), result };
+        let pieces = self.source().read(&body, 0..bytes, purpose);
+        let reason = match self.store(owner, pieces, body.is_encrypted, own_key).await {
+            Ok(ReceivedBody { content, md5, .. }) => {
+                match self.settle(owner, settle(BodyResult::Copied { content, md5 })).await {
+                    Err(Error::Refused(Refusal::ChecksumMismatch)) => "its data does not match its ETag".to_owned(),
+                    result => return result,
+                }
+            }
+            Err(Error::LeftOut(reason)) => shortened(reason),
+            Err(Error::Cluster(error)) if ExternalFault::from_error(&error).is_some() => {
+                return Ok(CopyResult::SourceUnavailable(error.to_string()));
+            }
+            Err(error) => return Err(error),
+        };
+        if body.left_out.as_ref() == Some(&reason) {
+            return Ok(CopyResult::LeftOut(reason));
+        }
+        self.settle(owner, settle(BodyResult::LeftOut { reason })).await
+    }
+
+    async fn settle(&self, owner: OwnerKey, settle: SettleBody) -> Result<CopyResult> {
+        let result = match &settle.result {
+            BodyResult::Copied { .. } => CopyResult::Copied,
+            BodyResult::LeftOut { reason } => CopyResult::LeftOut(reason.clone()),
+        };
+        match self.metadata.commit(&CredentialCheck::none(), owner, OwnerChange::SettleBody(settle)).await {
+            Ok(_) => Ok(result),
+            Err(Error::Refused(Refusal::NoSuchVersion | Refusal::NoSuchBucket)) => Ok(CopyResult::Gone),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Stores a body as an upload would, and reads it back unless it is a part of its command.
+    pub(super) async fn store(
+        &self,
+        owner: OwnerKey,
+        pieces: ContentStream,
+        is_encrypted: bool,
+        own_key: Option<DataKey>,
+    ) -> Result<ReceivedBody> {
+        let writer = self.metadata.blob_writer(&self.data, owner, is_encrypted, own_key.clone()).await?;
+        let pieces = pieces.map_ok(BodyPiece::Data).map_err(BoxError::from).boxed();
+        let body = Body { pieces, bytes: None, claims: BodyClaims::default() };
+        let received = Box::pin(body::receive(body, writer, None)).await.map_err(Error::into_source_error)?;
+        let content = &received.content.content;
+        let bytes = received.content.bytes;
+        if !matches!(content, Content::Blob { .. }) {
+            return Ok(received);
+        }
+        let mut stored = match &own_key {
+            Some(key) => self.data.read_with(Some(key), content, bytes, 0..bytes),
+            None => self.data.read(content, bytes, 0..bytes),
+        };
+        let mut hasher = ChecksumHasher::new(received.checksum.algorithm);
+        while let Some(piece) = stored.try_next().await? {
+            hasher.update(&piece);
+        }
+        if hasher.finish().value != received.checksum.value {
+            let context = "the stored copy of an external body differs from what was written";
+            return Err(Error::Cluster(onggi_cluster::Error::new(ClusterErrorKind::Corrupt, context)));
+        }
+        Ok(received)
+    }
+}
+
+/// Cuts a reason to the length that a record holds.
+pub(super) fn shortened(reason: String) -> String {
+    if reason.len() <= FOREIGN_PROBLEM_BYTES {
+        reason
+    } else {
+        reason.chars().take(FOREIGN_PROBLEM_BYTES / 4).collect()
+    }
+}

@@ -1,0 +1,227 @@
+//! Imports versions with external bodies. It gives them their keys, and divides them into commands.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use futures::{FutureExt, StreamExt, stream};
+use md5::{Digest, Md5};
+use onggi_cluster::key_ring::KeyChoice;
+use onggi_cluster::metadata::field::{Encoder, Field, Level};
+use onggi_cluster::metadata::key::BucketSpace;
+use onggi_cluster::metadata::limits::check_texts;
+use onggi_cluster::metadata::named_key::SealedKey;
+use onggi_cluster::metadata::object::command::NewContent;
+use onggi_cluster::metadata::object::external::{
+    ExternalContent, ExternalPart, ImportedContent, ImportedObject, ImportedVersion,
+};
+use onggi_cluster::metadata::object::import::Origin;
+use onggi_cluster::metadata::object::lock::ObjectLock;
+use onggi_cluster::metadata::object::{Checksum, ETag, ObjectHeaders, Pairs, StorageClass};
+use onggi_cluster::metadata::outcome::{Outcome, Refusal};
+use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_cluster::{ContentStream, DataKey};
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::external::ExternalService;
+use crate::external::copy::shortened;
+use crate::{CredentialCheck, fresh};
+
+/// The most versions of one command. They change about 2,000 rows.
+const COMMAND_VERSIONS_MAX: usize = 500;
+/// A command takes no further version once it has this size.
+const COMMAND_BYTES_MAX: usize = 256 << 10;
+/// The largest body that is stored with the import.
+const CARRIED_BYTES_MAX: usize = 32 << 10;
+/// The most versions that wait for their key or for their body at once.
+const PREPARATIONS_MAX: usize = 16;
+
+#[derive(Clone, Debug)]
+pub struct NewVersion {
+    pub key: String,
+    /// The clock of `Origin::version` must not be more than an hour ahead. The date may be any.
+    pub origin: Origin,
+    /// `None` for a delete marker.
+    pub object: Option<NewObject>,
+}
+
+#[derive(Clone, Debug)]
+pub struct NewObject {
+    pub bytes: u64,
+    pub etag: ETag,
+    /// Whether the ETag is the MD5 of the bytes, or that of the MD5s of the parts. Only then is it compared.
+    pub is_etag_md5: bool,
+    pub checksum: Option<Checksum>,
+    pub headers: ObjectHeaders,
+    pub tags: Pairs,
+    pub lock: ObjectLock,
+    pub storage_class: StorageClass,
+    pub encryption: ImportEncryption,
+    /// Names the whole version for the source. A body that is left out and has no locator is never tried again.
+    pub locator: Bytes,
+    /// Empty unless the version is a multipart object.
+    pub parts: Vec<ExternalPart>,
+    /// Why the body cannot be read, if that is known already.
+    pub left_out: Option<String>,
+    /// The whole body, if the importer has it at hand. A small one is stored at once, and needs no copy later.
+    pub body: Option<Bytes>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum ImportEncryption {
+    /// The bucket's default does not apply, but a node that encrypts everything encrypts this version, too.
+    #[default]
+    None,
+    Cluster,
+    Named(KeyChoice),
+}
+
+#[derive(Debug)]
+pub enum ImportResult {
+    Imported,
+    /// The version, or a later null version, exists already.
+    Exists,
+    /// This version cannot be imported as it is.
+    Refused(Error),
+}
+
+impl ExternalService {
+    /// Imports versions in any order, and returns a result for each. No quota stops it. After an error, some versions
+    /// may have been imported, and the call can be repeated.
+    pub async fn import(&self, bucket: BucketSpace, versions: Vec<NewVersion>) -> Result<Vec<ImportResult>> {
+        self.metadata.require_level(OwnerChange::EXTERNAL_BODIES_LEVEL).await?;
+        let preparations: Vec<_> = versions.into_iter().map(|version| self.prepare(bucket, version).boxed()).collect();
+        let prepared: Vec<Result<ImportedVersion>> =
+            stream::iter(preparations).buffered(PREPARATIONS_MAX).collect().await;
+        let mut results = Vec::with_capacity(prepared.len());
+        let mut waiting = VecDeque::new();
+        for (index, version) in prepared.into_iter().enumerate() {
+            results.push(match version {
+                Ok(version) => {
+                    waiting.push_back((index, version));
+                    ImportResult::Imported
+                }
+                Err(error) if matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Conflict) => {
+                    ImportResult::Refused(error)
+                }
+                Err(error) => return Err(error),
+            });
+        }
+        while !waiting.is_empty() {
+            let decided = self.commit_batch(bucket, next_batch(&waiting)).await?;
+            for ((index, _), result) in waiting.drain(..decided.len()).zip(decided) {
+                match result {
+                    Ok(()) => {}
+                    Err(Refusal::PreconditionFailed) => results[index] = ImportResult::Exists,
+                    Err(refusal) => results[index] = ImportResult::Refused(Error::Refused(refusal)),
+                }
+            }
+        }
+        Ok(results)
+    }
+
+    async fn prepare(&self, bucket: BucketSpace, version: NewVersion) -> Result<ImportedVersion> {
+        let NewVersion { key, origin, object } = version;
+        if key.is_empty() {
+            return Err(Error::KeyEmpty);
+        }
+        let object = match object {
+            Some(object) => Some(self.prepare_object(bucket, object).await?),
+            None => None,
+        };
+        let imported = ImportedVersion { key, origin, object };
+        check_texts(&imported, self.metadata.dialect())?;
+        Ok(imported)
+    }
+
+    async fn prepare_object(&self, bucket: BucketSpace, mut object: NewObject) -> Result<ImportedObject> {
+        let is_encrypted = object.encryption != ImportEncryption::None || self.data.encrypts_all();
+        let (own_key, sealed_key) = match std::mem::take(&mut object.encryption) {
+            ImportEncryption::Named(choice) => {
+                let (key, sealed) = self.keys.generate(bucket.bucket.user(bucket.owner), choice).await?;
+                (Some(key), Some(sealed))
+            }
+            ImportEncryption::None | ImportEncryption::Cluster => (None, None),
+        };
+        let content = match self.carry(bucket, &object, is_encrypted, own_key).await? {
+            Some(content) => ImportedContent::Stored(content),
+            None => ImportedContent::External(ExternalContent {
+                bytes: object.bytes,
+                locator: object.locator,
+                is_encrypted,
+                is_etag_md5: object.is_etag_md5,
+                left_out: object.left_out.map(shortened),
+                upload: fresh::upload_id(),
+                parts: object.parts,
+            }),
+        };
+        let NewObject { etag, checksum, headers, tags, lock, storage_class, .. } = object;
+        Ok(ImportedObject { etag, checksum, headers, tags, lock, storage_class, sealed_key, content })
+    }
+
+    /// Stores a small body that came with its version. A body that looks damaged stays external, so that its copy finds
+    /// and records what is wrong.
+    async fn carry(
+        &self,
+        bucket: BucketSpace,
+        object: &NewObject,
+        is_encrypted: bool,
+        own_key: Option<DataKey>,
+    ) -> Result<Option<NewContent>> {
+        let Some(body) = &object.body else { return Ok(None) };
+        if body.len() > CARRIED_BYTES_MAX || !object.parts.is_empty() || object.left_out.is_some() {
+            return Ok(None);
+        }
+        let md5: [u8; 16] = Md5::digest(body).into();
+        if body.len() as u64 != object.bytes || (object.is_etag_md5 && md5 != object.etag.md5) {
+            return Ok(None);
+        }
+        let pieces: ContentStream = Box::pin(stream::iter([Ok(body.clone())]));
+        Ok(Some(self.store(bucket.owner, pieces, is_encrypted, own_key).await?.content))
+    }
+
+    /// Returns the results of the first versions, of which there is at least one.
+    async fn commit_batch(
+        &self,
+        bucket: BucketSpace,
+        versions: Vec<ImportedVersion>,
+    ) -> Result<Vec<Result<(), Refusal>>> {
+        // As in `KeyRing::commit_under`, the named keys are claimed twice, so that none is deleted under a lock.
+        let sealed_keys: BTreeMap<String, SealedKey> = versions
+            .iter()
+            .filter_map(|version| version.object.as_ref()?.sealed_key.clone())
+            .map(|sealed| (sealed.name.clone(), sealed))
+            .collect();
+        let sealed_keys: Vec<SealedKey> = sealed_keys.into_values().collect();
+        self.claim_all(&sealed_keys).await?;
+        let change = OwnerChange::ImportVersions { bucket: bucket.bucket, versions };
+        let outcome = self.metadata.commit(&CredentialCheck::none(), bucket.owner, change).await?;
+        self.claim_all(&sealed_keys).await?;
+        match outcome {
+            Outcome::VersionsImported(results) if !results.is_empty() => Ok(results),
+            outcome => Err(Error::unexpected(outcome)),
+        }
+    }
+
+    async fn claim_all(&self, sealed_keys: &[SealedKey]) -> Result<()> {
+        for sealed in sealed_keys {
+            self.keys.claim(sealed).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the first versions that fit into one command.
+fn next_batch(waiting: &VecDeque<(usize, ImportedVersion)>) -> Vec<ImportedVersion> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    for (_, version) in waiting.iter().take(COMMAND_VERSIONS_MAX) {
+        let mut encoder = Encoder::at(Level::NEWEST);
+        version.write(&mut encoder);
+        bytes += encoder.finish().len();
+        batch.push(version.clone());
+        if bytes >= COMMAND_BYTES_MAX {
+            break;
+        }
+    }
+    batch
+}
