@@ -67,3 +67,6 @@ impl ExternalService {
         Ok(totals.into_iter().fold(ExternalTotals::default(), ExternalTotals::plus))
     }
 }
+
+#[cfg(test)]
+mod external_test;
