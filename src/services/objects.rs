@@ -184,6 +184,7 @@ impl ObjectService {
             quota_bytes: principal.quota_bytes,
         };
         let watched = if origin.is_none() { self.live_events.key_if_watched(&bucket, &put.key) } else { None };
+        let watched = watched.map(|watched| watched.with_headers(&put.headers));
         let written = if bucket_view::is_drive(&bucket) && version_options == VersionOptions::default() {
             Box::pin(self.drive_bucket(principal, owner, &bucket).put(put)).await?
         } else {
@@ -564,7 +565,7 @@ fn replaced_bytes(
     bucket: &BucketRecord,
     key: &str,
 ) -> onggi_cluster::Result<u64> {
-    if matches!(bucket.versioning, Versioning::Enabled | Versioning::Revisions) {
+    if matches!(bucket.versioning, Versioning::Enabled | Versioning::Revisions) && !bucket.excludes(key) {
         return Ok(0);
     }
     let replaced = object::query::version(view, owner, bucket.id, key, VersionSelector::Null)?;

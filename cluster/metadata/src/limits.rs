@@ -311,6 +311,8 @@ static TABLE: &[Row] = &[
     row("the list of versions", 1000 * OBJECT_KEY_BYTES, &["ExpireVersions.versions"]),
     row("the prefix", OBJECT_KEY_BYTES, &["LifecycleFilter.prefix", "RuleFilter.prefix", "NotificationRule.prefix"]),
     row("the suffix", OBJECT_KEY_BYTES, &["NotificationRule.suffix"]),
+    row("the list of excluded prefixes", 10 * OBJECT_KEY_BYTES, &["VersioningExclusions.prefixes"]),
+    row("the description of the client", 256, &["EventRequest.user_agent", "EventRequest.endpoint"]),
     row("the media type", MEDIA_TYPE_BYTES, &["ObjectHeaders.content_type"]),
     row(
         "a header that is kept with the object",

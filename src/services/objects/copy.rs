@@ -107,6 +107,8 @@ impl ObjectService {
             quota_bytes: principal.quota_bytes,
         };
         let watched = self.live_events.key_if_watched(&bucket, &copy.key);
+        let headers = copy.headers.as_ref().unwrap_or(&source.object.headers);
+        let watched = watched.map(|watched| watched.with_headers(headers));
         let change = OwnerChange::CopyObject { options: self.metadata.storable_options(version_options).await?, copy };
         let written = self.write_sharing(principal, (owner, &bucket), change).await?;
         self.live_events.record_write(EventKind::Copy, (principal, &bucket), watched, &written);

@@ -293,6 +293,7 @@ impl MultipartService {
         if upload.options.origin.is_none() {
             let live_events = &self.objects.live_events;
             let watched = live_events.key_if_watched(&bucket, target.key.as_str());
+            let watched = watched.map(|watched| watched.with_headers(&upload.headers));
             live_events.record_write(EventKind::CompleteMultipartUpload, (principal, &bucket), watched, &object);
         }
         let expiry = expiry_after_write(rules, target.key.as_str(), &upload.tags)(&object);

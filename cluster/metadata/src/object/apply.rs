@@ -110,6 +110,10 @@ pub(crate) fn delete_object(
         return Ok(Err(refusal));
     }
     match delete.version {
+        // An expiry leaves a delete marker, so that no earlier version reappears.
+        VersionSelector::Latest if !bucket.is_expiry && bucket.record.excludes(&delete.key) => {
+            bucket.delete_excluded(&delete.key)
+        }
         VersionSelector::Latest => Ok(Ok(bucket.delete_latest(&delete.key, delete.random)?)),
         VersionSelector::Null | VersionSelector::Id(_) | VersionSelector::Alias(_) => {
             bucket.remove_version(&delete.key, delete.version, bypass_governance)

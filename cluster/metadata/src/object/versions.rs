@@ -54,7 +54,7 @@ impl BucketDraft<'_, '_> {
             let record = self.import(key, VersionKind::Object(object), attributes, origin)??;
             return Ok(written(&record, is_versioned)?);
         }
-        let is_null = self.record.versioning != Versioning::Enabled;
+        let is_null = self.record.versioning != Versioning::Enabled || self.record.excludes(key);
         self.demote_latest(key, is_null)?;
         let mut record = VersionRecord {
             version: self.draft.next_version(random),
@@ -75,12 +75,14 @@ impl BucketDraft<'_, '_> {
 
     /// Handles a delete that names no version. It removes the object or, with versioning, adds a delete marker.
     pub(crate) fn delete_latest(&mut self, key: &str, random: u64) -> Result<ObjectDeleted> {
-        let is_null = self.record.versioning != Versioning::Enabled;
+        let is_null = self.record.versioning != Versioning::Enabled || self.record.excludes(key);
         let objects_before = self.change.objects;
         self.demote_latest(key, is_null)?;
         if self.record.versioning == Versioning::Never {
             if self.change.objects < objects_before {
                 self.queue_delete_event(false, key, None)?;
+            } else {
+                self.queue_no_op_event(key)?;
             }
             return Ok(ObjectDeleted { version: None, is_null: false, delete_marker: false });
         }

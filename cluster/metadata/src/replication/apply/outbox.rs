@@ -24,6 +24,10 @@ impl BucketDraft<'_, '_> {
         let Some(rules) = &self.rules else {
             return Ok(());
         };
+        // Only a key that is excluded from versioning gets a null version here.
+        if record.is_null {
+            return Ok(());
+        }
         let wanted = rules.destinations_for(key, &record.kind);
         // Use the version's own clock, so that a bucket's rows are in the order of its writes.
         self.enqueue(key, record, &wanted, NewOutboxRow::for_version(record.version.clock()))
