@@ -1,16 +1,16 @@
 //! MinIO's two formats of encrypted streams: DARE 2.0 for objects and their keys, and `sio` for its own files.
 
-use std::io::{Cursor, Read};
-
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use ring::aead::{AES_256_GCM, Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use ring::hmac;
 
-use crate::stream::{Stream, blocks, exactly, header};
-
+/// The name of the way in which an object's key is encrypted.
+pub const SEALING: &str = "DAREv2-HMAC-SHA256";
 const TAG_BYTES: usize = 16;
 const DARE_HEADER_BYTES: usize = 16;
-const DARE_PAYLOAD_BYTES: u64 = 64 << 10;
+/// The payload of each package but the last.
+pub const DARE_PAYLOAD_BYTES: u64 = 64 << 10;
+pub const DARE_PACKAGE_BYTES: u64 = DARE_PAYLOAD_BYTES + (DARE_HEADER_BYTES + TAG_BYTES) as u64;
 const SIO_PAYLOAD_BYTES: usize = 16 << 10;
 /// The flag of the last package of a stream.
 const LAST: u8 = 0x80;
@@ -59,29 +59,35 @@ impl Key {
         Ok(sealed)
     }
 
-    /// Decrypts a DARE stream. A package consists of the version, the cipher, its length minus one, the nonce of the
-    /// stream, the payload and the tag.
-    pub fn open_dare(self, mut stream: Stream) -> Stream {
-        let mut count = 0_u32;
-        let mut has_ended = false;
-        blocks(move || {
-            let Some(header) = header::<DARE_HEADER_BYTES>(&mut stream)? else {
-                ensure!(has_ended || count == 0, "its encrypted data ends too early");
-                return Ok(None);
-            };
-            let [version, cipher, low, high, mut nonce @ ..] = header;
-            ensure!(version == 0x20 && cipher <= 1 && !has_ended, "its encrypted data has an unknown format");
-            let sealed = exactly(&mut stream, usize::from(u16::from_le_bytes([low, high])) + 1 + TAG_BYTES)?;
-            nonce[8..].iter_mut().zip(count.to_le_bytes()).for_each(|(byte, count_byte)| *byte ^= count_byte);
-            (count, has_ended) = (count.wrapping_add(1), nonce[0] & LAST != 0);
-            self.open(if cipher == 0 { Cipher::Aes } else { Cipher::ChaCha }, &nonce, &header[..4], sealed).map(Some)
-        })
+    /// Decrypts the package with this number of a DARE stream. A package consists of the version, the cipher, its
+    /// length minus one, the nonce of the stream, the payload and the tag.
+    pub fn open_package(self, package: &[u8], number: u64, is_last: bool) -> Result<Vec<u8>> {
+        let (header, sealed) =
+            package.split_first_chunk::<DARE_HEADER_BYTES>().context("its encrypted data ends too early")?;
+        let [version, cipher, low, high, mut nonce @ ..] = *header;
+        ensure!(version == 0x20 && cipher <= 1, "its encrypted data has an unknown format");
+        let bytes = usize::from(u16::from_le_bytes([low, high])) + 1 + TAG_BYTES;
+        ensure!(sealed.len() == bytes && (nonce[0] & LAST != 0) == is_last, "its encrypted data has a wrong length");
+        let count = u32::try_from(number)?.to_le_bytes();
+        nonce[8..].iter_mut().zip(count).for_each(|(byte, count_byte)| *byte ^= count_byte);
+        self.open(if cipher == 0 { Cipher::Aes } else { Cipher::ChaCha }, &nonce, &header[..4], sealed.to_vec())
     }
 
-    pub fn open_short_dare(self, sealed: Vec<u8>) -> Result<Vec<u8>> {
+    /// Decrypts a whole DARE stream.
+    pub fn open_short_dare(self, sealed: &[u8]) -> Result<Vec<u8>> {
+        let packages = sealed.chunks(DARE_PACKAGE_BYTES as usize);
+        let count = packages.len();
         let mut opened = Vec::new();
-        self.open_dare(Box::new(Cursor::new(sealed))).read_to_end(&mut opened)?;
+        for (number, package) in packages.enumerate() {
+            opened.extend(self.open_package(package, number as u64, number + 1 == count)?);
+        }
         Ok(opened)
+    }
+
+    /// Decrypts an object's key with a data key or a client's key. `domain` is the kind of encryption, like `SSE-S3`.
+    pub fn open_object_key(self, iv: &[u8], domain: &str, path: &str, sealed: &[u8]) -> Result<Self> {
+        let sealing = self.derive(&[iv, domain.as_bytes(), SEALING.as_bytes(), path.as_bytes()]);
+        Self::from_bytes(&sealing.open_short_dare(sealed).context("its sealed key")?)
     }
 
     pub fn open_sio(self, cipher: Cipher, nonce: &[u8], sealed: &[u8]) -> Result<Vec<u8>> {
@@ -129,5 +135,5 @@ fn sio_nonce(stream_nonce: &[u8], count: usize) -> Result<Vec<u8>> {
 /// Returns the size of the plaintext in a DARE stream of this size.
 pub fn dare_payload_bytes(stored_bytes: u64) -> u64 {
     let overhead = (DARE_HEADER_BYTES + TAG_BYTES) as u64;
-    stored_bytes.saturating_sub(stored_bytes.div_ceil(DARE_PAYLOAD_BYTES + overhead) * overhead)
+    stored_bytes.saturating_sub(stored_bytes.div_ceil(DARE_PACKAGE_BYTES) * overhead)
 }

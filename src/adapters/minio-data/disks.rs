@@ -8,10 +8,13 @@ use std::path::Path;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
+use crate::error::{ReadError, is_no_answer};
 use crate::files::{DiskPath, FileKind};
 
 /// The folder of MinIO's own files.
 pub const SYSTEM: &str = ".minio.sys";
+/// The name of that folder once the freeing of MinIO's files has begun.
+pub const SYSTEM_REMOVED: &str = ".minio.sys.removed";
 const BUCKETS_MAX: usize = 1_000_000;
 const JSON_BYTES_MAX: u64 = 8 << 20;
 
@@ -23,6 +26,16 @@ pub struct Layout {
     pub sets: Vec<Set>,
     pub buckets: Vec<String>,
     pub warnings: Vec<String>,
+    /// Why disks may be missing only for the moment: a machine did not answer.
+    pub silence: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Purpose {
+    /// All keys are read, so a disk whose files are being freed is not accepted.
+    Import,
+    /// Single keys are read, which the caller knows to exist.
+    Lookups,
 }
 
 pub struct Set {
@@ -48,12 +61,21 @@ pub fn holds_data(directory: &Path) -> bool {
 }
 
 impl Layout {
-    pub fn open(directories: &[DiskPath]) -> Result<Self> {
+    /// Reads the layout. `silence` is the reason why the directories of some machine are not named, if there is one.
+    pub fn open(directories: &[DiskPath], purpose: Purpose, mut silence: Option<String>) -> Result<Self> {
+        match (Self::read(directories, purpose, &mut silence), silence) {
+            (Ok(layout), silence) => Ok(Self { silence, ..layout }),
+            (Err(_), Some(reason)) => Err(ReadError::NoAnswer(reason).into()),
+            (Err(error), None) => Err(error),
+        }
+    }
+
+    fn read(directories: &[DiskPath], purpose: Purpose, silence: &mut Option<String>) -> Result<Self> {
         let mut warnings = Vec::new();
         let mut deployments = BTreeSet::new();
         let mut pools: BTreeMap<_, BTreeMap<String, &DiskPath>> = BTreeMap::new();
         for directory in directories {
-            match read_format(directory) {
+            match read_format(directory, purpose) {
                 Ok(Format::Plain) => {
                     ensure!(directories.len() == 1, "{} has plain files: import it alone", directory.display());
                     let disks = vec![Disk { root: directory.clone(), is_healing: false }];
@@ -65,6 +87,7 @@ impl Layout {
                         bail!("{} is the same disk as another directory", directory.display());
                     }
                 }
+                Err(error) if is_no_answer(&error) => *silence = Some(format!("{error:#}")),
                 Err(error) => warnings.push(format!("{} is no usable disk of MinIO's: {error:#}", directory.display())),
             }
         }
@@ -99,7 +122,7 @@ impl Layout {
                 warnings.push(format!("the folder {name} is left out: too few disks have it to be a bucket"))
             }
         }
-        Ok(Self { is_plain, pools, sets, buckets, warnings })
+        Ok(Self { is_plain, pools, sets, buckets, warnings, silence: None })
     }
 }
 
@@ -145,8 +168,16 @@ fn folders_in(root: &DiskPath) -> Result<Vec<String>> {
     Ok(names)
 }
 
-fn read_format(directory: &DiskPath) -> Result<Format> {
-    let format = read_json(&directory.join(SYSTEM).join("format.json"))?.context("it has no .minio.sys/format.json")?;
+pub fn has_plain_files(directory: &DiskPath) -> Result<bool> {
+    Ok(matches!(read_format(directory, Purpose::Lookups)?, Format::Plain))
+}
+
+fn read_format(directory: &DiskPath, purpose: Purpose) -> Result<Format> {
+    let format = match purpose {
+        Purpose::Import => read_json(&directory.join(SYSTEM).join("format.json"))?,
+        Purpose::Lookups => read_system_json(directory, "format.json")?,
+    };
+    let format = format.context("it has no .minio.sys/format.json")?;
     let text = |value: &Value| value.as_str().unwrap_or("").to_owned();
     match format["format"].as_str() {
         Some("fs") => Ok(Format::Plain),
@@ -157,6 +188,15 @@ fn read_format(directory: &DiskPath) -> Result<Format> {
             Ok(Format::Erasure { deployment: text(&format["id"]), disk_id, sets })
         }
         _ => bail!("its format.json names an unknown layout"),
+    }
+}
+
+/// Reads a JSON file in the folder of MinIO's own files, under either name of that folder. The order of the attempts
+/// finds the file even while the folder is renamed.
+pub fn read_system_json(directory: &DiskPath, path: &str) -> Result<Option<Value>> {
+    match read_json(&directory.join(SYSTEM).join(path))? {
+        None => read_json(&directory.join(SYSTEM_REMOVED).join(path)),
+        found => Ok(found),
     }
 }
 

@@ -7,16 +7,18 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader};
+use std::ops::Range;
 use std::sync::Arc;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use blake2::{Blake2b512, Digest};
 use highway::{HighwayHash, HighwayHasher, Key};
 use ring::digest::{Context, SHA256};
 
+use crate::error::{ReadError, is_no_answer};
 use crate::files::DiskPath;
 use crate::stream::{Stream, blocks};
-use crate::version::Part;
+use crate::xl_meta::MetaFile;
 
 /// The largest block size that is accepted. MinIO's blocks have 1 MiB, and used to have 10 MiB.
 const BLOCK_BYTES_MAX: u64 = 16 << 20;
@@ -35,7 +37,9 @@ pub struct Code {
 #[derive(Clone, Debug, PartialEq)]
 pub enum ShardLocation {
     /// The shard is at this offset of an `xl.meta`.
-    Inline(DiskPath, u64),
+    Inline(Arc<MetaFile>, u64),
+    /// The shard is in this `xl.meta` under one of these names, or else in this folder. The first read finds out.
+    PerhapsInline(Arc<MetaFile>, [String; 2], DiskPath),
     /// The shards are in a folder with a file for each part.
     Parts(DiskPath),
     /// Like `Parts`, with the checksums of those parts that have a single checksum for the whole file.
@@ -54,6 +58,8 @@ pub struct Shards {
     code: Code,
     /// The shards' locations, sorted by shard number, so that data shards are tried first.
     locations: Vec<(u8, ShardLocation)>,
+    /// Why there may be more shards: a machine did not answer when they were looked up.
+    silence: Option<String>,
 }
 
 impl Code {
@@ -69,82 +75,102 @@ impl Code {
 }
 
 impl Shards {
-    pub fn new(code: Code, mut locations: Vec<(u8, ShardLocation)>) -> Self {
+    pub fn new(code: Code, mut locations: Vec<(u8, ShardLocation)>, silence: Option<String>) -> Self {
         locations.sort_by_key(|(number, _)| *number);
-        Self { code, locations }
+        Self { code, locations, silence }
     }
 
-    /// Returns a stream of a part's stored bytes, without the first `skipped` bytes.
-    pub fn read(&self, part: Part, skipped: u64) -> Stream {
+    /// Returns a stream of a range of the stored bytes of a part, which has `stored_bytes` in all. Parity is read only
+    /// in place of a data shard that is missing or damaged.
+    pub fn read(&self, part: u64, stored_bytes: u64, range: Range<u64>) -> Stream {
         let Code { data, block_bytes, .. } = self.code;
-        let mut position = skipped;
+        let mut position = range.start;
+        let end = range.end.min(stored_bytes);
+        let mut silence = self.silence.clone();
         let mut locations: Vec<_> =
             self.locations.iter().map(|(number, location)| (*number, location.clone(), None::<bool>)).collect();
         blocks(move || {
-            if position >= part.stored_bytes {
+            if position >= end {
                 return Ok(None);
             }
             let block = position / block_bytes;
             let within = position % block_bytes;
-            let bytes = block_bytes.min(part.stored_bytes - (position - within));
+            let block_start = position - within;
+            let bytes = block_bytes.min(stored_bytes - block_start);
             let step = block_bytes.div_ceil(data.into());
             let length = bytes.div_ceil(data.into()) as usize;
             let mut shards: Vec<(u8, Vec<u8>)> = Vec::new();
             for (number, location, is_intact) in &mut locations {
                 if shards.len() < usize::from(data) && shards.last().is_none_or(|(last, _)| *last != *number) {
-                    let shard = read_shard(location, part.number, (block, step), length, is_intact);
-                    shards.extend(shard.map(|shard| (*number, shard)));
+                    match read_shard(location, part, (block, step), length, is_intact) {
+                        Ok(shard) => shards.push((*number, shard)),
+                        Err(error) if is_no_answer(&error) => silence = Some(format!("{error:#}")),
+                        Err(_) => {}
+                    }
                 }
             }
             let intact = shards.len();
-            let number = part.number;
-            ensure!(
-                intact == usize::from(data),
-                "part {number} is damaged at byte {position}: {intact} of {data} needed shards are intact"
-            );
+            if intact < usize::from(data) {
+                if let Some(reason) = &silence {
+                    return Err(ReadError::NoAnswer(reason.clone()).into());
+                }
+                bail!("part {part} is damaged at byte {position}: {intact} of {data} needed shards are intact");
+            }
             let mut joined = join(&shards);
-            joined.truncate(bytes as usize);
+            joined.truncate(bytes.min(end - block_start) as usize);
             joined.drain(..within as usize);
-            position += bytes - within;
+            position += joined.len() as u64;
             Ok(Some(joined))
         })
     }
 }
 
-/// Reads and verifies one shard. Returns `None` if it is missing or damaged. The file is opened for each block, so that
-/// many readers need few descriptors.
+/// Reads and verifies one shard. The file is opened for each block, so that many readers need few descriptors.
 ///
 /// `step` is the size of a full block's shard. `is_intact` caches whether a file with a single checksum has been
 /// verified.
 fn read_shard(
-    location: &ShardLocation,
+    location: &mut ShardLocation,
     part: u64,
     (block, step): (u64, u64),
     bytes: usize,
     is_intact: &mut Option<bool>,
-) -> Option<Vec<u8>> {
-    if let ShardLocation::Legacy(folder, checksums) = location
+) -> Result<Vec<u8>> {
+    if let ShardLocation::PerhapsInline(file, names, folder) = &*location {
+        let found = match file.find_inline(names) {
+            Ok(Some(offset)) => ShardLocation::Inline(file.clone(), offset),
+            Err(error) if is_no_answer(&error) => return Err(error),
+            // Damage in the inline data does not concern a version whose shards are in files.
+            Ok(None) | Err(_) => ShardLocation::Parts(folder.clone()),
+        };
+        *location = found;
+    }
+    let name = format!("part.{part}");
+    let offset = |step: u64| block.checked_mul(step).context("its size is impossible");
+    if let ShardLocation::Legacy(folder, checksums) = &*location
         && let Some((algorithm, expected)) = checksums.get(&part)
     {
-        let path = folder.join(format!("part.{part}"));
-        let mut buffer = vec![0; bytes];
-        let verify = || file_checksum(&path, *algorithm).is_ok_and(|checksum| checksum == *expected);
-        if !*is_intact.get_or_insert_with(verify) {
-            return None;
+        let path = folder.join(&name);
+        if is_intact.is_none() {
+            *is_intact = Some(file_checksum(&path, *algorithm)? == *expected);
         }
-        path.read_exact_at(&mut buffer, block.checked_mul(step)?).ok()?;
-        return Some(buffer);
+        ensure!(*is_intact == Some(true), "its checksum is wrong");
+        let mut buffer = vec![0; bytes];
+        path.read_exact_at(&mut buffer, offset(step)?)?;
+        return Ok(buffer);
     }
-    let offset = block.checked_mul(step + CHECKSUM_BYTES as u64)?;
-    let (file, start) = match location {
-        ShardLocation::Inline(path, start) => (path.clone(), *start),
-        ShardLocation::Parts(folder) | ShardLocation::Legacy(folder, _) => (folder.join(format!("part.{part}")), 0),
-    };
+    let offset = offset(step + CHECKSUM_BYTES as u64)?;
     let mut buffer = vec![0; CHECKSUM_BYTES + bytes];
-    file.read_exact_at(&mut buffer, start.checked_add(offset)?).ok()?;
+    match &*location {
+        ShardLocation::Inline(file, start) => file.read_exact_at(&mut buffer, start.saturating_add(offset))?,
+        ShardLocation::Parts(folder) | ShardLocation::Legacy(folder, _) | ShardLocation::PerhapsInline(.., folder) => {
+            folder.join(&name).read_exact_at(&mut buffer, offset)?;
+        }
+    }
     let checksum = HighwayHasher::new(CHECKSUM_KEY).hash256(&buffer[CHECKSUM_BYTES..]).map(u64::to_le_bytes);
     let is_intact = buffer.drain(..CHECKSUM_BYTES).as_slice() == checksum.as_flattened();
-    is_intact.then_some(buffer)
+    ensure!(is_intact, "its checksum is wrong");
+    Ok(buffer)
 }
 
 fn file_checksum(path: &DiskPath, algorithm: Algorithm) -> io::Result<Vec<u8>> {

@@ -8,18 +8,27 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// The disks of another machine. Each call waits until that machine answers, because an error counts as a failed disk.
+use crate::error::NO_ANSWER;
+use crate::scan::Position;
+
+/// The number of bytes that every `Remote` returns in one call, if the file has them.
+pub const WHOLE_READ_BYTES: usize = 256 << 10;
+
+/// The disks of another machine. An error counts as a failed disk, unless its kind is `NO_ANSWER`.
 pub trait Remote: Send + Sync {
     /// Returns the machine's name, which precedes a path in messages.
     fn name(&self) -> &str;
 
     fn kind(&self, path: &Path) -> io::Result<FileKind>;
 
-    /// Reads up to `bytes` bytes. The result is empty only at the end of the file.
+    /// Reads up to `bytes` bytes. Fewer than `bytes` and fewer than 256 KiB mean that the file ends there.
     fn read(&self, path: &Path, offset: u64, bytes: usize) -> io::Result<Vec<u8>>;
 
     /// Returns some of the entries after the first `skipped`, and whether more follow.
     fn list(&self, path: &Path, skipped: usize) -> io::Result<(Vec<Entry>, bool)>;
+
+    /// Returns what `Scans::page` returns on that machine, or `None` if its release cannot scan.
+    fn scan(&self, path: &Path, after: Option<&Position>) -> io::Result<Option<Vec<u8>>>;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,7 +102,15 @@ impl DiskPath {
     }
 
     pub(crate) fn is_file(&self) -> bool {
-        self.kind().is_ok_and(|kind| kind == FileKind::File)
+        self.has_file().unwrap_or(false)
+    }
+
+    /// Like `is_file`, but fails if the file's machine does not answer.
+    pub(crate) fn has_file(&self) -> io::Result<bool> {
+        match self.kind() {
+            Err(error) if error.kind() == NO_ANSWER => Err(error),
+            kind => Ok(kind.is_ok_and(|kind| kind == FileKind::File)),
+        }
     }
 
     /// Opens the file. A missing remote file is only noticed when it is read.
@@ -108,6 +125,26 @@ impl DiskPath {
         let mut file = self.open()?;
         file.seek(SeekFrom::Start(offset))?;
         file.read_exact(into)
+    }
+
+    /// Reads the first bytes of a regular file, at most `WHOLE_READ_BYTES`. Fewer bytes mean that the file has no more.
+    pub(crate) fn read_start(&self, bytes: usize) -> io::Result<Vec<u8>> {
+        if let Some(remote) = &self.remote {
+            return remote.read(&self.path, 0, bytes);
+        }
+        let file = fs::metadata(&self.path)?;
+        // Opening a pipe would block forever.
+        if !file.is_file() {
+            return Err(io::Error::other("it is no regular file"));
+        }
+        let mut start = vec![0; file.len().min(bytes as u64) as usize];
+        File::open(&self.path)?.read_exact(&mut start)?;
+        Ok(start)
+    }
+
+    /// Asks the folder's machine for a page of names. Returns `None` if the folder is local, or that machine cannot scan.
+    pub(crate) fn scan_remotely(&self, after: Option<&Position>) -> io::Result<Option<Vec<u8>>> {
+        self.remote.as_ref().map_or(Ok(None), |remote| remote.scan(&self.path, after))
     }
 
     /// Returns the entries of a folder, in the order of the file system.
@@ -180,11 +217,16 @@ impl Read for RemoteFile {
 
 impl Seek for RemoteFile {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
-        self.offset = match to {
-            SeekFrom::Start(offset) => offset,
-            SeekFrom::Current(step) => self.offset.checked_add_signed(step).ok_or(ErrorKind::InvalidInput)?,
-            SeekFrom::End(_) => return Err(ErrorKind::Unsupported.into()),
-        };
+        self.offset = moved(self.offset, to)?;
         Ok(self.offset)
+    }
+}
+
+/// Returns the offset after a seek in a file whose length is unknown.
+pub fn moved(offset: u64, to: SeekFrom) -> io::Result<u64> {
+    match to {
+        SeekFrom::Start(offset) => Ok(offset),
+        SeekFrom::Current(step) => offset.checked_add_signed(step).ok_or_else(|| ErrorKind::InvalidInput.into()),
+        SeekFrom::End(_) => Err(ErrorKind::Unsupported.into()),
     }
 }

@@ -1,4 +1,5 @@
-//! Reads the data directories of a MinIO that is not running (docs/internals/minio-data.md). Every call blocks.
+//! Reads the data directories of a MinIO that is not running (docs/internals/minio-data.md). Every call blocks,
+//! except those of `Sealed` and `Decoder`.
 //! Also has the formats that the importer shares with `onggi-minio`: ellipses, policies and sealed texts.
 //! Invariant: files are only read, and what cannot be read is named.
 //!
@@ -13,16 +14,24 @@
 //! | `.minio.sys/buckets/BUCKET/KEY/fs.json` | headers in the plain-file layout, whose only checksum is the ETag |
 
 pub mod bucket_policy;
+mod checksum;
 mod cipher;
+mod client_key;
+mod decoder;
 mod disks;
 pub mod ellipses;
 mod erasure;
+mod error;
 mod files;
 mod iam;
+mod key_files;
 mod plain;
 pub mod policy;
 mod quorum;
+#[cfg(test)]
+mod reads_test;
 mod s2;
+mod scan;
 pub mod sealed;
 mod secrets;
 mod settings;
@@ -41,15 +50,22 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 
+pub use crate::checksum::{Checksum, ChecksumAlgorithm};
+pub use crate::client_key::{Sealed, Unsealed};
+pub use crate::decoder::{Decoder, StoredPart};
 pub use crate::disks::holds_data;
-use crate::disks::{Layout, SYSTEM};
+use crate::disks::{Layout, Purpose, SYSTEM};
+pub use crate::error::{NO_ANSWER, ReadError};
 pub use crate::files::{DiskPath, Entry, FileKind, Remote};
 pub use crate::iam::{Group, Iam, ServiceAccount, User};
+pub use crate::key_files::{KeyFiles, files_of_key};
+pub use crate::scan::{Position, Scans};
 pub use crate::secrets::Secrets;
 pub use crate::settings::Settings;
 pub use crate::stream::Stream;
 pub use crate::version::{Encryption, Object, State, Version};
-use crate::walk::Walk;
+use crate::version::Verdict;
+use crate::walk::{Listed, Walk};
 
 /// The largest file with settings, a user or a policy.
 const DOCUMENT_BYTES_MAX: u64 = 32 << 20;
@@ -71,8 +87,17 @@ pub struct Key {
 /// An iterator over the keys of a bucket, in the order of S3. If it returns an error, some keys are missing.
 pub struct Keys {
     data: MinioData,
-    bucket: String,
+    bucket: Arc<str>,
     walk: Walk,
+}
+
+/// A name with the metadata that the disks have listed for it. Any thread can parse it.
+pub struct UnparsedKey {
+    pub name: String,
+    data: MinioData,
+    bucket: Arc<str>,
+    found: walk::Found,
+    listed: Vec<Listed>,
 }
 
 /// The amount of data that an import will write.
@@ -104,7 +129,7 @@ impl MinioData {
     }
 
     pub fn from_disks(disks: &[DiskPath], secrets: Secrets) -> Result<Self> {
-        let data = Self { layout: Arc::new(Layout::open(disks)?), secrets: Arc::new(secrets) };
+        let data = Self { layout: Arc::new(Layout::open(disks, Purpose::Import, None)?), secrets: Arc::new(secrets) };
         // `pool.bin` is only a cross-check, so damage in it is ignored.
         let pools = data.document("pool.bin").ok().flatten().and_then(|file| settings::pools_in_use(&file));
         let pools = pools.unwrap_or_default();
@@ -116,6 +141,18 @@ impl MinioData {
             pools.join(" ")
         );
         Ok(data)
+    }
+
+    /// Opens MinIO's data for `key` alone. It also accepts disks whose files are being freed. `has_silent_machines`
+    /// says that `disks` lacks those of a machine that does not answer.
+    pub fn open_for_reads(disks: &[DiskPath], secrets: Secrets, has_silent_machines: bool) -> Result<Self, ReadError> {
+        let silence = has_silent_machines.then(|| "a machine that has disks of MinIO's does not answer".to_owned());
+        Ok(Self { layout: Arc::new(Layout::open(disks, Purpose::Lookups, silence)?), secrets: Arc::new(secrets) })
+    }
+
+    /// Returns whether opening the data again might find more disks.
+    pub fn lacks_disks(&self) -> bool {
+        self.layout.silence.is_some() || self.layout.sets.iter().any(|set| set.missing() > 0)
     }
 
     /// Measures the data. It reads the metadata of every key, but no data.
@@ -154,19 +191,42 @@ impl MinioData {
     }
 
     pub fn keys(&self, bucket: &str) -> Keys {
-        Keys { data: self.clone(), bucket: bucket.to_owned(), walk: Walk::new(self.layout.clone(), bucket) }
+        Keys { data: self.clone(), bucket: bucket.into(), walk: Walk::new(self.layout.clone(), bucket) }
+    }
+
+    /// Returns the versions of one key, the oldest first, or none if there is no such key. A machine that does not
+    /// answer fails the call only if the other machines cannot decide.
+    pub fn key(&self, bucket: &str, key: &str) -> Result<Vec<Version>, ReadError> {
+        if !walk::is_possible(bucket, key) {
+            return Ok(Vec::new());
+        }
+        Ok(self.versions(bucket, key)?)
     }
 
     fn versions(&self, bucket: &str, key: &str) -> Result<Vec<Version>> {
-        let mut versions = Vec::new();
+        self.versions_from(bucket, key, Vec::new())
+    }
+
+    /// `listed` has an element for each disk, or none.
+    fn versions_from(&self, bucket: &str, key: &str, listed: Vec<Listed>) -> Result<Vec<Version>> {
+        let mut listed = listed.into_iter();
+        let mut silence = self.layout.silence.clone();
+        let mut stored = Vec::new();
         for set in &self.layout.sets {
             let found = if self.layout.is_plain {
                 set.disks.iter().filter_map(|disk| plain::find(disk.root.path(), bucket, key).transpose()).collect()
             } else {
-                quorum::find(set, bucket, key)
+                quorum::find(set, (bucket, key), &mut listed, &mut silence)
             };
-            versions.extend(found?.into_iter().map(|found| Version::new(found, (bucket, key), &self.secrets)));
+            stored.extend(found?);
         }
+        if let Some(reason) = silence
+            && (stored.is_empty() || stored.iter().any(|found| matches!(found.verdict, Verdict::Undecided)))
+        {
+            return Err(ReadError::NoAnswer(reason).into());
+        }
+        let mut versions: Vec<_> =
+            stored.into_iter().map(|found| Version::new(found, (bucket, key), &self.secrets)).collect();
         // Only the newest version of each id is kept. While a pool is being drained, two pools have the same version,
         // and a null version may have been replaced.
         versions.sort_by_key(|version| std::cmp::Reverse(version.modified_ns));
@@ -193,25 +253,44 @@ impl MinioData {
     }
 }
 
+impl Keys {
+    /// Returns the same names without parsing their metadata, so that the caller can do that on several threads.
+    pub fn unparsed(mut self) -> impl Iterator<Item = Result<UnparsedKey>> + Send + 'static {
+        std::iter::from_fn(move || self.next_unparsed())
+    }
+
+    fn next_unparsed(&mut self) -> Option<Result<UnparsedKey>> {
+        Some(self.walk.next_listed()?.map(|(found, listed)| {
+            let (walk::Found::Key(name) | walk::Found::Stray(name) | walk::Found::Refused(name, _)) = &found;
+            let name = name.clone();
+            UnparsedKey { name, data: self.data.clone(), bucket: self.bucket.clone(), found, listed }
+        }))
+    }
+}
+
+impl UnparsedKey {
+    /// Decides the versions. If there are none, the name is no key.
+    pub fn parse(self) -> Key {
+        let versions = match self.found {
+            walk::Found::Key(key) => self.data.versions_from(&self.bucket, &key, self.listed),
+            walk::Found::Stray(_) => {
+                let state = State::Leftover("the file has no xl.meta, so MinIO does not serve it".into());
+                Ok(vec![Version::without_metadata(state)])
+            }
+            walk::Found::Refused(_, reason) => Err(anyhow::Error::msg(reason)),
+        };
+        Key { name: self.name, versions }
+    }
+}
+
 impl Iterator for Keys {
     type Item = Result<Key>;
 
     fn next(&mut self) -> Option<Result<Key>> {
         loop {
-            let key = match self.walk.next()? {
-                Ok(walk::Found::Key(name)) => Key { versions: self.data.versions(&self.bucket, &name), name },
-                Ok(walk::Found::Stray(name)) => {
-                    let state = State::Leftover("the file has no xl.meta, so MinIO does not serve it".into());
-                    Key {
-                        name,
-                        versions: Ok(vec![Version { id: version::NULL.into(), modified_ns: 0, bytes: 0, state }]),
-                    }
-                }
-                Ok(walk::Found::Refused(name, reason)) => Key { name, versions: Err(anyhow::Error::msg(reason)) },
-                Err(error) => return Some(Err(error)),
-            };
-            if !key.versions.as_ref().is_ok_and(Vec::is_empty) {
-                return Some(Ok(key));
+            match self.next_unparsed()?.map(UnparsedKey::parse) {
+                Ok(key) if key.versions.as_ref().is_ok_and(Vec::is_empty) => {}
+                outcome => return Some(outcome),
             }
         }
     }

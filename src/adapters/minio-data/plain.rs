@@ -7,7 +7,7 @@ use std::time::UNIX_EPOCH;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::disks::{SYSTEM, read_json, unless_absent};
+use crate::disks::{SYSTEM, read_system_json, unless_absent};
 use crate::files::DiskPath;
 use crate::version::{Fields, Location, NULL, Part, Stored, Verdict, stored_bytes};
 
@@ -33,7 +33,7 @@ pub fn find(root: &Path, bucket: &str, key: &str) -> Result<Option<Stored>> {
     let fs_json = if is_folder || bucket == SYSTEM {
         None
     } else {
-        read_json(&DiskPath::local(root).join(SYSTEM).join("buckets").join(bucket).join(key).join("fs.json"))
+        read_system_json(&DiskPath::local(root), &format!("buckets/{bucket}/{key}/fs.json"))
             .context("its fs.json cannot be read")?
     };
     let fs_json = fs_json.unwrap_or_default();

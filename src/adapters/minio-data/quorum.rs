@@ -9,8 +9,9 @@ use anyhow::Result;
 
 use crate::disks::Set;
 use crate::erasure::{ShardLocation, Shards};
+use crate::error::{ReadError, is_no_answer};
 use crate::version::{Fields, Location, Stored, Verdict};
-use crate::walk::SLASH;
+use crate::walk::{Listed, folder_of};
 use crate::xl_meta::{self, Kind, Record, Write};
 
 #[derive(Default)]
@@ -19,13 +20,26 @@ struct Votes {
     shards: Vec<(u8, ShardLocation)>,
 }
 
-pub fn find(set: &Set, bucket: &str, key: &str) -> Result<Vec<Stored>> {
-    let folder = key.strip_suffix('/').map_or_else(|| key.to_owned(), |name| format!("{name}{SLASH}"));
+/// Returns the versions of a key in a set. `listed` has an element for each disk of the set, or none.
+///
+/// `silence` says why a machine does not answer. It is set here if one turns out not to.
+pub fn find(
+    set: &Set,
+    (bucket, key): (&str, &str),
+    listed: &mut dyn Iterator<Item = Listed>,
+    silence: &mut Option<String>,
+) -> Result<Vec<Stored>> {
+    let folder = format!("{bucket}/{}", folder_of(key));
     let mut writes = BTreeMap::<Write, Votes>::new();
     let mut failed = 0;
     let mut unknown = set.missing();
     for disk in &set.disks {
-        match xl_meta::read(&disk.root.join(bucket).join(&folder)) {
+        let records = match listed.next().unwrap_or(Listed::Unread) {
+            Listed::Absent => Ok(None),
+            Listed::Unread => xl_meta::read(&disk.root.join(&folder), None),
+            Listed::Metadata(bytes) => xl_meta::read(&disk.root.join(&folder), Some(bytes)),
+        };
+        match records {
             Ok(Some(records)) => {
                 for Record { write, fields, shard } in records {
                     let votes = writes.entry(write).or_default();
@@ -34,16 +48,28 @@ pub fn find(set: &Set, bucket: &str, key: &str) -> Result<Vec<Stored>> {
                 }
             }
             Ok(None) => unknown += usize::from(disk.is_healing),
-            Err(_) if set.tolerates(failed + 1) => failed += 1,
-            Err(error) => return Err(error),
+            Err(error) => {
+                if is_no_answer(&error) {
+                    *silence = Some(error.root_cause().to_string());
+                }
+                failed += 1;
+                if !set.tolerates(failed) {
+                    return Err(match silence {
+                        Some(reason) => ReadError::NoAnswer(reason.clone()).into(),
+                        None => error,
+                    });
+                }
+            }
         }
     }
-    Ok(writes.into_iter().filter_map(|(write, votes)| decide(write, votes, set.width, unknown + failed)).collect())
+    let decided = |(write, votes): (Write, Votes)| decide(write, votes, set.width, unknown + failed, silence.as_deref());
+    Ok(writes.into_iter().filter_map(decided).collect())
 }
 
 /// Decides the state of one version from the disks' votes. `unknown` is the number of missing, failed or healing disks,
 /// which may have had the write.
-fn decide(Write { modified_ns, id, kind }: Write, votes: Votes, width: usize, unknown: usize) -> Option<Stored> {
+fn decide(write: Write, votes: Votes, width: usize, unknown: usize, silence: Option<&str>) -> Option<Stored> {
+    let Write { modified_ns, id, kind } = write;
     let holders: usize = votes.fields.values().sum();
     let (fields, _) = votes.fields.into_iter().max_by_key(|(fields, count)| (*count, last_change(fields)))?;
     // Such an entry is only MinIO's reminder to delete something on a remote tier.
@@ -52,18 +78,23 @@ fn decide(Write { modified_ns, id, kind }: Write, votes: Votes, width: usize, un
     }
     let read_quorum = if let Kind::Object { code, .. } = &kind { code.data.into() } else { (width / 2).max(1) };
     let write_quorum = read_quorum.max(width / 2 + 1);
-    let (verdict, parts) = match kind {
+    let verdict = match &kind {
+        _ if holders < read_quorum && silence.is_some() && holders + unknown >= read_quorum => Verdict::Undecided,
         _ if holders < read_quorum && holders + unknown < write_quorum => {
-            let reason = format!("only {holders} of {width} disks have it, so its write failed or it was deleted");
-            (Verdict::Leftover(reason), Vec::new())
+            Verdict::Leftover(format!("only {holders} of {width} disks have it, so its write failed or it was deleted"))
         }
-        _ if holders < read_quorum => {
-            (Verdict::Unreadable(format!("only {holders} disks have it, and it needs {read_quorum}")), Vec::new())
+        _ if holders < read_quorum => Verdict::Unreadable {
+            reason: format!("only {holders} disks have it, and it needs {read_quorum}"),
+            is_marker: kind == Kind::Marker,
+        },
+        Kind::Marker => Verdict::Marker,
+        Kind::Object { code, .. } => {
+            Verdict::Readable(Location::Shards(Shards::new(*code, votes.shards, silence.map(str::to_owned))))
         }
-        Kind::Marker => (Verdict::Marker, Vec::new()),
-        Kind::Object { code, parts, .. } => {
-            (Verdict::Readable(Location::Shards(Shards::new(code, votes.shards))), parts)
-        }
+    };
+    let parts = match kind {
+        Kind::Object { parts, .. } if !matches!(verdict, Verdict::Leftover(_)) => parts,
+        _ => Vec::new(),
     };
     Some(Stored { id, modified_ns, fields, parts, verdict })
 }
@@ -91,7 +122,7 @@ mod tests {
         let fields =
             [of("GOVERNANCE", "2030", "2025-01-01T00:00:00.5Z"), of("COMPLIANCE", "2040", "2025-01-01T00:00:00.51Z")];
         let write = Write { modified_ns: 1, id: "null".to_owned(), kind: Kind::Marker };
-        let stored = decide(write, Votes { fields: fields.into(), shards: Vec::new() }, 4, 2).unwrap();
+        let stored = decide(write, Votes { fields: fields.into(), shards: Vec::new() }, 4, 2, None).unwrap();
         assert_eq!(stored.fields[until], b"2040");
     }
 }

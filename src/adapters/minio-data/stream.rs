@@ -1,9 +1,12 @@
-//! Streams that are produced block by block, so that stages of decoding can be chained.
+//! Streams that are produced block by block.
 
 use std::io::{self, Cursor, Read};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 
+use crate::error::ReadError;
+
+/// A stream of bytes. `ReadError::from` tells what its errors mean.
 pub type Stream = Box<dyn Read + Send>;
 
 struct Blocks<F> {
@@ -19,29 +22,11 @@ pub fn blocks(next: impl FnMut() -> Result<Option<Vec<u8>>> + Send + 'static) ->
 impl<F: FnMut() -> Result<Option<Vec<u8>>>> Read for Blocks<F> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.block.position() >= self.block.get_ref().len() as u64 {
-            match (self.next)().map_err(|error| io::Error::other(format!("{error:#}")))? {
+            match (self.next)().map_err(ReadError::from)? {
                 Some(block) => self.block = Cursor::new(block),
                 None => return Ok(0),
             }
         }
         self.block.read(into)
     }
-}
-
-/// Reads exactly `bytes`, which the caller has limited.
-pub fn exactly(stream: &mut Stream, bytes: usize) -> Result<Vec<u8>> {
-    let mut read = Vec::with_capacity(bytes);
-    stream.take(bytes as u64).read_to_end(&mut read)?;
-    ensure!(read.len() == bytes, "its data ends too early");
-    Ok(read)
-}
-
-/// Reads a header. Returns `None` if the stream ends before it.
-pub fn header<const BYTES: usize>(stream: &mut Stream) -> Result<Option<[u8; BYTES]>> {
-    let mut header = [0; BYTES];
-    if stream.read(&mut header[..1])? == 0 {
-        return Ok(None);
-    }
-    stream.read_exact(&mut header[1..])?;
-    Ok(Some(header))
 }

@@ -9,13 +9,13 @@ use tempfile::TempDir;
 
 use super::*;
 
-const RELEASES: [&[u8]; 2] = [include_bytes!("fixtures/2025.zip"), include_bytes!("fixtures/2023.zip")];
-const ALL: [&str; 4] = ["d1", "d2", "d3", "d4"];
+pub(crate) const RELEASES: [&[u8]; 2] = [include_bytes!("fixtures/2025.zip"), include_bytes!("fixtures/2023.zip")];
+pub(crate) const ALL: [&str; 4] = ["d1", "d2", "d3", "d4"];
 
-struct Disks(TempDir);
+pub(crate) struct Disks(TempDir);
 
 impl Disks {
-    fn from_zip(zip: &[u8]) -> Self {
+    pub(crate) fn from_zip(zip: &[u8]) -> Self {
         let disks = Self(TempDir::new().unwrap());
         let archive = rawzip::ZipArchive::from_slice(zip).unwrap();
         let mut entries = archive.entries();
@@ -31,11 +31,11 @@ impl Disks {
         disks
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
-    fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
+    pub(crate) fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
         fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
         // ext4 flushes a file that is overwritten, which is slow.
         let _ = fs::remove_file(self.path(name));
@@ -46,33 +46,33 @@ impl Disks {
         names.iter().map(|name| self.path(name)).collect()
     }
 
-    fn open(&self, names: &[&str]) -> MinioData {
+    pub(crate) fn open(&self, names: &[&str]) -> MinioData {
         let key = format!("kiln:{}=", "A".repeat(43));
         MinioData::open(&self.paths(names), Secrets::new("minio", "minio-secret", Some(&key)).unwrap()).unwrap()
     }
 
-    fn served(&self) -> String {
+    pub(crate) fn served(&self) -> String {
         fs::read_to_string(self.path("served")).unwrap()
     }
 
     /// The file with the first part of `jars/blocks`.
-    fn shard(&self, disk: &str) -> PathBuf {
+    pub(crate) fn shard(&self, disk: &str) -> PathBuf {
         let entries = fs::read_dir(self.path(disk).join("jars/blocks")).unwrap();
         entries.map(|entry| entry.unwrap().path().join("part.1")).find(|path| path.exists()).unwrap()
     }
 }
 
-fn flip(path: &Path, at: usize) {
+pub(crate) fn flip(path: &Path, at: usize) {
     let mut bytes = fs::read(path).unwrap();
     bytes[at] ^= 1;
     fs::write(path, bytes).unwrap();
 }
 
-fn latest(data: &MinioData, key: &str) -> Version {
+pub(crate) fn latest(data: &MinioData, key: &str) -> Version {
     data.versions("jars", key).unwrap().pop().unwrap()
 }
 
-fn bytes_of(version: &Version) -> Result<Vec<u8>> {
+pub(crate) fn bytes_of(version: &Version) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     version.object()?.read(0..version.bytes).read_to_end(&mut bytes)?;
     Ok(bytes)
@@ -83,7 +83,7 @@ fn read_error(data: &MinioData, key: &str) -> String {
 }
 
 /// Returns all contents in the format of the file `served`.
-fn contents(data: &MinioData) -> String {
+pub(crate) fn contents(data: &MinioData) -> String {
     let mut text = String::new();
     for bucket in data.buckets() {
         for Key { name, versions } in data.keys(bucket).map(Result::unwrap) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::PathBuf;
 
@@ -10,16 +10,18 @@ use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::cipher::{Key, dare_payload_bytes};
+use crate::checksum::Checksum;
+use crate::cipher::{Key, SEALING, dare_payload_bytes};
+use crate::client_key::Sealed;
+use crate::decoder::{Coding, Decoder, StoredPart};
 use crate::erasure::Shards;
-use crate::s2;
 use crate::secrets::Secrets;
-use crate::stream::{Stream, blocks, exactly};
+use crate::stream::{Stream, blocks};
 
 pub const NULL: &str = "null";
 const INTERNAL: &str = "x-minio-internal-";
-const SEALING: &str = "DAREv2-HMAC-SHA256";
 const STEP_BYTES: u64 = 256 << 10;
+const MD5_BYTES: usize = 16;
 
 /// Headers and MinIO's internal metadata, with names in lower case.
 pub type Fields = BTreeMap<String, Vec<u8>>;
@@ -36,8 +38,10 @@ pub struct Stored {
 pub enum Verdict {
     Readable(Location),
     Marker,
-    Unreadable(String),
+    Unreadable { reason: String, is_marker: bool },
     Leftover(String),
+    /// The verdict depends on a machine that does not answer.
+    Undecided,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,6 +71,14 @@ pub struct Version {
     pub modified_ns: u64,
     pub bytes: u64,
     pub state: State,
+    unreadable: Option<Unreadable>,
+}
+
+/// What is known of a version that cannot be read.
+#[derive(Debug, PartialEq)]
+enum Unreadable {
+    Marker,
+    Object(Box<Object>),
 }
 
 #[derive(Debug, PartialEq)]
@@ -90,48 +102,84 @@ pub enum Encryption {
 pub struct Object {
     /// The ETag without quotes. It is empty for a plain file that MinIO did not write.
     pub etag: String,
+    /// Whether the ETag is the MD5 of the bytes. It is not after a multipart upload, or with SSE-KMS or SSE-C.
+    pub is_etag_md5: bool,
     /// The headers, with names in lower case. Tags and locks are included, as in a PUT.
     pub headers: BTreeMap<String, Vec<u8>>,
     pub encryption: Option<Encryption>,
-    location: Location,
+    pub checksum: Option<Checksum>,
+    /// The description of an object with SSE-C, if its stored bytes can be read.
+    pub sealed: Option<Sealed>,
     pieces: Vec<Piece>,
-    is_compressed: bool,
+    /// Where the stored bytes are, or why they cannot be read.
+    location: Result<Location, String>,
+    /// How the stored bytes are decoded, or why they cannot be.
+    coding: Result<Coding, String>,
 }
 
-/// A part, with all that is needed to read it alone.
+/// A part, with its place in the object.
 #[derive(Clone, Debug, PartialEq)]
 struct Piece {
-    part: Part,
+    part: StoredPart,
     /// The part's offset in the stored bytes of all parts.
     stored_start: u64,
-    /// The part's range in the bytes that clients read.
-    range: Range<u64>,
-    key: Option<Key>,
+    /// The part's offset in the bytes that clients read.
+    start: u64,
 }
 
 impl Version {
     /// Decodes a stored version. `name` is the bucket and the key.
     pub(crate) fn new(stored: Stored, name: (&str, &str), secrets: &Secrets) -> Self {
         let Stored { id, modified_ns, fields, parts, verdict } = stored;
-        let ranges = ranges(&fields, &parts);
-        let bytes = ranges.iter().flatten().next_back().map_or(0, |range| range.end);
-        let state = match verdict {
-            Verdict::Leftover(reason) => State::Leftover(reason),
-            Verdict::Unreadable(reason) => State::Unreadable(reason),
-            Verdict::Readable(_) if internal(&fields, "purgestatus").is_some_and(|status| !status.is_empty()) => {
-                State::Leftover("it was deleted, and MinIO only kept it until its replicas are deleted".into())
+        let is_purged = internal(&fields, "purgestatus").is_some_and(|status| !status.is_empty());
+        let pieces = pieces(&fields, &parts);
+        let bytes = pieces.iter().flatten().next_back().map_or(0, |piece| piece.range().end);
+        let version = |state, unreadable| Self { id, modified_ns, bytes, state, unreadable };
+        let location = match verdict {
+            Verdict::Leftover(reason) => return version(State::Leftover(reason), None),
+            Verdict::Readable(_) if is_purged => {
+                let reason = "it was deleted, and MinIO only kept it until its replicas are deleted";
+                return version(State::Leftover(reason.into()), None);
             }
-            Verdict::Marker => State::Marker,
-            Verdict::Readable(location) => {
-                match ranges
-                    .and_then(|ranges| Object::new(fields, parts.into_iter().zip(ranges), location, name, secrets))
-                {
-                    Ok(object) => State::Object(Box::new(object)),
-                    Err(error) => State::Unreadable(format!("{error:#}")),
-                }
+            Verdict::Marker => return version(State::Marker, None),
+            Verdict::Undecided => return version(State::Unreadable("a machine does not answer".into()), None),
+            Verdict::Unreadable { reason, is_marker: true } => {
+                return version(State::Unreadable(reason), Some(Unreadable::Marker));
             }
+            Verdict::Unreadable { reason, is_marker: false } => Err(reason),
+            Verdict::Readable(location) => Ok(location),
         };
-        Self { id, modified_ns, bytes, state }
+        let (pieces, location) = match pieces {
+            Ok(pieces) => (pieces, location),
+            Err(error) => (Vec::new(), location.and(Err(error.to_string()))),
+        };
+        let object = Box::new(Object::new(fields, pieces, location, name, secrets));
+        match object.location.as_ref().err().or(object.coding.as_ref().err()).cloned() {
+            None => version(State::Object(object), None),
+            Some(reason) => version(State::Unreadable(reason), Some(Unreadable::Object(object))),
+        }
+    }
+
+    /// Creates the null version of a key of which nothing is known but why it cannot be read.
+    pub fn unreadable(reason: String) -> Self {
+        Self::without_metadata(State::Unreadable(reason))
+    }
+
+    pub(crate) fn without_metadata(state: State) -> Self {
+        Self { id: NULL.to_owned(), modified_ns: 0, bytes: 0, state, unreadable: None }
+    }
+
+    /// Returns the object as MinIO lists it, also if its bytes cannot be read.
+    pub fn listed(&self) -> Option<&Object> {
+        match (&self.state, &self.unreadable) {
+            (State::Object(object), _) | (_, Some(Unreadable::Object(object))) => Some(object),
+            _ => None,
+        }
+    }
+
+    /// Returns whether this is a delete marker, also if too few disks have it.
+    pub fn is_marker(&self) -> bool {
+        matches!(self.state, State::Marker) || matches!(self.unreadable, Some(Unreadable::Marker))
     }
 
     /// Returns the version's object, or fails with the reason why there is no data to read.
@@ -147,139 +195,218 @@ impl Version {
 impl Object {
     fn new(
         mut fields: Fields,
-        parts: impl Iterator<Item = (Part, Range<u64>)>,
-        location: Location,
-        name: (&str, &str),
+        pieces: Vec<Piece>,
+        mut location: Result<Location, String>,
+        (bucket, key): (&str, &str),
         secrets: &Secrets,
-    ) -> Result<Self> {
+    ) -> Self {
         if internal(&fields, "transition-status") == Some("complete") && !fields.contains_key("x-amz-restore") {
-            bail!("its data is on the tier {}: import it over S3", internal(&fields, "transition-tier").unwrap_or("?"));
+            let tier = internal(&fields, "transition-tier").unwrap_or("?");
+            location = Err(format!("its data is on the tier {tier}: import it over S3"));
         }
         let compression = internal(&fields, "compression");
-        let is_known = |name| matches!(name, "klauspost/compress/s2" | "golang/snappy/LZ77");
-        ensure!(compression.is_none_or(is_known), "its compression is unknown: import it over S3");
-        let is_compressed = compression.is_some();
-        let (encryption, key) = unseal(&fields, name, secrets)?.unzip();
-        let has_part_keys = internal(&fields, "encrypted-multipart").is_some();
-        let mut pieces = Vec::new();
-        let mut stored_start = 0_u64;
-        for (part, range) in parts {
-            let part_key =
-                |key: Key| if has_part_keys { key.derive(&[&(part.number as u32).to_le_bytes()]) } else { key };
-            pieces.push(Piece { part, stored_start, range, key: key.map(part_key) });
-            stored_start = stored_start.saturating_add(part.stored_bytes);
+        if compression.is_some_and(|name| !matches!(name, "klauspost/compress/s2" | "golang/snappy/LZ77")) {
+            location = Err("its compression is unknown: import it over S3".to_owned());
         }
-        let etag = fields.remove("etag").or_else(|| fields.remove("md5sum")).unwrap_or_default();
-        let etag = match (hex::decode(&etag), key, &encryption) {
-            (Ok(sealed), Some(key), Some(Encryption::S3)) if sealed.len() > 16 => {
-                hex::encode(key.derive(&[b"SSE-etag"]).open_short_dare(sealed).context("its ETag")?)
-            }
-            (Ok(sealed), Some(_), _) if sealed.len() > 16 => hex::encode(&sealed[sealed.len() - 16..]),
-            _ => String::from_utf8_lossy(&etag).into_owned(),
+        let is_compressed = compression.is_some();
+        let has_part_keys = internal(&fields, "encrypted-multipart").is_some();
+        let path = format!("{bucket}/{}", key.trim_end_matches('/'));
+        let encryption = encryption(&fields);
+        let coding = object_key(&fields, encryption.as_ref(), (bucket, &path), secrets)
+            .map(|key| Coding { key, has_part_keys, is_compressed })
+            .map_err(|error| format!("{error:#}"));
+        let key = coding.as_ref().ok().and_then(|coding| coding.key);
+        let (etag, is_md5) = etag(&fields, if encryption == Some(Encryption::S3) { key } else { None });
+        let stored_checksum = fields.remove(&format!("{INTERNAL}crc")).unwrap_or_default();
+        let checksum = coding.as_ref().ok().and_then(|_| Checksum::decode(&stored_checksum, key, pieces.len()));
+        let describe = || {
+            Some(Sealed {
+                sealed_key: sse_bytes(&fields, "sealed-key").ok()?,
+                iv: sse_bytes(&fields, "iv").ok()?,
+                path,
+                has_part_keys,
+                is_compressed,
+                parts: pieces.iter().map(|piece| piece.part.clone()).collect(),
+                checksum: stored_checksum,
+                etag: etag.clone(),
+            })
         };
-        fields.retain(|name, _| !name.starts_with(INTERNAL));
-        Ok(Self { etag, headers: fields, encryption, location, pieces, is_compressed })
+        let is_sealed = encryption.is_none() && location.is_ok() && sse(&fields, "seal-algorithm") == Some(SEALING);
+        let sealed = if is_sealed { describe() } else { None };
+        let is_etag_md5 = is_md5 && pieces.len() <= 1;
+        fields.retain(|name, _| !name.starts_with(INTERNAL) && name != "etag" && name != "md5sum");
+        Self { etag, is_etag_md5, headers: fields, encryption, checksum, sealed, pieces, location, coding }
     }
 
     /// Returns the byte range of each part.
     pub fn parts(&self) -> impl ExactSizeIterator<Item = Range<u64>> {
-        self.pieces.iter().map(|piece| piece.range.clone())
+        self.pieces.iter().map(Piece::range)
+    }
+
+    /// Returns the number that the client gave each part. The numbers ascend, and may have gaps.
+    pub fn part_numbers(&self) -> impl ExactSizeIterator<Item = u64> {
+        self.pieces.iter().map(|piece| piece.part.number)
     }
 
     /// Returns a stream of the bytes in `range`. The stream fails rather than return a byte whose checksum is wrong,
-    /// and it fails if the data ends too early.
+    /// and it fails if the data ends too early. It begins at the package or the indexed block that holds the range.
     pub fn read(&self, range: Range<u64>) -> Stream {
-        let first = self.pieces.partition_point(|piece| piece.range.end <= range.start);
+        self.stream(range, Piece::range, self.coding.clone())
+    }
+
+    /// Returns a stream of a range of the stored bytes of all parts, which are neither decrypted nor decompressed.
+    pub fn read_stored(&self, range: Range<u64>) -> Stream {
+        self.stream(range, Piece::stored_range, Ok(Coding { key: None, has_part_keys: false, is_compressed: false }))
+    }
+
+    /// Decodes `range` of the bytes in which `place` locates each part.
+    fn stream(&self, range: Range<u64>, place: fn(&Piece) -> Range<u64>, coding: Result<Coding, String>) -> Stream {
+        let first = self.pieces.partition_point(|piece| place(piece).end <= range.start);
         let pieces: Vec<_> =
-            self.pieces[first..].iter().take_while(|piece| piece.range.start < range.end).cloned().collect();
+            self.pieces[first..].iter().take_while(|piece| place(piece).start < range.end).cloned().collect();
         let mut pieces = pieces.into_iter();
-        let location = self.location.clone();
-        let is_compressed = self.is_compressed;
+        let source = self.location.clone().and_then(|location| Ok((location, coding?)));
         let mut position = range.start;
-        let mut end = range.start;
-        let mut stream = Box::new(io::empty()) as Stream;
+        let mut current: Option<(Decoder, BufReader<Stream>)> = None;
         blocks(move || {
+            let (location, coding) = source.as_ref().map_err(|reason| anyhow::Error::msg(reason.clone()))?;
             if position >= range.end {
                 return Ok(None);
             }
-            if position == end {
-                let piece = pieces.next().context("the range ends after the object")?;
-                stream = piece.read(&location, is_compressed, position - piece.range.start)?;
-                end = piece.range.end.min(range.end);
+            let Some((decoder, stored)) = current.as_mut().filter(|(decoder, _)| !decoder.is_done()) else {
+                let mut piece = pieces.next().context("the range ends after the object")?;
+                let Range { start, end } = place(&piece);
+                piece.part.bytes = end - start;
+                let decoder = Decoder::new(*coding, &piece.part, position - start..end.min(range.end) - start)?;
+                let stored = piece.read(location, decoder.stored_range())?;
+                current = Some((decoder, stored));
+                return Ok(Some(Vec::new()));
+            };
+            if let Some(bytes) = decoder.pull()? {
+                position += bytes.len() as u64;
+                return Ok(Some(bytes));
             }
-            let step = STEP_BYTES.min(end - position);
-            position += step;
-            exactly(&mut stream, step as usize).map(Some)
+            let arrived = stored.fill_buf()?;
+            ensure!(!arrived.is_empty(), "its data ends too early");
+            decoder.push(arrived);
+            let length = arrived.len();
+            stored.consume(length);
+            Ok(Some(Vec::new()))
         })
     }
 }
 
 impl Piece {
-    fn read(&self, location: &Location, is_compressed: bool, skipped: u64) -> Result<Stream> {
-        let seek_bytes = if is_compressed || self.key.is_some() { 0 } else { skipped };
-        let mut stream = match location {
-            Location::Shards(shards) => shards.read(self.part, seek_bytes),
+    fn range(&self) -> Range<u64> {
+        self.start..self.start + self.part.bytes
+    }
+
+    fn stored_range(&self) -> Range<u64> {
+        self.stored_start..self.stored_start + self.part.stored_bytes
+    }
+
+    /// Opens a range of the part's stored bytes.
+    fn read(&self, location: &Location, range: Range<u64>) -> Result<BufReader<Stream>> {
+        let bytes = range.end - range.start;
+        let stream: Stream = match location {
+            Location::Shards(shards) => shards.read(self.part.number, self.part.stored_bytes, range),
             Location::File(path) => {
                 let mut file = File::open(path)?;
-                file.seek(SeekFrom::Start(self.stored_start + seek_bytes))?;
-                Box::new(file.take(self.part.stored_bytes - seek_bytes))
+                file.seek(SeekFrom::Start(self.stored_start + range.start))?;
+                Box::new(file.take(bytes))
             }
         };
-        if let Some(key) = self.key {
-            stream = key.open_dare(stream);
-        }
-        if is_compressed {
-            stream = s2::decompress(stream);
-        }
-        io::copy(&mut stream.by_ref().take(skipped - seek_bytes), &mut io::sink())?;
-        Ok(stream)
+        Ok(BufReader::with_capacity(bytes.clamp(1, STEP_BYTES) as usize, stream))
     }
+}
+
+/// Returns the name under which `Fields` holds the compression index of a part.
+pub fn index_field(part: u64) -> String {
+    format!("{INTERNAL}index-of-part-{part}")
 }
 
 fn internal<'a>(fields: &'a Fields, name: &str) -> Option<&'a str> {
     str::from_utf8(fields.get(&format!("{INTERNAL}{name}"))?).ok()
 }
 
-/// Returns where each part is among the bytes that clients read.
-fn ranges(fields: &Fields, parts: &[Part]) -> Result<Vec<Range<u64>>> {
+fn sse<'a>(fields: &'a Fields, name: &str) -> Option<&'a str> {
+    internal(fields, &format!("server-side-encryption-{name}"))
+}
+
+fn sse_bytes(fields: &Fields, name: &str) -> Result<Vec<u8>> {
+    sse(fields, name).and_then(|text| STANDARD.decode(text).ok()).context("its sealed key is damaged")
+}
+
+/// Finds out where each part is among the stored bytes, and among the bytes that clients read.
+fn pieces(fields: &Fields, parts: &[Part]) -> Result<Vec<Piece>> {
     let is_compressed = internal(fields, "compression").is_some();
-    let is_encrypted = internal(fields, "server-side-encryption-iv").is_some();
+    let is_encrypted = sse(fields, "iv").is_some();
     let single_part_bytes =
         if parts.len() == 1 { internal(fields, "actual-size").and_then(|text| text.parse().ok()) } else { None };
     let mut end = 0_u64;
-    let range = |part: &Part| {
+    let mut stored_end = 0_u64;
+    let piece = |part: &Part| {
+        let Part { number, stored_bytes, .. } = *part;
         let bytes = match (is_compressed, is_encrypted) {
             (true, _) => single_part_bytes.or(part.bytes).context("its size before compression is unknown")?,
-            (false, true) => dare_payload_bytes(part.stored_bytes),
-            (false, false) => part.stored_bytes,
+            (false, true) => dare_payload_bytes(stored_bytes),
+            (false, false) => stored_bytes,
         };
-        let start = end;
-        end = start.checked_add(bytes).context("its size is impossible")?;
-        Ok(start..end)
+        let index = fields.get(&index_field(number)).cloned().unwrap_or_default();
+        let part = StoredPart { number, stored_bytes, bytes, index };
+        let piece = Piece { part, stored_start: stored_end, start: end };
+        end = end.checked_add(bytes).context("its size is impossible")?;
+        stored_end = stored_end.checked_add(stored_bytes).context("its size is impossible")?;
+        Ok(piece)
     };
-    parts.iter().map(range).collect()
+    parts.iter().map(piece).collect()
 }
 
-/// Returns the encryption and the key of an object, if it is encrypted. The KMS key encrypts a data key, and a key that
-/// is derived from the data key encrypts the object's key.
-fn unseal(fields: &Fields, (bucket, key): (&str, &str), secrets: &Secrets) -> Result<Option<(Encryption, Key)>> {
-    let text = |name: &str| internal(fields, &format!("server-side-encryption-{name}"));
-    let bytes = |name| text(name).and_then(|text| STANDARD.decode(text).ok()).context("its sealed key is damaged");
-    let name = text("s3-kms-key-id").unwrap_or("");
-    let (encryption, domain, sealed) = match (text("s3-sealed-key"), text("kms-sealed-key"), text("iv")) {
-        (Some(_), ..) => (Encryption::S3, "SSE-S3", bytes("s3-sealed-key")?),
-        (_, Some(_), _) => (Encryption::Kms(name.to_owned()), "SSE-KMS", bytes("kms-sealed-key")?),
-        (.., Some(_)) => bail!("it is encrypted with a key of the client (SSE-C): copy it with that client"),
-        _ => return Ok(None),
+/// Returns the ETag that MinIO shows, and whether it is an MD5. MinIO encrypts the MD5 of an encrypted object. With
+/// SSE-S3, whose `key` this takes, it shows the MD5, and otherwise the end of the ciphertext.
+fn etag(fields: &Fields, key: Option<Key>) -> (String, bool) {
+    let stored = fields.get("etag").or_else(|| fields.get("md5sum")).map(Vec::as_slice).unwrap_or_default();
+    let is_encrypted = sse(fields, "iv").is_some();
+    let bytes = hex::decode(stored).unwrap_or_default();
+    if !is_encrypted || bytes.len() <= MD5_BYTES {
+        return (String::from_utf8_lossy(stored).into_owned(), !is_encrypted && bytes.len() == MD5_BYTES);
+    }
+    match key.and_then(|key| key.derive(&[b"SSE-etag"]).open_short_dare(&bytes).ok()) {
+        Some(opened) => (hex::encode(&opened), opened.len() == MD5_BYTES),
+        None => (hex::encode(&bytes[bytes.len() - MD5_BYTES..]), false),
+    }
+}
+
+/// Returns how the server has encrypted an object. SSE-C does not count.
+fn encryption(fields: &Fields) -> Option<Encryption> {
+    if sse(fields, "s3-sealed-key").is_some() {
+        return Some(Encryption::S3);
+    }
+    sse(fields, "kms-sealed-key").map(|_| Encryption::Kms(sse(fields, "s3-kms-key-id").unwrap_or("").to_owned()))
+}
+
+/// Returns the key of an object, if it is encrypted. The KMS key encrypts a data key, and a key that is derived from
+/// the data key encrypts the object's key.
+fn object_key(
+    fields: &Fields,
+    encryption: Option<&Encryption>,
+    (bucket, path): (&str, &str),
+    secrets: &Secrets,
+) -> Result<Option<Key>> {
+    let bytes = |name| sse_bytes(fields, name);
+    let (domain, sealed) = match encryption {
+        Some(Encryption::S3) => ("SSE-S3", bytes("s3-sealed-key")?),
+        Some(Encryption::Kms(_)) => ("SSE-KMS", bytes("kms-sealed-key")?),
+        None if sse(fields, "iv").is_none() => return Ok(None),
+        None => bail!("it is encrypted with a key of the client (SSE-C): copy it with that client"),
     };
-    ensure!(text("seal-algorithm") == Some(SEALING), "its encryption is unknown: import it over S3");
-    let mut context: BTreeMap<String, String> = match text("context") {
+    ensure!(sse(fields, "seal-algorithm") == Some(SEALING), "its encryption is unknown: import it over S3");
+    let mut context: BTreeMap<String, String> = match sse(fields, "context") {
         Some(_) => serde_json::from_slice(&bytes("context")?).context("its encryption context is damaged")?,
         None => BTreeMap::new(),
     };
-    let path = format!("{bucket}/{}", key.trim_end_matches('/'));
-    context.entry(bucket.to_owned()).or_insert_with(|| path.clone());
-    let data_key = secrets.unseal(name.trim_start_matches("arn:aws:kms:"), &bytes("s3-kms-sealed-key")?, &context)?;
-    let sealing = data_key.derive(&[&bytes("iv")?, domain.as_bytes(), SEALING.as_bytes(), path.as_bytes()]);
-    Ok(Some((encryption, Key::from_bytes(&sealing.open_short_dare(sealed).context("its sealed key")?)?)))
+    context.entry(bucket.to_owned()).or_insert_with(|| path.to_owned());
+    let name = sse(fields, "s3-kms-key-id").unwrap_or("").trim_start_matches("arn:aws:kms:");
+    let data_key = secrets.unseal(name, &bytes("s3-kms-sealed-key")?, &context)?;
+    data_key.open_object_key(&bytes("iv")?, domain, path, &sealed).map(Some)
 }

@@ -1,19 +1,21 @@
-//! Walks the names below a folder on all disks, in the order of S3 keys. Only its metadata reveals whether a name
-//! really is a key.
+//! Walks the names below a folder on all disks, in the order of S3 keys, by merging a scan of each disk. A thread for
+//! each disk reads ahead, and ends when the walk is dropped.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, bail};
 
-use crate::disks::{Layout, unless_absent};
-use crate::files::{DiskPath, Entry, FileKind};
+use crate::disks::Layout;
+use crate::error::NO_ANSWER;
+use crate::files::DiskPath;
+use crate::scan::{BATCH_MAX, Item, Kind, Page, Position, Scan, may_own_parts};
 
 /// The suffix of the folder of a key that ends with a slash.
 pub const SLASH: &str = "__XLDIR__";
-/// The most names of one folder that are held in memory. A folder with more names is read several times.
-const BATCH_MAX: usize = 200_000;
+/// The most names of one folder that the scans of all disks hold in memory together.
+const NAMES_MAX: usize = 2_000_000;
 
 /// A name that the walk has found, with its path below the bucket.
 pub enum Found {
@@ -24,125 +26,185 @@ pub enum Found {
     Refused(String, &'static str),
 }
 
-/// The kind of a name. The variants are ordered so that the key `a/` comes before the contents of the folder `a/`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
-    Key,
-    Stray,
-    NotUtf8,
-    /// A link to a folder, which may be anywhere, even above the link.
-    Link,
-    Folder,
+/// What is known of a key's metadata on one disk.
+pub enum Listed {
+    Absent,
+    Unread,
+    /// The `xl.meta` without its inline data.
+    Metadata(Vec<u8>),
 }
-
-type Name = (String, Kind);
 
 pub struct Walk {
     layout: Arc<Layout>,
     top: String,
-    /// The open folders, from the top to the current one. The system's longest path limits their number.
-    folders: Vec<Folder>,
+    /// One reader for each disk, in the order of the layout. The first step starts them.
+    readers: Vec<Reader>,
+    has_failed: bool,
     pub batch_max: usize,
 }
 
-#[derive(Default)]
-struct Folder {
-    /// The folder's path, which is empty or ends with a slash.
-    prefix: String,
-    batch: BTreeSet<Name>,
-    /// The last name that was taken from the batch.
-    last_taken: Option<Name>,
-    /// Whether the batch holds the last names of the folder.
-    is_last_batch: bool,
+struct Reader {
+    set: usize,
+    top: DiskPath,
+    pages: Receiver<io::Result<Page>>,
+    items: std::vec::IntoIter<Item>,
+    is_last_page: bool,
+    /// The last folder that this disk could not list.
+    failed_folder: Option<String>,
+}
+
+/// Returns the folder of a key, below its bucket.
+pub fn folder_of(key: &str) -> String {
+    key.strip_suffix('/').map_or_else(|| key.to_owned(), |name| format!("{name}{SLASH}"))
+}
+
+/// Returns whether MinIO can have such a key. Any other name could lead to the files of something else.
+pub fn is_possible(bucket: &str, key: &str) -> bool {
+    let is_name = |name: &str| !matches!(name, "" | "." | "..");
+    let is_bucket = !bucket.is_empty() && !bucket.starts_with('.') && !bucket.contains('/');
+    is_bucket && key.strip_suffix('/').unwrap_or(key).split('/').all(is_name)
 }
 
 impl Walk {
     pub fn new(layout: Arc<Layout>, top: &str) -> Self {
-        Self { layout, top: top.to_owned(), folders: vec![Folder::default()], batch_max: BATCH_MAX }
+        let disks: usize = layout.sets.iter().map(|set| set.disks.len()).sum();
+        let batch_max = (NAMES_MAX / disks.max(1)).clamp(BATCH_MAX / 10, BATCH_MAX);
+        Self { layout, top: top.to_owned(), readers: Vec::new(), has_failed: false, batch_max }
     }
 
-    fn step(&mut self) -> Result<Option<Found>> {
-        while let Some(mut folder) = self.folders.pop() {
-            if folder.batch.is_empty() && !folder.is_last_batch {
-                self.read(&mut folder).with_context(|| format!("cannot list {}/{}", self.top, folder.prefix))?;
-            }
-            let Some((name, kind)) = folder.batch.pop_first() else {
-                // In the plain-file layout, an empty folder is an object.
-                if self.layout.is_plain && folder.last_taken.is_none() && !folder.prefix.is_empty() {
-                    return Ok(Some(Found::Key(folder.prefix)));
-                }
-                continue;
-            };
-            let path = format!("{}{name}", folder.prefix);
-            folder.last_taken = Some((name, kind));
-            self.folders.push(folder);
-            match kind {
-                Kind::Key => return Ok(Some(Found::Key(path))),
-                Kind::Stray => return Ok(Some(Found::Stray(path))),
-                Kind::NotUtf8 => return Ok(Some(Found::Refused(path, "its name is not UTF-8"))),
-                Kind::Link => return Ok(Some(Found::Refused(path, "it is a link to a folder, which is not followed"))),
-                Kind::Folder => self.folders.push(Folder { prefix: path, ..Folder::default() }),
-            }
+    /// Returns the next name, and for a key what each disk has listed. After an error, there is nothing more.
+    pub fn next_listed(&mut self) -> Option<Result<(Found, Vec<Listed>)>> {
+        if self.has_failed {
+            return None;
         }
-        Ok(None)
+        let step = self.step();
+        self.has_failed = step.is_err();
+        step.transpose()
     }
 
-    fn read(&self, folder: &mut Folder) -> Result<()> {
-        folder.is_last_batch = true;
-        for set in &self.layout.sets {
-            let mut failed = 0;
-            for disk in &set.disks {
-                if let Err(error) = self.add(&disk.root.join(&self.top).join(&folder.prefix), folder) {
-                    failed += 1;
-                    if !set.tolerates(failed) {
-                        return Err(anyhow!("{}: {error}", disk.root.display()));
-                    }
-                }
-            }
+    fn step(&mut self) -> Result<Option<(Found, Vec<Listed>)>> {
+        if self.readers.is_empty() {
+            self.start().context("start a thread")?;
         }
-        Ok(())
-    }
-
-    /// Returns whether a disk has metadata that may name parts in this folder.
-    fn has_parts(&self, prefix: &str) -> bool {
-        self.layout.sets.iter().flat_map(|set| &set.disks).any(|disk| {
-            let folder = disk.root.join(&self.top).join(prefix);
-            [folder.with_file_name("xl.meta"), folder.join("xl.json"), folder.join("xl.meta")]
-                .iter()
-                .any(DiskPath::is_file)
-        })
-    }
-
-    fn add(&self, path: &DiskPath, folder: &mut Folder) -> io::Result<()> {
-        let mut has_parts = None;
-        for entry in unless_absent(path.entries())?.into_iter().flatten() {
-            let Entry { name, is_text, kind } = entry?;
-            let is_folder = kind == FileKind::Folder;
-            let is_link = kind == FileKind::LinkToFolder;
-            if !is_folder && !is_link && !self.layout.is_plain {
-                let is_part =
-                    name.starts_with("part.") && *has_parts.get_or_insert_with(|| self.has_parts(&folder.prefix));
-                if is_part || name.starts_with("xl.meta") || name == "xl.json" {
+        loop {
+            for reader in &mut self.readers {
+                reader.fill().with_context(|| format!("cannot list {}", reader.top.display()))?;
+            }
+            let Some(position) = self.readers.iter().filter_map(Reader::peek).min().cloned() else { return Ok(None) };
+            let taken: Vec<_> = self.readers.iter_mut().map(|reader| reader.take(&position)).collect();
+            let Position { name, kind } = position;
+            let found = match kind {
+                Kind::Key => {
+                    let listed = self.readers.iter().zip(taken).map(|(reader, bytes)| reader.listed(&name, bytes));
+                    let listed = listed.collect();
+                    return Ok(Some((Found::Key(name), listed)));
+                }
+                Kind::Folder => {
+                    self.note_failures(&name, taken)?;
                     continue;
                 }
-            }
-            let names = match name {
-                name if !is_text => vec![(name, Kind::NotUtf8)],
-                name if is_link => vec![(name, Kind::Link)],
-                name if !is_folder => vec![(name, if self.layout.is_plain { Kind::Key } else { Kind::Stray })],
-                name if self.layout.is_plain => vec![(name + "/", Kind::Folder)],
-                name => match name.strip_suffix(SLASH) {
-                    Some(stem) => vec![(format!("{stem}/"), Kind::Key), (format!("{name}/"), Kind::Folder)],
-                    None => vec![(format!("{name}/"), Kind::Folder), (name, Kind::Key)],
-                },
+                Kind::Part if self.has_metadata_for(&name, &taken) => continue,
+                Kind::Part | Kind::Stray => Found::Stray(name),
+                Kind::NotUtf8 => Found::Refused(name, "its name is not UTF-8"),
+                Kind::Link => Found::Refused(name, "it is a link to a folder, which is not followed"),
             };
-            folder.batch.extend(names.into_iter().filter(|name| Some(name) > folder.last_taken.as_ref()));
-            while folder.batch.len() > self.batch_max {
-                folder.batch.pop_last();
-                folder.is_last_batch = false;
+            return Ok(Some((found, Vec::new())));
+        }
+    }
+
+    fn start(&mut self) -> io::Result<()> {
+        let is_plain = self.layout.is_plain;
+        let batch_max = self.batch_max;
+        for (number, set) in self.layout.sets.iter().enumerate() {
+            for disk in &set.disks {
+                let top = disk.root.join(&self.top);
+                let (sender, pages) = sync_channel(1);
+                let scanned = top.clone();
+                let thread = std::thread::Builder::new().name("minio scan".to_owned());
+                thread.spawn(move || send_pages(&scanned, is_plain, batch_max, &sender))?;
+                let items = Vec::new().into_iter();
+                self.readers.push(Reader { set: number, top, pages, items, is_last_page: false, failed_folder: None });
             }
         }
         Ok(())
+    }
+
+    /// Notes the disks that cannot list a folder. Fails if the other disks of a set may not know all of its keys.
+    fn note_failures(&mut self, folder: &str, errors: Vec<Option<Vec<u8>>>) -> Result<()> {
+        for (at, error) in errors.into_iter().enumerate() {
+            let Some(error) = error else { continue };
+            self.readers[at].failed_folder = Some(folder.to_owned());
+            let Reader { set, top, .. } = &self.readers[at];
+            let failed = self.readers.iter().filter(|other| other.set == *set && other.cannot_list(folder)).count();
+            if !self.layout.sets[*set].tolerates(failed) {
+                bail!("cannot list {}: {}", top.join(folder).display(), String::from_utf8_lossy(&error));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a disk that has not reported this part has metadata that may name it.
+    fn has_metadata_for(&self, part: &str, reported: &[Option<Vec<u8>>]) -> bool {
+        let folder = part.rsplit_once('/').map_or("", |(folder, _)| folder);
+        let mut readers = self.readers.iter().zip(reported);
+        readers.any(|(reader, reported)| reported.is_none() && may_own_parts(&reader.top.join(folder)))
+    }
+}
+
+/// Sends the pages of one disk, until the last page, an error, or the end of the walk.
+fn send_pages(top: &DiskPath, is_plain: bool, batch_max: usize, sender: &SyncSender<io::Result<Page>>) {
+    let mut own_scan: Option<Scan> = None;
+    let mut after = None;
+    loop {
+        // The disk's machine scans it if it can. A local disk, and that of an earlier release, is scanned from here.
+        let served = if own_scan.is_none() { top.scan_remotely(after.as_ref()).transpose() } else { None };
+        let page = match served {
+            Some(page) => page.and_then(|bytes| Page::decode(&bytes)),
+            None => own_scan.get_or_insert_with(|| Scan::new(top.clone(), is_plain, batch_max, after)).next_page(),
+        };
+        after = page.as_ref().ok().and_then(Page::next_position);
+        if sender.send(page).is_err() || after.is_none() {
+            return;
+        }
+    }
+}
+
+impl Reader {
+    /// Waits for the disk's next name, unless it has none.
+    fn fill(&mut self) -> io::Result<()> {
+        while self.items.as_slice().is_empty() && !self.is_last_page {
+            let page = match self.pages.recv().map_err(io::Error::other)? {
+                Ok(page) => page,
+                Err(error) if error.kind() == NO_ANSWER => return Err(error),
+                Err(error) => {
+                    let position = Position { name: String::new(), kind: Kind::Folder };
+                    Page { items: vec![Item { position, bytes: error.to_string().into_bytes() }], is_last: true }
+                }
+            };
+            self.is_last_page = page.is_last;
+            self.items = page.items.into_iter();
+        }
+        Ok(())
+    }
+
+    fn peek(&self) -> Option<&Position> {
+        self.items.as_slice().first().map(|item| &item.position)
+    }
+
+    fn take(&mut self, position: &Position) -> Option<Vec<u8>> {
+        if self.peek() == Some(position) { self.items.next().map(|item| item.bytes) } else { None }
+    }
+
+    fn cannot_list(&self, name: &str) -> bool {
+        self.failed_folder.as_deref().is_some_and(|folder| name.starts_with(folder))
+    }
+
+    fn listed(&self, key: &str, bytes: Option<Vec<u8>>) -> Listed {
+        match bytes {
+            Some(bytes) if !bytes.is_empty() => Listed::Metadata(bytes),
+            None if !self.cannot_list(key) => Listed::Absent,
+            _ => Listed::Unread,
+        }
     }
 }
 
@@ -150,6 +212,6 @@ impl Iterator for Walk {
     type Item = Result<Found>;
 
     fn next(&mut self) -> Option<Result<Found>> {
-        self.step().transpose()
+        Some(self.next_listed()?.map(|(found, _)| found))
     }
 }

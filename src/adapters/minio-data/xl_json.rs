@@ -16,7 +16,7 @@ use crate::xl_meta::{Kind, Record, Write};
 
 const CODE: &str = "klauspost/reedsolomon/vandermonde";
 /// The parts may have been moved into this folder.
-const MOVED: &str = "legacy";
+pub const MOVED: &str = "legacy";
 /// The checksum algorithms, in the order of their numbers in MessagePack, which start at 1. `None` means that each
 /// block has its own checksum, as today.
 const ALGORITHMS: [(&str, Option<Algorithm>); 4] = [
@@ -117,7 +117,10 @@ impl Legacy {
             bail!("part {} has no checksum of a known kind", part.number);
         }
         let file_checksums = known.into_iter().filter_map(|(part, (kind, sum))| Some((part, (kind?, sum)))).collect();
-        let is_in_place = parts.iter().any(|part| folder.join(format!("part.{}", part.number)).is_file());
+        let mut is_in_place = false;
+        for part in &parts {
+            is_in_place = is_in_place || folder.join(format!("part.{}", part.number)).has_file()?;
+        }
         let location = ShardLocation::Legacy(
             if is_in_place { folder.clone() } else { folder.join(MOVED) },
             Arc::new(file_checksums),
