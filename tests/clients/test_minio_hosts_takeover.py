@@ -6,12 +6,13 @@ import subprocess
 from contextlib import ExitStack, suppress
 
 import requests
+from botocore.exceptions import BotoCoreError, ClientError
 
 from minio_hosts import PASSWORD, USER, Hosts
 from payload import MIB, payload
 from test_iam_limits import enable_versioning
 from test_import import contents
-from test_minio_takeover import remove_files
+from test_minio_takeover import RATE, held, remove_files, wait_for_copy
 from test_replication import wait_until
 
 BUCKETS = ["history", "large"]
@@ -49,27 +50,36 @@ def refusal(hosts, host) -> str:
     return ""
 
 
-def release(pipes):
-    for pipe in pipes:
-        os.close(os.open(pipe, os.O_RDWR))
+def serves(hosts, host, served) -> bool:
+    with suppress(BotoCoreError, ClientError):
+        assert [contents(hosts.s3(host), bucket) for bucket in BUCKETS] == served
+        return True
+    return False
 
 
 def test_the_takeover_does_without_an_empty_disk_and_waits_for_a_host(hosts: Hosts):
     served = fill_with_minio(hosts)
     shutil.rmtree(hosts.folder / "data3")
-    # Reading a pipe holds the takeover in its second bucket. Then only the hosts 1 and 2 have these shards.
-    pipes = list(hosts.folder.glob("data0/large/*/*/part.1"))
-    for pipe in pipes:
-        pipe.unlink()
-        os.mkfifo(pipe)
+    paused = {RATE: "0B"}
+    # The takeover is held in its second bucket.
+    with held(hosts.folder / "data0/large/0/xl.meta") as is_waiting:
+        for host in range(4):
+            hosts.start(host, listed=4, **paused)
+        hosts.wait(lambda: is_waiting() and all("names of 3 versions" in refusal(hosts, host) for host in range(4)))
+        assert [hosts.health(host, "ready") for host in range(4)] == [503] * 4
+        hosts.kill(2)
+    hosts.wait(lambda: "the takeover waits for a machine" in hosts.log(0))
+    hosts.start(2, listed=4, **paused)
+    hosts.wait(lambda: all(hosts.health(host) == 200 for host in range(4)))
+    # No body is copied, so the host without MinIO's files reads those of the others, and parity for an absent host.
+    assert serves(hosts, 3, served)
+    hosts.kill(2)
+    hosts.wait(lambda: serves(hosts, 3, served))
+    for host in (0, 1, 3):
+        hosts.kill(host)
     for host in range(4):
         hosts.start(host, listed=4)
-    hosts.wait(lambda: all(" of 10 versions" in refusal(hosts, host) for host in range(4)))
-    assert [hosts.health(host, "ready") for host in range(4)] == [503] * 4
-    hosts.kill(2)
-    hosts.wait(lambda: release(pipes) or "the takeover waits for a machine" in hosts.log(0))
-    hosts.start(2, listed=4)
-    hosts.wait(lambda: release(pipes) or all(hosts.health(host) == 200 for host in range(4)))
-    assert [contents(hosts.s3(3), bucket) for bucket in BUCKETS] == served
+    hosts.wait(lambda: serves(hosts, 1, served))
+    wait_for_copy(hosts.folder / "data2")
     removed = remove_files(hosts.folder / "data2")
     assert (removed.returncode, os.listdir(hosts.folder / "data2")) == (0, [".onggi"]), removed.stderr

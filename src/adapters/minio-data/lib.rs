@@ -63,8 +63,8 @@ pub use crate::scan::{Position, Scans};
 pub use crate::secrets::Secrets;
 pub use crate::settings::Settings;
 pub use crate::stream::Stream;
-pub use crate::version::{Encryption, Object, State, Version};
 use crate::version::Verdict;
+pub use crate::version::{Encryption, Object, State, Version};
 use crate::walk::{Listed, Walk};
 
 /// The largest file with settings, a user or a policy.
@@ -100,28 +100,6 @@ pub struct UnparsedKey {
     listed: Vec<Listed>,
 }
 
-/// The amount of data that an import will write.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Size {
-    pub buckets: u64,
-    /// The number of versions, including delete markers.
-    pub versions: u64,
-    /// The size as clients read it: decompressed, and without parity.
-    pub bytes: u64,
-    /// Element `n` holds the part of `bytes` that is in versions of at least `64 * n` KiB and less than `64 * (n + 1)`
-    /// KiB. There is one element for each data shard of the widest erasure code.
-    pub small_bytes: [u64; 12],
-}
-
-/// Measures the data in these directories. Returns `None` if none of them is a MinIO disk. It reads the metadata of
-/// every key, but no data.
-pub fn survey(directories: &[PathBuf]) -> Result<Option<Size>> {
-    if !directories.iter().any(|directory| holds_data(directory)) {
-        return Ok(None);
-    }
-    Ok(Some(MinioData::open(directories, Secrets::default())?.size()))
-}
-
 impl MinioData {
     /// Opens MinIO's data in local directories, which may be given in any order.
     pub fn open(directories: &[PathBuf], secrets: Secrets) -> Result<Self> {
@@ -153,27 +131,6 @@ impl MinioData {
     /// Returns whether opening the data again might find more disks.
     pub fn lacks_disks(&self) -> bool {
         self.layout.silence.is_some() || self.layout.sets.iter().any(|set| set.missing() > 0)
-    }
-
-    /// Measures the data. It reads the metadata of every key, but no data.
-    pub fn size(&self) -> Size {
-        let data = Self { layout: self.layout.clone(), secrets: Arc::default() };
-        let mut size = Size::default();
-        for bucket in data.buckets() {
-            size.buckets += 1;
-            // Errors are ignored here, because the import reports what cannot be read.
-            let versions = data.keys(bucket).flatten().flat_map(|key| key.versions.unwrap_or_default());
-            for version in versions.filter(|version| !matches!(version.state, State::Leftover(_))) {
-                size.versions += 1;
-                size.bytes = size.bytes.saturating_add(version.bytes);
-                if let Some(small) =
-                    usize::try_from(version.bytes >> 16).ok().and_then(|at| size.small_bytes.get_mut(at))
-                {
-                    *small += version.bytes;
-                }
-            }
-        }
-        size
     }
 
     pub fn secrets(&self) -> &Secrets {

@@ -62,7 +62,8 @@ pub fn find(
             }
         }
     }
-    let decided = |(write, votes): (Write, Votes)| decide(write, votes, set.width, unknown + failed, silence.as_deref());
+    let decided =
+        |(write, votes): (Write, Votes)| decide(write, votes, set.width, unknown + failed, silence.as_deref());
     Ok(writes.into_iter().filter_map(decided).collect())
 }
 

@@ -103,9 +103,8 @@ impl Scans {
         if let Some((_, page)) = slow_pages.find(|(before, _)| *before == after) {
             return Ok(page.clone());
         }
-        let is_next = |one: &Paused| {
-            one.top == top && one.next.as_ref().is_some_and(|(last, _)| Some(last) == after.as_ref())
-        };
+        let is_next =
+            |one: &Paused| one.top == top && one.next.as_ref().is_some_and(|(last, _)| Some(last) == after.as_ref());
         let resumed = paused.iter().position(is_next).and_then(|at| paused.remove(at)?.next);
         drop(paused);
         let new = || Scan::new(DiskPath::local(top), false, BATCH_MAX, after.clone());

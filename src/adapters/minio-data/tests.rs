@@ -266,11 +266,10 @@ fn links_lead_neither_outside_nor_in_circles() {
 }
 
 #[test]
-fn the_survey_counts_bytes_as_clients_read_them() {
+fn sizes_are_counted_as_clients_read_them() {
     let disks = Disks::from_zip(RELEASES[0]);
-    assert_eq!(survey(&disks.paths(&["lost"])).unwrap(), None);
-    let size = survey(&disks.paths(&ALL)).unwrap().unwrap();
-    assert_eq!((size.buckets, size.versions, size.bytes >> 20), (2, disks.served().lines().count() as u64, 6));
+    let versions = disks.open(&ALL).keys("jars").flat_map(|key| key.unwrap().versions.unwrap());
+    assert_eq!(versions.map(|version| version.bytes).sum::<u64>() >> 20, 6);
 }
 
 #[test]

@@ -38,7 +38,10 @@ pub struct Stored {
 pub enum Verdict {
     Readable(Location),
     Marker,
-    Unreadable { reason: String, is_marker: bool },
+    Unreadable {
+        reason: String,
+        is_marker: bool,
+    },
     Leftover(String),
     /// The verdict depends on a machine that does not answer.
     Undecided,

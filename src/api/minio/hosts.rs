@@ -213,9 +213,9 @@ impl Hosts {
                 let status = takeover.and_then(Takeover::status);
                 Ok(status.map(|status| Answer::Takeover(Box::new(status))))
             }
-            Question::File { path, request } => {
+            Question::File(question) => {
                 let Some(takeover) = takeover else { return reply::empty(StatusCode::FORBIDDEN) };
-                let Some(response) = takeover.serve_file(path, request).await else {
+                let Some(response) = takeover.serve_file(question).await else {
                     return reply::empty(StatusCode::SERVICE_UNAVAILABLE);
                 };
                 Ok(Some(Answer::File(response)))

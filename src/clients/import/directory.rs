@@ -97,10 +97,7 @@ impl Walk {
         if self.peek().await?.as_deref() != Some(key) {
             return Ok(Vec::new());
         }
-        let unreadable = |error: anyhow::Error| {
-            let state = State::Unreadable(format!("{error:#}"));
-            vec![Version { id: NULL.to_owned(), modified_ns: 0, bytes: 0, state }]
-        };
+        let unreadable = |error: anyhow::Error| vec![Version::unreadable(format!("{error:#}"))];
         let versions = self.batch.pop_front().context("the listing has ended")??.versions.unwrap_or_else(unreadable);
         let entry = |version: Version| Entry {
             key: key.to_owned(),

@@ -74,7 +74,8 @@ impl JsonClient {
         if status.is_success() { Ok(body) } else { Err(format!("the answer is {status}")) }
     }
 
-    async fn exchange(&self, head: Builder, body: String, bytes_max: usize) -> Result<(StatusCode, Bytes), String> {
+    /// Sends a request, and returns the status and a body of at most `bytes_max`. The error says why there is no answer.
+    pub async fn exchange(&self, head: Builder, body: String, bytes_max: usize) -> Result<(StatusCode, Bytes), String> {
         let request: Request<Full<Bytes>> = head.body(body.into()).map_err(|error| error.to_string())?;
         let address = request.uri().authority().map(ToString::to_string).unwrap_or_default();
         let answer = async {

@@ -2,19 +2,19 @@
 //! encrypted.
 //!
 //! A message is a nonce followed by JSON encrypted with AES-256-GCM, in hex. The key is derived from the root
-//! credentials.
+//! credentials. A response with the bytes of a file or a scan has neither JSON nor hex: it is a zero, the nonce, and the
+//! encrypted bytes.
 //!
 //! Invariant: a request can be decrypted only by the host that it was meant for, and a response only for its own
 //! request.
 
 use std::num::NonZeroU32;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use http::{HeaderMap, Request, StatusCode};
 use onggi_outbound::JsonClient;
-use onggi_s3::reply::{self, Reply};
+use onggi_s3::reply::{self, Reply, ReplyBody};
 use onggi_services::KeyPair;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::{hmac, pbkdf2};
@@ -26,23 +26,21 @@ use tokio::time::timeout;
 use crate::admin::json_reply;
 use crate::hosts::PATH;
 use crate::takeover::host_list::TakeoverStatus;
-use crate::takeover::remote_files::{FileRequest, FileResponse};
+use crate::takeover::remote_files::{FileQuestion, FileResponse};
 
 /// The header that carries the request, so that a host can answer before it is able to read bodies.
 const HEADER: &str = "x-onggi-question";
 const ROUNDS: NonZeroU32 = NonZeroU32::MIN.saturating_add(599_999);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+const ANSWER_BYTES_MAX: usize = 8 << 20;
+/// The first byte of a response that is not JSON.
+const BINARY: u8 = 0;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Question {
     State,
     Takeover,
-    /// Asks about one of MinIO's files or folders.
-    File {
-        path: PathBuf,
-        #[serde(rename = "wish")]
-        request: FileRequest,
-    },
+    File(FileQuestion),
     /// Asks for a join token. `earlier` is the id of the token of an interrupted join.
     Invite {
         earlier: Option<String>,
@@ -91,11 +89,11 @@ impl Channel {
     pub async fn ask(&self, client: &JsonClient, origin: &str, question: Question) -> Result<Answer, String> {
         let id = hex::encode(rand::random::<[u8; 16]>());
         let sealed = self.seal(&format!("to {origin}"), &(&id, question)).unwrap_or_default();
-        let call = client.call(Request::get(format!("{origin}{PATH}")).header(HEADER, sealed), String::new());
+        let head = Request::get(format!("{origin}{PATH}")).header(HEADER, sealed);
+        let call = client.exchange(head, String::new(), ANSWER_BYTES_MAX);
         match timeout(ANSWER_TIME_MAX, call).await.map_err(|_| format!("{origin} does not answer"))?? {
             (StatusCode::OK, body) => {
-                let answer = body.as_str().and_then(|sealed| self.unseal(&format!("answer {id}"), sealed));
-                answer.ok_or_else(|| format!("{origin} is not a machine of this cluster"))
+                self.open_answer(&id, &body).ok_or_else(|| format!("{origin} is not a machine of this cluster"))
             }
             (StatusCode::FORBIDDEN, _) => Err(format!("{origin} has other root credentials, or another list of hosts")),
             (status, _) => Err(format!("{origin} answers {status}")),
@@ -108,25 +106,48 @@ impl Channel {
     }
 
     pub fn reply(&self, id: &str, answer: &Answer) -> Reply {
-        match self.seal(&format!("answer {id}"), answer) {
-            Some(sealed) => json_reply(&json!(sealed)),
-            None => reply::empty(StatusCode::INTERNAL_SERVER_ERROR),
+        let reply = if let Answer::File(FileResponse::Binary(bytes)) = answer {
+            let body = self.encrypt(&format!("bytes {id}"), &[BINARY], bytes);
+            body.map(|body| reply::with_body(StatusCode::OK, ReplyBody::Whole(body.into())))
+        } else {
+            self.seal(&format!("answer {id}"), answer).map(|sealed| json_reply(&json!(sealed)))
+        };
+        reply.unwrap_or_else(|| reply::empty(StatusCode::INTERNAL_SERVER_ERROR))
+    }
+
+    fn open_answer(&self, id: &str, body: &[u8]) -> Option<Answer> {
+        match body.strip_prefix(&[BINARY]) {
+            Some(sealed) => Some(Answer::File(FileResponse::Binary(self.decrypt(&format!("bytes {id}"), sealed)?))),
+            None => self.unseal(&format!("answer {id}"), &serde_json::from_slice::<String>(body).ok()?),
         }
     }
 
     fn seal(&self, context: &str, message: &impl Serialize) -> Option<String> {
-        let nonce = rand::random::<[u8; NONCE_LEN]>();
-        let mut text = serde_json::to_vec(message).ok()?;
-        let unique = Nonce::assume_unique_for_key(nonce);
-        self.key.seal_in_place_append_tag(unique, Aad::from(context.as_bytes()), &mut text).ok()?;
-        Some(hex::encode([nonce.as_slice(), text.as_slice()].concat()))
+        self.encrypt(context, &[], &serde_json::to_vec(message).ok()?).map(hex::encode)
     }
 
     fn unseal<T: DeserializeOwned>(&self, context: &str, sealed: &str) -> Option<T> {
-        let mut sealed = hex::decode(sealed).ok()?;
-        let (nonce, text) = sealed.split_first_chunk_mut::<NONCE_LEN>()?;
+        serde_json::from_slice(&self.decrypt(context, &hex::decode(sealed).ok()?)?).ok()
+    }
+
+    /// Returns `prefix`, a nonce, the encrypted text and its tag.
+    fn encrypt(&self, context: &str, prefix: &[u8], text: &[u8]) -> Option<Vec<u8>> {
+        let nonce = rand::random::<[u8; NONCE_LEN]>();
+        let mut sealed = [prefix, nonce.as_slice(), text].concat();
+        let unique = Nonce::assume_unique_for_key(nonce);
+        let text = &mut sealed[prefix.len() + NONCE_LEN..];
+        let tag = self.key.seal_in_place_separate_tag(unique, Aad::from(context.as_bytes()), text).ok()?;
+        sealed.extend_from_slice(tag.as_ref());
+        Some(sealed)
+    }
+
+    fn decrypt(&self, context: &str, sealed: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, text) = sealed.split_first_chunk::<NONCE_LEN>()?;
         let nonce = Nonce::assume_unique_for_key(*nonce);
-        serde_json::from_slice(self.key.open_in_place(nonce, Aad::from(context.as_bytes()), text).ok()?).ok()
+        let mut text = text.to_vec();
+        let bytes = self.key.open_in_place(nonce, Aad::from(context.as_bytes()), &mut text).ok()?.len();
+        text.truncate(bytes);
+        Some(text)
     }
 }
 
@@ -134,7 +155,7 @@ impl Channel {
 mod tests {
     use onggi_services::{KeyPair, Secret};
 
-    use super::Channel;
+    use super::{Answer, BINARY, Channel, FileResponse, Question};
 
     #[test]
     fn a_message_opens_only_with_the_password_and_in_its_context() {
@@ -148,5 +169,18 @@ mod tests {
         assert_eq!(theirs.unseal::<String>("answer 1", &sealed), None);
         assert_eq!(ours.unseal::<String>("answer 1", "00"), None);
         assert_ne!(ours.fingerprint, theirs.fingerprint);
+
+        let body = ours.encrypt("bytes 1", &[BINARY], b"jar").unwrap();
+        assert!(
+            matches!(ours.open_answer("1", &body), Some(Answer::File(FileResponse::Binary(bytes))) if bytes == b"jar")
+        );
+        assert!(ours.open_answer("2", &body).is_none() && theirs.open_answer("1", &body).is_none());
+    }
+
+    #[test]
+    fn a_question_about_a_file_keeps_the_fields_of_earlier_releases() {
+        let question: Question = serde_json::from_str(r#"{"File":{"path":"/d","wish":"Kind"}}"#).unwrap();
+        let text = serde_json::to_string(&question).unwrap();
+        assert_eq!(text, r#"{"File":{"path":"/d","wish":"Kind","accepts_binary":false,"scan":null}}"#);
     }
 }

@@ -43,6 +43,11 @@ impl Link {
         self.list.own_index == 0
     }
 
+    /// Returns the position of this host in the list.
+    pub fn own_index(&self) -> usize {
+        self.list.own_index
+    }
+
     pub fn others(&self) -> Vec<String> {
         let own = &self.list.origins[self.list.own_index];
         self.list.origins.iter().filter(|origin| *origin != own).cloned().collect()

@@ -9,11 +9,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::future::join_all;
-use onggi_minio_data::{DiskPath, MinioData, Remote, Secrets};
+use onggi_minio_data::{DiskPath, MinioData, Scans, Secrets};
 use onggi_outbound::JsonClient;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
@@ -21,22 +19,26 @@ use crate::hosts::Link;
 use crate::hosts::channel::{Answer, Question};
 use crate::takeover::config::Config;
 use crate::takeover::record::{self, Record, TakeoverCounts, Trace};
-use crate::takeover::remote_files::{self, FileRequest, FileResponse, RemoteHost};
-use crate::takeover::{INTO_USED_STORE, LOG_INTERVAL, RAN_MEANWHILE, State, Takeover, WRONG_SECRETS, has_files};
+use crate::takeover::remote_files::{self, FileQuestion, FileResponse, HostDisks, RemoteHost, WhenAbsent};
+use crate::takeover::{INTO_USED_STORE, LOG_INTERVAL, RAN_MEANWHILE, Takeover, WRONG_SECRETS, has_files};
 
 const POLL: Duration = Duration::from_millis(500);
-/// The most threads that read files for the first host, so that a disk that hangs cannot occupy all threads.
+/// The most threads that read files for other hosts, so that a disk that hangs cannot occupy all threads.
 const READERS_MAX: usize = 64;
+/// How long a request waits for one of those threads.
+const READER_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Prefixes of the variables whose stored settings protect something.
 const PROTECTING: [&str; 3] = ["MINIO_API_", "MINIO_POLICY_", "MINIO_AUDIT_"];
 const START_AGAIN: &str = "mend this, remove the folder .onggi from each directory of each machine, and start again";
 
 pub(super) struct HostListTakeover {
     pub(super) link: Arc<Link>,
+    pub(super) disks: Arc<HostDisks>,
     secrets: Secrets,
     /// Whether this host has joined the cluster with its disks.
     has_joined: AtomicBool,
     readers: Arc<Semaphore>,
+    scans: Arc<Scans>,
 }
 
 /// The takeover status that a host reports to the other hosts.
@@ -44,7 +46,7 @@ pub(super) struct HostListTakeover {
 pub struct TakeoverStatus {
     is_due: bool,
     has_arrived: bool,
-    directories: Vec<PathBuf>,
+    pub(super) directories: Vec<PathBuf>,
     /// The host's record, without its buckets, which may be too many for a response.
     record: Option<Record>,
     done: TakeoverCounts,
@@ -65,11 +67,15 @@ impl Takeover {
         } else if directories.iter().any(|directory| has_files(directory)) {
             link.set_takeover_due(true);
         }
-        let done = record.as_ref().map(|record| record.done).unwrap_or_default();
-        let state = Arc::new(Mutex::new(State { record, done }));
-        let readers = Arc::new(Semaphore::new(READERS_MAX));
-        let host_list = Some(HostListTakeover { link, secrets, has_joined: AtomicBool::new(false), readers });
-        Ok(Self { inherited: Vec::new(), directories: directories.to_vec(), data: None, host_list, trace, state })
+        let host_list = HostListTakeover {
+            disks: Arc::new(HostDisks::new(link.clone(), directories.to_vec(), secrets.clone())),
+            link,
+            secrets: secrets.clone(),
+            has_joined: AtomicBool::new(false),
+            readers: Arc::new(Semaphore::new(READERS_MAX)),
+            scans: Arc::default(),
+        };
+        Ok(Self::new(directories, None, Some(host_list), secrets, record, trace))
     }
 
     /// Returns whether this is a host of a list that knows of no MinIO data.
@@ -95,14 +101,19 @@ impl Takeover {
         })
     }
 
-    /// Serves a file request of the first host. Returns `None` if no takeover is under way, or this host is too busy.
-    pub async fn serve_file(&self, path: PathBuf, request: FileRequest) -> Option<FileResponse> {
-        let host_list = self.host_list.as_ref().filter(|host_list| host_list.link.is_takeover_due())?;
-        let permit = host_list.readers.clone().try_acquire_owned().ok()?;
+    /// Serves a file request of another host. Returns `None` if this host knows of no takeover, or is too busy.
+    pub async fn serve_file(&self, question: FileQuestion) -> Option<FileResponse> {
+        if self.is_idle() {
+            return None;
+        }
+        let host_list = self.host_list.as_ref()?;
+        let permit =
+            tokio::time::timeout(READER_WAIT_MAX, host_list.readers.clone().acquire_owned()).await.ok()?.ok()?;
         let directories = self.directories.clone();
+        let scans = host_list.scans.clone();
         let read = move || {
             let _held = permit;
-            remote_files::answer(&directories, &path, request)
+            remote_files::answer(&directories, &scans, question)
         };
         spawn_blocking(read).await.ok()
     }
@@ -135,10 +146,8 @@ impl Takeover {
         let mut disks: Vec<DiskPath> = self.directories.iter().map(DiskPath::local).collect();
         let mut trace = self.trace.clone();
         for (origin, status) in others {
-            let other =
-                RemoteHost { link: host_list.link.clone(), client: client.clone(), origin, runtime: Handle::current() };
-            let remote: Arc<dyn Remote> = Arc::new(other);
-            disks.extend(status.directories.into_iter().map(|path| DiskPath::remote(remote.clone(), path)));
+            let other = RemoteHost::new(host_list.link.clone(), client.clone(), origin, WhenAbsent::Wait);
+            disks.extend(other.disks(status.directories));
             trace = trace.with_deployments_of(&status.trace);
         }
         let secrets = host_list.secrets.clone();
