@@ -69,7 +69,6 @@ const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("src/server/gateway/body/unread.rs", 1),
     ("src/adapters/ldap/transport.rs", 1),
     ("src/adapters/minio-data/walk.rs", 1),
-    ("src/api/minio/takeover.rs", 1),
     ("src/api/minio/takeover/remote_files.rs", 1),
     ("src/server/node/disks/closing.rs", 1),
     ("src/server/node/disks/host.rs", 3),

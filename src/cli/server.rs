@@ -108,8 +108,11 @@ struct Options {
 }
 
 async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
-    let Options { welcome, join_token, replaced, extension, warnings } = options;
+    let Options { welcome, join_token, replaced, extension, mut warnings } = options;
     let config = Config::load(&inputs)?;
+    if extension.is_none() {
+        warnings.extend(onggi_minio::check_own_start(&config.data_dirs())?);
+    }
     Exports::new(&config.audit, &config.traces)?.start()?;
     let log = logging::init(&config.observability, onggi_cluster::LOG_DIRECTIVES).map_err(anyhow::Error::msg)?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));

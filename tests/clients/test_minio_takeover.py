@@ -1,20 +1,27 @@
 """A start with MinIO's arguments on the directories that a real MinIO has filled."""
 
+import fcntl
+import json
 import os
 import shutil
+import signal
 import subprocess
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, contextmanager, suppress
 
+import pytest
 import requests
+from botocore.exceptions import ClientError
 
 from minio_start import MinioStart
 from payload import MIB, payload
 from server import free_ports
 from test_iam import code_of
-from test_import import contents
+from test_import import contents, ids
 from test_import_directory import BUCKETS, ROOT, RULES, SECRETS, damage, files_in, fill, minio
 from test_named_keys import BINARY, read
 from test_replication import wait_until
+
+RATE = "ONGGI_STORAGE_IMPORT_BYTES_PER_SECOND"
 
 
 def on(folder, disks, **variables) -> MinioStart:
@@ -48,6 +55,33 @@ def problems(start) -> str:
     return ""
 
 
+def bodies(disk):
+    """Returns what the record of the takeover says of the bodies that are not copied."""
+    return json.loads((disk / ".onggi/minio-takeover.json").read_text())["bodies"]
+
+
+def wait_for_copy(disk):
+    wait_until("all bodies are copied", lambda: bodies(disk)["waiting"] == 0)
+
+
+def failure(start, bucket, key):
+    s3 = start.endpoint.boto3(retries={"total_max_attempts": 1})
+    with pytest.raises(ClientError) as failed:
+        s3.get_object(Bucket=bucket, Key=key)
+    assert failed.value.response["ResponseMetadata"]["HTTPStatusCode"] != 404
+    return failed.value.response
+
+
+@contextmanager
+def held(path):
+    """Makes other processes wait when they open the file. Yields a function that tells whether one waits."""
+    with path.open("rb") as file:
+        # The default signal for a waiting process would end this one.
+        fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)
+        fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        yield lambda: fcntl.fcntl(file, fcntl.F_GETLEASE) != fcntl.F_WRLCK
+
+
 def test_an_interrupted_takeover_goes_on_and_happens_once(tmp_path):
     disk = tmp_path / "disks" / "d1"
     start = on(tmp_path, disk, **SECRETS, MINIO_DEFAULT_BUCKETS="locked:public,declared")
@@ -55,27 +89,24 @@ def test_an_interrupted_takeover_goes_on_and_happens_once(tmp_path):
         fill(move)
         served = [contents(move.old, bucket) for bucket in BUCKETS]
 
-    # Reading a pipe holds the takeover in its third bucket.
-    (shard,) = disk.glob("plain/blocks/*/part.1")
-    shard.rename(tmp_path / "shard")
-    os.mkfifo(shard)
-    with ExitStack() as stack:
+    # The takeover is held in its third bucket.
+    metadata = disk / "plain/blocks/xl.meta"
+    with held(metadata) as is_waiting, ExitStack() as stack:
         server, url = launch(stack, start), start.endpoint.url
-        wait_until("all else of three buckets is here", lambda: "14 of 16 versions" in problems(start))
+        wait_until("two buckets are here", lambda: is_waiting() and "names of 6 versions" in problems(start))
         for check, status in [("live", 200), ("ready", 503), ("cluster", 503)]:
             assert requests.get(f"{url}/minio/health/{check}", timeout=60).status_code == status
         public = requests.get(f"{url}/history/k", timeout=60)
-        assert (public.status_code, "14 of 16 versions" in public.text) == (503, True)
+        assert (public.status_code, "names of 6 versions" in public.text) == (503, True)
         assert "onggi ready" not in server.log.read_text()
     with ExitStack() as stack:
-        server = launch(stack, start)
-        wait_until("it has gone on after the kill", lambda: "14 of 16 versions" in problems(start))
-        server.process.terminate()
-        wait_until("it has stopped", lambda: "onggi_node: stopped" in server.log.read_text())
-        wait_until("it has ended", lambda: os.close(os.open(shard, os.O_RDWR)) or server.process.poll() is not None)
-        assert server.process.returncode == 0
+        with held(metadata) as is_waiting:
+            server = launch(stack, start)
+            wait_until("it has gone on after the kill", lambda: is_waiting() and "names of 6 versions" in problems(start))
+            server.process.terminate()
+            wait_until("it has stopped", lambda: "onggi_node: stopped" in server.log.read_text())
+        assert server.process.wait(120) == 0
     assert "complete takeover" in remove_files(disk, "--force").stderr
-    (tmp_path / "shard").rename(shard)
 
     before = minios_files(disk.parent)
     start = on(tmp_path, disk, **start.variables | {"MINIO_ROOT_PASSWORD": "another password"})
@@ -88,6 +119,7 @@ def test_an_interrupted_takeover_goes_on_and_happens_once(tmp_path):
         assert code_of(new.get_bucket_policy, Bucket="locked") == "NoSuchBucketPolicy"
         new.delete_object(Bucket="plain", Key="small")
         start.mc("rb", "--force", "s/sealed")
+        wait_for_copy(disk)
     assert minios_files(disk.parent) == before
 
     with minio(disk, start, tmp_path) as move:
@@ -102,6 +134,60 @@ def test_an_interrupted_takeover_goes_on_and_happens_once(tmp_path):
         assert contents(new, "history") == served[1]
 
 
+def test_clients_are_served_before_the_bodies_are_copied_and_the_copy_survives_a_kill(tmp_path):
+    disk = tmp_path / "disks" / "d1"
+    start = on(tmp_path, disk, **SECRETS, **{RATE: "0B"})
+    with minio(disk, start, tmp_path) as move:
+        fill(move)
+        move.old.put_object(Bucket="plain", Key="odd", Body=b"first", Metadata={"long": "v" * 2000}, StorageClass="REDUCED_REDUNDANCY")
+        served = [(contents(move.old, bucket), ids(move.old, bucket)) for bucket in BUCKETS]
+        sealed_etag = move.old.head_object(Bucket="sealed", Key="parts")["ETag"]
+    new, plain = start.endpoint.boto3(), {"Bucket": "plain"}
+
+    def body(key, **more):
+        return new.get_object(**plain, Key=key, **more)["Body"].read()
+
+    with start:
+        assert [(contents(new, bucket), ids(new, bucket)) for bucket in BUCKETS] == served
+        assert new.head_object(Bucket="sealed", Key="parts")["ETag"] == sealed_etag
+        assert new.head_object(**plain, Key="odd")["StorageClass"] == "REDUCED_REDUNDANCY"
+        assert body("parts", Range=f"bytes={5 * MIB - 3}-{5 * MIB + 3}") == payload(6 * MIB)[5 * MIB - 3 : 5 * MIB + 4]
+        assert body("parts", PartNumber=2) == payload(6 * MIB)[5 * MIB :]
+        assert body("encrypted", Range="bytes=-2") == payload(MIB + 1)[-2:]
+        new.copy_object(**plain, Key="copy", CopySource="plain/blocks")
+        new.delete_object(**plain, Key="blocks")
+        new.put_object(**plain, Key="small", Body=b"replaced")
+        assert "storage.import_bytes_per_second" in remove_files(disk, "--force").stderr
+    assert "start the server" in remove_files(disk, "--force").stderr
+    own = [BINARY, "server", "--data-dir", disk / ".onggi", *(f"--{name}-listen=127.0.0.1:0" for name in ("s3", "web", "peer"))]
+    own = subprocess.run(own, env={}, capture_output=True, text=True, timeout=120, check=False)
+    assert "start with `minio server" in own.stderr
+
+    with minio(disk, start, tmp_path) as move:
+        move.old.put_object(**plain, Key="odd", Body=b"other")
+    (disk / ".minio.sys").rename(tmp_path / "away")
+    with start:
+        assert failure(start, "plain", "parts")["ResponseMetadata"]["HTTPStatusCode"] == 503
+        assert body("small") == b"replaced"
+    (tmp_path / "away").rename(disk / ".minio.sys")
+
+    all_bytes = bodies(disk)["waiting_bytes"]
+    with ExitStack() as stack:
+        launch(stack, on(tmp_path, disk, **SECRETS, **{RATE: "1MiB"}))
+        wait_until("the copy has begun", lambda: bodies(disk)["waiting_bytes"] < all_bytes)
+    assert bodies(disk)["waiting"] > 0
+
+    del start.variables[RATE]
+    with start:
+        assert "1 item could not be taken over" in remove_files(disk).stderr
+        assert "replaced or deleted" in failure(start, "plain", "odd")["Error"]["Message"]
+        assert remove_files(disk, "--force").returncode == 0
+        assert [body(key) for key in ("copy", "small", "parts")] == [payload(2 * MIB + 1), b"replaced", payload(6 * MIB)]
+        assert code_of(new.get_object, **plain, Key="blocks") == "NoSuchKey"
+        assert [(contents(new, bucket), ids(new, bucket)) for bucket in BUCKETS[1:]] == served[1:]
+        assert read(new, "sealed", "parts") == (payload(6 * MIB), "kiln")
+
+
 def test_an_erasure_set_that_lacks_a_disk_is_taken_over_and_what_is_lost_is_named(tmp_path):
     disks = tmp_path / "disks"
     start = on(tmp_path, disks / "d{1...4}", **SECRETS)
@@ -109,14 +195,20 @@ def test_an_erasure_set_that_lacks_a_disk_is_taken_over_and_what_is_lost_is_name
         move.old.create_bucket(Bucket="plain")
         for key in ("blocks", "intact"):
             move.old.put_object(Bucket="plain", Key=key, Body=payload(2 * MIB + 1))
-        served = contents(move.old, "plain")
+        move.old.put_bucket_lifecycle_configuration(Bucket="plain", LifecycleConfiguration={"Rules": RULES})
     shutil.rmtree(disks / "d1")
     damage(disks / "d2")
     damage(disks / "d3")
     with start:
-        assert contents(start.endpoint.boto3(), "plain") == served[1:]
-        assert "1 item of MinIO's data could not be taken over" in start.server.log.read_text()
-    assert "not taken over: plain/blocks: part 1 is damaged" in (disks / "d1/.onggi/minio-takeover.log").read_text()
+        new = start.endpoint.boto3()
+        wait_until("the loss is named", lambda: "1 item of MinIO's data could not be taken over" in start.server.log.read_text())
+        assert "damaged" in failure(start, "plain", "blocks")["Error"]["Message"]
+        assert [listed["Key"] for listed in new.list_objects_v2(Bucket="plain")["Contents"]] == ["blocks", "intact"]
+        assert new.get_object(Bucket="plain", Key="intact")["Body"].read() == payload(2 * MIB + 1)
+        assert new.get_bucket_lifecycle_configuration(Bucket="plain")["Rules"] == RULES
+        wait_for_copy(disks / "d4")
+    report = (disks / "d1/.onggi/minio-takeover.log").read_text()
+    assert "not taken over: plain/blocks: " in report and "part 1 is damaged" in report
     assert "--force" in remove_files(disks / "d{1...4}").stderr
     assert (disks / "d4/plain/blocks").exists()
 
@@ -142,24 +234,24 @@ def test_pools_are_taken_over_with_settings_and_notifications(tmp_path):
         for asking, allowed in [(origin, origin), ("https://other.example", None)]:
             answer = requests.get(f"{start.endpoint.url}/plain/0", headers={"Origin": asking}, timeout=60)
             assert answer.headers.get("Access-Control-Allow-Origin") == allowed
+        wait_for_copy(tmp_path / "a1")
     assert "name all directories" in remove_files(pools[0]).stderr
     assert "MINIO_API_CORS_ALLOW_ORIGIN" in remove_files(*pools).stderr
 
 
-def test_plain_files_are_taken_over_once_there_is_space(tmp_path):
+def test_plain_files_are_served_without_space_for_their_copies(tmp_path):
     data = tmp_path / "data"
     for name, text in {".minio.sys/format.json": '{"version":"1","format":"fs"}', "jars/small": "jar", "jars/huge": ""}.items():
         (data / name).parent.mkdir(parents=True, exist_ok=True)
         (data / name).write_text(text)
-    os.truncate(data / "jars/huge", 8 << 40)
+    os.truncate(data / "jars/huge", 4 << 40)
     start = on(tmp_path, data, **ROOT)
-    with ExitStack() as stack:
-        server = launch(stack, start)
-        assert server.process.wait(120) == 1
-    assert "MinIO has 8.0 TiB in 2 versions" in server.log.read_text()
-    assert f"free at {data}" in server.log.read_text()
-    (data / "jars/huge").unlink()
     with start:
+        new = start.endpoint.boto3()
+        assert new.get_object(Bucket="jars", Key="huge", Range="bytes=-3")["Body"].read() == bytes(3)
+        refusal = remove_files(data).stderr
+        assert all(text in refusal for text in ("4.0 TiB", f"free at {data}", "remove-minio-files --as-copied")), refusal
+        new.delete_object(Bucket="jars", Key="huge")
         assert remove_files(data).returncode == 0
         assert os.listdir(data) == [".onggi"]
-        assert start.endpoint.boto3().get_object(Bucket="jars", Key="small")["Body"].read() == b"jar"
+        assert new.get_object(Bucket="jars", Key="small")["Body"].read() == b"jar"

@@ -2,14 +2,16 @@
 //! Invariant: only health checks, and metrics that the operator made public, answer without credentials.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::Result;
 use futures::future::{BoxFuture, LocalBoxFuture};
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue, Request, StatusCode};
 use onggi_admin::router::System;
+use onggi_cluster::data::ExternalSource;
 use onggi_gateway::body::RequestBody;
-use onggi_gateway::extension::{Extension, ExtensionContext, ImportContext, Invitation, StreamingContext};
+use onggi_gateway::extension::{CopyContext, Extension, ExtensionContext, ImportContext, Invitation, StreamingContext};
 use onggi_gateway::front::OperationName;
 use onggi_s3::S3Api;
 use onggi_s3::auth::{AuthOptions, Authenticator};
@@ -58,6 +60,18 @@ impl Extension for Endpoints {
             match &self.setup.takeover {
                 Some(takeover) => takeover.run(&node, &self.setup.root).await,
                 None => Ok(()),
+            }
+        })
+    }
+
+    fn external_source(&self) -> Option<Arc<dyn ExternalSource>> {
+        Some(self.setup.takeover.as_ref()?.external_source())
+    }
+
+    fn copy_external_bodies<'a>(&'a self, node: CopyContext<'a>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if let Some(takeover) = &self.setup.takeover {
+                takeover.copy_bodies(&node).await;
             }
         })
     }

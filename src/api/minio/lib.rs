@@ -23,4 +23,5 @@ mod watch;
 
 pub use endpoints::Endpoints;
 pub use start::{Start, secrets};
+pub use takeover::check_own_start;
 pub use takeover::removal::{RemoveArguments, remove_files};

@@ -1,14 +1,20 @@
 //! Takes over, at startup, the directories that MinIO has written (docs/internals/minio-data.md). This module decides
 //! whether a start imports, tracks the progress, writes the report, and provides the warnings that persist afterwards.
+//! `names` imports the versions before clients are served, `source` reads their bodies, and `copier` copies them in.
 //!
 //! Invariant: data is imported only into a store that no client has used, so nothing that was deleted comes back.
 
 mod capacity;
 pub mod config;
+mod copier;
+mod description;
 pub mod host_list;
+mod locator;
+mod names;
 mod record;
 pub mod remote_files;
 pub mod removal;
+mod source;
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -22,10 +28,11 @@ use http::Method;
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::output;
 use onggi_cli_support::store::{Call, Store, is_retryable};
+use onggi_cluster::data::ExternalSource;
 use onggi_formats::text::counted;
 use onggi_gateway::extension::ImportContext;
-use onggi_import::{Counts, Observer};
-use onggi_minio_data::{MinioData, Secrets, Size};
+use onggi_import::{Counts, NameImport, Observer};
+use onggi_minio_data::{MinioData, Secrets};
 use onggi_services::KeyPair;
 use parking_lot::Mutex;
 
@@ -33,7 +40,9 @@ use crate::hosts::Link;
 use crate::setup::NewBucket;
 use crate::start::OWN_FOLDER;
 use crate::takeover::host_list::HostListTakeover;
-use crate::takeover::record::{Record, TakeoverCounts, Trace};
+use crate::takeover::names::Names;
+use crate::takeover::record::{Bodies, Record, TakeoverCounts, Trace, Unnamed};
+use crate::takeover::source::MinioSource;
 
 /// The folder of MinIO's own files.
 const SYSTEM: &str = ".minio.sys";
@@ -52,6 +61,7 @@ const RAN_MEANWHILE: &str = "MinIO has run on its directories since the takeover
 const RAN_AFTERWARDS: &str = "MinIO has run on its directories after the takeover, and its changes are not served: copy \
     them with `onggi admin import --from-directory`, which also brings back what was deleted here \
     (docs/cookbook/from-minio.md)";
+const RAN_BEFORE_COPY: &str = "Stop MinIO: an object that it replaces or deletes before it is copied is lost here";
 const INTO_USED_STORE: &str = "the store in .onggi has buckets, and did not take MinIO's data over. To take it over, move \
     the folder .onggi out of each directory. To keep the store, move all other folders out, and copy them in with `onggi \
     admin import --from-directory`";
@@ -59,6 +69,7 @@ const WRONG_SECRETS: &str = "start with the root user, the password and the KMS 
     .minio.sys/config out of each directory to do without its users and settings";
 const IMPORT_REST_ADVICE: &str = "Once the cause is mended, `onggi admin import --from-directory DIR --with-users --with-lifecycle` \
     copies the rest, and also brings back what was deleted here";
+const RETRY_ADVICE: &str = "Objects that are left out answer with an error, and each start tries to copy them again";
 const START_OVER: &str = "If no client has written to this store, remove the folder .onggi from each directory instead, \
     and the takeover begins again with the key";
 
@@ -72,10 +83,11 @@ pub struct Takeover {
     /// The trace of MinIO's last run, as it was at this start.
     trace: Trace,
     state: Arc<Mutex<State>>,
+    source: MinioSource,
 }
 
 struct State {
-    /// The record of the takeover, or `None` until the free space has been checked.
+    /// The record of the takeover, or `None` until it has begun.
     record: Option<Record>,
     done: TakeoverCounts,
 }
@@ -89,6 +101,10 @@ struct Run {
     /// In a list of hosts, the link to the other hosts, and its number of outages before this attempt.
     link: Option<(Arc<Link>, u64)>,
     report: Mutex<Report>,
+    /// What this attempt and the earlier ones could not name.
+    unnamed: Mutex<Unnamed>,
+    /// The last bucket whose keys were all walked.
+    walked_bucket: Mutex<String>,
 }
 
 struct Report {
@@ -101,6 +117,26 @@ struct Report {
 
 pub fn has_files(directory: &Path) -> bool {
     [SYSTEM, SYSTEM_REMOVED].iter().any(|folder| directory.join(folder).exists())
+}
+
+/// Checks a start with Onggi's own command line, which cannot read MinIO's files. Fails if objects are only in those
+/// files. Returns a warning instead if the files are gone.
+pub fn check_own_start(data_dirs: &[PathBuf]) -> Result<Option<String>> {
+    let records: Vec<Record> = data_dirs.iter().filter_map(|data_dir| Record::read_in(data_dir)).collect();
+    let Some(bodies) = records.iter().filter_map(|record| record.bodies.as_ref()).min_by_key(|bodies| bodies.waiting)
+    else {
+        return Ok(None);
+    };
+    if bodies.waiting == 0 {
+        return Ok(None);
+    }
+    let problem = format!(
+        "{} are only in MinIO's files, which Onggi's own command line does not read: start with `minio server DIR…` \
+         on MinIO's directories until `onggi admin status` shows no warning about the copy",
+        bodies.describe()
+    );
+    ensure!(!data_dirs.iter().any(|data_dir| has_files(&data_dir.join(".."))), "{problem}");
+    Ok(Some(problem))
 }
 
 fn has_uploads(directory: &Path) -> bool {
@@ -128,16 +164,34 @@ impl Takeover {
             Some(directory) => {
                 let problem = format!("{} holds MinIO's data", directory.display());
                 ensure!(record.as_ref().is_none_or(|record| !trace.is_after(&record.trace)), RAN_MEANWHILE);
-                let data = MinioData::open(directories, secrets)
+                let data = MinioData::open(directories, secrets.clone())
                     .with_context(|| format!("{problem}, which cannot be read"))?;
                 // The secrets are checked before the store is created, because a wrong key would become its master key.
                 data.check_secrets().with_context(|| format!("{problem}: {WRONG_SECRETS}"))?;
                 Some(data)
             }
         };
+        Ok(Some(Self::new(directories, data, None, secrets, record, trace)))
+    }
+
+    fn new(
+        directories: &[PathBuf],
+        data: Option<MinioData>,
+        host_list: Option<HostListTakeover>,
+        secrets: Secrets,
+        record: Option<Record>,
+        trace: Trace,
+    ) -> Self {
         let done = record.as_ref().map(|record| record.done).unwrap_or_default();
+        let first_trace = record.as_ref().map_or(&trace, |record| &record.trace).clone();
+        let host_disks = host_list.as_ref().map(|host_list| host_list.disks.clone());
+        let source = MinioSource::new(directories, host_disks, secrets, first_trace);
         let state = Arc::new(Mutex::new(State { record, done }));
-        Ok(Some(Self { inherited: Vec::new(), directories: directories.to_vec(), data, host_list: None, trace, state }))
+        Self { inherited: Vec::new(), directories: directories.to_vec(), data, host_list, trace, state, source }
+    }
+
+    pub fn external_source(&self) -> Arc<dyn ExternalSource> {
+        Arc::new(self.source.clone())
     }
 
     /// Keeps only those `folders` of the first directory that were created for Onggi, and not by MinIO.
@@ -170,21 +224,26 @@ impl Takeover {
     }
 
     pub fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
         let record = self.state.lock().record.clone();
-        if let Some(record) = record.filter(|record| record.is_complete) {
-            if record.done.failed > 0 {
-                let failed = counted(record.done.failed, "item", "items");
-                let report = record.report.display();
-                warnings.push(format!(
-                    "{failed} of MinIO's data could not be taken over: see {report}. {IMPORT_REST_ADVICE}"
-                ));
-            }
-            // The trace is read again, because MinIO may be running.
-            warnings.extend(Trace::read(&self.directories).is_after(&record.trace).then(|| RAN_AFTERWARDS.to_owned()));
+        let Some(record) = record.filter(|record| record.is_complete) else { return Vec::new() };
+        let mut warnings: Vec<String> = record.waiting().map(Bodies::progress).into_iter().collect();
+        // If the operator has removed MinIO's files, the other warnings have evidently been seen.
+        if !self.directories.iter().any(|directory| has_files(directory)) {
+            return warnings;
         }
-        // If the operator has removed MinIO's files, the warnings have evidently been seen.
-        warnings.retain(|_| self.directories.iter().any(|directory| has_files(directory)));
+        if record.failed() > 0 {
+            let failed = counted(record.failed(), "item", "items");
+            let report = record.report.display();
+            let advice = if record.done.failed > 0 { IMPORT_REST_ADVICE } else { RETRY_ADVICE };
+            warnings.push(format!("{failed} of MinIO's data could not be taken over: see {report}. {advice}"));
+        }
+        // The trace is read again, because MinIO may be running.
+        if Trace::read(&self.directories).is_after(&record.trace) {
+            warnings.push(match record.waiting() {
+                Some(_) => format!("{RAN_AFTERWARDS}. {RAN_BEFORE_COPY}"),
+                None => RAN_AFTERWARDS.to_owned(),
+            });
+        }
         warnings
     }
 
@@ -209,12 +268,12 @@ impl Takeover {
         let admin = AdminClient::on_loopback(node.admin, root.clone())?;
         let is_new = self.state.lock().record.is_none();
         if is_new {
-            self.begin(node, &store, &data, trace).await?;
+            self.begin(&store, trace).await?;
         }
         let mut attempts = 1;
-        let TakeoverCounts { versions, bytes, failed } = loop {
+        let record = loop {
             let outages = self.outages();
-            let outcome = self.attempt(&data, &admin, &store).await;
+            let outcome = self.attempt(node, &data, &admin, &store).await;
             if let (Err(_), Some(host_list)) = (&outcome, &self.host_list) {
                 host_list.wait_for_all_hosts().await?;
             }
@@ -222,29 +281,29 @@ impl Takeover {
                 Err(error) if self.outages() > outages => {
                     tracing::warn!(error = format!("{error:#}"), "a machine was away, and the takeover tries again");
                 }
-                Err(error) if is_retryable(&error) && attempts < ATTEMPTS_MAX => {
+                Err(error) if (is_retryable(&error) || names::is_transient(&error)) && attempts < ATTEMPTS_MAX => {
                     tracing::warn!(error = format!("{error:#}"), "the takeover tries again");
                     attempts += 1;
                     tokio::time::sleep(ATTEMPT_PAUSE).await;
                 }
                 Err(error) => {
-                    let free = capacity::free_space(node);
+                    let free = capacity::free_space(node.system);
                     return Err(
                         error.context(format!("the takeover is interrupted, and continues at the next start ({free})"))
                     );
                 }
-                Ok(done) => break done,
+                Ok(record) => break record,
             }
         };
         if let Some(host_list) = &self.host_list {
             host_list.link.set_takeover_due(false);
         }
         tracing::info!(
-            versions,
-            bytes,
-            failed,
+            versions = record.done.versions,
+            bytes = record.done.bytes,
+            failed = record.failed(),
             "MinIO's data is taken over, but no tuning of `mc admin config`. Its files are unchanged; `onggi admin \
-             remove-minio-files` frees their space"
+             remove-minio-files` frees their space once all objects are copied"
         );
         Ok(())
     }
@@ -254,18 +313,33 @@ impl Takeover {
     }
 
     /// Imports the buckets that are not finished yet, and the users.
-    async fn attempt(&self, data: &MinioData, admin: &AdminClient, store: &Store) -> Result<TakeoverCounts> {
-        let earlier_counts = self.state.lock().record.as_ref().map(|record| record.done).unwrap_or_default();
+    async fn attempt(
+        &self,
+        node: &ImportContext<'_>,
+        data: &MinioData,
+        admin: &AdminClient,
+        store: &Store,
+    ) -> Result<Record> {
+        let earlier = self.state.lock().record.clone().context("the takeover has not begun")?;
+        let services = (node.services)().context("no disk is in use")?;
         let report = Mutex::new(Report::open(&self.report_file())?);
         let link = self.host_list.as_ref().map(|host_list| (host_list.link.clone(), host_list.link.outages()));
         let directories = self.directories.clone();
         let state = self.state.clone();
-        let run = Arc::new(Run { directories, state, earlier_counts, link, report });
+        let unnamed = Mutex::new(earlier.unnamed);
+        let walked_bucket = Mutex::default();
+        let run =
+            Arc::new(Run { directories, state, earlier_counts: earlier.done, link, report, unnamed, walked_bucket });
         tracing::info!("the server is not ready: {}", self.progress().unwrap_or_default());
         if self.directories.iter().any(|directory| has_uploads(directory)) {
             run.on_message("unfinished multipart uploads are left out", false);
         }
-        let counts = onggi_import::from_directories(admin, store, data.clone(), run.clone()).await?;
+        let names = Names { services: &services, store, data, run: &run, began_ms: earlier.began_ns / 1_000_000 };
+        // A takeover that commit b2f29ef3 has begun ends as it began. Its last versions may still lack their locks,
+        // which only the copy over S3 adds, and its store may be below the format level of external bodies.
+        let names = earlier.defers_bodies.then_some(&names as &dyn NameImport);
+        let counts = onggi_import::from_directories(admin, store, data.clone(), run.clone(), names).await?;
+        let bodies = if earlier.defers_bodies { Some(copier::count_bodies(&services).await?) } else { None };
         ensure!(!Trace::read(&self.directories).is_after(&self.trace), RAN_MEANWHILE);
         if let Some(host_list) = &self.host_list {
             let has_minio_run = host_list.wait_for_all_hosts().await?;
@@ -276,28 +350,20 @@ impl Takeover {
             record.disks = record::own_folders(&self.directories).count();
             record.inherited.clone_from(&self.inherited);
             record.buckets = data.buckets().iter().cloned().collect();
-        })?;
-        Ok(earlier_counts.plus(&counts))
+            if record.defers_bodies {
+                record.versions = record.done.versions;
+                record.bytes = record.done.bytes;
+            }
+            record.bodies = bodies;
+        })
     }
 
-    /// Checks that the store is empty and has enough space, and writes the first record, which reaches the disks before
-    /// any object.
-    async fn begin(&self, node: &ImportContext<'_>, store: &Store, data: &MinioData, trace: Trace) -> Result<()> {
+    /// Checks that the store is empty, and writes the first record, which reaches the disks before any object.
+    async fn begin(&self, store: &Store, trace: Trace) -> Result<()> {
         let listed = store.document(Call::new(Method::GET, "/")).await.context("list the buckets")?;
         ensure!(listed.children("Buckets").all(|buckets| buckets.child("Bucket").is_none()), INTO_USED_STORE);
-        tracing::info!("found MinIO's data, and counts it before the takeover");
         let began_ns = record::now_ns();
-        let size = survey(data.clone()).await?;
-        let hosts = self.host_list.as_ref().map_or(1, |host_list| host_list.link.others().len() + 1);
-        capacity::check(node, &size, hosts).await?;
-        let record = Record {
-            began_ns,
-            trace,
-            versions: size.versions,
-            bytes: size.bytes,
-            report: self.report_file(),
-            ..Record::default()
-        };
+        let record = Record { began_ns, trace, report: self.report_file(), defers_bodies: true, ..Record::default() };
         record.write(&self.directories)?;
         self.state.lock().record = Some(record);
         Ok(())
@@ -308,25 +374,19 @@ impl Takeover {
     }
 }
 
-/// Counts MinIO's data. It runs on a thread of its own, because the process would wait for a blocking task before it
-/// exits.
-async fn survey(data: MinioData) -> Result<Size> {
-    let (sender, receiver) = tokio::sync::oneshot::channel();
-    let thread = std::thread::Builder::new().name("minio survey".to_owned());
-    thread.spawn(move || sender.send(data.size()).is_ok())?;
-    Ok(receiver.await?)
-}
-
 impl State {
     fn progress(&self) -> Option<String> {
-        let Some(record) = &self.record else { return Some("it takes over MinIO's data, and counts it".to_owned()) };
+        let Some(record) = &self.record else { return Some("it takes over MinIO's data".to_owned()) };
         let versions = self.done.versions;
         let bytes = output::bytes(self.done.bytes);
         let all_versions = record.versions;
         let all_bytes = output::bytes(record.bytes);
-        (!record.is_complete).then(|| {
-            format!("it takes over MinIO's data: {versions} of {all_versions} versions, {bytes} of {all_bytes}")
-        })
+        let done = if record.defers_bodies {
+            format!("the names of {} so far, with {bytes}", counted(versions, "version", "versions"))
+        } else {
+            format!("{versions} of {all_versions} versions, {bytes} of {all_bytes}")
+        };
+        (!record.is_complete).then(|| format!("it takes over MinIO's data: {done}"))
     }
 }
 
@@ -335,6 +395,17 @@ impl Report {
         let file = OpenOptions::new().create(true).append(true).mode(0o600).open(path);
         let file = file.with_context(|| format!("open {}", path.display()))?;
         Ok(Self { file, lines: 0, failure: None, progress_logged: Instant::now() })
+    }
+
+    fn add(&mut self, line: &str, is_failure: bool) {
+        let line = format!("{}: {}", if is_failure { "not taken over" } else { "note" }, output::line(line));
+        self.lines += 1;
+        if self.lines <= LOGGED_MAX {
+            tracing::warn!("{line}");
+        }
+        if let Err(error) = self.file.write_all(format!("{line}\n").as_bytes()) {
+            self.failure = Some(error.to_string());
+        }
     }
 
     fn sync(&self) -> Result<()> {
@@ -348,7 +419,7 @@ impl Report {
 impl Run {
     /// Updates the record on the disks. The report is synced first, so that each failure that the record counts has its
     /// line in the report.
-    fn save(&self, counts: &Counts, change: impl FnOnce(&mut Record)) -> Result<()> {
+    fn save(&self, counts: &Counts, change: impl FnOnce(&mut Record)) -> Result<Record> {
         self.report.lock().sync().context("write the report of the takeover")?;
         let mut record = self.state.lock().record.clone().context("the takeover has not begun")?;
         let done = self.earlier_counts.plus(counts);
@@ -359,10 +430,11 @@ impl Run {
             anyhow::bail!("something failed while a machine was away");
         }
         record.done = done;
+        record.unnamed = self.unnamed.lock().clone();
         change(&mut record);
         record.write(&self.directories)?;
-        self.state.lock().record = Some(record);
-        Ok(())
+        self.state.lock().record = Some(record.clone());
+        Ok(record)
     }
 }
 
@@ -378,15 +450,7 @@ impl Observer for Run {
     }
 
     fn on_message(&self, line: &str, is_failure: bool) {
-        let line = format!("{}: {}", if is_failure { "not taken over" } else { "note" }, output::line(line));
-        let mut report = self.report.lock();
-        report.lines += 1;
-        if report.lines <= LOGGED_MAX {
-            tracing::warn!("{line}");
-        }
-        if let Err(error) = report.file.write_all(format!("{line}\n").as_bytes()) {
-            report.failure = Some(error.to_string());
-        }
+        self.report.lock().add(line, is_failure);
     }
 
     /// A finished bucket is not imported again, because its policy and lifecycle rules are already in force.
@@ -395,7 +459,11 @@ impl Observer for Run {
     }
 
     fn on_bucket_done(&self, name: &str, counts: &Counts) -> Result<()> {
-        self.save(counts, |record| record.last_bucket = name.to_owned())
+        let defers_bodies = self.state.lock().record.as_ref().is_some_and(|record| record.defers_bodies);
+        if defers_bodies && *self.walked_bucket.lock() != name {
+            self.unnamed.lock().add_bucket(name);
+        }
+        self.save(counts, |record| record.last_bucket = name.to_owned()).map(drop)
     }
 }
 

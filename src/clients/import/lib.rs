@@ -15,6 +15,7 @@ mod listing;
 mod original;
 mod policies;
 mod report;
+mod rules;
 mod source;
 mod users;
 mod version;
@@ -38,9 +39,11 @@ use onggi_minio_data::{MinioData, Secrets, bucket_policy, ellipses};
 
 use crate::ceph::Ceph;
 use crate::directory::{Directory, keep_readable};
+pub use crate::listing::origins;
 use crate::listing::{Entry, Listing, NULL, Pair, pair_up};
-use crate::report::Report;
-pub use crate::report::{Counts, Observer};
+pub use crate::original::tags_in_header;
+use crate::report::Interrupted;
+pub use crate::report::{Counts, Observer, Report};
 use crate::source::Source;
 use crate::version::Version;
 
@@ -110,6 +113,23 @@ struct Import<'a> {
     own_ca: Option<PathBuf>,
     arguments: ImportArguments,
     report: Report,
+    /// Set if the versions are imported without their bodies.
+    names: Option<&'a dyn NameImport>,
+}
+
+/// Imports versions without their bodies, in place of the copy over S3.
+pub trait NameImport {
+    /// Imports the versions of a bucket that exists here. Returns whether every version has its place, with its date,
+    /// tags and lock. What cannot be imported goes to the report, and an error interrupts the whole import.
+    fn import<'a>(&'a self, bucket: NewBucket<'a>, report: &'a Report) -> LocalBoxFuture<'a, Result<bool>>;
+}
+
+/// A bucket that an import has created here, or has found from an earlier run.
+#[derive(Clone, Copy)]
+pub struct NewBucket<'a> {
+    pub name: &'a str,
+    pub has_versions: bool,
+    pub has_locks: bool,
 }
 
 /// A bucket of the source.
@@ -149,20 +169,21 @@ pub fn run<'a>(
 /// reported to the observer and counted. Fails if this cluster is full or does not respond. After such a failure or a
 /// kill, the same call resumes the import.
 ///
-/// `to` is this cluster's S3 address, with the key of `admin`.
+/// `to` is this cluster's S3 address, with the key of `admin`. Without `names`, the bodies are copied too.
 #[inline(never)]
 pub fn from_directories<'a>(
     admin: &'a AdminClient,
     to: &'a Store,
     data: MinioData,
     observer: Arc<dyn Observer>,
+    names: Option<&'a dyn NameImport>,
 ) -> LocalBoxFuture<'a, Result<Counts>> {
     Box::pin(async move {
         let directory = Directory { data };
         let arguments = ImportArguments { with_lifecycle: true, with_users: true, jobs: JOBS, ..Default::default() };
         let from = Source::Directory(&directory);
         let report = Report::with_observer(observer);
-        Import { from, admin, to, ceph: None, own_ca: None, arguments, report }.import_all().await
+        Import { from, admin, to, ceph: None, own_ca: None, arguments, report, names }.import_all().await
     })
 }
 
@@ -194,7 +215,7 @@ async fn execute(
             Source::Directory(&directory)
         }
     };
-    let import = Import { from, admin, to: &to, ceph: None, own_ca, arguments, report: Report::default() };
+    let import = Import { from, admin, to: &to, ceph: None, own_ca, arguments, report: Report::default(), names: None };
     import.import_all().await?.print(connection.json)
 }
 
@@ -246,8 +267,8 @@ impl Import<'_> {
                 let failed_before = self.report.failed();
                 self.copy(source, source, self.to, None).await?;
                 // The quota is only set after a complete copy, because it might refuse the objects that are still
-                // missing.
-                let is_complete = self.report.failed() == failed_before;
+                // missing. A version whose body is missing counts towards the quota already.
+                let is_complete = self.names.is_some() || self.report.failed() == failed_before;
                 if !is_complete && directory.settings(source).await?.quota_bytes.is_some() {
                     self.report.note(source, "its quota waits for a run with no failure");
                 }
@@ -273,9 +294,6 @@ impl Import<'_> {
     async fn copy(&self, source: &str, name: &str, to: &Store, owner: Option<&str>) -> Result<()> {
         let versioning = self.from.versioning(source).await?;
         let status = versioning.text("Status").filter(|status| !status.is_empty());
-        if versioning.child("ExcludedPrefixes").is_some() || versioning.text("ExcludeFolders") == Some("true") {
-            self.report.note(source, "what MinIO excluded from versioning is versioned here");
-        }
         let lock = self.from.document(source, "object-lock").await?;
         let has_locks = lock.is_some_and(|lock| lock.text("ObjectLockEnabled") == Some("Enabled"));
         let bucket = Bucket { source, name, to, has_versions: status.is_some(), has_locks };
@@ -290,14 +308,32 @@ impl Import<'_> {
         }
         let [encryption, others @ ..] = SETTINGS;
         let failed_before = self.report.failed();
-        self.copy_setting(bucket, encryption).await.context("its encryption")?;
-        self.for_each_key(bucket, async |key, source_side, target_side| {
-            self.import_key(bucket, key, source_side, target_side).await
-        })
-        .await?;
+        let encrypted = self.copy_setting(bucket, encryption).await.context("its encryption");
+        // A version that is imported without its body does not depend on the bucket's default encryption.
+        if self.names.is_some() {
+            self.report.record_outcome(source, encrypted)?
+        } else {
+            encrypted?
+        }
+        let has_all_versions = match self.names {
+            Some(names) => names
+                .import(NewBucket { name, has_versions: bucket.has_versions, has_locks }, &self.report)
+                .await
+                .context(Interrupted)?,
+            None => {
+                self.for_each_key(bucket, async |key, source_side, target_side| {
+                    self.import_key(bucket, key, source_side, target_side).await
+                })
+                .await?;
+                self.report.failed() == failed_before
+            }
+        };
+        if has_exclusions(&versioning) && !self.copy_exclusions(bucket).await? {
+            self.report.note(source, "what MinIO excluded from versioning is versioned here");
+        }
         let others = others.into_iter().filter(|setting| has_locks || *setting != "object-lock");
         // Lifecycle rules would delete an old version whose lock or tags have not been copied.
-        let takes_rules = self.arguments.with_lifecycle && self.report.failed() == failed_before;
+        let takes_rules = self.arguments.with_lifecycle && has_all_versions;
         for setting in others.chain(takes_rules.then_some("lifecycle")) {
             self.report.record_outcome(&format!("{source}: {setting}"), self.copy_setting(bucket, setting).await)?;
         }
@@ -330,6 +366,16 @@ impl Import<'_> {
         Ok(())
     }
 
+    /// Copies the prefixes that MinIO excludes from versioning. Returns whether this cluster has kept them, which it
+    /// does only in MinIO's dialect.
+    async fn copy_exclusions(&self, bucket: Bucket<'_>) -> Result<bool> {
+        match self.copy_setting(bucket, "versioning").await {
+            Err(error) if matches!(status_of(&error), Some(400 | 409 | 501)) => return Ok(false),
+            copied => copied?,
+        }
+        Ok(has_exclusions(&bucket.to.document(bucket.target_call(Method::GET).query("versioning", "")).await?))
+    }
+
     async fn copy_setting(&self, bucket: Bucket<'_>, setting: &str) -> Result<()> {
         let to = bucket.to;
         let call = |method| bucket.target_call(method).query(setting, "");
@@ -337,6 +383,9 @@ impl Import<'_> {
         let root = document.as_deref().and_then(parse_xml).unwrap_or_default();
         let document = if root.name == LISTING { None } else { document };
         match document {
+            Some(_) if self.report.is_observed() && matches!(setting, "lifecycle" | "notification") => {
+                rules::copy(&self.report, bucket, setting, root).await
+            }
             Some(document) => {
                 let document = match (setting, &self.ceph) {
                     ("policy", Some(ceph)) => ceph.policy(document).await?,
@@ -425,6 +474,10 @@ impl Import<'_> {
         }
         Ok(())
     }
+}
+
+fn has_exclusions(versioning: &Element) -> bool {
+    versioning.child("ExcludedPrefixes").is_some() || versioning.text("ExcludeFolders") == Some("true")
 }
 
 fn parse_xml(document: &[u8]) -> Option<Element> {

@@ -174,6 +174,24 @@ pub fn pair_up<'a>(source_versions: &'a [Entry], target_versions: &'a [Entry]) -
     (pairs, unpaired.into_values().collect())
 }
 
+/// Returns the ids that the versions of one key in MinIO's directories get here, so that a later import recognizes them.
+/// `versions` has the oldest first. A version with a date after `now_ms` keeps that date, but is ordered before the
+/// versions that clients write from then on.
+pub fn origins(versions: &[onggi_minio_data::Version], now_ms: u64) -> Vec<Origin> {
+    let entry = |version: &onggi_minio_data::Version| Entry {
+        key: String::new(),
+        id: version.id.clone(),
+        modified_ms: now_ms.min(version.modified_ns / 1_000_000),
+        bytes: version.bytes,
+        etag: version.object().ok().map(|object| object.etag.clone()),
+        is_latest: false,
+        stored: None,
+    };
+    let entries: Vec<Entry> = versions.iter().map(entry).collect();
+    let pairs = pair_up(&entries, &[]).0.into_iter().zip(versions);
+    pairs.map(|(pair, version)| Origin { modified_ms: version.modified_ns / 1_000_000, ..pair.origin }).collect()
+}
+
 impl Entry {
     pub fn alias(&self) -> Option<VersionAlias> {
         VersionAlias::parse(&self.id)

@@ -256,7 +256,7 @@ pub fn tags_in(document: &Element) -> Pairs {
 }
 
 /// Returns the sorted tags of an `x-amz-tagging` header.
-fn tags_in_header(header: &str) -> Pairs {
+pub fn tags_in_header(header: &str) -> Pairs {
     let decode = |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
     let pairs =
         header.split('&').filter(|pair| !pair.is_empty()).map(|pair| pair.split_once('=').unwrap_or((pair, "")));

@@ -48,6 +48,11 @@ pub trait Observer: Send + Sync {
     fn on_bucket_done(&self, name: &str, counts: &Counts) -> Result<()>;
 }
 
+/// Marks an error after which the import must be repeated, instead of going on without the bucket.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot import the versions")]
+pub struct Interrupted;
+
 #[derive(Default)]
 pub struct Report {
     counts: Mutex<Counts>,
@@ -97,6 +102,7 @@ impl Report {
         ensure!(counts.unreached < UNREACHED_MAX, "a store does not answer; the same command goes on from here");
         match outcome {
             Ok(()) => counts.unreached = 0,
+            Err(error) if error.is::<Interrupted>() => return Err(error),
             // An observed import is not repeated once it has ended, so it must not leave out what a later run could copy.
             Err(error) if self.observer.is_some() && is_temporary_outage(&error) => return Err(error),
             Err(error) => {

@@ -33,7 +33,10 @@ pub async fn copy(report: &Report, bucket: Bucket<'_>, setting: &str, root: Elem
     for mut rule in children.into_iter().filter(|rule| !rule.children.is_empty()) {
         let subject = format!("its {setting} rule {}", label(&rule));
         if remove_transitions(&mut rule) {
-            report.note(bucket.source, &format!("the transition in {subject} is not enforced, because Onggi has no tiers"));
+            report.note(
+                bucket.source,
+                &format!("the transition in {subject} is not enforced, because Onggi has no tiers"),
+            );
             if EXPIRATIONS.iter().all(|action| rule.child(action).is_none()) {
                 continue;
             }

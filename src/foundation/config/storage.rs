@@ -82,6 +82,10 @@ section! {
         /// How often each disk compares the metadata of its groups with the chunks that it has, and fetches missing
         /// ones.
         repair_interval: Duration = Duration::from_secs(60 * 60);
+        /// Maximum rate per second at which a machine copies objects from [MinIO's files](../cookbook/from-minio.md) after
+        /// a takeover. While it serves clients, `repair_bytes_per_second` limits the copy too. With `0B`, the machine
+        /// copies nothing, and objects are read from MinIO's files.
+        import_bytes_per_second: ByteSize = ByteSize::gib(1);
         /// How long chunks are kept that never got a reference, as after a crash during an upload. This must be longer than
         /// any upload takes from its last byte to its response. Deleted objects do not wait for it.
         sweep_grace: Duration = Duration::from_secs(60 * 60);

@@ -7,8 +7,11 @@ use std::sync::Arc;
 use futures::future::{BoxFuture, LocalBoxFuture};
 use http::{HeaderMap, Request};
 use onggi_admin::router::System;
+use onggi_cluster::ThisHost;
+use onggi_cluster::data::ExternalSource;
 use onggi_cluster::placement::Safety;
 use onggi_config::setting::HostPort;
+use onggi_config::storage::StorageConfig;
 use onggi_observability::metrics::Metrics;
 use onggi_s3::reply::Reply;
 use onggi_s3::{RequestInfo, S3Api};
@@ -39,7 +42,19 @@ pub struct ImportContext<'a> {
     /// The region that requests must be signed for. Empty if any is accepted.
     pub region: &'a str,
     pub system: &'a dyn System,
-    pub safety: &'a dyn Fn() -> Safety,
+    /// Returns the services of a disk that is in use, if there is one.
+    pub services: &'a dyn Fn() -> Option<Services>,
+}
+
+/// What an extension needs to copy external bodies into the store.
+pub struct CopyContext<'a> {
+    pub storage: &'a StorageConfig,
+    pub host: &'a ThisHost,
+    pub system: &'a dyn System,
+    pub safety: &'a (dyn Fn() -> Safety + Sync),
+    /// Returns the services of a disk that is in use. Returns `None` until the start is complete, and without such a
+    /// disk.
+    pub services: &'a (dyn Fn() -> Option<Services> + Sync),
 }
 
 /// A member and a token with which to join a cluster, in place of `cluster.join` and its token.
@@ -66,6 +81,12 @@ pub trait Extension: Send + Sync + 'static {
     /// Imports the extension's data. It runs after `prepare`, which runs again afterwards, and the node is not ready
     /// until then. The future may be dropped at any time.
     fn import<'a>(&'a self, node: ImportContext<'a>) -> LocalBoxFuture<'a, anyhow::Result<()>>;
+
+    /// Returns the source of the bodies that `import` leaves outside of the store (docs/internals/external-bodies.md).
+    fn external_source(&self) -> Option<Arc<dyn ExternalSource>>;
+
+    /// Copies those bodies into the store, and returns when none is left. The future may be dropped at any time.
+    fn copy_external_bodies<'a>(&'a self, node: CopyContext<'a>) -> BoxFuture<'a, ()>;
 
     /// Returns whether a request names the access key of `import`. The APIs verify its signature.
     fn is_import_request(&self, headers: &HeaderMap) -> bool;

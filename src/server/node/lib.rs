@@ -133,6 +133,7 @@ impl Started {
                 stop.run_until_cancelled(watch).await;
             }
         });
+        web.spawn_finite("external bodies", host.clone(), import::copy_bodies);
         web.spawn_finite("takeover", host.clone(), Host::finish_takeover);
         Node { host, system, peers, s3, s3_socket, web, shares, welcome, stop_grace }
     }

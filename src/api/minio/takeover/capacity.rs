@@ -1,80 +1,52 @@
-//! Checks whether the disks have space for Onggi's copy of the data beside MinIO's.
+//! Decides how much of the free space the copier may use.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use onggi_admin::router::System;
 use onggi_cli_support::output::bytes;
 use onggi_cluster::placement::Safety;
-use onggi_formats::text::counted;
-use onggi_gateway::extension::ImportContext;
-use onggi_minio_data::Size;
+use onggi_gateway::extension::CopyContext;
 
-/// The estimated bytes that a version's records and their share of the logs take on one disk.
-const METADATA_BYTES: u64 = 1024;
-/// The fewest replicas of a small version on several machines, if they have that many disks.
-const COPIES_IN_CLUSTER_MIN: u64 = 3;
-/// How long to wait for the capacity figures of a new store. They take some seconds to settle, and longer if disks were
-/// just added.
-const SETTLE_TIME_ALONE_MAX: Duration = Duration::from_secs(3);
+/// The copier leaves clients a fiftieth of the store's space, within these limits, beside the disks' reserve.
+const HEADROOM_BYTES_MIN: u64 = 64 << 20;
+const HEADROOM_BYTES_MAX: u64 = 16 << 30;
+/// How long to wait for the layout of a new store. It takes some seconds to settle, and longer if disks were just added.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(30);
 const SETTLE_POLL: Duration = Duration::from_millis(250);
 
-/// Fails if the data does not fit. The cluster's figures include the disks of all `hosts`.
-pub async fn check(node: &ImportContext<'_>, size: &Size, hosts: usize) -> Result<()> {
+/// Waits until new bodies get the redundancy that the disks of all `hosts` allow.
+pub async fn wait_for_redundancy(node: &CopyContext<'_>, hosts: usize) {
     let started = Instant::now();
-    let disks = (node.system.status().drives.len() * hosts) as u64;
-    let time_max = if disks > 1 { SETTLE_TIME_MAX } else { SETTLE_TIME_ALONE_MAX };
-    loop {
-        let safety = (node.safety)();
-        let is_timed_out = started.elapsed() >= time_max;
-        let has_redundancy = disks == 1 || safety.layout.width > safety.disks_to_tolerate.max(1);
-        let needed = needed_bytes(size, &safety, disks);
-        let usable = with_redundancy(safety.available_bytes, &safety);
-        let figures = format!(
-            "MinIO has {} in {}. With Onggi's redundancy ({}), they need about {}, and {} can be used ({})",
-            bytes(size.bytes),
-            counted(size.versions, "version", "versions"),
-            safety.layout,
-            bytes(needed),
-            bytes(usable),
-            free_space(node)
-        );
-        if needed <= usable && (has_redundancy || is_timed_out) {
-            tracing::info!("{figures}");
-            return Ok(());
-        }
-        if is_timed_out {
-            bail!(
-                "there is no space for Onggi's copy beside MinIO's data, which is unchanged. {figures}. Free some space, \
-                 or start on empty disks and run `onggi admin import --from-directory`"
-            );
-        }
+    let disks = node.system.status().drives.len() * hosts;
+    let has_redundancy = |safety: Safety| safety.layout.width > safety.disks_to_tolerate.max(1);
+    while disks > 1 && !has_redundancy((node.safety)()) && started.elapsed() < SETTLE_TIME_MAX {
         tokio::time::sleep(SETTLE_POLL).await;
     }
 }
 
-/// Estimates the bytes needed on all disks together. Versions below 64 KiB per data shard are replicated instead of
-/// erasure-coded.
-pub fn needed_bytes(size: &Size, safety: &Safety, disks: u64) -> u64 {
-    let shards = usize::try_from(safety.layout.data).ok().filter(|shards| *shards > 1).unwrap_or(0);
-    let small: u64 = size.small_bytes.iter().take(shards).sum();
-    let is_mirror = safety.mirror.is_some();
-    let copies_min = if safety.hosts_to_tolerate > 0 || is_mirror { COPIES_IN_CLUSTER_MIN.min(disks) } else { 1 };
-    let copies = (safety.disks_to_tolerate + 1).max(copies_min);
-    let voters = (2 * safety.disks_to_tolerate + 1 + u64::from(is_mirror)).min(disks);
-    with_redundancy(size.bytes - small, safety).saturating_add(small * copies + size.versions * METADATA_BYTES * voters)
+/// Returns how many bytes of bodies may be copied into a store that holds `stored_bytes`.
+pub fn usable_bytes(safety: &Safety, stored_bytes: u64) -> u64 {
+    let headroom = stored_bytes.saturating_add(safety.available_bytes) / 50;
+    safety.available_bytes.saturating_sub(headroom.clamp(HEADROOM_BYTES_MIN, HEADROOM_BYTES_MAX))
 }
 
-fn with_redundancy(bytes: u64, safety: &Safety) -> u64 {
-    (bytes / safety.layout.data.max(1)).saturating_mul(safety.layout.width.max(1))
+/// Estimates how much of `usable_bytes` a body takes. Bodies below 64 KiB per data shard are replicated instead of
+/// erasure-coded, so they take more than their size.
+pub fn needed_bytes(body_bytes: u64, safety: &Safety) -> u64 {
+    let shards = safety.layout.data;
+    if shards <= 1 || body_bytes >= shards * (64 << 10) {
+        return body_bytes;
+    }
+    let copies = safety.disks_to_tolerate + 1;
+    body_bytes.max(body_bytes * copies * shards / safety.layout.width.max(1))
 }
 
 /// Describes the free space of each file system, which is named by its first directory.
-pub fn free_space(node: &ImportContext<'_>) -> String {
+pub fn free_space(system: &dyn System) -> String {
     let mut file_systems = BTreeMap::new();
-    for disk in node.system.status().drives {
+    for disk in system.status().drives {
         let device = std::fs::metadata(&disk.data_dir).map(|folder| folder.dev()).ok();
         file_systems.entry(device).or_insert(format!("{} free at {}", bytes(disk.drive.free_bytes), disk.data_dir));
     }

@@ -1,12 +1,15 @@
 //! The record of a takeover, which is a file on each disk, and the trace by which a later run of MinIO is detected.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
+use onggi_cli_support::output;
 use onggi_config::private_file;
+use onggi_formats::text::counted;
 use onggi_import::Counts;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -15,20 +18,24 @@ use crate::start::OWN_FOLDER;
 use crate::takeover::SYSTEM;
 
 const FILE: &str = "minio-takeover.json";
+/// The most bytes of names in `Unnamed`, because the record must fit into a response to another host.
+const UNNAMED_BYTES_MAX: usize = 32 << 10;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Record {
     /// When the takeover began, in nanoseconds since 1970. This is before the first object was read.
     pub began_ns: u64,
     pub trace: Trace,
-    /// The number of versions that MinIO has in total. `bytes` is their total size.
+    /// The number of versions that MinIO has in total. `bytes` is their total size. If `defers_bodies`, both are 0
+    /// until the takeover is complete.
     pub versions: u64,
     pub bytes: u64,
     /// The buckets up to this name are finished, and their result is in `done`.
     pub last_bucket: String,
     pub done: TakeoverCounts,
     pub report: PathBuf,
-    /// Whether the takeover is complete, so that clients may have been served.
+    /// Whether all names are imported, so that clients may have been served. The file says `false` as long as `bodies`
+    /// needs MinIO's files, because commit b2f29ef3 would remove them otherwise.
     pub is_complete: bool,
     /// MinIO's buckets. The set is empty until the takeover is complete.
     pub buckets: BTreeSet<String>,
@@ -36,6 +43,35 @@ pub struct Record {
     pub disks: usize,
     /// The variables that the last start has derived from MinIO's stored settings.
     pub inherited: Vec<String>,
+    /// Whether versions are imported without their bodies. Commit b2f29ef3 copied each body with its version.
+    #[serde(default)]
+    pub defers_bodies: bool,
+    /// The bodies that are not copied, as this machine last saw them. It is set once the takeover is complete, if
+    /// `defers_bodies`.
+    #[serde(default)]
+    pub bodies: Option<Bodies>,
+    #[serde(default)]
+    pub unnamed: Unnamed,
+}
+
+/// The bodies that only MinIO's files have.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Bodies {
+    pub waiting: u64,
+    pub waiting_bytes: u64,
+    pub left_out: u64,
+    /// Why the copy does not go on, and what to do.
+    pub obstacle: Option<String>,
+}
+
+/// The buckets and keys that have versions which the store does not know. Their files must never be freed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Unnamed {
+    keys: BTreeMap<String, BTreeSet<String>>,
+    /// The buckets in which any key may be affected.
+    buckets: BTreeSet<String>,
+    /// Whether too many buckets are affected to list them.
+    is_everything: bool,
 }
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
@@ -69,8 +105,33 @@ pub fn own_folders(directories: &[PathBuf]) -> impl Iterator<Item = PathBuf> {
 impl Record {
     /// Reads the most advanced record of all disks, because a disk may have been absent.
     pub fn read(directories: &[PathBuf]) -> Option<Self> {
-        let read = |folder: PathBuf| serde_json::from_slice::<Self>(&fs::read(folder.join(FILE)).ok()?).ok();
-        own_folders(directories).filter_map(read).max_by_key(Self::rank)
+        // The number of external bodies only falls.
+        let progress = |record: &Self| (record.rank(), Reverse(record.bodies.as_ref().map(Bodies::count)));
+        own_folders(directories).filter_map(|folder| Self::read_in(&folder)).max_by_key(progress)
+    }
+
+    /// Reads the record in one data directory of the store.
+    pub fn read_in(folder: &Path) -> Option<Self> {
+        let mut record: Self = serde_json::from_slice(&fs::read(folder.join(FILE)).ok()?).ok()?;
+        record.is_complete |= record.bodies.is_some();
+        Some(record)
+    }
+
+    /// Returns the bodies, if some still wait for their copy.
+    pub fn waiting(&self) -> Option<&Bodies> {
+        self.bodies.as_ref().filter(|bodies| bodies.waiting > 0)
+    }
+
+    /// Returns whether the store refers to MinIO's files, for bodies that wait or are left out.
+    pub fn has_external_bodies(&self) -> bool {
+        self.bodies.as_ref().is_some_and(|bodies| bodies.count() > 0)
+    }
+
+    /// Returns how many items could not be taken over, including the bodies that are left out.
+    pub fn failed(&self) -> u64 {
+        let failed = self.done.failed + self.bodies.as_ref().map_or(0, |bodies| bodies.left_out);
+        // An unnamed key still counts after a client has deleted the version that stood for it.
+        failed.max(u64::from(self.unnamed != Unnamed::default()))
     }
 
     /// Returns a value that grows as the takeover progresses.
@@ -80,13 +141,72 @@ impl Record {
 
     /// Writes the record to each disk. One successful write is enough, because the other disks may have failed.
     pub fn write(&self, directories: &[PathBuf]) -> Result<()> {
-        let text = serde_json::to_string(self)?;
+        let is_complete = self.is_complete && !self.has_external_bodies();
+        let text = serde_json::to_string(&Self { is_complete, ..self.clone() })?;
         let write = |folder: PathBuf| match fs::read_to_string(folder.join(FILE)) {
             Ok(stored) if stored == text => Ok(()),
             _ => private_file::replace(&folder.join(FILE), &text),
         };
         let written = own_folders(directories).map(write).reduce(|one, other| one.or(other));
         written.context("no disk is in use")?.with_context(|| format!("write {FILE}"))
+    }
+}
+
+impl Bodies {
+    fn count(&self) -> u64 {
+        self.waiting + self.left_out
+    }
+
+    /// Returns a sentence about the copy, for the log and the status.
+    pub fn progress(&self) -> String {
+        let state = self.obstacle.as_deref().unwrap_or("the copy is under way: keep those files until it has ended");
+        format!("{} are only in MinIO's files, and {state}", self.describe())
+    }
+
+    /// Describes the bodies that wait, like "3 objects or parts (2.0 GiB)".
+    pub fn describe(&self) -> String {
+        format!(
+            "{} ({})",
+            counted(self.waiting, "object or part", "objects or parts"),
+            output::bytes(self.waiting_bytes)
+        )
+    }
+}
+
+impl Unnamed {
+    pub fn contains(&self, bucket: &str, key: &str) -> bool {
+        self.has_bucket(bucket) || self.keys.get(bucket).is_some_and(|keys| keys.contains(key))
+    }
+
+    fn has_bucket(&self, bucket: &str) -> bool {
+        self.is_everything || self.buckets.contains(bucket)
+    }
+
+    pub fn add_key(&mut self, bucket: &str, key: &str) {
+        if !self.contains(bucket, key) {
+            self.keys.entry(bucket.to_owned()).or_default().insert(key.to_owned());
+            if self.bytes() > UNNAMED_BYTES_MAX {
+                self.add_bucket(bucket);
+            }
+        }
+    }
+
+    pub fn add_bucket(&mut self, bucket: &str) {
+        if self.has_bucket(bucket) {
+            return;
+        }
+        self.keys.remove(bucket);
+        self.buckets.insert(bucket.to_owned());
+        if self.bytes() > UNNAMED_BYTES_MAX {
+            self.buckets.extend(std::mem::take(&mut self.keys).into_keys());
+        }
+        if self.bytes() > UNNAMED_BYTES_MAX {
+            *self = Self { is_everything: true, ..Self::default() };
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        serde_json::to_vec(self).map_or(usize::MAX, |json| json.len())
     }
 }
 

@@ -1,12 +1,13 @@
 //! `onggi admin remove-minio-files`: frees the space of MinIO's files after a takeover.
 //!
-//! Invariants: only MinIO's files are removed, and only from a directory whose own record is complete. No link is
-//! followed. After a kill, the same command continues the removal.
+//! Invariants: only MinIO's files are removed, and only from a directory whose own record says that all bodies
+//! are copied. No link is followed. After a kill, the same command continues the removal.
 
 use std::fs::{self, File, Metadata};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
@@ -15,12 +16,18 @@ use onggi_formats::text::counted;
 use onggi_minio_data::ellipses;
 use serde_json::Value;
 
+use crate::takeover::copier;
 use crate::takeover::record::{Record, Trace, own_folders};
 use crate::takeover::{SYSTEM, SYSTEM_REMOVED, has_files, has_uploads};
 
 /// A file that each disk of a store has.
 const METADATA: &str = "rocks/CURRENT";
 const NAMED_MAX: usize = 20;
+const POLL: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// How long an obstacle must keep the copy from progressing before the command gives up. The figures of a server that
+/// has just started take some seconds to settle.
+const OBSTACLE_PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub struct RemoveArguments {
@@ -55,6 +62,7 @@ pub fn remove(arguments: &RemoveArguments) -> Result<String> {
     }
     directories.sort();
     directories.dedup();
+    wait_for_copy(&directories)?;
     let disks = own_folders(&directories).filter(|folder| folder.join(METADATA).exists()).count();
     for directory in directories {
         let record = check(&directory, disks, arguments.force).with_context(|| directory.display().to_string())?;
@@ -80,6 +88,36 @@ pub fn remove(arguments: &RemoveArguments) -> Result<String> {
     Ok(sentence)
 }
 
+/// Waits while a server copies bodies from these directories. Fails if bodies wait and the copy does not go on.
+fn wait_for_copy(directories: &[PathBuf]) -> Result<()> {
+    let waiting_in = |directory: &PathBuf| Record::read(std::slice::from_ref(directory))?.waiting().cloned();
+    let waiting = || directories.iter().filter(|directory| has_files(directory)).find_map(waiting_in);
+    let mut last = None;
+    let mut changed_at = Instant::now();
+    let mut shown_at: Option<Instant> = None;
+    while waiting().is_some() {
+        std::thread::sleep(POLL);
+        // The record is read after this check, because a copier that ends writes its record first.
+        let is_running = copier::is_running(directories);
+        let Some(bodies) = waiting() else { break };
+        let rest = format!("{} are only in MinIO's files", bodies.describe());
+        ensure!(is_running, "{rest}: start the server on these directories, so that it copies them");
+        if last != Some(bodies.waiting) {
+            changed_at = Instant::now();
+        }
+        if let Some(obstacle) = bodies.obstacle.as_ref().filter(|_| changed_at.elapsed() >= OBSTACLE_PATIENCE) {
+            bail!("{rest}, and {obstacle}");
+        }
+        if shown_at.is_none_or(|shown_at| shown_at.elapsed() >= PROGRESS_INTERVAL) {
+            shown_at = Some(Instant::now());
+            // The removal does not depend on a reader of its progress.
+            let _ = writeln!(io::stderr(), "waiting for the copy: {rest}");
+        }
+        last = Some(bodies.waiting);
+    }
+    Ok(())
+}
+
 /// Checks that MinIO's files may be removed from a directory, and returns its record. Returns `None` if nothing is left
 /// to remove. `disks` is the number of the store's disks that were named and are present.
 fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Record>> {
@@ -92,10 +130,11 @@ fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Recor
         "it has no readable record of a complete takeover: start the server on it, wait until it is ready, and run this \
          command as the server's user",
     )?;
+    ensure!(record.waiting().is_none(), "its record says that objects are not copied yet: start the server on it");
     ensure!(
-        is_forced || record.done.failed == 0,
+        is_forced || record.failed() == 0,
         "{} could not be taken over, and would be lost: see {}, or pass --force",
-        counted(record.done.failed, "item", "items"),
+        counted(record.failed(), "item", "items"),
         record.report.display()
     );
     ensure!(

@@ -2,14 +2,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use onggi_cluster::placement::Safety;
-use onggi_minio_data::{Secrets, Size};
+use onggi_minio_data::{Secrets, Version};
 use tempfile::TempDir;
 
 use crate::setup::NewBucket;
 use crate::takeover::config::Config;
-use crate::takeover::record::{Record, TakeoverCounts, Trace};
+use crate::takeover::copier::Share;
+use crate::takeover::locator::Locator;
+use crate::takeover::record::{Bodies, Record, TakeoverCounts, Trace, Unnamed};
 use crate::takeover::removal::{RemoveArguments, remove};
-use crate::takeover::{SYSTEM, SYSTEM_REMOVED, Takeover, capacity};
+use crate::takeover::{SYSTEM, SYSTEM_REMOVED, Takeover, capacity, check_own_start};
 
 const ERASURE: &str = r#"{"format":"xl-single","id":"one","xl":{"this":"a","sets":[["a"]]}}"#;
 const PLAIN: &str = r#"{"format":"fs","id":"one"}"#;
@@ -195,7 +197,84 @@ fn minios_stored_compression_counts_only_if_it_is_on() {
 fn small_versions_need_the_space_of_their_copies() {
     let mut safety = Safety { disks_to_tolerate: 2, ..Safety::default() };
     (safety.layout.data, safety.layout.width) = (2, 4);
-    let size = Size { bytes: 1110, small_bytes: [4, 6, 100, 0, 0, 0, 0, 0, 0, 0, 0, 0], ..Size::default() };
-    assert_eq!(size.small_bytes.len(), usize::from(*onggi_cluster::Code::DATA_SHARDS.end()));
-    assert_eq!(capacity::needed_bytes(&size, &safety, 4), 2 * 1100 + 3 * 10);
+    // Three copies of 100 bytes take as much as 150 bytes with this erasure code.
+    assert_eq!([100, 128 << 10].map(|bytes| capacity::needed_bytes(bytes, &safety)), [150, 128 << 10]);
+}
+
+#[test]
+fn the_copier_leaves_space_for_clients() {
+    let usable = |available_bytes, stored_bytes| {
+        capacity::usable_bytes(&Safety { available_bytes, ..Safety::default() }, stored_bytes) >> 20
+    };
+    assert_eq!([usable(60 << 20, 0), usable(100 << 20, 0), usable(1000 << 20, 9000 << 20)], [0, 36, 800]);
+}
+
+#[test]
+fn files_stay_while_bodies_wait_also_for_an_earlier_release() {
+    let disk = Disk::new(ERASURE, &["jars/k/xl.meta", PART]);
+    let is_complete_in_file = || {
+        let text = fs::read(disk.path(".onggi/minio-takeover.json")).unwrap();
+        serde_json::from_slice::<serde_json::Value>(&text).unwrap()["is_complete"] == true
+    };
+    let own_start = || check_own_start(&[disk.path(".onggi")]).map_err(|error| error.to_string());
+    disk.keep(Record { bodies: Some(Bodies { waiting: 1, ..Bodies::default() }), ..complete() });
+    assert!(!is_complete_in_file() && disk.find().unwrap().progress().is_none());
+    assert!(disk.remove(true).contains("start the server"));
+    assert!(own_start().unwrap_err().contains("minio server"));
+    fs::rename(disk.path(SYSTEM), disk.path("away")).unwrap();
+    assert!(own_start().unwrap().is_some());
+    assert!(disk.find().unwrap().warnings()[0].contains("only in MinIO's files"));
+    fs::rename(disk.path("away"), disk.path(SYSTEM)).unwrap();
+    disk.keep(Record { bodies: Some(Bodies { left_out: 1, ..Bodies::default() }), ..complete() });
+    assert!(!is_complete_in_file() && disk.remove(false).contains("1 item could not be taken over"));
+    disk.keep(Record { bodies: Some(Bodies::default()), ..complete() });
+    assert!(is_complete_in_file() && own_start() == Ok(None));
+}
+
+#[test]
+fn the_record_of_b2f29ef3_is_fully_copied() {
+    let disk = Disk::new(ERASURE, &[]);
+    let record = r#"{"began_ns":1,"trace":{"deployments":["one"],"ran_ns":0},"versions":2,"bytes":3,"last_bucket":"jars",
+        "done":{"versions":2,"bytes":3,"failed":0},"report":"log","is_complete":true,"buckets":["jars"],"disks":0,
+        "inherited":[]}"#;
+    disk.write(".onggi/minio-takeover.json", record);
+    assert!(disk.find().unwrap().warnings().is_empty());
+    assert!(disk.remove(false).starts_with("removed"));
+}
+
+#[test]
+fn unnamed_keys_are_bounded_and_never_forgotten() {
+    let name = |number: u32| format!("{number:01000}");
+    let mut unnamed = Unnamed::default();
+    unnamed.add_key("few", "k");
+    (0..40).for_each(|number| unnamed.add_key("many", &name(number)));
+    assert!(unnamed.contains("few", "k") && !unnamed.contains("few", "other") && unnamed.contains("many", "other"));
+    (0..40).for_each(|number| unnamed.add_bucket(&name(number)));
+    assert!(unnamed.contains("few", "k") && serde_json::to_vec(&unnamed).unwrap().len() < 100);
+}
+
+#[test]
+fn a_locator_does_not_find_the_version_that_has_replaced_its_own() {
+    let version = |modified_ns| {
+        let mut version = Version::unreadable(String::new());
+        version.modified_ns = modified_ns;
+        version
+    };
+    let locator = Locator::new("jars", "a//옹기/", &version(1));
+    assert_eq!(Locator::decode(&locator.encode()).as_ref(), Some(&locator));
+    assert!(locator.find(&[version(1)]).is_some() && locator.find(&[version(2)]).is_none());
+}
+
+#[test]
+fn each_key_is_copied_by_one_host_that_is_present() {
+    let owners = |is_present: [bool; 3], key: &str| -> Vec<usize> {
+        let owns = |host: &usize| Share { own_index: *host, is_present: is_present.to_vec() }.contains(key);
+        (0..3).filter(owns).collect()
+    };
+    for key in (0..30).map(|number| number.to_string()) {
+        let with_all = owners([true; 3], &key);
+        let without_one = owners([true, false, true], &key);
+        assert!(with_all.len() == 1 && without_one.len() == 1 && without_one != [1]);
+        assert!(with_all == without_one || with_all == [1]);
+    }
 }

@@ -238,6 +238,9 @@ impl LocalNode {
         options.device = parts.config.storage.detect_devices.then(|| devices::device_of(&data_dir)).flatten();
         let kind = devices::kind_of(&parts.config, &data_dir);
         options.disk_kind = kind;
+        if let Some(source) = parts.system.extension().and_then(|extension| extension.external_source()) {
+            options.external_source.set(source);
+        }
         parts.this_host.note_kind(identity.disk, kind);
         let poison = engine.disk().poison().clone();
         let member = match Cluster::open_member(options, engine, network, membership).await {

@@ -1,5 +1,6 @@
 //! The last step of startup if the extension has data to import. It runs loopback listeners that serve only this
-//! import. The setup and readiness wait until the import has ended.
+//! import. The setup and readiness wait until the import has ended. The bodies that the import leaves outside of the
+//! store are copied by a job afterwards.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -9,12 +10,13 @@ use anyhow::{Context, Result, bail};
 use onggi_admission::memory::MemoryPlan;
 use onggi_admission::{Admission, Shares};
 use onggi_gateway::access_log::Observers;
-use onggi_gateway::extension::ImportContext;
+use onggi_gateway::extension::{CopyContext, ImportContext};
 use onggi_gateway::front::{Api, Front};
 use onggi_gateway::listener::Listener;
 use onggi_gateway::web::MonitoringPages;
 use onggi_tasks::jobs::Jobs;
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 use crate::disks::any_node::{S3Port, WebPort};
 use crate::disks::host::{Host, HostParts};
@@ -43,8 +45,8 @@ pub async fn run(host: Host, shares: Arc<Shares>) -> Result<()> {
     let pages = MonitoringPages { system: system.clone(), metrics: metrics.clone() };
     let admin = WebPort { roster: roster.clone(), system: system.clone(), pages, is_private: true };
     let admin = listen(admin, host.parts(), &shares, &listeners).await?;
-    let safety = || roster.serving().map(|node| node.cluster.safety()).unwrap_or_default();
-    let context = ImportContext { s3, admin, region: &config.s3.region, system: &**system, safety: &safety };
+    let services = || roster.serving().map(|node| node.services.clone());
+    let context = ImportContext { s3, admin, region: &config.s3.region, system: &**system, services: &services };
     tokio::select! {
         imported = extension.import(context) => imported?,
         failure = listeners.vital_failure() => bail!(failure),
@@ -56,6 +58,20 @@ pub async fn run(host: Host, shares: Arc<Shares>) -> Result<()> {
     setup::apply(config, &node.admin).await?;
     system.enter(Phase::Serving);
     Ok(())
+}
+
+/// The job that copies the extension's external bodies into the store.
+pub async fn copy_bodies(host: Host, stop: CancellationToken) {
+    let HostParts { config, system, roster, this_host, .. } = host.parts();
+    let Some(extension) = system.extension() else { return };
+    let safety = || roster.serving().map(|node| node.cluster.safety()).unwrap_or_default();
+    let services = || match system.waits_for() {
+        Some(_) => None,
+        None => roster.serving().map(|node| node.services.clone()),
+    };
+    let storage = &config.storage;
+    let context = CopyContext { storage, host: this_host, system: &**system, safety: &safety, services: &services };
+    stop.run_until_cancelled(extension.copy_external_bodies(context)).await;
 }
 
 async fn listen<A: Api>(port: A, parts: &HostParts, shares: &Arc<Shares>, jobs: &Jobs) -> Result<SocketAddr> {
