@@ -39,6 +39,8 @@ pub struct BucketAccess {
     pub default_key: Option<String>,
     /// Whether the bucket encrypts new objects by default.
     pub encrypts: bool,
+    /// Whether the ACL headers of an upload have no effect, as in MinIO.
+    pub ignores_acl_headers: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,6 +119,7 @@ impl BucketAccess {
             log: None,
             default_key: None,
             encrypts: false,
+            ignores_acl_headers: false,
         }
     }
 
@@ -138,7 +141,9 @@ impl BucketAccess {
         if is_owner {
             return Verdict::Allowed;
         }
-        if self.is_restricted() || access.action.is_reserved() {
+        // MinIO lets a bucket policy give the owner's actions to anonymous callers.
+        let is_reserved = access.action.is_reserved() && !(requester.user.is_none() && self.has_minio_policy());
+        if self.is_restricted() || is_reserved {
             return Verdict::Refused;
         }
         if self.role_allows(requester.user, access.action)
@@ -186,6 +191,10 @@ impl BucketAccess {
 
     pub fn needs_object_tags(&self) -> bool {
         self.policy.as_ref().is_some_and(Policy::needs_object_tags)
+    }
+
+    pub fn has_minio_policy(&self) -> bool {
+        self.policy.as_ref().is_some_and(Policy::is_minio)
     }
 
     pub fn names_teams(&self) -> bool {

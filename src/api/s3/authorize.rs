@@ -6,6 +6,10 @@
 //! Invariant: before an operation runs in the owner's name, all of its accesses have been authorized. The one exception
 //! is a permission that the object's ACL must grant, which the services check (`Principal::required_grant`).
 
+mod minio;
+
+pub use minio::{effective_bypass, may_force_deletion, refuse_empty_bucket_list};
+
 use http::HeaderMap;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
 use onggi_cluster::metadata::upload::UploadRecord;
@@ -42,7 +46,7 @@ pub async fn admit(
         access::note_user(&principal.name);
     }
     if route.operation.row().policy.is_empty() {
-        return admit_without_bucket_policy(sender, route);
+        return admit_without_bucket_policy(sender, route, headers);
     }
     let mut admission = services.policies.admit(sender, route.target.bucket()?).await?;
     logging::note(&admission, route);
@@ -50,8 +54,10 @@ pub async fn admit(
         Box::pin(admit_restricted(services, &mut admission.principal, restricted, route, headers)).await?;
         // The headers are checked last, so that only callers who were admitted see errors about them. Other callers
         // would learn from these errors that the bucket has a policy.
-        refuse_owner_only_headers(restricted, headers)?;
-        refuse_anonymous_response_overrides(restricted, route)?;
+        if !(restricted.follows_minio() && services.dialect().has_minio_rights()) {
+            refuse_owner_only_headers(restricted, headers)?;
+            refuse_anonymous_response_overrides(restricted, route)?;
+        }
     }
     Ok(admission)
 }
@@ -83,6 +89,9 @@ async fn admit_restricted(
     }
     let named_key = add_upload_facts(services, bucket_owner, route, &mut requested).await?;
     restricted.admitted = actions.iter().map(|action| requested.with_action(*action)).collect();
+    if restricted.follows_minio() {
+        minio::adjust(&mut restricted.admitted, route.operation, headers);
+    }
     if let Some(control_access) = action_of_s3_control(route.operation).map(|action| requested.with_action(action)) {
         [&requested, &control_access].into_iter().try_for_each(|access| refuse_denied(Some(restricted), access))?;
         if is_allowed(Some(restricted), &control_access) {
@@ -241,10 +250,13 @@ async fn find_upload(services: &Services, bucket_owner: &Principal, route: &Rout
 
 /// Authorizes an operation that no bucket's policy governs: ListBuckets (which omits the buckets that the access key
 /// cannot reach), CreateBucket, and the operations that are not implemented.
-fn admit_without_bucket_policy(sender: RequestSender, route: &Route) -> Result<Admission> {
+fn admit_without_bucket_policy(sender: RequestSender, route: &Route, headers: &HeaderMap) -> Result<Admission> {
     let mut admission = sender.admit_as_self(route.target.bucket().map_or("", BucketName::as_str))?;
     if let (Some(restricted), Operation::CreateBucket) = (&mut admission.restricted, route.operation) {
         restricted.admitted = vec![access_from_route(route, Action::CreateBucket)?];
+        if restricted.follows_minio() {
+            minio::adjust(&mut restricted.admitted, route.operation, headers);
+        }
         required_grant_for_all(restricted, &restricted.admitted)?;
     }
     Ok(admission)
@@ -258,6 +270,7 @@ async fn is_implicitly_allowed(
     route: &Route,
 ) -> Result<bool> {
     match route.operation {
+        _ if restricted.follows_minio() => Ok(false),
         // The initiator of an upload may abort it and list its parts (Amazon S3 User Guide, "Multipart upload API and
         // permissions").
         Operation::AbortMultipartUpload | Operation::ListParts => {
@@ -350,8 +363,12 @@ pub fn authorize_resolved(
     services: &Services,
     (bucket_owner, restricted): (&mut Principal, &RestrictedCaller),
     access: Access,
-    mut extra: Vec<Access>,
+    extra: Vec<Access>,
 ) -> Result<Option<ObjectGrant>> {
+    // MinIO asks for no further action for the tags of a new object.
+    let implied =
+        |extra: Access| if extra.action == Action::PutObjectTagging { extra.implied_in_minio() } else { extra };
+    let mut extra: Vec<Access> = extra.into_iter().map(implied).collect();
     extra.iter().try_for_each(|access| require(Some(restricted), access))?;
     let needed = required_grant(Some(restricted), &access)?;
     extra.push(access);
@@ -454,7 +471,7 @@ pub async fn authorize_against_existing(
     }
     match condition {
         WriteCondition::None | WriteCondition::MustNotExist => Ok(()),
-        _ => require(Some(restricted), &change.with_action(Action::GetObject)),
+        _ => require(Some(restricted), &change.with_action(Action::GetObject).implied_in_minio()),
     }
 }
 
@@ -500,7 +517,7 @@ pub fn require_unlimited(restricted: Option<&RestrictedCaller>) -> Result<()> {
 }
 
 pub fn refuse_denied_bucket_list(restricted: Option<&RestrictedCaller>) -> Result<()> {
-    refuse_denied(restricted, &Access::new(Action::ListAllMyBuckets, AccessTarget::BUCKET))
+    refuse_denied(restricted, &Access::new(Action::ListAllMyBuckets, AccessTarget::BUCKET).implied_in_minio())
 }
 
 /// Returns whether ListBuckets shows this bucket to the caller.
@@ -511,6 +528,7 @@ pub fn is_bucket_visible(restricted: Option<&RestrictedCaller>, bucket: &str) ->
     restricted.is_none_or(|restricted| {
         checks
             .into_iter()
+            .filter(|(_, action)| *action != Action::ListBucket || !restricted.follows_minio())
             .any(|(bucket, action)| restricted.key_allows(bucket, &Access::new(action, AccessTarget::BUCKET)))
             || restricted.key_allows(bucket, &Access::new(Action::ListBucket, top_level()))
     })
@@ -520,6 +538,9 @@ pub fn is_bucket_visible(restricted: Option<&RestrictedCaller>, bucket: &str) ->
 /// listing either.
 pub fn hides_missing(restricted: Option<&RestrictedCaller>, key: &str) -> bool {
     let Some(restricted) = restricted else { return false };
+    if restricted.follows_minio() && minio::shows_missing(restricted, key) {
+        return false;
+    }
     let listing = |prefix| Access::new(Action::ListBucket, AccessTarget::Bucket { prefix, delimiter: None });
     let key_listing = listing(Some(key.to_owned()));
     !is_allowed(Some(restricted), &key_listing)

@@ -1,6 +1,7 @@
 //! Condition keys: the values that policy conditions compare (docs/s3/access-control.md). They are built from the same
 //! values that the operation runs with.
 
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -14,7 +15,7 @@ use onggi_formats::http::etag;
 use onggi_formats::http::timestamp::unix_seconds;
 use onggi_services::Principal;
 use onggi_services::access::authorization::RequestSender;
-use onggi_services::access::policy::{Facts, RequestOrigin};
+use onggi_services::access::policy::{Facts, RequestOrigin, minio};
 use onggi_services::objects::encryption::Encryption;
 
 use crate::auth::body::UNSIGNED_PAYLOAD;
@@ -66,7 +67,24 @@ pub fn sender(
             None => facts.add_unknown("s3:signatureage"),
         }
     }
+    if origin.source.is_none()
+        && let Some(address) = claimed_source(headers)
+    {
+        facts.add(minio::CLAIMED_SOURCE, address.to_string());
+    }
     RequestSender { principal, origin, facts: Arc::new(facts) }
+}
+
+/// Returns the client's address as MinIO takes it from the headers of any peer. Only MinIO's policies compare it.
+fn claimed_source(headers: &HeaderMap) -> Option<IpAddr> {
+    let first = |name: &str| headers.get(name)?.to_str().ok()?.split(',').next();
+    let standard = || {
+        let mut pairs = first("forwarded")?.split(';').filter_map(|pair| pair.trim().split_once('='));
+        pairs.find(|(name, _)| name.eq_ignore_ascii_case("for")).map(|(_, address)| address)
+    };
+    let text = first("x-forwarded-for").or_else(|| first("x-real-ip")).or_else(standard)?.trim().trim_matches('"');
+    let with_port = text.parse::<SocketAddr>().ok().map(|address| address.ip());
+    with_port.or_else(|| text.trim_matches(['[', ']']).parse().ok())
 }
 
 pub fn add_version(facts: &mut Facts, version: VersionSelector) {
@@ -96,7 +114,7 @@ pub fn add_condition(facts: &mut Facts, condition: &WriteCondition) {
 }
 
 pub fn add_new_tags(facts: &mut Facts, tags: &Pairs) {
-    facts.add_named("s3:requestobjecttag/", tags);
+    facts.add_tags("s3:requestobjecttag/", tags);
     tags.iter().for_each(|(name, _)| facts.add("s3:requestobjecttagkeys", name));
 }
 

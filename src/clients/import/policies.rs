@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, bail};
 use onggi_cli_support::store::{Call, Store, has_code};
-use onggi_minio_data::policy::{built_in, list, to_original, to_stored};
+use onggi_minio_data::policy::{built_in, is_translation, list, to_original, to_stored};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
@@ -17,8 +17,7 @@ use crate::users::text_at_path;
 #[derive(Debug, PartialEq)]
 enum PolicyComparison {
     Same,
-    /// An earlier release imported the policy without its admin statements and with narrower denials, or it is a
-    /// built-in policy that MinIO has redefined.
+    /// An earlier release imported the policy in Amazon's terms, or it is a built-in policy that MinIO has redefined.
     Outdated,
     Other,
 }
@@ -48,7 +47,7 @@ pub fn is_custom(name: &str, document: &str) -> Result<bool> {
     let Some(built_in) = stored_built_in(name) else { return Ok(true) };
     let built_in_rules = parse_rules(&built_in)?;
     let wanted = parse_rules(document)?;
-    // The admin actions differ between MinIO's releases. Converting to the stored form adds some to every policy.
+    // The admin actions differ between MinIO's releases.
     let varies = rules(&to_original(&built_in)).iter().any(|rule| rule.is_admin_action);
     Ok(if varies { compare(&built_in, document)? != PolicyComparison::Same } else { built_in_rules != wanted })
 }
@@ -67,31 +66,66 @@ fn compare_with_existing(name: &str, existing: &str, wanted: &str) -> Result<Pol
 }
 
 fn parse_rules(document: &str) -> Result<BTreeSet<Rule>> {
-    Ok(rules(&serde_json::from_str::<Value>(document)?))
+    serde_json::from_str::<Value>(document)?;
+    Ok(rules(&to_original(document)))
 }
 
 fn compare(existing: &str, wanted: &str) -> Result<PolicyComparison> {
-    let mut existing_policy: Value = serde_json::from_str(existing)?;
-    let legacy_statement =
+    let existing_policy: Value = serde_json::from_str(existing)?;
+    let first_release_statement =
         json!({ "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*" });
-    let is_from_earlier_release = list(&existing_policy["Statement"]).any(|statement| *statement == legacy_statement);
-    if is_from_earlier_release {
-        // Converting to the stored form also changes statements, such as those with `NotAction`.
-        existing_policy = to_original(&to_stored(&existing_policy).unwrap_or_default());
+    let is_translated = is_translation(existing)
+        || list(&existing_policy["Statement"]).any(|statement| *statement == first_release_statement);
+    if is_translated {
+        let comparable = |document: &str| {
+            let policy = to_original(document);
+            let written = list(&policy["Statement"]).filter(|statement| **statement != first_release_statement);
+            rules(&json!({ "Statement": written.filter_map(without_implied).collect::<Vec<_>>() }))
+        };
+        let existing = comparable(existing);
+        let wanted = comparable(wanted);
+        let is_same = existing.is_subset(&wanted) && wanted.difference(&existing).all(|rule| rule.is_admin_action);
+        return Ok(if is_same { PolicyComparison::Outdated } else { PolicyComparison::Other });
     }
-    let written = to_original(wanted);
-    let existing = rules(&existing_policy);
+    // Without MinIO's mark, the same Deny would withhold less.
+    let is_marked = existing_policy.get("Statement").is_none();
+    let existing = parse_rules(existing)?;
     let wanted = parse_rules(wanted)?;
-    Ok(if !existing.is_subset(&wanted) {
-        PolicyComparison::Other
-    } else if is_from_earlier_release && rules(&written).difference(&existing).all(|rule| rule.is_admin_action) {
-        PolicyComparison::Outdated
-    } else if wanted.difference(&existing).all(|rule| rule.is_admin_action && rule.is_allow) {
-        // The built-in `diagnostics` has fewer actions than MinIO's.
-        PolicyComparison::Same
-    } else {
-        PolicyComparison::Other
-    })
+    let withholds = |rule: &Rule| !rule.is_allow || rule.text.contains("\"Not");
+    // The admin actions of the built-in policies differ between MinIO's releases.
+    let is_same = existing.is_subset(&wanted)
+        && wanted.difference(&existing).all(|rule| rule.is_admin_action && rule.is_allow)
+        && (is_marked || !wanted.iter().any(withholds));
+    Ok(if is_same { PolicyComparison::Same } else { PolicyComparison::Other })
+}
+
+/// Returns a statement without the parts that a translation to Amazon's terms may have added or removed, or `None` if it
+/// has no other action.
+fn without_implied(statement: &Value) -> Option<Value> {
+    let is_implied = |action: &str| {
+        (action.contains("Version") && !action.contains("Versioning"))
+            || ["s3:PutBucketAcl", "s3:PutBucketPublicAccessBlock"].contains(&action)
+    };
+    let mut kept = serde_json::Map::new();
+    for (name, value) in statement.as_object()? {
+        let all: Vec<&str> = list(value).filter_map(Value::as_str).collect();
+        let items: Vec<&str> = match name.as_str() {
+            "Principal" | "Sid" => continue,
+            "Action" | "NotAction" => all.iter().copied().filter(|action| !is_implied(action)).collect(),
+            "NotResource" => all.iter().copied().filter(|arn| !all.contains(&format!("{arn}/*").as_str())).collect(),
+            "Resource" => all.iter().copied().filter(|arn| *arn != "*").collect(),
+            _ => {
+                if value.as_object().is_none_or(|conditions| !conditions.is_empty()) {
+                    kept.insert(name.clone(), value.clone());
+                }
+                continue;
+            }
+        };
+        if !items.is_empty() {
+            kept.insert(name.clone(), items.into());
+        }
+    }
+    (kept.contains_key("Action") || kept.contains_key("NotAction")).then_some(Value::Object(kept))
 }
 
 /// A statement, reduced to one of its actions.
@@ -212,7 +246,7 @@ mod tests {
             compare_with_existing("readonly", &existing, &with("readonly")).unwrap(),
             PolicyComparison::Outdated
         );
-        assert!(!is_custom("diagnostics", &with("diagnostics")).unwrap(), "MinIO's own has more actions");
+        assert!(!is_custom("diagnostics", &with("diagnostics")).unwrap(), "MinIO's releases differ in these actions");
     }
 
     #[test]

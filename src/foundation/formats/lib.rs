@@ -8,6 +8,7 @@ pub mod drive_name;
 pub mod http;
 pub mod key_pair;
 pub mod language;
+pub mod minio_policy;
 pub mod percent;
 pub mod policy_action;
 pub mod reason;

@@ -24,7 +24,7 @@ use crate::access::credential_check::CredentialCheck;
 use crate::access::key_limits::KeyLimits;
 use crate::access::policy::pins::{self, PinnedPolicy};
 use crate::access::policy::{
-    Access, AccessTarget, Action, Budget, Facts, Policy, PolicyFault, RequestOrigin, Requester,
+    Access, AccessTarget, Action, Budget, Facts, Policy, PolicyFault, RequestOrigin, Requester, minio,
 };
 use crate::access::principal::Principal;
 use crate::access::{BucketAccess, ObjectGrant, Verdict};
@@ -104,7 +104,9 @@ impl PolicyService {
     /// Returns the policy document as a client sees it. It is empty if there is none.
     pub async fn document(&self, principal: &Principal, bucket: &BucketName) -> Result<String> {
         let stored = self.access(principal, bucket).await?.document;
-        if PinnedPolicy::from_stored(&stored).has_pins() {
+        if let Some(document) = minio::unmarked(&stored) {
+            Ok(document.to_owned())
+        } else if PinnedPolicy::from_stored(&stored).has_pins() {
             self.metadata.read_system(move |view| PinnedPolicy::from_stored(&stored).to_client_document(view)).await
         } else {
             Ok(stored)
@@ -132,6 +134,7 @@ impl PolicyService {
         let BucketRecord { name, location, log_target, encryption, .. } = in_bucket.bucket;
         access.default_key = encryption.named_key().map(str::to_owned);
         access.encrypts = encryption.default_key != DefaultKey::None;
+        access.ignores_acl_headers = self.metadata.dialect().has_minio_rights();
         access.log =
             log_target.map(|target| Arc::new(LoggedBucket { owner: bucket_owner.user, name, location, target }));
         Ok(access)
@@ -225,7 +228,8 @@ impl PolicyService {
             },
             None => None,
         };
-        if sender.principal.is_none() && bucket_owner.is_none() && !Box::pin(self.bucket_name_exists(bucket)).await? {
+        let shows_missing = sender.principal.is_none() && !self.metadata.dialect().has_minio_rights();
+        if shows_missing && bucket_owner.is_none() && !Box::pin(self.bucket_name_exists(bucket)).await? {
             return Err(Error::Refused(Refusal::NoSuchBucket));
         }
         let teams = match &access {
@@ -502,10 +506,19 @@ impl RestrictedCaller {
     }
 
     /// Returns whether the sender may read or write under a named key, where the bucket admits them. As on AWS, the default
-    /// key needs no permission, and anonymous requests get none.
+    /// key needs no permission, and anonymous requests get none, except by a policy of MinIO's.
     pub fn may_use_key(&self, action: Action, name: &str) -> bool {
         let access = Access::new(action, AccessTarget::NamedKey(name.to_owned()));
-        self.user().is_some() && (name == DEFAULT_KEY || self.key_allows(&self.bucket, &access))
+        (self.user().is_some() || self.follows_minio())
+            && (name == DEFAULT_KEY || self.key_allows(&self.bucket, &access))
+    }
+
+    /// Returns whether a policy of MinIO's decides about the caller in this bucket.
+    pub fn follows_minio(&self) -> bool {
+        match self.user() {
+            None => self.access.has_minio_policy(),
+            Some(_) => self.is_owner() && self.sender.limits().is_some_and(KeyLimits::has_minio_policy),
+        }
     }
 
     /// Returns whether the decision depends on the tags that an object has.

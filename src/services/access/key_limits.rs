@@ -8,7 +8,7 @@ use onggi_cluster::metadata::account::iam::{IamPolicy, IamUserRecord};
 use serde_json::{Value, json};
 
 use super::principal::Secret;
-use crate::access::policy::{Access, Budget, Facts, Policy, PolicyFault, Requester};
+use crate::access::policy::{Access, Action, Budget, Facts, Policy, PolicyFault, Requester};
 use crate::error::Result;
 use crate::name::BucketName;
 
@@ -91,7 +91,19 @@ impl KeyLimits {
     }
 
     pub fn allow(&self, requester: Requester<'_>, access: &Access) -> bool {
+        // MinIO lists versions for a caller who has either of two actions.
         self.allow_from_layer(0, requester, access)
+            || (access.action == Action::ListBucketVersions
+                && self.has_minio_policy()
+                && self.allow_from_layer(0, requester, &access.clone().with_minio_action("s3:ListBucket")))
+    }
+
+    pub fn has_only_minio_policies(&self) -> bool {
+        self.layers.iter().flatten().all(Policy::is_minio)
+    }
+
+    pub fn has_minio_policy(&self) -> bool {
+        self.layers.iter().flatten().any(Policy::is_minio)
     }
 
     /// Like `allow`, for an access that the policy of a bucket or role has already allowed to the identity. The
@@ -182,7 +194,7 @@ mod tests {
     use onggi_cluster::id::UserId;
 
     use super::*;
-    use crate::access::policy::{AccessTarget, Action};
+    use crate::access::policy::AccessTarget;
     use crate::name::ObjectKey;
 
     fn may(limits: &KeyLimits, action: Action, bucket: &str, key: &str) -> bool {

@@ -10,6 +10,7 @@ mod condition;
 mod document;
 mod facts;
 mod json;
+pub mod minio;
 mod pattern;
 pub mod pins;
 pub(crate) mod spelling;
@@ -22,10 +23,12 @@ pub use facts::{Facts, NO_FACTS, WRITE_KEY_PREFIXES};
 pub use onggi_formats::policy_action::Action;
 pub use translation::translate;
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 
 use condition::Condition;
 use document::BUCKET_ARN;
+use minio::{MinioPolicy, Need};
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::names::DRIVE_SUFFIX;
 use onggi_cluster::metadata::object::Pairs;
@@ -40,6 +43,9 @@ use crate::name::{BucketName, ObjectKey};
 /// The largest policy document, as in Amazon S3.
 const DOCUMENT_BYTES_MAX: usize = limits::BUCKET_POLICY_BYTES;
 
+/// The format level from which a policy can have MinIO's mark.
+const MINIO_MARK_LEVEL: Level = Level(4);
+
 /// The budget cost of checking a statement's effect, principals and actions, once for Allow and once for Deny.
 const STATEMENT_STEPS: usize = 16;
 
@@ -48,6 +54,8 @@ pub struct Policy {
     statements: Vec<Statement>,
     /// False for a policy that an older release stored. Such a policy treats an IAM user or role as its account.
     knows_identities: bool,
+    /// Set for a document with MinIO's mark. `statements` is empty then.
+    minio: Option<MinioPolicy>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -157,6 +165,7 @@ pub struct Access {
     /// Prefixes of condition keys whose conditions are deferred to another decision about the same operation.
     pub deferred_key_prefixes: &'static [&'static str],
     knows_tags: bool,
+    minio_need: Need,
 }
 
 impl Access {
@@ -169,17 +178,27 @@ impl Access {
         }
         // Only objects have tags.
         let knows_tags = !matches!(target, AccessTarget::Object(_) | AccessTarget::Prefix(_));
-        Self { action, target, facts, deferred_key_prefixes: &[], knows_tags }
+        Self { action, target, facts, deferred_key_prefixes: &[], knows_tags, minio_need: Need::Usual }
     }
 
     /// Returns another access of the same operation to the same target.
     pub fn with_action(&self, action: Action) -> Self {
-        Self { action, ..self.clone() }
+        Self { action, minio_need: Need::Usual, ..self.clone() }
+    }
+
+    /// Names the action that MinIO's policies must allow for this access. Other policies are not affected.
+    pub fn with_minio_action(self, action: impl Into<Cow<'static, str>>) -> Self {
+        Self { minio_need: Need::Action(action.into()), ..self }
+    }
+
+    /// Marks an access for which MinIO's policies are not asked, because another access of the operation includes it.
+    pub fn implied_in_minio(self) -> Self {
+        Self { minio_need: Need::Nothing, ..self }
     }
 
     /// Lets conditions compare the tags that the object has. Without this, they are unknown.
     pub fn with_existing_tags(mut self, tags: &Pairs) -> Self {
-        self.facts.add_named("s3:existingobjecttag/", tags);
+        self.facts.add_tags("s3:existingobjecttag/", tags);
         Self { knows_tags: true, ..self }
     }
 }
@@ -231,6 +250,11 @@ impl Policy {
     /// set.
     pub fn parse_stored(stored: &str, bucket: &BucketName, level: Level) -> Result<Self, PolicyFault> {
         check_size(stored)?;
+        if level >= MINIO_MARK_LEVEL
+            && let Some(document) = minio::unmarked(stored)
+        {
+            return MinioPolicy::parse(document, true, &Budget::default()).map(Self::from_minio);
+        }
         document::parse(&PinnedPolicy::from_stored(stored), Some(bucket), level, &Budget::default())
     }
 
@@ -243,7 +267,19 @@ impl Policy {
     /// Like `parse_identity_policy`, for one of several policies that share a budget.
     pub fn parse_with_budget(document: &str, budget: &Budget) -> Result<Self, PolicyFault> {
         check_size(document)?;
-        document::parse(&PinnedPolicy::without_pins(document), None, Level::NEWEST, budget)
+        match minio::unmarked(document) {
+            Some(document) => MinioPolicy::parse(document, false, budget).map(Self::from_minio),
+            None => document::parse(&PinnedPolicy::without_pins(document), None, Level::NEWEST, budget),
+        }
+    }
+
+    fn from_minio(policy: MinioPolicy) -> Self {
+        Self { statements: Vec::new(), knows_identities: true, minio: Some(policy) }
+    }
+
+    /// Returns whether the policy has MinIO's meaning.
+    pub fn is_minio(&self) -> bool {
+        self.minio.is_some()
     }
 
     /// Checks a new policy of an identity, and returns the format level from which all nodes understand it.
@@ -256,6 +292,9 @@ impl Policy {
     }
 
     pub fn allows(&self, requester: Requester<'_>, access: &Access) -> bool {
+        if let Some(policy) = &self.minio {
+            return policy.allows(requester, access);
+        }
         !self.denies(requester, access) && self.matching_statements(Effect::Allow, requester, access).next().is_some()
     }
 
@@ -270,6 +309,9 @@ impl Policy {
 
     /// Returns whether a Deny applies, which overrides every Allow, or may apply because the budget is spent.
     pub fn denies(&self, requester: Requester<'_>, access: &Access) -> bool {
+        if let Some(policy) = &self.minio {
+            return policy.denies(requester, access);
+        }
         requester.spend(STATEMENT_STEPS * self.statements.len()).is_none()
             || self.matching_statements(Effect::Deny, requester, access).next().is_some()
     }
@@ -312,6 +354,9 @@ impl Policy {
 
     /// Returns whether some request of this user can be allowed. `None` stands for anonymous requests.
     pub fn may_allow(&self, user: Option<UserId>, teams: &[UserId], actions: &[Action]) -> bool {
+        if let Some(policy) = &self.minio {
+            return user.is_none() && policy.is_public();
+        }
         let is_named = |statement: &Statement| statement.actions.iter().any(|action| actions.contains(action));
         self.statements.iter().any(|statement| {
             statement.effect == Effect::Allow && is_named(statement) && statement.may_apply_to(user, Some(teams))
@@ -321,6 +366,9 @@ impl Policy {
     /// Returns whether the policy is public by the definition of Amazon S3: it admits everybody, or everybody with an
     /// account.
     pub fn is_public(&self) -> bool {
+        if let Some(policy) = &self.minio {
+            return policy.is_public();
+        }
         let names_everybody = |statement: &Statement| {
             statement.names_everybody() && !statement.conditions.iter().any(Condition::restricts_requesters)
         };
@@ -345,6 +393,9 @@ impl Policy {
 
     /// Returns whether a condition compares the tags that an object has.
     pub fn needs_object_tags(&self) -> bool {
+        if let Some(policy) = &self.minio {
+            return policy.needs_object_tags();
+        }
         let condition_keys =
             self.statements.iter().flat_map(|statement| &statement.conditions).flat_map(Condition::keys);
         let variable_keys = self.statements.iter().flat_map(Statement::patterns).flat_map(Pattern::variables);

@@ -12,7 +12,7 @@ use onggi_cluster::metadata::tree::Author;
 use super::key_limits::{IamIdentity, KeyLimits};
 use crate::access::ObjectGrant;
 use crate::access::credential_check::CredentialCheck;
-use crate::access::policy::Facts;
+use crate::access::policy::{Facts, minio};
 
 pub use onggi_formats::aws_id::{account_id, parse_account_id};
 pub use onggi_formats::key_pair::Secret;
@@ -145,6 +145,11 @@ impl Principal {
     pub fn facts(&self) -> Facts {
         let mut facts = self.limits.as_ref().map(|limits| limits.facts.clone()).unwrap_or_default();
         facts.add("aws:userid", self.unique_id());
+        if self.limits.as_deref().is_some_and(KeyLimits::has_minio_policy)
+            && self.iam_user().is_none_or(|user| user.name != self.access_key)
+        {
+            facts.add(minio::DERIVED_KEY, "");
+        }
         match (self.federated_user(), self.identity()) {
             (Some(name), _) => {
                 facts.add("aws:principalarn", self.arn());

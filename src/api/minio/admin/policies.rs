@@ -66,6 +66,13 @@ impl Call<'_> {
     pub(super) async fn add_policy(&self) -> Result<Reply> {
         self.caller.require("CreatePolicy")?;
         let new = policy::stored(&parse(&self.body)?)?;
+        let checked = policy::to_original(&new);
+        if checked["Version"] == "" {
+            return Err(MinioError::refused("MalformedPolicy", "The policy must contain a valid version string"));
+        }
+        if checked["Statement"] == json!([]) {
+            return Err(MinioError::invalid("The policy has no statement"));
+        }
         let current = self.ensure_policy(self.parameter("name")?, new.clone()).await?;
         if document(&current) != new {
             self.prune(&current).await?;

@@ -7,6 +7,8 @@ use onggi_cluster::metadata::bucket::{BucketSetting, Ownership, PublicAccessBloc
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_formats::text;
 use onggi_services::Services;
+use onggi_services::access::policy::{Access, AccessTarget, Action, Requester, minio};
+use onggi_services::error::Error;
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::reply::{self, Reply, ReplyBody};
@@ -136,7 +138,7 @@ pub async fn delete_bucket_ownership_controls(services: &Services, request: Requ
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 
-/// Returns the policy exactly as it was set, because tools compare the two.
+/// Returns the policy exactly as it was set, because tools compare the two. One of MinIO's has the form that MinIO gives it.
 pub async fn get_bucket_policy(services: &Services, request: Request) -> Result<Reply> {
     let document = services.policies.document(&request.principal, request.bucket()?).await?;
     if document.is_empty() {
@@ -159,6 +161,11 @@ pub async fn put_bucket_policy(services: &Services, request: Request) -> Result<
         // An empty document would remove the policy.
         return Err(ErrorCode::MalformedPolicy.into());
     }
+    let document = if services.dialect().has_minio_rights() && minio::unmarked(&document).is_none() {
+        minio::mark_new(&document, Some(bucket.as_str())).map_err(Error::from)?
+    } else {
+        document
+    };
     services.buckets.set_bucket_setting(&request.principal, &bucket, BucketSetting::Policy(document)).await?;
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
@@ -171,8 +178,17 @@ pub async fn delete_bucket_policy(services: &Services, request: Request) -> Resu
 
 pub async fn get_bucket_policy_status(services: &Services, request: Request) -> Result<Reply> {
     let policy = services.policies.policy(&request.principal, request.bucket()?).await?;
-    let is_public = policy.ok_or(ErrorCode::NoSuchBucketPolicy)?.is_public();
-    let is_public = if is_public { "true" } else { "false" };
+    let is_public = if services.dialect().has_minio_rights() {
+        // For MinIO, a bucket is public only if everybody may both list it and write to it.
+        let anybody = Requester { bucket: request.bucket()?.as_str(), ..Requester::for_user(None) };
+        let accesses = [Action::ListBucket, Action::PutObject].map(|action| Access::new(action, AccessTarget::BUCKET));
+        let is_public = policy.is_some_and(|policy| accesses.iter().all(|access| policy.allows(anybody, access)));
+        if is_public { "TRUE" } else { "FALSE" }
+    } else if policy.ok_or(ErrorCode::NoSuchBucketPolicy)?.is_public() {
+        "true"
+    } else {
+        "false"
+    };
     Ok(reply::xml(XmlWriter::root("PolicyStatus", |xml| xml.text("IsPublic", is_public))))
 }
 

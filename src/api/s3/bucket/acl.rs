@@ -166,8 +166,13 @@ fn parse_grants(headers: &HeaderMap) -> Result<Vec<Grant>> {
     Ok(grants)
 }
 
-/// Returns the ACL that the headers describe, if there is one. The order of the errors is that of Amazon S3.
+/// Returns the ACL that the headers ask for a new object or bucket, if there is one.
 pub fn from_headers(headers: &HeaderMap, access: &BucketAccess) -> Result<Option<RequestedAcl>> {
+    if access.ignores_acl_headers { Ok(None) } else { parse_headers(headers, access) }
+}
+
+/// Returns the ACL that the headers describe, if there is one. The order of the errors is that of Amazon S3.
+fn parse_headers(headers: &HeaderMap, access: &BucketAccess) -> Result<Option<RequestedAcl>> {
     let canned = parse_canned(headers)?;
     let has_grants = has_grants(headers);
     if !access.has_acls() && (has_grants || canned.is_some_and(|canned| !canned.is_owners_only())) {
@@ -222,6 +227,9 @@ pub async fn for_new_bucket(
     headers: &HeaderMap,
     access: &BucketAccess,
 ) -> Result<(Option<RequestedAcl>, Option<Acl>)> {
+    if services.dialect().has_minio_rights() {
+        return Ok((None, None));
+    }
     let conflict = |error: S3Error| match error.code {
         ErrorCode::AccessControlListNotSupported => ErrorCode::InvalidBucketAclWithObjectOwnership.into(),
         _ => error,
@@ -239,6 +247,9 @@ pub async fn for_own_object(
     bucket: &BucketName,
     headers: &HeaderMap,
 ) -> Result<Option<Acl>> {
+    if services.dialect().has_minio_rights() {
+        return Ok(None);
+    }
     if parse_canned(headers)?.is_none_or(CannedAcl::is_owners_only) && !has_grants(headers) {
         // The request grants nothing beyond the default, so the settings of the bucket do not matter.
         return Ok(None);
@@ -254,6 +265,10 @@ pub async fn for_restricted_callers_object(
     write: &Access,
     requested: Option<RequestedAcl>,
 ) -> Result<Option<Acl>> {
+    if restricted.follows_minio() {
+        // In MinIO, an ACL never made an object public, whatever the writer was allowed.
+        return Ok(None);
+    }
     if requested.is_some() && restricted.is_denied(&write.with_action(Action::PutObjectAcl)) {
         return Err(ErrorCode::AccessDenied.into());
     }
@@ -324,8 +339,16 @@ async fn requested_acl(
     }
     let requested = match from_document {
         Some(requested) => requested,
-        None => from_headers(&headers, access)?.ok_or(ErrorCode::MissingSecurityHeader)?,
+        None => parse_headers(&headers, access)?.ok_or(ErrorCode::MissingSecurityHeader)?,
     };
+    let is_private = match &requested {
+        RequestedAcl::Canned(canned) => *canned == CannedAcl::Private,
+        RequestedAcl::Grants(grants) => *grants == Acl::private(owner).grants,
+    };
+    if services.dialect().has_minio_rights() && !is_private {
+        let message = "As in MinIO, only the private ACL can be set. Use a bucket policy instead.";
+        return Err(S3Error::with_message(ErrorCode::NotImplemented, message));
+    }
     check_users(services, &requested).await?;
     Ok(requested)
 }

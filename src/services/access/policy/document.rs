@@ -32,7 +32,7 @@ const RETRIED_BYTES_MAX: usize = 512;
 
 /// The budget cost of parsing one byte of a document. No single policy spends a whole `Budget`, but the hundreds of
 /// policies that an identity can have may do so.
-const DOCUMENT_BYTE_STEPS: usize = 16;
+pub(super) const DOCUMENT_BYTE_STEPS: usize = 16;
 /// The budget cost of an action with a wildcard, which is compared twice with the name of every action.
 const WILDCARD_ACTION_STEPS: usize = 10_000;
 
@@ -69,10 +69,10 @@ pub(super) fn parse(
         let feature = format!("More than {RETRIED_BYTES_MAX} bytes behind the wildcards of a bucket policy");
         return Err(PolicyFault::not_enforced(feature));
     }
-    Ok(Policy { statements, knows_identities: language.is_at_least_level_3() })
+    Ok(Policy { statements, knows_identities: language.is_at_least_level_3(), minio: None })
 }
 
-fn spend(budget: &Budget, steps: usize) -> Result<()> {
+pub(super) fn spend(budget: &Budget, steps: usize) -> Result<()> {
     budget.spend(steps).ok_or_else(|| PolicyFault::not_enforced("So many policies and wildcards for one identity"))
 }
 

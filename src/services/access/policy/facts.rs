@@ -23,6 +23,9 @@ pub struct Facts {
     caller: Option<Box<Facts>>,
 }
 
+/// The prefix of the keys that hold a tag under its name as it was written. No policy can refer to such a key.
+pub(super) const EXACT: &str = "exact ";
+
 pub static NO_FACTS: Facts = Facts { values: Vec::new(), unknown: Vec::new(), caller: None };
 
 impl Facts {
@@ -34,6 +37,12 @@ impl Facts {
     /// case-sensitive.
     pub fn add_named<'a>(&mut self, prefix: &str, pairs: impl IntoIterator<Item = &'a (String, String)>) {
         pairs.into_iter().for_each(|(name, value)| self.add(format!("{prefix}{}", name.to_lowercase()), value));
+    }
+
+    /// Like `add_named`, for the tags of an object. MinIO's policies compare their names with their case.
+    pub fn add_tags(&mut self, prefix: &str, tags: &[(String, String)]) {
+        self.add_named(prefix, tags);
+        tags.iter().for_each(|(name, value)| self.add(format!("{EXACT}{prefix}{name}"), value));
     }
 
     pub fn add_unknown(&mut self, prefix: &'static str) {
@@ -58,11 +67,11 @@ impl Facts {
         self.caller.as_deref()
     }
 
-    fn has(&self, name: &str) -> bool {
+    pub(super) fn has(&self, name: &str) -> bool {
         self.values.iter().any(|(key, _)| key == name)
     }
 
-    fn get(&self, name: &str) -> Option<Vec<Cow<'_, str>>> {
+    pub(super) fn get(&self, name: &str) -> Option<Vec<Cow<'_, str>>> {
         let values = self.values.iter().filter(|(key, _)| key == name);
         let values: Vec<_> = values.map(|(_, value)| Cow::Borrowed(value.as_str())).collect();
         let is_unknown = values.is_empty() && self.unknown.iter().any(|prefix| name.starts_with(prefix));

@@ -49,6 +49,21 @@ pub(super) enum Match {
 }
 
 impl Match {
+    /// Like `Pattern::compare`, for a pattern whose variables have been substituted.
+    pub fn compare(self, pattern: &str, text: &str, ignores_case: bool, requester: Requester<'_>) -> Option<bool> {
+        let holds = |pattern: &str, text: &str| {
+            let before = requester.steps_left();
+            let mut left = before;
+            let holds = self.matches(pattern, text, &mut left);
+            requester.spend(before - left).map(|()| holds)
+        };
+        Some(
+            holds(pattern, text)?
+                || (ignores_case
+                    && holds(&fold(pattern, requester)?, &requester.fold_cached(text, || fold(text, requester))?)?),
+        )
+    }
+
     /// Returns whether `text` matches `pattern`. The result is meaningless if `steps_left` is 0 afterwards.
     fn matches(self, pattern: &str, text: &str, steps_left: &mut usize) -> bool {
         if matches!(self, Self::Equals | Self::EqualsIgnoreCase | Self::SomeWithPrefix) {
@@ -120,17 +135,7 @@ impl Pattern {
     ) -> Option<bool> {
         requester.spend(LOOKUP_STEPS * self.pieces.len().max(1))?;
         let Some(pattern) = self.expand(requester, access)? else { return Some(false) };
-        let holds = |pattern: &str, text: &str| {
-            let before = requester.steps_left();
-            let mut left = before;
-            let holds = match_kind.matches(pattern, text, &mut left);
-            requester.spend(before - left).map(|()| holds)
-        };
-        Some(
-            holds(&pattern, text)?
-                || (ignores_case
-                    && holds(&fold(&pattern, requester)?, &requester.fold_cached(text, || fold(text, requester))?)?),
-        )
+        match_kind.compare(&pattern, text, ignores_case, requester)
     }
 
     pub fn variables(&self) -> impl Iterator<Item = &Key> {

@@ -9,9 +9,9 @@ use onggi_regions::{SentPolicy, TranslatedPolicy};
 use onggi_types::format::Level;
 use serde_json::{Value, json};
 
-use super::Policy;
 use super::document::BUCKET_ARN;
 use super::pins::{PinnedPolicy, TEAM_ARN};
+use super::{MINIO_MARK_LEVEL, Policy, minio};
 use crate::BucketName;
 use crate::access::principal::{account_id, parse_account_id};
 
@@ -23,6 +23,13 @@ const NUMBER_VARIABLES: [&str; 4] =
     ["${aws:principala", "${aws:resourceaccount", "${aws:userid", "${s3:resourceaccount"];
 
 pub fn translate(sent: &SentPolicy, to_local_user: &dyn Fn(UserId) -> Result<UserId>) -> Result<TranslatedPolicy> {
+    if let Some(document) = minio::unmarked(&sent.document) {
+        // Such a policy denies only what it allows itself, so nothing of it has to remain.
+        return Ok(translate_minio(document, sent).unwrap_or_else(|problem| TranslatedPolicy {
+            problem: Some(problem.to_string()),
+            ..TranslatedPolicy::none()
+        }));
+    }
     let pinned = PinnedPolicy::from_stored(&sent.document);
     let policy: Value = serde_json::from_str(pinned.document).map_err(untranslatable)?;
     let exact = if pinned.has_pins() {
@@ -37,6 +44,35 @@ pub fn translate(sent: &SentPolicy, to_local_user: &dyn Fn(UserId) -> Result<Use
         }
         exact => exact,
     }
+}
+
+/// Translates a policy with MinIO's meaning. It concerns no users, so only the name of the bucket changes.
+fn translate_minio(document: &str, sent: &SentPolicy) -> Result<TranslatedPolicy> {
+    if sent.level_max < MINIO_MARK_LEVEL {
+        return Err(untranslatable("it is MinIO's, and not all machines of this region are upgraded"));
+    }
+    let translate_pattern = |arn: &str| {
+        let pattern = arn.strip_prefix(BUCKET_ARN).unwrap_or(arn);
+        let bucket_part = pattern.split('/').next().unwrap_or(pattern);
+        match bucket_part.find(['*', '?']) {
+            None => Ok(translate_resource(arn, &sent.bucket)),
+            Some(_) if bucket_part == "*" => Ok(arn.to_owned()),
+            Some(at) if pattern[at..].starts_with('*') && at + 1 == bucket_part.len() => {
+                Ok(format!("{BUCKET_ARN}{}{}", sent.bucket, &pattern[at..]))
+            }
+            Some(_) => Err(untranslatable("it has a wildcard inside the name of the bucket")),
+        }
+    };
+    let mut policy: Value = serde_json::from_str(document).map_err(untranslatable)?;
+    for statement in values(policy.get_mut("Statement")) {
+        for element in ["Resource", "NotResource"] {
+            translate_texts(statement.get_mut(element), translate_pattern)?;
+        }
+    }
+    let document = minio::marked(&policy.to_string());
+    let bucket = BucketName::parse(&sent.bucket).map_err(untranslatable)?;
+    Policy::parse_stored(&document, &bucket, MINIO_MARK_LEVEL).map_err(untranslatable)?;
+    Ok(TranslatedPolicy { document, level: MINIO_MARK_LEVEL, problem: None })
 }
 
 /// Returns a policy of the Deny statements alone. Each of them is widened until it can be translated.
