@@ -28,8 +28,8 @@ use crate::auth::{AuthOptions, Authenticator, SignedRequest, anonymous_body_inte
 use crate::bucket::logging::RequestFacts;
 use crate::bucket::website::{SiteRequest, WebsiteReadMode};
 use crate::bucket::{cors, website};
+use crate::dialect::events::event_request;
 use crate::error::{ErrorCode, Result, S3Error};
-use crate::event_message::event_request;
 use crate::headers::{hoisted, remove_unset, require_text};
 use crate::iam::{self, IamApi};
 use crate::object::post::{FormRequest, post_object};
@@ -517,7 +517,7 @@ pub(crate) async fn authorize_and_count(
     request_id: &str,
 ) -> Result<Admission> {
     let is_anonymous = sender.principal.is_none();
-    let request = event_request(&sender, request_id);
+    let request = event_request(services, &sender, headers, request_id);
     let mut admission = authorize::admit(services, sender, route, headers).await?;
     admission.principal.request = Some(request);
     if let (Some(_), Ok(bucket)) = (admission.principal.required_grant, route.target.bucket()) {

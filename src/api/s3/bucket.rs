@@ -237,7 +237,11 @@ pub async fn delete_bucket(services: &Services, request: Request) -> Result<Repl
 pub async fn remove_bucket(services: &Services, request: &Request, with_objects: bool) -> Result<(), OperationError> {
     let bucket = request.bucket()?;
     if with_objects {
-        authorize::require_unlimited(request.restricted.as_ref())?;
+        if authorize::may_force_deletion(request.restricted.as_ref()) {
+            check_forced_deletion(services, &request.principal, bucket).await?;
+        } else {
+            authorize::require_unlimited(request.restricted.as_ref())?;
+        }
         services.buckets.force_delete_own(&request.principal, bucket).await?;
     } else {
         services.buckets.delete(&request.principal, bucket).await?;
@@ -309,6 +313,9 @@ pub async fn list_buckets(services: &Services, request: Request) -> Result<Reply
     page.buckets.sort_by(|one, other| one.name.cmp(&other.name));
     page.buckets.retain(|bucket| authorize::is_bucket_visible(request.restricted.as_ref(), &bucket.name));
     authorize::require_budget(request.restricted.as_ref())?;
+    if page.buckets.is_empty() && prefix.is_none() && !request.query.has("continuation-token") {
+        authorize::refuse_empty_bucket_list(services, request.restricted.as_ref())?;
+    }
     page.is_truncated |= page.buckets.len() > limit as usize;
     page.buckets.truncate(limit as usize);
 

@@ -45,8 +45,13 @@ pub(crate) async fn run(services: &Services, operation: Operation, request: Requ
     let has_md5 = request.headers.contains_key("content-md5");
     let has_invalid_part = operation == UploadPart
         && request.query.get("partNumber").is_some_and(|text| !text.parse::<i64>().is_ok_and(|number| number > 0));
+    let event = events::PendingEvent::new(operation, &request);
     match operation.run(services, request).await {
         Ok(mut reply) => {
+            if let Some(event) = event {
+                Box::pin(event.report(services)).await;
+            }
+            lifecycle::unescape_expiration(reply.headers_mut());
             if matches!(operation, PutObject | GetObject | HeadObject) {
                 reply.headers_mut().remove("x-amz-checksum-type");
                 if reply.headers().get(VERSION_ID).is_some_and(|id| id == "null") {

@@ -261,7 +261,7 @@ async fn find_source(
     encryption::require_key(restricted.as_ref(), Action::Decrypt, found.encryption().named_key())?;
     if with_tags && !found.object.tags.is_empty() {
         let read_tags = authorize::version_access(authorize::READ_TAGS, &target.key, source.version);
-        authorize::require(restricted.as_ref(), &read_tags.with_existing_tags(&found.object.tags))?;
+        authorize::require(restricted.as_ref(), &read_tags.with_existing_tags(&found.object.tags).implied_in_minio())?;
     }
     ReadConditions::for_copy_source(&request.headers).require(&found.object.etag, found.modified_ms)?;
     Ok(found)

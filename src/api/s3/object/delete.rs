@@ -132,6 +132,7 @@ pub async fn delete_object(services: &Services, mut request: Request) -> Result<
     let deletion = Deletion { key: target.key, version, condition: conditional::delete_condition(&request.headers)? };
     let bypass = object_lock::bypasses_governance(&request.headers)?;
     let mut only = [Ok::<_, S3Error>(deletion)];
+    let bypass = authorize::effective_bypass(request.restricted.as_ref(), &only, bypass);
     let actor = (&mut request.principal, request.restricted.as_ref());
     authorize::authorize_deletions(services, actor, &mut only, bypass).await;
     let [deletion] = only;
@@ -186,6 +187,7 @@ pub async fn delete_entries(
 ) -> Result<Vec<Result<DeletedObject, OperationError>>, OperationError> {
     entries.iter().for_each(|entry| note_object(bucket, &entry.key, entry.version_id.as_deref()));
     let mut parsed: Vec<Result<Deletion>> = entries.iter().map(deletion).collect();
+    let bypasses_governance = authorize::effective_bypass(restricted, &parsed, bypasses_governance);
     authorize::authorize_deletions(services, (&mut *principal, restricted), &mut parsed, bypasses_governance).await;
     let valid = parsed.iter().filter_map(|deletion| deletion.as_ref().ok().cloned()).collect();
     // The results are in the order of the valid deletions.

@@ -106,7 +106,8 @@ fn not_modified(found: &FoundObject) -> Reply {
 fn write_version_headers(headers: &mut HeaderMap, found: &FoundObject) {
     reply::insert(headers, ETAG, etag::quoted(&found.object.etag));
     reply::insert(headers, LAST_MODIFIED, timestamp::http_date(found.modified_ms));
-    if found.bucket.versioning != Versioning::Never {
+    let is_excluded = found.is_null && found.bucket.excludes(found.key.as_str());
+    if found.bucket.versioning != Versioning::Never && !is_excluded {
         write_version(headers, true, found.id_text());
     }
 }
@@ -169,7 +170,11 @@ impl ObjectRead {
                     &authorize::version_access(actions, &found.key, version).with_existing_tags(tags),
                 )
         };
-        if !tags.is_empty() && is_allowed(authorize::READ_TAGS) {
+        let may_count_tags = || {
+            let read_tags = authorize::version_access(authorize::READ_TAGS, &found.key, version);
+            authorize::is_allowed(restricted, &read_tags.with_existing_tags(tags).implied_in_minio())
+        };
+        if !tags.is_empty() && (restricted.is_none() || may_count_tags()) {
             reply::insert(reply, TAGGING_COUNT, tags.len().to_string());
         }
         let shows_retention = found.lock.retention.is_some() && is_allowed([Action::GetObjectRetention; 2]);
