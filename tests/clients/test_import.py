@@ -203,8 +203,9 @@ def test_programs_keep_their_keys_and_rights(move):
         admin.user_add(user, f"{user}-secret")
     admin.user_disable("ben")
     admin.policy_add("home", policy=json.loads(policy(reading)))
-    too_costly = {"Effect": "Deny", "Resource": [f"arn:aws:s3:::homes/*{'x' * 600}"]}
-    admin.policy_add("odd", policy=json.loads(policy(reading | too_costly)))
+    admin.policy_add("odd", policy=json.loads(policy(reading | {"Effect": "Deny"})))
+    # The name is taken here, by a policy that lacks the Deny.
+    move.server.endpoint.boto3("iam").create_policy(PolicyName="odd", PolicyDocument=policy(reading))
     admin.attach_policy(["home", "diagnostics"], user="ann")
     admin.attach_policy(["consoleAdmin", "odd"], user="odd")
     no_deletes = {"Effect": "Deny", "Action": ["s3:DeleteObject"], "Resource": ["arn:aws:s3:::*"]}

@@ -9,6 +9,7 @@ from minio.credentials import StaticProvider
 from minio.error import MinioAdminException
 
 from minio_start import PASSWORD, USER, MinioStart
+from test_iam import code_of
 
 
 @pytest.fixture(scope="module")
@@ -47,3 +48,45 @@ def test_a_presigned_url_is_no_call_of_the_admin_api(minio):
 def test_plain_http_serves_no_bucket_of_a_drive_and_no_app_password(minio):
     for method, path in [("GET", "buckets/root--drive/list"), ("POST", "app_passwords")]:
         assert requests.request(method, f"{minio.console}/account/{path}", timeout=60).json()["error"]["code"] == "needs_https"
+
+
+def statement_for(actions, resource, **more):
+    return {"Effect": "Allow", "Action": actions.split(), "Resource": [f"arn:aws:s3:::{resource}"], **more}
+
+
+def document(*statements):
+    return {"Version": "2012-10-17", "Statement": list(statements)}
+
+
+def test_get_put_and_delete_suffice_for_tags_acls_and_versions(minio):
+    admin, root = admin_of(minio), minio.endpoint.boto3()
+    root.create_bucket(Bucket="work")
+    root.put_bucket_versioning(Bucket="work", VersioningConfiguration={"Status": "Enabled"})
+    admin.user_add("app", "a-password")
+    admin.policy_add("app", policy=document(statement_for("s3:GetObject s3:PutObject s3:DeleteObject", "work/${aws:userid}/*")))
+    admin.policy_set("app", user="app")
+    s3, target = minio.keys("app", "a-password").boto3(), {"Bucket": "work", "Key": "app/a"}
+    version = s3.put_object(**target, Body=b"x", Tagging="a=b", ACL="public-read")["VersionId"]
+    assert requests.get(f"{minio.endpoint.url}/work/app/a", timeout=60).status_code == 403
+    s3.copy_object(Bucket="work", Key="app/copy", CopySource="work/app/a")
+    s3.delete_object(**target, VersionId=version, BypassGovernanceRetention=True)
+    assert code_of(s3.get_object, **target) == "NoSuchKey"
+    assert code_of(s3.put_object, Bucket="work", Key="other/a") == "AccessDenied"
+    assert code_of(s3.put_object_acl, Bucket="work", Key="app/copy", ACL="public-read") == "AccessDenied"
+    assert code_of(s3.list_buckets) == "AccessDenied"
+
+
+def test_a_bucket_policy_admits_only_anonymous_requests(minio):
+    root, url = minio.endpoint.boto3(), f"{minio.endpoint.url}/public/a"
+    root.create_bucket(Bucket="public")
+    root.put_object(Bucket="public", Key="a", Body=b"x")
+    admin_of(minio).user_add("visitor", "a-password")
+    policy = document(
+        statement_for("s3:GetObject", "public*", Principal={"AWS": ["*"]}),
+        statement_for("s3:PutObject", "public/*", Principal={"AWS": ["visitor"]}),
+    )
+    root.put_bucket_policy(Bucket="public", Policy=json.dumps(policy))
+    assert json.loads(root.get_bucket_policy(Bucket="public")["Policy"]) == policy
+    assert [requests.request(method, url, timeout=60).status_code for method in ["GET", "PUT"]] == [200, 403]
+    visitor = minio.keys("visitor", "a-password").boto3()
+    assert [code_of(call, Bucket="public", Key="a") for call in [visitor.get_object, visitor.put_object]] == ["AccessDenied"] * 2
