@@ -15,6 +15,7 @@ mod limit;
 mod lost;
 mod mail;
 mod master_key;
+mod minio_rights;
 mod node;
 mod notification_target;
 mod outbox;

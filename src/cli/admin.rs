@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 
 use crate::cli::{
-    apply, bucket, clock, cluster, encryption_key, group, key, ldap, limit, lost, mail, master_key, node,
+    apply, bucket, clock, cluster, encryption_key, group, key, ldap, limit, lost, mail, master_key, minio_rights, node,
     notification_target, plan, region, scrub, space, status, team, token, trace, user,
 };
 use onggi_cli_support::connection::ConnectionArguments;
@@ -52,6 +52,8 @@ enum Noun {
     Import(onggi_import::ImportArguments),
     /// Delete MinIO's files to free their space after Onggi has taken over their data. MinIO cannot be used afterwards
     RemoveMinioFiles(onggi_minio::RemoveArguments),
+    /// Show how the rights of a store that an earlier release ran differ from MinIO's, and adopt MinIO's
+    AdoptMinioRights(minio_rights::AdoptArguments),
     /// Back up everything to a folder or an S3 store, and restore it into a new cluster
     #[command(subcommand)]
     Backup(onggi_backup::BackupCommand),
@@ -125,6 +127,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
         Noun::Apply(arguments) => apply::run(&client, arguments, json).await,
         Noun::Limits => limit::list(&client, json).await,
         Noun::Import(arguments) => onggi_import::run(&client, &connection, arguments, onggi_minio::secrets).await,
+        Noun::AdoptMinioRights(arguments) => minio_rights::run(&client, arguments, json).await,
         Noun::Cluster(command) => cluster::run(&client, command, json).await,
         Noun::Group(command) => group::run(&client, command, json).await,
         Noun::Lost(command) => lost::run(&client, command, json).await,

@@ -67,8 +67,17 @@ pub async fn run(client: &AdminClient, command: KeyCommand, json: bool) -> Resul
             let existing = existing.map(read_secret).transpose()?;
             let is_new = existing.is_none();
             let policy = policy.map(|file| read_policy(&file)).transpose()?;
-            let key =
-                CreateKey { description, buckets, prefix, read_only, policy, expires_ms, iam_user: None, existing };
+            let key = CreateKey {
+                description,
+                buckets,
+                prefix,
+                read_only,
+                policy,
+                expires_ms,
+                iam_user: None,
+                existing,
+                disabled: false,
+            };
             let created: CreatedKey = client.post(&path, &key).await?;
             if json {
                 return output::print_json(&created);

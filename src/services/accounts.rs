@@ -8,6 +8,7 @@
 
 mod access;
 pub(crate) mod by_mail;
+pub mod earlier_rights;
 mod exchange;
 pub mod factors;
 mod failures;

@@ -2,6 +2,7 @@
 //!
 //! Invariant: the dialect is read before the first request is served, and a later change arrives within seconds.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use onggi_cluster::metadata::system_change::SystemChange;
 use tokio_util::sync::CancellationToken;
 
 use crate::Services;
+use crate::accounts::earlier_rights::{RightsWarning, WithheldRights};
 use crate::cluster::ClusterService;
 use crate::error::Result;
 
@@ -31,9 +33,48 @@ pub struct DialectState {
     index: AtomicU8,
     /// Whether the store gets MinIO's dialect as soon as the cluster reaches the format level of the record.
     awaits_upgrade: AtomicBool,
+    minio_start: OnceLock<MinioStart>,
+    pub rights_warning: RightsWarning,
+}
+
+/// What the services need of a start with MinIO's command line.
+pub struct MinioStart {
+    pub root_access_key: String,
+    /// Whether MinIO's LDAP variables are switched on.
+    pub has_ldap: bool,
+    /// `None` if MinIO's files cannot be read, or the store has MinIO's rights.
+    pub withheld: Option<WithheldRights>,
+    /// Gives MinIO's meaning to a policy that was stored below format level 4. `None` leaves the policy as it is.
+    pub rewrite_policy: fn(&str) -> Option<String>,
+    /// Like `rewrite_policy`, for the document and the name of a bucket.
+    pub rewrite_bucket_policy: fn(&str, &str) -> Option<String>,
 }
 
 impl DialectState {
+    /// Returns whether the store gets MinIO's dialect once all machines have this release.
+    pub fn awaits_upgrade(&self) -> bool {
+        !self.current().is_minio() && self.awaits_upgrade.load(Ordering::Relaxed)
+    }
+
+    pub fn minio_start(&self) -> Option<&MinioStart> {
+        self.minio_start.get()
+    }
+
+    pub fn set_minio_start(&self, start: MinioStart) {
+        self.minio_start.get_or_init(|| start);
+        self.rights_warning.invalidate();
+    }
+
+    /// Returns whether a directory replaces the built-in users and groups, as it does in MinIO.
+    pub fn has_only_directory_users(&self) -> bool {
+        self.current().has_minio_rights() && self.minio_start().is_some_and(|start| start.has_ldap)
+    }
+
+    /// Returns the warning of a store that still has the earlier rights.
+    pub fn warning(&self) -> Option<String> {
+        if self.current().has_earlier_rights() { self.rights_warning.text() } else { None }
+    }
+
     pub fn current(&self) -> Dialect {
         DIALECTS[usize::from(self.index.load(Ordering::Relaxed))]
     }
@@ -47,6 +88,10 @@ impl DialectState {
 impl Services {
     pub fn dialect(&self) -> Dialect {
         self.cluster.metadata.dialect()
+    }
+
+    pub fn dialect_state(&self) -> &DialectState {
+        &self.cluster.metadata.dialect_state
     }
 }
 
@@ -63,7 +108,7 @@ impl ClusterService {
         self.change_dialect(expected, dialect).await
     }
 
-    async fn change_dialect(&self, expected: Dialect, dialect: Dialect) -> Result<()> {
+    pub(crate) async fn change_dialect(&self, expected: Dialect, dialect: Dialect) -> Result<()> {
         self.metadata.commit_system(SystemChange::SetDialect { dialect, expected }).await?;
         self.load_dialect().await.map(drop)
     }
@@ -98,6 +143,11 @@ impl ClusterService {
         }
     }
 
+    /// Computes the warning about the earlier rights again, if the store has them and the warning is due.
+    pub async fn refresh_rights_warning(&self) -> Result<()> {
+        self.metadata.dialect_state.rights_warning.refresh(&self.metadata).await
+    }
+
     async fn refresh_dialect(&self) -> Result<()> {
         if self.metadata.level() < SystemChange::DIALECT_LEVEL {
             return Ok(());
@@ -106,9 +156,9 @@ impl ClusterService {
         if self.metadata.read_system_local_copy(stored_dialect).await? != self.metadata.dialect() {
             self.load_dialect().await?;
         }
-        if !self.metadata.dialect().is_minio() && self.metadata.dialect_state.awaits_upgrade.load(Ordering::Relaxed) {
+        if self.metadata.dialect_state.awaits_upgrade() {
             self.change_dialect(Dialect::Onggi, Dialect::UPGRADED).await?;
         }
-        Ok(())
+        self.refresh_rights_warning().await
     }
 }

@@ -218,7 +218,7 @@ def test_programs_keep_their_keys_and_rights(move):
     reads_all = json.loads(policy(reading | {"Resource": ["arn:aws:s3:::homes/*"]}))
     move.minio_admin("ann", "ann-secret").add_service_account(access_key="within", secret_key="within-secret", policy=reads_all)
     admin.policy_add("unattached", policy=reads_all)
-    for made in (4, 0):
+    for made in (5, 0):
         report = move.run("--bucket", "homes", "--with-users", failures=1)
         assert (report["access_keys"], report["failures"][0].startswith("user odd: policy odd")) == (made, True)
 

@@ -295,7 +295,7 @@ def test_an_unknown_certificate_gets_no_password(tmp_path, stack, slapd):
 
 def test_minios_variables_give_only_the_policies_of_groups(hosts, slapd):
     slapd.group("readers", slapd.hire("ana"))
-    slapd.hire("ben")
+    ben = slapd.hire("ben")
     variables = {
         "SERVER_ADDR": slapd.url.removeprefix("ldap://"), "SERVER_INSECURE": "on", "LOOKUP_BIND_DN": slapd.reader,
         "LOOKUP_BIND_PASSWORD": PASSWORD, "USER_DN_SEARCH_BASE_DN": f"ou=former,{BASE};ou=people,{BASE}",
@@ -315,6 +315,21 @@ def test_minios_variables_give_only_the_policies_of_groups(hosts, slapd):
     assert code_of(s3.delete_object, Bucket="kept", Key="a") == code_of(s3.create_bucket, Bucket="own") == "AccessDenied"
     with pytest.raises(ValueError, match="403"):
         LdapIdentityProvider(hosts.url(0), "ben", PASSWORD).retrieve()
+
+    # The policies of a DN, in another spelling than the directory's.
+    iam.create_group(GroupName=ben.upper())
+    iam.attach_group_policy(GroupName=ben.upper(), PolicyArn="arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess")
+    as_ben = MinioAdmin(endpoint=hosts.url(0).removeprefix("http://"), credentials=LdapIdentityProvider(hosts.url(0), "ben", PASSWORD), secure=False)
+    as_ben.add_service_account(access_key="of-ben", secret_key="a-password")
+    iam.create_user(UserName="built-in")
+    iam.attach_user_policy(UserName="built-in", PolicyArn="arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess")
+    built_in = iam.create_access_key(UserName="built-in")["AccessKey"]
+    of_ben, of_built_in = (
+        boto3.Session(*pair, region_name="us-east-1").client("s3", endpoint_url=hosts.url(0))
+        for pair in [("of-ben", "a-password"), (built_in["AccessKeyId"], built_in["SecretAccessKey"])]
+    )
+    assert of_ben.get_object(Bucket="kept", Key="a")["Body"].read() == b"a"
+    assert code_of(of_ben.delete_object, Bucket="kept", Key="a") == code_of(of_built_in.get_object, Bucket="kept", Key="a") == "AccessDenied"
 
 
 def test_credentials_in_an_account_end_with_a_group_or_the_person(tmp_path, stack, slapd):

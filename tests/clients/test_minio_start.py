@@ -112,7 +112,7 @@ def test_users_groups_and_policies_are_those_of_iam(minio):
     minio.mc("admin", "policy", "attach", "s", "readwrite", "--group", "staff")
     assert writable(app) == ["uploads", "other"]
     minio.mc("admin", "group", "disable", "s", "staff")
-    assert writable(app) == ["uploads"]
+    assert writable(app) == []
     minio.mc("admin", "group", "enable", "s", "staff")
     assert writable(app) == ["uploads", "other"]
     minio.mc("admin", "group", "rm", "s", "staff", "app")
@@ -162,7 +162,9 @@ def test_only_policies_that_name_the_admin_api_open_it(minio):
     assert is_denied(writer.list_service_account, "boss")
     assert is_denied(writer.info)
     assert json.loads(boss.user_list())["writer"]["policyName"] == "readwrite"
-    assert is_denied(boss.list_service_account, USER)
+    assert is_denied(writer.list_service_account, USER)
+    admin.add_service_account(access_key="unlimited", secret_key="a-password")
+    assert is_denied(boss.update_service_account, "unlimited", secret_key="taken-over")
     with pytest.raises(MinioAdminException, match="in use"):
         boss.user_add(USER, "taken-over")
     with pytest.raises(MinioAdminException, match="does not exist"):

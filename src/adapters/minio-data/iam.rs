@@ -25,6 +25,8 @@ pub struct Iam {
     /// The names of each user's policies, separated by commas.
     pub policies_of_users: BTreeMap<String, String>,
     pub policies_of_groups: BTreeMap<String, String>,
+    /// The policies of people from a directory or an identity provider.
+    pub policies_of_external_users: BTreeMap<String, String>,
 }
 
 pub struct User {
@@ -45,6 +47,10 @@ pub struct ServiceAccount {
     pub policy: Value,
     /// The expiry in RFC 3339 format. 1970 or earlier means never.
     pub expiration: Option<String>,
+    /// The groups of an external parent.
+    pub groups: Vec<String>,
+    /// The claims of its token, which describe an external parent.
+    pub claims: Value,
 }
 
 impl MinioData {
@@ -53,7 +59,15 @@ impl MinioData {
         let mut bytes = 0;
         // The built-in policies have no file in MinIO.
         iam.policies.extend(BUILT_IN.into_iter().filter_map(|name| Some((name.to_owned(), built_in(name)?))));
-        for kind in ["policies", "users", "groups", "service-accounts", "policydb/users", "policydb/groups"] {
+        for kind in [
+            "policies",
+            "users",
+            "groups",
+            "service-accounts",
+            "policydb/users",
+            "policydb/groups",
+            "policydb/sts-users",
+        ] {
             for found in Walk::new(self.layout.clone(), &format!("{SYSTEM}/config/iam/{kind}")) {
                 let name = match found? {
                     Found::Key(name) => name,
@@ -76,6 +90,13 @@ impl MinioData {
 }
 
 impl Iam {
+    /// Returns whether MinIO takes the policy of a service account for none, and gives it the rights of its parent. Any
+    /// other policy without statements allows nothing.
+    pub fn is_no_policy(policy: &Value) -> bool {
+        let is_blank = |value: &Value| value.is_null() || value == "";
+        policy.is_null() || policy.as_object().is_some_and(|elements| elements.values().all(is_blank))
+    }
+
     fn add(&mut self, kind: &str, path: &str, json: &Value) -> Result<()> {
         let text = |value: &Value| value.as_str().map(str::to_owned).context("it has an unknown form");
         let (name, file) = path.rsplit_once('/').unwrap_or_default();
@@ -94,26 +115,33 @@ impl Iam {
                 self.groups.insert(name, Group { members, is_enabled });
             }
             ("service-accounts", "identity.json") => {
+                let claims = claims_in(&text(&keys["sessionToken"])?).context("its token is damaged")?;
                 let account = ServiceAccount {
                     parent: text(&keys["parentUser"])?,
                     secret_key: text(&keys["secretKey"])?,
                     is_enabled,
-                    policy: policy_in(&text(&keys["sessionToken"])?).context("its token is damaged")?,
+                    policy: policy_in(&claims).context("its token is damaged")?,
                     expiration: text(&keys["expiration"]).ok(),
+                    groups: keys["groups"].as_array().into_iter().flatten().map(text).collect::<Result<_>>()?,
+                    claims,
                 };
                 self.service_accounts.insert(name, account);
             }
             ("policydb/users", _) => drop(self.policies_of_users.insert(mapped, text(&json["policy"])?)),
             ("policydb/groups", _) => drop(self.policies_of_groups.insert(mapped, text(&json["policy"])?)),
+            ("policydb/sts-users", _) => drop(self.policies_of_external_users.insert(mapped, text(&json["policy"])?)),
             _ => {}
         }
         Ok(())
     }
 }
 
+fn claims_in(token: &str) -> Option<Value> {
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()
+}
+
 /// Extracts the policy of a service account, which is a claim of its JSON Web Token.
-fn policy_in(token: &str) -> Option<Value> {
-    let claims: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()?;
+fn policy_in(claims: &Value) -> Option<Value> {
     match claims.get("sessionPolicy") {
         Some(policy) => serde_json::from_slice(&STANDARD.decode(policy.as_str()?).ok()?).ok(),
         None => Some(Value::Null),

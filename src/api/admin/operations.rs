@@ -14,6 +14,7 @@ mod ldap;
 mod lost;
 mod mail;
 mod master_key;
+mod minio_rights;
 mod nodes;
 mod notification_targets;
 mod outboxes;
@@ -54,6 +55,7 @@ pub fn subjects() -> Vec<Subject> {
         master_key::subject(),
         mail::subject(),
         ldap::subject(),
+        minio_rights::subject(),
         storage::subject(),
         hosts::subject(),
         history::subject(),

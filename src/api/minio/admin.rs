@@ -2,9 +2,10 @@
 //! account, and its service accounts are access keys. This module has the table of calls, and decides who may make
 //! them.
 //!
-//! Invariant: only the accounts of administrators are admitted. A limited key is admitted only if it is an IAM user's
-//! own key, and that user's policies name the call.
+//! Invariant: only the accounts of administrators are admitted. A limited key or a session needs the permission of its
+//! owner's policies and of its own.
 
+mod directory;
 mod groups;
 mod keys;
 mod policies;
@@ -17,8 +18,9 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Request, StatusCode};
 use onggi_cluster::id::UserId;
-use onggi_cluster::metadata::account::iam::{IamChange, IamKind, IamPolicy, IamUserRecord, KeyRights, ListIdentities};
+use onggi_cluster::metadata::account::iam::{IamChange, IamKind, IamPolicy, IamUserRecord};
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_formats::minio_identity::{GROUP_PATH, NAME_RULE, is_dn, is_valid_name};
 use onggi_gateway::body::RequestBody;
 use onggi_gateway::extension::ExtensionContext;
 use onggi_observability::access;
@@ -27,7 +29,7 @@ use onggi_s3::error::{ErrorCode, S3Error};
 use onggi_s3::reply::{self, Reply, ReplyBody};
 use onggi_s3::request_body::{self, DocumentChecksum};
 use onggi_s3::router::{Query, Target};
-use onggi_services::accounts::identity::{IdentityService, NewIamUser};
+use onggi_services::accounts::identity::{IdentityService, KeyOrigin, KeyOwner, NewIamUser};
 use onggi_services::{Error, KeyPair, Principal, Secret, Services};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -122,17 +124,19 @@ impl Call<'_> {
             ("DELETE", "remove-canned-policy") => self.remove_policy().await,
             ("GET", "info-canned-policy") => self.policy_info().await,
             ("GET", "list-canned-policies") => self.list_policies().await,
-            ("PUT", "set-user-or-group-policy") => self.set_policies().await,
+            ("PUT", "set-user-or-group-policy") => self.set_policies_of_any().await,
             ("POST", "idp/builtin/policy/attach") => self.attach(true).await,
             ("POST", "idp/builtin/policy/detach") => self.attach(false).await,
-            ("GET", "idp/builtin/policy-entities") => self.policy_entities().await,
+            ("GET", "idp/builtin/policy-entities" | "idp/ldap/policy-entities") => self.policy_entities().await,
+            ("POST", "idp/ldap/policy/attach") => self.attach_to_dn().await,
+            ("POST", "idp/ldap/policy/detach") => self.attach(false).await,
 
-            ("PUT", "add-service-account") => self.add_key().await,
+            ("PUT", "add-service-account" | "idp/ldap/add-service-account") => self.add_key().await,
             ("POST", "update-service-account") => self.update_key().await,
             ("DELETE", "delete-service-account") => self.delete_key().await,
             ("GET", "info-service-account" | "info-access-key") => self.key_info().await,
             ("GET", "list-service-accounts") => self.list_keys().await,
-            ("GET", "list-access-keys-bulk") => self.list_keys_of_users().await,
+            ("GET", "list-access-keys-bulk" | "idp/ldap/list-access-keys-bulk") => self.list_keys_of_users().await,
             _ => Err(MinioError::not_implemented(&format!("The call `{name}` of MinIO's admin API"))),
         }
     }
@@ -186,9 +190,11 @@ impl Call<'_> {
         if let Some(found) = self.find(&name).await? {
             return Ok(found);
         }
+        let is_minio_group =
+            kind == IamKind::Group && !is_dn(&name) && self.context.services.dialect().has_minio_rights();
         let new = NewIamUser {
             name: name.clone(),
-            path: "/".to_owned(),
+            path: if is_minio_group { GROUP_PATH } else { "/" }.to_owned(),
             tags: Vec::new(),
             description: String::new(),
             kind,
@@ -203,15 +209,7 @@ impl Call<'_> {
 
     /// Returns all identities whose stored names have this prefix, without their policies.
     async fn list_identities(&self, kind: &'static str) -> Result<Vec<IamUserRecord>> {
-        let mut all = Vec::new();
-        let mut next = Some(String::new());
-        while let Some(after) = next {
-            let list = ListIdentities { kind, path_prefix: String::new(), after, limit: PAGE };
-            let page = self.identity.list_identities(self.account, list).await?;
-            all.extend(page.identities);
-            next = page.next;
-        }
-        Ok(all)
+        Ok(self.identity.all_identities(self.account, kind).await?)
     }
 
     /// Returns the members of a group, or the identities that a policy is attached to.
@@ -229,24 +227,24 @@ impl Call<'_> {
 
 pub struct Caller {
     principal: Principal,
-    /// The caller's `admin:` rights, or `None` for a key with all rights of its account.
+    origin: KeyOrigin,
+    /// The caller's `admin:` rights, or `None` if the caller has all rights of its account.
     rights: Option<AdminRights>,
 }
 
 impl Caller {
     pub async fn from_principal(services: &Services, principal: Principal) -> Result<Self> {
-        let Some(limits) = &principal.limits else { return Ok(Self { principal, rights: None }) };
-        // Sessions and service accounts may have further limits, which they must not escape.
-        let is_own_key = |name: &&str| *name == principal.access_key && limits.session_token.is_none();
-        let name = limits.identity.as_ref().map(|identity| identity.name.as_str()).filter(is_own_key);
-        let name = name.ok_or_else(MinioError::denied)?;
-        // The key's rights are checked too, because a user can be renamed to the name of its service account.
-        if services.identity.access_key(name).await?.rights != Some(KeyRights::IamUser(name.to_owned())) {
-            return Err(MinioError::denied());
+        if principal.limits.is_none() {
+            let origin = KeyOrigin { owner: KeyOwner::Account, is_own_key: true, inherited: None, limits: Vec::new() };
+            return Ok(Self { principal, origin, rights: None });
         }
-        let user = services.identity.iam_identity(principal.user, name).await?;
-        let rights = Some(AdminRights::from_documents(user.policies.iter().map(|policy| policy.document.as_str())));
-        Ok(Self { principal, rights })
+        let origin = services.identity.origin(&principal).await?;
+        let origin = origin.filter(|origin| origin.is_own_key || services.dialect().has_minio_rights());
+        let origin = origin.ok_or_else(MinioError::denied)?;
+        let own_layers = origin.limits.iter().map(|policy| vec![policy.clone()]);
+        let layers: Vec<Vec<String>> = origin.inherited.iter().cloned().chain(own_layers).collect();
+        let rights = (!layers.is_empty()).then(|| AdminRights::from_layers(layers));
+        Ok(Self { principal, origin, rights })
     }
 
     /// Checks the permission for a call about the caller's account. `action` has no `admin:` prefix.
@@ -259,12 +257,17 @@ impl Caller {
         if is_operator(&self.principal) { self.require(action) } else { Err(MinioError::denied()) }
     }
 
-    /// Checks the permission for a call about `user`. That user needs no Allow for it, but a Deny applies.
+    /// Checks the permission for a call about `user`. That user's own key needs no Allow for it, but a Deny applies.
     fn require_unless_self(&self, user: &str, action: &str) -> Result<()> {
-        match &self.rights {
-            Some(rights) if user == self.principal.access_key && !rights.deny(action) => Ok(()),
-            _ => self.require(action),
+        if self.origin.is_own_key && user == self.principal.access_key {
+            self.require_no_deny(action)
+        } else {
+            self.require(action)
         }
+    }
+
+    fn require_no_deny(&self, action: &str) -> Result<()> {
+        if self.rights.as_ref().is_some_and(|rights| rights.deny(action)) { Err(MinioError::denied()) } else { Ok(()) }
     }
 }
 
@@ -280,28 +283,39 @@ pub fn existing<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
     }
 }
 
-/// Validates a key pair by MinIO's rules: unlike Onggi's own secret keys, MinIO's may contain spaces and non-ASCII
-/// characters. The error calls the two parts by `names`.
-pub fn key_pair(access_key: String, secret: String, names: [&str; 2]) -> Result<KeyPair, String> {
-    if !(8..=128).contains(&secret.chars().count()) || secret.chars().any(char::is_control) {
-        return Err(format!("{} must have at least 8 characters, at most 128, and no control characters", names[1]));
+impl Call<'_> {
+    fn validate_key_pair(&self, access_key: String, secret: String) -> Result<KeyPair> {
+        let names = ["The access key", "The secret key"];
+        let pair = KeyPair::validated_as_minio(access_key, secret, names).map_err(MinioError::invalid)?;
+        if !self.context.services.dialect().is_minio() {
+            let checked = KeyPair::validated(pair.access_key.clone(), "x".repeat(8));
+            checked.map_err(|part| MinioError::invalid(part.problem(names[0], names[1])))?;
+        }
+        Ok(pair)
     }
-    let checked = KeyPair::validated(access_key, "x".repeat(8)).map_err(|part| part.problem(names[0], names[1]))?;
-    Ok(KeyPair { secret: Secret::new(secret), ..checked })
+
+    /// Checks the name of a user or group that may be new.
+    fn check_new_name<'n>(&self, name: &'n str) -> Result<&'n str> {
+        let services = self.context.services;
+        if self.account == UserId::ROOT && services.dialect_state().has_only_directory_users() {
+            let message = "Built-in users and groups cannot be added while LDAP is switched on";
+            return Err(MinioError::refused("XMinioIAMActionNotAllowed", message));
+        }
+        let is_plain =
+            name.len() <= 110 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+=.@_-".contains(&byte));
+        if !services.dialect().is_minio() && !is_plain {
+            return Err(MinioError::invalid("A name must have 1 to 110 letters, digits and characters of +=.@_-"));
+        }
+        if name.contains(',') || (is_dn(name) && services.dialect().has_minio_rights()) {
+            return Err(MinioError::invalid("The name of a user or group cannot have = or a comma"));
+        }
+        check_name(name)
+    }
 }
 
-fn validate_key_pair(access_key: String, secret: String) -> Result<KeyPair> {
-    key_pair(access_key, secret, ["The access key", "The secret key"]).map_err(MinioError::invalid)
-}
-
-/// Checks the name of a user, group or policy. It cannot have the slash that separates kinds in stored names.
+/// Checks the name of a user, group or policy.
 fn check_name(name: &str) -> Result<&str> {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=.@_-".contains(&byte);
-    if (1..=110).contains(&name.len()) && name.bytes().all(is_allowed) {
-        Ok(name)
-    } else {
-        Err(MinioError::invalid("A name must have 1 to 110 letters, digits and characters of +=.@_-"))
-    }
+    if is_valid_name(name) { Ok(name) } else { Err(MinioError::invalid(format!("A name {NAME_RULE}"))) }
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {

@@ -2,13 +2,19 @@
 //!
 //! Invariant: every step can be repeated, so the next start completes an interrupted start.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use onggi_cluster::client::bucket_steps;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{IamKind, IamPolicy, MANAGED_POLICY};
 use onggi_cluster::metadata::bucket::BucketSetting;
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_minio_data::{Iam, MinioData, Secrets};
+use onggi_services::accounts::earlier_rights::{DisabledGroup, WithheldRights};
 use onggi_services::accounts::identity::{NewIamUser, ROOT_KEY};
+use onggi_services::dialect::MinioStart;
 use onggi_services::{BucketName, CredentialCheck, Error, KeyPair, Principal, Secret, Services};
 use serde_json::json;
 
@@ -36,6 +42,8 @@ pub struct Setup {
     pub has_ldap: bool,
     /// Whether the store was created with Onggi's own command line, and so keeps its dialect.
     pub keeps_dialect: bool,
+    /// The directories that hold MinIO's files, and the secrets for them.
+    pub minio_files: Option<(Vec<PathBuf>, Secrets)>,
 }
 
 pub struct Webhook {
@@ -91,7 +99,10 @@ impl NewBucket {
         if !self.public_actions.is_empty() {
             let resources = [format!("arn:aws:s3:::{}", self.name), format!("arn:aws:s3:::{}/*", self.name)];
             let statement = json!({"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": self.public_actions, "Resource": resources});
-            let policy = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
+            let mut policy = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
+            if services.dialect().has_minio_rights() {
+                policy = onggi_minio_data::bucket_policy::translated(policy.as_bytes()).unwrap_or(policy);
+            }
             services.buckets.set_bucket_setting(root, &self.name, BucketSetting::Policy(policy)).await?;
         }
         Ok(())
@@ -131,6 +142,17 @@ impl Setup {
         if !self.keeps_dialect {
             services.cluster.start_as_minio().await.context("record the dialect")?;
         }
+        if services.dialect_state().minio_start().is_none() {
+            let may_have_earlier_rights = !self.keeps_dialect && !services.dialect().has_minio_rights();
+            services.dialect_state().set_minio_start(MinioStart {
+                root_access_key: self.root.access_key.clone(),
+                has_ldap: self.has_ldap,
+                withheld: if may_have_earlier_rights { self.withheld_rights().await } else { None },
+                rewrite_policy: policy::rewritten,
+                rewrite_bucket_policy: policy::rewritten_bucket_policy,
+            });
+        }
+        services.cluster.refresh_rights_warning().await.context("check the rights of the keys")?;
         services.identity.initialize(cluster_name, &self.root).await.context("create user root")?;
         if !self.hosts.as_ref().is_some_and(Hosts::has_same_root) {
             self.set_root_key(services).await.context("apply MINIO_ROOT_USER and MINIO_ROOT_PASSWORD")?;
@@ -158,7 +180,8 @@ impl Setup {
             }
             takeover.copy_record();
         }
-        if self.has_provider {
+        // Below this level, a built-in policy is stored when it is first attached.
+        if self.has_provider && services.identity.require_level(SystemChange::DIALECT_LEVEL).await.is_ok() {
             store_built_in_policies(services).await.context("store the built-in policies")?;
         }
         let root = Principal::new(services.identity.user(UserId::ROOT).await?, CredentialCheck::none());
@@ -174,6 +197,26 @@ impl Setup {
             return Err(error).with_context(|| format!("create key {name}"));
         }
         Ok(())
+    }
+
+    /// Reads from MinIO's files which rights it withheld. Returns `None` if the files cannot tell.
+    async fn withheld_rights(&self) -> Option<WithheldRights> {
+        let (directories, secrets) = self.minio_files.clone()?;
+        let read = tokio::task::spawn_blocking(move || MinioData::open(&directories, secrets)?.iam());
+        let iam = read.await.ok()?.inspect_err(|error| tracing::debug!(%error, "cannot read MinIO's users")).ok()?;
+        let mut withheld = WithheldRights::default();
+        for (name, account) in &iam.service_accounts {
+            let has_statements = account.policy["Statement"].as_array().is_some_and(|all| !all.is_empty());
+            if !has_statements && !Iam::is_no_policy(&account.policy) {
+                withheld.empty_keys.insert(name.clone(), onggi_minio_data::policy::to_stored(&account.policy)?);
+            }
+        }
+        for (name, group) in iam.groups.into_iter().filter(|(_, group)| !group.is_enabled) {
+            let policies = iam.policies_of_groups.get(&name).into_iter().flat_map(|names| names.split(','));
+            let policies = policies.map(str::to_owned).collect();
+            withheld.disabled_groups.insert(name, DisabledGroup { members: group.members, policies });
+        }
+        Some(withheld)
     }
 
     /// Replaces root's key from the last start, if it differs. The new key is added last, so that its presence marks

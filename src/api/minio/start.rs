@@ -193,6 +193,9 @@ impl Start {
             Some(hosts) => Some(Takeover::for_host_list(&directories, hosts.link.clone(), environment.secrets()?)?),
             None => Takeover::find(&directories, environment.secrets()?)?,
         };
+        if directories.iter().any(|directory| onggi_minio_data::holds_data(directory)) {
+            setup.minio_files = Some((directories.clone(), environment.secrets()?));
+        }
         if let Some(takeover) = &mut setup.takeover {
             takeover.inherited.clone_from(inherited);
         }

@@ -262,6 +262,11 @@ pub async fn look_up_secret(
     extract_secret(looked_up, principal_slot)
 }
 
+/// Returns the `Authorization` header. It is read as UTF-8, because MinIO's access keys may be in any script.
+fn authorization(headers: &HeaderMap) -> Option<&str> {
+    std::str::from_utf8(headers.get(http::header::AUTHORIZATION)?.as_bytes()).ok()
+}
+
 /// Returns the token that temporary credentials need with every request.
 pub fn session_token<'a>(headers: &'a HeaderMap, query: &'a Query) -> Option<&'a str> {
     let header = headers.get("x-amz-security-token").map(|value| value.to_str().unwrap_or(""));

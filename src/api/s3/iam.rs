@@ -85,7 +85,7 @@ impl IamApi {
     /// Runs an IAM call for a caller who was authenticated by other means than a signature.
     pub async fn answer_for(&self, caller: &Principal, form: &[u8], info: &RequestInfo) -> Reply {
         let run = async {
-            let call = Call::parse(Query::parse(form_text(form)?)?)?;
+            let call = Call::parse(Query::parse(form_text(form)?)?, self.services.dialect())?;
             match call.service() {
                 Service::Iam => Ok((call.run(&self.services, caller).await?, call)),
                 Service::Sts => Err(IamFault::denied("Calls of STS must be signed")),
@@ -106,15 +106,15 @@ impl IamApi {
         let now = self.services.accounts.latest_time();
         let sender = |caller| condition_keys::sender(caller, info.origin(), None, &head.headers, now);
         Ok(if form.get("Action") == Some(WITH_TOKEN) {
-            let call = Call::parse(form)?;
+            let call = Call::parse(form, self.services.dialect())?;
             (Some(call.assume_with_token(&self.services, &sender(None)).await?), call)
         } else if form.get("Action") == Some(WITH_LDAP) {
-            let call = Call::parse(form)?;
+            let call = Call::parse(form, self.services.dialect())?;
             (Some(call.assume_with_ldap(&self.services, info.source).await?), call)
         } else if head.headers.contains_key(AUTHORIZATION) {
             let caller = self.authenticate(&head, &body).await?;
             access::note_user(&caller.name);
-            let call = Call::parse(form)?;
+            let call = Call::parse(form, self.services.dialect())?;
             match call.service() {
                 Service::Iam => (call.run(&self.services, &caller).await?, call),
                 Service::Sts => (Some(call.run_sts(&self.services, &sender(Some(caller))).await?), call),

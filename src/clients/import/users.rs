@@ -4,13 +4,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use http::Method;
-use onggi_admin_wire::message::{CreateKey, CreatedKey, ExistingKey, Key, Keys, UpdateKey};
+use onggi_admin_wire::message::{CreateKey, CreatedKey, ExistingKey, Key, Keys, Status, UpdateKey};
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::store::{Call, Store, has_code};
 use onggi_formats::http::timestamp::{parse_iso_8601, unix_seconds};
 use onggi_formats::http::xml_reader::Element;
+use onggi_formats::minio_identity::{
+    ALL_RIGHTS, DENY_ALL, DISABLED, ESCAPED_SLASH, EXTERNAL_PATH, GROUP_PATH, IMPORTED, LDAP_NAME_TAG, is_dn,
+};
 use onggi_formats::percent::segment;
 use onggi_minio_data::Iam;
 use onggi_minio_data::policy::to_stored;
@@ -22,8 +25,7 @@ use crate::source::Source;
 use crate::{Import, policies};
 
 const FILE_BYTES_MAX: usize = 64 << 20;
-/// The description that imported keys get.
-const IMPORTED: &str = "imported from MinIO";
+const NEEDS_DIALECT: &str = "only a store that was started with MinIO's command line gives policies to a DN of LDAP";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -46,7 +48,7 @@ struct Mapping {
 
 impl Mapping {
     fn names(&self) -> impl Iterator<Item = &str> {
-        self.policy.split(',')
+        self.policy.split(',').map(str::trim).filter(|name| !name.is_empty())
     }
 }
 
@@ -60,6 +62,9 @@ struct ServiceAccount {
     session_policy: Value,
     /// A date in 1970 means that the key never expires.
     expiration: Option<String>,
+    groups: Option<Vec<String>>,
+    #[serde(default)]
+    claims: Value,
 }
 
 /// What `mc admin cluster iam export` saves.
@@ -70,6 +75,8 @@ struct Export {
     service_accounts: BTreeMap<String, ServiceAccount>,
     user_mappings: BTreeMap<String, Mapping>,
     group_mappings: BTreeMap<String, Mapping>,
+    /// The policies of people from a directory or an identity provider.
+    external_mappings: BTreeMap<String, Mapping>,
 }
 
 /// Maps the name of a policy to its ARN, or to the reason why it was not imported.
@@ -84,6 +91,7 @@ struct Users<'a> {
     root: &'a str,
     /// The keys that the owner has already.
     existing_keys: BTreeMap<String, Key>,
+    has_minio_dialect: bool,
 }
 
 /// The user who runs the import.
@@ -113,6 +121,7 @@ pub async fn import(import: &Import<'_>, admin: &AdminClient, owner: &Owner) -> 
         }
     };
     let existing_keys: Keys = admin.get(&format!("/users/{}/keys", segment(&owner.name))).await?;
+    let status: Status = admin.get("/status").await?;
     let users = Users {
         import,
         admin,
@@ -120,6 +129,7 @@ pub async fn import(import: &Import<'_>, admin: &AdminClient, owner: &Owner) -> 
         export,
         root,
         existing_keys: existing_keys.keys.into_iter().map(|key| (key.access_key.clone(), key)).collect(),
+        has_minio_dialect: status.dialect == "minio",
     };
     import.report.record_outcome("disabled keys", users.disable_keys().await)?;
     let policies = users.import_policies().await?;
@@ -130,13 +140,17 @@ pub async fn import(import: &Import<'_>, admin: &AdminClient, owner: &Owner) -> 
         import.report.record_outcome(&format!("user {name}"), outcome)?;
     }
     for (name, group) in &users.export.groups {
-        let has_user = group.members.iter().flatten().any(|member| users.export.users.contains_key(member));
-        if group.status != "enabled" || !has_user {
-            import.report.note(&format!("group {name}"), "it is disabled or has no user, and is left out");
+        if !group.members.iter().flatten().any(|member| users.export.users.contains_key(member)) {
+            import.report.record_outcome(&format!("group {name}"), users.import_group(name, &policies).await)?;
         }
     }
+    for (dn, mapping) in users.export.directory_mappings() {
+        import
+            .report
+            .record_outcome(&format!("policies of {dn}"), users.import_mapping(dn, mapping, &policies).await)?;
+    }
     for (name, account) in &users.export.service_accounts {
-        let outcome = users.import_service_account(name, account, complete.contains(&account.parent)).await;
+        let outcome = users.import_service_account(name, account, complete.contains(&account.parent), &policies).await;
         import.report.record_outcome(&format!("access key {name}"), outcome)?;
     }
     Ok(())
@@ -153,13 +167,41 @@ impl Export {
             service_accounts: read(&zip, "svcaccts")?,
             user_mappings: read(&zip, "user_mappings")?,
             group_mappings: read(&zip, "group_mappings")?,
+            external_mappings: read(&zip, "stsuser_mappings")?,
         })
     }
 
-    /// Returns the enabled groups of a user.
+    /// Returns the policies of the directory's people and groups, by their DNs.
+    fn directory_mappings(&self) -> Vec<(&str, &Mapping)> {
+        let groups = self.group_mappings.iter().filter(|(name, _)| !self.groups.contains_key(*name));
+        let all = self.external_mappings.iter().chain(groups).map(|(name, mapping)| (name.as_str(), mapping));
+        all.filter(|(name, _)| is_dn(name)).collect()
+    }
+
+    /// Returns the policies that an identity provider gave to the parent of a service account.
+    fn provider_policies<'a>(&'a self, account: &'a ServiceAccount) -> Vec<&'a str> {
+        match self.external_mappings.get(&account.parent) {
+            Some(mapping) => mapping.names().collect(),
+            None => account.claims["policy"]
+                .as_str()
+                .into_iter()
+                .flat_map(|names| names.split(','))
+                .map(str::trim)
+                .collect(),
+        }
+    }
+
+    /// Returns the names of the policies that somebody has.
+    fn used_policies(&self) -> BTreeSet<&str> {
+        let of_users = self.users.keys().filter_map(|user| self.user_mappings.get(user));
+        let of_people = self.directory_mappings().into_iter().map(|(_, mapping)| mapping);
+        let mappings = of_users.chain(self.group_mappings.values()).chain(of_people);
+        let of_parents = self.service_accounts.values().flat_map(|account| self.provider_policies(account));
+        mappings.flat_map(Mapping::names).chain(of_parents).collect()
+    }
+
     fn groups_of(&self, user: &str) -> Vec<&str> {
-        let is_member =
-            |group: &Group| group.status == "enabled" && group.members.iter().flatten().any(|member| member == user);
+        let is_member = |group: &Group| group.members.iter().flatten().any(|member| member == user);
         self.groups.iter().filter(|(_, group)| is_member(group)).map(|(name, _)| name.as_str()).collect()
     }
 
@@ -184,8 +226,11 @@ impl Export {
                 status: status(account.is_enabled),
                 session_policy: account.policy,
                 expiration: account.expiration,
+                groups: Some(account.groups),
+                claims: account.claims,
             }),
             user_mappings: each(iam.policies_of_users, |policy| Mapping { policy }),
+            external_mappings: each(iam.policies_of_external_users, |policy| Mapping { policy }),
             group_mappings: each(iam.policies_of_groups, |policy| Mapping { policy }),
         }
     }
@@ -208,11 +253,12 @@ fn read<T: DeserializeOwned + Default>(zip: &[u8], name: &str) -> Result<T> {
 }
 
 impl Users<'_> {
+    /// Returns the status of the key itself. The policy of a disabled user stops the user's service accounts.
     fn is_enabled(&self, access_key: &str) -> bool {
-        let account = self.export.service_accounts.get(access_key);
-        let user = self.export.users.get(account.map_or(access_key, |account| &account.parent));
-        account.is_none_or(|account| !matches!(account.status.as_str(), "off" | "disabled"))
-            && user.is_none_or(|user| user.status == "enabled")
+        match self.export.service_accounts.get(access_key) {
+            Some(account) => !matches!(account.status.as_str(), "off" | "disabled"),
+            None => self.export.users.get(access_key).is_none_or(|user| user.status == "enabled"),
+        }
     }
 
     /// Disables the keys that an earlier run created and that have since been disabled or deleted in MinIO.
@@ -230,7 +276,7 @@ impl Users<'_> {
 
     /// Imports the policies, including those that no user has, because an OpenID claim may name them.
     async fn import_policies(&self) -> Result<Policies<'_>> {
-        let used: BTreeSet<&str> = self.export.users.keys().flat_map(|user| self.export.policies_of(user)).collect();
+        let used = self.export.used_policies();
         let mut imported = Policies::new();
         for (name, policy) in &self.export.policies {
             let name = name.as_str();
@@ -239,7 +285,7 @@ impl Users<'_> {
             if !is_used && !policies::is_custom(name, &document)? {
                 continue;
             }
-            let arn = format!("{}:policy/{name}", self.owner.arn);
+            let arn = format!("{}:policy/{}", self.owner.arn, name.replace('/', ESCAPED_SLASH));
             let outcome = policies::import(self.import.to, name, &arn, &document).await;
             if is_used {
                 imported.insert(name, outcome.map(|()| arn).map_err(|error| format!("{error:#}")));
@@ -251,37 +297,110 @@ impl Users<'_> {
     }
 
     async fn import_user(&self, name: &str, user: &User, policies: &Policies<'_>) -> Result<()> {
-        // All policies are checked before any is attached, because the user may have a key from an earlier run.
-        for policy in self.export.policies_of(name) {
-            if let Some(Err(reason)) = policies.get(policy) {
-                bail!("policy {policy}: {reason}");
+        // What an earlier run has created is disabled first, because a later step may fail.
+        if user.status != "enabled" {
+            self.disable_if_present("User", name).await?;
+        }
+        for group in self.export.groups_of(name).into_iter().filter(|group| !self.is_group_enabled(group)) {
+            self.create_group(group).await.with_context(|| format!("group {group}"))?;
+            match self.iam("AddUserToGroup", &[("UserName", name), ("GroupName", group)]).await {
+                Err(error) if !has_code(&error, "NoSuchEntity") => return Err(error),
+                _ => {}
             }
         }
-        self.create_identity("User", name, self.export.user_mappings.get(name), policies).await?;
+        // All policies are checked before any is attached, because the user may have a key from an earlier run.
+        require_imported(self.export.policies_of(name), policies)?;
+        self.iam("CreateUser", &[("UserName", name)]).await?;
+        if user.status != "enabled" {
+            self.disable_if_present("User", name).await?;
+        }
+        self.attach("User", name, policy_names(self.export.user_mappings.get(name)), policies).await?;
         for group in self.export.groups_of(name) {
-            self.create_identity("Group", group, self.export.group_mappings.get(group), policies)
-                .await
-                .with_context(|| format!("group {group}"))?;
+            self.import_group(group, policies).await.with_context(|| format!("group {group}"))?;
             self.iam("AddUserToGroup", &[("UserName", name), ("GroupName", group)]).await?;
         }
         let key = CreateKey { iam_user: Some(name.to_owned()), ..CreateKey::default() };
         self.import_key(name, &user.secret_key, key).await
     }
 
-    /// Creates a `User` or a `Group` and attaches its policies.
-    async fn create_identity(
-        &self,
-        kind: &str,
-        name: &str,
-        mapping: Option<&Mapping>,
-        policies: &Policies<'_>,
-    ) -> Result<()> {
-        let named = (&*format!("{kind}Name"), name);
-        self.iam(&format!("Create{kind}"), &[named]).await?;
-        for policy in mapping.into_iter().flat_map(Mapping::names) {
+    fn is_group_enabled(&self, name: &str) -> bool {
+        self.export.groups.get(name).is_none_or(|group| group.status == "enabled")
+    }
+
+    /// Gives a `User` or a `Group` the policy that `mc admin user enable` or `mc admin group enable` removes.
+    async fn disable_if_present(&self, kind: &str, name: &str) -> Result<()> {
+        let parameter = format!("{kind}Name");
+        let fields = [(parameter.as_str(), name), ("PolicyName", DISABLED), ("PolicyDocument", DENY_ALL)];
+        match self.iam(&format!("Put{kind}Policy"), &fields).await {
+            Err(error) if !has_code(&error, "NoSuchEntity") => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    async fn create_group(&self, name: &str) -> Result<()> {
+        let path = if self.has_minio_dialect { GROUP_PATH } else { "/" };
+        self.iam("CreateGroup", &[("GroupName", name), ("Path", path)]).await?;
+        if self.is_group_enabled(name) { Ok(()) } else { self.disable_if_present("Group", name).await }
+    }
+
+    async fn import_group(&self, name: &str, policies: &Policies<'_>) -> Result<()> {
+        let names = policy_names(self.export.group_mappings.get(name));
+        require_imported(names.clone(), policies)?;
+        self.create_group(name).await?;
+        self.attach("Group", name, names, policies).await
+    }
+
+    /// Imports the policies of a DN as an IAM group of that name.
+    async fn import_mapping(&self, dn: &str, mapping: &Mapping, policies: &Policies<'_>) -> Result<()> {
+        ensure!(self.has_minio_dialect, NEEDS_DIALECT);
+        let names = policy_names(Some(mapping));
+        require_imported(names.clone(), policies)?;
+        self.iam("CreateGroup", &[("GroupName", dn)]).await?;
+        self.attach("Group", dn, names, policies).await
+    }
+
+    /// Creates the IAM user who owns the service accounts of a person from a directory or an identity provider.
+    async fn import_external_user(&self, account: &ServiceAccount, policies: &Policies<'_>) -> Result<()> {
+        let parent = account.parent.as_str();
+        let mut fields = vec![("UserName", parent), ("Path", EXTERNAL_PATH)];
+        if let Some(name) = account.claims["ldapUsername"].as_str() {
+            ensure!(self.has_minio_dialect, NEEDS_DIALECT);
+            let mut mappings = self.export.directory_mappings();
+            let is_held = |dn: &str| {
+                dn.eq_ignore_ascii_case(parent)
+                    || account.groups.iter().flatten().any(|group| dn.eq_ignore_ascii_case(group))
+            };
+            mappings.retain(|(dn, _)| is_held(dn));
+            for (dn, mapping) in &mappings {
+                self.import_mapping(dn, mapping, policies).await?;
+            }
+            fields.extend([("Tags.member.1.Key", LDAP_NAME_TAG), ("Tags.member.1.Value", name)]);
+            self.iam("CreateUser", &fields).await?;
+            for (dn, _) in mappings {
+                self.iam("AddUserToGroup", &[("UserName", parent), ("GroupName", dn)]).await?;
+            }
+            return Ok(());
+        }
+        let names = self.export.provider_policies(account);
+        ensure!(
+            !account.claims["sub"].is_null() && !is_dn(parent) && !names.is_empty(),
+            "it belongs to {parent}, who is neither a user of MinIO's own, nor its root user {}, nor an external person \
+             with policies on record",
+            self.root
+        );
+        require_imported(names.clone(), policies)?;
+        self.iam("CreateUser", &fields).await?;
+        self.attach("User", parent, names, policies).await
+    }
+
+    /// Attaches policies to a `User` or a `Group`.
+    async fn attach(&self, kind: &str, name: &str, names: Vec<&str>, policies: &Policies<'_>) -> Result<()> {
+        let parameter = format!("{kind}Name");
+        for policy in names {
             // MinIO also ignores a name for which there is no policy.
             let Some(Ok(arn)) = policies.get(policy) else { continue };
-            self.iam(&format!("Attach{kind}Policy"), &[named, ("PolicyArn", arn.as_str())]).await?;
+            self.iam(&format!("Attach{kind}Policy"), &[(parameter.as_str(), name), ("PolicyArn", arn.as_str())])
+                .await?;
         }
         Ok(())
     }
@@ -294,13 +413,23 @@ impl Users<'_> {
         }
     }
 
-    async fn import_service_account(&self, name: &str, account: &ServiceAccount, has_parent: bool) -> Result<()> {
+    async fn import_service_account(
+        &self,
+        name: &str,
+        account: &ServiceAccount,
+        has_parent: bool,
+        policies: &Policies<'_>,
+    ) -> Result<()> {
         let expires_s = account.expiration.as_deref().and_then(parse_iso_8601).filter(|expires_s| *expires_s > 0);
         if expires_s.is_some_and(|expires_s| expires_s <= unix_seconds(std::time::SystemTime::now())) {
             self.import.report.note(name, "the key has expired, and is left out");
             return Ok(());
         }
-        let policy = to_stored(&account.session_policy);
+        let policy = if Iam::is_no_policy(&account.session_policy) {
+            None
+        } else {
+            Some(to_stored(&account.session_policy).context("its policy has an unknown form")?)
+        };
         let expires_ms = expires_s.map(|expires_s| expires_s * 1000);
         let mut key = CreateKey { policy, expires_ms, ..CreateKey::default() };
         let parent = self.export.users.get(&account.parent);
@@ -308,13 +437,11 @@ impl Users<'_> {
             Some(_) if !has_parent => bail!("its user {} was not imported", account.parent),
             Some(_) => key.iam_user = Some(account.parent.clone()),
             None if account.parent != self.root => {
-                bail!(
-                    "it belongs to {}, who is neither a user of MinIO's own nor its root user {}",
-                    account.parent,
-                    self.root
-                )
+                self.import_external_user(account, policies).await?;
+                key.iam_user = Some(account.parent.clone());
             }
             // A service account of the root user may do whatever its own policy allows.
+            None if self.has_minio_dialect => key.policy = key.policy.take().or_else(|| Some(ALL_RIGHTS.to_owned())),
             None => {
                 let all = json!({ "Statement": [{ "Effect": "Allow", "Action": ["s3:*"], "Resource": ["*"] }] });
                 key.policy = key.policy.take().or_else(|| to_stored(&all));
@@ -325,18 +452,31 @@ impl Users<'_> {
 
     async fn import_key(&self, access_key: &str, secret_key: &str, key: CreateKey) -> Result<()> {
         let report = &self.import.report;
-        if !self.is_enabled(access_key) {
-            report.note(access_key, "the key is disabled, and is left out");
-        } else if self.existing_keys.contains_key(access_key) {
+        if self.existing_keys.contains_key(access_key) {
             report.note(access_key, "the key is here already, and keeps its secret and the rights that it has here");
         } else {
             let existing = Some(ExistingKey { access_key: access_key.to_owned(), secret_key: secret_key.to_owned() });
-            let key = CreateKey { description: IMPORTED.to_owned(), existing, ..key };
+            let key =
+                CreateKey { description: IMPORTED.to_owned(), existing, disabled: !self.is_enabled(access_key), ..key };
             self.admin.post::<CreatedKey>(&format!("/users/{}/keys", segment(&self.owner.name)), &key).await?;
             report.count(|counts| counts.access_keys += 1);
         }
         Ok(())
     }
+}
+
+fn policy_names(mapping: Option<&Mapping>) -> Vec<&str> {
+    mapping.into_iter().flat_map(Mapping::names).collect()
+}
+
+/// Fails if one of the policies could not be imported, because it might have denied something.
+fn require_imported(names: Vec<&str>, policies: &Policies<'_>) -> Result<()> {
+    for name in names {
+        if let Some(Err(reason)) = policies.get(name) {
+            bail!("policy {name}: {reason}");
+        }
+    }
+    Ok(())
 }
 
 pub fn text_at_path<'a>(response: &'a Element, path: [&str; 3]) -> Result<&'a str> {

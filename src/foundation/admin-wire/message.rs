@@ -12,6 +12,7 @@ pub mod hosts;
 pub mod ldap;
 pub mod lost;
 pub mod mail;
+pub mod minio_rights;
 mod rate_limit;
 mod region;
 pub mod second_factor;
@@ -174,10 +175,13 @@ pub struct CreateKey {
     /// A key that programs already use, which is imported. Default: a new key is generated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub existing: Option<ExistingKey>,
+    /// Creates the key disabled.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disabled: bool,
 }
 
 audited!(CreateKey {
-    shown: [description, buckets, prefix, read_only, policy, expires_ms, iam_user],
+    shown: [description, buckets, prefix, read_only, policy, expires_ms, iam_user, disabled],
     secret: [existing]
 });
 

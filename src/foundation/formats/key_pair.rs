@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use rand::RngExt as _;
 
+use crate::minio_identity::is_text;
+
 pub(crate) const UPPER: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
 /// An access key and its secret, in the form of Amazon's: 20 and 40 characters.
@@ -23,6 +25,23 @@ impl KeyPair {
         }
         if !(8..=128).contains(&secret.len()) || !secret.chars().all(|c| c.is_ascii_graphic()) {
             return Err(KeyPart::Secret);
+        }
+        Ok(Self { access_key, secret: Secret::new(secret) })
+    }
+
+    /// Validates a key by MinIO's rules, which allow spaces and any script. The error calls the two parts by `names`.
+    pub fn validated_as_minio(access_key: String, secret: String, names: [&str; 2]) -> Result<Self, String> {
+        if !(8..=256).contains(&secret.len()) || !is_text(&secret) {
+            return Err(format!(
+                "{} must have at least 8 characters, at most 256 bytes, and no control characters",
+                names[1]
+            ));
+        }
+        if !(3..=255).contains(&access_key.len()) || !is_text(&access_key) || access_key.trim() != access_key {
+            return Err(format!(
+                "{} must have 3 to 255 bytes, no control characters, and no space at either end",
+                names[0]
+            ));
         }
         Ok(Self { access_key, secret: Secret::new(secret) })
     }

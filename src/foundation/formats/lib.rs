@@ -9,6 +9,7 @@ pub mod http;
 pub mod key_pair;
 pub mod language;
 pub mod minio_policy;
+pub mod minio_identity;
 pub mod percent;
 pub mod policy_action;
 pub mod reason;

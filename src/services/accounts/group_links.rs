@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use onggi_cluster::Result;
 use onggi_cluster::id::UserId;
-use onggi_cluster::metadata::account::iam::{self, GROUP, IamPolicy, ListIdentities};
+use onggi_cluster::metadata::account::iam::{self, GROUP, IamChange, IamPolicy, IamUserRecord, ListIdentities};
 use onggi_cluster::metadata::view::MetadataView;
 use serde_json::{Value, json};
 
@@ -16,15 +16,31 @@ pub(crate) const DENY_ONLY_PREFIX: &str = "deny:";
 /// Returns the stored names of the account's IAM groups that have one of these names, in any case.
 pub(crate) fn groups_named(view: &dyn MetadataView, account: UserId, names: &[String]) -> Result<Vec<String>> {
     let wanted: BTreeSet<String> = names.iter().map(|name| name.to_lowercase()).collect();
+    groups_matching(view, account, |group| wanted.contains(&group.shown_name().to_lowercase()))
+}
+
+/// Returns the stored names of the account's IAM groups that pass a test.
+pub(crate) fn groups_matching(
+    view: &dyn MetadataView,
+    account: UserId,
+    is_wanted: impl Fn(&IamUserRecord) -> bool,
+) -> Result<Vec<String>> {
     let mut list = ListIdentities { kind: GROUP, limit: usize::MAX, ..ListIdentities::default() };
     let mut found = Vec::new();
     loop {
         let page = iam::list_identities(view, account, &list)?;
-        let named = page.identities.into_iter().filter(|group| wanted.contains(&group.shown_name().to_lowercase()));
+        let named = page.identities.into_iter().filter(&is_wanted);
         found.extend(named.map(|group| group.name));
         let Some(next) = page.next else { return Ok(found) };
         list.after = next;
     }
+}
+
+/// Returns the changes that give a user exactly these links. The new links come first, because one may deny something.
+pub(crate) fn changes_to(user: &IamUserRecord, links: &[String]) -> Vec<IamChange> {
+    let added = links.iter().filter(|link| !user.links.contains(link)).map(|to| IamChange::Link { to: to.clone() });
+    let removed = user.links.iter().filter(|link| !links.contains(link));
+    added.chain(removed.map(|from| IamChange::Unlink { from: from.clone() })).collect()
 }
 
 /// Returns the policies that the links of a session give.

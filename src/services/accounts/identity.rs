@@ -24,10 +24,14 @@ use crate::metadata_access::MetadataAccess;
 use crate::short_cache::ShortCache;
 
 mod limited;
+mod minio;
 mod sessions;
 
 use limited::FoundKey;
-pub use limited::{ALL_RIGHTS, KeyEntry, KeyTerms, NewIamUser};
+pub use limited::{KeyEntry, KeyTerms, NewIamUser};
+pub(crate) use minio::all_identities;
+pub use minio::{DirectoryEntry, KeyOrigin, KeyOwner};
+pub use onggi_formats::minio_identity::ALL_RIGHTS;
 pub use sessions::{
     FederatedUser, SESSION_KEY_PREFIX, SessionClaims, SessionParent, SessionRole, SessionTerms, TemporaryCredentials,
 };
@@ -110,7 +114,7 @@ impl IdentityService {
         if !key.enabled || !user.enabled {
             return Err(Error::Disabled);
         }
-        let limits = limits.map(|limits| limits.into_limits(self.metadata.latest_time())).transpose()?.map(Arc::new);
+        let limits = limits.map(|limits| self.limits_in_dialect(key.user, limits)).transpose()?.map(Arc::new);
         let secret = self.unseal_secret(&key)?;
         let principal =
             Principal { access_key: key.access_key, limits, ..Principal::new(user, CredentialCheck::none()) };

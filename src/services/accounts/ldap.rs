@@ -7,6 +7,7 @@ mod absence;
 mod checks;
 mod hidden_groups;
 mod link;
+mod mappings;
 mod sign_in;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use crate::accounts::teams::TeamService;
 use crate::metadata_access::MetadataAccess;
 use crate::{CredentialCheck, Result, mail};
 
+pub use onggi_ldap::dn_key;
 pub(super) use sign_in::DirectoryPasswordCheck;
 pub use sign_in::LdapIdentity;
 
@@ -60,6 +62,8 @@ pub struct Profile {
     pub person: Person,
     /// The person's groups. They are not queried if the person is locked.
     pub groups: Vec<String>,
+    /// The DNs of `groups`.
+    group_dns: Vec<String>,
     /// The groups that become teams.
     pub teams: Vec<String>,
     pub verdict: Verdict,
@@ -149,6 +153,7 @@ impl LdapService {
         let mut profile = Profile {
             person,
             groups: Vec::new(),
+            group_dns: Vec::new(),
             teams: Vec::new(),
             verdict: Verdict::Locked,
             hidden_groups: Vec::new(),
@@ -176,6 +181,7 @@ impl LdapService {
         profile.groups = [found.visible.as_slice(), &found.hidden].concat();
         profile.teams =
             profile.groups.iter().filter(|group| matches_any_name(group, &config.team_groups)).cloned().collect();
+        profile.group_dns = found.groups.iter().map(|group| group.dn.clone()).collect();
         profile.hidden_groups = found.hidden;
         if found.groups != last_seen.groups {
             profile.changed_groups = Some(found.groups);

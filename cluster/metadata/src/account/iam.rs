@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 
 use super::{AccessKeyRecord, KeyMakerRecord, apply, query, space};
 use crate::apply::{Decision, Draft};
+use crate::dialect::stored_dialect;
 use crate::error::Result;
 use crate::field::{Field, Record};
 use crate::id::UserId;
@@ -108,12 +109,23 @@ pub enum IamKind {
     },
 }
 
+/// The most groups and policies of one identity in MinIO's dialect. MinIO has no limit.
+const MINIO_LINKS_MAX: usize = 200;
+
 // Prefixes of stored names. A user has none.
 pub const ROLE: &str = "role/";
 pub const GROUP: &str = "group/";
 pub const MANAGED_POLICY: &str = "policy/";
 /// Policies that every account has, as on AWS.
 pub const BUILT_IN_POLICY: &str = "policy/aws/";
+
+/// Returns a stored name without the prefix of its kind. In MinIO's dialect, the rest may have slashes.
+pub fn shown_name(stored: &str) -> &str {
+    [BUILT_IN_POLICY, MANAGED_POLICY, GROUP, ROLE]
+        .iter()
+        .find_map(|prefix| stored.strip_prefix(*prefix))
+        .unwrap_or(stored)
+}
 
 /// Returns the document of a policy that every account has.
 pub fn built_in_policy(name: &str) -> Option<&'static str> {
@@ -129,7 +141,7 @@ pub fn built_in_policy(name: &str) -> Option<&'static str> {
 impl IamUserRecord {
     /// Returns the name without the prefix of its kind.
     pub fn shown_name(&self) -> &str {
-        self.name.rsplit('/').next().unwrap_or(&self.name)
+        shown_name(&self.name)
     }
 
     pub fn policy(&self, name: &str) -> Option<&IamPolicy> {
@@ -270,8 +282,10 @@ pub(crate) fn change_iam_user(
             if !user.links.contains(to) {
                 user.links.push(to.clone());
             }
-            if user.links.len() > IAM_LINKS {
-                return Err(Refusal::IamLimit { max: IAM_LINKS as u64 }.into());
+            let has_more = user.links.len() > IAM_LINKS && stored_dialect(draft.view())?.is_minio();
+            let max = if has_more { MINIO_LINKS_MAX } else { IAM_LINKS };
+            if user.links.len() > max {
+                return Err(Refusal::IamLimit { max: max as u64 }.into());
             }
         }
         IamChange::Unlink { from } => {

@@ -38,7 +38,7 @@ pub async fn create_key(
     Path(name): Path<String>,
     body: Bytes,
 ) -> Result<Json<CreatedKey>> {
-    let CreateKey { description, buckets, prefix, read_only, policy, expires_ms, iam_user, existing } =
+    let CreateKey { description, buckets, prefix, read_only, policy, expires_ms, iam_user, existing, disabled } =
         wire::parse(&body)?;
     if description.len() > DESCRIPTION_BYTES_MAX || description.chars().any(char::is_control) {
         let message = format!("the description must be at most {DESCRIPTION_BYTES_MAX} bytes of plain text");
@@ -54,10 +54,23 @@ pub async fn create_key(
         (Some(name), _) => Some(KeyRights::IamUser(name)),
         (None, policy) => policy.map(KeyRights::Policy),
     };
-    let pair =
-        existing.map_or_else(|| Ok(KeyPair::generate()), |key| KeyPair::validated(key.access_key, key.secret_key));
-    let pair = pair.map_err(|part| AdminError::invalid(part.problem("the access key", "the secret key")))?;
-    api.services.identity.add_key(user, &pair, &description, (rights, expires_ms), Some(&admin)).await?;
+    let names = ["the access key", "the secret key"];
+    let pair = match existing {
+        None => Ok(KeyPair::generate()),
+        Some(key) if api.services.dialect().is_minio() => {
+            KeyPair::validated_as_minio(key.access_key, key.secret_key, names)
+        }
+        Some(key) => {
+            KeyPair::validated(key.access_key, key.secret_key).map_err(|part| part.problem(names[0], names[1]))
+        }
+    };
+    let pair = pair.map_err(AdminError::invalid)?;
+    let identity = &api.services.identity;
+    if disabled {
+        identity.add_disabled_key(user, &pair, &description, (rights, expires_ms), Some(&admin)).await?;
+    } else {
+        identity.add_key(user, &pair, &description, (rights, expires_ms), Some(&admin)).await?;
+    }
     Ok(Json(CreatedKey { user: name, access_key: pair.access_key, secret_key: pair.secret.expose().to_string() }))
 }
 

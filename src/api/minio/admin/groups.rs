@@ -1,9 +1,11 @@
 //! `mc admin group`. A MinIO group is an IAM group.
 //!
-//! Invariant: a disabled group has no policy attached. Its tags list the policies that it gets back when it is enabled.
+//! Invariant: a disabled group has a policy that denies everything to its members. A group that was disabled below
+//! format level 4 has no policy attached instead, and its tags list the policies that it gets back.
 
 use onggi_cluster::metadata::account::iam::{GROUP, IamChange, IamKind, IamUserRecord, MANAGED_POLICY};
 use onggi_formats::http::timestamp::iso_8601;
+use onggi_formats::minio_identity::DISABLED;
 use onggi_s3::reply::Reply;
 use serde::Deserialize;
 use serde_json::json;
@@ -11,9 +13,6 @@ use serde_json::json;
 use crate::admin::policies::policy_names_for;
 use crate::admin::{Call, check_name, empty_reply, json_reply, parse};
 use crate::fault::{MinioError, Result};
-
-/// The tag of a disabled group.
-const DISABLED: &str = "disabled-by-mc";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -24,6 +23,7 @@ struct Members {
     is_remove: bool,
 }
 
+/// Returns whether a group was disabled by detaching its policies.
 pub fn is_disabled(identity: &IamUserRecord) -> bool {
     identity.kind == IamKind::Group && identity.tags.iter().any(|(name, _)| name == DISABLED)
 }
@@ -40,6 +40,7 @@ pub fn tag(names: impl IntoIterator<Item = String>) -> IamChange {
 impl Call<'_> {
     pub(super) async fn group(&self, name: &str) -> Result<IamUserRecord> {
         let found = self.find(&format!("{GROUP}{}", check_name(name)?)).await?;
+        let found = if found.is_some() { found } else { self.mapping(name).await? };
         found.ok_or_else(|| MinioError::missing("XMinioAdminNoSuchGroup", "group"))
     }
 
@@ -50,12 +51,14 @@ impl Call<'_> {
         self.caller.require(if is_remove { "RemoveUserFromGroup" } else { "AddUserToGroup" })?;
         let mut users = Vec::new();
         for member in members.unwrap_or_default() {
-            users.push(self.user(&member).await?);
+            users.push(self.built_in_user(&member).await?);
         }
         let group = if is_remove {
             self.group(&group).await?
+        } else if let Ok(existing) = self.group(&group).await {
+            existing
         } else {
-            self.ensure(format!("{GROUP}{}", check_name(&group)?), IamKind::Group, Vec::new()).await?
+            self.ensure(format!("{GROUP}{}", self.check_new_name(&group)?), IamKind::Group, Vec::new()).await?
         };
         for user in users.iter().filter(|user| user.links.contains(&group.name) == is_remove) {
             let name = group.name.clone();
@@ -74,27 +77,11 @@ impl Call<'_> {
         empty_reply()
     }
 
-    /// Enables or disables a group. The tags are set first and removed last, so that repeating an interrupted call
-    /// loses no policy.
     pub(super) async fn set_group_status(&self) -> Result<Reply> {
         let is_enabled = Self::is_enabled(self.parameter("status")?)?;
         self.caller.require(if is_enabled { "EnableGroup" } else { "DisableGroup" })?;
         let group = self.group(self.parameter("group")?).await?;
-        if is_enabled {
-            let mut remove: Vec<String> = suspended_policies(&group).cloned().collect();
-            for to in &remove {
-                self.change(&group.name, IamChange::Link { to: to.clone() }).await?;
-            }
-            remove.push(DISABLED.to_owned());
-            self.change(&group.name, IamChange::Tag { set: Vec::new(), remove }).await?;
-        } else if group.policies.is_empty() {
-            self.change(&group.name, tag(group.links.iter().cloned().chain([DISABLED.to_owned()]))).await?;
-            for from in group.links {
-                self.change(&group.name, IamChange::Unlink { from }).await?;
-            }
-        } else {
-            return Err(MinioError::not_implemented("Disabling a group with inline policies"));
-        }
+        self.identity.set_group_enabled(self.account, &group, is_enabled).await?;
         empty_reply()
     }
 
@@ -104,7 +91,7 @@ impl Call<'_> {
         let members: Vec<String> = self.linked(&group.name).await?.into_iter().map(|user| user.name).collect();
         Ok(json_reply(&json!({
             "name": group.shown_name(),
-            "status": if is_disabled(&group) { "disabled" } else { "enabled" },
+            "status": if is_disabled(&group) || group.policy(DISABLED).is_some() { "disabled" } else { "enabled" },
             "members": members,
             "policy": policy_names_for(&group).join(","),
             "updatedAt": iso_8601(group.created_ms),

@@ -1,7 +1,9 @@
 //! `mc admin accesskey` and `mc admin user svcacct`. A service account is any access key of an IAM user or of the
 //! account's owner, except the key with which they sign in.
 //!
-//! Invariant: only a key with all rights manages the owner's keys.
+//! Invariant: only a key without limits creates or changes a key without limits, which also opens Onggi's admin API. A
+//! key or a session with a policy of its own manages neither its owner's keys nor those of the account's owner, because
+//! it would escape that policy.
 
 use std::time::SystemTime;
 
@@ -10,13 +12,14 @@ use onggi_cluster::metadata::account::AccessKeyRecord;
 use onggi_cluster::metadata::account::iam::KeyRights;
 use onggi_cluster::metadata::limits::DESCRIPTION_BYTES;
 use onggi_formats::http::timestamp::{iso_8601, parse_iso_8601, unix_seconds};
+use onggi_minio_data::Iam;
 use onggi_s3::reply::{self, Reply};
 use onggi_services::KeyPair;
 use onggi_services::accounts::identity::{ALL_RIGHTS, KeyEntry, ROOT_KEY};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::admin::{Call, PAGE, existing, validate_key_pair};
+use crate::admin::{Call, PAGE, check_name, existing};
 use crate::fault::{MinioError, Result};
 use crate::policy;
 
@@ -72,9 +75,9 @@ impl ServiceAccountTerms {
         }
     }
 
-    /// Applies the given fields. An entirely empty policy, without even a version, removes the policy, and a date of
-    /// 1970 removes the expiry.
-    fn with_fields(mut self, fields: &Fields) -> Result<Self> {
+    /// Applies the given fields. A date of 1970 removes the expiry. A policy without statements allows nothing, unless
+    /// MinIO takes it for no policy: for a new key if it is entirely blank, and in an update if it has no version.
+    fn with_fields(mut self, fields: &Fields, is_update: bool) -> Result<Self> {
         let document = match &fields.policy {
             Value::String(text) if text.is_empty() => Value::Null,
             Value::String(text) => {
@@ -83,8 +86,14 @@ impl ServiceAccountTerms {
             document => document.clone(),
         };
         if !document.is_null() {
-            let is_nothing = |value: &Value| value.is_null() || value.as_str() == Some("") || *value == json!([]);
-            let is_empty = document.as_object().is_some_and(|elements| elements.values().all(is_nothing));
+            let is_known = |name: &String| ["Version", "ID", "Id", "Statement"].contains(&name.as_str());
+            let is_understood = document.as_object().is_some_and(|elements| elements.keys().all(is_known));
+            let has_no_statements = document["Statement"].is_null() || document["Statement"] == json!([]);
+            if has_no_statements && !is_understood {
+                return Err(MinioError::refused("XMinioMalformedIAMPolicy", "The policy has no Statement"));
+            }
+            let has_no_version = document["Version"].as_str().is_none_or(str::is_empty);
+            let is_empty = Iam::is_no_policy(&document) || (is_update && has_no_statements && has_no_version);
             self.policy = (!is_empty).then(|| policy::stored(&document)).transpose()?;
         }
         if let Some(date) = fields.expiration.as_deref().filter(|date| !date.starts_with("0001-")) {
@@ -115,12 +124,15 @@ impl ServiceAccountTerms {
         }
     }
 
-    fn rights(&self) -> Option<KeyRights> {
+    /// `may_be_unlimited` says whether a key of the account's owner may have no limits at all.
+    fn rights(&self, may_be_unlimited: bool) -> Option<KeyRights> {
         match (self.user.clone(), self.policy.clone()) {
             (Some(name), Some(policy)) => Some(KeyRights::IamUserWithin { name, policy }),
             (Some(name), None) => Some(KeyRights::IamUser(name)),
             (None, Some(policy)) => Some(KeyRights::Policy(policy)),
-            (None, None) => self.expires_ms.map(|_| KeyRights::Policy(ALL_RIGHTS.to_owned())),
+            (None, None) => {
+                (self.expires_ms.is_some() || !may_be_unlimited).then(|| KeyRights::Policy(ALL_RIGHTS.to_owned()))
+            }
         }
     }
 }
@@ -144,30 +156,39 @@ impl Call<'_> {
         }
     }
 
-    fn require_for(&self, user: Option<&str>, action: &str) -> Result<()> {
-        match user {
-            Some(user) => self.caller.require_unless_self(user, action),
-            None if self.caller.rights.is_none() => Ok(()),
-            None => Err(MinioError::denied()),
+    /// Checks the permission for a call about the keys of `user`. For its owner's keys, a caller needs no Allow.
+    async fn require_for(&self, user: Option<&str>, action: &str) -> Result<()> {
+        let is_own = self.own_user().await?.as_deref() == user;
+        let is_listing = action == "ListServiceAccounts";
+        if !self.caller.origin.limits.is_empty() && (is_own || user.is_none()) && !is_listing {
+            Err(MinioError::denied())
+        } else if is_own {
+            self.caller.require_no_deny(action)
+        } else if user.is_some() || self.context.services.dialect().has_minio_rights() {
+            self.caller.require(action)
+        } else {
+            Err(MinioError::denied())
         }
     }
 
     /// Returns the user that a request names, after checking the permission for `action`. An empty name means the
-    /// caller.
+    /// caller's owner. The user need not exist.
     async fn target(&self, name: &str, action: &str) -> Result<Option<String>> {
-        // An IAM user may have the owner's name, and must not get a key with the owner's rights.
-        let is_owner = (name == self.owner() || name == self.caller.principal.name) && self.find(name).await?.is_none();
-        let user = match (name.is_empty(), &self.caller.rights) {
-            (true, Some(_)) => Some(self.caller.principal.access_key.as_str()),
-            (true, None) => None,
-            (false, _) if is_owner => None,
-            (false, _) => Some(name),
+        let user = if name.is_empty() {
+            self.own_user().await?
+        } else if self.find(name).await?.is_some() {
+            // An IAM user may have the owner's name, and must not get a key with the owner's rights.
+            Some(name.to_owned())
+        } else if name == self.owner() || name == self.caller.principal.name {
+            None
+        } else {
+            Some(self.external_user(name).await?.unwrap_or_else(|| name.to_owned()))
         };
-        self.require_for(user, action)?;
-        match user {
-            Some(user) => Ok(Some(self.user(user).await?.name)),
-            None => Ok(None),
+        self.require_for(user.as_deref(), action).await?;
+        if let Some(user) = user.as_deref().filter(|_| !name.is_empty() && self.directory().is_none()) {
+            self.find(check_name(user)?).await?.ok_or_else(|| MinioError::missing("XMinioAdminNoSuchUser", "user"))?;
         }
+        Ok(user)
     }
 
     /// Returns the name by which MinIO's clients know the account's owner.
@@ -178,27 +199,43 @@ impl Call<'_> {
 
     async fn service_account(&self, action: &str) -> Result<(AccessKeyRecord, ServiceAccountTerms)> {
         let found = existing(self.identity.access_key(self.parameter("accessKey")?).await)?;
+        let is_unlimited = found.as_ref().is_some_and(|entry| entry.rights.is_none());
         let found = found
             .filter(|entry| entry.key.user == self.account)
             .map(|entry| (ServiceAccountTerms::from_entry(&entry), entry.key));
         let found = found.filter(|(terms, key)| is_service_account(key, terms.user.as_deref()));
         let (terms, key) =
             found.ok_or_else(|| MinioError::missing("XMinioInvalidIAMCredentials", "service account"))?;
-        self.require_for(terms.user.as_deref(), action)?;
+        self.require_for(terms.user.as_deref(), action).await?;
+        if is_unlimited && self.caller.principal.limits.is_some() && action != "ListServiceAccounts" {
+            return Err(MinioError::denied());
+        }
         Ok((key, terms))
     }
 
     async fn store(&self, pair: &KeyPair, terms: &ServiceAccountTerms) -> Result<()> {
-        Ok(self.identity.add_key(self.account, pair, &terms.text(), (terms.rights(), terms.expires_ms), None).await?)
+        Ok(self
+            .identity
+            .add_key(
+                self.account,
+                pair,
+                &terms.text(),
+                (terms.rights(self.caller.principal.limits.is_none()), terms.expires_ms),
+                None,
+            )
+            .await?)
     }
 
     pub(super) async fn add_key(&self) -> Result<Reply> {
         let fields: Fields = self.decrypt_body().await?;
-        let user = self.target(&fields.target_user, "CreateServiceAccount").await?;
-        let terms = ServiceAccountTerms { user, ..ServiceAccountTerms::default() }.with_fields(&fields)?;
+        let user = match self.target(&fields.target_user, "CreateServiceAccount").await? {
+            Some(user) => Some(self.ensure_key_owner(&user).await?),
+            None => None,
+        };
+        let terms = ServiceAccountTerms { user, ..ServiceAccountTerms::default() }.with_fields(&fields, false)?;
         let generated = KeyPair::generate();
         let or_generated = |given: String, generated: &str| if given.is_empty() { generated.to_owned() } else { given };
-        let pair = validate_key_pair(
+        let pair = self.validate_key_pair(
             or_generated(fields.access_key, &generated.access_key),
             or_generated(fields.secret_key, generated.secret.expose()),
         )?;
@@ -218,15 +255,17 @@ impl Call<'_> {
         let (key, current) = self.service_account("UpdateServiceAccount").await?;
         let fields: Fields = self.decrypt_body().await?;
         let is_enabled = if fields.status.is_empty() { key.enabled } else { Self::is_enabled(&fields.status)? };
-        let terms = current.clone().with_fields(&fields)?;
+        let terms = current.clone().with_fields(&fields, true)?;
         if terms != current || !fields.secret_key.is_empty() {
             let secret = Some(fields.secret_key).filter(|secret| !secret.is_empty());
             let secret = secret
-                .map(|secret| validate_key_pair(key.access_key.clone(), secret))
+                .map(|secret| self.validate_key_pair(key.access_key.clone(), secret))
                 .transpose()?
                 .map(|pair| pair.secret);
             let changed = AccessKeyRecord { enabled: is_enabled, description: terms.text(), ..key };
-            self.identity.replace_key(changed, secret, (terms.rights(), terms.expires_ms)).await?;
+            self.identity
+                .replace_key(changed, secret, (terms.rights(self.caller.principal.limits.is_none()), terms.expires_ms))
+                .await?;
         } else {
             self.identity.set_access_key_enabled(&key.access_key, is_enabled, None).await?;
         }
@@ -319,10 +358,23 @@ mod tests {
     fn a_policy_that_is_not_understood_does_not_remove_the_limit() {
         let with = |policy: Value| {
             let limited = ServiceAccountTerms { policy: Some("{}".to_owned()), ..ServiceAccountTerms::default() };
-            limited.with_fields(&Fields { policy, ..Fields::default() }).ok().map(|terms| terms.policy)
+            limited.with_fields(&Fields { policy, ..Fields::default() }, true).ok().map(|terms| terms.policy.is_some())
         };
-        assert_eq!(with(json!({"Version": "", "Statement": null})), Some(None));
+        assert_eq!(with(json!({"Version": "", "Statement": null})), Some(false));
+        assert_eq!(with(json!({"Statement": []})), Some(false));
         assert_eq!(with(json!({"statement": [{"effect": "Deny"}]})), None);
-        assert_eq!(with(json!({"Version": "2012-10-17", "Statement": []})), None);
+        assert_eq!(with(json!({"Version": "2012-10-17", "Statement": []})), Some(true));
+    }
+
+    #[test]
+    fn a_new_key_inherits_only_with_a_blank_policy() {
+        let is_limited = |policy: Value| {
+            let fields = Fields { policy, ..Fields::default() };
+            ServiceAccountTerms::default().with_fields(&fields, false).unwrap().policy.is_some()
+        };
+        assert!(!is_limited(json!({})) && !is_limited(json!({"Version": "", "Statement": null})));
+        for policy in [json!({"Version": "2012-10-17"}), json!({"Statement": []}), json!({"ID": "x"})] {
+            assert!(is_limited(policy.clone()), "{policy}");
+        }
     }
 }

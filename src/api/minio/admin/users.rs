@@ -4,17 +4,15 @@
 
 use onggi_cluster::metadata::account::iam::{GROUP, IamChange, IamKind, IamPolicy, IamUserRecord, KeyRights};
 use onggi_formats::http::timestamp::iso_8601;
+use onggi_formats::minio_identity::{DENY_ALL, DISABLED, EXTERNAL_PATH};
 use onggi_s3::reply::Reply;
 use onggi_services::accounts::identity::KeyEntry;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::admin::policies::policy_names_for;
-use crate::admin::{Call, check_name, empty_reply, existing, json_reply, validate_key_pair};
+use crate::admin::{Call, check_name, empty_reply, existing, json_reply};
 use crate::fault::{MinioError, Result};
-
-const DISABLED: &str = "disabled-by-mc";
-const DENY_ALL: &str = r#"{"Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -24,8 +22,19 @@ struct NewUser {
 }
 
 impl Call<'_> {
+    /// Returns the identity that has the policies of a user, who may be a DN.
     pub(super) async fn user(&self, name: &str) -> Result<IamUserRecord> {
-        self.find(check_name(name)?).await?.ok_or_else(|| MinioError::missing("XMinioAdminNoSuchUser", "user"))
+        match self.mapping(name).await? {
+            Some(mapping) => Ok(mapping),
+            None => self.built_in_user(name).await,
+        }
+    }
+
+    pub(super) async fn built_in_user(&self, name: &str) -> Result<IamUserRecord> {
+        let found = self.find(check_name(name)?).await?;
+        found
+            .filter(|user| user.path != EXTERNAL_PATH)
+            .ok_or_else(|| MinioError::missing("XMinioAdminNoSuchUser", "user"))
     }
 
     /// Returns the access key that has the user's name. Fails if that key belongs to somebody else.
@@ -43,11 +52,17 @@ impl Call<'_> {
     pub(super) async fn add_user(&self) -> Result<Reply> {
         let name = check_name(self.parameter("accessKey")?)?;
         self.caller.require_unless_self(name, "CreateUser")?;
+        if self.built_in_user(name).await.is_err() {
+            self.check_new_name(name)?;
+        }
         let NewUser { secret_key, status } = self.decrypt_body().await?;
         let is_enabled = status.as_deref().filter(|status| !status.is_empty()).map_or(Ok(true), Self::is_enabled)?;
-        let pair = validate_key_pair(name.to_owned(), secret_key)?;
+        let pair = self.validate_key_pair(name.to_owned(), secret_key)?;
         let current = self.own_key(name).await?;
         let user = self.ensure(name.to_owned(), IamKind::User, Vec::new()).await?;
+        if user.path == EXTERNAL_PATH {
+            return Err(MinioError::invalid(format!("The name {name} is in use")));
+        }
         let rights = (Some(KeyRights::IamUser(name.to_owned())), None);
         match current {
             None => self.identity.add_key(self.account, &pair, "", rights, None).await?,
@@ -60,7 +75,7 @@ impl Call<'_> {
     pub(super) async fn set_user_status(&self) -> Result<Reply> {
         let is_enabled = Self::is_enabled(self.parameter("status")?)?;
         self.caller.require(if is_enabled { "EnableUser" } else { "DisableUser" })?;
-        self.enable_user(&self.user(self.parameter("accessKey")?).await?, is_enabled).await?;
+        self.enable_user(&self.built_in_user(self.parameter("accessKey")?).await?, is_enabled).await?;
         empty_reply()
     }
 
@@ -84,7 +99,7 @@ impl Call<'_> {
     /// denied it something.
     pub(super) async fn remove_user(&self) -> Result<Reply> {
         self.caller.require("DeleteUser")?;
-        let user = self.user(self.parameter("accessKey")?).await?;
+        let user = self.built_in_user(self.parameter("accessKey")?).await?;
         for key in self.keys_of(Some(&user.name)).await? {
             self.identity.delete_access_key(&key.access_key, None).await?;
         }
@@ -112,7 +127,7 @@ impl Call<'_> {
     pub(super) async fn list_users(&self) -> Result<Reply> {
         self.caller.require("ListUsers")?;
         let mut users = Map::new();
-        for listed in self.list_identities("").await? {
+        for listed in self.list_identities("").await?.into_iter().filter(|user| user.path != EXTERNAL_PATH) {
             // Each user is read again, because listings leave out the policies.
             users.extend(self.find(&listed.name).await?.map(|user| (listed.name, describe_user(&user))));
         }

@@ -19,7 +19,6 @@ use onggi_minio_data::Secrets;
 use onggi_services::{KeyPair, Secret};
 use ring::hmac;
 
-use crate::admin::key_pair;
 use crate::setup::{DEFAULT_CREDENTIAL, NewBucket, Setup, Webhook};
 use crate::start::Settings;
 use crate::takeover::config::COMPRESSION_BY_CONTENTS;
@@ -184,6 +183,7 @@ impl Environment {
             has_provider: false,
             has_ldap: false,
             keeps_dialect: false,
+            minio_files: None,
         })
     }
 
@@ -200,7 +200,8 @@ impl Environment {
             }
             _ => bail!("MINIO_ROOT_USER and MINIO_ROOT_PASSWORD belong together: set both"),
         };
-        let root = key_pair(user, password, ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"]).map_err(anyhow::Error::msg)?;
+        let root = KeyPair::validated_as_minio(user, password, ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"])
+            .map_err(anyhow::Error::msg)?;
         Ok(self.root.insert(root).clone())
     }
 

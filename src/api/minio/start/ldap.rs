@@ -1,6 +1,6 @@
 //! Translates MinIO's LDAP variables.
 //!
-//! Invariants: a password grants no more than the policies of the person's groups, as in MinIO. No secret is written to
+//! Invariants: a password grants no more than the policies of the person and their groups, as in MinIO. No secret is written to
 //! a disk.
 
 use anyhow::Result;
@@ -70,9 +70,8 @@ pub fn translate(
     set("web_sign_in", "false");
     take("COMMENT");
     ignored.push(format!(
-        "{ORIGIN} gives S3 credentials with the policies of root's IAM groups that are named like a person's groups; \
-         what `mc idp ldap policy attach` has set is not used. Signing in on the web page needs \
-         ONGGI_LDAP_WEB_SIGN_IN=true (docs/ldap.md)"
+        "{ORIGIN} gives S3 credentials with the policies that `mc idp ldap policy attach` has set. Signing in on the web \
+         page needs ONGGI_LDAP_WEB_SIGN_IN=true (docs/ldap.md)"
     ));
     setup.has_provider = true;
     Ok(())

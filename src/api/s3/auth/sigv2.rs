@@ -7,7 +7,6 @@ use std::collections::btree_map::Entry;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderMap;
-use http::header::AUTHORIZATION;
 use onggi_formats::http::timestamp::{parse_date, unix_seconds};
 
 use crate::auth::signature::{hmac_sha1, matches, mismatch};
@@ -79,7 +78,7 @@ pub fn disabled_error(setting: &str) -> S3Error {
 
 /// Returns `KEY:SIGNATURE` from the `Authorization` header, if that header uses Version 2.
 pub fn in_header(headers: &HeaderMap) -> Option<&str> {
-    headers.get(AUTHORIZATION)?.to_str().ok()?.strip_prefix("AWS ")
+    super::authorization(headers)?.strip_prefix("AWS ")
 }
 
 impl SignatureV2 {

@@ -2,7 +2,7 @@
 //! Amazon S3 API Reference, "Authenticating Requests: Using the Authorization Header (AWS Signature Version 4)".
 
 use http::HeaderMap;
-use http::header::{AUTHORIZATION, DATE};
+use http::header::DATE;
 use onggi_formats::http::timestamp::{iso_8601, parse_date, parse_iso_8601_basic, unix_seconds};
 use time::OffsetDateTime;
 use time::macros::format_description;
@@ -14,7 +14,7 @@ use crate::error::{ErrorCode, Result, S3Error};
 
 impl SignatureV4 {
     pub fn in_header(request: &SignedRequest<'_>, options: &AuthOptions) -> Result<Self> {
-        let authorization = request.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or("");
+        let authorization = super::authorization(request.headers).unwrap_or("");
         let fields = parse_authorization(authorization)?;
         let code = ErrorCode::AuthorizationHeaderMalformed;
         let field = |name: &str| {

@@ -23,6 +23,8 @@ use onggi_observability::access;
 use crate::iam::responses::{Content, ListedIdentity};
 use crate::iam::{IamFault, Result};
 use crate::router::Query;
+use onggi_cluster::metadata::dialect::Dialect;
+use onggi_formats::minio_identity::{ESCAPED_SLASH, is_valid_name};
 use onggi_services::access::authorization::RequestSender;
 use onggi_services::accounts::identity::{KeyEntry, NewIamUser};
 use onggi_services::{Principal, Services, parse_account_id};
@@ -182,6 +184,7 @@ pub struct Call {
     generic_action: String,
     service: Service,
     form: Query,
+    dialect: Dialect,
 }
 
 /// Parameters whose values stay out of the audit log.
@@ -194,7 +197,7 @@ impl Call {
         CALLS.iter().map(|(name, ..)| *name).find(|name| *name == action)
     }
 
-    pub fn parse(form: Query) -> Result<Self> {
+    pub fn parse(form: Query, dialect: Dialect) -> Result<Self> {
         let action = form.get("Action").ok_or_else(|| IamFault::invalid("The form has no Action"))?;
         let Some((action, service, parameters)) = CALLS.iter().copied().find(|(name, ..)| *name == action) else {
             let message = format!("The call {action} is not implemented");
@@ -215,7 +218,7 @@ impl Call {
             return Err(IamFault::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message));
         }
         let (subject, generic_action) = Subject::from_action(action);
-        Ok(Self { action, subject, generic_action, service, form })
+        Ok(Self { action, subject, generic_action, service, form, dialect })
     }
 
     pub fn action(&self) -> &'static str {
@@ -430,7 +433,10 @@ impl Call {
     fn name(&self, parameter: &str, length_max: usize) -> Result<&str> {
         let name = self.required(parameter)?;
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
-        if name.len() <= length_max && name.bytes().all(is_allowed) {
+        let is_minio_name = self.dialect.is_minio()
+            && (matches!(parameter, "UserName" | "GroupName") || self.action == "CreatePolicy")
+            && is_valid_name(name);
+        if is_minio_name || (name.len() <= length_max && name.bytes().all(is_allowed)) {
             Ok(name)
         } else {
             Err(IamFault::invalid(format!(
@@ -491,7 +497,9 @@ fn stored_policy_name(arn: &str, caller: &Principal) -> Result<String> {
     let name = path.rsplit('/').next().unwrap_or(path);
     match account {
         "aws" if built_in_policy(name).is_some() => Ok(format!("{BUILT_IN_POLICY}{name}")),
-        account if parse_account_id(account) == Some(caller.user) => Ok(format!("{MANAGED_POLICY}{name}")),
+        account if parse_account_id(account) == Some(caller.user) => {
+            Ok(format!("{MANAGED_POLICY}{}", name.replace(ESCAPED_SLASH, "/")))
+        }
         _ => Err(no_such_policy()),
     }
 }

@@ -311,6 +311,7 @@ impl System for HostSystem {
             warnings: clock_warning
                 .into_iter()
                 .chain(self.extension.iter().flat_map(|extension| extension.warnings()))
+                .chain(self.dialect.warning())
                 .chain(stopped_mirror)
                 .chain(self.survivor.warning())
                 .chain(warnings::layout_warnings(&cluster_safety))

@@ -12,6 +12,7 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::view::MetadataView;
+use onggi_formats::minio_identity::ALL_RIGHTS;
 use onggi_formats::text::straightened;
 use onggi_observability::access;
 use onggi_types::format::Level;
@@ -73,7 +74,7 @@ pub(super) struct FoundLimits {
     rights: KeyRights,
     expires_ms: Option<u64>,
     /// `None` if the key belongs to no IAM user.
-    iam_user: Option<IamUserRecord>,
+    pub iam_user: Option<IamUserRecord>,
 }
 
 impl FoundKey {
@@ -159,9 +160,6 @@ impl KeyTerms {
     }
 }
 
-/// The policy of a key whose only limit is its expiry time.
-pub const ALL_RIGHTS: &str = r#"{"Statement":[{"Effect":"Allow","Action":"*","Resource":"*"}]}"#;
-
 impl IdentityService {
     /// Creates an access key that may do what the policy allows. Its secret cannot be shown again.
     pub async fn create_limited_key(&self, user: UserId, description: &str, terms: KeyTerms) -> Result<KeyPair> {
@@ -184,12 +182,34 @@ impl IdentityService {
         user: UserId,
         pair: &KeyPair,
         description: &str,
+        terms: (Option<KeyRights>, Option<u64>),
+        admin: Option<&Principal>,
+    ) -> Result<()> {
+        self.store_key(self.seal_key(user, pair, description)?, terms, admin).await
+    }
+
+    /// Like `add_key`, but the key signs nothing until it is enabled.
+    pub async fn add_disabled_key(
+        &self,
+        user: UserId,
+        pair: &KeyPair,
+        description: &str,
+        terms: (Option<KeyRights>, Option<u64>),
+        admin: Option<&Principal>,
+    ) -> Result<()> {
+        self.store_key(AccessKeyRecord { enabled: false, ..self.seal_key(user, pair, description)? }, terms, admin)
+            .await
+    }
+
+    async fn store_key(
+        &self,
+        key: AccessKeyRecord,
         (rights, expires_ms): (Option<KeyRights>, Option<u64>),
         admin: Option<&Principal>,
     ) -> Result<()> {
-        let key = self.seal_key(user, pair, description)?;
+        let user = key.user;
         self.check_rights(rights.as_ref()).await?;
-        add_audit_details(&pair.access_key, rights.as_ref(), expires_ms);
+        add_audit_details(&key.access_key, rights.as_ref(), expires_ms);
         let creator =
             admin.filter(|admin| admin.user != user && self.metadata.level() >= SystemChange::KEY_MAKER_LEVEL);
         let change = match (creator, rights) {

@@ -23,7 +23,7 @@ use crate::access::key_limits::{IamIdentity, KeyLimits, PRINCIPAL_TAG};
 use crate::access::policy::Facts;
 use crate::access::principal::{Principal, Secret};
 use crate::accounts::group_links;
-use crate::accounts::identity::{Credentials, IdentityService};
+use crate::accounts::identity::{Credentials, DirectoryEntry, IdentityService};
 use crate::error::{Error, Result};
 use crate::fresh::KeyPair;
 
@@ -32,12 +32,12 @@ pub const SESSION_KEY_PREFIX: &str = "ASIA";
 
 /// The contents of a token.
 #[derive(Serialize, Deserialize)]
-struct Session {
-    parent: SessionParent,
+pub(super) struct Session {
+    pub parent: SessionParent,
     secret: String,
-    role: Option<SessionRole>,
+    pub role: Option<SessionRole>,
     /// A session policy, which limits the session further.
-    policy: Option<String>,
+    pub policy: Option<String>,
     expires_ms: u64,
     /// `None` in the tokens of older releases.
     #[serde(default)]
@@ -47,9 +47,11 @@ struct Session {
     /// `None` if the session was not issued for an identity provider's token, or was issued by a release that kept no
     /// claims.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    claims: Option<SessionClaims>,
+    pub claims: Option<SessionClaims>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    federated: Option<FederatedUser>,
+    pub federated: Option<FederatedUser>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory_entry: Option<DirectoryEntry>,
 }
 
 /// A session that has only those rights of its parent that its own policies allow.
@@ -102,6 +104,8 @@ pub struct SessionTerms {
     pub claims: Option<SessionClaims>,
     /// Needs format level 4, because older releases would give the session all rights of its parent.
     pub federated: Option<FederatedUser>,
+    /// Only in MinIO's dialect, whose policies can name the entry.
+    pub directory_entry: Option<DirectoryEntry>,
 }
 
 pub struct TemporaryCredentials {
@@ -116,7 +120,7 @@ impl IdentityService {
         let access_key = format!("{SESSION_KEY_PREFIX}{}", &access_key[2..18]);
         let now = self.metadata.latest_time();
         let expires_ms = now.after(Duration::from_secs(terms.seconds));
-        let SessionTerms { role, policy, tags, claims, federated, .. } = terms;
+        let SessionTerms { role, policy, tags, claims, federated, directory_entry, .. } = terms;
         let session = Session {
             parent,
             secret: secret.expose().to_owned(),
@@ -127,6 +131,7 @@ impl IdentityService {
             tags,
             claims,
             federated,
+            directory_entry,
         };
         let text = serde_json::to_vec(&session).map_err(|error| Error::Secret(error.into()))?;
         let sealed = self.session_box.seal(&access_key, &text).map_err(|error| Error::Secret(error.into()))?;
@@ -183,7 +188,7 @@ impl IdentityService {
         credentials
     }
 
-    fn open_session(&self, access_key: &str, token: &str) -> Result<Session> {
+    pub(super) fn open_session(&self, access_key: &str, token: &str) -> Result<Session> {
         let opened =
             URL_SAFE_NO_PAD.decode(token).ok().and_then(|sealed| self.session_box.open(access_key, &sealed).ok());
         opened.and_then(|text| serde_json::from_slice(&text).ok()).ok_or(Error::UnknownAccessKey)
@@ -196,6 +201,9 @@ impl IdentityService {
             None => facts.add_unknown("aws:tokenissuetime"),
         }
         facts.add_named("jwt:", session.claims.iter().flat_map(|claims| &claims.pairs));
+        if let Some(entry) = &session.directory_entry {
+            entry.add_facts(&mut facts);
+        }
         let is_without_parent_key = !matches!(session.parent, SessionParent::AccessKey(_));
         if is_without_parent_key && session.claims.is_none_or(|claims| claims.is_partial) {
             facts.add_unknown("jwt:");
@@ -223,6 +231,9 @@ impl IdentityService {
             None => parent.ok_or(Error::UnknownAccessKey)?,
         };
         let mut limits = principal.limits.as_deref().cloned().unwrap_or_default();
+        if principal.limits.is_none() {
+            self.add_root_name(principal.user, &mut limits);
+        }
         let mut tags = Facts::default();
         tags.add_named(PRINCIPAL_TAG, &session.tags);
         limits.facts.overlay(&tags);

@@ -14,7 +14,7 @@ use onggi_ldap::Connection;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::accounts::group_links::{groups_named, lacks_denial};
+use crate::accounts::group_links::lacks_denial;
 use crate::accounts::ldap::absence::CheckResult;
 use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current, matches_any_name};
 use crate::accounts::user_name;
@@ -32,6 +32,9 @@ impl LdapService {
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
             if let Some(Err(error)) = stop.run_until_cancelled(Box::pin(self.check_all())).await {
                 tracing::warn!(%error, "cannot check the people of the directory; it is tried again");
+            }
+            if let Some(Err(error)) = stop.run_until_cancelled(Box::pin(self.sync_key_owners())).await {
+                tracing::warn!(%error, "cannot check the owners of service accounts; it is tried again");
             }
             if let Some(Err(error)) = stop.run_until_cancelled(Box::pin(self.create_teams())).await {
                 tracing::warn!(%error, "cannot make teams of the directory's groups; it is tried again");
@@ -186,14 +189,15 @@ impl LdapService {
             return Ok(());
         }
         let account = self.config().account.clone();
-        let names = profile.groups.clone();
-        let read = self.metadata.read_system(move |view| {
-            let Some(account) = user_name::find(view, &account)? else { return Ok(held.clone()) };
-            let current = groups_named(view, account.id, &names)?;
-            let ends_all = lacks_denial(view, account.id, &current, &held)?;
-            Ok(held.iter().filter(|group| ends_all || !current.contains(group)).cloned().collect())
-        });
-        let groups: Vec<String> = read.await?;
+        let mut groups = held.clone();
+        if let Some(account) = self.metadata.read_system(move |view| user_name::find(view, &account)).await? {
+            let current = self.iam_groups(account.id, profile).await?;
+            let read = self.metadata.read_system(move |view| {
+                let ends_all = lacks_denial(view, account.id, &current, &held)?;
+                Ok(held.iter().filter(|group| ends_all || !current.contains(group)).cloned().collect())
+            });
+            groups = read.await?;
+        }
         if groups.is_empty() {
             return Ok(());
         }

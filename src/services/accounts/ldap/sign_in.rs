@@ -15,8 +15,7 @@ use onggi_formats::reason::Reason;
 use onggi_types::format::Level;
 use tokio::time::timeout;
 
-use crate::accounts::group_links::groups_named;
-use crate::accounts::identity::IdentityService;
+use crate::accounts::identity::{DirectoryEntry, IdentityService};
 use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current};
 use crate::accounts::{AccountError, AccountService, Result, SignIn, user_name};
 use crate::{CredentialCheck, Error, KeyPair};
@@ -31,6 +30,7 @@ pub(in crate::accounts) enum DirectoryPasswordCheck {
 /// A person who gave the correct directory password in a request for S3 credentials.
 pub struct LdapIdentity {
     pub user: UserRecord,
+    pub entry: DirectoryEntry,
     /// If `ldap.account` is set: that account, and the stored names of the person's IAM groups in it.
     pub links: Option<(UserId, Vec<String>)>,
 }
@@ -127,7 +127,7 @@ impl AccountService {
             let change = PersonChange::SetIamGroups { user: user.id, groups: groups.clone() };
             self.commit_system(SystemChange::ChangePerson(change)).await?;
         }
-        Ok(LdapIdentity { user, links })
+        Ok(LdapIdentity { user, entry: DirectoryEntry { dn: profile.person.dn, name: profile.person.name }, links })
     }
 
     async fn bind_as_named(&self, ldap: &LdapService, sign_in: &SignIn) -> Result<Option<Profile>> {
@@ -272,8 +272,7 @@ async fn iam_group_links(
         Err(Error::Refused(_)) => return Err(AccountError::Denied("`ldap.account` names no user".into())),
         account => account?.id,
     };
-    let names = profile.groups.clone();
-    let groups = ldap.metadata.read_system(move |view| groups_named(view, account, &names)).await?;
+    let groups = ldap.iam_groups(account, profile).await?;
     let links = identity.links_with_policies(account, groups).await?;
     if links.is_empty() {
         Err(AccountError::Denied("none of your groups is an IAM group with a policy".into()))

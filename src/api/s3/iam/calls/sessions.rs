@@ -12,11 +12,9 @@ use onggi_cluster::metadata::account::iam::{IamKind, ROLE};
 use onggi_cluster::metadata::object::Pairs;
 use onggi_observability::access;
 use onggi_services::access::authorization::RequestSender;
-use onggi_services::access::policy::{Access, AccessTarget, Action, Budget, CLAIM};
+use onggi_services::access::policy::{Access, AccessTarget, Action, Budget, CLAIM, minio};
 use onggi_services::access::trust::Trust;
-use onggi_services::accounts::identity::{
-    FederatedUser, SESSION_KEY_PREFIX, SessionClaims, SessionParent, SessionRole, SessionTerms,
-};
+use onggi_services::accounts::identity::{FederatedUser, SessionClaims, SessionParent, SessionRole, SessionTerms};
 use onggi_services::accounts::single_sign_on::{SignOnError, WebIdentity};
 use onggi_services::accounts::{AccountError, SignIn};
 use onggi_services::{
@@ -36,6 +34,8 @@ const SESSION_SECONDS_MIN: u32 = 900;
 /// The default duration for GetSessionToken and GetFederationToken.
 const SESSION_TOKEN_SECONDS: u32 = 12 * 3600;
 const SESSION_TOKEN_SECONDS_MAX: u32 = 36 * 3600;
+/// The longest session in MinIO.
+const MINIO_SECONDS_MAX: u32 = 365 * 24 * 3600;
 /// The allowed length of `ExternalId`, as in AWS.
 const EXTERNAL_ID_BYTES: RangeInclusive<usize> = 2..=1224;
 /// The length to which a role's ARN is truncated. No real role has a longer ARN.
@@ -110,6 +110,9 @@ impl Call {
     ) -> Result<Content> {
         let arn = self.form.get("RoleArn").unwrap_or("");
         let parent = session_parent(caller)?;
+        if self.dialect.has_minio_rights() && !names_stored_role(services, caller, arn).await? {
+            return self.assume_own_rights(services, sender, caller).await;
+        }
         let session = self.session_name("session")?;
         let tags = self.session_tags()?;
         let mut assume = role_access(Action::AssumeRole, arn, session);
@@ -161,15 +164,66 @@ impl Call {
         Ok(Content::RoleSession { credentials, arn, id, web_identity: None })
     }
 
+    /// Runs AssumeRole as MinIO does, which has no roles, and ignores all parameters but the policy and the duration.
+    async fn assume_own_rights(
+        &self,
+        services: &Services,
+        sender: &RequestSender,
+        caller: &Principal,
+    ) -> Result<Content> {
+        if !services.identity.origin(caller).await?.is_some_and(|origin| origin.is_own_key) {
+            return Err(IamFault::denied("A service account can only assume a role on record"));
+        }
+        let facts = sender.all_facts();
+        let budget = Budget::default();
+        let requester = sender.requester(&facts, &budget, caller.user, "");
+        let assume = role_access(Action::AssumeRole, self.form.get("RoleArn").unwrap_or(""), "session");
+        if sender.limits().is_some_and(|limits| limits.deny(requester, &assume)) {
+            return Err(IamFault::denied(format!("{} may not request temporary credentials", caller.arn())));
+        }
+        let terms = self.minio_session_terms(services).await?;
+        let credentials = services.identity.create_session(session_parent(caller)?, terms)?;
+        let id = caller.identity().map_or_else(|| account_id(caller.user), |identity| identity.id.clone());
+        Ok(Content::RoleSession { credentials, arn: caller.arn(), id, web_identity: None })
+    }
+
+    /// Like `session_terms`, for a session that MinIO has too. Its policy gets MinIO's meaning.
+    async fn minio_session_terms(&self, services: &Services) -> Result<SessionTerms> {
+        let mut policy = None;
+        if let Some(text) = self.form.get("Policy").filter(|text| !text.is_empty()) {
+            if text.len() > SESSION_POLICY_BYTES_MAX {
+                return Err(too_large(format!("The policy of a session can have {SESSION_POLICY_BYTES_MAX} bytes")));
+            }
+            let document: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
+            if document["Version"].as_str().is_none_or(str::is_empty) {
+                let message = "The policy of a session must be a JSON object with a Version";
+                return Err(IamFault::new(StatusCode::BAD_REQUEST, "InvalidParameterValue", message));
+            }
+            let marked = minio::mark_new(text, None).map_err(Error::from)?;
+            services.identity.check_policy(&marked).await?;
+            policy = Some(marked);
+        }
+        Ok(SessionTerms {
+            policy,
+            seconds: self.seconds(SESSION_SECONDS, MINIO_SECONDS_MAX)?,
+            ..SessionTerms::default()
+        })
+    }
+
     /// Runs AssumeRoleWithWebIdentity. The role and the session name are optional, because MinIO's clients send
     /// neither.
     pub async fn assume_with_token(&self, services: &Services, sender: &RequestSender) -> Result<Content> {
         let sign_on = &services.single_sign_on;
         let session = self.session_name("web")?;
-        let mut terms = self.session_terms(services, *ROLE_SECONDS.end()).await?;
         let default_role = if sign_on.has_account() { CLAIMS_ROLE } else { OWN_ROLE };
         let role_arn = self.required("RoleArn").unwrap_or(default_role);
         let role_arn = if sign_on.is_claims_role(role_arn) { CLAIMS_ROLE } else { role_arn };
+        let is_as_minio = self.dialect.has_minio_rights() && role_arn == CLAIMS_ROLE;
+        let mut terms = if is_as_minio {
+            self.minio_session_terms(services).await?
+        } else {
+            self.session_terms(services, *ROLE_SECONDS.end()).await?
+        };
         let web_identity = sign_on.web_identity(self.required("WebIdentityToken")?).await?;
         let (parent, (arn, id)) = if role_arn == OWN_ROLE {
             let user = sign_on.user_of(&web_identity).await?;
@@ -179,7 +233,7 @@ impl Call {
             let user = sign_on.known_user_of(&web_identity).await?;
             let (role, seconds_max) =
                 role_for_web_identity(services, sender, (role_arn, session), &web_identity).await?;
-            self.seconds(SESSION_SECONDS, seconds_max)?;
+            self.seconds(SESSION_SECONDS, if is_as_minio { MINIO_SECONDS_MAX } else { seconds_max })?;
             let names = session_arn_and_id(terms.role.insert(role));
             (user.map_or(SessionParent::Bearer, |user| SessionParent::User(user.0)), names)
         };
@@ -194,7 +248,11 @@ impl Call {
     /// Runs AssumeRoleWithLDAPIdentity, an extension of MinIO. The session ends when the person's user is disabled,
     /// even if the session acts in another account.
     pub async fn assume_with_ldap(&self, services: &Services, source: Option<IpAddr>) -> Result<Content> {
-        let mut terms = self.session_terms(services, SESSION_TOKEN_SECONDS_MAX).await?;
+        let mut terms = if self.dialect.has_minio_rights() {
+            self.minio_session_terms(services).await?
+        } else {
+            self.session_terms(services, SESSION_TOKEN_SECONDS_MAX).await?
+        };
         let sign_in = SignIn {
             user: self.ldap_username()?.to_owned(),
             password: Secret::new(self.required("LDAPPassword")?),
@@ -208,6 +266,7 @@ impl Call {
             services.accounts.ldap_identity(&services.identity, &sign_in).await.map_err(account_error_to_fault)?;
         let user = person.user;
         access::note_user(&user.name);
+        terms.directory_entry = self.dialect.is_minio().then_some(person.entry);
         terms.role = person.links.map(|(account, links)| SessionRole {
             account: account.0,
             name: "ldap".to_owned(),
@@ -310,7 +369,7 @@ fn require_federation(sender: &RequestSender, caller: &Principal, arn: &str, tag
 /// Returns the access key from which a new session derives. Temporary credentials are refused, so that they cannot
 /// extend their own lifetime.
 fn session_parent(caller: &Principal) -> Result<SessionParent> {
-    if caller.access_key.starts_with(SESSION_KEY_PREFIX) {
+    if caller.limits.as_ref().is_some_and(|limits| limits.session_token.is_some()) {
         Err(IamFault::denied("Temporary credentials cannot request others"))
     } else {
         Ok(SessionParent::AccessKey(caller.access_key.clone()))
@@ -355,6 +414,17 @@ async fn account_of_role(services: &Services, arn: &str) -> Result<Option<UserId
         Some(account) if services.policies.all_users_exist(vec![account]).await? => Ok(Some(account)),
         _ => Ok(None),
     }
+}
+
+/// Returns whether a role of this name is on record, in the account of the ARN or in the caller's.
+async fn names_stored_role(services: &Services, caller: &Principal, arn: &str) -> Result<bool> {
+    let name = format!("{ROLE}{}", arn.rsplit('/').next().unwrap_or(arn));
+    for account in account_of_role(services, arn).await?.into_iter().chain([caller.user]) {
+        if !services.identity.identities_named(account, vec![name.clone()]).await?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 struct Role {

@@ -1,0 +1,67 @@
+"""In MinIO's dialect, users, service accounts and sessions have the names and the rights that they have in MinIO."""
+
+import json
+
+import pytest
+from botocore.exceptions import ClientError
+from minio import MinioAdmin
+from minio.credentials import StaticProvider
+from minio.error import MinioAdminException
+
+from minio_start import PASSWORD, USER, MinioStart
+
+SECRET = "a pass word"
+READING = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3:::*"]}]}
+
+
+@pytest.fixture(scope="module")
+def minio(tmp_path_factory):
+    with MinioStart(tmp_path_factory.mktemp("minio"), MINIO_DEFAULT_BUCKETS="jars") as started:
+        started.endpoint.boto3().put_object(Bucket="jars", Key="a")
+        yield started
+
+
+def admin_of(minio, access_key=USER, secret_key=PASSWORD, token=None):
+    return MinioAdmin(endpoint=minio.endpoint.host, credentials=StaticProvider(access_key, secret_key, token), secure=False)
+
+
+def add_user(minio, name, policy):
+    admin_of(minio).user_add(name, SECRET)
+    admin_of(minio).policy_set(policy, user=name)
+
+
+def reads(minio, access_key):
+    try:
+        minio.keys(access_key, SECRET).boto3().get_object(Bucket="jars", Key="a")
+    except ClientError:
+        return False
+    return True
+
+
+@pytest.mark.parametrize("name", ["a b c", "a/b/c", "a<&'>", "x" * 200])
+def test_an_odd_name_signs_requests(minio, name):
+    add_user(minio, name, "readwrite")
+    assert reads(minio, name) and name in json.loads(admin_of(minio).user_list())
+
+
+def test_a_policy_without_statements_allows_nothing(minio):
+    admin_of(minio).add_service_account(access_key="nothing", secret_key=SECRET, policy={"Version": "2012-10-17", "Statement": []})
+    assert not reads(minio, "nothing")
+
+
+def test_service_accounts_and_sessions_administer_within_their_policy(minio):
+    add_user(minio, "boss", "consoleAdmin")
+    boss, sts = admin_of(minio, "boss", SECRET), minio.keys("boss", SECRET).boto3("sts")
+    boss.add_service_account(access_key="deputy", secret_key=SECRET)
+    boss.add_service_account(access_key="reader", secret_key=SECRET, policy=READING)
+
+    def session(**terms):
+        keys = sts.assume_role(RoleArn="arn:xxx:xxx:xxx:xxxx", RoleSessionName="any", DurationSeconds=604800, **terms)["Credentials"]
+        return admin_of(minio, keys["AccessKeyId"], keys["SecretAccessKey"], keys["SessionToken"])
+
+    for inheriting in [admin_of(minio, "deputy", SECRET), session()]:
+        assert "boss" in json.loads(inheriting.user_list())
+    for limited in [admin_of(minio, "reader", SECRET), session(Policy=json.dumps(READING))]:
+        for call in [limited.user_list, limited.add_service_account]:
+            with pytest.raises(MinioAdminException, match="AccessDenied"):
+                call()
