@@ -13,7 +13,7 @@ import pytest
 import requests
 import urllib3
 from botocore.exceptions import ClientError
-from minio import Minio, S3Error
+from minio import Minio, MinioAdmin, S3Error
 from minio.credentials import LdapIdentityProvider
 
 import drive_user

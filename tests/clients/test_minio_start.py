@@ -164,7 +164,7 @@ def test_only_policies_that_name_the_admin_api_open_it(minio):
     assert json.loads(boss.user_list())["writer"]["policyName"] == "readwrite"
     assert is_denied(writer.list_service_account, USER)
     admin.add_service_account(access_key="unlimited", secret_key="a-password")
-    assert is_denied(boss.update_service_account, "unlimited", secret_key="taken-over")
+    assert is_denied(boss.update_service_account, access_key="unlimited", secret_key="taken-over")
     with pytest.raises(MinioAdminException, match="in use"):
         boss.user_add(USER, "taken-over")
     with pytest.raises(MinioAdminException, match="does not exist"):

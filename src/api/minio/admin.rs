@@ -286,7 +286,10 @@ pub fn existing<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
 impl Call<'_> {
     fn validate_key_pair(&self, access_key: String, secret: String) -> Result<KeyPair> {
         let names = ["The access key", "The secret key"];
-        let pair = KeyPair::validated_as_minio(access_key, secret, names).map_err(MinioError::invalid)?;
+        KeyPair::validated_as_minio(access_key.clone(), "x".repeat(8), names)
+            .map_err(|problem| MinioError::refused("XMinioAdminInvalidAccessKey", problem))?;
+        let pair = KeyPair::validated_as_minio(access_key, secret, names)
+            .map_err(|problem| MinioError::refused("XMinioAdminInvalidSecretKey", problem))?;
         if !self.context.services.dialect().is_minio() {
             let checked = KeyPair::validated(pair.access_key.clone(), "x".repeat(8));
             checked.map_err(|part| MinioError::invalid(part.problem(names[0], names[1])))?;

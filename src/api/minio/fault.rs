@@ -33,6 +33,11 @@ impl MinioError {
         Self { status: StatusCode::NOT_FOUND, code, message: format!("The specified {subject} does not exist") }
     }
 
+    /// Creates an error with status 403 and one of MinIO's error codes.
+    pub fn forbidden(code: &'static str, message: impl Into<String>) -> Self {
+        Self { status: StatusCode::FORBIDDEN, code, message: message.into() }
+    }
+
     pub fn denied() -> Self {
         Self { status: StatusCode::FORBIDDEN, code: "AccessDenied", message: "Access Denied".to_owned() }
     }

@@ -89,11 +89,14 @@ impl Call<'_> {
         self.caller.require("GetGroup")?;
         let group = self.group(self.parameter("group")?).await?;
         let members: Vec<String> = self.linked(&group.name).await?.into_iter().map(|user| user.name).collect();
+        let is_off = is_disabled(&group) || group.policy(DISABLED).is_some();
+        // MinIO shows no policy for a disabled group.
+        let policies = if is_off { Vec::new() } else { policy_names_for(&group) };
         Ok(json_reply(&json!({
             "name": group.shown_name(),
-            "status": if is_disabled(&group) || group.policy(DISABLED).is_some() { "disabled" } else { "enabled" },
+            "status": if is_off { "disabled" } else { "enabled" },
             "members": members,
-            "policy": policy_names_for(&group).join(","),
+            "policy": policies.join(","),
             "updatedAt": iso_8601(group.created_ms),
         })))
     }

@@ -42,7 +42,7 @@ impl Call<'_> {
         let rights = Some(KeyRights::IamUser(user.to_owned()));
         match existing(self.identity.access_key(user).await)? {
             Some(entry) if entry.key.user != self.account || entry.rights != rights => {
-                Err(MinioError::invalid(format!("The access key {user} is in use")))
+                Err(MinioError::forbidden("XMinioInvalidIAMCredentials", format!("The access key {user} is in use")))
             }
             found => Ok(found),
         }
