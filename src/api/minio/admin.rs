@@ -16,7 +16,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Request, StatusCode};
+use http::{HeaderMap, HeaderValue, Request, StatusCode};
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{IamChange, IamKind, IamPolicy, IamUserRecord};
 use onggi_cluster::metadata::outcome::Refusal;
@@ -25,12 +25,13 @@ use onggi_gateway::body::RequestBody;
 use onggi_gateway::extension::ExtensionContext;
 use onggi_observability::access;
 use onggi_s3::auth::{SignedRequest, look_up_secret, session_token};
+use onggi_s3::condition_keys;
 use onggi_s3::error::{ErrorCode, S3Error};
 use onggi_s3::reply::{self, Reply, ReplyBody};
 use onggi_s3::request_body::{self, DocumentChecksum};
 use onggi_s3::router::{Query, Target};
 use onggi_services::accounts::identity::{IdentityService, KeyOrigin, KeyOwner, NewIamUser};
-use onggi_services::{Error, KeyPair, Principal, Secret, Services};
+use onggi_services::{Error, KeyPair, Principal, Secret};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
@@ -87,7 +88,7 @@ pub async fn answer(
         return Err(MinioError::denied());
     }
     let account = principal.user;
-    let caller = Caller::from_principal(context.services, principal).await?;
+    let caller = Caller::from_principal(context, principal, headers).await?;
     let body = request_body::RequestBody::new(body, authenticated.body)
         .into_document(headers, DocumentChecksum::IfSent)
         .await?;
@@ -233,7 +234,12 @@ pub struct Caller {
 }
 
 impl Caller {
-    pub async fn from_principal(services: &Services, principal: Principal) -> Result<Self> {
+    pub async fn from_principal(
+        context: ExtensionContext<'_>,
+        principal: Principal,
+        headers: &HeaderMap,
+    ) -> Result<Self> {
+        let services = context.services;
         if principal.limits.is_none() {
             let origin = KeyOrigin { owner: KeyOwner::Account, is_own_key: true, inherited: None, limits: Vec::new() };
             return Ok(Self { principal, origin, rights: None });
@@ -243,7 +249,9 @@ impl Caller {
         let origin = origin.ok_or_else(MinioError::denied)?;
         let own_layers = origin.limits.iter().map(|policy| vec![policy.clone()]);
         let layers: Vec<Vec<String>> = origin.inherited.iter().cloned().chain(own_layers).collect();
-        let rights = (!layers.is_empty()).then(|| AdminRights::from_layers(layers));
+        let now = services.accounts.latest_time();
+        let sender = condition_keys::sender(Some(principal.clone()), context.info.origin(), None, headers, now);
+        let rights = (!layers.is_empty()).then(|| AdminRights::from_layers(layers).for_sender(sender));
         Ok(Self { principal, origin, rights })
     }
 

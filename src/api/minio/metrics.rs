@@ -11,7 +11,7 @@ use jsonwebtoken::dangerous::insecure_decode_claims;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use onggi_gateway::extension::ExtensionContext;
 use onggi_s3::reply::{self, Reply, ReplyBody};
-use onggi_services::{Error, Services};
+use onggi_services::{Error, Principal, Services};
 use serde::Deserialize;
 
 use crate::Endpoints;
@@ -22,7 +22,8 @@ use crate::survey::{Survey, used_bytes};
 pub async fn answer(endpoints: &Endpoints, head: &Parts, context: ExtensionContext<'_>) -> Result<Reply> {
     if !endpoints.setup.has_public_metrics {
         let token = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-        authenticate(context.services, token.unwrap_or("")).await?.require_operator("Prometheus")?;
+        let principal = authenticate(context.services, token.unwrap_or("")).await?;
+        Caller::from_principal(context, principal, &head.headers).await?.require_operator("Prometheus")?;
     }
     let mut page = Page::default();
     match head.uri.path() {
@@ -47,7 +48,7 @@ struct Claims {
 }
 
 /// Verifies a Prometheus token, which is a JWT with HS512.
-async fn authenticate(services: &Services, token: &str) -> Result<Caller> {
+async fn authenticate(services: &Services, token: &str) -> Result<Principal> {
     // The claims name the key, so they are read before the signature is verified.
     let claims: Claims = insecure_decode_claims(token).map_err(|_| MinioError::denied())?;
     if claims.exp <= services.accounts.latest_time().unix_seconds() {
@@ -58,7 +59,7 @@ async fn authenticate(services: &Services, token: &str) -> Result<Caller> {
         found => found?,
     };
     verify_signature(token, credentials.secret.expose()).map_err(|_| MinioError::denied())?;
-    Caller::from_principal(services, credentials.principal).await
+    Ok(credentials.principal)
 }
 
 fn verify_signature(token: &str, secret: &str) -> jsonwebtoken::errors::Result<()> {

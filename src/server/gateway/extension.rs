@@ -25,6 +25,7 @@ pub struct ExtensionContext<'a> {
     pub services: &'a Services,
     pub system: &'a dyn System,
     pub metrics: &'a Metrics,
+    pub info: &'a RequestInfo,
 }
 
 /// What an extension needs for a response that keeps streaming after its request was handled.

@@ -7,6 +7,7 @@ use onggi_cluster::Result;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{self, GROUP, IamChange, IamPolicy, IamUserRecord, ListIdentities};
 use onggi_cluster::metadata::view::MetadataView;
+use onggi_formats::minio_policy::{marked, unmarked};
 use serde_json::{Value, json};
 
 /// The prefix of a link that gives only the Deny statements of the stored name that follows. Older releases ignore such
@@ -66,7 +67,9 @@ pub(crate) fn lacks_denial(
 
 /// Returns the Deny statements of a policy, if it has any. A policy that cannot be parsed denies everything.
 fn denials(policy: IamPolicy) -> Option<IamPolicy> {
-    let Ok(Value::Object(mut document)) = serde_json::from_str(&policy.document) else {
+    let of_minio = unmarked(&policy.document);
+    let is_marked = of_minio.is_some();
+    let Ok(Value::Object(mut document)) = serde_json::from_str(of_minio.unwrap_or(&policy.document)) else {
         let document = json!({"Statement": {"Effect": "Deny", "Action": "*", "Resource": "*"}});
         return Some(IamPolicy { document: document.to_string(), ..policy });
     };
@@ -79,5 +82,6 @@ fn denials(policy: IamPolicy) -> Option<IamPolicy> {
         return None;
     }
     document.insert("Statement".to_owned(), Value::Array(statements));
-    Some(IamPolicy { document: Value::Object(document).to_string(), ..policy })
+    let document = Value::Object(document).to_string();
+    Some(IamPolicy { document: if is_marked { marked(&document) } else { document }, ..policy })
 }

@@ -86,8 +86,13 @@ impl Api for S3Port {
         match self.roster.serving().filter(|node| may_serve && node.is_ready()) {
             Some(node) => match self.system.extension().filter(|extension| extension.owns(request.uri().path())) {
                 Some(extension) => {
-                    let context =
-                        ExtensionContext { services: &node.services, system: &*self.system, metrics: &self.metrics };
+                    let info = info(id, connection);
+                    let context = ExtensionContext {
+                        services: &node.services,
+                        system: &*self.system,
+                        metrics: &self.metrics,
+                        info: &info,
+                    };
                     extension.answer(request, context).await
                 }
                 None => match self.system.extension().filter(|extension| extension.streams(&request, &node.s3)) {
