@@ -150,6 +150,17 @@ def test_a_watch_needs_its_right_as_long_as_it_lasts(store, tmp_path):
             pass
 
 
+def test_a_bucket_policy_can_let_everybody_watch(store):
+    s3, url = client(store), f"http://{store.endpoint.host}/open?{urlencode({'events': CHANGES}, doseq=True)}"
+    s3.create_bucket(Bucket="open")
+    assert urllib3.request("GET", url, preload_content=False).status == 403
+    everybody = said("Allow", "s3:ListenBucketNotification", "open", Principal="*")
+    s3.put_bucket_policy(Bucket="open", Policy=json.dumps({"Version": "2012-10-17", "Statement": [everybody]}))
+    answer = urllib3.request("GET", url, preload_content=False, timeout=PATIENCE)
+    s3.put_object(Bucket="open", Key="k", Body=b"x")
+    assert events(answer, 1) == [("s3:ObjectCreated:Put", "open", "k")]
+
+
 def test_minio_py_listens(store):
     sdk = minio.Minio(store.endpoint.host, access_key=ROOT, secret_key=PASSWORD, secure=False)
     sdk.make_bucket("listened")
@@ -185,7 +196,7 @@ def test_an_event_names_its_request(store):
     s3.create_bucket(Bucket="traced")
     store.mc("event", "add", "s/traced", "arn:minio:sqs::ORDERS:webhook")
     everybody = said("Allow", "s3:PutObject", "traced/*", Principal="*")
-    s3.put_bucket_policy(Bucket="traced", Policy=json.dumps({"Statement": [everybody]}))
+    s3.put_bucket_policy(Bucket="traced", Policy=json.dumps({"Version": "2012-10-17", "Statement": [everybody]}))
     upload = {"Bucket": "traced", "Key": "parts"}
     upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
     parts = [{"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"x")["ETag"]}]

@@ -51,8 +51,8 @@ struct Watcher {
     system: Arc<dyn System>,
     region: String,
     sender: RequestSender,
-    /// The secret key that has signed the request.
-    secret: Secret,
+    /// The secret key that has signed the request. `None` if the request is anonymous.
+    secret: Option<Secret>,
     bucket: Option<BucketName>,
     watch: Watch,
     /// The position of the next event on each machine.
@@ -101,14 +101,18 @@ impl Watcher {
         let query = Query::parse(head.uri.query().unwrap_or(""))?;
         let target = node.s3.target_of(&head.uri, &head.headers).ok_or(ErrorCode::InvalidURI)?;
         let (sender, secret) = node.s3.authenticate_signer(head, &target, &query, node.info).await?;
-        let user = sender.principal.as_ref().ok_or(ErrorCode::AccessDenied)?.user;
         let bucket = target.bucket().ok().cloned();
+        // Only the policy of a bucket can let everybody watch.
+        if secret.is_none() && (bucket.is_none() || !node.services.dialect().has_minio_rights()) {
+            return Err(ErrorCode::AccessDenied.into());
+        }
         let admitted = authorize_watch(node.services, sender.clone(), bucket.as_ref()).await?;
+        let user = sender.principal.as_ref().map_or(admitted.user, |principal| principal.user);
         if let Some(bucket) = &bucket {
             node.services.notifications.require_events(&admitted, bucket).await?;
         }
         let filter = EventFilter {
-            owner: user.0,
+            owner: admitted.user.0,
             bucket: bucket.as_ref().map(ToString::to_string),
             ..filter(&query, node.services.dialect().is_minio())?
         };
@@ -186,15 +190,17 @@ impl Watcher {
             return Err(S3Error::with_message(ErrorCode::ServiceUnavailable, problem));
         }
         let identity = &self.services.identity;
-        let previous = self.sender.principal.take().ok_or(ErrorCode::AccessDenied)?;
-        let current = match previous.limits.as_ref().and_then(|limits| limits.session_token.as_ref()) {
-            Some(token) => identity.session_credentials(&previous.access_key, token.expose()).await?,
-            None => identity.credentials(&previous.access_key).await?,
-        };
-        if current.secret != self.secret || current.principal.user != previous.user {
-            return Err(ErrorCode::AccessDenied.into());
+        if let Some(secret) = &self.secret {
+            let previous = self.sender.principal.take().ok_or(ErrorCode::AccessDenied)?;
+            let current = match previous.limits.as_ref().and_then(|limits| limits.session_token.as_ref()) {
+                Some(token) => identity.session_credentials(&previous.access_key, token.expose()).await?,
+                None => identity.credentials(&previous.access_key).await?,
+            };
+            if current.secret != *secret || current.principal.user != previous.user {
+                return Err(ErrorCode::AccessDenied.into());
+            }
+            self.sender.principal = Some(current.principal);
         }
-        self.sender.principal = Some(current.principal);
         authorize_watch(&self.services, self.sender.clone(), self.bucket.as_ref()).await?;
         self.checked_at = Instant::now();
         Ok(())
@@ -215,7 +221,7 @@ impl Watcher {
     }
 }
 
-/// Returns the principal in whose name the watch runs. Both actions are reserved, so that is the sender's own account.
+/// Returns the principal in whose name the watch runs, which is the owner of the watched buckets.
 async fn authorize_watch(services: &Services, sender: RequestSender, bucket: Option<&BucketName>) -> Result<Principal> {
     let (admission, action) = match bucket {
         Some(bucket) => (services.policies.admit(sender, bucket).await?, Action::ListenBucketNotification),

@@ -204,22 +204,22 @@ impl S3Api {
         if is_website { None } else { Target::parse(uri.path(), host, &self.options.domains).ok() }
     }
 
-    /// Authenticates a signed request without a body on behalf of the extension that answers it. Returns the sender and
-    /// the secret key.
+    /// Authenticates a request without a body on behalf of the extension that answers it. Returns the sender and
+    /// the secret key, unless the request is anonymous.
     pub async fn authenticate_signer(
         &self,
         head: &Parts,
         target: &Target,
         query: &Query,
         info: &RequestInfo,
-    ) -> Result<(RequestSender, Secret)> {
+    ) -> Result<(RequestSender, Option<Secret>)> {
         let method = &head.method;
         let uri = &head.uri;
         let headers = &head.headers;
         let latest = self.services.accounts.latest_time();
         let signed = SignedRequest { method, uri, headers, query, target, now: SystemTime::now(), latest };
         if anonymous_body_integrity(&signed)?.is_some() {
-            return Err(ErrorCode::AccessDenied.into());
+            return Ok((condition_keys::sender(None, info.origin(), None, headers, latest), None));
         }
         let mut principal = None::<Principal>;
         let mut secret = None::<Secret>;
@@ -236,7 +236,7 @@ impl S3Api {
         access::note_user(&principal.name);
         Ok((
             condition_keys::sender(Some(principal), info.origin(), Some(authenticated.signature), headers, latest),
-            secret,
+            Some(secret),
         ))
     }
 

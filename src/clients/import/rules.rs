@@ -3,7 +3,7 @@
 //!
 //! Invariant: whatever is left out is reported.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use http::Method;
 use onggi_cli_support::store::status_of;
 use onggi_formats::http::xml_reader::Element;
@@ -29,6 +29,7 @@ const UNSENT_EVENTS: [&str; 7] = [
 /// Sets as many of the rules in `root` as the target accepts. `setting` is `lifecycle` or `notification`.
 pub async fn copy(report: &Report, bucket: Bucket<'_>, setting: &str, root: Element) -> Result<()> {
     let Element { name, children, .. } = root;
+    ensure!(!name.is_empty(), "the document is not XML");
     let mut rules = Vec::new();
     for mut rule in children.into_iter().filter(|rule| !rule.children.is_empty()) {
         let subject = format!("its {setting} rule {}", label(&rule));
