@@ -204,7 +204,7 @@ pub struct Checksum {
 }
 
 /// Headers that are returned as they were stored. `None` if the client did not send one.
-#[derive(Clone, Debug, Default, PartialEq, Field)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
 pub struct ObjectHeaders {
     pub content_type: Option<String>,
     pub content_encoding: Option<String>,
