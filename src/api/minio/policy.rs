@@ -110,10 +110,6 @@ impl AdminRights {
         Self { layers: layers.into_iter().map(parse).collect(), sender: None }
     }
 
-    pub fn from_documents<'a>(documents: impl Iterator<Item = &'a str>) -> Self {
-        Self::from_layers(vec![documents.map(str::to_owned).collect()])
-    }
-
     /// Lets conditions compare the request. Without this, an Allow with a condition does not apply, and a Deny does.
     pub fn for_sender(self, sender: RequestSender) -> Self {
         Self { sender: Some(sender), ..self }
