@@ -2,7 +2,9 @@
 
 use std::time::SystemTime;
 
-use onggi_cluster::metadata::account::iam::{GROUP, IamChange, IamKind, IamPolicy, IamUserRecord, MANAGED_POLICY};
+use onggi_cluster::metadata::account::iam::{
+    GROUP, IamChange, IamKind, IamPolicy, IamUserRecord, MANAGED_POLICY, shown_name,
+};
 use onggi_formats::http::timestamp::{iso_8601, unix_seconds};
 use onggi_s3::reply::Reply;
 use serde::Deserialize;
@@ -32,7 +34,7 @@ fn stored_names(identity: &IamUserRecord) -> Vec<String> {
 }
 
 pub fn policy_names_for(identity: &IamUserRecord) -> Vec<String> {
-    stored_names(identity).iter().filter_map(|name| Some(name.rsplit('/').next()?.to_owned())).collect()
+    stored_names(identity).iter().map(|name| shown_name(name).to_owned()).collect()
 }
 
 fn stored_name(name: &str) -> Result<String> {
@@ -65,6 +67,9 @@ impl Call<'_> {
 
     pub(super) async fn add_policy(&self) -> Result<Reply> {
         self.caller.require("CreatePolicy")?;
+        if self.parameter("name")?.contains(',') {
+            return Err(MinioError::refused("PolicyInvalidName", "The name of a policy cannot have a comma"));
+        }
         let new = policy::stored(&parse(&self.body)?)?;
         let checked = policy::to_original(&new);
         if checked["Version"] == "" {
