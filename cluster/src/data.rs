@@ -226,6 +226,11 @@ impl DataClient {
         self.writer(owner, Some(key))
     }
 
+    /// Returns a writer that stores the ciphertext of a sealed body unchanged, and always in a blob.
+    pub fn sealed_writer(&self, owner: OwnerKey) -> BlobWriter {
+        self.writer(owner, None).verbatim()
+    }
+
     fn writer(&self, owner: OwnerKey, key: Option<DataKey>) -> BlobWriter {
         let environment = &self.inner.environment;
         let blob = BlobId::new(owner, environment.clock.unix_ms(), environment.random.next_u64());
@@ -277,6 +282,9 @@ impl DataClient {
         if let Some(reason) = content.left_out() {
             return external::failed(ExternalFault::Unreadable(reason.to_owned()));
         }
+        if content.sealed_bytes().is_some() {
+            return read::failed(ErrorKind::Internal, "a sealed body can only be read with its seal".to_owned());
+        }
         if let Some(body) = content.external()
             && range.end <= bytes
         {
@@ -292,6 +300,14 @@ impl DataClient {
             }
             _ => self.read_body(key, content, bytes, range),
         })
+    }
+
+    /// Reads and verifies `range` of the ciphertext of a sealed body.
+    pub fn read_sealed(&self, content: &Content, range: Range<u64>) -> ContentStream {
+        match content.ciphertext() {
+            Some((ciphertext, bytes)) => self.read_with(None, &ciphertext, bytes, range),
+            None => read::failed(ErrorKind::Corrupt, "a version with a seal has a body that is not sealed".to_owned()),
+        }
     }
 
     fn compressed_body(

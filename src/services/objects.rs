@@ -8,9 +8,11 @@ pub(crate) mod bucket_view;
 mod copy;
 pub mod encryption;
 pub(crate) mod found;
+mod left_out;
 pub mod listing;
 pub mod lock;
 pub mod multipart;
+pub mod sealed;
 
 pub use copy::CopyOptions;
 
@@ -311,6 +313,7 @@ impl ObjectService {
             sealed_key: version.options.sealed_key,
             customer_key_check: version.options.customer_key,
             customer_key: None,
+            unsealed: None,
             storage_class: version.options.storage_class,
             object,
             manifest,
@@ -322,7 +325,10 @@ impl ObjectService {
         if let Some(reason) = found.object.content.left_out() {
             return Err(Error::LeftOut(reason.to_owned()));
         }
-        CustomerKey::check(found.customer_key.as_ref(), found.customer_key_check.as_ref())?;
+        if let Some(unsealed) = &found.unsealed {
+            return Box::pin(sealed::read(&self.content, found.stored(), unsealed, range)).await;
+        }
+        CustomerKey::check(found.customer_key.as_ref(), &found.customer_key_check)?;
         let own_key = self.encryption.key_for_stored(found.sealed_key.as_ref(), found.customer_key.as_ref()).await?;
         self.content.read_with(own_key, &found.stored(), range).await
     }
@@ -333,9 +339,10 @@ impl ObjectService {
             return Ok(Vec::new());
         };
         let owner = found.owner;
-        self.metadata
-            .read_owner(owner, move |view| upload::query::parts(view, owner, bucket, upload, after, limit))
-            .await
+        let parts = self
+            .metadata
+            .read_owner(owner, move |view| upload::query::parts(view, owner, bucket, upload, after, limit));
+        Ok(sealed::with_part_checksums(parts.await?, found.unsealed.as_deref()))
     }
 
     /// Renames an object within a bucket atomically: nobody ever sees both keys, or neither.

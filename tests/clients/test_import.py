@@ -170,6 +170,25 @@ def test_a_failure_is_named_and_the_rest_goes_on(move):
     assert move.new.get_object(Bucket="sealed", Key="a")["Body"].read() == b"jar"
 
 
+def test_a_version_that_is_left_out_does_not_give_way_to_an_older_one(move):
+    named = {"Bucket": "placeholders", "Key": "k"}
+    move.old.create_bucket(Bucket="placeholders")
+    enable_versioning(move.old, "placeholders")
+    older = move.old.put_object(**named, Body=b"old", ChecksumAlgorithm="SHA256")
+    move.old.put_object(**named, Body=b"new")
+    # The bucket here has room for the older version only.
+    move.new.create_bucket(Bucket="placeholders")
+    administer(BINARY, move.server, "bucket", "quota", "placeholders", "4B")
+    for _ in range(2):
+        move.run("--bucket", "placeholders", failures=1)
+        assert code_of(move.new.get_object, **named) == "InvalidObjectState"
+    kept = move.new.head_object(**named, VersionId=older["VersionId"], ChecksumMode="ENABLED")
+    assert kept["ChecksumSHA256"] == older["ChecksumSHA256"]
+    administer(BINARY, move.server, "bucket", "quota", "placeholders", "1MiB")
+    assert move.run("--bucket", "placeholders")["copied"] == 1
+    move.assert_same("placeholders")
+
+
 def test_it_goes_on_after_a_kill(move):
     """The first page of the listing ends among the versions of one key."""
     old, bucket = move.old, {"Bucket": "many"}
@@ -259,7 +278,9 @@ def test_from_another_onggi_and_who_may_import(move, endpoint, https_server, s3,
         for client in (with_origin(limited), with_origin(endpoint_of(BINARY, https_server, "backdater").boto3())):
             for call in (client.put_object, client.create_multipart_upload, client.delete_object):
                 assert code_of(call, Bucket=bucket, Key="old") == "AccessDenied"
-    for wrong in ("1000", f"1000 {'f' * 32}"):
+    with iam_user(endpoint, EVERYTHING) as limited:
+        assert code_of(with_origin(limited, f"left-out why 1000 {1000 << 80:032x}").put_object, Bucket=bucket, Key="old") == "AccessDenied"
+    for wrong in ("left-out why", "1000", f"1000 {'f' * 32}"):
         assert code_of(with_origin(endpoint.boto3(), wrong).put_object, Bucket=bucket, Key="old") == "InvalidArgument"
     with_origin(endpoint.boto3()).put_object(Bucket=bucket, Key="old")
     assert s3.head_object(Bucket=bucket, Key="old")["LastModified"].timestamp() == 1

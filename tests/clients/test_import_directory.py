@@ -120,6 +120,7 @@ def test_it_serves_what_minio_served(server, tmp_path, names):
     report = take_over(server, [disks / names], secrets=ROOT)
     assert {failure.split(":")[0] for failure in report["failures"]} == {"plain/compressed.log", "plain/encrypted", "sealed/parts"}
     assert all("MINIO_KMS_SECRET_KEY" in failure for failure in report["failures"])
+    assert code_of(new.get_object, Bucket="plain", Key="encrypted") == "InvalidObjectState"
     assert "plain: its quota waits for a run with no failure" in report["notes"]
     assert any("lacks 1 of its 4 disks" in note for note in report["notes"]) == (names != "d1")
     report = take_over(server, [disks / names], "--with-users", "--with-lifecycle")
@@ -145,7 +146,8 @@ def test_it_serves_what_minio_served(server, tmp_path, names):
     damage(disks / "d1")
     (failure,) = take_over(server, disks.iterdir(), "--bucket", "plain")["failures"]
     assert failure.startswith("plain/blocks: part 1 is damaged")
-    assert code_of(new.get_object, Bucket="plain", Key="blocks") == "NoSuchKey"
+    assert code_of(new.get_object, Bucket="plain", Key="blocks") == "InvalidObjectState"
+    assert new.head_object(Bucket="plain", Key="blocks")["ContentLength"] == 0
     # What cannot be read there is not taken for deleted.
     assert take_over(server, [disks / names], "--bucket", "sealed", "--delete", secrets=ROOT)["deleted"] == 0
 

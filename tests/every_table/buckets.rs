@@ -246,6 +246,7 @@ impl<'s> Bucket<'s> {
             left_out: Some("it is damaged".to_owned()),
             upload: UploadId([3; 16]),
             parts: Vec::new(),
+            sealed: None,
         };
         let object = ImportedObject {
             etag: ETag { md5: [1; 16], parts: None },

@@ -305,6 +305,7 @@ static TABLE: &[Row] = &[
             "SetReplicaAlias.key",
         ],
     ),
+    row("the seal", 1 << 20, &["MinioSeal.seal", "SealedContent.seal"]),
     row("the locator", 8 << 10, &["ExternalBody.locator", "ExternalContent.locator"]),
     row("the reason", FOREIGN_PROBLEM_BYTES, &["ExternalBody.left_out", "ExternalContent.left_out", "LeftOut.reason"]),
     row("the client token", CLIENT_TOKEN_BYTES, &["RenameObject.token"]),

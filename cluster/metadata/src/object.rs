@@ -13,6 +13,8 @@ pub(crate) mod rename;
 pub mod saving;
 pub(crate) mod versions;
 
+use bytes::Bytes;
+
 use crate::acl::Acl;
 use crate::field::{Field, Record};
 use crate::id::{BlobId, BucketId, UploadId, VersionId};
@@ -46,14 +48,34 @@ pub struct VersionRecord {
 pub struct VersionOptions {
     /// `None`: the version belongs to the owner of the bucket and is private.
     pub acl: Option<Acl>,
-    /// `None`: the version can be read without a key of the client.
-    pub customer_key: Option<CustomerKeyCheck>,
+    pub customer_key: CustomerKeyRecord,
     /// Set if the version is encrypted under a named key.
     pub sealed_key: Option<SealedKey>,
     pub storage_class: StorageClass,
     /// The version's origin, set while it is being imported. The stored record keeps the origin only if it has an
     /// alias.
     pub origin: Option<Origin>,
+}
+
+/// Which key of the client a version needs. `Check` and `None` are encoded like the `Option` that format level 2 has in
+/// this position.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
+pub enum CustomerKeyRecord {
+    #[tag(1, level = 1)]
+    Check(CustomerKeyCheck),
+    /// The version can be read without a key of the client.
+    #[default]
+    #[tag(0, level = 1)]
+    None,
+    /// MinIO has encrypted the version, and its bodies are sealed (docs/internals/external-bodies.md).
+    #[tag(2, level = 4)]
+    MinioSeal { seal: Bytes },
+}
+
+impl CustomerKeyRecord {
+    pub fn is_needed(&self) -> bool {
+        !matches!(self, Self::None)
+    }
 }
 
 /// Verifies that a client has the key with which it encrypted an object (SSE-C). The key itself is stored nowhere.
@@ -128,6 +150,27 @@ impl Content {
         if let Self::External { body } = self { Some(body) } else { None }
     }
 
+    /// Returns the stored size, if the body is sealed.
+    pub fn sealed_bytes(&self) -> Option<u64> {
+        match self {
+            Self::Blob { compression, .. } => compression.and_then(Compression::sealed_bytes),
+            Self::External { body } => body.sealed_bytes,
+            Self::Empty | Self::Inline { .. } | Self::Parts { .. } => None,
+        }
+    }
+
+    /// Returns the ciphertext of a sealed body as an ordinary content, and its size. No record may hold the result.
+    pub fn ciphertext(&self) -> Option<(Self, u64)> {
+        let bytes = self.sealed_bytes()?;
+        let mut content = self.clone();
+        match &mut content {
+            Self::Blob { compression, .. } => *compression = None,
+            Self::External { body } => body.sealed_bytes = None,
+            Self::Empty | Self::Inline { .. } | Self::Parts { .. } => {}
+        }
+        Some((content, bytes))
+    }
+
     /// Returns why the bytes cannot be read, if they are an external body that is left out.
     pub fn left_out(&self) -> Option<&str> {
         self.external()?.left_out.as_deref()
@@ -144,6 +187,19 @@ pub struct Compression {
 }
 
 impl Compression {
+    /// The prefix size that marks a sealed body. No body is that long.
+    const SEALED: u64 = u64::MAX;
+
+    /// Describes a body that another store has encrypted and perhaps compressed. Like a compressed body, it has another
+    /// size than its record.
+    pub fn sealed(stored_bytes: u64) -> Self {
+        Self { plain_prefix_bytes: Self::SEALED, compressed_bytes: stored_bytes }
+    }
+
+    fn sealed_bytes(self) -> Option<u64> {
+        (self.plain_prefix_bytes == Self::SEALED).then_some(self.compressed_bytes)
+    }
+
     /// Returns the size of the body that is encrypted and divided into chunks. Records have `plain_bytes`.
     pub fn body_bytes(compression: Option<Self>, plain_bytes: u64) -> u64 {
         compression.map_or(plain_bytes, |compression| compression.compressed_bytes)

@@ -116,7 +116,7 @@ fn local_versions(
     };
     let page = list(view, owner, bucket, after)?;
     let with_is_wanted = |listed: ListedVersion| {
-        let is_sent = listed.record.options.customer_key.is_none();
+        let is_sent = !listed.record.options.customer_key.is_needed();
         let is_wanted = is_sent && rules.sends_to(destination_id, &listed.key, &listed.record.kind);
         (to_known_version(listed), is_wanted)
     };

@@ -125,6 +125,13 @@ impl BlobWriter {
         self
     }
 
+    /// Stores the body in a blob and without compression, however small it is.
+    pub(super) fn verbatim(mut self) -> Self {
+        self.compressor = None;
+        self.options.inline_bytes_max = 0;
+        self
+    }
+
     pub(super) fn restoring(mut self, referenced: ReferencedBlob) -> Self {
         self.restored = Some(referenced);
         self

@@ -111,7 +111,7 @@ pub struct Object {
     pub headers: BTreeMap<String, Vec<u8>>,
     pub encryption: Option<Encryption>,
     pub checksum: Option<Checksum>,
-    /// The description of an object with SSE-C, if its stored bytes can be read.
+    /// The description of an object with SSE-C.
     pub sealed: Option<Sealed>,
     pieces: Vec<Piece>,
     /// Where the stored bytes are, or why they cannot be read.
@@ -234,7 +234,7 @@ impl Object {
                 etag: etag.clone(),
             })
         };
-        let is_sealed = encryption.is_none() && location.is_ok() && sse(&fields, "seal-algorithm") == Some(SEALING);
+        let is_sealed = encryption.is_none() && sse(&fields, "seal-algorithm") == Some(SEALING);
         let sealed = if is_sealed { describe() } else { None };
         let is_etag_md5 = is_md5 && pieces.len() <= 1;
         fields.retain(|name, _| !name.starts_with(INTERNAL) && name != "etag" && name != "md5sum");
@@ -255,6 +255,11 @@ impl Object {
     /// and it fails if the data ends too early. It begins at the package or the indexed block that holds the range.
     pub fn read(&self, range: Range<u64>) -> Stream {
         self.stream(range, Piece::range, self.coding.clone())
+    }
+
+    /// Returns why not even the stored bytes can be read, if they cannot.
+    pub fn stored_fault(&self) -> Option<&str> {
+        self.location.as_ref().err().map(String::as_str)
     }
 
     /// Returns a stream of a range of the stored bytes of all parts, which are neither decrypted nor decompressed.

@@ -202,9 +202,10 @@ async fn add_upload_facts(
         return Ok(None);
     };
     let encryption = Encryption::from_upload(&upload);
-    match upload.options.customer_key {
-        Some(_) => access.facts.add(condition_keys::CUSTOMER_ALGORITHM, "AES256"),
-        None => condition_keys::add_encryption(&mut access.facts, &encryption, true),
+    if upload.options.customer_key.is_needed() {
+        access.facts.add(condition_keys::CUSTOMER_ALGORITHM, "AES256");
+    } else {
+        condition_keys::add_encryption(&mut access.facts, &encryption, true);
     }
     condition_keys::add_new_tags(&mut access.facts, &upload.tags);
     condition_keys::add_lock(&mut access.facts, upload.lock);

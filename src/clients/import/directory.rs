@@ -12,7 +12,7 @@ use onggi_minio_data::{Key, Keys, MinioData, Settings, State, Version};
 use tokio::task::spawn_blocking;
 
 use crate::Bucket;
-use crate::listing::{Entry, NULL};
+use crate::listing::{Entry, NULL, stored_etag};
 use crate::report::Report;
 
 /// The number of versions that a thread reads ahead.
@@ -104,7 +104,7 @@ impl Walk {
             id: version.id.clone(),
             modified_ms: version.modified_ns / 1_000_000,
             bytes: version.bytes,
-            etag: version.object().ok().map(|object| object.etag.clone()),
+            etag: stored_etag(&version),
             is_latest: false,
             stored: Some(Arc::new(version)),
         };
@@ -112,9 +112,9 @@ impl Walk {
     }
 }
 
-/// Reports and removes the versions that cannot be imported. Returns true if MinIO would not have served any of them
-/// either.
-pub fn keep_readable(entries: &mut Vec<Entry>, bucket: Bucket<'_>, report: &Report) -> Result<bool> {
+/// Reports the versions that cannot be copied, and removes those that get no placeholder. Returns true if MinIO would
+/// not have served any of them either.
+pub fn report_unreadable(entries: &mut Vec<Entry>, bucket: Bucket<'_>, report: &Report) -> Result<bool> {
     let mut is_complete = true;
     for entry in std::mem::take(entries) {
         let subject = || match entry.id.as_str() {
@@ -136,6 +136,9 @@ pub fn keep_readable(entries: &mut Vec<Entry>, bucket: Bucket<'_>, report: &Repo
         };
         is_complete = false;
         report.record_outcome(&subject(), Err(anyhow::Error::msg(reason)))?;
+        if entry.id == NULL || bucket.has_versions {
+            entries.push(entry);
+        }
     }
     Ok(is_complete)
 }

@@ -38,7 +38,7 @@ use onggi_formats::key_pair::{KeyPair, Secret};
 use onggi_minio_data::{MinioData, Secrets, bucket_policy, ellipses};
 
 use crate::ceph::Ceph;
-use crate::directory::{Directory, keep_readable};
+use crate::directory::{Directory, report_unreadable};
 pub use crate::listing::origins;
 use crate::listing::{Entry, Listing, NULL, Pair, pair_up};
 pub use crate::original::tags_in_header;
@@ -440,7 +440,7 @@ impl Import<'_> {
         mut source_side: Vec<Entry>,
         target_side: Vec<Entry>,
     ) -> Result<()> {
-        let is_complete = keep_readable(&mut source_side, bucket, &self.report)?;
+        let is_complete = report_unreadable(&mut source_side, bucket, &self.report)?;
         // Detects that source and target are the same store. Aliases are skipped, since they are meant to be equal in
         // both stores.
         let latest = source_side.iter().rfind(|entry| entry.id != NULL && entry.alias().is_none());
@@ -454,8 +454,14 @@ impl Import<'_> {
         }
         let (pairs, surplus) = pair_up(&source_side, &target_side);
         let mut outcome = Ok(());
-        for Pair { entry, origin, is_imported, may_be_imported } in pairs {
-            let version = Version { import: self, bucket, entry, origin };
+        for Pair { entry, origin, is_imported, may_be_imported, replaces_copy } in pairs {
+            let version = Version { import: self, bucket, entry, origin, replaces_copy };
+            if let Some(reason) = entry.unreadable() {
+                if !is_imported && !may_be_imported {
+                    version.leave_out(reason).await;
+                }
+                continue;
+            }
             outcome = outcome.and(if is_imported {
                 version.update_existing().await
             } else {

@@ -9,10 +9,13 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use http::Method;
 use onggi_cli_support::store::{Call, Store};
+use onggi_formats::http::etag;
+use onggi_formats::http::origin::PLACEHOLDER_ETAG;
 use onggi_formats::http::xml_reader::Element;
 use onggi_metadata::id::VersionId;
 use onggi_metadata::object::alias::VersionAlias;
 use onggi_metadata::object::import::{Origin, OriginId};
+use onggi_minio_data::State;
 use percent_encoding::percent_decode_str;
 use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
@@ -138,6 +141,8 @@ pub struct Pair<'a> {
     pub is_imported: bool,
     /// Whether this cluster has a null version that was modified in the same second.
     pub may_be_imported: bool,
+    /// Whether the import would replace a null version that has its bytes here.
+    pub replaces_copy: bool,
 }
 
 /// Returns a pair for each version of a key in the source, and the versions here that match none of them.
@@ -155,12 +160,13 @@ pub fn pair_up<'a>(source_versions: &'a [Entry], target_versions: &'a [Entry]) -
         let new_id = VersionId::new(next_clock.max(entry.modified_ms << 16), hash);
         let version = found.and_then(id_of).unwrap_or(new_id);
         next_clock = version.clock().saturating_add(1);
+        let copy = found.filter(|found| !found.is_placeholder());
         // Onggi's listings have a resolution of whole seconds.
-        let same_second = found.filter(|found| found.modified_ms / 1000 == entry.modified_ms / 1000);
+        let same_second = copy.filter(|found| found.modified_ms / 1000 == entry.modified_ms / 1000);
         let is_imported = if is_null {
             same_second.is_some_and(|same_second| same_second.etag == entry.etag)
         } else {
-            found.is_some()
+            copy.is_some()
         };
         // Versions that an earlier release imported have no alias.
         let id = match found.unwrap_or(entry).alias() {
@@ -169,7 +175,8 @@ pub fn pair_up<'a>(source_versions: &'a [Entry], target_versions: &'a [Entry]) -
             None => OriginId::Own,
         };
         let origin = Origin { version, modified_ms: entry.modified_ms, id };
-        pairs.push(Pair { entry, origin, is_imported, may_be_imported: same_second.is_some() });
+        let replaces_copy = is_null && copy.is_some_and(|copy| copy.etag.is_some());
+        pairs.push(Pair { entry, origin, is_imported, may_be_imported: same_second.is_some(), replaces_copy });
     }
     (pairs, unpaired.into_values().collect())
 }
@@ -183,7 +190,7 @@ pub fn origins(versions: &[onggi_minio_data::Version], now_ms: u64) -> Vec<Origi
         id: version.id.clone(),
         modified_ms: now_ms.min(version.modified_ns / 1_000_000),
         bytes: version.bytes,
-        etag: version.object().ok().map(|object| object.etag.clone()),
+        etag: stored_etag(version),
         is_latest: false,
         stored: None,
     };
@@ -192,7 +199,24 @@ pub fn origins(versions: &[onggi_minio_data::Version], now_ms: u64) -> Vec<Origi
     pairs.map(|(pair, version)| Origin { modified_ms: version.modified_ns / 1_000_000, ..pair.origin }).collect()
 }
 
+/// Returns the ETag of a version in MinIO's directories, which is empty if it is unknown, or `None` for a delete marker.
+pub fn stored_etag(version: &onggi_minio_data::Version) -> Option<String> {
+    (!version.is_marker()).then(|| version.listed().map(|object| object.etag.clone()).unwrap_or_default())
+}
+
 impl Entry {
+    fn is_placeholder(&self) -> bool {
+        self.bytes == 0 && self.etag.as_deref().and_then(etag::parse) == Some(PLACEHOLDER_ETAG)
+    }
+
+    /// Returns why an object in MinIO's directories cannot be read, if its metadata tells that.
+    pub fn unreadable(&self) -> Option<&str> {
+        match &self.stored.as_deref()?.state {
+            State::Unreadable(reason) if self.etag.is_some() => Some(reason),
+            _ => None,
+        }
+    }
+
     pub fn alias(&self) -> Option<VersionAlias> {
         VersionAlias::parse(&self.id)
     }
@@ -243,6 +267,20 @@ mod tests {
             let (pairs, surplus) = pair_up(&source_versions, &target_versions);
             assert_eq!((pairs[0].is_imported, pairs[0].origin.id, surplus.len()), (true, known, 0));
         }
+    }
+
+    #[test]
+    fn a_placeholder_is_no_copy() {
+        let etag = Some(etag::quoted(&PLACEHOLDER_ETAG).trim_matches('"').to_owned());
+        for id in [NULL, "0f1e2d3c-4b5a-4978-8796-a5b4c3d2e1f0"] {
+            let source_versions = [entry(id, 5000)];
+            let target_versions = [Entry { bytes: 0, etag: etag.clone(), ..entry(id, 5000) }];
+            let (pairs, surplus) = pair_up(&source_versions, &target_versions);
+            assert!(
+                !pairs[0].is_imported && !pairs[0].may_be_imported && !pairs[0].replaces_copy && surplus.is_empty()
+            );
+        }
+        assert!(pair_up(&[entry(NULL, 9000)], &[entry(NULL, 5000)]).0[0].replaces_copy);
     }
 
     #[test]

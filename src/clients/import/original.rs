@@ -5,7 +5,9 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures::stream;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
@@ -16,7 +18,7 @@ use onggi_cli_support::store::{Call, Store, has_code, status_of, unless_missing}
 use onggi_formats::http::timestamp::{parse_iso_8601, unix_seconds};
 use onggi_formats::http::xml_reader::Element;
 use onggi_metadata::object::Pairs;
-use onggi_minio_data::{Encryption, Object, Stream};
+use onggi_minio_data::{ChecksumAlgorithm, Encryption, Object, Stream};
 use percent_encoding::percent_decode_str;
 use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
@@ -34,6 +36,10 @@ const FRAME_BYTES: u64 = 1 << 20;
 #[derive(Debug, thiserror::Error)]
 #[error("the bytes do not have the ETag of the source")]
 pub struct EtagUnverified;
+
+#[derive(Debug, thiserror::Error)]
+#[error("it was deleted or replaced while it was copied: run the command again")]
+pub struct Gone;
 
 #[derive(Clone, Copy)]
 pub struct SourceVersion<'a> {
@@ -92,10 +98,8 @@ impl SourceVersion<'_> {
 
     pub async fn head(&self) -> Result<HeaderMap> {
         let Source::Store(store) = self.from else { return object_headers(self.object()?) };
-        match store.headers(self.read(Method::HEAD)).await {
-            Err(error) if matches!(status_of(&error), Some(404 | 412)) => {
-                bail!("it was deleted or replaced while it was copied: run the command again")
-            }
+        match store.headers(self.read(Method::HEAD).header("x-amz-checksum-mode", "ENABLED")).await {
+            Err(error) if matches!(status_of(&error), Some(404 | 412)) => Err(Gone.into()),
             head => head.context("cannot read it (does it need a key of the client?)"),
         }
     }
@@ -205,6 +209,17 @@ fn object_headers(object: &Object) -> Result<HeaderMap> {
         let invalid = || format!("its header {name} is not valid");
         let value = HeaderValue::from_bytes(value).with_context(invalid)?;
         headers.try_insert(HeaderName::from_bytes(name.as_bytes()).with_context(invalid)?, value)?;
+    }
+    if let Some(checksum) = &object.checksum {
+        let name = match checksum.algorithm {
+            ChecksumAlgorithm::Crc32 => "x-amz-checksum-crc32",
+            ChecksumAlgorithm::Crc32c => "x-amz-checksum-crc32c",
+            ChecksumAlgorithm::Crc64Nvme => "x-amz-checksum-crc64nvme",
+            ChecksumAlgorithm::Sha1 => "x-amz-checksum-sha1",
+            ChecksumAlgorithm::Sha256 => "x-amz-checksum-sha256",
+        };
+        let suffix = if checksum.is_composite { format!("-{}", object.parts().len()) } else { String::new() };
+        headers.try_insert(name, HeaderValue::from_str(&(STANDARD.encode(&checksum.value) + &suffix))?)?;
     }
     match &object.encryption {
         Some(Encryption::S3) => {

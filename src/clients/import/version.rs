@@ -1,4 +1,4 @@
-//! Imports one version: its bytes, headers, tags and lock.
+//! Imports one version: its bytes, headers, checksum, tags and lock. A version that cannot be copied gets a placeholder.
 //!
 //! Bytes are kept if their MD5s match the source's ETag. Otherwise they are read again from both stores, and the copy
 //! is removed if they differ.
@@ -19,7 +19,7 @@ use onggi_metadata::object::import::{Origin, OriginId};
 use onggi_metadata::object::{ETag, Pairs};
 
 use crate::listing::{Entry, NULL};
-use crate::original::{EtagUnverified, Lock, Opened, SourceVersion, Span, digest, tags_in, text};
+use crate::original::{EtagUnverified, Gone, Lock, Opened, SourceVersion, Span, digest, tags_in, text};
 use crate::{Bucket, Import};
 
 /// The headers that are copied in addition to the user metadata.
@@ -35,6 +35,9 @@ const KEPT_HEADERS: [&str; 9] = [
     "x-amz-website-redirect-location",
 ];
 
+/// The algorithms whose stored checksums are kept, as they are named in headers.
+const CHECKSUM_ALGORITHMS: [&str; 5] = ["crc32", "crc32c", "crc64nvme", "sha1", "sha256"];
+
 /// The part size for an object whose parts are not known, unless that would give more than `PARTS_MAX` parts.
 const RANGE_BYTES: u64 = 256 << 20;
 const PARTS_MAX: u64 = 10_000;
@@ -45,6 +48,40 @@ pub struct Version<'a> {
     pub bucket: Bucket<'a>,
     pub entry: &'a Entry,
     pub origin: Origin,
+    /// Whether it replaces a null version that has its bytes here.
+    pub replaces_copy: bool,
+}
+
+/// The checksum that the source has stored with a version.
+#[derive(Clone, Copy)]
+struct StoredChecksum<'a> {
+    algorithm: &'static str,
+    /// The value in base64, or `None` if it is a checksum of the parts' checksums.
+    whole: Option<&'a str>,
+}
+
+impl<'a> StoredChecksum<'a> {
+    fn from_headers(head: &'a HeaderMap) -> Option<Self> {
+        CHECKSUM_ALGORITHMS.into_iter().find_map(|algorithm| {
+            let value = text(head, &format!("x-amz-checksum-{algorithm}")).filter(|value| !value.is_empty())?;
+            let is_composite = value.contains('-') || text(head, "x-amz-checksum-type") == Some("COMPOSITE");
+            Some(Self { algorithm, whole: if is_composite { None } else { Some(value) } })
+        })
+    }
+
+    /// Adds the checksum to a PUT, or makes a multipart upload compute it from its parts.
+    fn add_to(self, call: Call, is_multipart: bool) -> Call {
+        let Self { algorithm, whole } = self;
+        match whole {
+            Some(value) if !is_multipart => call.header(&format!("x-amz-checksum-{algorithm}"), value),
+            None if !is_multipart => call,
+            _ => {
+                let is_full = algorithm == "crc64nvme" || (whole.is_some() && algorithm.starts_with("crc"));
+                call.header("x-amz-checksum-algorithm", algorithm.to_ascii_uppercase())
+                    .header("x-amz-checksum-type", if is_full { "FULL_OBJECT" } else { "COMPOSITE" })
+            }
+        }
+    }
 }
 
 impl Version<'_> {
@@ -71,16 +108,20 @@ impl Version<'_> {
 
     /// Copies the version. `may_be_imported` means that it may have been imported already, with another ETag.
     pub async fn copy(&self, may_be_imported: bool) -> Result<()> {
-        let report = &self.import.report;
-        let to = self.bucket.to;
-        if may_be_imported && to.headers(self.imported_call(Method::HEAD)).await.is_ok() {
+        if may_be_imported && self.bucket.to.headers(self.imported_call(Method::HEAD)).await.is_ok() {
             return self.update_existing().await;
         }
+        self.write().await
+    }
+
+    async fn write(&self) -> Result<()> {
+        let report = &self.import.report;
+        let to = self.bucket.to;
         let written = match &self.entry.etag {
             None => {
                 to.bytes(self.key(Method::DELETE).header(origin::HEADER, origin::to_text(self.origin))).await.map(drop)
             }
-            Some(etag) => self.copy_object(etag, &self.original().head().await?).await,
+            Some(etag) => self.copy_object(etag).await,
         };
         match written {
             Ok(()) => report.count(|counts| {
@@ -89,9 +130,34 @@ impl Version<'_> {
             }),
             // A response was lost, or a program has written the key here since the listing.
             Err(error) if to.has_refused(&error, "PreconditionFailed") => report.count(|counts| counts.unchanged += 1),
-            Err(error) => return Err(error),
+            Err(error) => {
+                let is_gone = error.is::<Gone>() || matches!(status_of(&error), Some(404 | 412));
+                if self.entry.etag.is_some() && !is_gone {
+                    self.leave_out(&format!("{error:#}")).await;
+                }
+                return Err(error);
+            }
         }
         self.sync_lock().await
+    }
+
+    /// Gives the version a placeholder, so that a read fails with `reason` and gets no older version. The caller reports
+    /// the failure.
+    pub async fn leave_out(&self, reason: &str) {
+        let to = self.bucket.to;
+        let subject = format!("{}/{}", self.bucket.source, self.entry.key);
+        if self.replaces_copy {
+            let note = "the copy that is here already is kept and served, because it may be the only readable one";
+            return self.import.report.note(&subject, note);
+        }
+        let put = self.key(Method::PUT).header(origin::HEADER, origin::placeholder_text(self.origin, reason));
+        match to.bytes(put.header("content-length", "0")).await {
+            Err(error) if !to.has_refused(&error, "PreconditionFailed") => {
+                let note = format!("it has no placeholder, so an older version may be served in its place: {error:#}");
+                self.import.report.note(&subject, &note);
+            }
+            _ => {}
+        }
     }
 
     /// Brings a version that was imported earlier up to date with the source.
@@ -99,11 +165,11 @@ impl Version<'_> {
         let arguments = &self.import.arguments;
         let is_object = self.entry.etag.is_some();
         if is_object && arguments.check {
-            ensure!(
-                self.has_same_bytes(self.target_call(Method::GET)).await?,
-                "version {} has other bytes here",
-                self.entry.id
-            );
+            match self.has_same_bytes(self.target_call(Method::GET)).await {
+                // A takeover has left the version out. A listing does not show that.
+                Err(error) if self.bucket.to.has_refused(&error, "InvalidObjectState") => return self.write().await,
+                compared => ensure!(compared?, "version {} has other bytes here", self.entry.id),
+            }
         }
         // Lifecycle rules can delete by tag, so the tags must be current.
         if is_object && (arguments.check || arguments.with_lifecycle) {
@@ -117,9 +183,35 @@ impl Version<'_> {
         Ok(())
     }
 
-    async fn copy_object(&self, etag: &str, head: &HeaderMap) -> Result<()> {
+    async fn copy_object(&self, etag: &str) -> Result<()> {
+        let head = self.original().head().await?;
+        let checksum = StoredChecksum::from_headers(&head);
+        let is_mismatch = |error: &anyhow::Error| {
+            ["BadDigest", "XAmzContentChecksumMismatch"].iter().any(|code| self.bucket.to.has_refused(error, code))
+        };
+        match self.copy_bytes(etag, &head, checksum).await {
+            Err(error) if checksum.is_some() && is_mismatch(&error) => {
+                self.copy_bytes(etag, &head, None).await?;
+                let subject = format!("{}/{}", self.bucket.source, self.entry.key);
+                self.import
+                    .report
+                    .note(&subject, "it is copied, but without its checksum, which does not match its bytes");
+                Ok(())
+            }
+            copied => copied,
+        }
+    }
+
+    async fn copy_bytes(&self, etag: &str, head: &HeaderMap, checksum: Option<StoredChecksum<'_>>) -> Result<()> {
         let tags = self.original().tags(&self.import.report).await?.unwrap_or_default();
-        let begin = |method| self.with_headers(self.key(method), head, &tags);
+        let begin = |method: Method| {
+            let is_multipart = method == Method::POST;
+            let call = self.with_headers(self.key(method), head, &tags);
+            match checksum {
+                Some(checksum) => checksum.add_to(call, is_multipart),
+                None => call,
+            }
+        };
         let known_parts = self.original().parts();
         let uses_kms = text(head, "x-amz-server-side-encryption") == Some("aws:kms");
         let verified = match etag::parse(etag) {

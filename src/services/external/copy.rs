@@ -2,7 +2,8 @@
 //! Invariant: a copy replaces its body only after it was read back. Only a fault of the body itself leaves it out.
 
 use futures::{StreamExt, TryStreamExt};
-use onggi_cluster::data::{ExternalFault, ReadPurpose};
+use onggi_admission::ticket;
+use onggi_cluster::data::{BlobWriter, ExternalFault, ReadPurpose};
 use onggi_cluster::id::OwnerKey;
 use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::limits::FOREIGN_PROBLEM_BYTES;
@@ -10,7 +11,7 @@ use onggi_cluster::metadata::object::checksum::ChecksumHasher;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::external::query::{self, FoundBody};
 use onggi_cluster::metadata::object::external::{BodyId, BodyResult, ExternalBody, SettleBody};
-use onggi_cluster::metadata::object::{self, Content};
+use onggi_cluster::metadata::object::{self, Compression, Content};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::view::MetadataView;
@@ -90,8 +91,12 @@ impl ExternalService {
             None => None,
         };
         let settle = |result| SettleBody { body: body.clone(), sealed_key: sealed_key.clone(), result };
-        let pieces = self.source().read(&body, 0..bytes, purpose);
-        let reason = match self.store(owner, pieces, body.is_encrypted, own_key).await {
+        let pieces = self.source().read(&body, 0..body.sealed_bytes.unwrap_or(bytes), purpose);
+        let stored = match body.sealed_bytes {
+            Some(_) => self.store_sealed(owner, pieces, bytes).await,
+            None => self.store(owner, pieces, body.is_encrypted, own_key).await,
+        };
+        let reason = match stored {
             Ok(ReceivedBody { content, md5, .. }) => {
                 match self.settle(owner, settle(BodyResult::Copied { content, md5 })).await {
                     Err(Error::Refused(Refusal::ChecksumMismatch)) => "its data does not match its ETag".to_owned(),
@@ -131,6 +136,25 @@ impl ExternalService {
         own_key: Option<DataKey>,
     ) -> Result<ReceivedBody> {
         let writer = self.metadata.blob_writer(&self.data, owner, is_encrypted, own_key.clone()).await?;
+        self.write_verified(writer, pieces, own_key).await
+    }
+
+    /// Stores the ciphertext of a sealed body unchanged, and reads it back.
+    async fn store_sealed(&self, owner: OwnerKey, pieces: ContentStream, plain_bytes: u64) -> Result<ReceivedBody> {
+        let writer = self.data.sealed_writer(owner);
+        ticket::buffer_upload(writer.buffer_bytes_max()).await?;
+        let mut received = self.write_verified(writer, pieces, None).await?;
+        let stored_bytes = std::mem::replace(&mut received.content.bytes, plain_bytes);
+        received.content = received.content.with_compression(Some(Compression::sealed(stored_bytes)));
+        Ok(received)
+    }
+
+    async fn write_verified(
+        &self,
+        writer: BlobWriter,
+        pieces: ContentStream,
+        own_key: Option<DataKey>,
+    ) -> Result<ReceivedBody> {
         let pieces = pieces.map_ok(BodyPiece::Data).map_err(BoxError::from).boxed();
         let body = Body { pieces, bytes: None, claims: BodyClaims::default() };
         let received = Box::pin(body::receive(body, writer, None)).await.map_err(Error::into_source_error)?;

@@ -12,7 +12,7 @@ use onggi_cluster::metadata::limits::check_texts;
 use onggi_cluster::metadata::named_key::SealedKey;
 use onggi_cluster::metadata::object::command::NewContent;
 use onggi_cluster::metadata::object::external::{
-    ExternalContent, ExternalPart, ImportedContent, ImportedObject, ImportedVersion,
+    ExternalContent, ExternalPart, ImportedContent, ImportedObject, ImportedVersion, SealedContent,
 };
 use onggi_cluster::metadata::object::import::Origin;
 use onggi_cluster::metadata::object::lock::ObjectLock;
@@ -20,6 +20,7 @@ use onggi_cluster::metadata::object::{Checksum, ETag, ObjectHeaders, Pairs, Stor
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::{ContentStream, DataKey};
+use onggi_minio_data::Sealed;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::external::ExternalService;
@@ -32,6 +33,8 @@ const COMMAND_VERSIONS_MAX: usize = 500;
 const COMMAND_BYTES_MAX: usize = 256 << 10;
 /// The largest body that is stored with the import.
 const CARRIED_BYTES_MAX: usize = 32 << 10;
+/// A larger seal loses the indexes of its compressed parts, because every read of the record decodes it.
+const INDEXED_SEAL_BYTES_MAX: usize = 256 << 10;
 /// The most versions that wait for their key or for their body at once.
 const PREPARATIONS_MAX: usize = 16;
 
@@ -73,6 +76,8 @@ pub enum ImportEncryption {
     None,
     Cluster,
     Named(KeyChoice),
+    /// MinIO has encrypted the version with a key of the client. The source returns its stored bytes.
+    Sealed(Box<Sealed>),
 }
 
 #[derive(Debug)]
@@ -134,15 +139,21 @@ impl ExternalService {
     }
 
     async fn prepare_object(&self, bucket: BucketSpace, mut object: NewObject) -> Result<ImportedObject> {
-        let is_encrypted = object.encryption != ImportEncryption::None || self.data.encrypts_all();
+        let sealed = match &object.encryption {
+            ImportEncryption::Sealed(sealed) => Some(sealed_content(Sealed::clone(sealed), !object.parts.is_empty())),
+            ImportEncryption::None | ImportEncryption::Cluster | ImportEncryption::Named(_) => None,
+        };
+        let is_encrypted =
+            sealed.is_none() && (object.encryption != ImportEncryption::None || self.data.encrypts_all());
         let (own_key, sealed_key) = match std::mem::take(&mut object.encryption) {
             ImportEncryption::Named(choice) => {
                 let (key, sealed) = self.keys.generate(bucket.bucket.user(bucket.owner), choice).await?;
                 (Some(key), Some(sealed))
             }
-            ImportEncryption::None | ImportEncryption::Cluster => (None, None),
+            ImportEncryption::None | ImportEncryption::Cluster | ImportEncryption::Sealed(_) => (None, None),
         };
-        let content = match self.carry(bucket, &object, is_encrypted, own_key).await? {
+        let carried = if sealed.is_none() { self.carry(bucket, &object, is_encrypted, own_key).await? } else { None };
+        let content = match carried {
             Some(content) => ImportedContent::Stored(content),
             None => ImportedContent::External(ExternalContent {
                 bytes: object.bytes,
@@ -152,6 +163,7 @@ impl ExternalService {
                 left_out: object.left_out.map(shortened),
                 upload: fresh::upload_id(),
                 parts: object.parts,
+                sealed,
             }),
         };
         let NewObject { etag, checksum, headers, tags, lock, storage_class, .. } = object;
@@ -208,6 +220,17 @@ impl ExternalService {
         }
         Ok(())
     }
+}
+
+fn sealed_content(mut sealed: Sealed, has_parts: bool) -> SealedContent {
+    let sizes = sealed.parts.iter().map(|part| part.stored_bytes);
+    let stored_bytes = if has_parts { sizes.collect() } else { vec![sizes.fold(0, u64::saturating_add)] };
+    let mut seal = sealed.to_bytes();
+    if seal.len() > INDEXED_SEAL_BYTES_MAX {
+        sealed.parts.iter_mut().for_each(|part| part.index.clear());
+        seal = sealed.to_bytes();
+    }
+    SealedContent { seal: seal.into(), stored_bytes }
 }
 
 /// Returns the first versions that fit into one command.

@@ -8,7 +8,7 @@ use onggi_cluster::metadata::object::checksum::ChecksumHasher;
 use onggi_cluster::metadata::object::command::{CopyObject, WriteCondition};
 use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_cluster::metadata::object::{
-    Checksum, ChecksumAlgorithm, ChecksumType, ObjectHeaders, Pairs, StorageClass, VersionOptions,
+    Checksum, ChecksumAlgorithm, ChecksumType, CustomerKeyRecord, ObjectHeaders, Pairs, StorageClass, VersionOptions,
 };
 use onggi_cluster::metadata::owner_change::OwnerChange;
 
@@ -61,17 +61,17 @@ impl ObjectService {
         let may_share = admitted.owner == source.owner && !is_drive;
         let requested = std::mem::take(&mut options.encryption).or_bucket_default(&admitted.bucket);
         // Without the client's key, as when the web page restores a version, the bytes can only be shared as they are.
-        let customer_key = if source.customer_key.is_none() { source.customer_key_check } else { None };
-        let (encryption, shares_data) = match customer_key {
-            Some(_) => (Encryption::Cluster, may_share),
-            None => {
-                let (encryption, is_compatible) = self.encryption_of_copy(source, requested, keeps_key);
-                (encryption, may_share && is_compatible)
-            }
+        let customer_key =
+            if source.customer_key.is_none() { source.customer_key_check.clone() } else { CustomerKeyRecord::None };
+        let (encryption, shares_data) = if customer_key.is_needed() {
+            (Encryption::Cluster, may_share)
+        } else {
+            let (encryption, is_compatible) = self.encryption_of_copy(source, requested, keeps_key);
+            (encryption, may_share && is_compatible)
         };
         // Copying an object onto itself re-encrypts it, which is how it moves off a master key that was replaced.
         let needs_reencryption = encryption == Encryption::Cluster
-            && customer_key.is_none()
+            && !customer_key.is_needed()
             && (admitted.bucket.id, &target.key) == (source.bucket.id, &source.key)
             && self.data.has_earlier_keys();
         if !shares_data || needs_reencryption {
@@ -126,7 +126,8 @@ impl ObjectService {
             (requested, _) => requested,
         };
         let is_compatible = old == new || (old.named_key().is_some() && new.named_key().is_some());
-        (new, is_compatible)
+        // A copy gets no seal, so it cannot share sealed bodies even under the same key.
+        (new, is_compatible && source.unsealed.is_none())
     }
 
     /// Copies the data of an object. This is required if source and target have no records in common (two owner keys, a

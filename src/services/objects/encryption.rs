@@ -3,6 +3,8 @@
 //! and which buckets accept it, and manages the operators' named keys. The cryptography is in the cluster's `data` and
 //! `key_ring`, and each API decides who may use a named key.
 
+use std::fmt;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest, Md5};
@@ -13,12 +15,13 @@ use onggi_cluster::key_ring::{KeyChoice, KeyRing};
 use onggi_cluster::metadata::bucket::{BucketRecord, DefaultKey};
 use onggi_cluster::metadata::limits::check_text;
 use onggi_cluster::metadata::named_key::{self, KeyChange, NamedKeyRecord, SealedKey};
-use onggi_cluster::metadata::object::{CustomerKeyCheck, VersionOptions};
+use onggi_cluster::metadata::object::{CustomerKeyCheck, CustomerKeyRecord, VersionOptions};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::replication;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::upload::UploadRecord;
+use onggi_minio_data::{Sealed, Unsealed};
 use onggi_observability::access;
 
 use crate::error::{Error, Result};
@@ -75,9 +78,11 @@ impl Encryption {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct CustomerKey {
     key: DataKey,
+    /// The key as the client has sent it, which opens MinIO's seals.
+    sent: Box<[u8; 32]>,
     /// MD5 of the key in Base64, by which the client recognizes it in replies.
     pub md5: String,
 }
@@ -98,9 +103,15 @@ pub enum CustomerKeyFault {
     Replicated,
 }
 
+impl fmt::Debug for CustomerKey {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("CustomerKey").field("md5", &self.md5).finish_non_exhaustive()
+    }
+}
+
 impl CustomerKey {
     pub fn new(key: &[u8; 32]) -> Self {
-        Self { key: DataKey::from_customer_key(key), md5: STANDARD.encode(Md5::digest(key)) }
+        Self { key: DataKey::from_customer_key(key), sent: Box::new(*key), md5: STANDARD.encode(Md5::digest(key)) }
     }
 
     fn new_check(&self) -> CustomerKeyCheck {
@@ -110,13 +121,26 @@ impl CustomerKey {
     }
 
     /// Checks that the request contains the key that was sent when the object or upload was created.
-    pub fn check(customer_key: Option<&Self>, stored: Option<&CustomerKeyCheck>) -> Result<(), CustomerKeyFault> {
-        match (customer_key, stored) {
-            (None, None) => Ok(()),
-            (Some(customer_key), Some(stored)) if customer_key.key.matches(stored) => Ok(()),
-            (Some(_), Some(_)) => Err(CustomerKeyFault::Wrong),
-            (Some(_), None) => Err(CustomerKeyFault::NotNeeded),
-            (None, Some(_)) => Err(CustomerKeyFault::Missing),
+    pub fn check(customer_key: Option<&Self>, stored: &CustomerKeyRecord) -> Result<(), CustomerKeyFault> {
+        Self::open(customer_key, stored).map(drop)
+    }
+
+    /// Like `check`. Returns the opened seal, if the object has one.
+    pub(crate) fn open(
+        customer_key: Option<&Self>,
+        stored: &CustomerKeyRecord,
+    ) -> Result<Option<Unsealed>, CustomerKeyFault> {
+        let Some(customer_key) = customer_key else {
+            return if stored.is_needed() { Err(CustomerKeyFault::Missing) } else { Ok(None) };
+        };
+        match stored {
+            CustomerKeyRecord::None => Err(CustomerKeyFault::NotNeeded),
+            CustomerKeyRecord::Check(check) if customer_key.key.matches(check) => Ok(None),
+            CustomerKeyRecord::Check(_) => Err(CustomerKeyFault::Wrong),
+            CustomerKeyRecord::MinioSeal { seal } => {
+                let unsealed = Sealed::from_bytes(seal).and_then(|sealed| sealed.unseal(&customer_key.sent));
+                unsealed.map(Some).ok_or(CustomerKeyFault::Wrong)
+            }
         }
     }
 }
@@ -155,7 +179,7 @@ impl EncryptionService {
         Ok(match encryption {
             Encryption::None | Encryption::Cluster => None,
             Encryption::Customer(key) => {
-                options.customer_key = Some(key.new_check());
+                options.customer_key = CustomerKeyRecord::Check(key.new_check());
                 Some(key.key.clone())
             }
             Encryption::Named(choice) => {

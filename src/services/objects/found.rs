@@ -1,6 +1,7 @@
 //! A resolved version of a key (`FoundObject`), and the reader for its bytes.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -12,10 +13,11 @@ use onggi_cluster::metadata::named_key::SealedKey;
 use onggi_cluster::metadata::object::alias::{self, VersionAlias};
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::lock::ObjectLock;
-use onggi_cluster::metadata::object::{Content, CustomerKeyCheck, ObjectRecord, StorageClass, external};
+use onggi_cluster::metadata::object::{Content, CustomerKeyRecord, ObjectRecord, StorageClass, external};
 use onggi_cluster::metadata::replication::ReplicationState;
 use onggi_cluster::metadata::upload::{self, ManifestRecord, PartRecord};
 use onggi_cluster::{ContentStream, DataClient, DataKey, ErrorKind as ClusterErrorKind};
+use onggi_minio_data::Unsealed;
 
 use crate::access::principal::Principal;
 use crate::buckets::lifecycle::Expiry;
@@ -24,6 +26,7 @@ use crate::metadata_access::MetadataAccess;
 use crate::name::ObjectKey;
 use crate::objects::body::{Body, BodyClaims, BodyPiece};
 use crate::objects::encryption::{CustomerKey, CustomerKeyFault, Encryption};
+use crate::objects::sealed;
 
 /// The most attempts to resolve an object that is replaced between being found and being opened or copied
 /// (`Error::Vanished`). After that, the caller is asked to try again. Each failed attempt means that another write
@@ -50,9 +53,11 @@ pub struct FoundObject {
     /// Whether the stored bytes are encrypted, with whichever key.
     pub(crate) is_encrypted: bool,
     pub(crate) sealed_key: Option<SealedKey>,
-    pub customer_key_check: Option<CustomerKeyCheck>,
+    pub customer_key_check: CustomerKeyRecord,
     /// The client's key, once `unlock` has verified it.
     pub(crate) customer_key: Option<CustomerKey>,
+    /// The seal of an object that MinIO has encrypted, once `unlock` has opened it.
+    pub(crate) unsealed: Option<Arc<Unsealed>>,
     pub storage_class: StorageClass,
     pub object: ObjectRecord,
     /// Only set for content in parts.
@@ -78,7 +83,16 @@ impl FoundObject {
     /// Verifies the client's encryption key. This is required before the bytes are read, and before anything about them
     /// is revealed.
     pub fn unlock(&mut self, customer_key: Option<CustomerKey>) -> Result<(), CustomerKeyFault> {
-        CustomerKey::check(customer_key.as_ref(), self.customer_key_check.as_ref())?;
+        // A placeholder does not know whether its version needs a key. A read must get its reason in either case.
+        if !self.customer_key_check.is_needed() && self.object.content.left_out().is_some() {
+            return Ok(());
+        }
+        if let Some(unsealed) = CustomerKey::open(customer_key.as_ref(), &self.customer_key_check)? {
+            if let Some(stored) = unsealed.checksum() {
+                self.object.checksum = Some(sealed::whole_checksum(&stored));
+            }
+            self.unsealed = Some(Arc::new(unsealed));
+        }
         self.customer_key = customer_key;
         Ok(())
     }
@@ -162,11 +176,17 @@ pub(crate) struct StoredContent {
 pub(crate) struct ContentReader {
     metadata: MetadataAccess,
     data: DataClient,
+    /// Whether it reads the ciphertext of sealed bodies. Ranges and manifests then count stored bytes.
+    reads_ciphertext: bool,
 }
 
 impl ContentReader {
     pub fn new(metadata: MetadataAccess, data: DataClient) -> Self {
-        Self { metadata, data }
+        Self { metadata, data, reads_ciphertext: false }
+    }
+
+    pub fn for_ciphertext(&self) -> Self {
+        Self { reads_ciphertext: true, ..self.clone() }
     }
 
     /// Reads a range. The first piece is read before the function returns, so that errors are known before response
@@ -262,6 +282,7 @@ impl ContentReader {
     fn open(&self, key: Option<&DataKey>, segment: &Segment) -> ContentStream {
         let Segment { content, bytes, range } = segment;
         match key {
+            _ if self.reads_ciphertext => self.data.read_sealed(content, range.clone()),
             Some(key) => self.data.read_with(Some(key), content, *bytes, range.clone()),
             None => self.data.read(content, *bytes, range.clone()),
         }
@@ -354,7 +375,9 @@ mod tests {
     use onggi_cluster::id::{BucketId, UploadId, UserId, VersionId};
     use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
     use onggi_cluster::metadata::object::lock::ObjectLock;
-    use onggi_cluster::metadata::object::{Content, ETag, ObjectHeaders, ObjectRecord, Pairs, StorageClass};
+    use onggi_cluster::metadata::object::{
+        Content, CustomerKeyRecord, ETag, ObjectHeaders, ObjectRecord, Pairs, StorageClass,
+    };
     use onggi_cluster::metadata::replication::ReplicationState;
     use onggi_cluster::metadata::upload::ManifestRecord;
 
@@ -388,8 +411,9 @@ mod tests {
             expiry: None,
             is_encrypted: false,
             sealed_key: None,
-            customer_key_check: None,
+            customer_key_check: CustomerKeyRecord::None,
             customer_key: None,
+            unsealed: None,
             storage_class: StorageClass::Standard,
             object,
             manifest: Some(ManifestRecord { parts: vec![(1, 10), (4, 5)] }),

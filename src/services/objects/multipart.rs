@@ -196,7 +196,7 @@ impl MultipartService {
     ) -> Result<StoredPart> {
         let incoming = self.metadata.incoming_body(principal, Some(&target.target.bucket), body.bytes).await;
         let open = self.open(principal, target, Some((number, incoming))).await?;
-        CustomerKey::check(customer_key, open.upload.options.customer_key.as_ref())?;
+        CustomerKey::check(customer_key, &open.upload.options.customer_key)?;
         let upload_algorithm = open.upload.checksum.map(|(algorithm, _)| algorithm);
         let claimed = body.claims.checksum.algorithm();
         if upload_algorithm.is_some() && claimed.is_some() && upload_algorithm != claimed {
@@ -258,7 +258,7 @@ impl MultipartService {
         let InBucket { owner, bucket, found: (rules, upload) } = in_bucket;
         self.metadata.require_level(options.condition.needed_level()).await?;
         if let (Some(sent), Some(upload)) = (&options.customer_key, &upload) {
-            CustomerKey::check(Some(sent), upload.options.customer_key.as_ref())?;
+            CustomerKey::check(Some(sent), &upload.options.customer_key)?;
         }
         let encryption = upload.as_ref().map(Encryption::from_upload).unwrap_or_default();
         if let Some(name) = encryption.named_key() {
@@ -328,7 +328,7 @@ impl MultipartService {
             self.encryption.keys.claim(sealed_key).await?;
         }
         // The response to a completion does not report a customer key.
-        let encryption = if found.customer_key_check.is_some() { Encryption::None } else { found.encryption() };
+        let encryption = if found.customer_key_check.is_needed() { Encryption::None } else { found.encryption() };
         let expiry = expiry_after_write(rules, target.key.as_str(), &found.object.tags)(&object);
         Ok(Written { object, expiry, encryption, alias: found.alias })
     }

@@ -194,6 +194,16 @@ fn only_a_compressed_blob_has_a_new_tag() {
 }
 
 #[test]
+fn only_a_seal_has_a_new_tag_among_customer_keys() {
+    use crate::object::{CustomerKeyCheck, CustomerKeyRecord};
+
+    let key_check: CustomerKeyCheck = any();
+    check(&encode(&Some(key_check), Level::FIRST), 1, CustomerKeyRecord::Check(key_check));
+    check(&encode(&None::<CustomerKeyCheck>, Level::FIRST), 1, CustomerKeyRecord::None);
+    check(&[2, 1, b's'], 4, CustomerKeyRecord::MinioSeal { seal: "s".into() });
+}
+
+#[test]
 fn every_command_with_a_compressed_blob_needs_level_4() {
     let mut commands = Command::samples();
     commands.retain(|command| format!("{command:?}").contains("compression: Some"));

@@ -38,8 +38,10 @@ pub struct ExternalBody {
     pub id: BodyId,
     /// Tells the external source where the version is. All parts of a version have the same locator.
     pub locator: Bytes,
-    /// Where the body begins in its version.
+    /// Where the body begins in its version. For a sealed body, this counts stored bytes.
     pub offset: u64,
+    /// The stored size, if the body is sealed. The source then returns the stored bytes.
+    pub sealed_bytes: Option<u64>,
     /// Whether clients see the body as encrypted, so that its copy must be encrypted.
     pub is_encrypted: bool,
     /// Whether the version's ETag is the MD5 of its bytes, or that of the MD5s of its parts.
@@ -134,6 +136,15 @@ pub struct ExternalContent {
     pub upload: UploadId,
     /// Empty for a version without parts.
     pub parts: Vec<ExternalPart>,
+    pub sealed: Option<SealedContent>,
+}
+
+/// What an imported version needs if MinIO has encrypted it with a key of the client.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct SealedContent {
+    pub seal: Bytes,
+    /// The stored size of each part, or of the whole version if it has no parts.
+    pub stored_bytes: Vec<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]

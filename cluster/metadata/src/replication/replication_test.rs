@@ -17,7 +17,7 @@ use crate::notification::EventKind;
 use crate::object::command::{DeleteObject, NewContent, PutObject, VersionSelector, WriteCondition};
 use crate::object::lock::ObjectLock;
 use crate::object::query::{ListVersions, ListedVersion};
-use crate::object::{self, CustomerKeyCheck, ObjectHeaders, Pairs, VersionKind, VersionOptions};
+use crate::object::{self, CustomerKeyCheck, CustomerKeyRecord, ObjectHeaders, Pairs, VersionKind, VersionOptions};
 use crate::outcome::{Outcome, Refusal};
 use crate::owner_change::OwnerChange;
 use crate::replication::source::{Source, SourceVersion};
@@ -567,7 +567,7 @@ fn versions_with_a_customer_key_are_not_replicated() {
     let mut regions = Regions::new(2);
     regions.groups[0].level = Level(2);
     let check = CustomerKeyCheck { salt: [1; 16], mac: [2; 32] };
-    for (key, customer_key) in [("a", Some(check)), ("b", None)] {
+    for (key, customer_key) in [("a", CustomerKeyRecord::Check(check)), ("b", CustomerKeyRecord::None)] {
         let options = VersionOptions { customer_key, ..VersionOptions::default() };
         let put = regions.small_object(key);
         regions.groups[0].commit(OwnerChange::PutObject { options, event: EventKind::Put, put });

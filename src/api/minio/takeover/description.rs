@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use onggi_cluster::key_ring::KeyChoice;
 use onggi_cluster::metadata::object::lock::{ObjectLock, Retention, RetentionMode};
-use onggi_cluster::metadata::object::{Checksum, ChecksumAlgorithm, ChecksumType, ETag, ObjectHeaders, StorageClass};
+use onggi_cluster::metadata::object::{ETag, ObjectHeaders, StorageClass};
 use onggi_formats::http::etag;
 use onggi_formats::http::timestamp::parse_iso_8601;
-use onggi_minio_data::{self as minio, Encryption, Object, State, Version};
+use onggi_minio_data::{Encryption, Object, State, Version};
 use onggi_s3::dialect::headers::to_stored;
 use onggi_services::external::{ExternalPart, ImportEncryption, NewObject};
+use onggi_services::objects::sealed::{part_checksum, whole_checksum};
 use ring::digest::{SHA256, digest};
 
 use crate::takeover::locator::Locator;
@@ -47,6 +48,8 @@ impl Describer {
         let Some(object) = version.listed() else {
             return Some(NewObject { bytes: version.bytes, ..placeholder(left_out.unwrap_or_default()) });
         };
+        // A sealed version is taken over without being decrypted, so only its stored bytes must be readable.
+        let left_out = if object.sealed.is_some() { object.stored_fault().map(str::to_owned) } else { left_out };
         let parsed_etag = etag::parse(&object.etag);
         let parts = parsed_etag.map(|etag| parts(object, etag)).unwrap_or_default();
         let storage_class = match text(object, "x-amz-storage-class").as_deref() {
@@ -57,7 +60,7 @@ impl Describer {
             bytes: version.bytes,
             etag: parsed_etag.unwrap_or_else(|| substitute_etag(&object.etag, notes)),
             is_etag_md5: object.is_etag_md5 && !self.has_plain_files,
-            checksum: object.checksum.as_ref().map(|stored| checksum(stored, &stored.value)),
+            checksum: object.checksum.as_ref().map(whole_checksum),
             headers: headers(object),
             tags: onggi_import::tags_in_header(&text(object, "x-amz-tagging").unwrap_or_default()),
             lock: if self.has_locks { lock(object, notes) } else { ObjectLock::NONE },
@@ -71,6 +74,9 @@ impl Describer {
     }
 
     fn encryption(&self, object: &Object) -> ImportEncryption {
+        if let Some(sealed) = &object.sealed {
+            return ImportEncryption::Sealed(Box::new(sealed.clone()));
+        }
         let name = match &object.encryption {
             None => return ImportEncryption::None,
             Some(Encryption::S3) => return ImportEncryption::Cluster,
@@ -123,24 +129,10 @@ fn parts(object: &Object, etag: ETag) -> Vec<ExternalPart> {
     for (index, (number, range)) in object.part_numbers().zip(object.parts()).enumerate() {
         let previous = parts.last().map_or(0, |part| part.number);
         let Some(number) = u16::try_from(number).ok().filter(|number| *number > previous) else { return Vec::new() };
-        let stored = object.checksum.as_ref().and_then(|stored| Some((stored, stored.parts.get(index)?)));
-        let checksum =
-            stored.map(|(stored, value)| Checksum { kind: ChecksumType::FullObject, ..checksum(stored, value) });
+        let checksum = object.checksum.as_ref().and_then(|stored| part_checksum(stored, index));
         parts.push(ExternalPart { number, bytes: range.end - range.start, checksum });
     }
     parts
-}
-
-fn checksum(stored: &minio::Checksum, value: &[u8]) -> Checksum {
-    let algorithm = match stored.algorithm {
-        minio::ChecksumAlgorithm::Crc32 => ChecksumAlgorithm::Crc32,
-        minio::ChecksumAlgorithm::Crc32c => ChecksumAlgorithm::Crc32c,
-        minio::ChecksumAlgorithm::Crc64Nvme => ChecksumAlgorithm::Crc64Nvme,
-        minio::ChecksumAlgorithm::Sha1 => ChecksumAlgorithm::Sha1,
-        minio::ChecksumAlgorithm::Sha256 => ChecksumAlgorithm::Sha256,
-    };
-    let kind = if stored.is_composite { ChecksumType::Composite } else { ChecksumType::FullObject };
-    Checksum { algorithm, kind, value: value.to_vec() }
 }
 
 fn headers(object: &Object) -> ObjectHeaders {

@@ -3,7 +3,7 @@
 //! Invariant: each version that MinIO has is imported, perhaps as left out, or its key is recorded as unnamed.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use anyhow::{Context, Result};
 use futures::future::LocalBoxFuture;
@@ -13,7 +13,7 @@ use onggi_cli_support::store::{Call, Store};
 use onggi_cluster::metadata::object::import::{Origin, OriginId};
 use onggi_import::{NameImport, NewBucket, Observer, Report};
 use onggi_minio_data::{Key, MinioData, State, UnparsedKey, Version};
-use onggi_services::external::{BucketSpace, ImportResult, NewObject, NewVersion};
+use onggi_services::external::{BucketSpace, ImportEncryption, ImportResult, NewObject, NewVersion};
 use onggi_services::{ErrorKind, Services};
 use onggi_tasks::spawn_blocking;
 use tokio::sync::OnceCell;
@@ -46,6 +46,7 @@ struct Pass<'a> {
     describer: Arc<Describer>,
     suspension: OnceCell<()>,
     has_all_versions: AtomicBool,
+    sealed_versions: AtomicU64,
 }
 
 /// The versions of some keys, and what the report must say about them.
@@ -76,8 +77,14 @@ impl NameImport for Names<'_> {
                 describer: Arc::new(describer),
                 suspension: OnceCell::new(),
                 has_all_versions: AtomicBool::new(true),
+                sealed_versions: AtomicU64::new(0),
             };
             pass.run().await?;
+            let sealed_versions = pass.sealed_versions.load(Ordering::Relaxed);
+            if sealed_versions > 0 {
+                let note = "versions with a key of the client (SSE-C), which are taken over as MinIO has sealed them";
+                report.note(bucket.name, &format!("{note}: {sealed_versions}"));
+            }
             *self.run.walked_bucket.lock() = bucket.name.to_owned();
             Ok(pass.has_all_versions.into_inner())
         })
@@ -175,6 +182,9 @@ impl Pass<'_> {
 
     /// Counts an imported version. One that is left out is named, and the store counts it.
     fn count(&self, version: &NewVersion) {
+        if version.object.as_ref().is_some_and(|object| matches!(object.encryption, ImportEncryption::Sealed(_))) {
+            self.sealed_versions.fetch_add(1, Ordering::Relaxed);
+        }
         if let Some(reason) = version.object.as_ref().and_then(|object| object.left_out.as_ref()) {
             let subject = subject(self.bucket.name, &version.key, version.origin);
             self.names.run.on_message(&format!("{subject}: {reason}"), true);

@@ -194,8 +194,8 @@ impl Reading {
         };
         let versions = shared.versions(&data, &self.locator)?;
         let version = self.locator.find(&versions).ok_or_else(|| ExternalFault::Unreadable(CHANGED.to_owned()))?;
-        let object = version.object().map_err(|error| ExternalFault::Unreadable(format!("{error:#}")))?;
-        let stream = object.read(self.rest.clone());
+        let stream = self.locator.read(version, self.rest.clone());
+        let stream = stream.map_err(|error| ExternalFault::Unreadable(format!("{error:#}")))?;
         Ok(Opened { data, versions, stream })
     }
 }

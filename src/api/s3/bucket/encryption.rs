@@ -88,7 +88,7 @@ pub async fn require_same_as_upload(services: &Services, request: &Request) -> R
             (!names_key(&request.headers) || repeated.name == chosen.name)
                 && (repeated.context.is_empty() || repeated.context == chosen.context)
         }
-        (Encryption::Cluster, Encryption::Cluster) => upload.options.customer_key.is_none(),
+        (Encryption::Cluster, Encryption::Cluster) => !upload.options.customer_key.is_needed(),
         // The headers are empty.
         (Encryption::None | Encryption::Customer(_), _) => true,
         _ => false,

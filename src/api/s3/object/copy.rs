@@ -257,7 +257,9 @@ async fn find_source(
         }
         found => found?,
     };
-    found.unlock(customer_key).map_err(|fault| encryption::copy_or_part_error(fault.into()))?;
+    found.unlock(customer_key).map_err(|fault| {
+        if request.dialect.is_minio() { S3Error::from(fault) } else { encryption::copy_or_part_error(fault.into()) }
+    })?;
     encryption::require_key(restricted.as_ref(), Action::Decrypt, found.encryption().named_key())?;
     if with_tags && !found.object.tags.is_empty() {
         let read_tags = authorize::version_access(authorize::READ_TAGS, &target.key, source.version);

@@ -322,7 +322,7 @@ pub async fn list_parts(services: &Services, request: Request) -> Result<Reply> 
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
     let page = services.multipart.parts(&request.principal, &target, marker, limit as usize).await?;
     if customer_key.is_some() {
-        let checked = CustomerKey::check(customer_key.as_ref(), page.upload.options.customer_key.as_ref());
+        let checked = CustomerKey::check(customer_key.as_ref(), &page.upload.options.customer_key);
         checked.map_err(|fault| encryption::copy_or_part_error(fault.into()))?;
     }
 

@@ -7,7 +7,7 @@ use http::HeaderMap;
 use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::import::{Origin, OriginId};
-use onggi_formats::http::origin::{HEADER, parse};
+use onggi_formats::http::origin::{HEADER, parse, split_placeholder};
 use onggi_formats::http::timestamp::unix_seconds;
 use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::Action;
@@ -22,7 +22,16 @@ use crate::request::Request;
 const FUTURE_SKEW_SECONDS_MAX: u64 = 15 * 60;
 
 pub fn from_request(request: &Request) -> Result<Option<Origin>> {
-    let Some(text) = request.header(HEADER) else { return Ok(None) };
+    request.header(HEADER).map_or(Ok(None), |text| authorized(request, text))
+}
+
+/// Returns the origin and the reason, if the request imports the placeholder of a version that is left out.
+pub fn placeholder(request: &Request) -> Result<Option<(Origin, String)>> {
+    let Some((reason, text)) = request.header(HEADER).and_then(split_placeholder) else { return Ok(None) };
+    Ok(authorized(request, text)?.map(|origin| (origin, reason)))
+}
+
+fn authorized(request: &Request, text: &str) -> Result<Option<Origin>> {
     let is_limited = |restricted: &RestrictedCaller| restricted.sender.limits().is_some() || !restricted.is_owner();
     if request.restricted.as_ref().is_some_and(is_limited) {
         return refuse(&request.headers);

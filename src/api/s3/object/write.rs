@@ -4,6 +4,7 @@ use http::StatusCode;
 use onggi_cluster::metadata::limits::CLIENT_TOKEN_BYTES;
 use onggi_cluster::metadata::notification::EventKind;
 use onggi_cluster::metadata::object::command::VersionSelector;
+use onggi_cluster::metadata::object::import::Origin;
 
 use crate::api::note_object;
 use crate::bucket::{encryption, lifecycle};
@@ -20,12 +21,29 @@ use onggi_services::objects::{PutOptions, RenameOptions, Written};
 use onggi_services::{ObjectKey, Services};
 
 pub async fn put_object(services: &Services, request: Request) -> Result<Reply> {
+    if let Some((origin, reason)) = origin::placeholder(&request)? {
+        return Box::pin(put_placeholder(services, request, origin, reason)).await;
+    }
     let written = store_object(services, request).await?;
     let mut reply = reply::written(&written.object);
     origin::write_alias(written.alias, reply.headers_mut());
     lifecycle::write(written.expiry.as_ref(), reply.headers_mut());
     encryption::write(&written.encryption, reply.headers_mut());
     Ok(reply)
+}
+
+async fn put_placeholder(services: &Services, mut request: Request, origin: Origin, reason: String) -> Result<Reply> {
+    if request.header("content-length").is_some_and(|bytes| bytes != "0")
+        || request.header("transfer-encoding").is_some()
+    {
+        return Err(S3Error::invalid_request("The placeholder of a version that is left out has no body."));
+    }
+    let target = request.object()?;
+    let options = PutOptions::default();
+    let actor = (&mut request.principal, request.restricted.as_ref());
+    NewObject::for_put(&options).admit(services, actor, &target.bucket, &request.headers).await?;
+    services.objects.import_placeholder(&request.principal, target, origin, reason).await?;
+    Ok(reply::empty(StatusCode::OK))
 }
 
 /// Runs PutObject without writing its response.

@@ -19,7 +19,7 @@ use crate::object::external::{
 };
 use crate::object::lock::ObjectLock;
 use crate::object::versions::NewVersionAttributes;
-use crate::object::{Content, ETag, ObjectRecord, VersionKind, VersionOptions, references};
+use crate::object::{Content, CustomerKeyRecord, ETag, ObjectRecord, VersionKind, VersionOptions, references};
 use crate::outcome::{Outcome, Refusal};
 use crate::replication::apply::put_replica::CLOCK_AHEAD_MS_MAX;
 use crate::upload::apply::PARTS_MAX;
@@ -60,7 +60,15 @@ fn check(bucket: &BucketDraft<'_, '_>, version: &ImportedVersion) -> Result<(), 
     if object.lock != ObjectLock::NONE && bucket.record.object_lock.is_none() {
         return Err(Refusal::NoObjectLock);
     }
-    let ImportedContent::External(ExternalContent { bytes, parts, .. }) = &object.content else { return Ok(()) };
+    let ImportedContent::External(ExternalContent { bytes, parts, sealed, .. }) = &object.content else {
+        return Ok(());
+    };
+    if let Some(sealed) = sealed {
+        let sum = sealed.stored_bytes.iter().try_fold(0_u64, |sum, bytes| sum.checked_add(*bytes));
+        if sum.is_none() || sealed.stored_bytes.len() != parts.len().max(1) {
+            return Err(Refusal::SizeMismatch);
+        }
+    }
     if *bytes > OBJECT_BYTES_MAX {
         return Err(Refusal::ObjectTooLarge);
     }
@@ -101,7 +109,14 @@ fn import_version(bucket: &mut BucketDraft<'_, '_>, imported: &ImportedVersion) 
         tags: object.tags.clone(),
     };
     let sealed_key = object.sealed_key.clone();
-    let options = VersionOptions { sealed_key, storage_class: object.storage_class, ..VersionOptions::default() };
+    let customer_key = match &object.content {
+        ImportedContent::External(ExternalContent { sealed: Some(sealed), .. }) => {
+            CustomerKeyRecord::MinioSeal { seal: sealed.seal.clone() }
+        }
+        ImportedContent::External(_) | ImportedContent::Stored(_) => CustomerKeyRecord::None,
+    };
+    let options =
+        VersionOptions { customer_key, sealed_key, storage_class: object.storage_class, ..VersionOptions::default() };
     let attributes = NewVersionAttributes { lock: object.lock, options };
     if let Err(refusal) = bucket.import(key, VersionKind::Object(record), attributes, origin)? {
         return Ok(Err(refusal));
@@ -125,17 +140,19 @@ fn content_of_version(external: &ExternalContent, id: &BodyId) -> Content {
     if !external.parts.is_empty() && !is_placeholder {
         Content::Parts { bucket: id.bucket, upload: external.upload }
     } else if external.bytes > 0 || is_placeholder {
-        Content::External { body: Box::new(new_body(external, id.clone(), 0)) }
+        let sealed_bytes = external.sealed.as_ref().map(|sealed| sealed.stored_bytes.iter().sum::<u64>());
+        Content::External { body: Box::new(new_body(external, id.clone(), 0, sealed_bytes)) }
     } else {
         Content::Empty
     }
 }
 
-fn new_body(external: &ExternalContent, id: BodyId, offset: u64) -> ExternalBody {
+fn new_body(external: &ExternalContent, id: BodyId, offset: u64, sealed_bytes: Option<u64>) -> ExternalBody {
     ExternalBody {
         id,
         locator: external.locator.clone(),
         offset,
+        sealed_bytes,
         is_encrypted: external.is_encrypted,
         is_etag_md5: external.is_etag_md5,
         left_out: external.left_out.clone(),
@@ -151,19 +168,20 @@ fn put_parts(
 ) -> Result<()> {
     let space = bucket.space;
     let mut offset = 0;
-    for part in &external.parts {
+    for (index, part) in external.parts.iter().enumerate() {
+        let sealed_bytes = external.sealed.as_ref().and_then(|sealed| sealed.stored_bytes.get(index).copied());
         let number = part.number;
         let bytes = part.bytes;
         let (content, md5): (Content, [u8; 16]) = if bytes == 0 {
             (Content::Empty, Md5::digest(b"").into())
         } else {
-            let body = new_body(external, BodyId { part: number, ..id.clone() }, offset);
+            let body = new_body(external, BodyId { part: number, ..id.clone() }, offset, sealed_bytes);
             put_row(bucket.draft, space.owner, &body, bytes)?;
             (Content::External { body: Box::new(body) }, [0; 16])
         };
         let record = PartRecord { number, bytes, md5, modified_ms, content, checksum: part.checksum.clone() };
         bucket.draft.put(space.part(external.upload, number), &record);
-        offset += bytes;
+        offset += sealed_bytes.unwrap_or(bytes);
     }
     let parts = external.parts.iter().map(|part| (part.number, part.bytes)).collect();
     bucket.draft.put(space.manifest(external.upload), &ManifestRecord { parts });
@@ -191,7 +209,7 @@ pub(crate) fn settle_body(draft: &mut Draft<'_>, owner: OwnerKey, settle: &Settl
             Content::External { body }
         }
         BodyResult::Copied { content, md5 } => {
-            if content.bytes != bytes {
+            if content.bytes != bytes || content.content.sealed_bytes() != body.sealed_bytes {
                 return Err(Refusal::SizeMismatch.into());
             }
             match &mut part {

@@ -53,6 +53,7 @@ pub(crate) fn version(key: &str, modified_ms: u64, numbers: &[u16]) -> ImportedV
         left_out: None,
         upload: UploadId([modified_ms as u8; 16]),
         parts: numbers.iter().map(|&number| ExternalPart { number, bytes: 1, checksum: None }).collect(),
+        sealed: None,
     };
     let etag = match numbers.len() {
         0 => ETag { md5: MD5, parts: None },

@@ -62,7 +62,7 @@ impl BucketDraft<'_, '_> {
         NewOutboxRow { clock, tags }: NewOutboxRow,
     ) -> Result<()> {
         // The bytes of this version cannot be read without the client's key.
-        if record.options.customer_key.is_some() {
+        if record.options.customer_key.is_needed() {
             return Ok(());
         }
         let bytes = match &record.kind {
