@@ -16,6 +16,7 @@ mod grants;
 mod group_links;
 pub mod handover;
 pub mod identity;
+mod key_session;
 pub mod ldap;
 mod password;
 mod sign_in;
@@ -50,6 +51,7 @@ pub use access::{Caller, ProofKind};
 pub use exchange::Challenge;
 pub use exchange::{RedeemCode, Tokens};
 pub use grants::{AppPassword, NewAppPassword, SignedIn};
+pub use key_session::{KeySession, PageSignIn};
 pub use password::check_password;
 pub use sign_in::{CodeRequest, ConsoleSession, SignIn};
 

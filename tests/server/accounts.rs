@@ -4,6 +4,7 @@
 mod authorize;
 mod buckets;
 mod matrix;
+mod minio_users;
 mod terminal;
 pub mod web;
 

@@ -132,19 +132,23 @@ pub struct GrantRecord {
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum GrantKind {
     /// A refresh token, and the access tokens issued for it.
-    #[tag(0)]
+    #[tag(0, level = 1)]
     SignIn {
         /// Each use of the refresh token replaces it.
         rotates: bool,
     },
     /// The cookie of a browser.
-    #[tag(1)]
+    #[tag(1, level = 1)]
     Console,
-    #[tag(2)]
+    #[tag(2, level = 1)]
     AppPassword,
     /// Can be exchanged for a sign-in, once.
-    #[tag(3)]
+    #[tag(3, level = 1)]
     Code(CodeTerms),
+    /// The cookie of a browser in which an IAM user has signed in with an access key. `client` is the access key, and
+    /// `lineage` ties the grant to the key's secret. It never authenticates the account that stores it.
+    #[tag(4, level = 4)]
+    KeyConsole,
 }
 
 /// The challenge that the client must meet with a code (RFC 7636), and the sign-in that it gets.

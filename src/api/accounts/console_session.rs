@@ -2,18 +2,21 @@
 //! Invariant: scripts cannot read the cookie. The CSRF token that they get only proves that a request comes from our
 //! page.
 
-use axum::extract::{Request, State};
+use axum::extract::{FromRequestParts, Request, State};
 use axum::response::Response;
 use http::HeaderMap;
 use http::header::USER_AGENT;
+use http::request::Parts;
 use onggi_services::Secret;
-use onggi_services::accounts::{AccountError, SignIn};
-use onggi_web_middleware::auth::{PeerAddress, Result, session_cookie};
+use onggi_services::accounts::{AccountError, Caller, KeySession, PageSignIn, SignIn};
+use onggi_web_middleware::auth::{
+    AuthError, PeerAddress, Result, authenticate, authenticate_key_session, session_cookie,
+};
 use onggi_web_middleware::headers::Origin;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Accounts, AuthenticatedCaller, mail, request_body, second_factor};
+use crate::{Accounts, mail, request_body, second_factor};
 
 #[derive(Deserialize, ToSchema)]
 #[schema(as = OpenConsole)]
@@ -35,6 +38,30 @@ struct Session<'a> {
     admin: bool,
     /// The value for the `X-Onggi-CSRF` header.
     csrf: &'a str,
+    /// Whether this is a MinIO user, who can use only buckets and objects. Left out if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    buckets_only: bool,
+}
+
+/// Whose session a request has.
+pub enum SessionHolder {
+    User(Box<Caller>),
+    Key(Box<KeySession>),
+}
+
+impl FromRequestParts<Accounts> for SessionHolder {
+    type Rejection = AuthError;
+
+    async fn from_request_parts(head: &mut Parts, accounts: &Accounts) -> Result<Self> {
+        if let Some(session) = authenticate_key_session(&accounts.service, &accounts.identity, head).await? {
+            return Ok(Self::Key(Box::new(session)));
+        }
+        Ok(Self::User(Box::new(authenticate(&accounts.service, head).await?)))
+    }
+}
+
+fn key_session_response(name: &str, csrf: &str, cookie: &Secret) -> Response {
+    crate::with_cookie(crate::json(&Session { user: name, admin: false, csrf, buckets_only: true }), cookie)
 }
 
 /// Sign in on the web page
@@ -62,9 +89,17 @@ pub async fn open(
     let password = Secret::new(password);
     let second_factor = second_factor::second_step(origin, otp, passkey);
     let sign_in = SignIn { user, password, second_factor, device, client: String::new(), address: address.ip() };
-    let session = accounts.service.open_console(sign_in).await?;
+    let session = match Box::pin(accounts.service.open_page(&accounts.identity, sign_in)).await? {
+        PageSignIn::User(session) => session,
+        PageSignIn::Key { name, cookie, csrf } => return Ok(key_session_response(&name, &csrf, &cookie)),
+    };
     mail::sync_mail_language(&accounts, session.user.id, language).await;
-    let body = crate::json(&Session { user: &session.user.name, admin: session.user.admin, csrf: &session.csrf });
+    let body = crate::json(&Session {
+        user: &session.user.name,
+        admin: session.user.admin,
+        csrf: &session.csrf,
+        buckets_only: false,
+    });
     Ok(crate::with_cookie(body, &session.cookie))
 }
 
@@ -75,17 +110,19 @@ pub async fn open(
     get, path = "/console/session", tag = "console", operation_id = "show_console", security(("console" = [])),
     responses((status = 200, description = "The session.", body = Session<'_>)),
 )]
-pub async fn show(
-    State(accounts): State<Accounts>,
-    AuthenticatedCaller(caller): AuthenticatedCaller,
-    headers: HeaderMap,
-) -> Result<Response> {
+pub async fn show(State(accounts): State<Accounts>, holder: SessionHolder, headers: HeaderMap) -> Result<Response> {
     let cookie = session_cookie(&headers)?
         .ok_or_else(|| AccountError::Invalid("this request requires the session cookie of the web page".into()))?;
     let csrf = accounts.service.csrf_token(&cookie)?;
-    let principal = &caller.principal;
+    let principal = match &holder {
+        SessionHolder::User(caller) => &caller.principal,
+        SessionHolder::Key(session) => {
+            return Ok(key_session_response(&session.key.access_key, &csrf, &Secret::new(cookie)));
+        }
+    };
     mail::sync_mail_language(&accounts, principal.user, mail::language_of_page(&headers)).await;
-    let body = crate::json(&Session { user: &principal.name, admin: principal.admin, csrf: &csrf });
+    let body =
+        crate::json(&Session { user: &principal.name, admin: principal.admin, csrf: &csrf, buckets_only: false });
     Ok(crate::with_cookie(body, &Secret::new(cookie)))
 }
 
@@ -95,11 +132,11 @@ pub async fn show(
     security(("token" = []), ("console" = [], "csrf" = [])),
     responses((status = 204, description = "The session was ended.")),
 )]
-pub async fn close(
-    State(accounts): State<Accounts>,
-    AuthenticatedCaller(caller): AuthenticatedCaller,
-) -> Result<Response> {
-    accounts.service.sign_out(&caller).await?;
+pub async fn close(State(accounts): State<Accounts>, holder: SessionHolder) -> Result<Response> {
+    match holder {
+        SessionHolder::User(caller) => accounts.service.sign_out(&caller).await?,
+        SessionHolder::Key(session) => accounts.service.end_key_session(&session).await?,
+    }
     Ok(crate::without_cookie(crate::no_content()))
 }
 

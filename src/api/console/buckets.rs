@@ -4,6 +4,8 @@
 //! `S3Api` admit it, and calls the function that S3's own handler calls. This module adds only that the caller must use
 //! the web page, and that settings, restoring and the details of objects are reserved for the owner of a bucket.
 //!
+//! A MinIO user is admitted only by the handlers that take an `ObjectUser`.
+//!
 //! Invariant: before an operation runs, the same permissions have been checked as for a signed S3 request.
 
 mod error;
@@ -40,9 +42,9 @@ use onggi_s3::router::{Operation, Query as S3Query, Route, Target};
 use onggi_s3::{RequestInfo, authorize, bucket};
 use onggi_services::Services;
 use onggi_services::access::policy::NO_FACTS;
-use onggi_services::accounts::AccountError;
+use onggi_services::accounts::{AccountError, KeySession};
 use onggi_services::buckets::BucketSummary;
-use onggi_services::{BucketName, ObjectTarget, Principal};
+use onggi_services::{BucketName, KeyPair, ObjectTarget, Principal};
 use onggi_web_middleware::auth::{self, AuthError};
 use onggi_web_middleware::error_json::ErrorJson;
 use onggi_web_middleware::routes;
@@ -98,6 +100,8 @@ pub struct PageUser {
     info: RequestInfo,
     /// Headers that a policy may compare.
     headers: HeaderMap,
+    /// Set for a MinIO user, whose `principal` is that of their access key.
+    key_session: Option<KeySession>,
 }
 
 impl FromRequestParts<BucketApi> for PageUser {
@@ -110,17 +114,64 @@ impl FromRequestParts<BucketApi> for PageUser {
                 AccountError::Denied("buckets are only served to the web page here: programs use S3".into()).into()
             );
         }
-        let info = head.extensions.get::<RequestInfo>().cloned();
-        let compared = [USER_AGENT, REFERER].into_iter();
-        Ok(Self {
-            principal: caller.principal,
-            info: info.ok_or_else(|| AccountError::Invalid("the client's address is unknown".into()))?,
-            headers: compared.filter_map(|name| Some((name.clone(), head.headers.get(&name)?.clone()))).collect(),
-        })
+        Self::new(caller.principal, None, head)
+    }
+}
+
+/// A `PageUser` or a MinIO user, for handlers that do nothing but what S3 admits.
+pub struct ObjectUser(PageUser);
+
+impl FromRequestParts<BucketApi> for ObjectUser {
+    type Rejection = AuthError;
+
+    async fn from_request_parts(head: &mut Parts, api: &BucketApi) -> std::result::Result<Self, AuthError> {
+        let services = api.services();
+        let session = auth::authenticate_key_session(&services.accounts, &services.identity, head).await?;
+        match session {
+            Some(session) => PageUser::new(session.principal.clone(), Some(session), head).map(Self),
+            None => PageUser::from_request_parts(head, api).await.map(Self),
+        }
     }
 }
 
 impl PageUser {
+    fn new(
+        principal: Principal,
+        key_session: Option<KeySession>,
+        head: &Parts,
+    ) -> std::result::Result<Self, AuthError> {
+        let info = head.extensions.get::<RequestInfo>().cloned();
+        let compared = [USER_AGENT, REFERER].into_iter();
+        Ok(Self {
+            principal,
+            key_session,
+            info: info.ok_or_else(|| AccountError::Invalid("the client's address is unknown".into()))?,
+            headers: compared.filter_map(|name| Some((name.clone(), head.headers.get(&name)?.clone()))).collect(),
+        })
+    }
+
+    /// Returns the key that signs the user's links. A MinIO user must not get the drive key, which is root's.
+    fn signing_key(&self, api: &BucketApi) -> KeyPair {
+        match &self.key_session {
+            Some(session) => session.key.clone(),
+            None => api.drive.drive_key(self.principal.user),
+        }
+    }
+
+    /// Returns the names of the buckets that S3's ListBuckets shows to the user, or none if S3 refuses it.
+    async fn listed_buckets(&self, api: &BucketApi) -> Result<Vec<String>> {
+        let route = Route { operation: Operation::ListBuckets, target: Target::Service, query: S3Query::parse("")? };
+        let listed = match api.s3.admit_for(self.principal.clone(), route, self.headers.clone(), &self.info).await {
+            Ok(request) => bucket::read_bucket_page(api.services(), &request).await.map_err(BucketError::from),
+            Err(error) => Err(with_rate_limit(error)),
+        };
+        match listed {
+            Ok(page) => Ok(page.buckets.into_iter().map(|bucket| bucket.name).collect()),
+            Err(error) if error.0.status == StatusCode::FORBIDDEN => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Lets S3 admit the operation. `query` has the parameters that an S3 client would send.
     async fn admit(
         &self,
@@ -224,6 +275,9 @@ pub struct Buckets {
     /// The names of the buckets of the user's team spaces. Left out if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     of_spaces: Vec<String>,
+    /// For a MinIO user, who owns no bucket: the names that ListBuckets returns. Left out if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    permitted: Vec<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -282,12 +336,20 @@ impl From<BucketSummary> for BucketJson {
     get, path = "/account/buckets", tag = "buckets", operation_id = "list_buckets", security(("console" = [])),
     responses((status = 200, description = "All buckets, by name.", body = Buckets)),
 )]
-pub async fn list(State(api): State<BucketApi>, user: PageUser) -> Result<Json<Buckets>> {
+pub async fn list(State(api): State<BucketApi>, ObjectUser(user): ObjectUser) -> Result<Json<Buckets>> {
+    if user.key_session.is_some() {
+        let permitted = Box::pin(user.listed_buckets(&api)).await?;
+        return Ok(Json(Buckets { buckets: Vec::new(), of_spaces: Vec::new(), permitted }));
+    }
     let summaries = api.services().buckets.summaries(&user.principal).await?;
     let of_spaces = Box::pin(api.services().shares.buckets_of_spaces(&user.principal)).await?;
     let mut of_spaces: Vec<String> = of_spaces.into_iter().map(|bucket| bucket.name).collect();
     of_spaces.sort();
-    Ok(Json(Buckets { buckets: summaries.into_iter().map(BucketJson::from).collect(), of_spaces }))
+    Ok(Json(Buckets {
+        buckets: summaries.into_iter().map(BucketJson::from).collect(),
+        of_spaces,
+        permitted: Vec::new(),
+    }))
 }
 
 /// Get the growth of the user's buckets

@@ -26,6 +26,7 @@ use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::{Action, Facts};
 use onggi_services::access::{BucketAccess, CannedAcl, RequestedAcl};
+use onggi_services::buckets::BucketPage;
 use onggi_services::buckets::live_events::{BUCKET_CREATED, BUCKET_REMOVED};
 use onggi_services::{BucketName, Error, Principal, Services};
 
@@ -288,8 +289,25 @@ pub async fn head_bucket(services: &Services, request: Request) -> Result<Reply>
 const BUCKETS_MAX: u32 = 10_000;
 
 pub async fn list_buckets(services: &Services, request: Request) -> Result<Reply> {
+    let page = read_bucket_page(services, &request).await?;
     let options = &request.options;
-    if !options.always_lists_buckets {
+    let prefix = request.query.get("prefix").filter(|prefix| !prefix.is_empty());
+    let only_region = request.query.get("bucket-region").filter(|region| !region.is_empty());
+    let entry = |bucket| entry(options, bucket);
+    let in_region = |bucket: &&BucketRecord| only_region.is_none_or(|only| only == options.region_of(bucket));
+    let next = if page.is_truncated { page.buckets.last().map(|bucket| listing::token(&bucket.name)) } else { None };
+    let document = BucketListing {
+        owner: &owner::from_principal(&request.principal),
+        buckets: page.buckets.iter().filter(in_region).map(entry).collect(),
+        prefix,
+        continuation_token: next.as_deref(),
+    };
+    Ok(reply::xml(document.to_xml()))
+}
+
+/// Returns the page of buckets that ListBuckets shows to the caller.
+pub async fn read_bucket_page(services: &Services, request: &Request) -> Result<BucketPage> {
+    if !request.options.always_lists_buckets {
         authorize::refuse_denied_bucket_list(request.restricted.as_ref())?;
     }
     let limit = listing::limit(&request.query, "max-buckets", BUCKETS_MAX)?;
@@ -299,7 +317,6 @@ pub async fn list_buckets(services: &Services, request: Request) -> Result<Reply
     }
     let prefix = request.query.get("prefix").filter(|prefix| !prefix.is_empty());
     let after = request.query.get("continuation-token").map(listing::parse_token).transpose()?;
-    let only_region = request.query.get("bucket-region").filter(|region| !region.is_empty());
     // Buckets that a limited key may not see are removed before the page is truncated, because the continuation token
     // names the page's last bucket.
     let fetch_limit = if request.restricted.is_some() { BUCKETS_MAX } else { limit };
@@ -318,17 +335,7 @@ pub async fn list_buckets(services: &Services, request: Request) -> Result<Reply
     }
     page.is_truncated |= page.buckets.len() > limit as usize;
     page.buckets.truncate(limit as usize);
-
-    let entry = |bucket| entry(options, bucket);
-    let in_region = |bucket: &&BucketRecord| only_region.is_none_or(|only| only == options.region_of(bucket));
-    let next = if page.is_truncated { page.buckets.last().map(|bucket| listing::token(&bucket.name)) } else { None };
-    let document = BucketListing {
-        owner: &owner::from_principal(&request.principal),
-        buckets: page.buckets.iter().filter(in_region).map(entry).collect(),
-        prefix,
-        continuation_token: next.as_deref(),
-    };
-    Ok(reply::xml(document.to_xml()))
+    Ok(page)
 }
 
 fn entry<'a>(options: &'a S3Options, bucket: &'a BucketRecord) -> BucketEntry<'a> {

@@ -20,7 +20,8 @@ use onggi_admission::ticket::{self, Sender};
 use onggi_cluster::id::UserId;
 use onggi_formats::reason::{Message, Reason};
 use onggi_observability::access;
-use onggi_services::accounts::{AccountError, AccountService, Caller, Proof};
+use onggi_services::accounts::identity::IdentityService;
+use onggi_services::accounts::{AccountError, AccountService, Caller, KeySession, Proof};
 use onggi_services::{Error, ErrorKind};
 
 use crate::error_json::{ErrorJson, internal_error};
@@ -59,16 +60,43 @@ pub async fn authenticate(accounts: &AccountService, head: &Parts) -> Result<Cal
         },
         None => {
             cookie = session_cookie(&head.headers)?.ok_or(AccountError::NoProof)?;
-            refuse_other_pages(&head.headers)?;
-            let is_safe = matches!(head.method, Method::GET | Method::HEAD);
-            let csrf = if is_safe { None } else { Some(single_header(&head.headers, CSRF_HEADER)?.unwrap_or("")) };
-            Proof::Console { cookie: &cookie, csrf }
+            Proof::Console { cookie: &cookie, csrf: csrf_to_check(head)? }
         }
     };
     let caller = accounts.caller(proof, address).await?;
     access::note_user(&caller.principal.name);
     ticket::admit(Sender::User(caller.principal.user)).await?;
     Ok(caller)
+}
+
+/// Authenticates a MinIO user on the web page. Returns `None` if the request has other credentials or none.
+///
+/// `authenticate` refuses such a session, so it works only on the routes that call this function.
+pub async fn authenticate_key_session(
+    accounts: &AccountService,
+    identity: &IdentityService,
+    head: &Parts,
+) -> Result<Option<KeySession>> {
+    if head.headers.contains_key(AUTHORIZATION) {
+        return Ok(None);
+    }
+    let Some(cookie) = session_cookie(&head.headers)?.filter(|cookie| KeySession::is_cookie(cookie)) else {
+        return Ok(None);
+    };
+    let address = PeerAddress::from_parts(head)?.ip();
+    let csrf = csrf_to_check(head)?;
+    let session = accounts.key_session(identity, &cookie, csrf, address).await?;
+    access::note_user(&session.principal.name);
+    access::note_access_key(&session.key.access_key);
+    ticket::admit(Sender::Key(session.principal.user, session.key.access_key.clone())).await?;
+    Ok(Some(session))
+}
+
+/// Checks where a request with a session cookie comes from, and returns its CSRF token if its method needs one.
+fn csrf_to_check(head: &Parts) -> Result<Option<&str>> {
+    refuse_other_pages(&head.headers)?;
+    let is_safe = matches!(head.method, Method::GET | Method::HEAD);
+    Ok(if is_safe { None } else { Some(single_header(&head.headers, CSRF_HEADER)?.unwrap_or("")) })
 }
 
 /// Refuses the session cookie on requests from other pages, except navigations. Browsers also send cookies for pages on

@@ -185,6 +185,7 @@ reasons! {
     "authenticator_secret_lost" => AuthenticatorSecretLost,
     "restore_in_progress" => RestoreInProgress,
     "last_second_factor" => LastSecondFactor,
+    "key_has_no_second_factor" => KeyHasNoSecondFactor,
     "no_such_second_factor" => NoSuchSecondFactor,
     "passkey_exists" => PasskeyExists,
     "passkey_needs_name" => PasskeyNeedsName,

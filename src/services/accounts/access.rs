@@ -166,7 +166,7 @@ fn check_token(grant: &GrantRecord, token: &Token, now: LatestTime) -> Result<Pr
     }
 }
 
-fn check_csrf(token: &Token, sent: Option<&str>) -> Result<()> {
+pub(super) fn check_csrf(token: &Token, sent: Option<&str>) -> Result<()> {
     use subtle::ConstantTimeEq;
     let is_match = sent.is_none_or(|sent| sent.as_bytes().ct_eq(token.csrf().as_bytes()).into());
     if is_match {
@@ -181,13 +181,17 @@ impl Account {
     pub(super) fn is_grant_valid(&self, grant: &GrantRecord, now: LatestTime) -> bool {
         let password_generation = self.password.as_ref().map(|password| match grant.kind {
             GrantKind::AppPassword => password.app_passwords,
-            GrantKind::SignIn { .. } | GrantKind::Console | GrantKind::Code(_) => password.sign_ins,
+            GrantKind::SignIn { .. } | GrantKind::Console | GrantKind::KeyConsole | GrantKind::Code(_) => {
+                password.sign_ins
+            }
         });
         let lifetime = match grant.kind {
             GrantKind::AppPassword => Duration::MAX,
             GrantKind::SignIn { .. } => REFRESH_TOKEN_LIFETIME,
             GrantKind::Console => CONSOLE_SESSION_LIFETIME,
             GrantKind::Code(_) => SHOWN_CODE_LIFETIME,
+            // It belongs to an IAM user, not to this user.
+            GrantKind::KeyConsole => return false,
         };
         let is_unexpired = grant.expires_ms.is_none_or(|expires_ms| now.is_within(expires_ms, lifetime));
         self.user.enabled && is_unexpired && password_generation == Some(grant.under)
@@ -282,6 +286,8 @@ mod tests {
         assert!(account(true, 4, 3).is_grant_valid(&app_password, at(NOW_MS)), "app passwords stay valid");
         assert!(!account(true, 3, 4).is_grant_valid(&app_password, at(NOW_MS)), "unless an operator set it");
         assert!(!Account { password: None, ..account(true, 3, 3) }.is_grant_valid(&sign_in, at(NOW_MS)));
+        let of_key = grant(GrantKind::KeyConsole, &token(TokenKind::KeyConsole));
+        assert!(!account(true, 3, 3).is_grant_valid(&of_key, at(NOW_MS)), "an IAM user is not the account");
         let expiring = GrantRecord { expires_ms: Some(NOW_MS), ..sign_in };
         assert!(account(true, 3, 9).is_grant_valid(&expiring, at(NOW_MS - 1)));
         assert!(!account(true, 3, 9).is_grant_valid(&expiring, at(NOW_MS)));

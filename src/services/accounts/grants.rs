@@ -128,7 +128,7 @@ impl AccountService {
         let belongs_to_grant = match token.kind {
             TokenKind::Access => grant.access.iter().any(|access| hashes_equal(&access.token, &hash)),
             TokenKind::Refresh | TokenKind::Code => hashes_equal(&grant.token, &hash),
-            TokenKind::AppPassword | TokenKind::Console => false,
+            TokenKind::AppPassword | TokenKind::Console | TokenKind::KeyConsole => false,
         };
         if !belongs_to_grant {
             return Ok(());

@@ -26,10 +26,13 @@ pub(super) enum TokenKind {
     AppPassword,
     Code,
     Console,
+    /// The cookie of an IAM user. No `Proof` has this kind, so it never yields a `Caller`.
+    KeyConsole,
 }
 
 impl TokenKind {
-    const ALL: [Self; 5] = [Self::Access, Self::Refresh, Self::AppPassword, Self::Code, Self::Console];
+    const ALL: [Self; 6] =
+        [Self::Access, Self::Refresh, Self::AppPassword, Self::Code, Self::Console, Self::KeyConsole];
 
     /// Returns the token's prefix, which helps people who find a token in a file, and programs that scan for leaked
     /// tokens.
@@ -40,6 +43,7 @@ impl TokenKind {
             Self::AppPassword => "onp_",
             Self::Code => "onc_",
             Self::Console => "ons_",
+            Self::KeyConsole => "onk_",
         }
     }
 }
@@ -103,6 +107,16 @@ impl Token {
 
     pub fn lineage(&self) -> TokenHash {
         Sha256::new().chain_update("onggi lineage ").chain_update(self.lineage.0).finalize().into()
+    }
+
+    /// Returns a hash of the texts that only the holder of this token can compute.
+    pub fn keyed_hash(&self, texts: &[&str]) -> TokenHash {
+        let mut hash = Sha256::new().chain_update("onggi keyed ").chain_update(self.text.expose());
+        for text in texts {
+            hash.update((text.len() as u64).to_be_bytes());
+            hash.update(text);
+        }
+        hash.finalize().into()
     }
 
     pub fn into_text(self) -> Secret {

@@ -7,6 +7,7 @@ import { join } from 'node:path'
 export const user = { name: 'ana', password: 'a quiet kiln at dawn' }
 export const rootPassword = 'of-the-browser-tests'
 const keys = { ONGGI_ROOT_ACCESS_KEY: 'browser-tests', ONGGI_ROOT_SECRET_KEY: rootPassword, ONGGI_STORAGE_DETECT_DEVICES: 'false' }
+const minioKeys = { MINIO_ROOT_USER: 'browser-tests', MINIO_ROOT_PASSWORD: rootPassword, ONGGI_STORAGE_DETECT_DEVICES: 'false' }
 const START_MS_MAX = 120_000
 
 export class Node {
@@ -17,15 +18,15 @@ export class Node {
   web = ''
 
   /** `joining`: the `address` and the `token` of a cluster. Without it, the server founds one. */
-  constructor({ disks = 1, joining, settings = [] } = {}) {
-    this.#options = { disks, joining, settings }
+  constructor({ disks = 1, joining, settings = [], asMinio = false } = {}) {
+    this.#options = { disks, joining, settings, asMinio }
   }
 
   static async start(options = {}) {
     const node = new Node(options)
     try {
       await node.start()
-      if (!options.joining) node.takeIn(user)
+      if (!options.joining && !options.asMinio) node.takeIn(user)
     } catch (error) {
       // A process that is left running would keep the test run from ending.
       await node.end()
@@ -43,12 +44,13 @@ export class Node {
   /** Starts the server, with the same addresses as before if it is a restart. */
   async start() {
     const flags = Object.entries(this.#listen).flatMap(([name, address]) => [`--${name}-listen`, address])
-    const { disks, joining, settings } = this.#options
+    const { disks, joining, settings, asMinio } = this.#options
     for (const setting of settings) flags.push('--set', setting)
     for (let disk = 2; disk <= disks; disk++) flags.push('--data-dir', `${this.#data}-${disk}`)
     if (joining) flags.push('--join', joining.address, '--join-token', joining.token)
     const log = openSync(this.#log, 'a')
-    this.#process = spawn(process.env.ONGGI_BIN, ['server', '--data-dir', this.#data, ...flags], { env: environment(), stdio: ['ignore', 'pipe', log] })
+    const minio = ['minio', 'server', this.#data, '--address', this.#listen.s3, '--console-address', this.#listen.web]
+    this.#process = spawn(process.env.ONGGI_BIN, asMinio ? minio : ['server', '--data-dir', this.#data, ...flags], { env: environment(asMinio), stdio: ['ignore', 'pipe', log] })
     closeSync(log)
     const ready = await this.#readyLine()
     this.web = /web=(\S+)/.exec(ready)[1]
@@ -93,7 +95,7 @@ export class Node {
   }
 }
 
-function environment() {
+function environment(asMinio = false) {
   const others = Object.entries(process.env).filter(([name]) => !name.startsWith('ONGGI_'))
-  return { ...Object.fromEntries(others), ...keys }
+  return { ...Object.fromEntries(others), ...(asMinio ? minioKeys : keys) }
 }

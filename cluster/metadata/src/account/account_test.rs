@@ -102,6 +102,7 @@ fn list(group: &TestGroup) -> String {
         let kind = match grant.kind {
             GrantKind::SignIn { .. } => "sign-in",
             GrantKind::Console => "console",
+            GrantKind::KeyConsole => "key console",
             GrantKind::AppPassword => "app password",
             GrantKind::Code(_) => "code",
         };
@@ -324,6 +325,18 @@ fn expired_grants_are_removed_when_the_next_one_is_added() {
                 refused: GrantExpired
         "#]],
     );
+}
+
+#[test]
+fn the_sessions_of_an_access_key_displace_only_each_other() {
+    let mut group = TestGroup::new();
+    let sessions = [(GrantKind::Console, ""), (GrantKind::KeyConsole, "bob")];
+    for (id, (kind, client)) in (0..).zip(sessions.into_iter().chain(vec![(GrantKind::KeyConsole, "ann"); 12])) {
+        let grant = GrantRecord { client: client.to_owned(), ..grant(GrantId(id), kind, group.time_ms, 1) };
+        assert_eq!(group.commit(OwnerChange::CreateGrant { grant }), Outcome::Done);
+    }
+    let kept: Vec<u64> = query::grants(&group.records, owner()).unwrap().iter().map(|grant| grant.grant.0).collect();
+    assert_eq!(kept, [0, 1, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Decides changes of users, access keys, passwords and grants.
 //! Cost: DeleteUser is linear in the user's keys and IAM identities, up to a step of each (`Draft::batch_size`). CreateGrant
-//! reads the owner's grants, 320 at most.
+//! reads the owner's grants, 1,320 at most.
 
 use crate::account::iam::{KeyRights, LimitedKeyRecord};
 use crate::account::{
@@ -207,6 +207,12 @@ const APP_PASSWORDS_MAX: usize = 100;
 /// The most authorization codes of one user. Codes live for minutes. Beyond the limit, the oldest is deleted.
 const CODES_MAX: usize = 20;
 
+/// The most browser sessions of all IAM users of an account. Beyond it, the oldest is deleted.
+const KEY_SESSIONS_MAX: usize = 1000;
+
+/// The most browser sessions of one IAM user, so that one user cannot displace the sessions of the others.
+const SESSIONS_PER_KEY_MAX: usize = 10;
+
 /// The most access tokens of one grant. Programs that share a refresh token have one each. Beyond the limit, the oldest
 /// is deleted.
 const ACCESS_TOKENS_MAX: usize = 8;
@@ -219,7 +225,7 @@ pub(crate) fn create_grant(draft: &mut Draft<'_>, owner: OwnerKey, grant: &Grant
     if draft.exists(&key)? {
         return Err(Refusal::GrantExists.into());
     }
-    evict_grants(draft, owner, &grant.kind)?;
+    evict_grants(draft, owner, grant)?;
     draft.put(key, grant);
     Ok(Outcome::Done)
 }
@@ -230,7 +236,7 @@ pub(crate) fn renew_grant(draft: &mut Draft<'_>, owner: OwnerKey, change: &Renew
     let rotates = match &grant.kind {
         GrantKind::SignIn { rotates } => *rotates,
         GrantKind::Code(terms) => terms.rotates,
-        GrantKind::Console | GrantKind::AppPassword => return Err(Refusal::NoSuchGrant.into()),
+        GrantKind::Console | GrantKind::KeyConsole | GrantKind::AppPassword => return Err(Refusal::NoSuchGrant.into()),
     };
     if grant.lineage != change.lineage {
         return Err(Refusal::NoSuchGrant.into());
@@ -292,14 +298,22 @@ fn unexpired_grant(draft: &Draft<'_>, owner: OwnerKey, grant: GrantId) -> Decisi
 
 /// Deletes expired grants and, if the limit of its class is reached, the least recently used ones to make room for a
 /// new one.
-fn evict_grants(draft: &mut Draft<'_>, owner: OwnerKey, kind: &GrantKind) -> Decision<()> {
-    let class = GrantClass::from_kind(kind);
+fn evict_grants(draft: &mut Draft<'_>, owner: OwnerKey, new: &GrantRecord) -> Decision<()> {
+    let class = GrantClass::from_kind(&new.kind);
     let (expired, unexpired): (Vec<_>, Vec<_>) = query::grants(draft.view(), owner)?
         .into_iter()
         .partition(|grant| grant.expires_ms.is_some_and(|expires_ms| expires_ms <= draft.earliest_ms));
     let mut same_class: Vec<_> =
         unexpired.into_iter().filter(|grant| GrantClass::from_kind(&grant.kind) == class).collect();
-    let excess = (same_class.len() + 1).saturating_sub(class.max());
+    let mut max = class.max();
+    let has_same_key = |grant: &GrantRecord| grant.client == new.client;
+    if class == GrantClass::KeySessions
+        && same_class.iter().filter(|grant| has_same_key(grant)).count() >= SESSIONS_PER_KEY_MAX
+    {
+        same_class.retain(has_same_key);
+        max = SESSIONS_PER_KEY_MAX;
+    }
+    let excess = (same_class.len() + 1).saturating_sub(max);
     if excess > 0 && class == GrantClass::AppPasswords {
         return Err(Refusal::TooManyGrants { max: class.max() as u64 }.into());
     }
@@ -316,6 +330,7 @@ enum GrantClass {
     SignIns,
     AppPasswords,
     Codes,
+    KeySessions,
 }
 
 impl GrantClass {
@@ -324,6 +339,7 @@ impl GrantClass {
             GrantKind::SignIn { .. } | GrantKind::Console => Self::SignIns,
             GrantKind::AppPassword => Self::AppPasswords,
             GrantKind::Code(_) => Self::Codes,
+            GrantKind::KeyConsole => Self::KeySessions,
         }
     }
 
@@ -332,6 +348,7 @@ impl GrantClass {
             Self::SignIns => SIGN_INS_MAX,
             Self::AppPasswords => APP_PASSWORDS_MAX,
             Self::Codes => CODES_MAX,
+            Self::KeySessions => KEY_SESSIONS_MAX,
         }
     }
 }

@@ -41,7 +41,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::buckets::error::{BucketError, Result};
-use crate::buckets::{BucketApi, PageUser, S3RequestParts, s3_target};
+use crate::buckets::{BucketApi, ObjectUser, PageUser, S3RequestParts, s3_target};
 
 const ETAG_NAME: &str = "ETag";
 
@@ -205,7 +205,7 @@ impl From<ListedVersion> for ObjectJson {
 )]
 pub async fn list(
     State(api): State<BucketApi>,
-    user: PageUser,
+    ObjectUser(user): ObjectUser,
     Path(name): Path<String>,
     Document(arguments): Document<List>,
 ) -> Result<Json<Page>> {
@@ -260,7 +260,7 @@ pub struct VersionsOfKey {
 )]
 pub async fn versions(
     State(api): State<BucketApi>,
-    user: PageUser,
+    ObjectUser(user): ObjectUser,
     Path(name): Path<String>,
     Document(ListOfKey { key, before }): Document<ListOfKey>,
 ) -> Result<Json<VersionsOfKey>> {
@@ -296,7 +296,7 @@ pub struct Download {
 )]
 pub async fn download(
     State(api): State<BucketApi>,
-    user: PageUser,
+    ObjectUser(user): ObjectUser,
     Path(bucket): Path<String>,
     Query(Download { key, version, inline }): Query<Download>,
     headers: HeaderMap,
@@ -368,7 +368,7 @@ struct DeletedObject {
 )]
 pub async fn delete(
     State(api): State<BucketApi>,
-    user: PageUser,
+    ObjectUser(user): ObjectUser,
     Path(name): Path<String>,
     Document(DeleteMany { objects }): Document<DeleteMany>,
 ) -> Result<Json<DeletedMany>> {
@@ -506,7 +506,7 @@ pub struct LinkJson {
 )]
 pub async fn link(
     State(api): State<BucketApi>,
-    user: PageUser,
+    ObjectUser(user): ObjectUser,
     Path(name): Path<String>,
     Origin(origin): Origin,
     Document(arguments): Document<LinkTo>,
@@ -526,7 +526,7 @@ pub async fn link(
     }
     // The URL is signed with the user's key, not with the key of the owner in whose name the object was found.
     let base = api.drive.s3_address(&origin);
-    let key = api.drive.drive_key(user.principal.user);
+    let key = user.signing_key(&api);
     let lifetime = Duration::from_secs(arguments.seconds);
     let now = api.services().accounts.latest_time();
     let signed = api.drive.presigner().download(&base, &key, &object, version, now, lifetime);

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::buckets::BucketApi;
-use crate::buckets::PageUser;
+use crate::buckets::ObjectUser;
 use crate::buckets::error::Result;
 
 /// A placeholder for the name of any object in the folder.
@@ -49,7 +49,7 @@ pub struct Rights {
 )]
 pub async fn rights(
     State(api): State<BucketApi>,
-    user: PageUser,
+    ObjectUser(user): ObjectUser,
     Path(name): Path<String>,
     Query(Folder { folder }): Query<Folder>,
 ) -> Result<Json<Rights>> {

@@ -33,7 +33,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::buckets::error::Result;
-use crate::buckets::{BucketApi, PageUser, s3_target};
+use crate::buckets::{BucketApi, ObjectUser, PageUser, s3_target};
 
 const MIB: u64 = 1 << 20;
 /// Size of the pieces, unless the file would have too many.
@@ -100,7 +100,7 @@ pub struct Uploaded {
 )]
 pub async fn upload(
     State(api): State<BucketApi>,
-    user: PageUser,
+    ObjectUser(user): ObjectUser,
     Path(bucket): Path<String>,
     request: Request,
 ) -> Result<Response> {
@@ -187,6 +187,8 @@ pub struct Session {
     piece: u64,
     /// Whether the object must not replace another one.
     new: bool,
+    /// For a MinIO user: shows that their session began the upload.
+    proof: Option<String>,
 }
 
 /// Begins a multipart upload, and answers with the address of its session.
@@ -207,7 +209,11 @@ async fn begin(
     let ObjectTarget { bucket, key } = create.object()?;
     let origin = request::origin(&head.uri, &head.headers);
     let new = if_exists != IfExists::Replace;
-    let query = format!("key={}&size={size}&piece={}&new={new}", segment(key.as_str()), piece_bytes(size));
+    let mut query = format!("key={}&size={size}&piece={}&new={new}", segment(key.as_str()), piece_bytes(size));
+    if let Some(session) = &user.key_session {
+        query.push_str("&proof=");
+        query.push_str(&session.upload_proof(&upload.to_string()));
+    }
     let location = format!("{origin}/account/buckets/{bucket}/upload/{upload}?{query}");
     Ok((StatusCode::OK, [(LOCATION, location)], Json(Uploaded { key: key.to_string() })).into_response())
 }
@@ -292,7 +298,7 @@ fn received(parts: &[PartRecord]) -> u64 {
 )]
 pub async fn resume(
     State(api): State<BucketApi>,
-    user: PageUser,
+    ObjectUser(user): ObjectUser,
     Path((bucket, upload)): Path<(String, String)>,
     Query(session): Query<Session>,
     request: Request,
@@ -321,8 +327,10 @@ pub async fn resume(
         }
     }
     // Completion looks up the parts on the user's behalf, so it needs ListParts. Otherwise the user could complete an
-    // upload that somebody else began.
-    if api.services().multipart.find(&principal, &target).await?.is_some() {
+    // upload that somebody else began. S3 does not record which IAM user began an upload, so the address shows it.
+    let proof = user.key_session.as_ref().zip(session.proof.as_deref());
+    let is_own = proof.is_some_and(|(key_session, proof)| key_session.has_begun_upload(&upload, proof));
+    if !is_own && api.services().multipart.find(&principal, &target).await?.is_some() {
         logging::unlogged(user.admit(&api, Operation::ListParts, s3_target(&object), &of_upload)).await?;
     }
     // The completion is admitted even if parts are missing, so that a query of the progress refuses a denied upload
@@ -354,7 +362,7 @@ pub async fn resume(
 )]
 pub async fn cancel(
     State(api): State<BucketApi>,
-    user: PageUser,
+    ObjectUser(user): ObjectUser,
     Path((bucket, upload)): Path<(String, String)>,
     Query(session): Query<Session>,
 ) -> Result<Json<Done>> {
@@ -380,7 +388,7 @@ mod tests {
     #[test]
     fn pieces_are_parts() {
         assert_eq!([1, 80_000 * MIB, 80_001 * MIB].map(piece_bytes), [8 * MIB, 8 * MIB, 9 * MIB]);
-        let session = Session { key: String::new(), size: 25, piece: 10, new: false };
+        let session = Session { key: String::new(), size: 25, piece: 10, new: false, proof: None };
         assert_eq!([0..=9, 10..=19, 20..=24].map(|piece| session.part_number(&piece)), [Some(1), Some(2), Some(3)]);
         for wrong in [0..=8, 1..=10, 20..=29, 10..=24, 30..=34] {
             assert_eq!(session.part_number(&wrong), None, "{wrong:?}");

@@ -29,10 +29,12 @@
 {:else if session.state.is === 'out'}
   <SignIn />
 {:else if session.state.is === 'in'}
-  {@const { user, admin } = session.state}
-  <Shell {user} {admin}>
+  {@const { user, admin, bucketsOnly } = session.state}
+  <Shell {user} {admin} {bucketsOnly}>
     {#if route.page === 'drive'}
       <Drive path={route.path} />
+    {:else if route.page === 'buckets' && bucketsOnly}
+      {#await managing(import('./pages/PermittedBuckets.svelte')) then { default: Permitted }}<Permitted {user} />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'buckets'}
       {#await managing(import('./pages/Buckets.svelte')) then { default: Buckets }}<Buckets {user} />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'bucket'}
@@ -40,7 +42,7 @@
         {#if route.settings}
           {#await managing(import('./pages/BucketSettings.svelte')) then { default: Settings }}<Settings name={route.name} isAdmin={admin} />{:catch error}{@render failed(error)}{/await}
         {:else}
-          {#await managing(import('./pages/Bucket.svelte')) then { default: Bucket }}<Bucket {user} name={route.name} folder={route.folder} query={route.query} />{:catch error}{@render failed(error)}{/await}
+          {#await managing(import('./pages/Bucket.svelte')) then { default: Bucket }}<Bucket {user} {bucketsOnly} name={route.name} folder={route.folder} query={route.query} />{:catch error}{@render failed(error)}{/await}
         {/if}
       {/key}
     {:else if route.page === 'search'}

@@ -28,8 +28,11 @@
 
   const LOOK_MS = 20_000
   const SHARES_MS = 30_000
-  const { user, admin, children }: { user: string; admin: boolean; children: Snippet } = $props()
-  tray.leadTo(ownDrive(untrack(() => user)))
+  const { user, admin, bucketsOnly, children }: { user: string; admin: boolean; bucketsOnly: boolean; children: Snippet } = $props()
+  /** A MinIO user has no account, and the server refuses the session everywhere but in buckets. */
+  const hasAccount = untrack(() => !bucketsOnly)
+  const hasDrive = hasAccount && !isPlain
+  if (hasAccount) tray.leadTo(ownDrive(untrack(() => user)))
 
   /** Those with `isFirst` also fit in the bar of a phone. `take` handles entries that are dropped on one. */
   type Room = { page: string; address: string; word: Word; icon: IconName; isFirst?: true; take?: (entries: Entry[]) => unknown }
@@ -48,7 +51,7 @@
     { page: 'access', address: '/access', word: 'nav_access', icon: 'key' },
     ...(untrack(() => admin) ? [{ page: 'server', address: '/server', word: 'nav_server', icon: 'server' } as const] : []),
   ]
-  const rooms = allRooms.filter((room) => isServed(room.page))
+  const rooms = allRooms.filter((room) => (hasAccount ? isServed(room.page) : room.page === 'buckets'))
   let info = $state.raw<AccountInfo | null>(null)
   let accountOpen = $state(false)
   let moreOpen = $state(false)
@@ -59,6 +62,11 @@
   const home = $derived(router.route.page === 'drive' ? homeOf(router.route.path) : router.route.page === 'trash' ? router.route.home : '')
   const page = $derived(shared.isInSpace(home) ? home : router.route.page === 'bucket' ? 'buckets' : router.route.page)
 
+  const isOffered = $derived(hasAccount ? isServed(router.route.page) : router.route.page === 'buckets' || (router.route.page === 'bucket' && !router.route.settings))
+  $effect(() => {
+    if (!hasAccount && !isOffered) router.go('/buckets', { replace: true })
+  })
+
   const searchText = $derived(router.route.page === 'bucket' ? t('search_bucket', { name: router.route.name }) : t('search'))
 
   function follow(event: MouseEvent) {
@@ -66,7 +74,9 @@
     router.follow(event)
   }
 
-  const look = () => void account.account().then((answer) => (info = answer), () => {})
+  function look() {
+    if (hasAccount) void account.account().then((answer) => (info = answer), () => {})
+  }
 
   $effect(() => {
     if (tray.active === 0) look()
@@ -77,7 +87,7 @@
     return () => clearInterval(timer)
   })
 
-  if (!isPlain) {
+  if (hasDrive) {
     $effect(() => repeat(SHARES_MS, () => shared.load().then(tellOfShares, () => {})))
     $effect(() => repeat(SHARES_MS, () => office.load()))
     shared.belongTo(untrack(() => user))
@@ -141,8 +151,8 @@
 <a class="skip" href="#content">{t('skip')}</a>
 <div class="shell">
   <header>
-    <a class="brand" href={isPlain ? '/buckets' : '/drive'} aria-label={t('product')} onclick={router.follow}><Jar size={30} /><span>{t('product')}</span></a>
-    <form role="search" onsubmit={submit} style:visibility={isPlain && router.route.page !== 'bucket' ? 'hidden' : undefined}>
+    <a class="brand" href={hasDrive ? '/drive' : '/buckets'} aria-label={t('product')} onclick={router.follow}><Jar size={30} /><span>{t('product')}</span></a>
+    <form role="search" onsubmit={submit} style:visibility={!hasDrive && router.route.page !== 'bucket' ? 'hidden' : undefined}>
       <Icon name="search" size={18} />
       <input type="search" aria-label={searchText} placeholder={searchText} bind:value={query} bind:this={box} />
     </form>
@@ -153,19 +163,21 @@
   <nav aria-label={t('nav')}>
     <ul>
       {#each rooms as room (room.page)}<li class={{ later: !room.isFirst, apart: room.page === 'buckets' }}>{@render link(room)}</li>{#if room.page === 'drive'}{@render spaces()}{/if}{/each}
-      <li class="narrow">
-        <button type="button" aria-haspopup="dialog" aria-current={rooms.some((room) => room.page === page && !room.isFirst) ? 'page' : undefined} onclick={() => (moreOpen = true)}>
-          <Icon name="more" /><span>{t('nav_more')}</span>
-        </button>
-      </li>
+      {#if hasAccount}
+        <li class="narrow">
+          <button type="button" aria-haspopup="dialog" aria-current={rooms.some((room) => room.page === page && !room.isFirst) ? 'page' : undefined} onclick={() => (moreOpen = true)}>
+            <Icon name="more" /><span>{t('nav_more')}</span>
+          </button>
+        </li>
+      {/if}
     </ul>
     <div class="foot"><Account {user} {info} /></div>
   </nav>
   <main id="content" tabindex="-1">
     <Held devices={info?.held ?? []} answered={look} />
-    {#if !isPlain}{#await managing(import('../panels/Jobs.svelte')).catch(() => undefined) then loaded}{#if loaded}<loaded.default {user} />{/if}{/await}{/if}
+    {#if hasDrive}{#await managing(import('../panels/Jobs.svelte')).catch(() => undefined) then loaded}{#if loaded}<loaded.default {user} />{/if}{/await}{/if}
     {#if isPlain}<Notice tone="warn">{t('plain_http')} <a href={secureAddress()}>{t('plain_http_leave')}</a></Notice>{/if}
-    {#if isServed(router.route.page)}{@render children()}{/if}
+    {#if isOffered}{@render children()}{/if}
   </main>
 </div>
 {#if moreOpen}

@@ -7,7 +7,7 @@ import { onRefused, rememberCsrf } from '../api/http'
 import { forgetShared } from '../upload/shared'
 import { router } from './route.svelte'
 
-type State = { is: 'asking' } | { is: 'out' } | { is: 'in'; user: string; admin: boolean } | { is: 'unknown'; error: unknown }
+type State = { is: 'asking' } | { is: 'out' } | { is: 'in'; user: string; admin: boolean; bucketsOnly: boolean } | { is: 'unknown'; error: unknown }
 
 class Session {
   #doubted = false
@@ -20,7 +20,7 @@ class Session {
     try {
       const found = await api.current()
       if (!found && this.hasUnsavedText) return
-      if (before.is === 'in' && before.user !== found?.user) await this.#end()
+      if (before.is === 'in' && (before.user !== found?.user || before.bucketsOnly !== !!found.buckets_only)) await this.#end()
       else if (found) this.#enter(found)
       else this.state = { is: 'out' }
     } catch (error) {
@@ -49,10 +49,10 @@ class Session {
     await this.ask().finally(() => (this.#doubted = false))
   }
 
-  #enter({ user, admin, csrf }: api.ConsoleSession): void {
+  #enter({ user, admin, csrf, buckets_only: bucketsOnly = false }: api.ConsoleSession): void {
     rememberCsrf(csrf)
     router.land(admin)
-    this.state = { is: 'in', user, admin }
+    this.state = { is: 'in', user, admin, bucketsOnly }
   }
 
   async #end(): Promise<void> {

@@ -28,7 +28,7 @@
   import { inWords } from '../words/errors'
   import { bytes, t, type Word } from '../words/words'
 
-  const { user, name, folder: opened, query }: { user: string; name: string; folder: string; query: string } = $props()
+  const { user, bucketsOnly, name, folder: opened, query }: { user: string; bucketsOnly: boolean; name: string; folder: string; query: string } = $props()
   /** Pause after typing, before the server is asked. */
   const TYPING_MS = 250
   const objects = new Objects()
@@ -71,7 +71,7 @@
   ])
 
   async function loadBucket(asked: string) {
-    const found = (await api.buckets()).find((one) => one.name === asked)
+    const found = bucketsOnly ? null : (await api.buckets()).find((one) => one.name === asked)
     if (asked === name) bucket = found ?? null
   }
   /** If the server does not answer, the list says so. */
@@ -199,7 +199,7 @@
 
   function problemOf(error: unknown): string {
     const isRefused = error instanceof ApiError && [403, 404].includes(error.status)
-    return isRefused ? t(bucket ? 'bucket_denied' : 'bucket_foreign') : inWords(error)
+    return isRefused ? t(bucketsOnly ? 'bucket_not_permitted' : bucket ? 'bucket_denied' : 'bucket_foreign') : inWords(error)
   }
 </script>
 
@@ -271,7 +271,7 @@
     {:else}
       {t(objects.hasMore ? 'entries_first' : 'entries', { count: entries.length })}
     {/if}
-    {#if isGuest}
+    {#if isGuest && !bucketsOnly}
       <span class="whole"><em>{t('bucket_of_other')}</em></span>
     {:else if bucket}
       <span class="whole">{t('bucket_whole', { size: bytes(bucket.bytes) })}{#each marksOf(bucket) as mark (mark)}{' '}<em>{mark}</em>{/each}</span>

@@ -389,6 +389,8 @@ export const en = {
   bucket_settings: 'Settings',
   bucket_settings_of: 'Settings of {name}',
   bucket_files: 'Files of this bucket',
+  buckets_none_permitted: 'Your policies do not let you list any bucket. Ask the administrator of this server for access. If you know the name of a bucket that you may use, open it by name.',
+  bucket_not_permitted: 'There is no such bucket, or your policies do not let you list this part of it: ask the administrator of this server.',
   bucket_open: 'Open by name',
   bucket_open_text: 'For a bucket that its owner has opened to you. If that is for one folder only, add it: team/inbox.',
   bucket_forget: 'Take {name} off this list',

@@ -373,6 +373,8 @@ export const ko: Table = {
   bucket_settings: '설정',
   bucket_settings_of: '{name} 설정',
   bucket_files: '이 버킷의 파일',
+  buckets_none_permitted: '정책상 목록에서 볼 수 있는 버킷이 없습니다. 서버 관리자에게 접근 권한을 요청하세요. 사용할 수 있는 버킷의 이름을 안다면 이름으로 여세요.',
+  bucket_not_permitted: '없는 버킷이거나 정책상 이 위치의 목록을 볼 수 없습니다. 서버 관리자에게 문의하세요.',
   bucket_open: '이름으로 열기',
   bucket_open_text: '소유자가 접근을 허용한 버킷을 엽니다. 폴더 하나만 허용되었다면 폴더도 적으세요: team/inbox.',
   bucket_forget: '목록에서 {name} 빼기',
