@@ -120,6 +120,10 @@ impl Cli {
 
     async fn parse_and_run() -> ExitCode {
         let arguments: Vec<_> = std::env::args_os().collect();
+        if let Some(version) = onggi_minio::version(&arguments) {
+            println!("{version}");
+            return ExitCode::SUCCESS;
+        }
         if korean::is_translated(&arguments) {
             language::use_user_language();
         }

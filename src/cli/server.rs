@@ -10,6 +10,7 @@ use clap::Args;
 use onggi_config::section::Key;
 use onggi_config::{Config, Inputs};
 use onggi_gateway::extension::Extension;
+use onggi_minio::{Operator, ServiceAction};
 use onggi_node::{MASTER_KEY_VARIABLE, Node, RestartNeeded};
 use onggi_observability::export::{self, Exports};
 use onggi_observability::logging::{self, LogFilter};
@@ -93,8 +94,14 @@ pub async fn run_as_minio(start: onggi_minio::Start) -> anyhow::Result<()> {
     {
         return Err(same_command()?.env(MASTER_KEY_VARIABLE, key.expose()).exec().into());
     }
+    let operator = start.endpoints.operator.clone();
+    if operator.catch_up().await {
+        return Err(same_command()?.exec().into());
+    }
+    operator.check_settings_with(check_config);
     let extension = Some(Arc::new(start.endpoints) as _);
-    serve(start.inputs, Options { extension, warnings: start.ignored, ..Options::default() }).await
+    serve(start.inputs, Options { extension, operator: Some(operator), warnings: start.ignored, ..Options::default() })
+        .await
 }
 
 /// The inputs of a start other than the settings.
@@ -104,11 +111,12 @@ struct Options {
     join_token: Option<Secret>,
     replaced: Vec<PathBuf>,
     extension: Option<Arc<dyn Extension>>,
+    operator: Option<Arc<Operator>>,
     warnings: Vec<String>,
 }
 
 async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
-    let Options { welcome, join_token, replaced, extension, mut warnings } = options;
+    let Options { welcome, join_token, replaced, extension, operator, mut warnings } = options;
     let config = Config::load(&inputs)?;
     if extension.is_none() {
         warnings.extend(onggi_minio::check_own_start(&config.data_dirs())?);
@@ -137,6 +145,14 @@ async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
     let restart = node.restart();
     let mut import = node.import();
     let mut is_ready = false;
+    let (s3, web) = node.addresses();
+    let mut requested = std::pin::pin!(async {
+        let Some(operator) = &operator else { return std::future::pending().await };
+        tokio::select! {
+            action = operator.requested_action() => action,
+            () = operator.announce(s3, web) => operator.requested_action().await,
+        }
+    });
     let stopped_by = loop {
         tokio::select! {
             imported = &mut import, if !is_ready => match imported {
@@ -146,6 +162,16 @@ async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
                 }
                 Err(error) => break Err(error),
             },
+            action = &mut requested, if is_ready => {
+                tracing::info!(?action, "`mc admin service`: stopping");
+                drop(import);
+                // The socket stays open during a restart, so that clients wait instead of being refused.
+                let socket = if action == ServiceAction::Restart { Some(node.s3_socket()?) } else { None };
+                node.stop().await;
+                export::flush().await;
+                let Some(socket) = socket else { return Ok(()) };
+                return Err(same_command()?.stdin(socket).exec().into());
+            }
             _ = terminate.recv() => break Ok("SIGTERM"),
             _ = interrupt.recv() => break Ok("SIGINT"),
             () = restart.cancelled() => {
@@ -178,14 +204,18 @@ async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
 /// default.
 pub fn check(arguments: ServerArguments) -> anyhow::Result<()> {
     let config = Config::load(&arguments.inputs(&Config::keys(), std::env::vars().collect()))?;
-    logging::check(&config.observability).map_err(anyhow::Error::msg)?;
-    Exports::new(&config.audit, &config.traces)?;
-    onggi_node::check(&config)?;
+    check_config(&config)?;
     for (key, _) in config.settings().iter().zip(Config::keys()).filter(|(key, default)| key.value != default.value) {
         println!("{} = {}", key.path(), key.value);
     }
     println!("the configuration is valid");
     Ok(())
+}
+
+fn check_config(config: &Config) -> anyhow::Result<()> {
+    logging::check(&config.observability).map_err(anyhow::Error::msg)?;
+    Exports::new(&config.audit, &config.traces)?;
+    onggi_node::check(config)
 }
 
 /// Replaces the process by a new one with the same arguments. As after a kill, nothing that was acknowledged is lost.

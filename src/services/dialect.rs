@@ -2,13 +2,14 @@
 //!
 //! Invariant: the dialect is read before the first request is served, and a later change arrives within seconds.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use onggi_cluster::metadata::account;
 use onggi_cluster::metadata::dialect::{Dialect, stored_dialect};
 use onggi_cluster::metadata::system_change::SystemChange;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::Services;
@@ -27,6 +28,9 @@ const DIALECTS: [Dialect; 5] = [
     Dialect::Minio { has_literal_keys: false, has_earlier_rights: true },
 ];
 
+/// The origins that replace `s3.cors_origins`, if `mc admin config` has changed them since the start.
+pub type CorsOrigins = Arc<Mutex<Option<Vec<String>>>>;
+
 /// What the nodes of a process share about the dialect, so that a disk that is added later knows it at once.
 #[derive(Default)]
 pub struct DialectState {
@@ -35,6 +39,7 @@ pub struct DialectState {
     awaits_upgrade: AtomicBool,
     minio_start: OnceLock<MinioStart>,
     pub rights_warning: RightsWarning,
+    pub cors_origins: CorsOrigins,
 }
 
 /// What the services need of a start with MinIO's command line.

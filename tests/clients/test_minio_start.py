@@ -74,13 +74,14 @@ def test_health_checks_and_what_the_environment_declares(minio):
     preflight = requests.options(f"{url}/other/a", headers={"Origin": "http://app", "Access-Control-Request-Method": "PUT"})
     assert preflight.headers["Access-Control-Allow-Origin"] == "*"
     assert minio.server.log.read_text().count("MINIO_SCANNER_SPEED") == 1
-    assert "not implemented" in json.dumps(minio.answers("admin", "config", "get", "s", "api", status=1))
+    assert "not implemented" in json.dumps(minio.answers("admin", "config", "history", "s", status=1))
 
 
 def test_metrics_need_their_token(minio):
     url = f"{minio.endpoint.url}/minio/v2/metrics/cluster"
+    online = f'minio_cluster_drive_online_total{{server="127.0.0.1:{minio.port}"}} 1\n'
     token = minio.mc("admin", "prometheus", "generate", "s").split("bearer_token: ")[1].split()[0]
-    assert "minio_cluster_drive_online_total 1\n" in requests.get(url, headers={"Authorization": f"Bearer {token}"}).text
+    assert online in requests.get(url, headers={"Authorization": f"Bearer {token}"}).text
     signed, signature = token.rsplit(".", 1)
     for headers in [{}, {"Authorization": f"Bearer {signed}."}, {"Authorization": f"Bearer {signed}.{signature[::-1]}"}]:
         assert requests.get(url, headers=headers).status_code == 403

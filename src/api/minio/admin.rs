@@ -5,11 +5,13 @@
 //! Invariant: only the accounts of administrators are admitted. A limited key or a session needs the permission of its
 //! owner's policies and of its own.
 
+mod config;
 mod directory;
 mod groups;
 mod keys;
 mod policies;
 mod server;
+mod trace;
 mod users;
 
 use std::time::SystemTime;
@@ -24,6 +26,7 @@ use onggi_formats::minio_identity::{GROUP_PATH, NAME_RULE, is_dn, is_valid_name}
 use onggi_gateway::body::RequestBody;
 use onggi_gateway::extension::ExtensionContext;
 use onggi_observability::access;
+use onggi_s3::RequestInfo;
 use onggi_s3::auth::{SignedRequest, look_up_secret, session_token};
 use onggi_s3::condition_keys;
 use onggi_s3::error::{ErrorCode, S3Error};
@@ -31,11 +34,12 @@ use onggi_s3::reply::{self, Reply, ReplyBody};
 use onggi_s3::request_body::{self, DocumentChecksum};
 use onggi_s3::router::{Query, Target};
 use onggi_services::accounts::identity::{IdentityService, KeyOrigin, KeyOwner, NewIamUser};
-use onggi_services::{Error, KeyPair, Principal, Secret};
+use onggi_services::{Error, KeyPair, Principal, Secret, Services};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::fault::{MinioError, Result};
+use crate::operator::subsystems;
 use crate::policy::AdminRights;
 use crate::{Endpoints, sealed};
 
@@ -88,12 +92,15 @@ pub async fn answer(
         return Err(MinioError::denied());
     }
     let account = principal.user;
-    let caller = Caller::from_principal(context, principal, headers).await?;
+    let caller = Caller::from_principal(context.services, context.info, principal, headers).await?;
     let body = request_body::RequestBody::new(body, authenticated.body)
         .into_document(headers, DocumentChecksum::IfSent)
         .await?;
     let call = Call { endpoints, context, identity: &context.services.identity, caller, account, secret, query, body };
     let name = uri.path().strip_prefix("/minio/admin/v3/").unwrap_or(uri.path());
+    if method == http::Method::GET && name == "trace" {
+        return call.trace(&head).await;
+    }
     let reply = call.run(method.as_str(), name).await?;
     if method != http::Method::GET {
         let user = &call.caller.principal.name;
@@ -109,6 +116,12 @@ impl Call<'_> {
             ("GET", "info") => self.info().await,
             ("PUT", "set-bucket-quota") => self.set_quota().await,
             ("GET", "get-bucket-quota") => self.quota().await,
+
+            ("GET", "get-config-kv") => self.get_config().await,
+            ("GET", "help-config-kv") => self.config_help(),
+            ("PUT", "set-config-kv") => self.change_config(subsystems::set).await,
+            ("DELETE", "del-config-kv") => self.change_config(subsystems::reset).await,
+            ("POST", "service") => self.service().await,
 
             ("PUT", "add-user") => self.add_user().await,
             ("DELETE", "remove-user") => self.remove_user().await,
@@ -235,11 +248,11 @@ pub struct Caller {
 
 impl Caller {
     pub async fn from_principal(
-        context: ExtensionContext<'_>,
+        services: &Services,
+        info: &RequestInfo,
         principal: Principal,
         headers: &HeaderMap,
     ) -> Result<Self> {
-        let services = context.services;
         if principal.limits.is_none() {
             let origin = KeyOrigin { owner: KeyOwner::Account, is_own_key: true, inherited: None, limits: Vec::new() };
             return Ok(Self { principal, origin, rights: None });
@@ -250,7 +263,7 @@ impl Caller {
         let own_layers = origin.limits.iter().map(|policy| vec![policy.clone()]);
         let layers: Vec<Vec<String>> = origin.inherited.iter().cloned().chain(own_layers).collect();
         let now = services.accounts.latest_time();
-        let sender = condition_keys::sender(Some(principal.clone()), context.info.origin(), None, headers, now);
+        let sender = condition_keys::sender(Some(principal.clone()), info.origin(), None, headers, now);
         let rights = (!layers.is_empty()).then(|| AdminRights::from_layers(layers).for_sender(sender));
         Ok(Self { principal, origin, rights })
     }

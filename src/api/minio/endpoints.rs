@@ -18,6 +18,7 @@ use onggi_s3::auth::{AuthOptions, Authenticator};
 use onggi_s3::reply::{self, Reply};
 use onggi_services::Services;
 
+use crate::operator::Operator;
 use crate::setup::Setup;
 use crate::survey::SurveyCache;
 use crate::{admin, hosts, metrics, watch};
@@ -26,15 +27,16 @@ const METRICS: [&str; 3] = ["/minio/v2/metrics/", "/minio/metrics/v3", "/minio/p
 
 pub struct Endpoints {
     pub(crate) setup: Setup,
+    pub operator: Arc<Operator>,
     pub(crate) authenticator: Authenticator,
     pub(crate) surveys: SurveyCache,
 }
 
 impl Endpoints {
-    pub(crate) fn new(setup: Setup) -> Self {
+    pub(crate) fn new(setup: Setup, operator: Operator) -> Self {
         // MinIO's admin clients sign for S3, and for no region.
         let authenticator = Authenticator::new(AuthOptions { sigv2_presigned: false, ..AuthOptions::default() });
-        Self { setup, authenticator, surveys: SurveyCache::default() }
+        Self { setup, operator: Arc::new(operator), authenticator, surveys: SurveyCache::default() }
     }
 }
 
@@ -44,10 +46,15 @@ impl Extension for Endpoints {
     }
 
     fn watch<'a>(&'a self, system: &'a dyn System) -> Option<BoxFuture<'a, ()>> {
-        Some(Box::pin(self.setup.hosts.as_ref()?.watch(system)))
+        let hosts = self.setup.hosts.as_ref()?;
+        Some(Box::pin(async move {
+            hosts.watch(system).await;
+            self.operator.follow().await;
+        }))
     }
 
     fn prepare<'a>(&'a self, services: &'a Services, cluster_name: &'a str) -> BoxFuture<'a, Result<()>> {
+        self.operator.share_cors_origins(&services.dialect_state().cors_origins);
         Box::pin(self.setup.apply(services, cluster_name))
     }
 
@@ -136,7 +143,14 @@ impl Extension for Endpoints {
                 return if path == hosts::PATH {
                     with_operation_name(
                         "hosts",
-                        list.answer(&head.headers, &self.setup.root, self.setup.takeover.as_ref(), context).await,
+                        list.answer(
+                            &head.headers,
+                            &self.setup.root,
+                            self.setup.takeover.as_ref(),
+                            &self.operator,
+                            context,
+                        )
+                        .await,
                     )
                 } else {
                     with_operation_name("hosts", hosts::not_formed())

@@ -31,6 +31,7 @@ use tokio::time::sleep;
 use crate::admin::existing;
 use crate::hosts::channel::{Answer, Channel, Question};
 pub use crate::hosts::link::Link;
+use crate::operator::Operator;
 use crate::takeover::Takeover;
 
 pub const PATH: &str = "/minio/onggi/v1/hosts";
@@ -111,7 +112,7 @@ impl Hosts {
     }
 
     fn own_origin(&self) -> &str {
-        &self.link.list.origins[self.link.list.own_index]
+        self.link.own_origin()
     }
 
     /// Waits until a member invites this host, or until this host may found the cluster.
@@ -202,6 +203,7 @@ impl Hosts {
         headers: &HeaderMap,
         root: &KeyPair,
         takeover: Option<&Takeover>,
+        operator: &Operator,
         context: ExtensionContext<'_>,
     ) -> Reply {
         let Some((id, question)) = self.link.channel.open(self.own_origin(), headers) else {
@@ -220,6 +222,14 @@ impl Hosts {
                 };
                 Ok(Some(Answer::File(response)))
             }
+            Question::Settings(entries) => match operator.answer_settings(entries).await {
+                Ok(answer) => Ok(Some(answer)),
+                Err(error) => {
+                    tracing::warn!(error = format!("{error:#}"), "cannot store the settings of another machine");
+                    return reply::empty(StatusCode::SERVICE_UNAVAILABLE);
+                }
+            },
+            Question::Service { action, process } => Ok(operator.answer_service(action, process)),
             Question::Invite { earlier } => self.invite(&id, earlier, root, context).await,
         };
         match answer {

@@ -13,6 +13,7 @@ mod endpoints;
 mod fault;
 mod hosts;
 mod metrics;
+mod operator;
 mod policy;
 mod sealed;
 mod setup;
@@ -22,6 +23,8 @@ mod takeover;
 mod watch;
 
 pub use endpoints::Endpoints;
+pub use operator::banner::version;
+pub use operator::{Operator, ServiceAction};
 pub use start::{Start, secrets};
 pub use takeover::check_own_start;
 pub use takeover::removal::{RemoveArguments, remove_files};

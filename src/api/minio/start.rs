@@ -5,9 +5,12 @@
 //!
 //! Invariant: a directory that MinIO wrote is never served as an empty store.
 
+mod config_file;
 mod environment;
 mod external;
+mod flags;
 mod ldap;
+pub mod trial;
 mod volumes;
 
 use std::ffi::OsString;
@@ -19,15 +22,22 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 use onggi_config::setting::Setting;
 use onggi_config::{Config, Inputs};
-use onggi_minio_data::Secrets;
+use onggi_minio_data::{MinioData, Secrets};
 use onggi_services::Secret;
 
 use crate::Endpoints;
 use crate::hosts::{Goal, Hosts};
+use crate::operator::Operator;
+use crate::operator::banner::Banner;
+use crate::operator::store::Store;
+use crate::operator::subsystems::{self, Targets};
 use crate::setup::{DEFAULT_CREDENTIAL, NewBucket, Setup};
+use crate::start::config_file::ConfigFile;
 use crate::start::environment::Environment;
+pub use crate::start::flags::parse_duration;
+use crate::start::trial::Trial;
 use crate::start::volumes::{MultiHost, Volumes};
-use crate::takeover::{self, Takeover, config};
+use crate::takeover::{self, Takeover};
 
 /// The folder in each directory that holds Onggi's files. No bucket can have this name.
 pub const OWN_FOLDER: &str = ".onggi";
@@ -62,9 +72,41 @@ struct Arguments {
     /// Write logs as JSON
     #[arg(long)]
     json: bool,
-    // These flags are ignored. In MinIO they choose what it prints at startup, and how its old releases computed ETags.
-    #[arg(long, short, hide = true, aliases = ["anonymous", "compat", "no-compat"])]
+    /// YAML file with the addresses, the directories and root's credentials [default: MINIO_CONFIG]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Do not print MinIO's start-up lines
+    #[arg(long, short)]
     quiet: bool,
+    #[arg(long, hide = true)]
+    anonymous: bool,
+    // This flag is ignored. It chose how old releases of MinIO computed ETags.
+    #[arg(long, hide = true, alias = "no-compat")]
+    compat: bool,
+    #[arg(skip)]
+    more: flags::Given,
+}
+
+impl Arguments {
+    fn has_yaml_file(&self) -> bool {
+        let extension = self.config.as_ref().and_then(|path| path.extension()?.to_str());
+        matches!(extension, Some("yaml" | "yml"))
+    }
+
+    /// Reads the file of `--config`. It takes precedence over flags, but not over root's variables.
+    fn read_config_file(&mut self, environment: &mut Environment) -> Result<()> {
+        let from_variable = environment.take("MINIO_CONFIG").map(PathBuf::from);
+        let Some(path) = self.config.take().or(from_variable) else { return Ok(()) };
+        let file = ConfigFile::read(&path)?;
+        self.address = file.address.or(self.address.take());
+        self.console_address = file.console_address.or(self.console_address.take());
+        self.certs_dir = file.certs_dir.or(self.certs_dir.take());
+        if !file.directories.is_empty() {
+            self.directories = file.directories;
+        }
+        environment.add_defaults(file.variables);
+        Ok(())
+    }
 }
 
 /// What a node needs in order to start in MinIO's place.
@@ -78,7 +120,7 @@ pub struct Start {
 }
 
 /// Settings, each as its origin (the argument or variable that it came from), its path and its value.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Settings(Vec<(String, String, String)>);
 
 impl Settings {
@@ -110,8 +152,13 @@ impl Start {
         // The entry script of MinIO's image accepts the command with or without the word `minio`.
         let name_at = [1, 0].into_iter().find(is_minio);
         let words = &arguments[name_at.unwrap_or(0)..];
-        match Arguments::try_parse_from(words.iter().map(with_two_dashes)) {
-            Ok(parsed) if name_at.is_some() || !is_own => Some(Self::new(parsed, environment().into_iter().collect())),
+        let (rest, more) = flags::extract(words);
+        match Arguments::try_parse_from(rest) {
+            // Both command lines have `--config`, so the type of the file decides.
+            Ok(parsed) if is_own && parsed.config.is_some() && !parsed.has_yaml_file() => None,
+            Ok(parsed) if name_at.is_some() || !is_own || parsed.has_yaml_file() => {
+                Some(Self::new(Arguments { more, ..parsed }, environment().into_iter().collect()))
+            }
             Err(error) if name_at.is_some() && !is_own && error.use_stderr() => {
                 words.iter().any(|word| word == "server").then(|| Err(error.into()))
             }
@@ -134,8 +181,13 @@ impl Start {
 
     /// Converts the arguments and variables. `inherited` receives the names of the variables that stand for settings in
     /// MinIO's configuration files.
-    fn translate(arguments: Arguments, variables: Vec<(String, String)>, inherited: &mut Vec<String>) -> Result<Self> {
+    fn translate(
+        mut arguments: Arguments,
+        variables: Vec<(String, String)>,
+        inherited: &mut Vec<String>,
+    ) -> Result<Self> {
         let mut environment = Environment::new(&variables)?;
+        arguments.read_config_file(&mut environment)?;
         let mut settings = Settings::default();
         let volumes = environment.take("MINIO_VOLUMES").unwrap_or_default();
         let patterns: Vec<&str> = if arguments.directories.is_empty() {
@@ -158,12 +210,30 @@ impl Start {
         let certs = arguments.certs_dir.clone().or(home.map(|home| home.join("certs"))).unwrap_or_default();
         let allows_plain_http = listen(&arguments, s3, &certs, &mut environment, &mut settings)?;
         let mut ignored = Vec::new();
-        if multi_host.is_none() && directories.iter().any(|directory| onggi_minio_data::holds_data(directory)) {
-            let config = config::Config::read(&directories, environment.secrets()?);
-            *inherited = environment.add_defaults(config.variables);
-            ignored.extend(config.ignored);
+        flags::translate(&arguments.more, &mut environment, &mut settings, &mut ignored)?;
+        if arguments.anonymous {
+            ignored.push("--anonymous: the log has no secrets, but it may name buckets, objects and hosts".to_owned());
         }
         let authority = external::authorities(&certs, &mut settings, &mut ignored)?;
+        environment.read_secrets()?;
+        let trial = Trial {
+            environment: environment.clone(),
+            settings: settings.clone(),
+            variables: variables.clone(),
+            disks: multi_host.as_ref().map_or(data_dirs.len(), |multi_host| multi_host.disks_max),
+            hosts: multi_host.as_ref().map(|multi_host| multi_host.list.origins.len()),
+        };
+        let store = Store::open(data_dirs.iter().map(PathBuf::from).collect(), environment.kms_key())?;
+        let mut minios = Targets::new();
+        if multi_host.is_none() && directories.iter().any(|directory| onggi_minio_data::holds_data(directory)) {
+            minios = minios_settings(&directories, environment.secrets()?, &mut ignored);
+        }
+        let own = store.targets();
+        let config = subsystems::inherited_config(&minios, &own);
+        environment.add_defaults(subsystems::own_variables(&own));
+        *inherited = environment.add_defaults(config.variables);
+        ignored.extend(config.ignored);
+        ignored.extend(subsystems::without_effect(&own));
         let mut setup = match multi_host {
             None => environment.translate(data_dirs.len(), &mut settings)?,
             Some(multi_host) => {
@@ -214,7 +284,15 @@ impl Start {
             );
         }
         ignored.extend(environment.into_warnings()?);
-        let endpoints = Endpoints::new(Setup { allows_plain_http, ..setup });
+        let banner = Banner {
+            is_quiet: arguments.quiet,
+            is_json: arguments.json,
+            has_tls: settings.0.iter().any(|(_, path, _)| path == "s3.tls"),
+            has_web_page: !settings.0.iter().any(|(origin, _, _)| origin == "MINIO_BROWSER"),
+        };
+        let link = setup.hosts.as_ref().map(|hosts| hosts.link.clone());
+        let operator = Operator::new(store, minios, trial, link, banner, s3);
+        let endpoints = Endpoints::new(Setup { allows_plain_http, ..setup }, operator);
         Ok(Self { inputs: settings.into_inputs(variables), endpoints, ignored, master_key })
     }
 }
@@ -226,13 +304,15 @@ pub fn secrets() -> Result<Secrets> {
     Environment::new(&variables)?.only_secrets()
 }
 
-/// Adds a second dash to long flags, because Go programs also accept `-address`.
-fn with_two_dashes(word: &OsString) -> OsString {
-    const LONG: [&str; 7] = ["address", "console-address", "certs-dir", "config-dir", "json", "quiet", "anonymous"];
-    let is_long = |text: &&str| {
-        text.strip_prefix('-').and_then(|flag| flag.split('=').next()).is_some_and(|name| LONG.contains(&name))
-    };
-    word.to_str().filter(is_long).map_or_else(|| word.clone(), |text| format!("-{text}").into())
+/// Reads what `mc admin config` has set in MinIO's files.
+fn minios_settings(directories: &[PathBuf], secrets: Secrets, ignored: &mut Vec<String>) -> Targets {
+    match MinioData::open(directories, secrets).and_then(|data| data.config()) {
+        Ok(document) => subsystems::from_json(&document),
+        Err(error) => {
+            ignored.push(format!("what `mc admin config` has set is ignored: {error:#}"));
+            Targets::new()
+        }
+    }
 }
 
 /// Sets the peer address for a list of hosts. Returns what the new cluster must reach before it serves.

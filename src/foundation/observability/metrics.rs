@@ -2,6 +2,7 @@
 //! Invariant: label values come from fixed sets (operations, statuses) and never from the text of a request, so clients
 //! cannot create new time series.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use prometheus_client::collector::Collector;
@@ -51,6 +52,8 @@ pub struct Metrics {
     request_seconds: Family<OperationLabels, Histogram>,
     response_bytes: Family<OperationLabels, Counter>,
     in_flight: Family<ApiLabels, Gauge>,
+    /// The bytes of S3 request bodies, for an extension's metrics.
+    s3_bytes_received: AtomicU64,
 }
 
 impl Metrics {
@@ -77,7 +80,7 @@ impl Metrics {
         for collector in collectors {
             registry.register_collector(collector);
         }
-        Self { registry, requests, request_seconds, response_bytes, in_flight }
+        Self { registry, requests, request_seconds, response_bytes, in_flight, s3_bytes_received: AtomicU64::new(0) }
     }
 
     pub fn request_begins(&self, api: &'static str) {
@@ -91,6 +94,14 @@ impl Metrics {
         let labels = OperationLabels { api, operation };
         self.request_seconds.get_or_create(&labels).observe(ended.elapsed.as_secs_f64());
         self.response_bytes.get_or_create(&labels).inc_by(ended.bytes_sent);
+    }
+
+    pub fn count_s3_bytes_received(&self, bytes: u64) {
+        self.s3_bytes_received.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub fn s3_bytes_received(&self) -> u64 {
+        self.s3_bytes_received.load(Ordering::Relaxed)
     }
 
     /// Returns the response of `/metrics`.

@@ -153,6 +153,10 @@ impl Drop for RequestTracker {
             elapsed,
             bytes_sent: self.bytes_sent,
         });
+        let bytes_received = self.bytes_received.load(Ordering::Relaxed);
+        if bytes_received > 0 && self.api == "s3" && operation != "admin" {
+            self.observers.metrics.count_s3_bytes_received(bytes_received);
+        }
         let note = std::mem::take(&mut *self.note.lock());
         self.notify_observers(status, operation, elapsed, &note);
         let Note { user, access_key, error_code, .. } = note;

@@ -23,7 +23,7 @@ use crate::body::RequestBody;
 #[derive(Clone, Copy)]
 pub struct ExtensionContext<'a> {
     pub services: &'a Services,
-    pub system: &'a dyn System,
+    pub system: &'a Arc<dyn System>,
     pub metrics: &'a Metrics,
     pub info: &'a RequestInfo,
 }

@@ -417,6 +417,11 @@ impl Node {
         }
     }
 
+    /// Returns the addresses of the S3 listener and of the web listener.
+    pub fn addresses(&self) -> (SocketAddr, SocketAddr) {
+        (self.welcome.s3, self.welcome.web)
+    }
+
     /// Waits until a job has failed that cannot be started again, and returns the error.
     pub async fn failed(&self) -> anyhow::Error {
         let message = tokio::select! {

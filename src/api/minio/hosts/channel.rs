@@ -25,6 +25,8 @@ use tokio::time::timeout;
 
 use crate::admin::json_reply;
 use crate::hosts::PATH;
+use crate::operator::ServiceAction;
+use crate::operator::store::Entries;
 use crate::takeover::host_list::TakeoverStatus;
 use crate::takeover::remote_files::{FileQuestion, FileResponse};
 
@@ -41,6 +43,13 @@ pub enum Question {
     State,
     Takeover,
     File(FileQuestion),
+    /// Offers these settings of `mc admin config`, and asks for the host's own.
+    Settings(Entries),
+    /// Asks the process with this ID to restart or stop.
+    Service {
+        action: ServiceAction,
+        process: u64,
+    },
     /// Asks for a join token. `earlier` is the id of the token of an interrupted join.
     Invite {
         earlier: Option<String>,
@@ -58,6 +67,10 @@ pub enum Answer {
     Member,
     Takeover(Box<TakeoverStatus>),
     File(FileResponse),
+    Settings {
+        entries: Entries,
+        process: u64,
+    },
     /// An invitation to join. It has no token if the earlier token has already admitted the host.
     Invited {
         peer: String,
@@ -80,7 +93,12 @@ impl Channel {
         let mut stretched = [0; 32];
         let secret = root.secret.expose().as_bytes();
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ROUNDS, salt.as_bytes(), secret, &mut stretched);
-        let derive = |purpose: &str| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &stretched), purpose.as_bytes());
+        Self::from_key(&stretched)
+    }
+
+    /// Creates a channel from a secret that cannot be guessed.
+    pub fn from_key(secret: &[u8]) -> Result<Self> {
+        let derive = |purpose: &str| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), purpose.as_bytes());
         let key = UnboundKey::new(&AES_256_GCM, derive("key").as_ref()).ok().context("derive the key of the hosts")?;
         Ok(Self { key: LessSafeKey::new(key), fingerprint: hex::encode(derive("fingerprint")) })
     }
@@ -122,11 +140,11 @@ impl Channel {
         }
     }
 
-    fn seal(&self, context: &str, message: &impl Serialize) -> Option<String> {
+    pub fn seal(&self, context: &str, message: &impl Serialize) -> Option<String> {
         self.encrypt(context, &[], &serde_json::to_vec(message).ok()?).map(hex::encode)
     }
 
-    fn unseal<T: DeserializeOwned>(&self, context: &str, sealed: &str) -> Option<T> {
+    pub fn unseal<T: DeserializeOwned>(&self, context: &str, sealed: &str) -> Option<T> {
         serde_json::from_slice(&self.decrypt(context, &hex::decode(sealed).ok()?)?).ok()
     }
 

@@ -48,6 +48,10 @@ impl Link {
         self.list.own_index
     }
 
+    pub fn own_origin(&self) -> &str {
+        &self.list.origins[self.list.own_index]
+    }
+
     pub fn others(&self) -> Vec<String> {
         let own = &self.list.origins[self.list.own_index];
         self.list.origins.iter().filter(|origin| *origin != own).cloned().collect()

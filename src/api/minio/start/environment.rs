@@ -19,6 +19,7 @@ use onggi_minio_data::Secrets;
 use onggi_services::{KeyPair, Secret};
 use ring::hmac;
 
+use crate::operator::subsystems::unquoted;
 use crate::setup::{DEFAULT_CREDENTIAL, NewBucket, Setup, Webhook};
 use crate::start::Settings;
 use crate::takeover::config::COMPRESSION_BY_CONTENTS;
@@ -53,6 +54,7 @@ const PROTECTING: [(&str, &str); 9] = [
 ];
 
 /// The variables that have not been translated yet. An empty variable counts as missing, as in MinIO.
+#[derive(Clone)]
 pub struct Environment {
     variables: BTreeMap<String, String>,
     home: Option<String>,
@@ -96,6 +98,15 @@ impl Environment {
         let names = defaults.iter().map(|(name, _)| name.clone()).collect();
         self.variables.extend(defaults);
         names
+    }
+
+    pub fn variables(&self) -> &BTreeMap<String, String> {
+        &self.variables
+    }
+
+    /// Returns `MINIO_KMS_SECRET_KEY`, once `read_secrets` has read it.
+    pub fn kms_key(&self) -> Option<String> {
+        self.kms_key.clone()
     }
 
     pub fn home(&self) -> Option<&str> {
@@ -210,10 +221,15 @@ impl Environment {
         Ok(())
     }
 
+    /// Reads root's credentials and the KMS key, so that a copy of this environment opens none of their files.
+    pub fn read_secrets(&mut self) -> Result<()> {
+        self.root()?;
+        self.read_kms_key()
+    }
+
     /// Returns the secrets that decrypt MinIO's files.
     pub fn secrets(&mut self) -> Result<Secrets> {
-        self.root()?;
-        self.read_kms_key()?;
+        self.read_secrets()?;
         let given = self.minio_root.as_ref().map(|(user, password)| (user.as_str(), password.as_str()));
         let (user, password) = given.unwrap_or((DEFAULT_CREDENTIAL, DEFAULT_CREDENTIAL));
         Secrets::new(user, password, self.kms_key.as_deref())
@@ -387,7 +403,5 @@ fn read(path: &Path) -> Result<String> {
 fn assignment(line: &str) -> Option<(String, String)> {
     let line = line.trim();
     let (name, value) = line.strip_prefix("export ").unwrap_or(line).split_once('=')?;
-    let value = value.trim();
-    let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
-    Some((name.trim().to_owned(), unquoted.unwrap_or(value).to_owned()))
+    Some((name.trim().to_owned(), unquoted(value.trim()).to_owned()))
 }

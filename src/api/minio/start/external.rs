@@ -3,7 +3,7 @@
 //!
 //! Invariants: a token grants no more than it would in MinIO. No secret is written to a disk.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Write;
 use std::os::fd::IntoRawFd;
@@ -14,6 +14,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use onggi_config::setting::{SafeUrl, Setting};
 use onggi_formats::text;
+use parking_lot::Mutex;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use rustix::fs::{MemfdFlags, memfd_create};
 
@@ -25,9 +26,17 @@ const AUDIT: &str = "MINIO_AUDIT_WEBHOOK_";
 
 /// Writes `text` to a file that exists only in the memory of this process until it exits, and returns the file's path.
 pub fn in_memory_file(text: &str) -> Result<String> {
+    // Each change of the settings translates them again, which must not use up descriptors.
+    static PATHS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
+    let mut paths = PATHS.lock();
+    if let Some(path) = paths.get(text) {
+        return Ok(path.clone());
+    }
     let mut file = File::from(memfd_create("onggi", MemfdFlags::CLOEXEC).context("create a file in memory")?);
     file.write_all(text.as_bytes())?;
-    Ok(format!("/proc/self/fd/{}", file.into_raw_fd()))
+    let path = format!("/proc/self/fd/{}", file.into_raw_fd());
+    paths.insert(text.to_owned(), path.clone());
+    Ok(path)
 }
 
 /// Trusts the certificates in `CAs` and, as MinIO does, the server's own. Returns a file with all of them.

@@ -37,6 +37,15 @@ fn only_minio_command_lines_are_recognized() {
 }
 
 #[test]
+fn further_flags_are_translated_ignored_or_refused() {
+    let settings = check(&format!("{LOCAL} -idle-timeout 1m30s --log-compress --memlimit=1GiB --quiet=true"), &[]);
+    for part in ["gateway.idle_timeout = 90s\n", "--log-compress is ignored", "--memlimit is ignored"] {
+        assert!(settings.contains(part), "{settings}");
+    }
+    assert!(check(LOCAL, &[("MINIO_INTERFACE", "eth1")]).starts_with("MINIO_INTERFACE is not implemented"));
+}
+
+#[test]
 fn minios_settings_are_defaults_for_its_variables() {
     let disk = tempfile::tempdir().unwrap();
     let system = disk.path().join(".minio.sys");

@@ -1,9 +1,6 @@
-//! Converts what `mc admin config` has set to the equivalent environment variables. It is read from MinIO's files at
-//! each start, so that its secrets are written nowhere else.
+//! Converts what `mc admin config` has set to the equivalent environment variables. MinIO's files are read at each
+//! start, and their settings are not copied.
 
-use std::path::PathBuf;
-
-use onggi_minio_data::{MinioData, Secrets};
 use serde_json::Value;
 
 /// Why MinIO's lists of extensions and media types have no effect.
@@ -36,16 +33,6 @@ pub struct Config {
 }
 
 impl Config {
-    pub fn read(directories: &[PathBuf], secrets: Secrets) -> Self {
-        match MinioData::open(directories, secrets).and_then(|data| data.config()) {
-            Ok(json) => Self::from_json(&json),
-            Err(error) => {
-                let warning = format!("what `mc admin config` has set is ignored: {error:#}");
-                Self { variables: Vec::new(), ignored: vec![warning] }
-            }
-        }
-    }
-
     pub fn from_json(json: &Value) -> Self {
         let mut config = Self::default();
         for (subsystem, targets) in json.as_object().into_iter().flatten() {

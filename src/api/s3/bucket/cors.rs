@@ -276,26 +276,31 @@ pub async fn response_headers(
 }
 
 async fn rules(services: &Services, options: &S3Options, target: &Target) -> Result<Vec<CorsRule>> {
-    let Ok(bucket) = target.bucket() else { return Ok(default_rules(options)) };
+    let Ok(bucket) = target.bucket() else { return Ok(default_rules(services, options)) };
     match services.buckets.cors_for_preflight(bucket).await.map_err(Into::into) {
-        Ok(stored) if stored.is_empty() => Ok(default_rules(options)),
+        Ok(stored) if stored.is_empty() => Ok(default_rules(services, options)),
         Ok(stored) => parse_configuration(&stored),
-        Err(error) if is_missing(&error) => Ok(default_rules(options)),
+        Err(error) if is_missing(&error) => Ok(default_rules(services, options)),
         Err(error) => Err(error),
     }
 }
 
-fn default_rules(options: &S3Options) -> Vec<CorsRule> {
+fn default_rules(services: &Services, options: &S3Options) -> Vec<CorsRule> {
+    let changed = services.dialect_state().cors_origins.lock().clone();
+    let origins = changed.unwrap_or_else(|| options.cors_origins.clone());
+    if origins.is_empty() {
+        return Vec::new();
+    }
     let texts = |texts: &[&str]| texts.iter().map(ToString::to_string).collect();
-    let rule = || CorsRule {
-        allowed_origins: options.cors_origins.clone(),
+    let rule = CorsRule {
+        allowed_origins: origins,
         allowed_methods: texts(METHODS),
         allowed_headers: texts(&["*"]),
         // Browsers ignore the wildcard in requests with credentials.
         expose_headers: texts(&["ETag", "Content-Range", "Content-Disposition", "Location", "x-amz-version-id", "*"]),
         ..CorsRule::default()
     };
-    (!options.cors_origins.is_empty()).then(rule).into_iter().collect()
+    vec![rule]
 }
 
 fn is_missing(error: &crate::error::S3Error) -> bool {

@@ -12,6 +12,7 @@ use axum::response::IntoResponse;
 use http::header::RETRY_AFTER;
 use http::{Method, Request, Response, StatusCode, Uri};
 use onggi_admin::PATH_PREFIX;
+use onggi_admin::router::System;
 use onggi_gateway::access_log::RequestId;
 use onggi_gateway::body::RequestBody;
 use onggi_gateway::connection::ConnectionInfo;
@@ -87,9 +88,10 @@ impl Api for S3Port {
             Some(node) => match self.system.extension().filter(|extension| extension.owns(request.uri().path())) {
                 Some(extension) => {
                     let info = info(id, connection);
+                    let system: Arc<dyn System> = self.system.clone();
                     let context = ExtensionContext {
                         services: &node.services,
-                        system: &*self.system,
+                        system: &system,
                         metrics: &self.metrics,
                         info: &info,
                     };

@@ -1,0 +1,76 @@
+//! The metrics of the whole cluster and of its buckets.
+
+use crate::metrics::page::Page;
+use crate::survey::{Survey, used_bytes};
+
+pub fn health(page: &mut Page, survey: &Survey) {
+    let stored = survey.sum(|counters| counters.bytes);
+    let objects = survey.sum(|counters| counters.objects);
+    let versions = survey.sum(|counters| counters.versions);
+    let markers = survey.sum(|counters| counters.delete_markers);
+    let usable_free = survey.local.safety.room_bytes;
+    let free: u64 = survey.statuses().map(|status| status.drive.free_bytes).sum();
+    let used: u64 = survey.statuses().flat_map(|status| &status.drives).map(used_bytes).sum();
+    let machines = survey.statuses().count() as u64;
+    let (online, offline) = survey.disks();
+    let online = online as u64;
+    let offline = offline as u64;
+    let is_healthy = u64::from(survey.local.ready && survey.local.safety.volumes_away == 0);
+    // All disks count as one erasure set.
+    let quorum = online.saturating_sub(survey.local.safety.disks_may_fail);
+    for (names, value) in [
+        (["cluster_capacity_raw_free_bytes", "cluster_health_capacity_raw_free_bytes"], free),
+        (["cluster_capacity_raw_total_bytes", "cluster_health_capacity_raw_total_bytes"], free + used),
+        (["cluster_capacity_usable_free_bytes", "cluster_health_capacity_usable_free_bytes"], usable_free),
+        (["cluster_capacity_usable_total_bytes", "cluster_health_capacity_usable_total_bytes"], usable_free + stored),
+        (["cluster_usage_total_bytes", "cluster_usage_objects_total_bytes"], stored),
+        (["cluster_usage_object_total", "cluster_usage_objects_count"], objects),
+        (["cluster_usage_version_total", "cluster_usage_objects_versions_count"], versions),
+        (["cluster_usage_deletemarker_total", "cluster_usage_objects_delete_markers_count"], markers),
+        (["cluster_bucket_total", "cluster_usage_objects_buckets_count"], survey.buckets.len() as u64),
+        (["cluster_nodes_online_total", "cluster_health_nodes_online_count"], machines),
+        (
+            ["cluster_nodes_offline_total", "cluster_health_nodes_offline_count"],
+            survey.machines.len() as u64 - machines,
+        ),
+        (["cluster_drive_online_total", "cluster_health_drives_online_count"], online),
+        (["cluster_drive_offline_total", "cluster_health_drives_offline_count"], offline),
+        (["cluster_drive_total", "cluster_health_drives_count"], online + offline),
+        (["cluster_health_status", "cluster_erasure_set_overall_health"], is_healthy),
+        (["cluster_write_quorum", "cluster_erasure_set_overall_write_quorum"], quorum),
+    ] {
+        page.gauge(names, &[], value as f64);
+    }
+    let set = if page.is_version_3() { [("pool_id", "0"), ("set_id", "0")] } else { [("pool", "0"), ("set", "0")] };
+    for (names, value) in [
+        (["cluster_health_erasure_set_status", "cluster_erasure_set_health"], is_healthy),
+        (["cluster_health_erasure_set_online_drives", "cluster_erasure_set_online_drives_count"], online),
+        (["cluster_health_erasure_set_read_quorum", "cluster_erasure_set_read_quorum"], quorum),
+        (["cluster_health_erasure_set_write_quorum", "cluster_erasure_set_write_quorum"], quorum),
+        (["", "cluster_erasure_set_read_tolerance"], survey.local.safety.disks_may_fail),
+        (["", "cluster_erasure_set_write_tolerance"], survey.local.safety.disks_may_fail),
+    ] {
+        page.gauge(names, &set, value as f64);
+    }
+}
+
+pub fn buckets(page: &mut Page, survey: &Survey) {
+    for summary in &survey.buckets {
+        let name = summary.bucket.name.to_string();
+        let counters = &summary.counters;
+        for (names, value) in [
+            (["bucket_usage_total_bytes", "cluster_usage_buckets_total_bytes"], Some(counters.bytes)),
+            (["bucket_usage_object_total", "cluster_usage_buckets_objects_count"], Some(counters.objects)),
+            (["bucket_usage_version_total", "cluster_usage_buckets_versions_count"], Some(counters.versions)),
+            (
+                ["bucket_usage_deletemarker_total", "cluster_usage_buckets_delete_markers_count"],
+                Some(counters.delete_markers),
+            ),
+            (["bucket_quota_total_bytes", "cluster_usage_buckets_quota_total_bytes"], summary.bucket.quota_bytes),
+        ] {
+            if let Some(value) = value {
+                page.gauge(names, &[("bucket", name.as_str())], value as f64);
+            }
+        }
+    }
+}

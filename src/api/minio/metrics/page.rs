@@ -1,0 +1,89 @@
+//! A page of metrics. Each figure is added once, with its names in versions 2 and 3, and the page keeps those that its
+//! path asks for.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+/// The names of a figure in versions 2 and 3, without `minio_`. A name is empty if that version lacks the figure.
+pub type Names = [&'static str; 2];
+pub type Labels<'a> = &'a [(&'static str, &'a str)];
+
+/// The groups of version 3, as their paths and the prefixes of their names.
+const GROUPS: [(&str, &str); 9] = [
+    ("/api/requests", "api_requests_"),
+    ("/cluster/erasure-set", "cluster_erasure_set_"),
+    ("/cluster/health", "cluster_health_"),
+    ("/cluster/usage/buckets", "cluster_usage_buckets_"),
+    ("/cluster/usage/objects", "cluster_usage_objects_"),
+    ("/system/cpu", "system_cpu_"),
+    ("/system/drive", "system_drive_"),
+    ("/system/memory", "system_memory_"),
+    ("/system/process", "system_process_"),
+];
+
+pub struct Page {
+    /// The prefixes of the wanted names in version 3, or `None` in version 2.
+    prefixes: Option<Vec<&'static str>>,
+    server: String,
+    /// The values, keyed by name and type, and then by labels.
+    values: BTreeMap<(&'static str, &'static str), BTreeMap<String, f64>>,
+}
+
+impl Page {
+    pub fn version_2(server: &str) -> Self {
+        Self { prefixes: None, server: server.to_owned(), values: BTreeMap::new() }
+    }
+
+    /// Returns the page with the groups at or below `path`, if there are any.
+    pub fn version_3(server: &str, path: &str) -> Option<Self> {
+        let parent = format!("{}/", path.trim_end_matches('/'));
+        let groups = GROUPS.iter().filter(|(group, _)| format!("{group}/").starts_with(&parent));
+        let prefixes: Vec<&str> = groups.map(|(_, prefix)| *prefix).collect();
+        (!prefixes.is_empty()).then(|| Self { prefixes: Some(prefixes), ..Self::version_2(server) })
+    }
+
+    pub fn is_version_3(&self) -> bool {
+        self.prefixes.is_some()
+    }
+
+    /// Returns whether a page of version 3 has a group whose names begin with `prefix`.
+    pub fn has_group(&self, prefix: &str) -> bool {
+        self.prefixes.iter().flatten().any(|group| group.starts_with(prefix))
+    }
+
+    pub fn gauge(&mut self, names: Names, labels: Labels<'_>, value: f64) {
+        self.add(names, "gauge", labels, value);
+    }
+
+    pub fn counter(&mut self, names: Names, labels: Labels<'_>, value: f64) {
+        self.add(names, "counter", labels, value);
+    }
+
+    fn add(&mut self, names: Names, kind: &'static str, labels: Labels<'_>, value: f64) {
+        let name = names[usize::from(self.is_version_3())];
+        let is_wanted = self.prefixes.as_ref().is_none_or(|all| all.iter().any(|prefix| name.starts_with(prefix)));
+        if name.is_empty() || !is_wanted {
+            return;
+        }
+        let mut labels = labels.to_vec();
+        if !(self.is_version_3() && name.starts_with("cluster_")) {
+            labels.push(("server", self.server.as_str()));
+        }
+        labels.sort_unstable();
+        let escaped = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+        let pairs: Vec<String> = labels.iter().map(|(label, text)| format!("{label}=\"{}\"", escaped(text))).collect();
+        let labels = if pairs.is_empty() { String::new() } else { format!("{{{}}}", pairs.join(",")) };
+        *self.values.entry((name, kind)).or_default().entry(labels).or_default() += value;
+    }
+
+    pub fn text(&self) -> String {
+        let mut text = String::new();
+        for ((name, kind), values) in &self.values {
+            let _ = writeln!(text, "# TYPE minio_{name} {kind}");
+            for (labels, value) in values {
+                let _ = writeln!(text, "minio_{name}{labels} {value}");
+            }
+        }
+        text
+    }
+}
