@@ -280,7 +280,7 @@ pub fn get(current: &Targets, wanted: &str, variables: &BTreeMap<String, String>
 
 /// Describes the keys of a subsystem, or all subsystems if `name` is empty.
 pub fn help(name: &str) -> Result<Value, String> {
-    let entry = |key: &str, description: &str| json!({"key": key, "description": description, "optional": true, "type": "string"});
+    let entry = |key: &str, text: &str| json!({"key": key, "description": text, "optional": true, "type": "string"});
     let entries: Vec<Value> = if name.is_empty() {
         SUBSYSTEMS.iter().map(|subsystem| entry(subsystem.name, "")).collect()
     } else if let Some(subsystem) = find(name)? {
