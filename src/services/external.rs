@@ -10,6 +10,7 @@ pub use onggi_cluster::metadata::key::BucketSpace;
 pub use onggi_cluster::metadata::object::external::query::ListedBody;
 pub use onggi_cluster::metadata::object::external::{BodyId, ExternalPart, ExternalTotals};
 
+use bytes::Bytes;
 use onggi_cluster::DataClient;
 use onggi_cluster::data::ExternalSourceHandle;
 use onggi_cluster::id::UserId;
@@ -59,6 +60,12 @@ impl ExternalService {
     pub async fn has_bodies(&self, bucket: BucketSpace, key: &str) -> Result<bool> {
         let key = key.to_owned();
         self.metadata.read_owner(bucket.owner, move |view| query::has_bodies(view, bucket, &key)).await
+    }
+
+    /// Returns the locators of those versions, or `None` if there are more than `limit`.
+    pub async fn locators(&self, bucket: BucketSpace, key: &str, limit: usize) -> Result<Option<Vec<Bytes>>> {
+        let key = key.to_owned();
+        self.metadata.read_owner(bucket.owner, move |view| query::locators(view, bucket, &key, limit)).await
     }
 
     /// Returns the totals of all buckets of a user. A deleted bucket counts until its records are cleared.

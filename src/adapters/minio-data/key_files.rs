@@ -2,6 +2,7 @@
 //!
 //! Invariant: nothing that is named belongs to another key or lies behind a link. In doubt, a file is not named.
 
+use std::collections::BTreeSet;
 use std::fs::{self, FileType};
 use std::path::{Path, PathBuf};
 
@@ -9,6 +10,7 @@ use anyhow::Result;
 
 use crate::disks::{SYSTEM, SYSTEM_REMOVED, has_plain_files, unless_absent};
 use crate::files::DiskPath;
+use crate::scan::{self, BATCH_MAX, Scan};
 use crate::walk::{folder_of, is_possible};
 use crate::xl_json::MOVED;
 use crate::xl_meta::{self, Kind};
@@ -35,6 +37,63 @@ pub fn files_of_key(directory: &Path, bucket: &str, key: &str) -> Result<KeyFile
         found.add_erasure_coded(&folder)?;
     }
     Ok(found)
+}
+
+/// Returns the folders of a key's parts that no version with one of the `needed` ids uses. Versions may share a folder.
+pub fn folders_of_other_versions(
+    directory: &Path,
+    bucket: &str,
+    key: &str,
+    needed: &BTreeSet<String>,
+) -> Result<Vec<PathBuf>> {
+    if !is_possible(bucket, key) || has_plain_files(&DiskPath::local(directory))? {
+        return Ok(Vec::new());
+    }
+    let top = directory.join(bucket).join(folder_of(key));
+    // Metadata that cannot be read does not tell whose the folders are.
+    let records = xl_meta::read(&DiskPath::local(&top), None).ok().flatten().unwrap_or_default();
+    let mut spare = BTreeSet::new();
+    let mut used = BTreeSet::new();
+    for record in records {
+        if let Kind::Object { folder, .. } = record.write.kind
+            && is_data_folder(&folder)
+        {
+            let folders = if needed.contains(&record.write.id) { &mut used } else { &mut spare };
+            folders.insert(top.join(folder));
+        }
+    }
+    Ok(spare.difference(&used).filter(|folder| folder.exists()).cloned().collect())
+}
+
+/// Returns the keys that one local disk has in a bucket, in the order of S3. Folders that cannot be listed are skipped.
+pub fn keys_on_disk(directory: &Path, bucket: &str, is_plain: bool) -> KeysOnDisk {
+    let scan = Scan::new(DiskPath::local(directory).join(bucket), is_plain, BATCH_MAX, None);
+    KeysOnDisk { scan, items: Vec::new().into_iter(), is_last_page: false }
+}
+
+pub struct KeysOnDisk {
+    scan: Scan,
+    items: std::vec::IntoIter<scan::Item>,
+    is_last_page: bool,
+}
+
+impl Iterator for KeysOnDisk {
+    type Item = String;
+
+    fn next(&mut self) -> Option<String> {
+        loop {
+            if let Some(item) = self.items.find(|item| item.position.kind == scan::Kind::Key) {
+                return Some(item.position.name);
+            }
+            if self.is_last_page {
+                return None;
+            }
+            // Only the scan of another machine's disk can fail.
+            let page = self.scan.next_page().ok()?;
+            self.is_last_page = page.is_last;
+            self.items = page.items.into_iter();
+        }
+    }
 }
 
 impl KeyFiles {

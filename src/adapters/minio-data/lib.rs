@@ -58,7 +58,7 @@ use crate::disks::{Layout, Purpose, SYSTEM};
 pub use crate::error::{NO_ANSWER, ReadError};
 pub use crate::files::{DiskPath, Entry, FileKind, Remote};
 pub use crate::iam::{Group, Iam, ServiceAccount, User};
-pub use crate::key_files::{KeyFiles, files_of_key};
+pub use crate::key_files::{KeyFiles, KeysOnDisk, files_of_key, folders_of_other_versions, keys_on_disk};
 pub use crate::scan::{Position, Scans};
 pub use crate::secrets::Secrets;
 pub use crate::settings::Settings;

@@ -78,7 +78,7 @@ impl Extension for Endpoints {
     fn copy_external_bodies<'a>(&'a self, node: CopyContext<'a>) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             if let Some(takeover) = &self.setup.takeover {
-                takeover.copy_bodies(&node).await;
+                futures::future::join(takeover.copy_bodies(&node), takeover.free_as_copied(&node)).await;
             }
         })
     }

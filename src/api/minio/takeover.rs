@@ -1,14 +1,18 @@
 //! Takes over, at startup, the directories that MinIO has written (docs/internals/minio-data.md). This module decides
 //! whether a start imports, tracks the progress, writes the report, and provides the warnings that persist afterwards.
 //! `names` imports the versions before clients are served, `source` reads their bodies, and `copier` copies them in.
+//! `freeing` and `removal` free the space of MinIO's files.
 //!
 //! Invariant: data is imported only into a store that no client has used, so nothing that was deleted comes back.
 
 mod capacity;
 pub mod config;
+mod consent;
 mod copier;
 mod description;
+mod freeing;
 pub mod host_list;
+mod key_removal;
 mod locator;
 mod names;
 mod record;
@@ -39,6 +43,7 @@ use parking_lot::Mutex;
 use crate::hosts::Link;
 use crate::setup::NewBucket;
 use crate::start::OWN_FOLDER;
+use crate::takeover::freeing::Freeing;
 use crate::takeover::host_list::HostListTakeover;
 use crate::takeover::names::Names;
 use crate::takeover::record::{Bodies, Record, TakeoverCounts, Trace, Unnamed};
@@ -70,6 +75,9 @@ const WRONG_SECRETS: &str = "start with the root user, the password and the KMS 
 const IMPORT_REST_ADVICE: &str = "Once the cause is mended, `onggi admin import --from-directory DIR --with-users --with-lifecycle` \
     copies the rest, and also brings back what was deleted here";
 const RETRY_ADVICE: &str = "Objects that are left out answer with an error, and each start tries to copy them again";
+const PARTLY_FREED: &str = "MinIO's files are partly freed, and the store that has their data is not here: put the folders \
+    .onggi back, or restore a backup into other directories";
+const AFTER_FREEING_ADVICE: &str = "Its files are kept until `onggi admin remove-minio-files --force`";
 const START_OVER: &str = "If no client has written to this store, remove the folder .onggi from each directory instead, \
     and the takeover begins again with the key";
 
@@ -84,6 +92,7 @@ pub struct Takeover {
     trace: Trace,
     state: Arc<Mutex<State>>,
     source: MinioSource,
+    freeing: Mutex<Freeing>,
 }
 
 struct State {
@@ -162,6 +171,7 @@ impl Takeover {
                 return Ok(None);
             }
             Some(directory) => {
+                ensure!(!directories.iter().any(|directory| directory.join(SYSTEM_REMOVED).exists()), PARTLY_FREED);
                 let problem = format!("{} holds MinIO's data", directory.display());
                 ensure!(record.as_ref().is_none_or(|record| !trace.is_after(&record.trace)), RAN_MEANWHILE);
                 let data = MinioData::open(directories, secrets.clone())
@@ -187,7 +197,16 @@ impl Takeover {
         let host_disks = host_list.as_ref().map(|host_list| host_list.disks.clone());
         let source = MinioSource::new(directories, host_disks, secrets, first_trace);
         let state = Arc::new(Mutex::new(State { record, done }));
-        Self { inherited: Vec::new(), directories: directories.to_vec(), data, host_list, trace, state, source }
+        Self {
+            inherited: Vec::new(),
+            directories: directories.to_vec(),
+            data,
+            host_list,
+            trace,
+            state,
+            source,
+            freeing: Mutex::default(),
+        }
     }
 
     pub fn external_source(&self) -> Arc<dyn ExternalSource> {
@@ -216,7 +235,7 @@ impl Takeover {
 
     /// Returns further advice for a start that has a KMS key although the first start had none.
     pub fn late_key_advice(&self) -> String {
-        if self.directories.iter().any(|directory| directory.join(SYSTEM).exists()) {
+        if self.directories.iter().any(|directory| directory.join(SYSTEM).is_dir()) {
             format!(". What MinIO has encrypted was not taken over. {IMPORT_REST_ADVICE}. {START_OVER}")
         } else {
             String::new()
@@ -231,10 +250,15 @@ impl Takeover {
         if !self.directories.iter().any(|directory| has_files(directory)) {
             return warnings;
         }
+        warnings.extend(self.freeing.lock().warnings());
         if record.failed() > 0 {
             let failed = counted(record.failed(), "item", "items");
             let report = record.report.display();
-            let advice = if record.done.failed > 0 { IMPORT_REST_ADVICE } else { RETRY_ADVICE };
+            let advice = match record.done.failed {
+                0 => RETRY_ADVICE,
+                _ if self.has_begun_freeing() => AFTER_FREEING_ADVICE,
+                _ => IMPORT_REST_ADVICE,
+            };
             warnings.push(format!("{failed} of MinIO's data could not be taken over: see {report}. {advice}"));
         }
         // The trace is read again, because MinIO may be running.
@@ -252,6 +276,7 @@ impl Takeover {
     pub fn copy_record(&self) {
         let record = self.state.lock().record.clone();
         let record = record.map(|record| Record { inherited: self.inherited.clone(), ..record });
+        self.state.lock().record.clone_from(&record);
         if let Some(Err(error)) = record.map(|record| record.write(&self.directories)) {
             tracing::warn!(error = format!("{error:#}"), "cannot copy the record of the takeover");
         }
@@ -355,6 +380,7 @@ impl Takeover {
                 record.bytes = record.done.bytes;
             }
             record.bodies = bodies;
+            record.cluster = Some(services.regions.cluster_id());
         })
     }
 
@@ -467,5 +493,7 @@ impl Observer for Run {
     }
 }
 
+#[cfg(test)]
+mod freeing_test;
 #[cfg(test)]
 mod takeover_test;

@@ -86,6 +86,10 @@ section! {
         /// a takeover. While it serves clients, `repair_bytes_per_second` limits the copy too. With `0B`, the machine
         /// copies nothing, and objects are read from MinIO's files.
         import_bytes_per_second: ByteSize = ByteSize::gib(1);
+        /// Delete each object from [MinIO's files](../cookbook/from-minio.md) as soon as its copy is verified, so that
+        /// a takeover needs no space for both. This ends the way back to MinIO. Turning it off does not stop a freeing
+        /// that has begun.
+        free_minio_files_as_copied: bool = false;
         /// How long chunks are kept that never got a reference, as after a crash during an upload. This must be longer than
         /// any upload takes from its last byte to its response. Deleted objects do not wait for it.
         sweep_grace: Duration = Duration::from_secs(60 * 60);

@@ -246,6 +246,7 @@ fn measure_buckets(bed: &mut Bed) {
         object::external::query::page(view, main, None, PAGE);
         object::external::query::of_version(view, main, &key, any(), PAGE);
         object::external::query::has_bodies(view, main, &key);
+        object::external::query::locators(view, main, &key, PAGE);
         object::external::query::totals(view, owner);
     }
     measure! { bed, view, LINEAR:

@@ -62,6 +62,8 @@ struct Walk {
     obstacle: Option<String>,
     /// Whether a body that is left out could not be tried.
     has_untried: bool,
+    /// Whether a body was skipped because it does not fit.
+    has_skipped: bool,
 }
 
 /// Which keys this host copies.
@@ -168,13 +170,14 @@ impl Copier<'_> {
 
     async fn update_record(&self) -> Result<Bodies> {
         let services = (self.node.services)().context("no disk is in use")?;
+        let mut record = self.takeover.state.lock().record.clone().context("the takeover has not begun")?;
+        record.check_cluster(services.regions.cluster_id())?;
         let mut bodies = count_bodies(&services).await?;
         if bodies.waiting > 0 {
             let obstacle = self.obstacle.lock().clone();
-            bodies.obstacle =
-                obstacle.or_else(|| (bodies.waiting_bytes > self.usable_bytes()).then(|| self.no_space()));
+            let lacks_space = !self.is_freeing() && bodies.waiting_bytes > self.usable_bytes();
+            bodies.obstacle = obstacle.or_else(|| lacks_space.then(|| self.no_space()));
         }
-        let mut record = self.takeover.state.lock().record.clone().context("the takeover has not begun")?;
         if record.bodies.as_ref() != Some(&bodies) {
             record.bodies = Some(bodies.clone());
             let directories = self.takeover.directories.clone();
@@ -190,7 +193,19 @@ impl Copier<'_> {
         capacity::usable_bytes(&(self.node.safety)(), stored_bytes)
     }
 
+    fn is_freeing(&self) -> bool {
+        self.takeover.freeing.lock().is_wanted()
+    }
+
     fn no_space(&self) -> String {
+        if self.is_freeing() {
+            return format!(
+                "the copy waits for MinIO's files to be freed, because only {} fit ({}). A version is freed only when \
+                 all of it is copied, so add space if this lasts and no other warning names a cause",
+                output::bytes(self.usable_bytes()),
+                capacity::free_space(self.node.system)
+            );
+        }
         let directories: Vec<String> =
             self.takeover.directories.iter().map(|path| path.display().to_string()).collect();
         format!(
@@ -234,7 +249,8 @@ impl Copier<'_> {
             buckets.extend(summaries.into_iter().map(|summary| summary.bucket.name));
         }
         let share = self.share().await?;
-        let mut walk = Walk { services, share, tries_left_out, copied: 0, obstacle: None, has_untried: false };
+        let mut walk =
+            Walk { services, share, tries_left_out, copied: 0, obstacle: None, has_untried: false, has_skipped: false };
         for bucket in buckets {
             // A bucket whose group does not answer must not hold up the others.
             if let Err(error) = self.walk_bucket(&mut walk, &bucket).await {
@@ -254,8 +270,9 @@ impl Copier<'_> {
             let Some(last) = batch.last() else { return Ok(()) };
             after = Some(last.id.clone());
             self.copy_batch(walk, bucket, space, &chosen).await;
-            // No copy of this host is under way here. A key of `batch` needs MinIO's files only if it still has external
-            // bodies, or is unnamed.
+            let mut keys: Vec<String> = chosen.into_iter().map(|body| body.id.key).collect();
+            keys.dedup();
+            self.takeover.free_copied(self.node, &walk.services, bucket, keys).await;
             if let Some(obstacle) = &walk.obstacle {
                 *self.obstacle.lock() = Some(obstacle.clone());
             }
@@ -311,6 +328,8 @@ impl Copier<'_> {
         for body in batch.iter() {
             let with_body = bytes.saturating_add(capacity::needed_bytes(body.bytes, &safety));
             let is_wanted = (body.left_out.is_none() || walk.tries_left_out) && walk.share.contains(&body.id.key);
+            // Small parts of many versions would use up the space, and none of those versions could be freed.
+            let is_wanted = is_wanted && !(walk.has_skipped && body.id.part > 0);
             // A body that fits only alone begins the next batch, for which the space is measured again.
             if bytes >= BATCH_BYTES_MAX || (is_wanted && with_body > usable_bytes && !chosen.is_empty()) {
                 break;
@@ -322,6 +341,7 @@ impl Copier<'_> {
             } else if is_wanted {
                 walk.has_untried |= body.left_out.is_some();
                 lacks_space |= body.left_out.is_none();
+                walk.has_skipped |= lacks_space;
             }
         }
         batch.truncate(seen);

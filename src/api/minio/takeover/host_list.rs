@@ -18,6 +18,7 @@ use tokio::task::spawn_blocking;
 use crate::hosts::Link;
 use crate::hosts::channel::{Answer, Question};
 use crate::takeover::config::Config;
+use crate::takeover::freeing::HostStage;
 use crate::takeover::record::{self, Record, TakeoverCounts, Trace};
 use crate::takeover::remote_files::{self, FileQuestion, FileResponse, HostDisks, RemoteHost, WhenAbsent};
 use crate::takeover::{INTO_USED_STORE, LOG_INTERVAL, RAN_MEANWHILE, Takeover, WRONG_SECRETS, has_files};
@@ -53,6 +54,8 @@ pub struct TakeoverStatus {
     trace: Trace,
     /// Whether MinIO has run on this host's directories since this host started.
     has_minio_run: bool,
+    #[serde(default)]
+    freeing: HostStage,
 }
 
 impl Takeover {
@@ -98,6 +101,7 @@ impl Takeover {
             done,
             trace: self.trace.clone(),
             has_minio_run: Trace::read(&self.directories).is_after(&self.trace),
+            freeing: self.stage(),
         })
     }
 
@@ -202,6 +206,14 @@ impl HostListTakeover {
             }
         }
         (others, obstacles)
+    }
+
+    /// Returns how far each other host is with the freeing. Fails unless all answer.
+    pub(super) async fn stages(&self) -> Result<Vec<(String, HostStage)>> {
+        let client = self.link.client()?;
+        let (others, obstacles) = self.ask_all(&client).await;
+        ensure!(obstacles.is_empty(), "a machine does not answer: {}", obstacles.join("; "));
+        Ok(others.into_iter().map(|(origin, status)| (origin, status.freeing)).collect())
     }
 
     /// Waits until every host answers. Returns whether MinIO has run on any of them.

@@ -71,6 +71,11 @@ impl Locator {
         Ok(object.read_stored(range))
     }
 
+    /// Returns MinIO's id of the version.
+    pub fn into_id(self) -> String {
+        self.id
+    }
+
     /// Finds the located version among the versions of its key. If too few disks have it, its size may be unknown, and
     /// it is returned for the sake of its reason.
     pub fn find<'a>(&self, versions: &'a [Version]) -> Option<&'a Version> {

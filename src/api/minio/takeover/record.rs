@@ -6,8 +6,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use onggi_cli_support::output;
+use onggi_cluster::id::ClusterId;
 use onggi_config::private_file;
 use onggi_formats::text::counted;
 use onggi_import::Counts;
@@ -52,6 +53,9 @@ pub struct Record {
     pub bodies: Option<Bodies>,
     #[serde(default)]
     pub unnamed: Unnamed,
+    /// The cluster that has imported the names. It is set once the takeover is complete, but not by commit b2f29ef3.
+    #[serde(default)]
+    pub cluster: Option<ClusterId>,
 }
 
 /// The bodies that only MinIO's files have.
@@ -115,6 +119,15 @@ impl Record {
         let mut record: Self = serde_json::from_slice(&fs::read(folder.join(FILE)).ok()?).ok()?;
         record.is_complete |= record.bodies.is_some();
         Some(record)
+    }
+
+    /// Fails for any other store than the one that took the data over, because no other knows which files are needed.
+    pub fn check_cluster(&self, cluster: ClusterId) -> Result<()> {
+        ensure!(
+            self.cluster.is_none_or(|own| own == cluster),
+            "another store has taken MinIO's data over: put its folders {OWN_FOLDER} back"
+        );
+        Ok(())
     }
 
     /// Returns the bodies, if some still wait for their copy.

@@ -16,12 +16,16 @@ use onggi_formats::text::counted;
 use onggi_minio_data::ellipses;
 use serde_json::Value;
 
+use crate::takeover::consent::{self, Consent};
 use crate::takeover::copier;
 use crate::takeover::record::{Record, Trace, own_folders};
 use crate::takeover::{SYSTEM, SYSTEM_REMOVED, has_files, has_uploads};
 
 /// A file that each disk of a store has.
 const METADATA: &str = "rocks/CURRENT";
+/// The text of the file that takes the place of MinIO's system folder.
+const LOCK_OUT_TEXT: &str =
+    "Onggi is freeing MinIO's files. This file keeps MinIO from starting on the rest of them.\n";
 const NAMED_MAX: usize = 20;
 const POLL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -34,9 +38,17 @@ pub struct RemoveArguments {
     /// The directories of `minio server`, like /data or /disk{1...4}
     #[arg(value_name = "DIR", required = true)]
     pub directories: Vec<String>,
-    /// Remove the files even if something was not taken over, or has changed since; that data is lost
+    /// Remove the files even if something was not taken over, or has changed since; that data is lost. With
+    /// --as-copied: begin even if MinIO has run again, its stored settings are lost, or the copies may not fit
     #[arg(long)]
     pub force: bool,
+    /// Let the server free the files of each object as soon as its copy is verified, for disks that are too full for
+    /// both. This ends the way back to MinIO
+    #[arg(long)]
+    pub as_copied: bool,
+    /// Confirm --as-copied without being asked
+    #[arg(long, requires = "as_copied")]
+    pub yes: bool,
 }
 
 #[derive(Default)]
@@ -54,7 +66,6 @@ pub fn remove_files(arguments: &RemoveArguments, json: bool) -> Result<()> {
 /// Removes MinIO's files, and returns a sentence for the operator.
 pub fn remove(arguments: &RemoveArguments) -> Result<String> {
     let mut directories = Vec::new();
-    let mut checked = Vec::new();
     for pattern in &arguments.directories {
         for directory in ellipses::expand(pattern)? {
             directories.push(fs::canonicalize(&directory).with_context(|| directory.clone())?);
@@ -62,16 +73,49 @@ pub fn remove(arguments: &RemoveArguments) -> Result<String> {
     }
     directories.sort();
     directories.dedup();
+    if arguments.as_copied {
+        return consent_to_freeing(&directories, arguments);
+    }
     wait_for_copy(&directories)?;
-    let disks = own_folders(&directories).filter(|folder| folder.join(METADATA).exists()).count();
+    remove_from(&directories, arguments.force)
+}
+
+/// Tells the server to free the files as they are copied. If the copy has already ended, it removes them.
+fn consent_to_freeing(directories: &[PathBuf], arguments: &RemoveArguments) -> Result<String> {
+    ensure!(directories.iter().any(|directory| has_files(directory)), "these directories have no files of MinIO's");
+    ensure!(
+        Record::read(directories).is_none_or(|record| record.is_complete || record.defers_bodies),
+        "an earlier release has begun this takeover, and needs space for both copies: stop the server, remove the folder \
+         .onggi from each directory, and run this command again"
+    );
+    consent::confirm(arguments.yes)?;
+    let given = if arguments.force { Consent::Forced } else { Consent::Given };
     for directory in directories {
-        let record = check(&directory, disks, arguments.force).with_context(|| directory.display().to_string())?;
+        given.write(directory).with_context(|| format!("write to {}", directory.join(SYSTEM).display()))?;
+    }
+    if Record::read(directories).is_some_and(|record| record.is_complete && !record.has_external_bodies()) {
+        return remove_from(directories, false);
+    }
+    Ok("the server frees MinIO's files as it copies them, and `onggi admin status` shows the progress. With a list of \
+        hosts, run this command on each machine"
+        .to_owned())
+}
+
+/// Removes all of MinIO's files from directories whose bodies are copied.
+pub(super) fn remove_from(directories: &[PathBuf], is_forced: bool) -> Result<String> {
+    // The server and the command may both get here. Where there are no locks, the slower one may fail.
+    let locked = directories.iter().min().and_then(|directory| File::open(directory).ok());
+    let _held = locked.filter(|directory| directory.lock().is_ok());
+    let mut checked = Vec::new();
+    let disks = own_folders(directories).filter(|folder| folder.join(METADATA).exists()).count();
+    for directory in directories {
+        let record = check(directory, disks, is_forced).with_context(|| directory.display().to_string())?;
         checked.extend(record.map(|record| (directory, record)));
     }
     let had_uploads = checked.iter().any(|(directory, _)| has_uploads(directory));
-    // MinIO's system folder is first renamed on all disks, so that no MinIO can serve half-removed data.
+    // MinIO's system folder is first replaced on all disks, so that no MinIO can serve half-removed data.
     for (directory, _) in &checked {
-        retire(directory).with_context(|| format!("rename {}", directory.join(SYSTEM).display()))?;
+        lock_out(directory).with_context(|| format!("rename {}", directory.join(SYSTEM).display()))?;
     }
     let mut removal = Removal::default();
     for (directory, record) in &checked {
@@ -156,7 +200,7 @@ fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Recor
         record.inherited.join(", ")
     );
     // After an interrupted removal, the times of folders are ignored, because the removal itself has changed them.
-    let with_folders = directory.join(SYSTEM).exists();
+    let with_folders = directory.join(SYSTEM).is_dir();
     for bucket in &record.buckets {
         if let Some(path) = first_changed(&directory.join(bucket), &record, with_folders)? {
             bail!("{} has changed since the takeover began: copy what is new, and pass --force", path.display());
@@ -167,7 +211,7 @@ fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Recor
 
 /// Returns whether a file has changed since the takeover began. It compares the ctime, which no program can set and
 /// which a move changes too.
-fn is_newer(file: &Metadata, record: &Record) -> bool {
+pub(super) fn is_newer(file: &Metadata, record: &Record) -> bool {
     i128::from(file.ctime()) * 1_000_000_000 + i128::from(file.ctime_nsec()) > i128::from(record.began_ns)
 }
 
@@ -186,14 +230,32 @@ fn first_changed(path: &Path, record: &Record, with_folders: bool) -> io::Result
     Ok(((with_folders || !found.is_dir()) && is_newer(&found, record)).then(|| path.to_owned()))
 }
 
-fn retire(directory: &Path) -> io::Result<()> {
+/// Turns the error that a file does not exist into `None`.
+pub(super) fn unless_gone<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+    match outcome {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
+pub(super) fn is_locked_out(directory: &Path) -> bool {
+    !has_files(directory) || directory.join(SYSTEM).is_file()
+}
+
+/// Renames MinIO's system folder, and puts a file in its place. Without that file, MinIO would format the directory
+/// again, and serve what is left.
+pub(super) fn lock_out(directory: &Path) -> io::Result<()> {
     let system = directory.join(SYSTEM);
     let removed = directory.join(SYSTEM_REMOVED);
-    if system.exists() {
+    if system.is_dir() {
         if removed.exists() {
             fs::remove_dir_all(&removed)?;
         }
-        fs::rename(system, removed)?;
+        fs::rename(&system, removed)?;
+    }
+    if !system.exists() {
+        // On a full disk, the empty file is enough.
+        let _ = File::create(system)?.write_all(LOCK_OUT_TEXT.as_bytes());
     }
     File::open(directory)?.sync_all()
 }
@@ -211,6 +273,7 @@ impl Removal {
         for bucket in record.buckets.iter().filter(|name| !name.starts_with('.') && !name.contains('/')) {
             self.tree(&directory.join(bucket), &is_minio_file).with_context(|| format!("bucket {bucket}"))?;
         }
+        fs::remove_file(directory.join(SYSTEM)).with_context(|| format!("remove {SYSTEM}"))?;
         // This folder is removed last, because it marks the removal as unfinished.
         fs::remove_dir_all(&system).with_context(|| format!("remove {SYSTEM_REMOVED}"))
     }

@@ -47,7 +47,12 @@ impl Disk {
     }
 
     fn remove(&self, force: bool) -> String {
-        let arguments = RemoveArguments { directories: vec![self.path("").display().to_string()], force };
+        let arguments = RemoveArguments {
+            directories: vec![self.path("").display().to_string()],
+            force,
+            as_copied: false,
+            yes: false,
+        };
         remove(&arguments).unwrap_or_else(|error| format!("{error:#}"))
     }
 

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
 use onggi_types::format::Record;
 
 use crate::error::{Error, ErrorKind, Result};
@@ -74,6 +75,25 @@ pub fn of_version(
 /// Returns whether any version of the key has an external body, whether it waits or is left out.
 pub fn has_bodies(view: &dyn MetadataView, space: BucketSpace, key: &str) -> Result<bool> {
     Ok(!list(view, &space.external_bodies_of(key), 1)?.is_empty())
+}
+
+/// Returns the locator of each version of the key that has an external body, or `None` if there are more than `limit`.
+pub fn locators(view: &dyn MetadataView, space: BucketSpace, key: &str, limit: usize) -> Result<Option<Vec<Bytes>>> {
+    let mut locators = Vec::new();
+    let mut from = Vec::new();
+    while let Some(listed) = list(view, &space.external_bodies_of(key).starting_at(from), 1)?.pop() {
+        if locators.len() == limit {
+            return Ok(None);
+        }
+        let Some(Content::External { body: external }) =
+            body(view, space.owner, &listed.id)?.map(|found| found.content)
+        else {
+            return Err(Error::new(ErrorKind::Corrupt, "no record refers to an external body"));
+        };
+        locators.push(external.locator.clone());
+        from = [BodyId { part: u16::MAX, ..listed.id }.row_key(space.owner), vec![0]].concat();
+    }
+    Ok(Some(locators))
 }
 
 pub fn totals(view: &dyn MetadataView, owner: OwnerKey) -> Result<ExternalTotals> {
