@@ -189,6 +189,7 @@ async fn an_unresponsive_target_holds_no_more_connections_for_more_owners() {
 /// Returns as many events as are sent at once, each for another key.
 fn events_of(user: UserId) -> Vec<Event> {
     let record = |clock: u64| EventRecord {
+        minio: None,
         kind: EventKind::Put,
         time_ms: 0,
         rule: String::new(),
