@@ -38,8 +38,11 @@ pub struct Code {
 pub enum ShardLocation {
     /// The shard is at this offset of an `xl.meta`.
     Inline(Arc<MetaFile>, u64),
-    /// The shard is in this `xl.meta` under one of these names, or else in this folder. The first read finds out.
-    PerhapsInline(Arc<MetaFile>, [String; 2], DiskPath),
+    /// The shard is in `file` under one of `names`, or else in `folder`. The first read finds out.
+    ///
+    /// Unless the version is marked as inline, a part in `folder` comes first, because releases of 2021 kept the inline
+    /// shard of a null version that they replaced.
+    PerhapsInline { file: Arc<MetaFile>, names: [String; 2], folder: DiskPath, is_marked: bool },
     /// The shards are in a folder with a file for each part.
     Parts(DiskPath),
     /// Like `Parts`, with the checksums of those parts that have a single checksum for the whole file.
@@ -136,8 +139,11 @@ fn read_shard(
     bytes: usize,
     is_intact: &mut Option<bool>,
 ) -> Result<Vec<u8>> {
-    if let ShardLocation::PerhapsInline(file, names, folder) = &*location {
-        let found = match file.find_inline(names) {
+    let name = format!("part.{part}");
+    if let ShardLocation::PerhapsInline { file, names, folder, is_marked } = &*location {
+        let has_part = !*is_marked && folder.join(&name).has_file()?;
+        let inline = if has_part { Ok(None) } else { file.find_inline(names) };
+        let found = match inline {
             Ok(Some(offset)) => ShardLocation::Inline(file.clone(), offset),
             Err(error) if is_no_answer(&error) => return Err(error),
             // Damage in the inline data does not concern a version whose shards are in files.
@@ -145,7 +151,6 @@ fn read_shard(
         };
         *location = found;
     }
-    let name = format!("part.{part}");
     let offset = |step: u64| block.checked_mul(step).context("its size is impossible");
     if let ShardLocation::Legacy(folder, checksums) = &*location
         && let Some((algorithm, expected)) = checksums.get(&part)
@@ -163,7 +168,9 @@ fn read_shard(
     let mut buffer = vec![0; CHECKSUM_BYTES + bytes];
     match &*location {
         ShardLocation::Inline(file, start) => file.read_exact_at(&mut buffer, start.saturating_add(offset))?,
-        ShardLocation::Parts(folder) | ShardLocation::Legacy(folder, _) | ShardLocation::PerhapsInline(.., folder) => {
+        ShardLocation::Parts(folder)
+        | ShardLocation::Legacy(folder, _)
+        | ShardLocation::PerhapsInline { folder, .. } => {
             folder.join(&name).read_exact_at(&mut buffer, offset)?;
         }
     }

@@ -151,6 +151,19 @@ fn a_version_that_cannot_be_read_can_be_listed() {
     }
 }
 
+#[test]
+fn the_inline_shard_of_a_replaced_version_is_not_read() {
+    let disks = Disks::from_zip(RELEASES[0]);
+    for disk in ALL {
+        let small = fs::read(disks.path(&format!("{disk}/jars/dir0/xl.meta"))).unwrap();
+        let inline_offset = 13 + u32::from_be_bytes(small[9..13].try_into().unwrap()) as usize + 5;
+        let name = format!("{disk}/jars/blocks/xl.meta");
+        let large = fs::read(disks.path(&name)).unwrap();
+        disks.write(&name, [large.as_slice(), &small[inline_offset..]].concat());
+    }
+    assert_eq!(contents(&disks.open(&ALL)), disks.served());
+}
+
 /// Another machine, whose disks are local folders.
 #[derive(Default)]
 struct Machine {

@@ -137,9 +137,10 @@ fn parse(start: Vec<u8>, folder: &DiskPath, path: DiskPath) -> Result<Vec<Record
     let inline_offset = file.position();
     let has_inline_data = inline_offset < start.len() as u64;
     let file = Arc::new(MetaFile { path, start, inline_offset });
-    let locate = |id: &str, data: &str| {
+    let locate = |id: &str, data: &str, is_marked: bool| {
         if has_inline_data {
-            ShardLocation::PerhapsInline(file.clone(), [id.to_owned(), data.to_owned()], folder.join(data))
+            let names = [id.to_owned(), data.to_owned()];
+            ShardLocation::PerhapsInline { file: file.clone(), names, folder: folder.join(data), is_marked }
         } else {
             ShardLocation::Parts(folder.join(data))
         }
@@ -224,7 +225,7 @@ pub fn value(bytes: &mut &[u8]) -> Result<Value> {
     Ok(rmpv::decode::read_value_with_max_depth(bytes, DEPTH_MAX)?)
 }
 
-fn record(version: &Value, folder: &DiskPath, locate: impl Fn(&str, &str) -> ShardLocation) -> Result<Record> {
+fn record(version: &Value, folder: &DiskPath, locate: impl Fn(&str, &str, bool) -> ShardLocation) -> Result<Record> {
     let (entry, is_object) = match version["Type"].as_u64() {
         Some(1) => (&version["V2Obj"], true),
         Some(2) => (&version["DelObj"], false),
@@ -258,7 +259,7 @@ fn record(version: &Value, folder: &DiskPath, locate: impl Fn(&str, &str) -> Sha
         }
     }
     let folder = uuid(&entry["DDir"])?;
-    let shard = Some((shard, locate(&id, &folder)));
+    let shard = Some((shard, locate(&id, &folder, fields.contains_key("x-minio-internal-inline-data"))));
     let kind = Kind::Object { folder, code, parts };
     Ok(Record { write: Write { modified_ns, id, kind }, fields, shard })
 }
