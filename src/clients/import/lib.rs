@@ -454,9 +454,10 @@ impl Import<'_> {
         }
         let (pairs, surplus) = pair_up(&source_side, &target_side);
         let mut outcome = Ok(());
-        for Pair { entry, origin, is_imported, may_be_imported, replaces_copy } in pairs {
+        for pair in pairs {
+            let Pair { entry, origin, is_imported, may_be_imported, replaces_copy } = pair;
             let version = Version { import: self, bucket, entry, origin, replaces_copy };
-            if let Some(reason) = entry.unreadable() {
+            if let Some(reason) = pair.unreadable() {
                 if !is_imported && !may_be_imported {
                     version.leave_out(reason).await;
                 }

@@ -145,6 +145,17 @@ pub struct Pair<'a> {
     pub replaces_copy: bool,
 }
 
+impl Pair<'_> {
+    /// Returns why a version in MinIO's directories is not written, if its metadata tells that. A delete marker that too
+    /// few disks have is written, unless it would destroy a copy.
+    pub fn unreadable(&self) -> Option<&str> {
+        match &self.entry.stored.as_deref()?.state {
+            State::Unreadable(reason) if self.entry.etag.is_some() || self.replaces_copy => Some(reason),
+            _ => None,
+        }
+    }
+}
+
 /// Returns a pair for each version of a key in the source, and the versions here that match none of them.
 pub fn pair_up<'a>(source_versions: &'a [Entry], target_versions: &'a [Entry]) -> (Vec<Pair<'a>>, Vec<&'a Entry>) {
     let id_of = |entry: &Entry| VersionId::parse(&entry.id);
@@ -209,14 +220,6 @@ impl Entry {
         self.bytes == 0 && self.etag.as_deref().and_then(etag::parse) == Some(PLACEHOLDER_ETAG)
     }
 
-    /// Returns why an object in MinIO's directories cannot be read, if its metadata tells that.
-    pub fn unreadable(&self) -> Option<&str> {
-        match &self.stored.as_deref()?.state {
-            State::Unreadable(reason) if self.etag.is_some() => Some(reason),
-            _ => None,
-        }
-    }
-
     pub fn alias(&self) -> Option<VersionAlias> {
         VersionAlias::parse(&self.id)
     }
@@ -243,6 +246,14 @@ mod tests {
             is_latest: false,
             stored: None,
         }
+    }
+
+    #[test]
+    fn a_delete_marker_that_too_few_disks_have_destroys_no_copy() {
+        let stored = Some(Arc::new(onggi_minio_data::Version::unreadable("too few disks".into())));
+        let markers = [Entry { etag: None, stored, ..entry(NULL, 5000) }];
+        assert_eq!(pair_up(&markers, &[]).0[0].unreadable(), None);
+        assert_eq!(pair_up(&markers, &[entry(NULL, 1000)]).0[0].unreadable(), Some("too few disks"));
     }
 
     #[test]
