@@ -1,7 +1,8 @@
 //! Decides when the lifecycle rules of a bucket expire a version or an upload. It is pure: it matches rules and counts
 //! days, which end at midnight UTC (Amazon S3 User Guide, "Lifecycle configuration elements"). `jobs::lifecycle` finds
 //! what has expired, and `apply` deletes it.
-//! Invariant: what has expired stays expired, as long as nothing but the time changes.
+//! Invariant: what has expired stays expired, as long as nothing but the time changes. The one exception is that
+//! MinIO's expiry of all versions yields to a later rule that becomes due.
 
 pub(crate) mod apply;
 pub mod minio;

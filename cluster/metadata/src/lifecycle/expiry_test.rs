@@ -125,6 +125,23 @@ fn all_versions_expire_with_an_old_latest_version() {
 }
 
 #[test]
+fn a_later_ordinary_rule_that_is_due_saves_the_versions() {
+    let all =
+        |days| minio(MinioExpiration { days: Some(days), all_versions: Some(true), ..MinioExpiration::default() });
+    let ordinary = Some(Expiration::Days(3));
+    let hidden = "k marker\nk object\nk object\n";
+    for (expirations, expected) in
+        [([all(3), ordinary], hidden), ([all(1), ordinary], hidden), ([ordinary, all(3)], "")]
+    {
+        let mut bucket = Bucket::new(Versioning::Enabled);
+        (0..2).for_each(|_| bucket.put("k"));
+        bucket.set_rules(expirations.map(|expiration| rule(expiration, None)).into());
+        bucket.wait(5);
+        assert_eq!(bucket.pass(), expected, "{expirations:?}");
+    }
+}
+
+#[test]
 fn only_the_first_limit_of_versions_applies_and_needs_no_days() {
     let mut bucket = Bucket::new(Versioning::Enabled);
     (0..5).for_each(|_| bucket.put("k"));

@@ -84,10 +84,13 @@ impl LifecycleRecord {
             let days = rules.filter_map(|rule| rule.minio()?.marker_days).min();
             return days.is_some_and(|days| midnight_after(latest.modified_ms, days, day_ms) <= now_ms);
         }
-        // The earliest rule decides, and an ordinary one only hides the object.
+        // An ordinary rule only hides the object. MinIO follows the last of the rules that are due when it looks, and
+        // it may have looked when the first one became due. All versions expire only if it deletes them either way.
         let expiries = rules.filter_map(|rule| Some((rule.object_expires_ms(latest.modified_ms, day_ms)?, rule)));
-        expiries.min_by_key(|(at_ms, _)| *at_ms).is_some_and(|(at_ms, rule)| {
-            at_ms <= now_ms && rule.minio().is_some_and(|minio| minio.all_versions == Some(true))
+        let due: Vec<(u64, &LifecycleRule)> = expiries.filter(|(at_ms, _)| *at_ms <= now_ms).collect();
+        let earliest = due.iter().rev().min_by_key(|(at_ms, _)| *at_ms);
+        [earliest, due.last()].into_iter().all(|chosen| {
+            chosen.is_some_and(|(_, rule)| rule.minio().is_some_and(|minio| minio.all_versions == Some(true)))
         })
     }
 }
