@@ -83,7 +83,7 @@ impl Webhooks {
         let token =
             token.map_err(|cause| Error::caused_by(ErrorKind::Internal, "cannot decrypt the target's token", cause))?;
         if let Some(token) = token {
-            let has_scheme = self.notifications.has_minio_events() && dialect::events::has_scheme(&token);
+            let has_scheme = self.notifications.has_minio_tokens() && dialect::events::has_scheme(&token);
             let scheme: &[u8] = if has_scheme { b"" } else { b"Bearer " };
             let mut credentials = HeaderValue::from_bytes(&[scheme, &token[..]].concat())
                 .map_err(|cause| Error::caused_by(ErrorKind::Conflict, "cannot send the token of the target", cause))?;

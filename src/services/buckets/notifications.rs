@@ -43,6 +43,11 @@ impl NotificationService {
         has_minio_events(self.metadata.dialect())
     }
 
+    /// Returns whether a target's token may be a whole `Authorization` header.
+    pub fn has_minio_tokens(&self) -> bool {
+        self.metadata.dialect().is_minio()
+    }
+
     /// Fails unless the principal owns this bucket and it is not a drive's bucket. Drives have no events.
     pub async fn require_events(&self, principal: &Principal, bucket: &BucketName) -> Result<()> {
         let in_bucket = self.metadata.read_bucket(principal, bucket, |_, _, _| Ok(())).await?;
