@@ -52,7 +52,8 @@ async fn collect(endpoints: &Endpoints, path: &str, context: ExtensionContext<'_
         machine::requests(&mut page, context.metrics);
         return Ok(page);
     }
-    let mut page = Page::version_2(server);
+    let dialect = context.services.dialect();
+    let mut page = Page::version_2(server, !dialect.is_minio() || dialect.has_literal_keys());
     match path.strip_prefix("/minio/v2/metrics/").unwrap_or(path) {
         "bucket" => cluster::buckets(&mut page, &*endpoints.surveys.current(context).await?),
         "resource" => {

@@ -21,17 +21,24 @@ const GROUPS: [(&str, &str); 9] = [
     ("/system/process", "system_process_"),
 ];
 
+/// The beginnings of the names in version 2 that commit b2f29ef3 has served, which had no `server` label.
+const EARLIER_NAMES: [&str; 5] = ["bucket_", "cluster_", "node_process_uptime_", "s3_requests_", "s3_traffic_sent_"];
+
 pub struct Page {
     /// The prefixes of the wanted names in version 3, or `None` in version 2.
     prefixes: Option<Vec<&'static str>>,
     server: String,
+    /// The beginnings of the names whose series have no `server` label.
+    without_server: &'static [&'static str],
     /// The values, keyed by name and type, and then by labels.
     values: BTreeMap<(&'static str, &'static str), BTreeMap<String, f64>>,
 }
 
 impl Page {
-    pub fn version_2(server: &str) -> Self {
-        Self { prefixes: None, server: server.to_owned(), values: BTreeMap::new() }
+    /// A store that commit b2f29ef3 may have run keeps its series, because a further label would start new ones.
+    pub fn version_2(server: &str, keeps_earlier_series: bool) -> Self {
+        let without_server: &'static [&'static str] = if keeps_earlier_series { &EARLIER_NAMES } else { &[] };
+        Self { prefixes: None, server: server.to_owned(), without_server, values: BTreeMap::new() }
     }
 
     /// Returns the page with the groups at or below `path`, if there are any.
@@ -39,7 +46,11 @@ impl Page {
         let parent = format!("{}/", path.trim_end_matches('/'));
         let groups = GROUPS.iter().filter(|(group, _)| format!("{group}/").starts_with(&parent));
         let prefixes: Vec<&str> = groups.map(|(_, prefix)| *prefix).collect();
-        (!prefixes.is_empty()).then(|| Self { prefixes: Some(prefixes), ..Self::version_2(server) })
+        (!prefixes.is_empty()).then(|| Self {
+            prefixes: Some(prefixes),
+            without_server: &["cluster_"],
+            ..Self::version_2(server, false)
+        })
     }
 
     pub fn is_version_3(&self) -> bool {
@@ -66,7 +77,7 @@ impl Page {
             return;
         }
         let mut labels = labels.to_vec();
-        if !(self.is_version_3() && name.starts_with("cluster_")) {
+        if !self.without_server.iter().any(|start| name.starts_with(start)) {
             labels.push(("server", self.server.as_str()));
         }
         labels.sort_unstable();
@@ -85,5 +96,23 @@ impl Page {
             }
         }
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Page;
+
+    #[test]
+    fn an_earlier_store_keeps_its_series() {
+        for (is_earlier, expected) in
+            [(true, "cluster_drive_total 1\n"), (false, "cluster_drive_total{server=\"s\"} 1\n")]
+        {
+            let mut page = Page::version_2("s", is_earlier);
+            page.gauge(["cluster_drive_total", ""], &[], 1.0);
+            page.gauge(["node_drive_total", ""], &[], 1.0);
+            let text = page.text();
+            assert!(text.contains(expected) && text.contains("node_drive_total{server=\"s\"} 1\n"), "{text}");
+        }
     }
 }
