@@ -1,7 +1,7 @@
 //! What MinIO prints about itself and scripts wait for: its start-up lines on standard error, and its version.
 
 use std::ffi::OsString;
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::SystemTime;
@@ -37,14 +37,19 @@ impl Banner {
         }
         lines.push("Docs: docs/cookbook/from-minio.md".to_owned());
         let time = iso_8601(unix_ms(SystemTime::now()));
-        let mut text = String::new();
-        for line in lines {
+        let formatted = |line: String| {
             let line =
                 if self.is_json { json!({"level": "INFO", "time": time, "message": line}).to_string() } else { line };
-            text.extend([line.as_str(), "\n"]);
-        }
+            line + "\n"
+        };
+        let text: String = lines.into_iter().map(formatted).collect();
         // The node keeps running if nobody reads its output.
         let _ = std::io::stderr().write_all(text.as_bytes());
+        // Older releases of MinIO printed this line on standard output, where older Testcontainers modules wait.
+        let mut output = std::io::stdout();
+        if !output.is_terminal() {
+            let _ = output.write_all(formatted(format!("S3-API: {scheme}://{}", reachable(s3))).as_bytes());
+        }
     }
 }
 
