@@ -299,7 +299,7 @@ def test_minios_variables_give_only_the_policies_of_groups(hosts, slapd):
     variables = {
         "SERVER_ADDR": slapd.url.removeprefix("ldap://"), "SERVER_INSECURE": "on", "LOOKUP_BIND_DN": slapd.reader,
         "LOOKUP_BIND_PASSWORD": PASSWORD, "USER_DN_SEARCH_BASE_DN": f"ou=former,{BASE};ou=people,{BASE}",
-        "USER_DN_SEARCH_FILTER": "(uid=%s)", "GROUP_SEARCH_BASE_DN": BASE, "GROUP_SEARCH_FILTER": "(&(objectclass=groupOfNames)(member=%d))",
+        "USER_DN_SEARCH_FILTER": "(mail=%s)", "GROUP_SEARCH_BASE_DN": BASE, "GROUP_SEARCH_FILTER": "(&(objectclass=groupOfNames)(member=%d))",
     }  # fmt: skip
     hosts.start(0, listed=1, **{f"MINIO_IDENTITY_LDAP_{name}": value for name, value in variables.items()})
     hosts.wait(lambda: hosts.health(0) == 200)
@@ -309,17 +309,18 @@ def test_minios_variables_give_only_the_policies_of_groups(hosts, slapd):
     iam.create_group(GroupName="readers")
     iam.attach_group_policy(GroupName="readers", PolicyArn="arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess")
 
-    keys = LdapIdentityProvider(hosts.url(0), "ana", PASSWORD).retrieve()
+    keys = LdapIdentityProvider(hosts.url(0), "ana@kiln.test", PASSWORD).retrieve()
     s3 = boto3.Session(keys.access_key, keys.secret_key, keys.session_token, region_name="us-east-1").client("s3", endpoint_url=hosts.url(0))
     assert s3.get_object(Bucket="kept", Key="a")["Body"].read() == b"a"
     assert code_of(s3.delete_object, Bucket="kept", Key="a") == code_of(s3.create_bucket, Bucket="own") == "AccessDenied"
     with pytest.raises(ValueError, match="403"):
-        LdapIdentityProvider(hosts.url(0), "ben", PASSWORD).retrieve()
+        LdapIdentityProvider(hosts.url(0), "ben@kiln.test", PASSWORD).retrieve()
 
     # The policies of a DN, in another spelling than the directory's.
     iam.create_group(GroupName=ben.upper())
     iam.attach_group_policy(GroupName=ben.upper(), PolicyArn="arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess")
-    as_ben = MinioAdmin(endpoint=hosts.url(0).removeprefix("http://"), credentials=LdapIdentityProvider(hosts.url(0), "ben", PASSWORD), secure=False)
+    provider = LdapIdentityProvider(hosts.url(0), "ben@kiln.test", PASSWORD)
+    as_ben = MinioAdmin(endpoint=hosts.url(0).removeprefix("http://"), credentials=provider, secure=False)
     as_ben.add_service_account(access_key="of-ben", secret_key="a-password")
     iam.create_user(UserName="built-in")
     iam.attach_user_policy(UserName="built-in", PolicyArn="arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess")

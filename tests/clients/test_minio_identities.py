@@ -65,3 +65,23 @@ def test_service_accounts_and_sessions_administer_within_their_policy(minio):
         for call in [limited.user_list, limited.add_service_account]:
             with pytest.raises(MinioAdminException, match="AccessDenied"):
                 call()
+
+
+def test_a_service_account_does_not_change_another(minio):
+    add_user(minio, "parent", "readwrite")
+    for name in ["first", "second"]:
+        admin_of(minio, "parent", SECRET).add_service_account(access_key=name, secret_key=SECRET)
+    with pytest.raises(MinioAdminException, match="AccessDenied"):
+        admin_of(minio, "first", SECRET).update_service_account(access_key="second", secret_key="taken-over")
+
+
+def test_a_service_account_does_not_escape_a_deny_on_claims(minio):
+    iam = minio.endpoint.boto3("iam")
+    iam.create_user(UserName="openid:ana", Path="/minio/external/")
+    key = iam.create_access_key(UserName="openid:ana")["AccessKey"]
+    s3 = minio.keys(key["AccessKeyId"], key["SecretAccessKey"]).boto3()
+    allow = READING["Statement"][0]
+    deny = allow | {"Effect": "Deny", "Condition": {"StringEquals": {"jwt:sub": ["ana"]}}}
+    iam.put_user_policy(UserName="openid:ana", PolicyName="only", PolicyDocument=json.dumps(READING | {"Statement": [allow, deny]}))
+    with pytest.raises(ClientError, match="AccessDenied"):
+        s3.get_object(Bucket="jars", Key="a")

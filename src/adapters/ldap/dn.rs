@@ -10,6 +10,31 @@ pub fn key(dn: &str) -> String {
     dn.split(',').map(folded).collect::<Vec<_>>().join(",")
 }
 
+/// Like `key`, for DNs from different programs, which escape differently. OpenLDAP writes a comma as `\2C` and Active
+/// Directory as `\,`, and MinIO escapes each byte that is not ASCII.
+pub fn portable_key(dn: &str) -> String {
+    let digit = |byte: &u8| char::from(*byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
+    let mut bytes = Vec::new();
+    let mut rest = dn.as_bytes();
+    while let Some((&first, after)) = rest.split_first() {
+        let (b'\\', Some(&next)) = (first, after.first()) else {
+            bytes.push(first);
+            rest = after;
+            continue;
+        };
+        let pair = digit(&next).zip(after.get(1).and_then(digit));
+        let (byte, length) = pair.map_or((next, 1), |(high, low)| (high * 16 + low, 2));
+        // These stay escaped, so that a value cannot pass for several parts, or lose its spaces.
+        if br",+\ ".contains(&byte) {
+            bytes.extend_from_slice(format!("\\{byte:02x}").as_bytes());
+        } else {
+            bytes.push(byte);
+        }
+        rest = &after[length..];
+    }
+    key(std::str::from_utf8(&bytes).unwrap_or(dn))
+}
+
 /// Returns the DN of the entry's container.
 pub fn parent(dn: &str) -> &str {
     split_first(dn).1
@@ -62,6 +87,17 @@ mod tests {
             assert_eq!(domain(base), "DC=a,dc=b", "{base}");
         }
         assert_eq!(domain("ou=people,o=kiln"), "ou=people,o=kiln");
+    }
+
+    #[test]
+    fn escapes_do_not_change_the_portable_key() {
+        for dn in [r"cn=김\2C Ann,dc=a", r"CN=김\, ANN, DC=a", r"cn=\ea\b9\80\, Ann,dc=a"] {
+            assert_eq!(portable_key(dn), r"cn=김\2c ann,dc=a", "{dn}");
+        }
+        for dn in [r"cn=x\,ou=b,dc=a", r"cn=x\2Cou=b,dc=a", r"cn=\ x,ou=b,dc=a", r"cn=x\ff,ou=b,dc=a", r"cn=x\"] {
+            assert_ne!(portable_key(dn), portable_key("cn=x,ou=b,dc=a"), "{dn}");
+        }
+        assert_ne!(portable_key(r"cn=x\\2c"), portable_key(r"cn=x\2c"));
     }
 
     #[test]

@@ -16,7 +16,7 @@ mod validity;
 use onggi_formats::reason::Message;
 
 pub use connection::{Connection, Directory};
-pub use dn::key as dn_key;
+pub use dn::portable_key as dn_key;
 pub use entry::Person;
 pub use hidden_groups::Memberships;
 pub use searches::Group;

@@ -175,11 +175,18 @@ impl Export {
     fn directory_mappings(&self) -> Vec<(&str, &Mapping)> {
         let groups = self.group_mappings.iter().filter(|(name, _)| !self.groups.contains_key(*name));
         let all = self.external_mappings.iter().chain(groups).map(|(name, mapping)| (name.as_str(), mapping));
-        all.filter(|(name, _)| is_dn(name)).collect()
+        // An old spelling of a DN may remain beside the one in use, whose attributes are in lower case and so sort last.
+        let by_dn: BTreeMap<String, (&str, &Mapping)> =
+            all.filter(|(name, _)| is_dn(name)).map(|entry| (entry.0.to_ascii_lowercase(), entry)).collect();
+        by_dn.into_values().collect()
     }
 
     /// Returns the policies that an identity provider gave to the parent of a service account.
     fn provider_policies<'a>(&'a self, account: &'a ServiceAccount) -> Vec<&'a str> {
+        // With a role, MinIO ignores both the mapping and the token's claim.
+        if account.claims["roleArn"].as_str().is_some_and(|arn| !arn.is_empty()) {
+            return Vec::new();
+        }
         match self.external_mappings.get(&account.parent) {
             Some(mapping) => mapping.names().collect(),
             None => account.claims["policy"]
@@ -482,4 +489,29 @@ fn require_imported(names: Vec<&str>, policies: &Policies<'_>) -> Result<()> {
 pub fn text_at_path<'a>(response: &'a Element, path: [&str; 3]) -> Result<&'a str> {
     let element = path.iter().try_fold(response, |element, name| element.child(name));
     element.map(|element| element.text.trim()).with_context(|| format!("the answer has no {}", path.join("/")))
+}
+
+#[cfg(test)]
+mod tests {
+    use onggi_minio_data::Iam;
+    use serde_json::json;
+
+    use super::{Export, ServiceAccount};
+
+    #[test]
+    fn policies_that_minio_ignores_are_not_given() {
+        let mappings = [("CN=Staff,DC=a", "consoleAdmin"), ("cn=Staff,dc=a", "readonly")];
+        let policies_of_groups = mappings.map(|(dn, policy)| (dn.to_owned(), policy.to_owned())).into();
+        let export = Export::from_directory(Iam { policies_of_groups, ..Iam::default() });
+        let kept: Vec<&str> =
+            export.directory_mappings().into_iter().flat_map(|(_, mapping)| mapping.names()).collect();
+        assert_eq!(kept, ["readonly"]);
+
+        for (role, expected) in [("", vec!["consoleAdmin"]), ("arn:minio:iam:::role/x", Vec::new())] {
+            let claims = json!({"policy": "consoleAdmin", "roleArn": role});
+            let account = json!({"parent": "p", "secretKey": "s", "status": "on", "claims": claims});
+            let account: ServiceAccount = serde_json::from_value(account).unwrap();
+            assert_eq!(export.provider_policies(&account), expected);
+        }
+    }
 }

@@ -162,6 +162,9 @@ impl Call<'_> {
         let is_listing = action == "ListServiceAccounts";
         if !self.caller.origin.limits.is_empty() && (is_own || user.is_none()) && !is_listing {
             Err(MinioError::denied())
+        } else if is_own && action == "UpdateServiceAccount" && !self.caller.origin.is_own_key {
+            // Otherwise a service account could enable another that an administrator has disabled.
+            self.caller.require(action)
         } else if is_own {
             self.caller.require_no_deny(action)
         } else if user.is_some() || self.context.services.dialect().has_minio_rights() {
@@ -329,7 +332,7 @@ impl Call<'_> {
         if self.query.get("listType") == Some("sts-only") {
             return Err(MinioError::not_implemented("Listing temporary credentials"));
         }
-        let mut names = self.parameters("users");
+        let mut names = [self.parameters("users"), self.parameters("userDNs")].concat();
         if self.query.get("all") == Some("true") {
             self.caller.require("ListUsers")?;
             names.extend(self.list_identities("").await?.into_iter().map(|user| user.name));

@@ -24,6 +24,7 @@ use crate::metadata_access::MetadataAccess;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectoryEntry {
     pub dn: String,
+    /// The name with which the person signed in. The user filter finds the person by it, whatever attribute it is.
     pub name: String,
 }
 
@@ -101,9 +102,13 @@ impl IdentityService {
             return Err(Error::AccessDenied);
         }
         let entry = found.iam_user.as_ref().and_then(DirectoryEntry::from_owner);
+        let is_external = found.iam_user.as_ref().is_some_and(|user| user.path == EXTERNAL_PATH);
         let mut limits = found.into_limits(self.metadata.latest_time())?;
         if let Some(entry) = entry {
             entry.add_facts(&mut limits.facts);
+        } else if is_external {
+            // The token's claims are not on record, and a service account must not escape a Deny that compares them.
+            limits.facts.add_unknown("jwt:");
         }
         self.add_root_name(account, &mut limits);
         Ok(limits)

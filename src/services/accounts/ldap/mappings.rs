@@ -67,7 +67,7 @@ impl LdapService {
         let owners = all_identities(&self.metadata, account, "", EXTERNAL_PATH).await?;
         let known = owners.into_iter().find(|owner| dn_key(&owner.name) == dn_key(&profile.person.dn));
         let owner = known.map_or_else(|| profile.person.dn.clone(), |owner| owner.name);
-        let tags = vec![(LDAP_NAME_TAG.to_owned(), profile.person.name.clone())];
+        let tags = vec![(LDAP_NAME_TAG.to_owned(), name.to_owned())];
         identity.ensure_external_user(account, &owner, tags, &self.iam_groups(account, &profile).await?).await?;
         Ok(owner)
     }

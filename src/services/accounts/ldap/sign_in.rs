@@ -127,7 +127,11 @@ impl AccountService {
             let change = PersonChange::SetIamGroups { user: user.id, groups: groups.clone() };
             self.commit_system(SystemChange::ChangePerson(change)).await?;
         }
-        Ok(LdapIdentity { user, entry: DirectoryEntry { dn: profile.person.dn, name: profile.person.name }, links })
+        Ok(LdapIdentity {
+            user,
+            entry: DirectoryEntry { dn: profile.person.dn, name: sign_in.user.trim().to_owned() },
+            links,
+        })
     }
 
     async fn bind_as_named(&self, ldap: &LdapService, sign_in: &SignIn) -> Result<Option<Profile>> {
