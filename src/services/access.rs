@@ -39,8 +39,8 @@ pub struct BucketAccess {
     pub default_key: Option<String>,
     /// Whether the bucket encrypts new objects by default.
     pub encrypts: bool,
-    /// Whether the ACL headers of an upload have no effect, as in MinIO.
-    pub ignores_acl_headers: bool,
+    /// Whether the store has MinIO's rights. The ACL headers of an upload have no effect then.
+    pub has_minio_rights: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,7 +119,7 @@ impl BucketAccess {
             log: None,
             default_key: None,
             encrypts: false,
-            ignores_acl_headers: false,
+            has_minio_rights: false,
         }
     }
 
@@ -141,8 +141,7 @@ impl BucketAccess {
         if is_owner {
             return Verdict::Allowed;
         }
-        // MinIO lets a bucket policy give the owner's actions to anonymous callers.
-        let is_reserved = access.action.is_reserved() && !(requester.user.is_none() && self.has_minio_policy());
+        let is_reserved = access.action.is_reserved() && !(requester.user.is_none() && self.opens_reserved_actions());
         if self.is_restricted() || is_reserved {
             return Verdict::Refused;
         }
@@ -195,6 +194,12 @@ impl BucketAccess {
 
     pub fn has_minio_policy(&self) -> bool {
         self.policy.as_ref().is_some_and(Policy::is_minio)
+    }
+
+    /// Returns whether the policy can give the owner's actions and named keys to anonymous callers, as in MinIO. In other
+    /// stores, the mark must not let the author of a policy grant more than without it.
+    fn opens_reserved_actions(&self) -> bool {
+        self.has_minio_rights && self.has_minio_policy()
     }
 
     pub fn names_teams(&self) -> bool {

@@ -159,7 +159,8 @@ async fn serve(listener: TcpListener, api: S3Api, tls: bool) {
             let request = request.map(|body| body.map_err(Into::into).boxed());
             async move {
                 Ok::<_, std::convert::Infallible>(
-                    api.handle(request, RequestInfo { id, tls, tls_version: None, source }).await,
+                    api.handle(request, RequestInfo { id, tls, tls_version: None, source, is_peer_trusted: false })
+                        .await,
                 )
             }
         });

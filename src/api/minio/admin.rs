@@ -263,7 +263,8 @@ impl Caller {
         let own_layers = origin.limits.iter().map(|policy| vec![policy.clone()]);
         let layers: Vec<Vec<String>> = origin.inherited.iter().cloned().chain(own_layers).collect();
         let now = services.accounts.latest_time();
-        let sender = condition_keys::sender(Some(principal.clone()), info.origin(), None, headers, now);
+        let sender =
+            condition_keys::sender(services.dialect(), Some(principal.clone()), info.origin(), None, headers, now);
         let rights = (!layers.is_empty()).then(|| AdminRights::from_layers(layers).for_sender(sender));
         Ok(Self { principal, origin, rights })
     }

@@ -94,11 +94,18 @@ pub struct RequestInfo {
     pub tls_version: Option<&'static str>,
     /// The client's address. `None` if only a proxy knows it.
     pub source: Option<IpAddr>,
+    /// Whether the request came through one of `gateway.trusted_proxies`.
+    pub is_peer_trusted: bool,
 }
 
 impl RequestInfo {
     pub fn origin(&self) -> RequestOrigin {
-        RequestOrigin { over_tls: self.tls, tls_version: self.tls_version, source: self.source }
+        RequestOrigin {
+            over_tls: self.tls,
+            tls_version: self.tls_version,
+            source: self.source,
+            is_peer_trusted: self.is_peer_trusted,
+        }
     }
 }
 
@@ -219,7 +226,10 @@ impl S3Api {
         let latest = self.services.accounts.latest_time();
         let signed = SignedRequest { method, uri, headers, query, target, now: SystemTime::now(), latest };
         if anonymous_body_integrity(&signed)?.is_some() {
-            return Ok((condition_keys::sender(None, info.origin(), None, headers, latest), None));
+            return Ok((
+                condition_keys::sender(self.services.dialect(), None, info.origin(), None, headers, latest),
+                None,
+            ));
         }
         let mut principal = None::<Principal>;
         let mut secret = None::<Secret>;
@@ -235,7 +245,14 @@ impl S3Api {
         let (principal, secret) = principal.zip(secret).ok_or(ErrorCode::AccessDenied)?;
         access::note_user(&principal.name);
         Ok((
-            condition_keys::sender(Some(principal), info.origin(), Some(authenticated.signature), headers, latest),
+            condition_keys::sender(
+                self.services.dialect(),
+                Some(principal),
+                info.origin(),
+                Some(authenticated.signature),
+                headers,
+                latest,
+            ),
             Some(secret),
         ))
     }
@@ -403,7 +420,7 @@ impl S3Api {
             dialect::keys::check_exact(dialect, &route)?;
         }
         let now = self.services.accounts.latest_time();
-        let sender = condition_keys::sender(Some(user), info.origin(), None, &headers, now);
+        let sender = condition_keys::sender(self.services.dialect(), Some(user), info.origin(), None, &headers, now);
         let (mut head, ()) = http::Request::new(()).into_parts();
         head.headers = headers;
         self.admit_as(sender, head, RequestBody::from_bytes(Bytes::new()), route, info).await
@@ -448,7 +465,8 @@ impl S3Api {
             route.query.remove_if_empty("versionId");
             Box::pin(dialect::keys::resolve_route(&self.services, dialect, &mut route)).await?;
         }
-        let sender = condition_keys::sender(principal, info.origin(), signature, &head.headers, latest);
+        let sender =
+            condition_keys::sender(self.services.dialect(), principal, info.origin(), signature, &head.headers, latest);
         self.admit_as(sender, head, RequestBody::new(incoming, body), route, info).await
     }
 

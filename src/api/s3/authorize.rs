@@ -90,7 +90,7 @@ async fn admit_restricted(
     let named_key = add_upload_facts(services, bucket_owner, route, &mut requested).await?;
     restricted.admitted = actions.iter().map(|action| requested.with_action(*action)).collect();
     if restricted.follows_minio() {
-        minio::adjust(&mut restricted.admitted, route.operation, headers);
+        minio::adjust(restricted, route.operation, headers);
     }
     if let Some(control_access) = action_of_s3_control(route.operation).map(|action| requested.with_action(action)) {
         [&requested, &control_access].into_iter().try_for_each(|access| refuse_denied(Some(restricted), access))?;
@@ -256,7 +256,7 @@ fn admit_without_bucket_policy(sender: RequestSender, route: &Route, headers: &H
     if let (Some(restricted), Operation::CreateBucket) = (&mut admission.restricted, route.operation) {
         restricted.admitted = vec![access_from_route(route, Action::CreateBucket)?];
         if restricted.follows_minio() {
-            minio::adjust(&mut restricted.admitted, route.operation, headers);
+            minio::adjust(restricted, route.operation, headers);
         }
         required_grant_for_all(restricted, &restricted.admitted)?;
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use http::HeaderMap;
+use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::named_key;
 use onggi_cluster::metadata::object::Pairs;
@@ -37,6 +38,7 @@ pub struct Signature {
 /// Describes the sender of a request, with the condition keys of its signature and headers. `headers` must be the HTTP
 /// headers, not the fields of a form.
 pub fn sender(
+    dialect: Dialect,
     principal: Option<Principal>,
     origin: RequestOrigin,
     signature: Option<Signature>,
@@ -67,16 +69,18 @@ pub fn sender(
             None => facts.add_unknown("s3:signatureage"),
         }
     }
-    if origin.source.is_none()
-        && let Some(address) = claimed_source(headers)
-    {
+    if let Some(address) = claimed_source(dialect, origin, headers) {
         facts.add(minio::CLAIMED_SOURCE, address.to_string());
     }
     RequestSender { principal, origin, facts: Arc::new(facts) }
 }
 
 /// Returns the client's address as MinIO takes it from the headers of any peer. Only MinIO's policies compare it.
-fn claimed_source(headers: &HeaderMap) -> Option<IpAddr> {
+fn claimed_source(dialect: Dialect, origin: RequestOrigin, headers: &HeaderMap) -> Option<IpAddr> {
+    // If any proxy is trusted, the address is unknown only behind such a proxy, and the other headers are the client's.
+    if origin.source.is_some() || origin.is_peer_trusted || !dialect.has_minio_rights() {
+        return None;
+    }
     let first = |name: &str| headers.get(name)?.to_str().ok()?.split(',').next();
     let standard = || {
         let mut pairs = first("forwarded")?.split(';').filter_map(|pair| pair.trim().split_once('='));
@@ -150,6 +154,31 @@ pub fn add_encryption(facts: &mut Facts, encryption: &Encryption, names_key: boo
             if names_key {
                 facts.add("s3:x-amz-server-side-encryption-aws-kms-key-id", named_key::arn_of(&key.name));
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::{HeaderMap, HeaderValue};
+    use onggi_cluster::metadata::dialect::Dialect;
+    use onggi_services::access::policy::RequestOrigin;
+
+    use super::claimed_source;
+
+    #[test]
+    fn proxy_headers_are_believed_only_with_minio_rights_and_without_trusted_proxies() {
+        let mut headers = HeaderMap::new();
+        headers.insert("x-forwarded-for", HeaderValue::from_static("192.0.2.1, unknown"));
+        let unknown = RequestOrigin { over_tls: false, tls_version: None, source: None, is_peer_trusted: false };
+        assert_eq!(claimed_source(Dialect::MINIO, unknown, &headers), Some([192, 0, 2, 1].into()));
+        for (dialect, origin) in [
+            (Dialect::Onggi, unknown),
+            (Dialect::UPGRADED, unknown),
+            (Dialect::MINIO, RequestOrigin { is_peer_trusted: true, ..unknown }),
+            (Dialect::MINIO, RequestOrigin { source: Some([198, 51, 100, 1].into()), ..unknown }),
+        ] {
+            assert_eq!(claimed_source(dialect, origin, &headers), None, "{dialect:?} {origin:?}");
         }
     }
 }

@@ -104,7 +104,8 @@ impl IamApi {
             access::set_operation(action);
         }
         let now = self.services.accounts.latest_time();
-        let sender = |caller| condition_keys::sender(caller, info.origin(), None, &head.headers, now);
+        let sender =
+            |caller| condition_keys::sender(self.services.dialect(), caller, info.origin(), None, &head.headers, now);
         Ok(if form.get("Action") == Some(WITH_TOKEN) {
             let call = Call::parse(form, self.services.dialect())?;
             (Some(call.assume_with_token(&self.services, &sender(None)).await?), call)

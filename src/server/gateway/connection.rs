@@ -75,6 +75,8 @@ pub trait Service: Clone + Send + Sync + 'static {
 pub struct ConnectionInfo {
     /// The other end of the TCP connection: the client or a proxy.
     pub peer: SocketAddr,
+    /// Whether the peer is one of `gateway.trusted_proxies`. It is set for each request, together with `client`.
+    pub is_peer_trusted: bool,
     /// The client's address according to the peer's PROXY protocol header, if it sent one.
     pub proxied_address: Option<IpAddr>,
     /// The client that the request comes from.
@@ -142,7 +144,15 @@ pub async fn serve<S: Service>(
     }
     let tls = if first == [TLS_HANDSHAKE] { tls } else { None };
     let client = Client { address: proxied_address.unwrap_or(peer.ip()), is_known: true, over_tls: false };
-    let info = ConnectionInfo { peer, proxied_address, client, tls: tls.is_some(), tls_version: None, region: None };
+    let info = ConnectionInfo {
+        peer,
+        is_peer_trusted: false,
+        proxied_address,
+        client,
+        tls: tls.is_some(),
+        tls_version: None,
+        region: None,
+    };
     match tls {
         None => serve_http(stream, false, info, options, limit, service, stop).await,
         Some(handshake) => {

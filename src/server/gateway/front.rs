@@ -103,7 +103,8 @@ impl<A: Api> Service for Front<A> {
     ) -> Response<Self::Body> {
         let id = RequestId::random();
         let client = self.proxies.client(connection.peer.ip(), connection.proxied_address, request.headers());
-        let connection = ConnectionInfo { client, ..connection };
+        let connection =
+            ConnectionInfo { client, is_peer_trusted: self.proxies.is_trusted(connection.peer.ip()), ..connection };
         let activity = guard.connection();
         let mut tracker = RequestTracker::begin(A::NAME, id, connection, &request, self.observers.clone(), guard);
         let is_for_operators = A::is_for_operators(request.uri());

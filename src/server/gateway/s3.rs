@@ -54,7 +54,13 @@ pub fn info(id: RequestId, connection: ConnectionInfo) -> RequestInfo {
     let client = connection.client;
     let tls = connection.tls || client.over_tls;
     let tls_version = connection.tls_version;
-    RequestInfo { id: id.to_string().into(), tls, tls_version, source: client.known() }
+    RequestInfo {
+        id: id.to_string().into(),
+        tls,
+        tls_version,
+        source: client.known(),
+        is_peer_trusted: connection.is_peer_trusted,
+    }
 }
 
 // Recognises the requests of S3 clients whose endpoint is the web port, and answers them with an S3 error. Otherwise

@@ -134,7 +134,7 @@ impl PolicyService {
         let BucketRecord { name, location, log_target, encryption, .. } = in_bucket.bucket;
         access.default_key = encryption.named_key().map(str::to_owned);
         access.encrypts = encryption.default_key != DefaultKey::None;
-        access.ignores_acl_headers = self.metadata.dialect().has_minio_rights();
+        access.has_minio_rights = self.metadata.dialect().has_minio_rights();
         access.log =
             log_target.map(|target| Arc::new(LoggedBucket { owner: bucket_owner.user, name, location, target }));
         Ok(access)
@@ -509,7 +509,7 @@ impl RestrictedCaller {
     /// key needs no permission, and anonymous requests get none, except by a policy of MinIO's.
     pub fn may_use_key(&self, action: Action, name: &str) -> bool {
         let access = Access::new(action, AccessTarget::NamedKey(name.to_owned()));
-        (self.user().is_some() || self.follows_minio())
+        (self.user().is_some() || self.access.opens_reserved_actions())
             && (name == DEFAULT_KEY || self.key_allows(&self.bucket, &access))
     }
 

@@ -5,6 +5,7 @@
 //! Invariant: code that does not handle limits refuses a limited key (`authorization::authorize`).
 
 use onggi_cluster::metadata::account::iam::{IamPolicy, IamUserRecord};
+use onggi_formats::minio_identity::{EXTERNAL_PATH, LDAP_NAME_TAG};
 use serde_json::{Value, json};
 
 use super::principal::Secret;
@@ -45,9 +46,16 @@ impl KeyLimits {
 
     pub fn for_iam_user(user: IamUserRecord) -> Result<Self, PolicyFault> {
         let name = user.shown_name().to_owned();
+        let is_external = user.path == EXTERNAL_PATH;
         let identity = IamIdentity { name, path: user.path, id: user.id, session: None };
         let mut limits = Self::for_identity(&user.policies, identity)?;
         limits.facts.add_named(PRINCIPAL_TAG, &user.tags);
+        if is_external {
+            // In MinIO, a service account has the groups and claims of its person. They are not on record here.
+            let is_in_directory = user.tags.iter().any(|(tag, _)| tag == LDAP_NAME_TAG);
+            limits.facts.add_unknown(if is_in_directory { "ldap:" } else { "jwt:" });
+            limits.facts.add_unknown("aws:groups");
+        }
         Ok(limits)
     }
 
@@ -104,6 +112,11 @@ impl KeyLimits {
 
     pub fn has_minio_policy(&self) -> bool {
         self.layers.iter().flatten().any(Policy::is_minio)
+    }
+
+    /// Returns whether the rights come from a policy of MinIO's. The holder of a key can add later layers, but not the first.
+    pub fn begins_with_minio_policy(&self) -> bool {
+        self.layers.first().is_some_and(|policies| policies.iter().any(Policy::is_minio))
     }
 
     /// Like `allow`, for an access that the policy of a bucket or role has already allowed to the identity. The

@@ -153,6 +153,8 @@ pub struct RequestOrigin {
     pub tls_version: Option<&'static str>,
     /// Address of the client. `None` if only a proxy knows it.
     pub source: Option<IpAddr>,
+    /// Whether the request came through one of `gateway.trusted_proxies`.
+    pub is_peer_trusted: bool,
 }
 
 /// One thing that an operation does. Most operations make one access, some several.
@@ -230,7 +232,7 @@ impl Requester<'static> {
             identity: None,
             teams: &[],
             owner: None,
-            origin: RequestOrigin { over_tls: true, tls_version: None, source: None },
+            origin: RequestOrigin { over_tls: true, tls_version: None, source: None, is_peer_trusted: false },
             facts: &NO_FACTS,
             bucket: "",
             account_name: None,
@@ -355,7 +357,7 @@ impl Policy {
     /// Returns whether some request of this user can be allowed. `None` stands for anonymous requests.
     pub fn may_allow(&self, user: Option<UserId>, teams: &[UserId], actions: &[Action]) -> bool {
         if let Some(policy) = &self.minio {
-            return user.is_none() && policy.is_public();
+            return user.is_none() && policy.has_allow();
         }
         let is_named = |statement: &Statement| statement.actions.iter().any(|action| actions.contains(action));
         self.statements.iter().any(|statement| {
@@ -367,7 +369,7 @@ impl Policy {
     /// account.
     pub fn is_public(&self) -> bool {
         if let Some(policy) = &self.minio {
-            return policy.is_public();
+            return policy.has_allow();
         }
         let names_everybody = |statement: &Statement| {
             statement.names_everybody() && !statement.conditions.iter().any(Condition::restricts_requesters)

@@ -4,6 +4,7 @@
 use http::HeaderMap;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_services::access::authorization::RestrictedCaller;
+use onggi_services::access::key_limits::KeyLimits;
 use onggi_services::access::policy::{Access, AccessTarget, Action};
 use onggi_services::objects::Deletion;
 use onggi_services::{ObjectKey, Services};
@@ -14,7 +15,9 @@ use crate::error::{ErrorCode, Result};
 use crate::router::Operation;
 
 /// Completes the accesses by which an operation is admitted.
-pub(super) fn adjust(accesses: &mut Vec<Access>, operation: Operation, headers: &HeaderMap) {
+pub(super) fn adjust(restricted: &mut RestrictedCaller, operation: Operation, headers: &HeaderMap) {
+    let may_gain = may_gain(restricted);
+    let accesses = &mut restricted.admitted;
     let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     let Some(first) = accesses.first_mut() else { return };
     match operation {
@@ -22,11 +25,12 @@ pub(super) fn adjust(accesses: &mut Vec<Access>, operation: Operation, headers: 
             *first = first.clone().with_minio_action("s3:GetObjectVersion");
         }
         Operation::DeleteBucketCors => *first = first.clone().with_minio_action("s3:DeleteBucketCors"),
-        Operation::GetObject | Operation::HeadObject => {
-            if let Some(algorithm) = header("x-amz-server-side-encryption-customer-algorithm") {
-                first.facts.add(CUSTOMER_ALGORITHM, algorithm);
-            }
-        }
+        Operation::GetObject | Operation::HeadObject => match header("x-amz-server-side-encryption-customer-algorithm")
+        {
+            Some(algorithm) if may_gain => first.facts.add(CUSTOMER_ALGORITHM, algorithm),
+            Some(_) => first.facts.add_unknown(CUSTOMER_ALGORITHM),
+            None => {}
+        },
         Operation::CreateBucket
             if header("x-amz-bucket-object-lock-enabled").is_some_and(|text| text.eq_ignore_ascii_case("true")) =>
         {
@@ -37,12 +41,18 @@ pub(super) fn adjust(accesses: &mut Vec<Access>, operation: Operation, headers: 
     }
 }
 
+/// Returns false if only a further limit, such as the policy of a session, is MinIO's. A limit must give nothing.
+fn may_gain(restricted: &RestrictedCaller) -> bool {
+    restricted.sender.limits().is_none_or(KeyLimits::begins_with_minio_policy)
+}
+
 /// Returns whether the caller learns that a key is missing. MinIO tells everybody who may read the key.
 pub(super) fn shows_missing(restricted: &RestrictedCaller, key: &str) -> bool {
-    ObjectKey::parse(key).is_ok_and(|key| {
-        let read = Access::new(Action::GetObject, AccessTarget::Object(key)).with_existing_tags(&Pairs::new());
-        is_allowed(Some(restricted), &read)
-    })
+    may_gain(restricted)
+        && ObjectKey::parse(key).is_ok_and(|key| {
+            let read = Access::new(Action::GetObject, AccessTarget::Object(key)).with_existing_tags(&Pairs::new());
+            is_allowed(Some(restricted), &read)
+        })
 }
 
 /// Returns whether deletions bypass governance retention. MinIO ignores the header of a caller who lacks the right.

@@ -168,7 +168,7 @@ fn parse_grants(headers: &HeaderMap) -> Result<Vec<Grant>> {
 
 /// Returns the ACL that the headers ask for a new object or bucket, if there is one.
 pub fn from_headers(headers: &HeaderMap, access: &BucketAccess) -> Result<Option<RequestedAcl>> {
-    if access.ignores_acl_headers { Ok(None) } else { parse_headers(headers, access) }
+    if access.has_minio_rights { Ok(None) } else { parse_headers(headers, access) }
 }
 
 /// Returns the ACL that the headers describe, if there is one. The order of the errors is that of Amazon S3.

@@ -314,7 +314,10 @@ mod tests {
         let parse = |over_tls, values: [&str; 3]| {
             let named = OBJECT_KEY_HEADERS.iter().zip(values).filter(|(_, value)| !value.is_empty());
             let headers = named.map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap())).collect();
-            match from_headers(&headers, RequestOrigin { over_tls, tls_version: None, source: None }) {
+            match from_headers(
+                &headers,
+                RequestOrigin { over_tls, tls_version: None, source: None, is_peer_trusted: false },
+            ) {
                 Ok(Encryption::Customer(key)) => key.md5,
                 Ok(_) => "none".to_owned(),
                 Err(error) => {

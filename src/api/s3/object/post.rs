@@ -77,7 +77,7 @@ pub async fn post_object(
         } else {
             (None, None, 0..=u64::MAX)
         };
-    let sender = condition_keys::sender(principal, request.origin, signature, request.headers, now);
+    let sender = condition_keys::sender(services.dialect(), principal, request.origin, signature, request.headers, now);
 
     let dialect = dialect::for_bucket(services, Some(request.bucket));
     let (headers, stored_headers) = if dialect.is_minio() {

@@ -496,7 +496,7 @@ mod tests {
         for (expected, over_tls, allowed) in
             [(json!("true"), true, true), (json!(true), false, false), (json!(["false"]), true, false)]
         {
-            let origin = RequestOrigin { over_tls, tls_version: None, source: None };
+            let origin = RequestOrigin { over_tls, tls_version: None, source: None, is_peer_trusted: false };
             assert_eq!(policy(expected).allows(Requester { origin, ..requester(None) }, &access), allowed);
         }
     }
@@ -523,7 +523,12 @@ mod tests {
             ("2001:db8:ffff::1", true),
             ("2001:db9::1", false),
         ] {
-            let origin = RequestOrigin { over_tls: false, tls_version: None, source: Some(source.parse().unwrap()) };
+            let origin = RequestOrigin {
+                over_tls: false,
+                tls_version: None,
+                source: Some(source.parse().unwrap()),
+                is_peer_trusted: false,
+            };
             let allows = |policy: Policy| policy.allows(Requester { origin, ..requester(None) }, &access);
             assert_eq!(allows(allow("IpAddress", networks())), is_inside, "{source}");
             assert_eq!(allows(allow("NotIpAddress", networks())), !is_inside, "{source}");

@@ -55,7 +55,8 @@ impl MinioPolicy {
         if self.is_bucket_policy && (requester.user.is_some() || actions::needs_signature(access.action)) {
             return false;
         }
-        let Some(action) = actions::needed_for(access) else { return true };
+        // A policy that only denies must not add a right to the policies beside it.
+        let Some(action) = actions::needed_for(access) else { return self.has_allow() };
         let is_allowed = |action: &str| {
             !self.has_match(Effect::Deny, action, requester, access)
                 && self.has_match(Effect::Allow, action, requester, access)
@@ -103,8 +104,8 @@ impl MinioPolicy {
         self.statements.iter().any(|statement| statement.effect == effect && statement.applies_to(question))
     }
 
-    /// Returns whether a bucket policy allows anything to anonymous callers.
-    pub fn is_public(&self) -> bool {
+    /// Returns whether the policy allows anything. A bucket policy is public then.
+    pub fn has_allow(&self) -> bool {
         self.statements.iter().any(|statement| statement.effect == Effect::Allow)
     }
 

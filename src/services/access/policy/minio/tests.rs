@@ -1,12 +1,16 @@
 //! Marked policies decide as MinIO's release of 2025-01-20 did when it was asked the same.
 
 use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::account::iam::{IamKind, IamPolicy, IamUserRecord};
+use onggi_cluster::metadata::bucket::BucketPolicyRecord;
+use onggi_formats::minio_identity::{ALL_RIGHTS, EXTERNAL_PATH};
 use onggi_types::format::Level;
 use serde_json::{Value, json};
 
 use super::{CLAIMED_SOURCE, mark_new, marked, unmarked};
 use crate::access::key_limits::{IamIdentity, KeyLimits};
 use crate::access::policy::{Access, AccessTarget, Action, Facts, Policy, Requester};
+use crate::access::{BucketAccess, Verdict};
 use crate::name::{BucketName, ObjectKey};
 
 fn statement(effect: &str, action: &str, resource: &str) -> Value {
@@ -186,4 +190,51 @@ fn new_documents_are_checked_and_rewritten_as_in_minio() {
     let shown: Value = serde_json::from_str(unmarked(&stored).unwrap()).unwrap();
     let expected = json!({"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": ["s3:GetObject"], "Resource": [read["Resource"]]});
     assert_eq!(shown["Statement"], json!([expected]));
+}
+
+#[test]
+fn only_a_store_with_minio_rights_gives_the_owners_actions_to_anonymous_callers() {
+    let policy = bucket_policy(&[statement("Allow", "s3:*", "jars*")]);
+    let mut bucket = BucketAccess::new(UserId::ROOT, Some(policy), BucketPolicyRecord::default());
+    let delete = access(Action::DeleteBucket, "");
+    assert_eq!(bucket.decide(anonymous(), &access(Action::GetObject, "a")), Verdict::Allowed);
+    assert_eq!(bucket.decide(anonymous(), &delete), Verdict::Refused);
+    bucket.has_minio_rights = true;
+    assert_eq!(bucket.decide(anonymous(), &delete), Verdict::Allowed);
+}
+
+#[test]
+fn neither_a_deny_nor_a_further_limit_gives_what_minio_implies() {
+    let decrypt = Access::new(Action::Decrypt, AccessTarget::NamedKey("lid".to_owned()));
+    assert!(user_may_in("jars", &[statement("Allow", "s3:GetObject", "*")], &decrypt));
+    assert!(!user_may_in("jars", &[statement("Deny", "s3:PutObject", "*")], &decrypt));
+    let all = marked(&document(&[statement("Allow", "s3:*", "*")]));
+    assert!(KeyLimits::from_key_policy(&all).unwrap().begins_with_minio_policy());
+    assert!(!KeyLimits::from_key_policy(ALL_RIGHTS).unwrap().restrict_to(&all).unwrap().begins_with_minio_policy());
+}
+
+#[test]
+fn a_deny_by_group_applies_to_the_service_account_of_an_external_person() {
+    for key in ["jwt:groups", "aws:groups"] {
+        let condition = json!({"ForAnyValue:StringEquals": {key: "guests"}});
+        let statements =
+            [statement("Allow", "s3:*", "*"), with(statement("Deny", "s3:*", "*"), "Condition", condition)];
+        for (path, is_allowed) in [("/", true), (EXTERNAL_PATH, false)] {
+            let user = IamUserRecord {
+                name: "app".to_owned(),
+                path: path.to_owned(),
+                id: "AIDA1".to_owned(),
+                created_ms: 0,
+                tags: Vec::new(),
+                policies: vec![IamPolicy { name: "own".to_owned(), document: marked(&document(&statements)) }],
+                description: String::new(),
+                kind: IamKind::User,
+                links: Vec::new(),
+                session_s: None,
+            };
+            let limits = KeyLimits::for_iam_user(user).unwrap();
+            let requester = Requester { user: Some(UserId::ROOT), facts: &limits.facts, ..anonymous() };
+            assert_eq!(limits.allow(requester, &access(Action::GetObject, "a")), is_allowed, "{key} {path}");
+        }
+    }
 }
