@@ -121,7 +121,7 @@ pub async fn run(command: RecoverCommand) -> Result<()> {
             eprint!("{}", unreadable_data(&file.plan));
             for data_dir in &drives.data_dir {
                 let disk = StoppedDisk::open(data_dir).await?;
-                let applied = disk.apply(&file.plan).await;
+                let applied = disk.apply(&file.plan, data_dir).await;
                 disk.engine.close().await?;
                 eprint!("{}", applied?);
                 // A damaged fence must not keep the other disks from being recovered.
@@ -177,13 +177,16 @@ impl StoppedDisk {
         Ok(Self { node: identity.node, cluster: hex::encode(identity.cluster), engine })
     }
 
-    async fn apply(&self, plan: &Plan) -> Result<String> {
+    async fn apply(&self, plan: &Plan, data_dir: &Path) -> Result<String> {
         ensure!(
             self.cluster == plan.cluster,
             "the plan is for cluster {}, but this disk belongs to cluster {}",
             plan.cluster,
             self.cluster
         );
+        if !plan.takeovers.is_empty() {
+            onggi_minio::note_lost_commits(data_dir)?;
+        }
         let node = self.node.0;
         let applied = recovery::apply(plan, self.node, &self.engine).await;
         let applied =

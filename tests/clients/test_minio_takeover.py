@@ -239,6 +239,28 @@ def test_pools_are_taken_over_with_settings_and_notifications(tmp_path):
     assert "MINIO_API_CORS_ALLOW_ORIGIN" in remove_files(*pools).stderr
 
 
+def test_an_etag_that_is_no_md5_is_kept_and_so_are_the_files_of_a_bucket_named_like_a_drive(tmp_path):
+    disk, etag = tmp_path / "disks" / "d1", "0123456789abcdef" * 2
+    start = on(tmp_path, disk, **SECRETS, ONGGI_STORAGE_FREE_MINIO_FILES_AS_COPIED="true")
+
+    def as_replica(request, **_):
+        request.headers["X-Minio-Source-Etag"] = etag
+
+    with minio(disk, start, tmp_path, MINIO_COMPRESSION_ENABLE="off") as move:
+        move.old.meta.events.register("before-sign.s3.PutObject", as_replica)
+        for bucket in ("plain", "root--drive"):
+            move.old.create_bucket(Bucket=bucket)
+            assert move.old.put_object(Bucket=bucket, Key="k", Body=payload(MIB))["ETag"] == f'"{etag}"'
+    with start:
+        wait_for_copy(disk)
+        wait_until("the copied object is freed", lambda: not (disk / "plain/k").exists())
+        copied = start.endpoint.boto3().get_object(Bucket="plain", Key="k")
+        assert (copied["ETag"], copied["Body"].read()) == (f'"{etag}"', payload(MIB))
+        assert "1 item could not be taken over" in remove_files(disk).stderr
+    assert "not taken over: root--drive: " in (disk / ".onggi/minio-takeover.log").read_text()
+    assert list(disk.glob("root--drive/k/*/part.1"))
+
+
 def test_plain_files_are_served_without_space_for_their_copies(tmp_path):
     data = tmp_path / "data"
     for name, text in {".minio.sys/format.json": '{"version":"1","format":"fs"}', "jars/small": "jar", "jars/huge": ""}.items():

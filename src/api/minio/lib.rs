@@ -26,5 +26,5 @@ pub use endpoints::Endpoints;
 pub use operator::banner::version;
 pub use operator::{Operator, ServiceAction};
 pub use start::{Start, secrets};
-pub use takeover::check_own_start;
 pub use takeover::removal::{RemoveArguments, remove_files};
+pub use takeover::{check_own_start, note_lost_commits};

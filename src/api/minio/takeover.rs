@@ -21,7 +21,7 @@ pub mod removal;
 mod source;
 
 use std::fs::{File, OpenOptions};
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -46,6 +46,7 @@ use crate::start::OWN_FOLDER;
 use crate::takeover::freeing::Freeing;
 use crate::takeover::host_list::HostListTakeover;
 use crate::takeover::names::Names;
+pub use crate::takeover::record::note_lost_commits;
 use crate::takeover::record::{Bodies, Record, TakeoverCounts, Trace, Unnamed};
 use crate::takeover::source::MinioSource;
 
@@ -75,6 +76,9 @@ const WRONG_SECRETS: &str = "start with the root user, the password and the KMS 
 const IMPORT_REST_ADVICE: &str = "Once the cause is mended, `onggi admin import --from-directory DIR --with-users --with-lifecycle` \
     copies the rest, and also brings back what was deleted here";
 const RETRY_ADVICE: &str = "Objects that are left out answer with an error, and each start tries to copy them again";
+const GAPS: &str = "names versions that an earlier release has left out. Where the newest version of a key is among them, a \
+    read gets an older version without an error. Import them with `onggi admin import`, or upload or delete those keys; \
+    then rename that file, which ends this warning";
 const PARTLY_FREED: &str = "MinIO's files are partly freed, and the store that has their data is not here: put the folders \
     .onggi back, or restore a backup into other directories";
 const AFTER_FREEING_ADVICE: &str = "Its files are kept until `onggi admin remove-minio-files --force`";
@@ -93,6 +97,8 @@ pub struct Takeover {
     state: Arc<Mutex<State>>,
     source: MinioSource,
     freeing: Mutex<Freeing>,
+    /// The report of a takeover by commit b2f29ef3, if it names a version, for which that commit stored nothing.
+    report_of_gaps: Option<PathBuf>,
 }
 
 struct State {
@@ -154,6 +160,15 @@ fn has_uploads(directory: &Path) -> bool {
     entries(directory.join(SYSTEM).join("multipart")).any(|key| entries(key.path()).next().is_some())
 }
 
+/// Returns whether a report has a failure whose subject is a key.
+fn names_a_version(report: &Path) -> bool {
+    let Ok(file) = File::open(report) else { return false };
+    BufReader::new(file).lines().map_while(Result::ok).any(|line| {
+        let failure = line.strip_prefix("not taken over: ").and_then(|failure| failure.split_once(": "));
+        failure.is_some_and(|(subject, _)| subject.contains('/'))
+    })
+}
+
 impl Takeover {
     /// Prepares the takeover of these directories, without changing them. Returns `None` if MinIO has never used them.
     pub fn find(directories: &[PathBuf], secrets: Secrets) -> Result<Option<Self>> {
@@ -196,6 +211,8 @@ impl Takeover {
         let first_trace = record.as_ref().map_or(&trace, |record| &record.trace).clone();
         let host_disks = host_list.as_ref().map(|host_list| host_list.disks.clone());
         let source = MinioSource::new(directories, host_disks, secrets, first_trace);
+        let old_record = record.as_ref().filter(|record| !record.defers_bodies && record.done.failed > 0);
+        let report_of_gaps = old_record.map(|record| record.report.clone()).filter(|report| names_a_version(report));
         let state = Arc::new(Mutex::new(State { record, done }));
         Self {
             inherited: Vec::new(),
@@ -206,6 +223,7 @@ impl Takeover {
             state,
             source,
             freeing: Mutex::default(),
+            report_of_gaps,
         }
     }
 
@@ -246,11 +264,15 @@ impl Takeover {
         let record = self.state.lock().record.clone();
         let Some(record) = record.filter(|record| record.is_complete) else { return Vec::new() };
         let mut warnings: Vec<String> = record.waiting().map(Bodies::progress).into_iter().collect();
+        if let Some(report) = self.report_of_gaps.as_ref().filter(|report| report.exists()) {
+            warnings.push(format!("{} {GAPS}", report.display()));
+        }
         // If the operator has removed MinIO's files, the other warnings have evidently been seen.
         if !self.directories.iter().any(|directory| has_files(directory)) {
             return warnings;
         }
         warnings.extend(self.freeing.lock().warnings());
+        warnings.extend(record.check_history().err().map(|error| error.to_string()));
         if record.failed() > 0 {
             let failed = counted(record.failed(), "item", "items");
             let report = record.report.display();

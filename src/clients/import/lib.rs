@@ -264,6 +264,11 @@ impl Import<'_> {
         let from = match self.from {
             Source::Store(store) => store,
             Source::Directory(directory) => {
+                // With the name of root's own drive, the bucket would be created, and give that drive its policy.
+                ensure!(
+                    self.names.is_none() || !source.ends_with("--drive"),
+                    "the suffix --drive is reserved for the buckets of drives"
+                );
                 let failed_before = self.report.failed();
                 self.copy(source, source, self.to, None).await?;
                 // The quota is only set after a complete copy, because it might refuse the objects that are still

@@ -28,8 +28,6 @@ const HIDDEN_HEADERS: [&str; 2] =
 pub struct Describer {
     pub bucket: String,
     pub has_locks: bool,
-    /// Whether objects are plain files. MinIO served a file that another program had changed, with its old ETag.
-    pub has_plain_files: bool,
     /// The named keys that the store has.
     pub named_keys: BTreeSet<String>,
 }
@@ -59,7 +57,9 @@ impl Describer {
         Some(NewObject {
             bytes: version.bytes,
             etag: parsed_etag.unwrap_or_else(|| substitute_etag(&object.etag, notes)),
-            is_etag_md5: object.is_etag_md5 && !self.has_plain_files,
+            // MinIO stores the ETag that a replica brings, and serves a changed plain file with its old one. So an ETag
+            // that looks like an MD5 is no evidence against the bytes, and only the checksums of the shards decide.
+            is_etag_md5: false,
             checksum: object.checksum.as_ref().map(whole_checksum),
             headers: headers(object),
             tags: onggi_import::tags_in_header(&text(object, "x-amz-tagging").unwrap_or_default()),

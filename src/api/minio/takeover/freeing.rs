@@ -208,6 +208,11 @@ impl Takeover {
         if let Some(bytes) = memory.minio_bytes {
             return Ok(bytes);
         }
+        if consent != Consent::Forced && !self.has_begun_freeing() {
+            let directories = self.directories.clone();
+            let record = record.clone();
+            spawn_blocking(move || check_unchanged(&directories, &record)).await??;
+        }
         // The space matters only for the decision to begin.
         if self.has_begun_freeing() || record.waiting().is_none() {
             return Ok(0);
@@ -396,6 +401,23 @@ impl Permit {
     }
 }
 
+/// Fails if a bucket's files have changed since the takeover began. Only the times of folders reveal a folder that was
+/// moved in, whose keys would pass for deleted ones, and the freeing itself changes those times.
+pub(super) fn check_unchanged(directories: &[PathBuf], record: &Record) -> Result<()> {
+    for directory in directories {
+        for bucket in record.buckets.iter().filter(|bucket| !record.unnamed.has_bucket(bucket)) {
+            if let Some(path) = removal::first_changed(&directory.join(bucket), record, true)? {
+                bail!(
+                    "{} has changed since the takeover began: copy what is new, and run `onggi admin remove-minio-files \
+                     --as-copied --force`",
+                    path.display()
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Locks MinIO out of all directories. The consent is written first, so that the freeing goes on without the setting.
 pub(super) fn lock_out(directories: &[PathBuf], consent: Consent) -> Result<()> {
     for directory in directories {
@@ -456,6 +478,7 @@ pub(super) fn is_safe(safety: &Safety) -> bool {
 /// Fails unless this is the store that took the data over, with all its disks and no missing copies.
 async fn check_store(node: &CopyContext<'_>, services: &Services, record: &Record) -> Result<()> {
     record.check_cluster(services.regions.cluster_id())?;
+    record.check_history()?;
     let layout = services.cluster.layout().await?;
     let mut disks = layout.nodes.iter().filter(|disk| disk.state != NodeState::Removed);
     if let Some(absent) = disks.find(|disk| !node.system.is_up(disk.node)) {

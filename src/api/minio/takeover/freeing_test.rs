@@ -8,7 +8,7 @@ use onggi_minio_data::{Secrets, keys_on_disk};
 use tempfile::TempDir;
 
 use crate::takeover::consent::Consent;
-use crate::takeover::freeing::{HostStage, agreed_bytes, check_fit, is_safe, lock_out};
+use crate::takeover::freeing::{HostStage, agreed_bytes, check_fit, check_unchanged, is_safe, lock_out};
 use crate::takeover::key_removal::{Links, Outcome, remove_key};
 use crate::takeover::record::{Bodies, Record};
 use crate::takeover::{SYSTEM, SYSTEM_REMOVED, Takeover, removal};
@@ -88,6 +88,15 @@ fn half_freed_directories_serve_neither_minio_nor_a_new_store() {
     fs::create_dir(disk.path().join(SYSTEM)).unwrap();
     assert!(lock_out(&directories, Consent::Forced).is_err());
     assert!(disk.path().join(SYSTEM_REMOVED).join("format.json").exists());
+}
+
+#[test]
+fn a_folder_that_is_newer_than_the_takeover_keeps_the_freeing_from_beginning() {
+    let disk = disk(PLAIN, &[]);
+    fs::create_dir_all(disk.path().join("jars/moved")).unwrap();
+    let directories = [disk.path().to_owned()];
+    assert!(check_unchanged(&directories, &record()).is_ok());
+    assert!(check_unchanged(&directories, &Record { began_ns: 0, ..record() }).is_err());
 }
 
 #[test]

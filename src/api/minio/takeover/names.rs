@@ -20,7 +20,6 @@ use tokio::sync::OnceCell;
 
 use crate::takeover::Run;
 use crate::takeover::description::{Describer, placeholder};
-use crate::takeover::source::has_plain_files;
 
 const BATCH_KEYS: usize = 128;
 /// The most batches that are read or committed at once. Each has a thread while it is read.
@@ -63,12 +62,7 @@ impl NameImport for Names<'_> {
         Box::pin(async move {
             let space = self.services.external.bucket(bucket.name).await?.context("its bucket is gone")?;
             let named_keys = self.services.encryption.keys().await?.into_iter().map(|key| key.name).collect();
-            let describer = Describer {
-                bucket: bucket.name.to_owned(),
-                has_locks: bucket.has_locks,
-                has_plain_files: has_plain_files(&self.run.directories),
-                named_keys,
-            };
+            let describer = Describer { bucket: bucket.name.to_owned(), has_locks: bucket.has_locks, named_keys };
             let pass = Pass {
                 names: self,
                 report,

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -16,11 +17,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::start::OWN_FOLDER;
-use crate::takeover::SYSTEM;
+use crate::takeover::{SYSTEM, has_files};
 
 const FILE: &str = "minio-takeover.json";
 /// The most bytes of names in `Unnamed`, because the record must fit into a response to another host.
 const UNNAMED_BYTES_MAX: usize = 32 << 10;
+const LOST_COMMITS: &str = "`onggi recover` may have discarded objects that only MinIO's files still have: save what you \
+    need from those files before you run `onggi admin remove-minio-files --force`";
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Record {
@@ -56,6 +59,9 @@ pub struct Record {
     /// The cluster that has imported the names. It is set once the takeover is complete, but not by commit b2f29ef3.
     #[serde(default)]
     pub cluster: Option<ClusterId>,
+    /// Whether `onggi recover` may have discarded commits. A version that the store lacks is then not known to be deleted.
+    #[serde(default)]
+    pub has_lost_commits: bool,
 }
 
 /// The bodies that only MinIO's files have.
@@ -110,7 +116,9 @@ impl Record {
     /// Reads the most advanced record of all disks, because a disk may have been absent.
     pub fn read(directories: &[PathBuf]) -> Option<Self> {
         // The number of external bodies only falls.
-        let progress = |record: &Self| (record.rank(), Reverse(record.bodies.as_ref().map(Bodies::count)));
+        let progress = |record: &Self| {
+            (record.rank(), record.has_lost_commits, Reverse(record.bodies.as_ref().map(Bodies::count)))
+        };
         own_folders(directories).filter_map(|folder| Self::read_in(&folder)).max_by_key(progress)
     }
 
@@ -127,6 +135,12 @@ impl Record {
             self.cluster.is_none_or(|own| own == cluster),
             "another store has taken MinIO's data over: put its folders {OWN_FOLDER} back"
         );
+        Ok(())
+    }
+
+    /// Fails if the store may lack versions that nobody has deleted.
+    pub fn check_history(&self) -> Result<()> {
+        ensure!(!self.has_lost_commits, LOST_COMMITS);
         Ok(())
     }
 
@@ -154,8 +168,7 @@ impl Record {
 
     /// Writes the record to each disk. One successful write is enough, because the other disks may have failed.
     pub fn write(&self, directories: &[PathBuf]) -> Result<()> {
-        let is_complete = self.is_complete && !self.has_external_bodies();
-        let text = serde_json::to_string(&Self { is_complete, ..self.clone() })?;
+        let text = self.to_text()?;
         let write = |folder: PathBuf| match fs::read_to_string(folder.join(FILE)) {
             Ok(stored) if stored == text => Ok(()),
             _ => private_file::replace(&folder.join(FILE), &text),
@@ -163,6 +176,26 @@ impl Record {
         let written = own_folders(directories).map(write).reduce(|one, other| one.or(other));
         written.context("no disk is in use")?.with_context(|| format!("write {FILE}"))
     }
+
+    fn to_text(&self) -> Result<String> {
+        let is_complete = self.is_complete && !self.has_external_bodies();
+        Ok(serde_json::to_string(&Self { is_complete, ..self.clone() })?)
+    }
+}
+
+/// Notes in the record of a stopped disk that a recovery may discard commits, if the disk has MinIO's files.
+pub fn note_lost_commits(data_dir: &Path) -> Result<()> {
+    let Some(mut record) = Record::read_in(data_dir).filter(|_| has_files(&data_dir.join(".."))) else { return Ok(()) };
+    record.has_lost_commits = true;
+    // A copy or a deletion may be undone too, so the copier must count the bodies again.
+    if let Some(bodies) = record.bodies.as_mut().filter(|bodies| bodies.count() == 0) {
+        bodies.left_out = 1;
+    }
+    let file = data_dir.join(FILE);
+    let before = fs::metadata(&file)?;
+    private_file::replace(&file, &record.to_text()?).with_context(|| format!("write {}", file.display()))?;
+    // This command may run as root while the server runs as another user.
+    chown(&file, Some(before.uid()), None).with_context(|| format!("change the owner of {}", file.display()))
 }
 
 impl Bodies {
@@ -191,7 +224,7 @@ impl Unnamed {
         self.has_bucket(bucket) || self.keys.get(bucket).is_some_and(|keys| keys.contains(key))
     }
 
-    fn has_bucket(&self, bucket: &str) -> bool {
+    pub fn has_bucket(&self, bucket: &str) -> bool {
         self.is_everything || self.buckets.contains(bucket)
     }
 

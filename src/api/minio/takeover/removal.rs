@@ -188,6 +188,7 @@ fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Recor
     if is_forced {
         return Ok(Some(record));
     }
+    record.check_history()?;
     ensure!(
         disks >= record.disks,
         "the data was copied to {}, and the store is on {disks} of these directories, so MinIO's files may be the only \
@@ -215,7 +216,7 @@ pub(super) fn is_newer(file: &Metadata, record: &Record) -> bool {
     i128::from(file.ctime()) * 1_000_000_000 + i128::from(file.ctime_nsec()) > i128::from(record.began_ns)
 }
 
-fn first_changed(path: &Path, record: &Record, with_folders: bool) -> io::Result<Option<PathBuf>> {
+pub(super) fn first_changed(path: &Path, record: &Record, with_folders: bool) -> io::Result<Option<PathBuf>> {
     let found = match fs::symlink_metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         found => found?,

@@ -11,7 +11,7 @@ use crate::takeover::copier::Share;
 use crate::takeover::locator::Locator;
 use crate::takeover::record::{Bodies, Record, TakeoverCounts, Trace, Unnamed};
 use crate::takeover::removal::{RemoveArguments, remove};
-use crate::takeover::{SYSTEM, SYSTEM_REMOVED, Takeover, capacity, check_own_start};
+use crate::takeover::{SYSTEM, SYSTEM_REMOVED, Takeover, capacity, check_own_start, note_lost_commits};
 
 const ERASURE: &str = r#"{"format":"xl-single","id":"one","xl":{"this":"a","sets":[["a"]]}}"#;
 const PLAIN: &str = r#"{"format":"fs","id":"one"}"#;
@@ -245,6 +245,35 @@ fn the_record_of_b2f29ef3_is_fully_copied() {
     disk.write(".onggi/minio-takeover.json", record);
     assert!(disk.find().unwrap().warnings().is_empty());
     assert!(disk.remove(false).starts_with("removed"));
+}
+
+#[test]
+fn versions_that_b2f29ef3_left_out_are_warned_of_even_without_minios_files() {
+    let disk = Disk::new(ERASURE, &[]);
+    let report = disk.path(".onggi/log");
+    let done = TakeoverCounts { failed: 1, ..TakeoverCounts::default() };
+    disk.keep(Record { done, report: report.clone(), ..complete() });
+    assert!(disk.remove(true).starts_with("removed"));
+    disk.write(".onggi/log", "not taken over: users: a/b\nnote: jars/k: odd\n");
+    assert!(disk.find().unwrap().warnings().is_empty());
+    disk.write(".onggi/log", "not taken over: jars/k, version 1: it is on a tier\n");
+    let takeover = disk.find().unwrap();
+    assert!(takeover.warnings()[0].contains("an older version"));
+    fs::remove_file(report).unwrap();
+    assert!(takeover.warnings().is_empty());
+}
+
+#[test]
+fn after_a_recovery_the_bodies_are_counted_again_and_only_force_removes_files() {
+    let disk = Disk::new(ERASURE, &["jars/k/xl.meta", PART]);
+    disk.keep(Record { defers_bodies: true, bodies: Some(Bodies::default()), ..complete() });
+    note_lost_commits(&disk.path(".onggi")).unwrap();
+    let record = Record::read(&[disk.path("")]).unwrap();
+    assert!(record.has_external_bodies() && record.check_history().is_err());
+    disk.keep(Record { bodies: Some(Bodies::default()), ..record });
+    assert!(disk.find().unwrap().warnings()[0].contains("onggi recover"));
+    assert!(disk.remove(false).contains("onggi recover") && disk.path(PART).exists());
+    assert!(disk.remove(true).starts_with("removed"));
 }
 
 #[test]
