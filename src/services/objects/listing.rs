@@ -66,7 +66,7 @@ impl ListingService {
         Ok(in_bucket.found)
     }
 
-    /// Returns whether exactly this key has a version or an upload. It authorizes nobody, because the answer decides
+    /// Returns whether exactly this key has a version. It authorizes nobody, because the answer decides
     /// which key a request is authorized for.
     pub async fn has_key(&self, bucket: &BucketName, key: &str) -> Result<bool> {
         let name = bucket.as_str().to_owned();
@@ -79,16 +79,11 @@ impl ListingService {
             .await?;
         let Some(owner) = owner else { return Ok(false) };
         let name = bucket.as_str().to_owned();
-        let list = ListUploads { prefix: key.to_owned(), delimiter: None, after: None, limit: 1 };
+        let key = key.to_owned();
         self.metadata
             .read_owner(owner, move |view| {
                 let Some(bucket) = bucket::query::bucket(view, owner, &name)? else { return Ok(false) };
-                if bucket_view::version(view, owner, &bucket, &list.prefix, VersionSelector::Latest)?.is_some() {
-                    return Ok(true);
-                }
-                // The key itself sorts before all longer keys with this prefix.
-                let page = upload::query::list_uploads(view, owner, bucket.id, &list)?;
-                Ok(page.uploads.first().is_some_and(|upload| upload.key == list.prefix))
+                Ok(bucket_view::version(view, owner, &bucket, &key, VersionSelector::Latest)?.is_some())
             })
             .await
     }

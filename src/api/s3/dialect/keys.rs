@@ -1,20 +1,29 @@
 //! Keys in MinIO's dialect: slashes at the start are dropped, and empty, `.` and `..` segments are refused. The prefix
-//! of a listing keeps its slashes, as in MinIO, so it finds literal keys and no others.
+//! of a listing keeps its slashes, as in MinIO.
 //!
-//! Invariant: a key is resolved once, before it is authorized, and the operation uses the key that was authorized.
+//! Invariants: a key is resolved once, before it is authorized, and the operation uses the key that was authorized. In a
+//! store with literal keys, a request changes no other key than the one that it names.
 
 use onggi_cluster::metadata::dialect::Dialect;
 use onggi_services::{BucketName, Services};
 
 use crate::dialect;
 use crate::error::{ErrorCode, Result};
+use crate::router::operation::Verb;
 use crate::router::{Operation, Route, Target};
 
 /// Replaces the key of a route by the key that it addresses, and checks the prefix of a listing.
 pub(crate) async fn resolve_route(services: &Services, dialect: Dialect, route: &mut Route) -> Result<()> {
-    use Operation::{ListObjectVersions, ListObjects, ListObjectsV2};
+    use Operation::{ListObjectVersions, ListObjects, ListObjectsV2, ListParts};
     if let Target::Object { bucket, key } = &mut route.target {
-        *key = resolve(services, bucket, std::mem::take(key)).await?;
+        let named = std::mem::take(key);
+        let reads_version =
+            matches!(route.operation.row().verb, Verb::Get | Verb::Head) && route.operation != ListParts;
+        *key = if reads_version {
+            resolve_for_read(services, bucket, named).await?
+        } else {
+            resolve(services, bucket, named).await?
+        };
     } else if matches!(route.operation, ListObjects | ListObjectsV2 | ListObjectVersions) && !dialect.has_literal_keys()
     {
         check_segments(route.query.get("prefix").unwrap_or(""))?;
@@ -25,20 +34,30 @@ pub(crate) async fn resolve_route(services: &Services, dialect: Dialect, route: 
 /// Returns the key that a request addresses with `key`, in either dialect.
 pub(crate) async fn resolve(services: &Services, bucket: &BucketName, key: String) -> Result<String> {
     let dialect = dialect::for_bucket(services, Some(bucket));
-    if !dialect.is_minio() {
+    if !dialect.is_minio() || dialect.has_literal_keys() {
         return Ok(key);
     }
-    let normal = normalize(&key, dialect);
-    let may_be_literal = match normal {
-        Ok(normal) if normal.len() == key.len() => false,
-        Ok(_) => dialect.has_literal_keys(),
-        // Replication and access logs can store a key that MinIO refuses.
-        Err(_) => true,
-    };
-    if may_be_literal && Box::pin(services.listing.has_key(bucket, &key)).await? {
+    let normal = normalize(&key).map(str::to_owned);
+    // Replication and access logs can store a key that MinIO refuses.
+    if normal.is_err() && Box::pin(services.listing.has_key(bucket, &key)).await? {
         return Ok(key);
     }
-    Ok(normal?.to_owned())
+    Ok(normal?)
+}
+
+/// Like `resolve`, for reading a version. A literal key that does not exist gives way to the key without its slashes,
+/// if that exists, because a takeover has stored MinIO's keys in this form.
+pub(crate) async fn resolve_for_read(services: &Services, bucket: &BucketName, key: String) -> Result<String> {
+    let normal = key.trim_start_matches('/');
+    if key.starts_with('/')
+        && !normal.is_empty()
+        && dialect::for_bucket(services, Some(bucket)).has_literal_keys()
+        && !Box::pin(services.listing.has_key(bucket, &key)).await?
+        && Box::pin(services.listing.has_key(bucket, normal)).await?
+    {
+        return Ok(normal.to_owned());
+    }
+    resolve(services, bucket, key).await
 }
 
 /// Refuses to create a key that S3 requests could not address. The web page names keys exactly as they are listed, so
@@ -54,15 +73,12 @@ pub(crate) fn check_exact(dialect: Dialect, route: &Route) -> Result<()> {
     }
 }
 
-fn normalize(key: &str, dialect: Dialect) -> Result<&str, ErrorCode> {
+fn normalize(key: &str) -> Result<&str, ErrorCode> {
     let key = key.trim_start_matches('/');
     if key.is_empty() {
         return Err(ErrorCode::XMinioInvalidObjectName);
     }
-    // The applications of a store with literal keys may depend on such segments.
-    if !dialect.has_literal_keys() {
-        check_segments(key)?;
-    }
+    check_segments(key)?;
     Ok(key)
 }
 
@@ -78,27 +94,19 @@ fn check_segments(path: &str) -> Result<(), ErrorCode> {
 
 #[cfg(test)]
 mod tests {
-    use onggi_cluster::metadata::dialect::Dialect;
-
     use crate::dialect::keys::normalize;
     use crate::error::ErrorCode;
 
     #[test]
     fn leading_slashes_are_dropped_and_odd_segments_are_refused() {
         for (key, normal) in [("/a", "a"), ("//a/b/", "a/b/"), ("a\\..\\b", "a\\..\\b"), ("...", "...")] {
-            assert_eq!(normalize(key, Dialect::MINIO), Ok(normal));
+            assert_eq!(normalize(key), Ok(normal));
         }
         for key in ["/", "a//b", "a//", "a\0"] {
-            assert_eq!(normalize(key, Dialect::MINIO), Err(ErrorCode::XMinioInvalidObjectName), "{key}");
+            assert_eq!(normalize(key), Err(ErrorCode::XMinioInvalidObjectName), "{key}");
         }
         for key in [".", "/../a", "a/./b", "a/ ../b"] {
-            assert_eq!(normalize(key, Dialect::MINIO), Err(ErrorCode::XMinioInvalidResourceName), "{key}");
+            assert_eq!(normalize(key), Err(ErrorCode::XMinioInvalidResourceName), "{key}");
         }
-    }
-
-    #[test]
-    fn a_store_with_literal_keys_keeps_accepting_odd_segments() {
-        let dialect = Dialect::Minio { has_literal_keys: true, has_earlier_rights: true };
-        assert_eq!(normalize("/a//../b", dialect), Ok("a//../b"));
     }
 }

@@ -70,7 +70,7 @@ impl CopySource {
     async fn from_request(services: &Services, request: &Request) -> Result<Self> {
         let Self { bucket, key, version } = Self::parse(request.header("x-amz-copy-source").unwrap_or(""))?;
         bucket.check_reserved(services.dialect())?;
-        let key = dialect::keys::resolve(services, &bucket, key).await?;
+        let key = dialect::keys::resolve_for_read(services, &bucket, key).await?;
         Ok(Self { bucket, key, version })
     }
 
