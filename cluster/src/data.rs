@@ -231,6 +231,18 @@ impl DataClient {
         self.writer(owner, None).verbatim()
     }
 
+    /// Returns a writer for a body that is never committed. It is always a blob, so it can be read without a record.
+    pub fn staging_writer(&self, owner: OwnerKey) -> BlobWriter {
+        self.blob_writer(owner, true).verbatim()
+    }
+
+    /// Frees the body of a `staging_writer`, even if it is being read.
+    pub fn discard_staged(&self, content: &Content) {
+        if let Content::Blob { blob, .. } = content {
+            self.inner.freed_queue.abandon(*blob);
+        }
+    }
+
     fn writer(&self, owner: OwnerKey, key: Option<DataKey>) -> BlobWriter {
         let environment = &self.inner.environment;
         let blob = BlobId::new(owner, environment.clock.unix_ms(), environment.random.next_u64());

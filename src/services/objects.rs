@@ -13,6 +13,7 @@ pub mod listing;
 pub mod lock;
 pub mod multipart;
 pub mod sealed;
+pub mod staging;
 
 pub use copy::CopyOptions;
 

@@ -30,7 +30,7 @@ pub mod policy;
 mod quorum;
 #[cfg(test)]
 mod reads_test;
-mod s2;
+pub mod s2;
 mod scan;
 pub mod sealed;
 mod secrets;

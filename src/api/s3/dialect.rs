@@ -12,7 +12,6 @@ pub(crate) mod versioning;
 
 use http::header::ETAG;
 use http::{HeaderMap, HeaderName, StatusCode};
-use onggi_admission::ticket;
 use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::outcome::{ObjectWritten, Refusal};
 use onggi_formats::http::etag;
@@ -35,7 +34,7 @@ pub(crate) fn for_bucket(services: &Services, bucket: Option<&BucketName>) -> Di
 pub(crate) async fn run(services: &Services, operation: Operation, request: Request) -> Result<Reply> {
     use Operation::{AbortMultipartUpload, GetObject, HeadObject, PutObject, UploadPart};
     if operation == PutObject && snowball::is_requested(&request.headers) {
-        return ticket::keeping_connection(Box::pin(snowball::extract(services, request))).await;
+        return Box::pin(snowball::extract(services, request)).await;
     }
     // The paths below `/minio/` belong to MinIO's other APIs.
     if operation == Operation::CreateBucket && request.bucket()?.as_str() == "minio" {

@@ -1,7 +1,8 @@
 //! Snowball uploads: a PutObject whose body is a tar archive stores each entry as an object, and not the archive.
 //!
-//! Invariant: each entry is authorized like a PutObject of its key. Entries are committed one by one while the archive
-//! arrives, so those before an error stay, as in MinIO.
+//! Invariants: nothing is committed before the signature and the checksums of the whole archive are verified. Each entry
+//! is authorized like a PutObject of its key. Entries are committed one by one, so those before an error stay, as in
+//! MinIO.
 
 mod archive;
 mod compression;
@@ -50,10 +51,18 @@ pub(super) fn is_requested(headers: &HeaderMap) -> bool {
 
 pub(super) async fn extract(services: &Services, mut request: Request) -> Result<Reply> {
     origin::refuse(&request.headers)?;
-    services.buckets.get(&request.principal, request.bucket()?).await?;
+    let target = request.object()?;
     ticket::buffer_upload(MEMORY_BYTES).await?;
     let body = std::mem::replace(&mut request.body, RequestBody::from_bytes(Bytes::new()));
-    let mut archive = Archive::new(body.into_upload(&request.headers)?);
+    let staged = services.objects.stage(&request.principal, &target, body.into_upload(&request.headers)?).await?;
+    let archive = Archive::new(staged.pieces.map(|piece| piece.map_err(S3Error::from)).boxed());
+    ticket::keeping_connection(Box::pin(store_entries(services, &request, archive))).await?;
+    let mut reply = reply::empty(StatusCode::OK);
+    reply::insert(reply.headers_mut(), ETAG, etag::quoted(&ETag { md5: staged.md5, parts: None }));
+    Ok(reply)
+}
+
+async fn store_entries(services: &Services, request: &Request, mut archive: Archive) -> Result<()> {
     let is_set = |name| request.header(name).is_some_and(|value| value.eq_ignore_ascii_case("true"));
     let ignores_directories = is_set(IGNORE_DIRECTORIES);
     let ignores_errors = is_set(IGNORE_ERRORS);
@@ -71,17 +80,14 @@ pub(super) async fn extract(services: &Services, mut request: Request) -> Result
             claims: BodyClaims { md5: None, checksum: ChecksumClaim::Algorithm(ChecksumAlgorithm::Crc64Nvme) },
         };
         let read = tar::read_data(&mut archive, entry.bytes, Some(sender));
-        let (read, stored) = tokio::join!(read, Box::pin(store(services, &request, &entry, body)));
+        let (read, stored) = tokio::join!(read, Box::pin(store(services, request, &entry, body)));
         read?;
         match stored {
             Err(error) if ignores_errors && error.code.status().is_client_error() => {}
             stored => stored?,
         }
     }
-    let md5 = archive.finish().await?;
-    let mut reply = reply::empty(StatusCode::OK);
-    reply::insert(reply.headers_mut(), ETAG, etag::quoted(&ETag { md5, parts: None }));
-    Ok(reply)
+    archive.finish().await
 }
 
 /// Stores an entry with its own headers and tags, and with the encryption, lock, condition and ACL of the request.

@@ -1,24 +1,19 @@
-//! The bytes of an uploaded archive: decompressed piece by piece, and compared with the client's checksums at the end.
+//! The bytes of an uploaded archive, decompressed piece by piece.
 
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
-use md5::{Digest, Md5};
-use onggi_cluster::metadata::object::checksum::ChecksumHasher;
-use onggi_services::{Body, BodyPiece, BoxError, ChecksumClaim};
+use futures::stream::BoxStream;
 
-use crate::checksum::request::verify_content_md5;
 use crate::dialect::snowball::compression::{Decoder, MAGIC_BYTES};
 use crate::dialect::snowball::malformed;
-use crate::error::{ErrorCode, Result, S3Error};
+use crate::error::{ErrorCode, Result};
 
 /// The most bytes to which an archive may expand.
 const EXPANDED_BYTES_MAX: u64 = 64 << 30;
 
 pub(super) struct Archive {
-    body: Body,
+    body: BoxStream<'static, Result<Bytes>>,
     has_body_ended: bool,
-    md5: Md5,
-    checksum: Option<ChecksumHasher>,
     /// `None` until the first bytes have shown the compression.
     decoder: Option<Decoder>,
     /// Received, but not decompressed yet.
@@ -29,12 +24,10 @@ pub(super) struct Archive {
 }
 
 impl Archive {
-    pub(super) fn new(body: Body) -> Self {
+    pub(super) fn new(body: BoxStream<'static, Result<Bytes>>) -> Self {
         Self {
-            checksum: body.claims.checksum.algorithm().map(ChecksumHasher::new),
             body,
             has_body_ended: false,
-            md5: Md5::new(),
             decoder: None,
             input: BytesMut::new(),
             output: Bytes::new(),
@@ -85,39 +78,19 @@ impl Archive {
         Ok(data)
     }
 
-    /// Reads the rest, and verifies the client's claims. Returns the MD5 of the upload.
-    pub(super) async fn finish(mut self) -> Result<[u8; 16]> {
+    /// Reads the rest, which has the checksum of gzip.
+    pub(super) async fn finish(mut self) -> Result<()> {
         while !self.is_at_end().await? {
             self.output.clear();
         }
-        let md5: [u8; 16] = self.md5.finalize().into();
-        if let Some(expected) = &self.body.claims.md5 {
-            verify_content_md5(expected, &md5)?;
-        }
-        if let (ChecksumClaim::Value(expected), Some(hasher)) = (&self.body.claims.checksum, self.checksum)
-            && hasher.finish().value != expected.value
-        {
-            return Err(ErrorCode::XAmzContentChecksumMismatch.into());
-        }
-        Ok(md5)
+        Ok(())
     }
 
     async fn receive(&mut self) -> Result<()> {
-        match self.body.pieces.next().await.transpose().map_err(body_error)? {
-            Some(BodyPiece::Data(data)) => {
-                self.md5.update(&data);
-                if let Some(hasher) = &mut self.checksum {
-                    hasher.update(&data);
-                }
-                self.input.extend_from_slice(&data);
-            }
-            Some(BodyPiece::Trailer(checksum)) => self.body.claims.checksum = ChecksumClaim::Value(checksum),
+        match self.body.next().await.transpose()? {
+            Some(data) => self.input.extend_from_slice(&data),
             None => self.has_body_ended = true,
         }
         Ok(())
     }
-}
-
-fn body_error(error: BoxError) -> S3Error {
-    error.downcast::<S3Error>().map_or_else(|_| ErrorCode::IncompleteBody.into(), |error| *error)
 }

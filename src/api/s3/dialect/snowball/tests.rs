@@ -2,13 +2,13 @@
 
 use std::io::Write;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use crc_fast::CrcAlgorithm::Crc32Iscsi;
 use futures::StreamExt;
-use onggi_services::{Body, BodyClaims, BodyPiece, BoxError};
-use proptest::prelude::{any, proptest};
 
 use crate::dialect::snowball::archive::Archive;
-use crate::dialect::snowball::compression::decode_block;
 use crate::dialect::snowball::{header_fields, key_of, tar};
 use crate::error::{ErrorCode, Result};
 
@@ -37,11 +37,17 @@ fn sample() -> Vec<u8> {
     entries.concat()
 }
 
+/// Returns an S2 stream with one chunk that is not compressed.
+fn framed(data: &[u8]) -> Vec<u8> {
+    let checksum = (crc_fast::checksum(Crc32Iscsi, data) as u32).rotate_right(15).wrapping_add(0xa282_ead8);
+    let header = (((data.len() as u32 + 4) << 8) | 1).to_le_bytes();
+    [b"\xff\x06\0\0S2sTwO".as_slice(), header.as_slice(), checksum.to_le_bytes().as_slice(), data].concat()
+}
+
 /// Returns the key, size and number of headers of each entry.
-async fn unpack(upload: &[u8], claims: BodyClaims) -> Result<Vec<String>> {
-    let pieces: Vec<Result<BodyPiece, BoxError>> =
-        upload.chunks(7).map(|piece| Ok(BodyPiece::Data(Bytes::copy_from_slice(piece)))).collect();
-    let mut archive = Archive::new(Body { pieces: futures::stream::iter(pieces).boxed(), bytes: None, claims });
+async fn unpack(upload: &[u8]) -> Result<Vec<String>> {
+    let pieces: Vec<Result<Bytes>> = upload.chunks(7).map(|piece| Ok(Bytes::copy_from_slice(piece))).collect();
+    let mut archive = Archive::new(futures::stream::iter(pieces).boxed());
     let mut lines = Vec::new();
     while let Some(entry) = tar::next_entry(&mut archive).await? {
         tar::read_data(&mut archive, entry.bytes, None).await?;
@@ -56,8 +62,10 @@ async fn unpack(upload: &[u8], claims: BodyClaims) -> Result<Vec<String>> {
 async fn plain_and_compressed_archives_have_the_same_entries() {
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     gzip.write_all(&sample()).unwrap();
-    for upload in [sample(), gzip.finish().unwrap()] {
-        assert_eq!(unpack(&upload, BodyClaims::default()).await.unwrap(), ["p/a/b 600 1", "p/d/ 0 0"]);
+    // minio-go sends no empty blocks at the end.
+    let unterminated = sample()[..sample().len() - 1024].to_vec();
+    for upload in [sample(), gzip.finish().unwrap(), framed(&unterminated), unterminated] {
+        assert_eq!(unpack(&upload).await.unwrap(), ["p/a/b 600 1", "p/d/ 0 0"]);
     }
 }
 
@@ -69,22 +77,15 @@ async fn bad_archives_are_refused() {
         (entry("a/../../b", b'0', b""), ErrorCode::XMinioInvalidObjectName),
         (vec![0x28, 0xb5, 0x2f, 0xfd], ErrorCode::NotImplemented),
     ] {
-        assert_eq!(unpack(&upload, BodyClaims::default()).await.unwrap_err().code, code);
+        assert_eq!(unpack(&upload).await.unwrap_err().code, code);
     }
-    let claims = BodyClaims { md5: Some([0; 16]), ..BodyClaims::default() };
-    assert_eq!(unpack(&sample(), claims).await.unwrap_err().code, ErrorCode::BadDigest);
 }
 
-#[test]
-fn copies_overlap_and_repeat() {
-    // The literal `ab`, a copy of 5 bytes at offset 2, and a repeat of 4 bytes.
-    assert_eq!(decode_block(&[11, 4, b'a', b'b', 5, 2, 1, 0]).unwrap(), b"abababababa");
-    assert_eq!(decode_block(&[4, 1, 0]), None);
-}
-
-proptest! {
-    #[test]
-    fn no_block_causes_a_panic(block in proptest::collection::vec(any::<u8>(), 0..40)) {
-        decode_block(&block);
-    }
+#[tokio::test]
+async fn an_archive_of_pythons_tarfile_is_read() {
+    let upload = "H4sIAAAAAAACA+3VMQrCMBiG4cyeoidI/yQlTqKjo1cIWKiLSK3QK3kOL9ZowUHo0KGJ0PdZUrJkKB+vLnV5OIX+WIdz3apF\
+        yGjqFCv2+/25N/Fqq4peJfC4d6GNz6t1Mk6KW+ia3TWTjUJGKX7xe9S+qib3L7/7d87ZuH9h/4trLmxgzfQf9F+Mo/+5+m/G\
+        /L+ehHiN9gnemN1/8eI8/af/AAAAAAAAAAAAmGsAM/CSgQAoAAA=";
+    let entries = unpack(&STANDARD.decode(upload).unwrap()).await.unwrap();
+    assert_eq!(entries, [format!("p/{} 2 0", "n".repeat(120)), "p/é 2 0".to_owned()]);
 }
