@@ -149,6 +149,9 @@ impl ObjectService {
         body: Body,
     ) -> Result<Written> {
         let InBucket { owner, bucket, found: rules } = admitted;
+        if self.metadata.dialect().is_minio() && bucket_view::is_drive(&bucket) {
+            bucket_view::check_drive_headers(&options.headers)?;
+        }
         let mut encryption = options.encryption.or_bucket_default(&bucket);
         let acl = options.acl;
         let storage_class = options.storage_class;

@@ -308,6 +308,7 @@ impl Wire {
 impl RegionLink for Wire {
     fn call(&self, region: &str, call: RegionCall) -> BoxFuture<'static, Result<Bytes>> {
         assert_eq!(region, "there");
+        assert!(call.head.len() <= RegionMethod::HEAD_BYTES_MAX);
         let number = self.calls.fetch_add(1, Ordering::Relaxed);
         if self.is_cut.load(Ordering::Relaxed) {
             return Box::pin(async { Err(Error::new(ErrorKind::Unavailable, "the wire is cut")) });

@@ -1,5 +1,7 @@
 //! Tests of external bodies on one node, with a source in memory.
 
+mod sealed;
+
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -87,20 +89,26 @@ async fn whole(bytes: ObjectBytes) -> Vec<u8> {
     bytes.into_pieces().try_collect::<Vec<Bytes>>().await.unwrap().concat()
 }
 
+/// Starts an empty store.
+async fn start(source: Arc<Source>) -> (Cluster, Services) {
+    let fs = Arc::new(SimulatedDisk::new(1 << 40, Fuse::never()));
+    let environment = Environment { clock: Arc::new(SystemClock), random: Arc::new(SystemRandom), fs };
+    let options = EngineOptions::new("/external".into());
+    let engine = StorageEngine::open_simulated(options, environment.clone(), MemoryDatabase::default()).await;
+    let options = ClusterOptions { groups: 1, ..ClusterOptions::default() };
+    options.external_source.set(source);
+    let cluster = Cluster::start(options, engine.unwrap()).await.unwrap();
+    let membership = Membership::new([1; 16], MasterKey([7; 32]), cluster.metadata(), environment);
+    let services = Services::new(cluster.metadata(), cluster.data(), &[7; 32], membership, Default::default());
+    services.identity.initialize("test", &KeyPair::generate()).await.unwrap();
+    (cluster, services)
+}
+
 impl Store {
     async fn with(key: &str, object: NewObject) -> Self {
-        let fs = Arc::new(SimulatedDisk::new(1 << 40, Fuse::never()));
-        let environment = Environment { clock: Arc::new(SystemClock), random: Arc::new(SystemRandom), fs };
-        let options = EngineOptions::new("/external".into());
-        let engine = StorageEngine::open_simulated(options, environment.clone(), MemoryDatabase::default()).await;
-        let options = ClusterOptions { groups: 1, ..ClusterOptions::default() };
         let source = Arc::new(Source::default());
-        options.external_source.set(source.clone());
-        let cluster = Cluster::start(options, engine.unwrap()).await.unwrap();
-        let membership = Membership::new([1; 16], MasterKey([7; 32]), cluster.metadata(), environment);
-        let services = Services::new(cluster.metadata(), cluster.data(), &[7; 32], membership, Default::default());
+        let (cluster, services) = start(source.clone()).await;
         let identity = &services.identity;
-        identity.initialize("test", &KeyPair::generate()).await.unwrap();
         let ana = identity.create_user(NewUser { name: "ana".into(), admin: false, quota_bytes: None }).await.unwrap();
         let principal = identity.credentials(&identity.drive_key(ana).access_key).await.unwrap().principal;
         services.buckets.create(&principal, &target(key).bucket, NewBucket::default()).await.unwrap();

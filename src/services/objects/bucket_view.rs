@@ -3,7 +3,9 @@
 
 use onggi_cluster::id::{BucketId, OwnerKey, VersionId};
 use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
+use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::key::{BucketSpace, TreeSpace};
+use onggi_cluster::metadata::limits::{TooLong, check_texts};
 use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::lock::ObjectLock;
@@ -42,6 +44,12 @@ impl DriveKey {
 
 pub(crate) fn is_drive(bucket: &BucketRecord) -> bool {
     bucket.versioning == Versioning::Revisions
+}
+
+/// A drive has Onggi's limits in every dialect, because the messages that synchronize it with other regions are sized
+/// for them.
+pub(crate) fn check_drive_headers(headers: &ObjectHeaders) -> Result<(), TooLong> {
+    check_texts(headers, Dialect::Onggi)
 }
 
 pub(crate) fn tree_of(owner: OwnerKey, bucket: &BucketRecord) -> TreeSpace {

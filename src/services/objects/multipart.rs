@@ -135,6 +135,7 @@ impl MultipartService {
             if options.origin.is_some() {
                 return Err(Error::Refused(Refusal::WrongBucketKind));
             }
+            bucket_view::check_drive_headers(&options.headers)?;
             if let DriveKey::File(path) = key {
                 let drive = DriveBucket {
                     metadata: &self.metadata,

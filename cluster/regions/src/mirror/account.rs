@@ -11,6 +11,7 @@ use onggi_types::format::{Encoder, Level};
 use sha2::{Digest, Sha256};
 
 use crate::message::{OpenSecret, SentKey, SentUser};
+use crate::mirror::check::fits_older_release;
 
 /// A user with everything that is replicated. The secrets of the access keys are still encrypted.
 pub struct Account {
@@ -43,6 +44,14 @@ impl Account {
         }
         let keys = account::query::access_keys(view, user.id)?;
         Ok(Some(Self { user, password, keys }))
+    }
+
+    /// Removes the access keys for which an older release would refuse the whole user, and returns whether there were
+    /// any. The digest changes with them, so they are sent once the region is upgraded.
+    pub fn withhold_newer_keys(&mut self) -> bool {
+        let before = self.keys.len();
+        self.keys.retain(|key| fits_older_release(&key.access_key));
+        self.keys.len() < before
     }
 
     pub fn name(&self) -> &str {

@@ -9,7 +9,7 @@ use onggi_metadata::names::{DRIVE_SUFFIX, check_bucket_name, check_user_name};
 use crate::message::{MatchBucket, SentKey, SentUser};
 use crate::mirror::account;
 
-const ACCESS_KEY_BYTES: RangeInclusive<usize> = 1..=limits::ACCESS_KEY_BYTES;
+const ACCESS_KEY_BYTES: RangeInclusive<usize> = 1..=limits::MINIO_ACCESS_KEY_BYTES;
 const SECRET_BYTES: RangeInclusive<usize> = 1..=limits::SECRET_KEY_BYTES;
 const DESCRIPTION_BYTES_MAX: usize = limits::DESCRIPTION_BYTES;
 const PHC_BYTES_MAX: usize = limits::PASSWORD_HASH_BYTES;
@@ -45,9 +45,15 @@ pub fn check_bucket(bucket: &MatchBucket) -> Result<(), String> {
     Ok(())
 }
 
+/// Returns whether a release of format level 3 accepts the access key. If not, it refuses the whole user.
+pub fn fits_older_release(access_key: &str) -> bool {
+    access_key.len() <= limits::ACCESS_KEY_BYTES && access_key.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
 fn check_key(key: &SentKey) -> Result<(), String> {
-    let is_id =
-        ACCESS_KEY_BYTES.contains(&key.access_key.len()) && key.access_key.bytes().all(|b| b.is_ascii_graphic());
+    // The other region may have MinIO's dialect, whichever this one has.
+    let is_id = ACCESS_KEY_BYTES.contains(&key.access_key.len())
+        && key.access_key.chars().all(|character| character == '\t' || !character.is_control());
     let is_plain = key.description.len() <= DESCRIPTION_BYTES_MAX && !key.description.chars().any(char::is_control);
     if is_id && is_plain && SECRET_BYTES.contains(&key.secret.0.len()) {
         return Ok(());
@@ -123,9 +129,14 @@ mod tests {
         };
         assert_eq!(check_user(&user), Ok(()));
         let with = |key: SentKey| SentUser { keys: vec![key], ..user.clone() };
+        for access_key in ["a b".to_owned(), "한글".to_owned(), "x".repeat(255)] {
+            assert!(!fits_older_release(&access_key), "{access_key}");
+            assert_eq!(check_user(&with(SentKey { access_key, ..key.clone() })), Ok(()));
+        }
         for bad in [
             SentUser { name: "a\nb".to_owned(), ..user.clone() },
-            with(SentKey { access_key: "a b".to_owned(), ..key.clone() }),
+            with(SentKey { access_key: "a\nb".to_owned(), ..key.clone() }),
+            with(SentKey { access_key: "x".repeat(256), ..key.clone() }),
             with(SentKey { access_key: String::new(), ..key.clone() }),
             with(SentKey { secret: OpenSecret(Vec::new()), ..key.clone() }),
             with(SentKey { description: "x".repeat(257), ..key.clone() }),

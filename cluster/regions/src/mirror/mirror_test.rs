@@ -321,6 +321,31 @@ async fn an_older_release_gets_users_but_is_not_compared_at_the_usual_interval()
     there.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_an_older_release_refuses_waits_alone() {
+    let here = Region::new(1).await;
+    let there = Region::new(2).await;
+    here.connect_region("there", &there, true, false).await;
+    there.connect_region("here", &here, false, true).await;
+    let ann = here.create_user("ann").await;
+    here.create_key(ann, "OGANN").await;
+    here.create_key(ann, "a b").await;
+    let wire = Wire::to(&there, "here", false);
+    let sender = MirrorSender::new(here.cluster.metadata(), here.secrets(), wire.clone());
+    for is_older in [true, false] {
+        wire.is_of_level_3.store(is_older, Ordering::Relaxed);
+        let (_, accounts) = here.accounts("there").await;
+        AccountSync::new(accounts.agreement).send(&sender, "there", accounts).await;
+        let user = there.user("ann").await.unwrap().id;
+        let metadata = there.cluster.metadata();
+        let keys = metadata.read(Route::System, move |view| account::query::access_keys(view, user)).await.unwrap();
+        assert_eq!(keys.len(), if is_older { 1 } else { 2 });
+        assert_eq!(here.accounts("there").await.1.report.left_out_count, u64::from(is_older));
+    }
+    here.stop().await;
+    there.stop().await;
+}
+
 /// The region loses a change, as in a rollback, and the home region changes nothing afterwards.
 #[tokio::test(flavor = "multi_thread")]
 async fn users_are_compared_again_without_a_change() {

@@ -166,6 +166,9 @@ const HELD_BACK: u64 = u64::MAX;
 const HELD_BACK_TEXT: &str = "this cluster was rolled back, and the region has newer data about its users, so no changes \
     of users or keys reach it; delete what must not come back, then repeat `onggi admin region accounts` there";
 
+const WITHHELD_KEYS_TEXT: &str = "access keys with spaces, with letters beyond ASCII or with more than 128 bytes wait \
+    until all machines of the region are upgraded";
+
 /// Reading all users takes at most one part in `READING_SHARE` of the time, however often one changes.
 const READING_SHARE: u32 = 20;
 
@@ -191,6 +194,8 @@ struct Page {
     revision: u64,
     users: Vec<(UserId, Option<MirrorDigest>)>,
     is_last: bool,
+    /// The users of whom some access keys are not sent, because the region runs an older release.
+    withheld: LeftOut,
 }
 
 /// Progress of one run.
@@ -317,9 +322,12 @@ impl AccountSync {
 
     async fn send_pages(&mut self, sender: &MirrorSender, region: &str, progress: &mut Progress) -> Result<()> {
         self.identify(sender, region).await?;
+        let is_older_release = self.is_older_release;
         for number in 0.. {
             let started_at = Instant::now();
-            let page = sender.metadata.read(Route::System, move |view| Page::read(view, number)).await?;
+            let page =
+                sender.metadata.read(Route::System, move |view| Page::read(view, number, is_older_release)).await?;
+            progress.left_out.extend(&page.withheld);
             progress.read_time += started_at.elapsed();
             progress.revision.get_or_insert(page.revision);
             let digest = page.digest();
@@ -327,7 +335,7 @@ impl AccountSync {
             let left_out =
                 match self.confirmed.remove(&number).filter(|(confirmed_digest, _)| *confirmed_digest == digest) {
                     Some((_, left_out)) => left_out,
-                    None => send_page(sender, region, number, page).await?,
+                    None => send_page(sender, region, number, page, is_older_release).await?,
                 };
             progress.left_out.extend(&left_out);
             self.confirmed.insert(number, (digest, left_out));
@@ -357,7 +365,13 @@ async fn is_rolled_back(sender: &MirrorSender, error: &Error, offered: Option<u6
     current.is_ok_and(|current| current == offered)
 }
 
-async fn send_page(sender: &MirrorSender, region: &str, number: u64, page: Page) -> Result<LeftOut> {
+async fn send_page(
+    sender: &MirrorSender,
+    region: &str,
+    number: u64,
+    page: Page,
+    is_older_release: bool,
+) -> Result<LeftOut> {
     let mut left_out = LeftOut::default();
     let first = number * PAGE_NUMBERS;
     let last = first + PAGE_NUMBERS - 1;
@@ -374,7 +388,10 @@ async fn send_page(sender: &MirrorSender, region: &str, number: u64, page: Page)
         wanted.drain(..processed);
         let mut names = Vec::new();
         let mut users = Vec::new();
-        for account in accounts {
+        for mut account in accounts {
+            if is_older_release {
+                account.withhold_newer_keys();
+            }
             let name = account.name().to_owned();
             if account.bytes() > ACCOUNT_BYTES_MAX {
                 left_out.add(name, "too many access keys".to_owned());
@@ -431,7 +448,7 @@ async fn call<R: Record>(
 }
 
 impl Page {
-    fn read(view: &dyn MetadataView, number: u64) -> Result<Self> {
+    fn read(view: &dyn MetadataView, number: u64, is_older_release: bool) -> Result<Self> {
         // The region would forget the users who have not been restored yet.
         if backup::restore(view)?.is_some() {
             return Err(Error::new(ErrorKind::Unavailable, "a backup is being restored in this cluster"));
@@ -439,11 +456,20 @@ impl Page {
         let first = number * PAGE_NUMBERS;
         let last_user = account::query::cluster(view)?.map_or(0, |cluster| cluster.last_user);
         let mut users = Vec::new();
+        let mut withheld = LeftOut::default();
         for user in region::query::users_between(view, first..=first + PAGE_NUMBERS - 1)? {
             let number = user.id;
-            users.push((number, Account::read(view, user)?.map(|account| account.digest())));
+            let mut account = Account::read(view, user)?;
+            if is_older_release
+                && let Some(account) = &mut account
+                && account.withhold_newer_keys()
+            {
+                withheld.add(account.name().to_owned(), WITHHELD_KEYS_TEXT.to_owned());
+            }
+            users.push((number, account.map(|account| account.digest())));
         }
-        Ok(Self { revision: region::query::accounts_revision(view)?, users, is_last: last_user < first + PAGE_NUMBERS })
+        let is_last = last_user < first + PAGE_NUMBERS;
+        Ok(Self { revision: region::query::accounts_revision(view)?, users, is_last, withheld })
     }
 
     fn digest(&self) -> MirrorDigest {

@@ -1,4 +1,4 @@
-//! An imported version has the same id in all regions.
+//! An imported version has the same id and the same headers in all regions.
 
 use onggi_metadata::id::VersionId;
 use onggi_metadata::object::alias::VersionAlias;
@@ -31,6 +31,32 @@ async fn an_alias_follows_its_version() {
     let comparison = RegionComparison::new(here.cluster.metadata(), Arc::new(NoRegions));
     let page = comparison.page(&compared, None).await.expect("compares");
     assert_eq!(page.aliases[&page.missing[0]], alias);
+    here.stop().await;
+    there_region.stop().await;
+}
+
+/// MinIO's dialect allows these headers. Together, they are larger than a message.
+#[tokio::test(flavor = "multi_thread")]
+async fn long_headers_are_divided_among_messages() {
+    let here = Region::new().await;
+    let there_region = Region::new().await;
+    here.set_rule(BUCKET, remote_destination()).await;
+    let text = Some("x".repeat(64 << 10));
+    let headers = ObjectHeaders {
+        content_type: text.clone(),
+        content_language: text.clone(),
+        content_disposition: text.clone(),
+        cache_control: text,
+        ..ObjectHeaders::default()
+    };
+    for number in 0..17 {
+        let (content, etag) = store(&here.cluster.data(), 10).await;
+        let put = PutObject { content, etag, headers: headers.clone(), ..put_object(BUCKET, &number.to_string()) };
+        here.change(OwnerChange::put_object(put)).await;
+    }
+    here.begin_to_send(Wire::to(&there_region, false));
+    here.wait_until_sent().await;
+    assert_eq!(there_region.versions(BUCKET).await.len(), 17);
     here.stop().await;
     there_region.stop().await;
 }

@@ -17,7 +17,7 @@ use crate::fault::RegionFault;
 use crate::link::{RegionCall, RegionLink, RegionMethod};
 use crate::message::{MatchBucket, Target};
 use crate::mirror::account::digest;
-use crate::policy::denials;
+use crate::policy::{WITHHELD_TEXT, denials, reduced_settings};
 use crate::sender::recipient::Backoff;
 use crate::sender::{Bucket, BucketDestination};
 
@@ -89,6 +89,8 @@ enum SettingsResult {
     Confirmed,
     /// The destination has the other settings, and denies at least what the policy denies.
     PolicyReplaced,
+    /// The destination runs an older release, and has the settings that it can read.
+    Reduced,
     Refused(String),
 }
 
@@ -114,13 +116,26 @@ impl BucketSettings {
             return false;
         }
         let MirroredBucket { destination_key, owner_name, location, settings, destination, agreement } = mirrored;
-        let request = MatchBucket {
-            target: Target { owner: owner_name.to_owned(), bucket: destination.bucket.clone() },
-            location: location.to_owned(),
-            settings: settings.clone(),
+        let call = |settings: MirroredSettings| {
+            let target = Target { owner: owner_name.to_owned(), bucket: destination.bucket.clone() };
+            let head = MatchBucket { target, location: location.to_owned(), settings }.to_bytes();
+            link.call(&destination.region, RegionCall { method: RegionMethod::MatchBucket, head, body: None })
         };
-        let call = RegionCall { method: RegionMethod::MatchBucket, head: request.to_bytes(), body: None };
-        let result = match link.call(&destination.region, call).await {
+        let sent = match reduced_settings(link, &destination.region, settings).await {
+            Ok(None) => call(settings.clone()).await.map(|_| SettingsResult::Confirmed),
+            Ok(Some(_)) if before == Some(SettingsResult::Reduced) => Ok(SettingsResult::Reduced),
+            Ok(Some(reduced)) => call(reduced).await.map(|_| SettingsResult::Reduced),
+            Err(error) => Err(error),
+        };
+        let result = match sent {
+            Ok(SettingsResult::Reduced) => {
+                if before != Some(SettingsResult::Reduced) {
+                    tracing::warn!(region = destination.region, bucket = destination.bucket, "{WITHHELD_TEXT}");
+                }
+                // After the pause, the region is asked again whether it was upgraded.
+                self.backoff.pause(destination_key);
+                SettingsResult::Reduced
+            }
             Ok(_) => {
                 self.backoff.reset(destination_key);
                 SettingsResult::Confirmed
@@ -155,8 +170,7 @@ impl BucketSettings {
 
     /// Returns whether the policy denies something that the destination is not known to deny.
     pub fn lacks_denials(&self, mirrored: &MirroredBucket<'_>) -> bool {
-        let is_stored =
-            matches!(self.result(mirrored), Some(SettingsResult::Confirmed | SettingsResult::PolicyReplaced));
+        let is_stored = self.result(mirrored).is_some_and(|result| !matches!(result, SettingsResult::Refused(_)));
         !is_stored && denials(&mirrored.settings.policy).is_some()
     }
 
@@ -164,7 +178,7 @@ impl BucketSettings {
     pub fn refusal(&self, destination_key: BucketDestination) -> Option<String> {
         self.with(|attempts| match &attempts.get(&destination_key)?.result {
             SettingsResult::Refused(refusal) => Some(refusal.clone()),
-            SettingsResult::Confirmed | SettingsResult::PolicyReplaced => None,
+            SettingsResult::Confirmed | SettingsResult::PolicyReplaced | SettingsResult::Reduced => None,
         })
     }
 

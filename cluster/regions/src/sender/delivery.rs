@@ -15,6 +15,7 @@ use onggi_cluster::key_ring::{KeyChoice, KeyFault};
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::bucket::DefaultKey;
 use onggi_metadata::command::Change;
+use onggi_metadata::field::Field;
 use onggi_metadata::id::{BucketId, OwnerKey};
 use onggi_metadata::object::{Checksum, Content};
 use onggi_metadata::outcome::{Outcome, Refusal};
@@ -22,7 +23,7 @@ use onggi_metadata::owner_change::OwnerChange;
 use onggi_metadata::replication::source::{Source, SourceVersion};
 use onggi_metadata::replication::{Destination, PutReplica, Replica, ReplicaContent, SetReplicaTags};
 use onggi_metadata::upload::PartReference;
-use onggi_types::format::Record;
+use onggi_types::format::{Encoder, Record};
 use tokio::time::Instant;
 
 use crate::link::{RegionBody, RegionCall, RegionMethod};
@@ -42,6 +43,10 @@ pub const SMALL_BYTES_MAX: u64 = 1 << 20;
 const BATCH_BYTES_MAX: u64 = 2 << 20;
 
 const BATCH_VERSIONS_MAX: usize = 128;
+
+/// The most bytes of keys, headers and tags in one call. In MinIO's dialect, a full batch of them would not fit into a
+/// message, and the destination would never get it.
+const BATCH_RECORD_BYTES_MAX: usize = 1 << 20;
 
 /// Calls for one page that are started at once. `permits` limits how many of them run.
 const CALLS_AT_ONCE_MAX: usize = 8;
@@ -215,7 +220,9 @@ impl Delivery<'_> {
     fn calls(&self, sources: Vec<(u64, Source)>) -> Vec<BoxFuture<'_, DeliveryResults>> {
         let (mut calls, mut batch, mut batch_bytes): (Vec<BoxFuture<'_, DeliveryResults>>, Vec<_>, u64) =
             Default::default();
+        let mut batch_record_bytes = 0;
         for (clock, source) in sources {
+            let record_bytes = record_bytes(&source);
             let bytes = match source {
                 // Reading it as a whole fails at once, with the reason.
                 Source::Version(ref version) if version.content.left_out().is_some() => 0,
@@ -226,11 +233,16 @@ impl Delivery<'_> {
                 Source::Version(ref version) => version.bytes(),
                 Source::Tags { .. } => 0,
             };
-            if batch_bytes + bytes > BATCH_BYTES_MAX || batch.len() == BATCH_VERSIONS_MAX {
+            if batch_bytes + bytes > BATCH_BYTES_MAX
+                || batch_record_bytes + record_bytes > BATCH_RECORD_BYTES_MAX
+                || batch.len() == BATCH_VERSIONS_MAX
+            {
+                batch_record_bytes = 0;
                 calls.push(self.send_batch(std::mem::take(&mut batch)).boxed());
                 batch_bytes = 0;
             }
             batch_bytes += bytes;
+            batch_record_bytes += record_bytes;
             batch.push((clock, source));
         }
         if !batch.is_empty() {
@@ -318,6 +330,16 @@ fn encryption_of(source: &Source) -> ReplicaEncryption {
         None if is_encrypted => ReplicaEncryption::Cluster,
         None => ReplicaEncryption::Plain,
     }
+}
+
+/// Returns the size of a version in a message, without its payload.
+fn record_bytes(source: &Source) -> usize {
+    let mut encoder = Encoder::new();
+    match source {
+        Source::Version(version) => version.replica.write(&mut encoder),
+        Source::Tags { tags, .. } => tags.write(&mut encoder),
+    }
+    encoder.len()
 }
 
 fn alias_of(source: &Source) -> Option<SentVersion> {

@@ -80,6 +80,7 @@ fn policy_problem(problem: Option<&PolicyProblem>) -> String {
             "{reason}. Until you change the policy, its Allow statements do not apply there, and its Deny statements may apply to more requests, including the owner's"
         ),
         Some(PolicyProblem::Refused(reason)) => format!("{reason}. If the policy has a Deny, new versions wait"),
+        Some(PolicyProblem::Withheld(reason)) => reason.clone(),
         Some(PolicyProblem::Unknown(_)) | None => String::new(),
     }
 }
