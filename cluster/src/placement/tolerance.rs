@@ -57,7 +57,10 @@ pub fn domain_tolerance(
 ) -> FailureTolerance {
     let has_two_hosts = volume_hosts(nodes).len() == MIRROR_HOSTS && disks_of_idle_hosts(nodes).is_empty();
     if has_two_hosts && (recorded.hosts > 0 || member_hosts(nodes) >= HOSTS_MIN) {
-        return mirror_tolerance(setting, recorded, nodes);
+        // The operator's code may have raised the tolerance of the first host, which a second host must not lower.
+        let has_three_parity_shards = matches!(code, Code::Shards { parity: 3.., .. } | Code::Parity(3..));
+        let keeps_three = setting == Tolerance::Auto && recorded.disks > 2 && has_three_parity_shards;
+        return mirror_tolerance(if keeps_three { Tolerance::Three } else { setting }, recorded, nodes);
     }
     let failures = tolerated_failures_after(setting, recorded.failures().into(), code, nodes, home) as u16;
     if member_hosts(nodes) < HOSTS_MIN {
@@ -496,6 +499,27 @@ mod tests {
         };
         assert_eq!([1, 2, 3].map(|second| allows(2, second)), [false, false, true]);
         assert_eq!([allows(1, 1), allows(3, 3), allows(3, 4)], [true, false, true]);
+    }
+
+    #[test]
+    fn a_second_host_keeps_the_third_failure_that_the_code_has_given() {
+        let disks = disks_of(&[("", 8), ("", 4)]);
+        let after = |setting, recorded, code| figures_of(setting, recorded, code, &disks)[0];
+        for code in [Code::Shards { data: 5, parity: 3 }, Code::Parity(4)] {
+            assert_eq!([after(Tolerance::Auto, 3, code), after(Tolerance::Auto, 2, code)], [3, 2]);
+            assert_eq!(after(Tolerance::Two, 3, code), 2, "the setting comes first");
+        }
+        assert_eq!(after(Tolerance::Auto, 3, Code::Auto), 2, "the operator has given up the code");
+    }
+
+    #[test]
+    fn a_third_host_with_one_disk_keeps_two_disks_after_a_mirror_or_with_the_setting() {
+        let disks = disks_of(&[("", 6), ("", 6), ("", 1)]);
+        let after = |setting, hosts| {
+            let recorded = FailureTolerance { disks: 2, hosts, zones: 0 };
+            domain_tolerance(setting, recorded, Code::Auto, &disks, HostId(1)).disks
+        };
+        assert_eq!([after(Tolerance::Auto, 1), after(Tolerance::Auto, 0), after(Tolerance::Two, 0)], [2, 1, 2]);
     }
 
     #[test]
