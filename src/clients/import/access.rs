@@ -60,7 +60,7 @@ impl Import<'_> {
             for Pair { entry, origin, .. } in
                 pair_up(&source_side, &target_side).0.into_iter().filter(|pair| pair.entry.etag.is_some())
             {
-                let version = Version { import: self, bucket, entry, origin };
+                let version = Version { import: self, bucket, entry, origin, replaces_copy: false };
                 let outcome = self.acl(bucket, owner, &subject, version.original().call(Method::GET), |method| {
                     version.imported_call(method)
                 });
