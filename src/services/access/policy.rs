@@ -326,6 +326,9 @@ impl Policy {
 
     /// Returns whether one statement denies every action on every resource, without a condition.
     pub fn denies_everything(&self) -> bool {
+        if let Some(policy) = &self.minio {
+            return policy.denies_everything();
+        }
         self.statements.iter().any(|statement| {
             let is_everywhere =
                 !statement.resources.is_negated && statement.resources.items.contains(&Resource::Everything);

@@ -109,6 +109,17 @@ impl MinioPolicy {
         self.statements.iter().any(|statement| statement.effect == Effect::Allow)
     }
 
+    pub fn denies_everything(&self) -> bool {
+        let has_all = |patterns: &[String]| patterns.iter().any(|pattern| pattern == "*");
+        self.statements.iter().any(|statement| {
+            let is_everywhere = statement.resources.is_empty() || has_all(&statement.resources);
+            let has_no_exception = statement.excepted_actions.is_empty()
+                && statement.excepted_resources.is_empty()
+                && statement.conditions.is_empty();
+            statement.effect == Effect::Deny && has_all(&statement.actions) && is_everywhere && has_no_exception
+        })
+    }
+
     pub fn needs_object_tags(&self) -> bool {
         self.statements.iter().flat_map(|statement| &statement.conditions).any(Condition::needs_object_tags)
     }

@@ -238,3 +238,23 @@ fn a_deny_by_group_applies_to_the_service_account_of_an_external_person() {
         }
     }
 }
+
+#[test]
+fn only_a_deny_without_exceptions_denies_everything() {
+    let denies_everything = |statement: &Value| {
+        let stored = marked(&document(std::slice::from_ref(statement)));
+        KeyLimits::from_key_policy(&stored).unwrap().deny_everything()
+    };
+    let all = statement("Deny", "*", "*");
+    assert!(denies_everything(&all));
+    assert!(denies_everything(&json!({"Effect": "Deny", "Action": "*"})));
+    for less in [
+        statement("Allow", "*", "*"),
+        statement("Deny", "s3:*", "*"),
+        statement("Deny", "*", "jars/*"),
+        json!({"Effect": "Deny", "Action": "*", "NotResource": "arn:aws:s3:::jars/*"}),
+        with(all, "Condition", json!({"Bool": {"aws:SecureTransport": "false"}})),
+    ] {
+        assert!(!denies_everything(&less), "{less}");
+    }
+}
