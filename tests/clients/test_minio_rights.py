@@ -90,3 +90,13 @@ def test_a_bucket_policy_admits_only_anonymous_requests(minio):
     assert [requests.request(method, url, timeout=60).status_code for method in ["GET", "PUT"]] == [200, 403]
     visitor = minio.keys("visitor", "a-password").boto3()
     assert [code_of(call, Bucket="public", Key="a") for call in [visitor.get_object, visitor.put_object]] == ["AccessDenied"] * 2
+
+
+def test_an_anonymous_caller_who_may_only_list_is_denied_a_missing_key(minio):
+    s3 = minio.endpoint.boto3()
+    s3.create_bucket(Bucket="listed")
+    listing = statement_for("s3:ListBucket", "listed", Principal="*")
+    reading = statement_for("s3:GetObject", "listed/open/*", Principal="*")
+    s3.put_bucket_policy(Bucket="listed", Policy=json.dumps(document(listing, reading)))
+    for key, status in [("open/none", 404), ("none", 403)]:
+        assert requests.get(f"{minio.endpoint.url}/listed/{key}", timeout=60).status_code == status

@@ -542,6 +542,9 @@ pub fn hides_missing(restricted: Option<&RestrictedCaller>, key: &str) -> bool {
     if restricted.follows_minio() && minio::shows_missing(restricted, key) {
         return false;
     }
+    if restricted.follows_minio() && minio::depends_on_acl(restricted) {
+        return true;
+    }
     let listing = |prefix| Access::new(Action::ListBucket, AccessTarget::Bucket { prefix, delimiter: None });
     let key_listing = listing(Some(key.to_owned()));
     !is_allowed(Some(restricted), &key_listing)

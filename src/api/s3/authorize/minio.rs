@@ -55,6 +55,11 @@ pub(super) fn shows_missing(restricted: &RestrictedCaller, key: &str) -> bool {
         })
 }
 
+/// Returns whether only an object's ACL could allow an anonymous request. MinIO denies it, even if the caller may list.
+pub(super) fn depends_on_acl(restricted: &RestrictedCaller) -> bool {
+    restricted.user().is_none() && restricted.admitted.iter().any(|access| !is_allowed(Some(restricted), access))
+}
+
 /// Returns whether deletions bypass governance retention. MinIO ignores the header of a caller who lacks the right.
 pub fn effective_bypass(
     restricted: Option<&RestrictedCaller>,
