@@ -140,9 +140,13 @@ fn response_elements(event: &BucketEvent) -> Value {
         "x-minio-deployment-id": HOST_ID,
         "x-minio-origin-endpoint": event.endpoint,
     });
-    if matches!(event.name.as_str(), "s3:ObjectAccessed:Get" | "s3:ObjectAccessed:Head") {
+    let name = event.name.as_str();
+    let is_removal = name.starts_with("s3:ObjectRemoved:") && name != minio::NO_OP;
+    let changes_version =
+        [minio::PUT_TAGGING, minio::DELETE_TAGGING, minio::PUT_RETENTION, minio::PUT_LEGAL_HOLD].contains(&name);
+    if matches!(name, "s3:ObjectAccessed:Get" | "s3:ObjectAccessed:Head") {
         elements["content-length"] = event.bytes.unwrap_or(0).to_string().into();
-    } else if event.name.starts_with("s3:ObjectRemoved:") {
+    } else if is_removal || changes_version {
         elements["content-length"] = "0".into();
     }
     elements
