@@ -10,7 +10,10 @@ pub use onggi_cluster::metadata::key::BucketSpace;
 pub use onggi_cluster::metadata::object::external::query::ListedBody;
 pub use onggi_cluster::metadata::object::external::{BodyId, ExternalPart, ExternalTotals};
 
+use std::sync::{Arc, OnceLock};
+
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use onggi_cluster::DataClient;
 use onggi_cluster::data::ExternalSourceHandle;
 use onggi_cluster::id::UserId;
@@ -21,16 +24,30 @@ use onggi_cluster::metadata::object::external::query;
 use crate::error::Result;
 use crate::metadata_access::MetadataAccess;
 
+/// Learns of the versions whose ETag does not follow from the bytes that were copied.
+pub trait MismatchObserver: Send + Sync {
+    /// Is called before the version's last body is replaced. After an error, that body stays external.
+    fn note(&self, locator: &Bytes) -> BoxFuture<'_, std::result::Result<(), String>>;
+}
+
 #[derive(Clone)]
 pub struct ExternalService {
     metadata: MetadataAccess,
     data: DataClient,
     keys: KeyRing,
+    observer: Arc<OnceLock<Box<dyn MismatchObserver>>>,
+    /// Parts are replaced one at a time, so that the last part of a version is known to be the last.
+    replacing_part: Arc<futures::lock::Mutex<()>>,
 }
 
 impl ExternalService {
     pub(crate) fn new(metadata: MetadataAccess, data: DataClient, keys: KeyRing) -> Self {
-        Self { metadata, data, keys }
+        Self { metadata, data, keys, observer: Arc::default(), replacing_part: Arc::default() }
+    }
+
+    /// Sets the observer, unless there is one. Without one, a version whose ETag differs is not copied.
+    pub fn observe_mismatches(&self, observer: impl MismatchObserver + 'static) {
+        let _ = self.observer.set(Box::new(observer));
     }
 
     /// Returns the handle through which this node reads external bodies.

@@ -251,8 +251,16 @@ def test_an_etag_that_is_no_md5_is_kept_and_so_are_the_files_of_a_bucket_named_l
         for bucket in ("plain", "root--drive"):
             move.old.create_bucket(Bucket=bucket)
             assert move.old.put_object(Bucket=bucket, Key="k", Body=payload(MIB))["ETag"] == f'"{etag}"'
+        move.old.meta.events.unregister("before-sign.s3.PutObject", as_replica)
+        move.old.put_object(Bucket="plain", Key="verified", Body=b"jar")
     with start:
         wait_for_copy(disk)
+        wait_until("the verified object is freed", lambda: not (disk / "plain/verified").exists())
+    assert "plain/k: unverified" in (disk / ".onggi/minio-takeover.log").read_text()
+    assert list(disk.glob("plain/k/*/part.1"))
+    assert "--unverified" in remove_files(disk, "--force").stderr
+    assert "1 item could not be taken over" in remove_files(disk, "--as-copied", "--unverified", "--yes").stderr
+    with start:
         wait_until("the copied object is freed", lambda: not (disk / "plain/k").exists())
         copied = start.endpoint.boto3().get_object(Bucket="plain", Key="k")
         assert (copied["ETag"], copied["Body"].read()) == (f'"{etag}"', payload(MIB))

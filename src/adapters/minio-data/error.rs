@@ -6,9 +6,12 @@ use std::io::{self, ErrorKind};
 /// The kind of the I/O error with which a `Remote` says that its machine does not answer.
 pub const NO_ANSWER: ErrorKind = ErrorKind::HostUnreachable;
 
+/// `ENFILE` and `EMFILE`, which say nothing about the file.
+const TOO_MANY_OPEN_FILES: [i32; 2] = [23, 24];
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadError {
-    /// A machine whose disks are needed does not answer. A later attempt may succeed.
+    /// A machine whose disks are needed does not answer, or this one has no file descriptor left. A later attempt may succeed.
     NoAnswer(String),
     /// The data is missing, damaged or of an unknown kind.
     Unreadable(String),
@@ -46,8 +49,11 @@ impl From<ReadError> for io::Error {
 }
 
 pub fn is_no_answer(error: &anyhow::Error) -> bool {
+    let passes = |error: &io::Error| {
+        error.kind() == NO_ANSWER || error.raw_os_error().is_some_and(|code| TOO_MANY_OPEN_FILES.contains(&code))
+    };
     error.chain().any(|cause| {
-        cause.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == NO_ANSWER)
+        cause.downcast_ref::<io::Error>().is_some_and(passes)
             || matches!(cause.downcast_ref::<ReadError>(), Some(ReadError::NoAnswer(_)))
     })
 }

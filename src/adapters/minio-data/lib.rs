@@ -154,18 +154,33 @@ impl MinioData {
     /// Returns the versions of one key, the oldest first, or none if there is no such key. A machine that does not
     /// answer fails the call only if the other machines cannot decide.
     pub fn key(&self, bucket: &str, key: &str) -> Result<Vec<Version>, ReadError> {
+        self.key_with(bucket, key, |_| true)
+    }
+
+    /// Like `key`, but also fails if `has_wanted` misses a version while a machine does not answer, because a whole pool
+    /// may be unseen.
+    pub fn key_with(
+        &self,
+        bucket: &str,
+        key: &str,
+        has_wanted: impl FnOnce(&[Version]) -> bool,
+    ) -> Result<Vec<Version>, ReadError> {
         if !walk::is_possible(bucket, key) {
             return Ok(Vec::new());
         }
-        Ok(self.versions(bucket, key)?)
+        let (versions, silence) = self.versions_from(bucket, key, Vec::new())?;
+        match silence.filter(|_| !has_wanted(&versions)) {
+            Some(reason) => Err(ReadError::NoAnswer(reason)),
+            None => Ok(versions),
+        }
     }
 
     fn versions(&self, bucket: &str, key: &str) -> Result<Vec<Version>> {
-        self.versions_from(bucket, key, Vec::new())
+        Ok(self.versions_from(bucket, key, Vec::new())?.0)
     }
 
-    /// `listed` has an element for each disk, or none.
-    fn versions_from(&self, bucket: &str, key: &str, listed: Vec<Listed>) -> Result<Vec<Version>> {
+    /// Returns the versions, and why a machine does not answer. `listed` has an element for each disk, or none.
+    fn versions_from(&self, bucket: &str, key: &str, listed: Vec<Listed>) -> Result<(Vec<Version>, Option<String>)> {
         let mut listed = listed.into_iter();
         let mut silence = self.layout.silence.clone();
         let mut stored = Vec::new();
@@ -177,10 +192,10 @@ impl MinioData {
             };
             stored.extend(found?);
         }
-        if let Some(reason) = silence
+        if let Some(reason) = &silence
             && (stored.is_empty() || stored.iter().any(|found| matches!(found.verdict, Verdict::Undecided)))
         {
-            return Err(ReadError::NoAnswer(reason).into());
+            return Err(ReadError::NoAnswer(reason.clone()).into());
         }
         let mut versions: Vec<_> =
             stored.into_iter().map(|found| Version::new(found, (bucket, key), &self.secrets)).collect();
@@ -190,7 +205,7 @@ impl MinioData {
         let mut ids = BTreeSet::new();
         versions.retain(|version| matches!(version.state, State::Leftover(_)) || ids.insert(version.id.clone()));
         versions.reverse();
-        Ok(versions)
+        Ok((versions, silence))
     }
 
     /// Reads one of MinIO's own files, which are stored like objects.
@@ -229,7 +244,9 @@ impl UnparsedKey {
     /// Decides the versions. If there are none, the name is no key.
     pub fn parse(self) -> Key {
         let versions = match self.found {
-            walk::Found::Key(key) => self.data.versions_from(&self.bucket, &key, self.listed),
+            walk::Found::Key(key) => {
+                self.data.versions_from(&self.bucket, &key, self.listed).map(|(versions, _)| versions)
+            }
             walk::Found::Stray(_) => {
                 let state = State::Leftover("the file has no xl.meta, so MinIO does not serve it".into());
                 Ok(vec![Version::without_metadata(state)])

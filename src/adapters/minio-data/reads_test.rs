@@ -249,6 +249,8 @@ fn an_absent_machine_is_replaced_by_parity_and_never_taken_for_damage() {
     machine.is_away.store(true, Ordering::SeqCst);
     let both = [opened_before, open()];
     assert!(both.iter().all(|data| start(data) == Ok(pattern(0..9))));
+    assert!(both.iter().all(|data| matches!(data.key_with("jars", "blocks", |_| false), Err(ReadError::NoAnswer(_)))));
+    assert!(matches!(ReadError::from(std::io::Error::from_raw_os_error(24)), ReadError::NoAnswer(_)));
     flip(&disks.shard("d1"), 100);
     assert!(matches!(read(found_before.object().unwrap().read(0..9)), Err(ReadError::NoAnswer(_))));
     assert!(both.iter().all(|data| matches!(start(data), Err(ReadError::NoAnswer(_)))));

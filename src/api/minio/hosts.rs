@@ -222,6 +222,14 @@ impl Hosts {
                 };
                 Ok(Some(Answer::File(response)))
             }
+            Question::Unverified { bucket, key } => {
+                let Some(takeover) = takeover else { return reply::empty(StatusCode::FORBIDDEN) };
+                if let Err(error) = takeover.note_unverified(bucket, key).await {
+                    tracing::warn!(error = format!("{error:#}"), "cannot record an unverified copy of another machine");
+                    return reply::empty(StatusCode::SERVICE_UNAVAILABLE);
+                }
+                Ok(Some(Answer::Member))
+            }
             Question::Settings(entries) => match operator.answer_settings(entries).await {
                 Ok(answer) => Ok(Some(answer)),
                 Err(error) => {

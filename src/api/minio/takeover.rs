@@ -19,6 +19,7 @@ mod record;
 pub mod remote_files;
 pub mod removal;
 mod source;
+mod unverified;
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
@@ -49,6 +50,7 @@ use crate::takeover::names::Names;
 pub use crate::takeover::record::note_lost_commits;
 use crate::takeover::record::{Bodies, Record, TakeoverCounts, Trace, Unnamed};
 use crate::takeover::source::MinioSource;
+use crate::takeover::unverified::{Recorder, Unverified};
 
 /// The folder of MinIO's own files.
 const SYSTEM: &str = ".minio.sys";
@@ -75,7 +77,7 @@ const WRONG_SECRETS: &str = "start with the root user, the password and the KMS 
     .minio.sys/config out of each directory to do without its users and settings";
 const IMPORT_REST_ADVICE: &str = "Once the cause is mended, `onggi admin import --from-directory DIR --with-users --with-lifecycle` \
     copies the rest, and also brings back what was deleted here";
-const RETRY_ADVICE: &str = "Objects that are left out answer with an error, and each start tries to copy them again";
+const RETRY_ADVICE: &str = "Objects that are left out answer with an error, and their copy is tried again from time to time, and at each start";
 const GAPS: &str = "names versions that an earlier release has left out. Where the newest version of a key is among them, a \
     read gets an older version without an error. Import them with `onggi admin import`, or upload or delete those keys; \
     then rename that file, which ends this warning";
@@ -95,6 +97,7 @@ pub struct Takeover {
     /// The trace of MinIO's last run, as it was at this start.
     trace: Trace,
     state: Arc<Mutex<State>>,
+    recorder: Recorder,
     source: MinioSource,
     freeing: Mutex<Freeing>,
     /// The report of a takeover by commit b2f29ef3, if it names a version, for which that commit stored nothing.
@@ -118,6 +121,7 @@ struct Run {
     report: Mutex<Report>,
     /// What this attempt and the earlier ones could not name.
     unnamed: Mutex<Unnamed>,
+    unverified: Mutex<Unverified>,
     /// The last bucket whose keys were all walked.
     walked_bucket: Mutex<String>,
 }
@@ -214,7 +218,9 @@ impl Takeover {
         let old_record = record.as_ref().filter(|record| !record.defers_bodies && record.done.failed > 0);
         let report_of_gaps = old_record.map(|record| record.report.clone()).filter(|report| names_a_version(report));
         let state = Arc::new(Mutex::new(State { record, done }));
+        let link = host_list.as_ref().map(|host_list| host_list.link.clone());
         Self {
+            recorder: Recorder::new(directories, state.clone(), link),
             inherited: Vec::new(),
             directories: directories.to_vec(),
             data,
@@ -229,6 +235,11 @@ impl Takeover {
 
     pub fn external_source(&self) -> Arc<dyn ExternalSource> {
         Arc::new(self.source.clone())
+    }
+
+    /// Records a key whose copy another host could not verify.
+    pub async fn note_unverified(&self, bucket: String, key: String) -> Result<()> {
+        self.recorder.note_here(bucket, key).await
     }
 
     /// Keeps only those `folders` of the first directory that were created for Onggi, and not by MinIO.
@@ -273,6 +284,7 @@ impl Takeover {
         }
         warnings.extend(self.freeing.lock().warnings());
         warnings.extend(record.check_history().err().map(|error| error.to_string()));
+        warnings.extend(unverified::advice(&record).filter(|_| !consent::covers_unverified(&self.directories)));
         if record.failed() > 0 {
             let failed = counted(record.failed(), "item", "items");
             let report = record.report.display();
@@ -296,12 +308,14 @@ impl Takeover {
     /// Copies the record to disks that are new or were absent, and adds to it the settings that still come from MinIO's
     /// files.
     pub fn copy_record(&self) {
-        let record = self.state.lock().record.clone();
-        let record = record.map(|record| Record { inherited: self.inherited.clone(), ..record });
-        self.state.lock().record.clone_from(&record);
-        if let Some(Err(error)) = record.map(|record| record.write(&self.directories)) {
-            tracing::warn!(error = format!("{error:#}"), "cannot copy the record of the takeover");
-        }
+        self.recorder.exclusively(|| {
+            let record = self.state.lock().record.clone();
+            let record = record.map(|record| Record { inherited: self.inherited.clone(), ..record });
+            self.state.lock().record.clone_from(&record);
+            if let Some(Err(error)) = record.map(|record| record.write(&self.directories)) {
+                tracing::warn!(error = format!("{error:#}"), "cannot copy the record of the takeover");
+            }
+        });
     }
 
     pub async fn run(&self, node: &ImportContext<'_>, root: &KeyPair) -> Result<()> {
@@ -374,9 +388,18 @@ impl Takeover {
         let directories = self.directories.clone();
         let state = self.state.clone();
         let unnamed = Mutex::new(earlier.unnamed);
+        let unverified = Mutex::new(earlier.unverified);
         let walked_bucket = Mutex::default();
-        let run =
-            Arc::new(Run { directories, state, earlier_counts: earlier.done, link, report, unnamed, walked_bucket });
+        let run = Arc::new(Run {
+            directories,
+            state,
+            earlier_counts: earlier.done,
+            link,
+            report,
+            unnamed,
+            unverified,
+            walked_bucket,
+        });
         tracing::info!("the server is not ready: {}", self.progress().unwrap_or_default());
         if self.directories.iter().any(|directory| has_uploads(directory)) {
             run.on_message("unfinished multipart uploads are left out", false);
@@ -479,6 +502,7 @@ impl Run {
         }
         record.done = done;
         record.unnamed = self.unnamed.lock().clone();
+        record.unverified = self.unverified.lock().clone();
         change(&mut record);
         record.write(&self.directories)?;
         self.state.lock().record = Some(record.clone());

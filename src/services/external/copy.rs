@@ -2,6 +2,7 @@
 //! Invariant: a copy replaces its body only after it was read back. Only a fault of the body itself leaves it out.
 
 use futures::{StreamExt, TryStreamExt};
+use md5::{Digest, Md5};
 use onggi_admission::ticket;
 use onggi_cluster::data::{BlobWriter, ExternalFault, ReadPurpose};
 use onggi_cluster::id::OwnerKey;
@@ -11,9 +12,10 @@ use onggi_cluster::metadata::object::checksum::ChecksumHasher;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::external::query::{self, FoundBody};
 use onggi_cluster::metadata::object::external::{BodyId, BodyResult, ExternalBody, SettleBody};
-use onggi_cluster::metadata::object::{self, Compression, Content};
+use onggi_cluster::metadata::object::{self, Compression, Content, VersionKind};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_cluster::metadata::upload;
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::{ContentStream, DataKey, ErrorKind as ClusterErrorKind};
 
@@ -21,6 +23,8 @@ use crate::CredentialCheck;
 use crate::error::{BoxError, Error, ErrorKind, Result};
 use crate::external::ExternalService;
 use crate::objects::body::{self, Body, BodyClaims, BodyPiece, ReceivedBody};
+
+const NO_OBSERVER: &str = "this machine is not ready to record a copy whose ETag differs";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CopyResult {
@@ -75,7 +79,7 @@ impl ExternalService {
     async fn copy_body(&self, owner: OwnerKey, id: &BodyId, purpose: ReadPurpose) -> Result<CopyResult> {
         let id = id.clone();
         let found = self.metadata.read_owner(owner, move |view| query::body(view, owner, &id)).await?;
-        let Some(FoundBody { version, content: Content::External { body }, bytes, .. }) = found else {
+        let Some(FoundBody { version, etag, content: Content::External { body }, bytes, .. }) = found else {
             return Ok(CopyResult::Gone);
         };
         // Such a body only stands for a version of which too little is known. Its copy would be an empty object.
@@ -98,6 +102,27 @@ impl ExternalService {
         };
         let reason = match stored {
             Ok(ReceivedBody { content, md5, .. }) => {
+                // With a key of the client or a named key, an ETag is never an MD5.
+                let is_compared = body.sealed_bytes.is_none() && sealed_key.is_none();
+                let has_parts = body.id.part > 0;
+                let _held = if is_compared && has_parts { Some(self.replacing_part.lock().await) } else { None };
+                let computed = match (is_compared, has_parts) {
+                    (false, _) => None,
+                    (true, false) => etag.parts.is_none().then_some(md5),
+                    (true, true) => {
+                        let id = body.id.clone();
+                        self.metadata.read_owner(owner, move |view| md5_of_parts(view, owner, &id, md5)).await?
+                    }
+                };
+                if computed.is_some_and(|computed| computed != etag.md5) {
+                    let noted = match self.observer.get() {
+                        Some(observer) => observer.note(&body.locator).await,
+                        None => Err(NO_OBSERVER.to_owned()),
+                    };
+                    if let Err(reason) = noted {
+                        return Ok(CopyResult::SourceUnavailable(reason));
+                    }
+                }
                 match self.settle(owner, settle(BodyResult::Copied { content, md5 })).await {
                     Err(Error::Refused(Refusal::ChecksumMismatch)) => "its data does not match its ETag".to_owned(),
                     result => return result,
@@ -177,6 +202,27 @@ impl ExternalService {
         }
         Ok(received)
     }
+}
+
+/// Returns the MD5 of the MD5s of a version's parts, if `id` is its only external part. `md5` is that of this part.
+fn md5_of_parts(
+    view: &dyn MetadataView,
+    owner: OwnerKey,
+    id: &BodyId,
+    md5: [u8; 16],
+) -> onggi_cluster::Result<Option<[u8; 16]>> {
+    let external = query::of_version(view, BucketSpace::new(owner, id.bucket), &id.key, id.version, 2)?;
+    if !matches!(external.as_slice(), [only] if only.id == *id) {
+        return Ok(None);
+    }
+    let Some(found) = query::body(view, owner, id)? else { return Ok(None) };
+    let VersionKind::Object(stored) = &found.version.kind else { return Ok(None) };
+    let Content::Parts { bucket, upload: upload_id } = &stored.content else { return Ok(None) };
+    let mut hasher = Md5::new();
+    for part in upload::query::parts(view, owner, *bucket, *upload_id, 0, usize::from(u16::MAX))? {
+        hasher.update(if part.number == id.part { md5 } else { part.md5 });
+    }
+    Ok(Some(hasher.finalize().into()))
 }
 
 /// Cuts a reason to the length that a record holds.

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use md5::{Digest, Md5};
 use onggi_cluster::client::bucket_steps::NewBucket;
@@ -27,7 +28,8 @@ use parking_lot::Mutex;
 
 use crate::accounts::identity::NewUser;
 use crate::external::{
-    BucketSpace, CopyResult, ExternalPart, ExternalTotals, ImportEncryption, ImportResult, NewObject, NewVersion,
+    BucketSpace, CopyResult, ExternalPart, ExternalTotals, ImportEncryption, ImportResult, MismatchObserver, NewObject,
+    NewVersion,
 };
 use crate::objects::CopyOptions;
 use crate::{BucketName, Error, ErrorKind, KeyPair, ObjectBytes, ObjectKey, ObjectTarget, Principal, Services};
@@ -165,6 +167,43 @@ async fn only_a_body_that_cannot_be_read_is_left_out_and_it_is_tried_again() {
     store.fail(None);
     assert!(matches!(store.open("a", 0..1).await, Err(Error::LeftOut(reason)) if reason == "damaged"));
     assert_eq!(store.copy_first().await, CopyResult::Copied);
+    assert_eq!(store.totals().await, ExternalTotals::default());
+}
+
+struct Mismatches(Arc<Mutex<Vec<Bytes>>>);
+
+impl MismatchObserver for Mismatches {
+    fn note(&self, locator: &Bytes) -> BoxFuture<'_, Result<(), String>> {
+        self.0.lock().push(locator.clone());
+        Box::pin(std::future::ready(Ok(())))
+    }
+}
+
+#[tokio::test]
+async fn a_version_whose_etag_differs_is_copied_only_after_that_is_noted() {
+    let part = |number| ExternalPart { number, bytes: BYTES / 2, checksum: None };
+    for parts in [Vec::new(), vec![part(1), part(2)]] {
+        let has_parts = !parts.is_empty();
+        let etag = ETag { md5: [1; 16], parts: has_parts.then_some(2) };
+        let store = Store::with("a", NewObject { etag, is_etag_md5: false, parts, ..object() }).await;
+        if has_parts {
+            assert_eq!(store.copy_first().await, CopyResult::Copied);
+        }
+        assert!(matches!(store.copy_first().await, CopyResult::SourceUnavailable(_)));
+        let noted = Arc::new(Mutex::new(Vec::new()));
+        store.services.external.observe_mismatches(Mismatches(noted.clone()));
+        assert_eq!(store.copy_first().await, CopyResult::Copied);
+        assert_eq!(*noted.lock(), [Bytes::from_static(b"there")]);
+    }
+}
+
+#[tokio::test]
+async fn an_empty_body_that_comes_with_its_version_stays_encrypted() {
+    let encryption = ImportEncryption::Cluster;
+    let empty = NewObject { bytes: 0, is_etag_md5: false, encryption, body: Some(Bytes::new()), ..object() };
+    let store = Store::with("a", empty).await;
+    let found = store.services.objects.find(&store.principal, &target("a"), VersionSelector::Latest).await.unwrap();
+    assert!(found.object.content.is_encrypted());
     assert_eq!(store.totals().await, ExternalTotals::default());
 }
 

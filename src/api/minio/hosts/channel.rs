@@ -43,6 +43,11 @@ pub enum Question {
     State,
     Takeover,
     File(FileQuestion),
+    /// Has the host record a key whose copy cannot be verified. It answers with `Member`.
+    Unverified {
+        bucket: String,
+        key: String,
+    },
     /// Offers these settings of `mc admin config`, and asks for the host's own.
     Settings(Entries),
     /// Asks the process with this ID to restart or stop.
@@ -105,15 +110,29 @@ impl Channel {
 
     /// Sends a request to the host at `origin`. The error names the host and says why there is no answer.
     pub async fn ask(&self, client: &JsonClient, origin: &str, question: Question) -> Result<Answer, String> {
+        // An earlier release refuses a question that it does not know as it refuses other credentials.
+        let may_be_unknown = matches!(question, Question::Settings(_) | Question::Unverified { .. });
+        if let Some(answer) = self.send(client, origin, question).await? {
+            return Ok(answer);
+        }
+        if may_be_unknown && self.send(client, origin, Question::State).await?.is_some() {
+            return Err(format!("{origin} runs an earlier release, which cannot do this: upgrade it"));
+        }
+        Err(format!("{origin} has other root credentials, or another list of hosts"))
+    }
+
+    /// Returns `None` if the host refuses the request.
+    async fn send(&self, client: &JsonClient, origin: &str, question: Question) -> Result<Option<Answer>, String> {
         let id = hex::encode(rand::random::<[u8; 16]>());
         let sealed = self.seal(&format!("to {origin}"), &(&id, question)).unwrap_or_default();
         let head = Request::get(format!("{origin}{PATH}")).header(HEADER, sealed);
         let call = client.exchange(head, String::new(), ANSWER_BYTES_MAX);
         match timeout(ANSWER_TIME_MAX, call).await.map_err(|_| format!("{origin} does not answer"))?? {
-            (StatusCode::OK, body) => {
-                self.open_answer(&id, &body).ok_or_else(|| format!("{origin} is not a machine of this cluster"))
-            }
-            (StatusCode::FORBIDDEN, _) => Err(format!("{origin} has other root credentials, or another list of hosts")),
+            (StatusCode::OK, body) => self
+                .open_answer(&id, &body)
+                .map(Some)
+                .ok_or_else(|| format!("{origin} is not a machine of this cluster")),
+            (StatusCode::FORBIDDEN, _) => Ok(None),
             (status, _) => Err(format!("{origin} answers {status}")),
         }
     }

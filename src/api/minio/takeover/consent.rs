@@ -11,6 +11,7 @@ use crate::takeover::{SYSTEM, SYSTEM_REMOVED};
 
 const FILE: &str = "onggi-free-as-copied";
 const FORCED_FILE: &str = "onggi-free-as-copied-by-force";
+const UNVERIFIED_FILE: &str = "onggi-free-as-copied-unverified";
 
 pub const WARNING: &str = "This ends the way back to MinIO: each object is deleted from MinIO's files once its copy is \
     verified, unfinished uploads are deleted, and MinIO can never start on these directories again";
@@ -25,22 +26,12 @@ pub enum Consent {
 impl Consent {
     /// Returns the strongest consent in any directory, because a disk may have been absent.
     pub fn read(directories: &[PathBuf]) -> Option<Self> {
-        let is_in = |directory: &PathBuf, file: &str| {
-            [SYSTEM, SYSTEM_REMOVED].iter().any(|system| directory.join(system).join(file).exists())
-        };
-        let has = |consent: &Self| directories.iter().any(|directory| is_in(directory, consent.file()));
-        [Self::Forced, Self::Given].into_iter().find(has)
+        [Self::Forced, Self::Given].into_iter().find(|consent| has_file(directories, consent.file()))
     }
 
     /// Writes the consent into a directory, if that has MinIO's files.
     pub fn write(self, directory: &Path) -> io::Result<()> {
-        let mut systems = [SYSTEM_REMOVED, SYSTEM].into_iter().map(|system| directory.join(system));
-        let Some(system) = systems.find(|system| system.is_dir()) else { return Ok(()) };
-        let file = system.join(self.file());
-        if !file.exists() {
-            File::create(file)?;
-        }
-        File::open(system)?.sync_all()
+        write_file(directory, self.file())
     }
 
     fn file(self) -> &'static str {
@@ -49,6 +40,31 @@ impl Consent {
             Self::Forced => FORCED_FILE,
         }
     }
+}
+
+/// Returns whether the operator lets the files of unverified copies be freed, too.
+pub fn covers_unverified(directories: &[PathBuf]) -> bool {
+    has_file(directories, UNVERIFIED_FILE)
+}
+
+pub fn extend_to_unverified(directory: &Path) -> io::Result<()> {
+    write_file(directory, UNVERIFIED_FILE)
+}
+
+fn has_file(directories: &[PathBuf], name: &str) -> bool {
+    let is_in =
+        |directory: &PathBuf| [SYSTEM, SYSTEM_REMOVED].iter().any(|system| directory.join(system).join(name).exists());
+    directories.iter().any(is_in)
+}
+
+fn write_file(directory: &Path, name: &str) -> io::Result<()> {
+    let mut systems = [SYSTEM_REMOVED, SYSTEM].into_iter().map(|system| directory.join(system));
+    let Some(system) = systems.find(|system| system.is_dir()) else { return Ok(()) };
+    let file = system.join(name);
+    if !file.exists() {
+        File::create(file)?;
+    }
+    File::open(system)?.sync_all()
 }
 
 /// Says what the freeing means, and fails unless the operator agrees.

@@ -39,6 +39,9 @@ const LARGE_BODY_PERMITS: u32 = 8;
 const LARGE_BODY_BYTES: u64 = 1 << 20;
 /// The most walks that try the bodies that are left out, while their source does not answer.
 const RETRIES_MAX: u32 = 10;
+/// The pause before those bodies are tried again, because a disk's error may pass. It doubles within these limits.
+const RETRY_PAUSE_MIN: Duration = Duration::from_secs(30);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(6 * 60 * 60);
 
 const PAUSED: &str = "the copy is paused, because `storage.import_bytes_per_second` is 0";
 
@@ -130,6 +133,11 @@ impl Takeover {
         self.state.lock().record.as_ref().is_some_and(Record::has_external_bodies)
     }
 
+    fn has_left_out_bodies(&self) -> bool {
+        let state = self.state.lock();
+        state.record.as_ref().and_then(|record| record.bodies.as_ref()).is_some_and(|bodies| bodies.left_out > 0)
+    }
+
     fn has_waiting_bodies(&self) -> bool {
         self.state.lock().record.as_ref().is_some_and(|record| record.waiting().is_some())
     }
@@ -170,7 +178,9 @@ impl Copier<'_> {
 
     async fn update_record(&self) -> Result<Bodies> {
         let services = (self.node.services)().context("no disk is in use")?;
-        let mut record = self.takeover.state.lock().record.clone().context("the takeover has not begun")?;
+        // Each disk has its own services, and clients make them copy bodies, too.
+        services.external.observe_mismatches(self.takeover.recorder.clone());
+        let record = self.takeover.state.lock().record.clone().context("the takeover has not begun")?;
         record.check_cluster(services.regions.cluster_id())?;
         let mut bodies = count_bodies(&services).await?;
         if bodies.waiting > 0 {
@@ -179,11 +189,9 @@ impl Copier<'_> {
             bodies.obstacle = obstacle.or_else(|| lacks_space.then(|| self.no_space()));
         }
         if record.bodies.as_ref() != Some(&bodies) {
-            record.bodies = Some(bodies.clone());
-            let directories = self.takeover.directories.clone();
-            let write = move || record.write(&directories).map(|()| record);
-            let record = onggi_tasks::spawn_blocking(write).await??;
-            self.takeover.state.lock().record = Some(record);
+            let recorder = self.takeover.recorder.clone();
+            let counted = bodies.clone();
+            onggi_tasks::spawn_blocking(move || recorder.update(|record| record.bodies = Some(counted))).await??;
         }
         Ok(bodies)
     }
@@ -227,18 +235,32 @@ impl Copier<'_> {
         self.takeover.source.limit_copies(self.node.host.clone(), rate, busy_rate);
         capacity::wait_for_redundancy(self.node, self.hosts).await;
         let mut retries_left = RETRIES_MAX;
-        while retries_left > 0 || self.takeover.has_waiting_bodies() {
+        let mut retry_pause = RETRY_PAUSE_MIN;
+        let mut retried_at = Instant::now();
+        loop {
+            if !self.takeover.has_left_out_bodies() {
+                retried_at = Instant::now();
+            } else if retries_left == 0 && retried_at.elapsed() >= retry_pause {
+                retries_left = 1;
+                retry_pause = (retry_pause * 2).min(RETRY_PAUSE_MAX);
+            }
+            if retries_left == 0 && !self.takeover.has_waiting_bodies() {
+                sleep(PAUSE_MIN).await;
+                continue;
+            }
             let started = Instant::now();
             let (obstacle, has_copied, has_untried) = match self.walk(retries_left > 0).await {
                 Ok(walk) => (walk.obstacle, walk.copied > 0, walk.has_untried),
                 Err(error) => (Some(format!("the copy is tried again, because it has failed: {error:#}")), false, true),
             };
             *self.obstacle.lock() = obstacle;
+            if retries_left > 0 {
+                retried_at = Instant::now();
+            }
             retries_left = if has_untried { retries_left.saturating_sub(1) } else { 0 };
             self.walk_ended.notify_one();
             sleep(if has_copied { PAUSE_MIN } else { started.elapsed().clamp(PAUSE_MIN, PAUSE_MAX) }).await;
         }
-        std::future::pending().await
     }
 
     async fn walk(&self, tries_left_out: bool) -> Result<Walk> {

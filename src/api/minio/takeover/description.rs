@@ -58,7 +58,7 @@ impl Describer {
             bytes: version.bytes,
             etag: parsed_etag.unwrap_or_else(|| substitute_etag(&object.etag, notes)),
             // MinIO stores the ETag that a replica brings, and serves a changed plain file with its old one. So an ETag
-            // that looks like an MD5 is no evidence against the bytes, and only the checksums of the shards decide.
+            // that differs must not leave the body out. It only makes the copy unverified.
             is_etag_md5: false,
             checksum: object.checksum.as_ref().map(whole_checksum),
             headers: headers(object),
@@ -69,7 +69,8 @@ impl Describer {
             locator,
             parts,
             left_out,
-            body: None,
+            // An empty version has no external body, and only a stored one can say that it is encrypted.
+            body: (version.bytes == 0 && object.encryption.is_some()).then(Bytes::new),
         })
     }
 

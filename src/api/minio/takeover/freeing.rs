@@ -28,6 +28,7 @@ use crate::takeover::key_removal::{self, Links, Outcome, SCRATCH};
 use crate::takeover::locator::Locator;
 use crate::takeover::record::{Bodies, Record, Trace};
 use crate::takeover::source::has_plain_files;
+use crate::takeover::unverified::Unverified;
 use crate::takeover::{SYSTEM, SYSTEM_REMOVED, Takeover, capacity, has_files, removal};
 
 /// The pause between two rounds. It is as long as the last round, within these limits.
@@ -72,8 +73,9 @@ pub struct HostStage {
 #[derive(Default)]
 struct Memory {
     minio_bytes: Option<u64>,
-    /// The numbers of bodies that waited and were left out before the last complete sweep.
-    swept_at: Option<(u64, u64)>,
+    /// The numbers of bodies that waited and were left out before the last complete sweep, and whether unverified
+    /// keys were to be freed.
+    swept_at: Option<(u64, u64, bool)>,
 }
 
 impl Freeing {
@@ -163,7 +165,8 @@ impl Takeover {
             offer?;
             self.begin_freeing(node, &record, consent).await?;
         }
-        let counts = Some((bodies.waiting, bodies.left_out));
+        let with_unverified = consent::covers_unverified(&self.directories);
+        let counts = Some((bodies.waiting, bodies.left_out, with_unverified));
         if record.defers_bodies && memory.swept_at != counts {
             self.sweep(node, services, &record).await?;
             memory.swept_at = counts;
@@ -171,11 +174,11 @@ impl Takeover {
         if record.has_external_bodies() {
             return Ok(false);
         }
-        // What is left of a failure is removed only by the operator, whom the takeover's warning tells about it.
-        if record.failed() == 0 {
+        // What has failed or is unverified is removed only by the operator, whom the takeover's warnings tell about it.
+        if record.failed() == 0 && (with_unverified || record.unverified.count == 0) {
             check_store(node, services, &record).await?;
             let directories = self.directories.clone();
-            match spawn_blocking(move || removal::remove_from(&directories, false)).await? {
+            match spawn_blocking(move || removal::remove_from(&directories, false, false)).await? {
                 Ok(sentence) => tracing::info!("the freeing of MinIO's files has ended; its last step {sentence}"),
                 Err(error) => return Err(error.context("`onggi admin remove-minio-files` must remove the rest")),
             }
@@ -336,6 +339,9 @@ impl Takeover {
         }
         let answers = try_join_all(questions).await?;
         check_store(node, services, &permit.record).await?;
+        // The record is read after the answers, because a key is in it before the store says that it is copied.
+        let unverified = self.state.lock().record.as_ref().map(|record| record.unverified.clone());
+        let kept = unverified.filter(|_| !consent::covers_unverified(&self.directories)).unwrap_or_default();
         let directories = directories.to_vec();
         let bucket = bucket.to_owned();
         let remove = move || {
@@ -343,7 +349,7 @@ impl Takeover {
             let mut changed_keys = 0;
             let mut failure = None;
             for (key, needed) in keys.iter().zip(answers) {
-                let Some(needed) = needed else { continue };
+                let Some(needed) = needed.filter(|_| !permit.serves_any(&kept, &bucket, key)) else { continue };
                 for directory in &directories {
                     match key_removal::remove_key(directory, &permit.record, (&bucket, key), &needed) {
                         Ok(outcome) => changed_keys += u64::from(outcome == Outcome::Changed && !key.ends_with('/')),
@@ -373,6 +379,13 @@ impl Permit {
             plain = Some((directory, links));
         }
         Ok(Self { record, plain, removing: Mutex::new(()) })
+    }
+
+    /// Returns whether one of the `kept` keys is read from the files of this key.
+    fn serves_any(&self, kept: &Unverified, bucket: &str, key: &str) -> bool {
+        let readers =
+            self.plain.as_ref().and_then(|(directory, links)| links.readers_of(&directory.join(bucket).join(key)));
+        kept.contains(bucket, key) || readers.unwrap_or_default().iter().any(|(bucket, key)| kept.contains(bucket, key))
     }
 
     /// Returns MinIO's ids of the versions whose files the store needs, or `None` if all files of the key must stay.

@@ -4,12 +4,14 @@
 use std::ops::Range;
 
 use anyhow::{Result, bail};
-use onggi_minio_data::{State, Stream, Version};
+use onggi_minio_data::{Object, State, Stream, Version};
 
 /// The first byte of a locator. Two big-endian numbers follow, and then `ID/BUCKET/KEY`.
 const FORMAT: u8 = 1;
 /// The first byte of a locator of the stored bytes of a version with SSE-C. The same fields follow.
 const SEALED_FORMAT: u8 = 2;
+/// The first byte of a locator of a version whose ETag should follow from the MD5 of its bytes. The same fields follow.
+const MD5_FORMAT: u8 = 3;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Locator {
@@ -19,7 +21,16 @@ pub struct Locator {
     /// With `version_bytes`, this tells a null version from the one that has replaced it.
     modified_ns: u64,
     version_bytes: u64,
-    is_sealed: bool,
+    format: u8,
+}
+
+fn format_of(object: &Object) -> u8 {
+    if object.sealed.is_some() {
+        return SEALED_FORMAT;
+    }
+    // The ETag of encrypted parts may be made of sealed ETags. Their bytes are authenticated when they are decrypted.
+    let has_unencrypted_parts = object.encryption.is_none() && object.etag.contains('-');
+    if object.is_etag_md5 || has_unencrypted_parts { MD5_FORMAT } else { FORMAT }
 }
 
 impl Locator {
@@ -30,19 +41,20 @@ impl Locator {
             id: version.id.clone(),
             modified_ns: version.modified_ns,
             version_bytes: version.bytes,
-            is_sealed: version.listed().is_some_and(|object| object.sealed.is_some()),
+            format: version.listed().map_or(FORMAT, format_of),
         }
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = vec![if self.is_sealed { SEALED_FORMAT } else { FORMAT }];
+        let mut bytes = vec![self.format];
         bytes.extend([self.modified_ns, self.version_bytes].into_iter().flat_map(u64::to_be_bytes));
         bytes.extend(format!("{}/{}/{}", self.id, self.bucket, self.key).into_bytes());
         bytes
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let (format, rest) = bytes.split_first().filter(|(format, _)| matches!(**format, FORMAT | SEALED_FORMAT))?;
+        let (format, rest) =
+            bytes.split_first().filter(|(format, _)| matches!(**format, FORMAT | SEALED_FORMAT | MD5_FORMAT))?;
         let (modified_ns, rest) = rest.split_first_chunk::<8>()?;
         let (version_bytes, rest) = rest.split_first_chunk::<8>()?;
         let (id, path) = str::from_utf8(rest).ok()?.split_once('/')?;
@@ -53,13 +65,13 @@ impl Locator {
             id: id.to_owned(),
             modified_ns: u64::from_be_bytes(*modified_ns),
             version_bytes: u64::from_be_bytes(*version_bytes),
-            is_sealed: *format == SEALED_FORMAT,
+            format: *format,
         })
     }
 
     /// Reads a range of the located version. Only a locator that was made for a sealed version gets ciphertext.
     pub fn read(&self, version: &Version, range: Range<u64>) -> Result<Stream> {
-        if !self.is_sealed {
+        if self.format != SEALED_FORMAT {
             return Ok(version.object()?.read(range));
         }
         let Some(object) =
@@ -69,6 +81,10 @@ impl Locator {
             bail!("it is not sealed as it was when the takeover began");
         };
         Ok(object.read_stored(range))
+    }
+
+    pub fn has_md5_etag(&self) -> bool {
+        self.format == MD5_FORMAT
     }
 
     /// Returns MinIO's id of the version.

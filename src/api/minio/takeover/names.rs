@@ -3,7 +3,7 @@
 //! Invariant: each version that MinIO has is imported, perhaps as left out, or its key is recorded as unnamed.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result};
 use futures::future::LocalBoxFuture;
@@ -18,8 +18,8 @@ use onggi_services::{ErrorKind, Services};
 use onggi_tasks::spawn_blocking;
 use tokio::sync::OnceCell;
 
-use crate::takeover::Run;
 use crate::takeover::description::{Describer, placeholder};
+use crate::takeover::{Run, unverified};
 
 const BATCH_KEYS: usize = 128;
 /// The most batches that are read or committed at once. Each has a thread while it is read.
@@ -45,7 +45,6 @@ struct Pass<'a> {
     describer: Arc<Describer>,
     suspension: OnceCell<()>,
     has_all_versions: AtomicBool,
-    sealed_versions: AtomicU64,
 }
 
 /// The versions of some keys, and what the report must say about them.
@@ -71,14 +70,8 @@ impl NameImport for Names<'_> {
                 describer: Arc::new(describer),
                 suspension: OnceCell::new(),
                 has_all_versions: AtomicBool::new(true),
-                sealed_versions: AtomicU64::new(0),
             };
             pass.run().await?;
-            let sealed_versions = pass.sealed_versions.load(Ordering::Relaxed);
-            if sealed_versions > 0 {
-                let note = "versions with a key of the client (SSE-C), which are taken over as MinIO has sealed them";
-                report.note(bucket.name, &format!("{note}: {sealed_versions}"));
-            }
             *self.run.walked_bucket.lock() = bucket.name.to_owned();
             Ok(pass.has_all_versions.into_inner())
         })
@@ -177,7 +170,8 @@ impl Pass<'_> {
     /// Counts an imported version. One that is left out is named, and the store counts it.
     fn count(&self, version: &NewVersion) {
         if version.object.as_ref().is_some_and(|object| matches!(object.encryption, ImportEncryption::Sealed(_))) {
-            self.sealed_versions.fetch_add(1, Ordering::Relaxed);
+            self.names.run.unverified.lock().add(self.bucket.name, &version.key);
+            self.report.note(&subject(self.bucket.name, &version.key, version.origin), unverified::SEALED);
         }
         if let Some(reason) = version.object.as_ref().and_then(|object| object.left_out.as_ref()) {
             let subject = subject(self.bucket.name, &version.key, version.origin);

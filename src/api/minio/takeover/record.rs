@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::start::OWN_FOLDER;
+use crate::takeover::unverified::Unverified;
 use crate::takeover::{SYSTEM, has_files};
 
 const FILE: &str = "minio-takeover.json";
@@ -56,6 +57,9 @@ pub struct Record {
     pub bodies: Option<Bodies>,
     #[serde(default)]
     pub unnamed: Unnamed,
+    /// The keys whose files stay until the operator passes `--unverified`.
+    #[serde(default)]
+    pub unverified: Unverified,
     /// The cluster that has imported the names. It is set once the takeover is complete, but not by commit b2f29ef3.
     #[serde(default)]
     pub cluster: Option<ClusterId>,
@@ -115,9 +119,10 @@ pub fn own_folders(directories: &[PathBuf]) -> impl Iterator<Item = PathBuf> {
 impl Record {
     /// Reads the most advanced record of all disks, because a disk may have been absent.
     pub fn read(directories: &[PathBuf]) -> Option<Self> {
-        // The number of external bodies only falls.
+        // The number of external bodies only falls, and that of unverified keys only grows.
         let progress = |record: &Self| {
-            (record.rank(), record.has_lost_commits, Reverse(record.bodies.as_ref().map(Bodies::count)))
+            let bodies = Reverse(record.bodies.as_ref().map(Bodies::count));
+            (record.rank(), record.has_lost_commits, record.unverified.count, bodies)
         };
         own_folders(directories).filter_map(|folder| Self::read_in(&folder)).max_by_key(progress)
     }

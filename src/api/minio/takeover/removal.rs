@@ -17,9 +17,8 @@ use onggi_minio_data::ellipses;
 use serde_json::Value;
 
 use crate::takeover::consent::{self, Consent};
-use crate::takeover::copier;
 use crate::takeover::record::{Record, Trace, own_folders};
-use crate::takeover::{SYSTEM, SYSTEM_REMOVED, has_files, has_uploads};
+use crate::takeover::{SYSTEM, SYSTEM_REMOVED, copier, has_files, has_uploads, unverified};
 
 /// A file that each disk of a store has.
 const METADATA: &str = "rocks/CURRENT";
@@ -46,6 +45,10 @@ pub struct RemoveArguments {
     /// both. This ends the way back to MinIO
     #[arg(long)]
     pub as_copied: bool,
+    /// Also remove the files of objects whose copies cannot be verified, because they have a key of the client (SSE-C)
+    /// or an ETag that does not follow from their bytes. Download and check them first
+    #[arg(long)]
+    pub unverified: bool,
     /// Confirm --as-copied without being asked
     #[arg(long, requires = "as_copied")]
     pub yes: bool,
@@ -77,7 +80,7 @@ pub fn remove(arguments: &RemoveArguments) -> Result<String> {
         return consent_to_freeing(&directories, arguments);
     }
     wait_for_copy(&directories)?;
-    remove_from(&directories, arguments.force)
+    remove_from(&directories, arguments.force, arguments.unverified)
 }
 
 /// Tells the server to free the files as they are copied. If the copy has already ended, it removes them.
@@ -91,10 +94,12 @@ fn consent_to_freeing(directories: &[PathBuf], arguments: &RemoveArguments) -> R
     consent::confirm(arguments.yes)?;
     let given = if arguments.force { Consent::Forced } else { Consent::Given };
     for directory in directories {
-        given.write(directory).with_context(|| format!("write to {}", directory.join(SYSTEM).display()))?;
+        let extended = if arguments.unverified { consent::extend_to_unverified(directory) } else { Ok(()) };
+        let written = extended.and_then(|()| given.write(directory));
+        written.with_context(|| format!("write to {}", directory.join(SYSTEM).display()))?;
     }
     if Record::read(directories).is_some_and(|record| record.is_complete && !record.has_external_bodies()) {
-        return remove_from(directories, false);
+        return remove_from(directories, false, arguments.unverified);
     }
     Ok("the server frees MinIO's files as it copies them, and `onggi admin status` shows the progress. With a list of \
         hosts, run this command on each machine"
@@ -102,7 +107,7 @@ fn consent_to_freeing(directories: &[PathBuf], arguments: &RemoveArguments) -> R
 }
 
 /// Removes all of MinIO's files from directories whose bodies are copied.
-pub(super) fn remove_from(directories: &[PathBuf], is_forced: bool) -> Result<String> {
+pub(super) fn remove_from(directories: &[PathBuf], is_forced: bool, with_unverified: bool) -> Result<String> {
     // The server and the command may both get here. Where there are no locks, the slower one may fail.
     let locked = directories.iter().min().and_then(|directory| File::open(directory).ok());
     let _held = locked.filter(|directory| directory.lock().is_ok());
@@ -111,6 +116,12 @@ pub(super) fn remove_from(directories: &[PathBuf], is_forced: bool) -> Result<St
     for directory in directories {
         let record = check(directory, disks, is_forced).with_context(|| directory.display().to_string())?;
         checked.extend(record.map(|record| (directory, record)));
+    }
+    if !with_unverified
+        && !consent::covers_unverified(directories)
+        && let Some(advice) = checked.iter().find_map(|(_, record)| unverified::advice(record))
+    {
+        bail!("nothing was removed: {advice}");
     }
     let had_uploads = checked.iter().any(|(directory, _)| has_uploads(directory));
     // MinIO's system folder is first replaced on all disks, so that no MinIO can serve half-removed data.

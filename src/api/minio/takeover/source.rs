@@ -156,7 +156,12 @@ impl Reading {
                 Ok(block) => Ok(Some((block, self))),
                 // A disk that is not mounted is no evidence against the body.
                 Err(_) if source.0.lacks_files() => Err(unavailable(FILES_MISSING)),
-                Err(fault) => Err(fault),
+                Err(fault) => {
+                    // The next read looks for disks that were missing.
+                    *source.0.local_data.lock() = None;
+                    source.0.cache.lock().clear();
+                    Err(fault)
+                }
             }
         };
         onggi_tasks::spawn_blocking(read).await.map_err(unavailable)?
@@ -173,7 +178,7 @@ impl Reading {
         // A small object is at an offset of its `xl.meta`, and a plain file keeps its name. After a write by MinIO,
         // both places can hold other bytes that pass every checksum.
         if self.source.0.may_have_changed() {
-            let current = opened.data.key(&self.locator.bucket, &self.locator.key).map_err(fault_of)?;
+            let current = look_up(&opened.data, &self.locator)?;
             match self.locator.find(&current) {
                 None => return Err(ExternalFault::Unreadable(CHANGED.to_owned())),
                 found if found == self.locator.find(&opened.versions) => {}
@@ -227,11 +232,11 @@ impl Shared {
             cached.key == *key && cached.bucket == *bucket && cached.read_at.elapsed() < CACHE_TIME
         };
         let cached = self.cache.lock().iter().rfind(is_wanted).map(|cached| cached.versions.clone());
-        if let Some(versions) = cached.filter(|_| !self.may_have_changed()) {
+        if let Some(versions) = cached.filter(|versions| locator.find(versions).is_some() && !self.may_have_changed()) {
             return Ok(versions);
         }
         let read_at = Instant::now();
-        let versions = Arc::new(data.key(bucket, key).map_err(fault_of)?);
+        let versions = Arc::new(look_up(data, locator)?);
         let mut cache = self.cache.lock();
         cache.push_back(CachedKey { bucket: bucket.clone(), key: key.clone(), read_at, versions: versions.clone() });
         while cache.len() > CACHED_KEYS_MAX
@@ -242,6 +247,11 @@ impl Shared {
         }
         Ok(versions)
     }
+}
+
+/// Returns the versions of the located key. The located version is missing from them only if all machines have answered.
+fn look_up(data: &MinioData, locator: &Locator) -> Result<Vec<Version>, ExternalFault> {
+    data.key_with(&locator.bucket, &locator.key, |versions| locator.find(versions).is_some()).map_err(fault_of)
 }
 
 /// Returns whether the directories have the plain-file layout, which has only one disk.

@@ -51,6 +51,7 @@ impl Disk {
             directories: vec![self.path("").display().to_string()],
             force,
             as_copied: false,
+            unverified: false,
             yes: false,
         };
         remove(&arguments).unwrap_or_else(|error| format!("{error:#}"))
@@ -112,6 +113,20 @@ fn files_that_were_not_taken_over_are_removed_only_by_force() {
     assert_eq!(disk.remove(true), "removed 2 B of MinIO's files");
     assert_eq!(names_in(disk.0.path()), [".onggi"]);
     assert!(takeover.warnings().is_empty());
+}
+
+#[test]
+fn the_files_of_unverified_copies_are_removed_only_with_their_own_flag() {
+    let disk = Disk::new(ERASURE, &["jars/k/xl.meta", PART]);
+    let mut record = complete();
+    assert!(record.unverified.add("jars", "k") && !record.unverified.add("jars", "k"));
+    disk.keep(record);
+    assert!(disk.find().unwrap().warnings()[0].contains("--unverified"));
+    assert!([false, true].into_iter().all(|force| disk.remove(force).contains("files of 1 key are kept")));
+    assert!(disk.path(PART).exists() && disk.path(SYSTEM).is_dir());
+    let directories = vec![disk.path("").display().to_string()];
+    remove(&RemoveArguments { directories, force: false, as_copied: false, unverified: true, yes: false }).unwrap();
+    assert_eq!(names_in(disk.0.path()), [".onggi"]);
 }
 
 #[test]
