@@ -3,6 +3,7 @@
 //! The cluster's `apply` decides how a write changes the versions of a key, and each API evaluates the conditions on
 //! reads.
 
+mod already_deleted;
 pub mod body;
 pub(crate) mod bucket_view;
 mod copy;
@@ -419,7 +420,11 @@ impl ObjectService {
         deletions: Vec<Deletion>,
         bypass_governance: bool,
     ) -> Result<Vec<Result<ObjectDeleted, Refusal>>> {
-        let in_bucket = self.metadata.read_bucket(principal, bucket, |_, _, _| Ok(())).await?;
+        let keys = already_deleted::candidates(self.metadata.dialect(), &deletions);
+        let read = move |view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord| {
+            already_deleted::find(view, owner, bucket, &keys)
+        };
+        let in_bucket = self.metadata.read_bucket(principal, bucket, read).await?;
         if bucket_view::is_drive(&in_bucket.bucket) {
             return Box::pin(self.drive_bucket(principal, in_bucket.owner, &in_bucket.bucket).delete_many(deletions))
                 .await;
@@ -436,6 +441,7 @@ impl ObjectService {
                 random: fresh::random(),
             })
             .collect();
+        in_bucket.found.iter().for_each(|(position, _)| deletes[*position].version = already_deleted::NO_VERSION);
         let owner = in_bucket.owner;
         let bucket = in_bucket.bucket.id;
         let mut results = Vec::with_capacity(deletes.len());
@@ -447,6 +453,7 @@ impl ObjectService {
                     for (delete, result) in deletes.drain(..batch_results.len()).zip(&batch_results) {
                         let Ok(deleted) = result else { continue };
                         let watched = self.live_events.key_if_watched(&in_bucket.bucket, &delete.key);
+                        let watched = watched.filter(|_| delete.version != already_deleted::NO_VERSION);
                         self.live_events.record_delete(
                             (principal, &in_bucket.bucket),
                             watched,
@@ -457,6 +464,11 @@ impl ObjectService {
                     results.extend(batch_results);
                 }
                 outcome => return Err(Error::unexpected(outcome)),
+            }
+        }
+        for (position, deleted) in in_bucket.found {
+            if let Some(Ok(result)) = results.get_mut(position) {
+                *result = deleted;
             }
         }
         Ok(results)

@@ -1,5 +1,7 @@
 """Objects that a real MinIO has encrypted with keys of the client (SSE-C), before and after their bodies are copied."""
 
+import base64
+import hashlib
 import shutil
 import subprocess
 from contextlib import contextmanager, suppress
@@ -22,6 +24,13 @@ IN_PARTS = {"parts": payload(5 * MIB + 70_000), "parts.log": LINES}
 
 def key(letter, prefix=""):
     return {f"{prefix}SSECustomerAlgorithm": "AES256", f"{prefix}SSECustomerKey": letter * 32}
+
+
+def encoded_key(letter):
+    """boto3 does not encode the key for GetObjectAttributes."""
+    raw = letter.encode() * 32
+    md5 = base64.b64encode(hashlib.md5(raw).digest()).decode()
+    return key(letter) | {"SSECustomerKey": base64.b64encode(raw).decode(), "SSECustomerKeyMD5": md5}
 
 
 def certify(certs):
@@ -118,7 +127,7 @@ def test_sealed_objects_are_served_and_need_minios_files_only_until_they_are_cop
 
     with onggi(start) as s3:
         assert observe(s3) == served
-        parts = s3.get_object_attributes(**BUCKET, Key="parts", **key("k"), ObjectAttributes=["ObjectParts"])["ObjectParts"]["Parts"]
+        parts = s3.get_object_attributes(**BUCKET, Key="parts", **encoded_key("k"), ObjectAttributes=["ObjectParts"])["ObjectParts"]["Parts"]
         assert [(part["Size"], "ChecksumCRC32" in part) for part in parts] == [(5 * MIB, True), (70_000, True)]
         source = {"CopySource": BUCKET | {"Key": "parts.log"}} | key("k", "CopySource")
         upload = BUCKET | {"Key": "joined"}

@@ -49,7 +49,7 @@ async fn in_a_store_with_literal_keys_only_reads_reach_the_key_without_its_slash
     assert_eq!(keys(&client).await, ["//a//copy", "/old", "old"]);
     assert_eq!(get(&client, "old").await, b"old");
 
-    assert_eq!(code(&client.create_bucket().bucket(BUCKET).send().await), "BucketAlreadyOwnedByYou");
+    client.create_bucket().bucket(BUCKET).send().await.unwrap();
     client.create_bucket().bucket("xn--site").send().await.unwrap();
 }
 
@@ -59,6 +59,7 @@ async fn a_deny_applies_to_the_key_without_its_slashes() {
     server.services.cluster.set_dialect(Dialect::MINIO).await.unwrap();
     let client = client_with(&server.endpoint(), &server.access_key, &server.secret);
     client.create_bucket().bucket(BUCKET).send().await.unwrap();
+    assert_eq!(code(&client.create_bucket().bucket(BUCKET).send().await), "BucketAlreadyOwnedByYou");
     put(&client, "secret/a").await;
     put(&client, "/open").await;
     assert_eq!(keys(&client).await, ["open", "secret/a"]);

@@ -151,7 +151,10 @@ const LENIENT_REGION: &str = "us-east-1";
 
 pub async fn create_bucket(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
-    let may_exist = !request.dialect.is_minio() || request.header(FORCE_CREATE) == Some("true");
+    // A store with literal keys has always accepted the repetition, so its clients may rely on that.
+    let may_exist = !request.dialect.is_minio()
+        || request.dialect.has_literal_keys()
+        || request.header(FORCE_CREATE) == Some("true");
     let object_lock = object_lock::is_enabled(&request.headers)?;
     let default = if bucket.is_drive() { Ownership::Unset } else { request.options.ownership };
     let requested_ownership = access::ownership_from_header(&request.headers)?;
@@ -297,7 +300,7 @@ pub async fn list_buckets(services: &Services, request: Request) -> Result<Reply
     let in_region = |bucket: &&BucketRecord| only_region.is_none_or(|only| only == options.region_of(bucket));
     let next = if page.is_truncated { page.buckets.last().map(|bucket| listing::token(&bucket.name)) } else { None };
     let document = BucketListing {
-        owner: &owner::from_principal(&request.principal),
+        owner: &owner::for_listing(&request),
         buckets: page.buckets.iter().filter(in_region).map(entry).collect(),
         prefix,
         continuation_token: next.as_deref(),

@@ -22,7 +22,11 @@ use crate::error::{ErrorCode, Result, S3Error};
 use crate::reply::{self, Reply};
 use crate::request::Request;
 use crate::router::Operation;
-use crate::service_error::VERSION_ID;
+use crate::router::operation::Verb;
+use crate::service_error::{DELETE_MARKER, VERSION_ID};
+
+/// The canonical ID of the owner in all of MinIO's listings.
+pub(crate) const MINIO_OWNER_ID: &str = "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4";
 
 /// Returns the dialect of requests for a bucket, or for the service. Drives work alike in both dialects.
 pub(crate) fn for_bucket(services: &Services, bucket: Option<&BucketName>) -> Dialect {
@@ -32,12 +36,13 @@ pub(crate) fn for_bucket(services: &Services, bucket: Option<&BucketName>) -> Di
 
 /// Runs an admitted request, and gives its outcome the status, code and headers that MinIO gives it.
 pub(crate) async fn run(services: &Services, operation: Operation, request: Request) -> Result<Reply> {
-    use Operation::{AbortMultipartUpload, GetObject, HeadObject, PutObject, UploadPart};
+    use Operation::{AbortMultipartUpload, DeleteObject, GetObject, HeadObject, PutObject, UploadPart};
     if operation == PutObject && snowball::is_requested(&request.headers) {
         return Box::pin(snowball::extract(services, request)).await;
     }
     // The paths below `/minio/` belong to MinIO's other APIs.
-    if operation == Operation::CreateBucket && request.bucket()?.as_str() == "minio" {
+    let is_reserved = request.bucket().is_ok_and(|bucket| bucket.as_str() == "minio");
+    if operation == Operation::CreateBucket && is_reserved {
         return Err(ErrorCode::AllAccessDisabled.into());
     }
     let is_valid_abort = operation == AbortMultipartUpload && request.upload().is_ok();
@@ -53,14 +58,23 @@ pub(crate) async fn run(services: &Services, operation: Operation, request: Requ
             lifecycle::unescape_expiration(reply.headers_mut());
             if matches!(operation, PutObject | GetObject | HeadObject) {
                 reply.headers_mut().remove("x-amz-checksum-type");
-                if reply.headers().get(VERSION_ID).is_some_and(|id| id == "null") {
-                    reply.headers_mut().remove(VERSION_ID);
-                }
+            }
+            if matches!(operation, PutObject | GetObject | HeadObject | DeleteObject)
+                && reply.headers().get(VERSION_ID).is_some_and(|id| id == "null")
+            {
+                reply.headers_mut().remove(VERSION_ID);
+                reply.headers_mut().remove(DELETE_MARKER);
+            }
+            if operation == Operation::PutBucketTagging {
+                *reply.status_mut() = StatusCode::OK;
             }
             Ok(reply)
         }
         Err(error) => match error.code {
             ErrorCode::NoSuchUpload if is_valid_abort => Ok(reply::empty(StatusCode::NO_CONTENT)),
+            ErrorCode::NoSuchBucket if is_reserved && !matches!(operation.row().verb, Verb::Get | Verb::Head) => {
+                Err(ErrorCode::AllAccessDisabled.into())
+            }
             ErrorCode::BadDigest if !has_md5 && matches!(operation, PutObject | UploadPart) => {
                 Err(ErrorCode::XAmzContentChecksumMismatch.into())
             }

@@ -6,28 +6,42 @@ use onggi_cluster::metadata::object::query::{After, ListObjects};
 use onggi_formats::http::xml_writer::XmlWriter;
 
 use crate::error::{Result, S3Error};
+use crate::request::Request;
 use crate::router::Query;
 use crate::xml::{KeyEncoding, Owner};
 
 /// Maximum number of entries per page.
 pub const ENTRIES_MAX: u32 = 1000;
 
+/// Returns the maximum number of parts per page. MinIO lists all parts at once.
+pub fn parts_max(request: &Request) -> u32 {
+    if request.dialect.is_minio() { 10_000 } else { ENTRIES_MAX }
+}
+
 /// Parameters of a listing.
 pub struct Listing {
     pub prefix: String,
     pub delimiter: Option<String>,
     pub limit: u32,
+    /// The limit in the response. MinIO repeats the requested one, even if its pages are smaller.
+    pub reported_limit: u32,
     pub encoding: KeyEncoding,
 }
 
 impl Listing {
     /// Parses the parameters from the query. `limit_parameter` is `max-keys` or `max-uploads`.
-    pub fn parse(query: &Query, limit_parameter: &'static str) -> Result<Self> {
+    pub fn parse(request: &Request, limit_parameter: &'static str) -> Result<Self> {
+        let query = &request.query;
+        let is_minio = request.dialect.is_minio();
+        let page_limit = limit(query, limit_parameter, ENTRIES_MAX)?;
+        let requested_limit = query.get(limit_parameter).filter(|_| is_minio).and_then(|text| text.parse().ok());
+        let encoding = KeyEncoding::parse(query.get("encoding-type"))?;
         Ok(Self {
             prefix: query.get("prefix").unwrap_or("").to_owned(),
             delimiter: query.get("delimiter").filter(|delimiter| !delimiter.is_empty()).map(str::to_owned),
-            limit: limit(query, limit_parameter, ENTRIES_MAX)?,
-            encoding: KeyEncoding::parse(query.get("encoding-type"))?,
+            limit: page_limit,
+            reported_limit: requested_limit.unwrap_or(page_limit),
+            encoding: if is_minio && encoding == KeyEncoding::Url { KeyEncoding::Form } else { encoding },
         })
     }
 

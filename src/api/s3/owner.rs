@@ -1,8 +1,11 @@
 //! Owners: the representation of users in documents and headers.
 
 use http::{HeaderMap, HeaderValue};
+use onggi_cluster::id::UserId;
 
+use crate::dialect::MINIO_OWNER_ID;
 use crate::error::{ErrorCode, Result};
+use crate::request::Request;
 use crate::xml::Owner;
 use onggi_services::Principal;
 
@@ -11,6 +14,15 @@ pub use onggi_formats::aws_id::{account_id, canonical_id, parse_canonical_id};
 /// Returns the principal as the `Owner` element of documents. The owner of a bucket also owns all objects in it.
 pub fn from_principal(principal: &Principal) -> Owner {
     Owner { id: canonical_id(principal.user), display_name: principal.name.clone() }
+}
+
+/// Returns the owner that listings name. In MinIO's dialect, root has the name and the ID of MinIO's only owner.
+pub fn for_listing(request: &Request) -> Owner {
+    if request.dialect.is_minio() && request.principal.user == UserId::ROOT {
+        Owner { id: MINIO_OWNER_ID.to_owned(), display_name: "minio".to_owned() }
+    } else {
+        from_principal(&request.principal)
+    }
 }
 
 /// Checks the owner that the client expects. The principal is always the owner of the bucket, because all operations

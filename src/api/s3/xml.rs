@@ -39,6 +39,8 @@ impl Owner {
 pub enum KeyEncoding {
     Plain,
     Url,
+    /// MinIO's variant of `Url`, in which a space becomes `+`.
+    Form,
 }
 
 /// A space becomes `%20`, which is decoded correctly even by clients that treat `+` as a space.
@@ -61,11 +63,12 @@ impl KeyEncoding {
         match self {
             Self::Plain => Cow::Borrowed(key),
             Self::Url => utf8_percent_encode(key, ENCODED_IN_KEYS).into(),
+            Self::Form => Self::Url.encode(key).replace("%20", "+").replace('~', "%7E").into(),
         }
     }
 
     pub(crate) fn write(self, xml: &mut XmlWriter) {
-        if self == Self::Url {
+        if self != Self::Plain {
             xml.text("EncodingType", "url");
         }
     }
@@ -113,6 +116,7 @@ mod tests {
     #[test]
     fn url_encoding() {
         assert_eq!(KeyEncoding::Url.encode("a b/c+d&é\u{1}"), "a%20b/c%2Bd%26%C3%A9%01");
+        assert_eq!(KeyEncoding::Form.encode("a b/+~*%20"), "a+b/%2B%7E*%2520");
         assert_eq!(KeyEncoding::Plain.encode("a b"), "a b");
         assert!(KeyEncoding::parse(Some("base64")).is_err());
         assert_eq!(KeyEncoding::parse(Some("url")).unwrap(), KeyEncoding::Url);

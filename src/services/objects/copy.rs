@@ -36,7 +36,7 @@ pub struct CopyOptions {
     pub acl: Option<Acl>,
     /// The requested encryption. The copy of an encrypted source is encrypted in any case.
     pub encryption: Encryption,
-    /// The storage class, which is never copied from the source.
+    /// The storage class. The caller decides whether it is that of the source.
     pub storage_class: StorageClass,
 }
 

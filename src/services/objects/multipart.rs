@@ -214,9 +214,13 @@ impl MultipartService {
             fresh::fill(&mut received.md5);
         }
         let returned_checksum = claimed.or(upload_algorithm).map(|_| received.checksum.clone());
+        // MinIO reports a checksum only if the client has asked for one.
+        let keeps_checksum =
+            returned_checksum.is_some() || !self.metadata.dialect().is_minio() || bucket_view::is_drive(&open.bucket);
         let stored =
             StoredPart { md5: received.md5, checksum: returned_checksum, modified_ms: fresh::unix_ms(), encryption };
-        let part = NewPart { number, content: received.content, md5: received.md5, checksum: Some(received.checksum) };
+        let checksum = keeps_checksum.then_some(received.checksum);
+        let part = NewPart { number, content: received.content, md5: received.md5, checksum };
         let key = open.upload.key;
         let upload = open.upload.upload;
         let quota_bytes = principal.quota_bytes;

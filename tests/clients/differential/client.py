@@ -21,16 +21,20 @@ Answer = dict[str, object]
 EVENT_SECONDS_MAX = 15
 HEADERS = re.compile(
     r"etag|expires|cache-control|content-(range|encoding|disposition|language)|x-minio-meta-.*"
-    r"|x-amz-(meta-.*|checksum-.*|.*version-id|delete-marker|tagging-count|storage-class|mp-parts-count|expiration"
+    r"|x-amz-(meta-.*|checksum-.*|.*version-id|delete-marker|tagging(-count)?|storage-class|mp-parts-count|expiration"
     r"|server-side-encryption.*|object-lock-.*|website-redirect-location)"
 )
-# Fields whose values differ between two runs of MinIO. Only their presence is compared.
+# Fields whose values differ between two runs of MinIO, or are only words for people. Only their presence is compared.
 VOLATILE = re.compile(
     r"(?i).*[./](LastModified|Initiated|CreationDate|Location|NextContinuationToken|updatedAt|eventTime|sequencer"
-    r"|x-amz-request-id|x-amz-id-2|x-minio-deployment-id|x-minio-origin-endpoint|port|UserMetadata/expires)"
+    r"|x-amz-request-id|x-amz-id-2|x-minio-deployment-id|x-minio-origin-endpoint|port|UserMetadata/expires|Error/Message)"
+    r"|/(Owner|Initiator)/DisplayName"
 )
-# Fields that describe MinIO's own storage, or that it fills from a cache.
-IGNORED = re.compile(r".*/(Internal|UserMetadata/X-Minio-Internal-).*|.*ExpiryUpdatedAt")
+# Fields that describe MinIO's own storage, that it fills from a cache, or that are the same for all delete markers.
+# Clients only send `NextVersionIdMarker` back, and MinIO leaves it out after a null version.
+IGNORED = re.compile(
+    r".*/(Internal|UserMetadata/X-Minio-Internal-).*|.*ExpiryUpdatedAt|/DeleteMarker/(Size|StorageClass)|/NextVersionIdMarker"
+)
 UNORDERED = re.compile(r"json\..*|.*/Tag/.*")
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
@@ -131,6 +135,10 @@ class Client:
         events = self.webhook.take(bucket, count)
         records = [(event["Records"][0]["s3"]["object"]["key"], event["Records"][0]["eventName"], event) for event in events]
         records.sort(key=lambda record: record[:2])
+        for _, name, event in records:
+            if name == "s3:ObjectCreated:Copy":
+                # This is the length of the server's own answer.
+                event["Records"][0]["responseElements"].pop("content-length", None)
         answer = {"status": " ".join(f"{key}={name}" for key, name, _ in records), "count": len(events)}
         return answer | self.normalised([field for *_, event in records for field in json_fields(event, "event")])
 
@@ -146,7 +154,7 @@ class Client:
             text = re.sub(r"\[minio_cache:.*\]|%5Bminio_cache.*%5D", "", text)
             # Two servers may be asked on different sides of midnight.
             text = re.sub(r'expiry-date="[^"]*"', "expiry-date", text)
-            if name.endswith(("UserTags", "policyName")):
+            if name.endswith(("UserTags", "policyName", "x-amz-tagging")):
                 text = "&".join(sorted(re.split("[&,]", text)))
             answer.setdefault(name, []).append(text)
         return {name: sorted(values) if UNORDERED.fullmatch(name) else values for name, values in answer.items()}

@@ -24,6 +24,10 @@ def is_refused_key(found: Difference) -> bool:
     return has_statuses(found, "400 XMinioInvalidObjectName", ("200", "404 NoSuchKey"))
 
 
+def is_kept_by_copy(found: Difference) -> bool:
+    return found.step.path.endswith("-copy") and found.field in ("expires", "x-amz-server-side-encryption") and found.minio is None
+
+
 EXCEPTIONS = [
     Intended(
         "S3 Select",
@@ -54,6 +58,31 @@ EXCEPTIONS = [
         "refuses them",
         "stores them",
         lambda found: found.step.headers.get("x-amz-tagging") == "k=%C3%A9" and has_statuses(found, "400 InvalidTag", "200"),
+    ),
+    Intended("`Expires` and the encryption of a copy's source", "drops them", "keeps them", is_kept_by_copy),
+    Intended(
+        "An empty `Content-Type`",
+        "guesses the type from the key",
+        "stores `binary/octet-stream`, as without the header",
+        lambda found: found.case.subject == "content-type: " and found.field == "content-type",
+    ),
+    Intended(
+        "The owner and the grantee in an ACL",
+        "leaves them empty",
+        "names them",
+        lambda found: found.step.operation == "GET ?acl" and found.field.startswith(("/Owner/", "/AccessControlList/Grant/Grantee/")),
+    ),
+    Intended(
+        "`GetObjectAttributes` for parts with gaps in their numbers",
+        "calls the complete list truncated",
+        "calls it complete",
+        lambda found: found.case.subject.startswith("upload of {3:") and found.field == "/ObjectParts/IsTruncated" and found.onggi == ["false"],
+    ),
+    Intended(
+        "A multipart upload that is unfinished at the takeover",
+        "continues it after a restart",
+        "answers `NoSuchUpload`, so the client starts again",
+        lambda found: (found.mode, found.case.subject) == ("takeover", "unfinished upload") and has_statuses(found, "200", "404 NoSuchUpload"),
     ),
     Intended(
         "`AbortIncompleteMultipartUpload` in a lifecycle rule",

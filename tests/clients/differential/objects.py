@@ -103,6 +103,8 @@ def headers(random: Random) -> Iterator[Case]:
     fill = [put("/headers/tagged"), put_setting("/headers/tagged", "tagging", tagging(tag("a b", "c/d"), tag("empty", "")))]
     onto_itself = Step("CopyObject", "PUT", "/headers/tagged", headers={"x-amz-copy-source": "headers/tagged"})
     yield Case("requests", "tags", fill, [get_setting("/headers/tagged", "tagging"), onto_itself])
+    look = [get("/headers/mirrored", {"x-amz-tagging-directive": "ACCESS"}), get("/headers/mirrored")]
+    yield Case("requests", "tags as `mc mirror` reads them", [put("/headers/mirrored", headers={"x-amz-tagging": "a=1&b=c+d"})], look)
 
 
 def attributes(path: str) -> Step:
@@ -179,6 +181,9 @@ def histories(random: Random) -> Iterator[Case]:
         look += [get(path, versionId=version) for path, version in versions[-6:]]
         look += [put(path, name=f"version-{number}-last-{index}") for index, path in enumerate(paths)]
         yield Case("rules" if more else "requests", subject, steps, [*look, list_versions(bucket)])
+    deletions = [Step("DeleteObject", "DELETE", f"/deleted/{key}", name=f"marker-{key}") for key in ("never", "k", "k")]
+    fill = [create_bucket("deleted"), set_versioning("deleted"), put("/deleted/k", name="version-deleted"), *deletions]
+    yield Case("requests", "deletions without an object", fill, [list_versions("deleted")])
 
 
 def features(_: Random) -> Iterator[Case]:

@@ -318,7 +318,13 @@ async fn requested_acl(
     request: Request,
 ) -> Result<RequestedAcl> {
     let headers = request.headers.clone();
-    let document = request.body.into_document(&headers, DocumentChecksum::IfSent).await?;
+    let mut document = request.body.into_document(&headers, DocumentChecksum::IfSent).await?;
+    if request.dialect.is_minio() {
+        // Clients copy the owner from listings into ACLs.
+        let root = owner::canonical_id(UserId::ROOT);
+        let translated = String::from_utf8_lossy(&document).replace(crate::dialect::MINIO_OWNER_ID, &root);
+        document = translated.into();
+    }
     let from_document = if document.is_empty() {
         None
     } else {

@@ -8,16 +8,18 @@ use std::time::SystemTime;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use http::header::{CONTENT_TYPE, EXPIRES, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_UNMODIFIED_SINCE, RANGE};
+use http::header::{
+    CONTENT_ENCODING, CONTENT_TYPE, EXPIRES, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_UNMODIFIED_SINCE, RANGE,
+};
 use http::{HeaderMap, HeaderName, HeaderValue};
-use onggi_cluster::metadata::object::ObjectHeaders;
-use onggi_formats::http::timestamp::{http_date, parse_date, unix_seconds};
+use onggi_cluster::metadata::object::{ObjectHeaders, Pairs};
+use onggi_formats::http::timestamp::{http_date, parse_date, parse_http_date, unix_seconds};
 
 use crate::auth::post_form::PostForm;
 use crate::checksum::request::is_checksum_header;
 use crate::dialect::snowball;
 use crate::error::{ErrorCode, Result};
-use crate::headers::{DEFAULT_CONTENT_TYPE, redirect_location, user_metadata, without_aws_chunked};
+use crate::headers::{DEFAULT_CONTENT_TYPE, is_aws_chunked, redirect_location, user_metadata, without_aws_chunked};
 use crate::router::Operation;
 use crate::{reply, request_fields};
 
@@ -43,6 +45,14 @@ pub(crate) fn translate(operation: Operation, headers: &mut HeaderMap) {
     }
     if !headers.keys().any(|name| name == "x-amz-trailer" || is_checksum_header(name.as_str())) {
         headers.remove("x-amz-sdk-checksum-algorithm");
+    }
+    // Without the length of a payload, the coding is only a label that the client has taken from another object.
+    if is_aws_chunked(headers) && !headers.contains_key("x-amz-decoded-content-length") {
+        let codings = crate::headers::text(headers, &CONTENT_ENCODING).as_deref().and_then(without_aws_chunked);
+        headers.remove(CONTENT_ENCODING);
+        if let Some(codings) = codings {
+            reply::insert(headers, CONTENT_ENCODING, codings);
+        }
     }
     match operation {
         Operation::PutObject | Operation::CopyObject | Operation::CompleteMultipartUpload | Operation::DeleteObject => {
@@ -185,7 +195,7 @@ pub(crate) fn metadata_fields(stored: &ObjectHeaders) -> impl Iterator<Item = (S
 }
 
 /// Adds the stored headers to a response. As in MinIO, a name that HTTP cannot carry is left out, and so is an `Expires`
-/// that is not a date.
+/// that is not an HTTP date.
 pub(crate) fn write(stored: &ObjectHeaders, reply: &mut HeaderMap) {
     reply.insert(CONTENT_TYPE, HeaderValue::from_static(DEFAULT_CONTENT_TYPE));
     let redirect = stored.website_redirect_location.as_deref().map(|location| (REDIRECT, location));
@@ -194,13 +204,21 @@ pub(crate) fn write(stored: &ObjectHeaders, reply: &mut HeaderMap) {
             reply.insert(name, value);
         }
     }
-    if let Some(seconds) = stored.expires.as_deref().and_then(parse_date) {
+    if let Some(seconds) = stored.expires.as_deref().and_then(parse_http_date) {
         reply::insert(reply, EXPIRES, http_date(seconds * 1000));
     }
     for (name, value) in metadata_fields(stored) {
         if let (Ok(name), Some(value)) = (HeaderName::try_from(name), header_value(value)) {
             reply.append(name, value);
         }
+    }
+}
+
+/// Adds the tags to the response of a read that asks for them, as `mc mirror` and `mc cp` do.
+pub(crate) fn write_requested_tags(request: &HeaderMap, tags: &Pairs, reply: &mut HeaderMap) {
+    if request.get("x-amz-tagging-directive").is_some_and(|directive| directive == "ACCESS") {
+        let encoded = form_urlencoded::Serializer::new(String::new()).extend_pairs(tags).finish();
+        reply::insert(reply, HeaderName::from_static("x-amz-tagging"), encoded);
     }
 }
 
@@ -235,6 +253,19 @@ mod tests {
             }
         }
         assert_eq!(served("expires", b"0"), None);
+    }
+
+    #[test]
+    fn framing_without_a_streaming_signature_stays_refused() {
+        let mut headers = HeaderMap::new();
+        for (is_framed, expected) in [(false, "gzip"), (true, "aws-chunked,gzip")] {
+            headers.insert("content-encoding", HeaderValue::from_static("aws-chunked,gzip"));
+            if is_framed {
+                headers.insert("x-amz-decoded-content-length", HeaderValue::from_static("1"));
+            }
+            translate(Operation::PutObject, &mut headers);
+            assert_eq!(headers["content-encoding"], expected);
+        }
     }
 
     #[test]

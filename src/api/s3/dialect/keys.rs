@@ -8,7 +8,7 @@ use onggi_cluster::metadata::dialect::Dialect;
 use onggi_services::{BucketName, Services};
 
 use crate::dialect;
-use crate::error::{ErrorCode, Result};
+use crate::error::{ErrorCode, Result, S3Error};
 use crate::router::operation::Verb;
 use crate::router::{Operation, Route, Target};
 
@@ -70,6 +70,15 @@ pub(crate) fn check_exact(dialect: Dialect, route: &Route) -> Result<()> {
             Err(ErrorCode::XMinioInvalidObjectName.into())
         }
         _ => Ok(()),
+    }
+}
+
+/// Converts the error of a key that a header or a document names. MinIO has another code only for the request's path.
+pub(crate) fn outside_path(error: S3Error) -> S3Error {
+    if error.code == ErrorCode::XMinioInvalidResourceName {
+        S3Error::with_message(ErrorCode::XMinioInvalidObjectName, error.code.default_message())
+    } else {
+        error
     }
 }
 

@@ -4,8 +4,7 @@
 use http::HeaderMap;
 use http::header::LAST_MODIFIED;
 use onggi_cluster::metadata::bucket::Versioning;
-use onggi_cluster::metadata::object::{Checksum, ETag, StorageClass};
-use onggi_cluster::metadata::upload::PartRecord;
+use onggi_cluster::metadata::object::{Checksum, ChecksumType, ETag, StorageClass};
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_formats::http::{etag, timestamp};
 use onggi_services::access::policy::Action;
@@ -15,7 +14,7 @@ use crate::bucket::encryption;
 use crate::checksum::type_name;
 use crate::error::{Result, S3Error};
 use crate::headers::storage_class_name;
-use crate::listing::ENTRIES_MAX;
+use crate::listing::parts_max;
 use crate::reply::{self, Reply, write_version};
 use crate::request::Request;
 use crate::xml::write_checksum;
@@ -65,23 +64,22 @@ pub struct ObjectAttributes<'a> {
     pub etag: &'a ETag,
     pub bytes: u64,
     pub checksum: Option<&'a Checksum>,
+    pub checksum_type: Option<ChecksumType>,
     pub storage_class: StorageClass,
-    /// The parts, if the object was created by a multipart upload.
-    pub parts: Option<AttributeParts<'a>>,
+    pub parts: Option<AttributeParts>,
 }
 
-pub struct AttributeParts<'a> {
+pub struct AttributeParts {
     pub part_number_marker: u32,
     pub max_parts: u32,
     pub is_truncated: bool,
-    /// Like AWS, this lists parts only if they have checksums.
-    pub parts: Vec<AttributePart<'a>>,
+    pub parts: Vec<AttributePart>,
 }
 
-pub struct AttributePart<'a> {
+pub struct AttributePart {
     pub number: u16,
     pub bytes: u64,
-    pub checksum: &'a Checksum,
+    pub checksum: Option<Checksum>,
 }
 
 impl ObjectAttributes<'_> {
@@ -95,7 +93,7 @@ impl ObjectAttributes<'_> {
                 xml.nest("Checksum", |xml| {
                     // Composite checksums have no suffix `-N` here, because the type is a separate element.
                     write_checksum(xml, Some(checksum), None);
-                    xml.text("ChecksumType", type_name(checksum.kind));
+                    xml.text_if("ChecksumType", self.checksum_type.map(type_name));
                 });
             }
             if let (true, Some(parts)) = (requested.parts, &self.parts) {
@@ -111,7 +109,7 @@ impl ObjectAttributes<'_> {
     }
 }
 
-impl AttributeParts<'_> {
+impl AttributeParts {
     fn write(&self, xml: &mut XmlWriter, count: u32) {
         xml.number("PartsCount", count);
         if let Some(last) = self.parts.last() {
@@ -124,7 +122,7 @@ impl AttributeParts<'_> {
             xml.nest("Part", |xml| {
                 xml.number("PartNumber", part.number);
                 xml.number("Size", part.bytes);
-                write_checksum(xml, Some(part.checksum), None);
+                write_checksum(xml, part.checksum.as_ref(), None);
             });
         }
     }
@@ -143,8 +141,9 @@ pub async fn get_object_attributes(services: &Services, request: Request) -> Res
         etag: &found.object.etag,
         bytes: found.object.bytes,
         checksum: found.object.checksum.as_ref(),
+        checksum_type: found.object.checksum.as_ref().filter(|_| !request.dialect.is_minio()).map(|stored| stored.kind),
         storage_class: found.storage_class,
-        parts: parts.as_ref().map(PartPage::document),
+        parts,
     };
     let mut reply = reply::xml(document.to_xml());
     reply::insert(reply.headers_mut(), LAST_MODIFIED, timestamp::http_date(found.modified_ms));
@@ -153,39 +152,28 @@ pub async fn get_object_attributes(services: &Services, request: Request) -> Res
     Ok(reply)
 }
 
-struct PartPage {
-    marker: u16,
-    limit: u32,
-    parts: Vec<PartRecord>,
-    is_truncated: bool,
-}
-
-/// Returns a page of parts, or `None` if the object was not created by a multipart upload.
-async fn part_page(services: &Services, request: &Request, found: &FoundObject) -> Result<Option<PartPage>> {
-    if found.part_count().is_none() {
+/// Returns a page of parts. AWS has none for an object of a single PUT, and lists only parts with checksums. MinIO
+/// lists all parts, and an object of a single PUT as its own part 1.
+async fn part_page(services: &Services, request: &Request, found: &FoundObject) -> Result<Option<AttributeParts>> {
+    let is_minio = request.dialect.is_minio();
+    let has_parts = found.part_count().is_some();
+    if !has_parts && !is_minio {
         return Ok(None);
     }
     let marker = request.number_header::<u16>("x-amz-part-number-marker")?.unwrap_or(0);
-    let limit = request.number_header::<u32>("x-amz-max-parts")?.unwrap_or(ENTRIES_MAX);
-    let limit = limit.min(ENTRIES_MAX);
-    let mut parts = services.objects.parts(found, marker, limit as usize + 1).await?;
-    let is_truncated = parts.len() > limit as usize;
-    parts.truncate(limit as usize);
-    Ok(Some(PartPage { marker, limit, parts, is_truncated }))
-}
-
-impl PartPage {
-    fn document(&self) -> AttributeParts<'_> {
-        let with_checksum = self.parts.iter().filter_map(|part| Some((part, part.checksum.as_ref()?)));
-        AttributeParts {
-            part_number_marker: u32::from(self.marker),
-            max_parts: self.limit,
-            is_truncated: self.is_truncated,
-            parts: with_checksum
-                .map(|(part, checksum)| AttributePart { number: part.number, bytes: part.bytes, checksum })
-                .collect(),
+    let max_parts = request.number_header::<u32>("x-amz-max-parts")?.unwrap_or(u32::MAX).min(parts_max(request));
+    let mut parts = Vec::new();
+    if has_parts {
+        for part in services.objects.parts(found, marker, max_parts as usize + 1).await? {
+            parts.push(AttributePart { number: part.number, bytes: part.bytes, checksum: part.checksum });
         }
+    } else if marker == 0 {
+        parts.push(AttributePart { number: 1, bytes: found.object.bytes, checksum: None });
     }
+    let is_truncated = parts.len() > max_parts as usize;
+    parts.truncate(max_parts as usize);
+    parts.retain(|part| is_minio || part.checksum.is_some());
+    Ok(Some(AttributeParts { part_number_marker: u32::from(marker), max_parts, is_truncated, parts }))
 }
 
 #[cfg(test)]
@@ -212,12 +200,13 @@ mod tests {
             etag: &ETag { md5: [7; 16], parts: Some(2) },
             bytes: 12,
             checksum: Some(&whole),
+            checksum_type: Some(ChecksumType::Composite),
             storage_class: StorageClass::ReducedRedundancy,
             parts: Some(AttributeParts {
                 part_number_marker: 0,
                 max_parts: 1,
                 is_truncated: true,
-                parts: vec![AttributePart { number: 1, bytes: 6, checksum: &part }],
+                parts: vec![AttributePart { number: 1, bytes: 6, checksum: Some(part) }],
             }),
         };
         expect![[r#"

@@ -70,7 +70,7 @@ impl CopySource {
     async fn from_request(services: &Services, request: &Request) -> Result<Self> {
         let Self { bucket, key, version } = Self::parse(request.header("x-amz-copy-source").unwrap_or(""))?;
         bucket.check_reserved(services.dialect())?;
-        let key = dialect::keys::resolve_for_read(services, &bucket, key).await?;
+        let key = dialect::keys::resolve_for_read(services, &bucket, key).await.map_err(dialect::keys::outside_path)?;
         Ok(Self { bucket, key, version })
     }
 
@@ -148,8 +148,14 @@ async fn copy(services: &Services, request: &mut Request) -> Result<Reply> {
         || options.checksum.is_some()
         || options.encryption != Encryption::None
         || request.header("x-amz-storage-class").is_some_and(|class| !class.is_empty());
+    // In MinIO, the storage class is part of the metadata.
+    let inherits_class =
+        request.dialect.is_minio() && options.headers.is_none() && request.header("x-amz-storage-class").is_none();
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let source = find_source(services, request, &copy_source, options.tags.is_none()).await?;
+        if inherits_class {
+            options.storage_class = source.storage_class;
+        }
         let mut facts = copy_source.facts();
         if let Some(directive) = request.header("x-amz-metadata-directive") {
             facts.add("s3:x-amz-metadata-directive", directive);

@@ -159,7 +159,7 @@ pub async fn delete_objects(services: &Services, mut request: Request) -> Result
             let version_id = entry.version_id.clone().filter(|id| !id.is_empty());
             match dialect::keys::resolve(services, &bucket, entry.key.clone()).await {
                 Ok(key) => delete.objects.push(DeleteEntry { key, version_id, ..entry }),
-                Err(error) => refused.push((entry, error)),
+                Err(error) => refused.push((entry, dialect::keys::outside_path(error))),
             }
         }
     }

@@ -35,7 +35,6 @@ pub struct ObjectListing<'a> {
     pub prefix: &'a str,
     pub delimiter: Option<&'a str>,
     pub encoding: KeyEncoding,
-    /// The effective limit, which may be less than requested.
     pub max_keys: u32,
     pub is_truncated: bool,
     pub objects: Vec<ObjectEntry<'a>>,
@@ -99,14 +98,14 @@ impl ObjectListing<'_> {
 
 pub async fn list_objects(services: &Services, request: Request) -> Result<Reply> {
     let (listing, page) = read_page(services, &request).await?;
-    let owner = owner::from_principal(&request.principal);
+    let owner = owner::for_listing(&request);
     let document = document(&request, &listing, &page, Some(&owner))?;
     Ok(reply::xml(document.to_v1(request.query.get("marker").unwrap_or(""), page.next.as_deref())))
 }
 
 /// Runs ListObjects without writing its response. Returns the parameters of the request, and the page.
 pub async fn read_page(services: &Services, request: &Request) -> Result<(Listing, ObjectPage), OperationError> {
-    let listing = Listing::parse(&request.query, "max-keys")?;
+    let listing = Listing::parse(request, "max-keys")?;
     let marker = request.query.get("marker").filter(|marker| !marker.is_empty());
     let after = marker.map(|marker| After::Marker(marker.to_owned()));
     let page = services.listing.objects(&request.principal, request.bucket()?, listing.objects(after)).await?;
@@ -125,7 +124,7 @@ fn document<'a>(
         prefix: &listing.prefix,
         delimiter: listing.delimiter.as_deref(),
         encoding: listing.encoding,
-        max_keys: listing.limit,
+        max_keys: listing.reported_limit,
         is_truncated: page.next.is_some(),
         objects: entries(page, owner, request.dialect.is_minio().then(Details::default)),
         common_prefixes: &page.common_prefixes,
@@ -153,7 +152,7 @@ fn entries<'a>(page: &'a ObjectPage, owner: Option<&'a Owner>, details: Option<D
 }
 
 pub async fn list_objects_v2(services: &Services, request: Request) -> Result<Reply> {
-    let listing = Listing::parse(&request.query, "max-keys")?;
+    let listing = Listing::parse(&request, "max-keys")?;
     let token = request.query.get("continuation-token");
     let start_after = request.query.get("start-after").filter(|after| !after.is_empty());
     let after = match (token, start_after) {
@@ -168,7 +167,7 @@ pub async fn list_objects_v2(services: &Services, request: Request) -> Result<Re
         dialect::listing::bound_objects(&mut page);
     }
 
-    let owner = (request.query.get("fetch-owner") == Some("true")).then(|| owner::from_principal(&request.principal));
+    let owner = (request.query.get("fetch-owner") == Some("true")).then(|| owner::for_listing(&request));
     let mut document = document(&request, &listing, &page, owner.as_ref())?;
     if wants_metadata {
         let objects: Vec<_> =

@@ -25,13 +25,13 @@ pub struct UploadEntry<'a> {
 }
 
 fn to_xml(page: &MarkedPage<'_>, uploads: &[UploadEntry<'_>]) -> String {
-    let Listing { prefix, limit, encoding, .. } = page.listing;
+    let Listing { prefix, reported_limit, encoding, .. } = page.listing;
     XmlWriter::root("ListMultipartUploadsResult", |xml| {
         xml.text("Bucket", page.bucket);
         page.write_markers(xml, "UploadIdMarker", "NextUploadIdMarker");
         xml.text("Prefix", &encoding.encode(prefix));
         page.write_delimiter_and_encoding(xml);
-        xml.number("MaxUploads", limit);
+        xml.number("MaxUploads", reported_limit);
         xml.number("IsTruncated", page.next.is_some());
         for upload in uploads {
             xml.nest("Upload", |xml| {
@@ -49,7 +49,7 @@ fn to_xml(page: &MarkedPage<'_>, uploads: &[UploadEntry<'_>]) -> String {
 }
 
 pub async fn list_multipart_uploads(services: &Services, request: Request) -> Result<Reply> {
-    let listing = Listing::parse(&request.query, "max-uploads")?;
+    let listing = Listing::parse(&request, "max-uploads")?;
     let key_marker = request.query.get("key-marker").unwrap_or("");
     let upload_marker = request.query.get("upload-id-marker").unwrap_or("");
     let list = ListUploads {
@@ -67,7 +67,7 @@ pub async fn list_multipart_uploads(services: &Services, request: Request) -> Re
         key_marker,
         id_marker: upload_marker,
         next: page.next.as_ref().map(|next| (next.key.as_str(), next.upload.map(|id| id.to_string()))),
-        owner: &owner::from_principal(&request.principal),
+        owner: &owner::for_listing(&request),
         common_prefixes: &page.common_prefixes,
     };
     Ok(reply::xml(to_xml(&marked, &page.uploads.iter().map(entry).collect::<Vec<_>>())))
@@ -113,6 +113,7 @@ mod tests {
                 prefix: "a".to_owned(),
                 delimiter: Some("/".to_owned()),
                 limit: 1,
+                reported_limit: 1,
                 encoding: KeyEncoding::Url,
             },
             key_marker: "",

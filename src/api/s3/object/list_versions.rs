@@ -39,12 +39,12 @@ pub struct VersionObject<'a> {
 }
 
 fn to_xml(page: &MarkedPage<'_>, versions: &[VersionEntry<'_>]) -> String {
-    let Listing { prefix, limit, encoding, .. } = page.listing;
+    let Listing { prefix, reported_limit, encoding, .. } = page.listing;
     XmlWriter::root("ListVersionsResult", |xml| {
         xml.text("Name", page.bucket);
         xml.text("Prefix", &encoding.encode(prefix));
         page.write_markers(xml, "VersionIdMarker", "NextVersionIdMarker");
-        xml.number("MaxKeys", limit);
+        xml.number("MaxKeys", reported_limit);
         page.write_delimiter_and_encoding(xml);
         xml.number("IsTruncated", page.next.is_some());
         for version in versions {
@@ -80,7 +80,7 @@ fn write_version(xml: &mut XmlWriter, page: &MarkedPage<'_>, version: &VersionEn
 
 /// Runs ListObjectVersions without writing its response. Returns the parameters of the request, and the page.
 pub async fn read_page(services: &Services, request: &Request) -> Result<(Listing, VersionPage), OperationError> {
-    let listing = Listing::parse(&request.query, "max-keys")?;
+    let listing = Listing::parse(request, "max-keys")?;
     let list = ListVersions {
         prefix: listing.prefix.clone(),
         delimiter: listing.delimiter.clone(),
@@ -121,7 +121,7 @@ pub async fn list_object_versions(services: &Services, request: Request) -> Resu
         key_marker,
         id_marker: version_marker,
         next: page.next.as_ref().map(|next| (next.key.as_str(), next.version.map(|id| id.to_string()))),
-        owner: &owner::from_principal(&request.principal),
+        owner: &owner::for_listing(&request),
         common_prefixes: &page.common_prefixes,
     };
     Ok(reply::xml(to_xml(&marked, &entries)))
@@ -183,7 +183,13 @@ mod tests {
         };
         let page = MarkedPage {
             bucket: "photos",
-            listing: &Listing { prefix: String::new(), delimiter: None, limit: 1000, encoding: KeyEncoding::Plain },
+            listing: &Listing {
+                prefix: String::new(),
+                delimiter: None,
+                limit: 1000,
+                reported_limit: 1000,
+                encoding: KeyEncoding::Plain,
+            },
             key_marker: "",
             id_marker: "",
             next: Some(("k", Some("null".to_owned()))),

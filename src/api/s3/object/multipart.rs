@@ -19,7 +19,7 @@ use crate::checksum::request::{completed_checksum, upload_checksum};
 use crate::checksum::{self, element_name, parse_value, type_name};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::headers::storage_class_name;
-use crate::listing::{self, ENTRIES_MAX};
+use crate::listing;
 use crate::object::new_object::NewObject;
 use crate::object::origin;
 use crate::reply::{self, Reply, write_new_version, write_part_checksum};
@@ -100,6 +100,7 @@ pub struct Completed<'a> {
     pub key: &'a str,
     pub etag: &'a ETag,
     pub checksum: Option<&'a Checksum>,
+    pub checksum_type: Option<ChecksumType>,
 }
 
 impl Completed<'_> {
@@ -113,7 +114,7 @@ impl Completed<'_> {
         xml.text("Key", self.key);
         xml.text("ETag", &etag::quoted(self.etag));
         write_checksum(xml, self.checksum, self.etag.parts);
-        xml.text_if("ChecksumType", self.checksum.map(|checksum| type_name(checksum.kind)));
+        xml.text_if("ChecksumType", self.checksum_type.map(type_name));
     }
 }
 
@@ -130,6 +131,7 @@ pub struct PartListing<'a> {
     pub key: &'a str,
     pub upload_id: &'a str,
     pub part_number_marker: u32,
+    pub next_marker: u32,
     pub max_parts: u32,
     pub is_truncated: bool,
     pub owner: &'a Owner,
@@ -140,13 +142,12 @@ pub struct PartListing<'a> {
 
 impl PartListing<'_> {
     pub fn to_xml(&self) -> String {
-        let next_marker = self.parts.last().map_or(self.part_number_marker, |part| u32::from(part.number));
         XmlWriter::root("ListPartsResult", |xml| {
             xml.text("Bucket", self.bucket);
             xml.text("Key", self.key);
             xml.text("UploadId", self.upload_id);
             xml.number("PartNumberMarker", self.part_number_marker);
-            xml.number("NextPartNumberMarker", next_marker);
+            xml.number("NextPartNumberMarker", self.next_marker);
             xml.number("MaxParts", self.max_parts);
             xml.number("IsTruncated", self.is_truncated);
             write_checksum_kind(xml, self.checksum);
@@ -280,6 +281,7 @@ pub async fn complete_multipart_upload(services: &Services, request: Request) ->
         key: object.key.as_str(),
         etag: &written.etag,
         checksum: written.checksum.as_ref(),
+        checksum_type: written.checksum.as_ref().filter(|_| !is_minio).map(|checksum| checksum.kind),
     };
     let mut reply = reply::xml(document.to_xml());
     write_new_version(reply.headers_mut(), &written);
@@ -317,7 +319,7 @@ fn initiated_s(request: &Request) -> Result<Option<u64>> {
 
 pub async fn list_parts(services: &Services, request: Request) -> Result<Reply> {
     let target = request.upload()?;
-    let limit = listing::limit(&request.query, "max-parts", ENTRIES_MAX)?;
+    let limit = listing::limit(&request.query, "max-parts", listing::parts_max(&request))?;
     let marker = marker(request.query.get("part-number-marker"))?;
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
     let page = services.multipart.parts(&request.principal, &target, marker, limit as usize).await?;
@@ -326,14 +328,16 @@ pub async fn list_parts(services: &Services, request: Request) -> Result<Reply> 
         checked.map_err(|fault| encryption::copy_or_part_error(fault.into()))?;
     }
 
+    let last = page.parts.last().map_or(marker, |part| part.number);
     let document = PartListing {
         bucket: target.target.bucket.as_str(),
         key: target.target.key.as_str(),
         upload_id: &target.upload.to_string(),
         part_number_marker: u32::from(marker),
+        next_marker: if request.dialect.is_minio() && !page.is_truncated { 0 } else { u32::from(last) },
         max_parts: limit,
         is_truncated: page.is_truncated,
-        owner: &owner::from_principal(&request.principal),
+        owner: &owner::for_listing(&request),
         checksum: page.upload.checksum,
         storage_class: page.upload.options.storage_class,
         parts: page.parts.iter().map(entry).collect(),
@@ -386,6 +390,7 @@ mod tests {
             key: "a",
             etag: &ETag { md5: [7; 16], parts: Some(2) },
             checksum: Some(&composite),
+            checksum_type: Some(ChecksumType::Composite),
         };
         expect![[r#"
             <?xml version="1.0" encoding="UTF-8"?>
@@ -396,6 +401,7 @@ mod tests {
             key: "a",
             upload_id: "0011",
             part_number_marker: 0,
+            next_marker: 3,
             max_parts: 1,
             is_truncated: true,
             owner: &Owner { id: "1".to_owned(), display_name: "root".to_owned() },

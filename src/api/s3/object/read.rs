@@ -176,6 +176,9 @@ impl ObjectRead {
         };
         if !tags.is_empty() && (restricted.is_none() || may_count_tags()) {
             reply::insert(reply, TAGGING_COUNT, tags.len().to_string());
+            if request.dialect.is_minio() {
+                dialect::headers::write_requested_tags(&request.headers, tags, reply);
+            }
         }
         let shows_retention = found.lock.retention.is_some() && is_allowed([Action::GetObjectRetention; 2]);
         let shows_legal_hold = found.lock.legal_hold.is_some() && is_allowed([Action::GetObjectLegalHold; 2]);
