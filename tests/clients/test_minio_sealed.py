@@ -122,7 +122,8 @@ def test_sealed_objects_are_served_and_need_minios_files_only_until_they_are_cop
         wait_for_copy(disk)
     assert bodies(disk)["left_out"] == 0
     assert "(SSE-C)" in (disk / ".onggi/minio-takeover.log").read_text()
-    removed = remove_files(disk)
+    assert "--unverified" in remove_files(disk).stderr
+    removed = remove_files(disk, "--unverified")
     assert removed.returncode == 0, removed.stderr
 
     with onggi(start) as s3:
