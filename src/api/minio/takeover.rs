@@ -12,6 +12,7 @@ mod copier;
 mod description;
 mod freeing;
 pub mod host_list;
+mod inventory;
 mod key_removal;
 mod locator;
 mod names;
@@ -75,8 +76,8 @@ const INTO_USED_STORE: &str = "the store in .onggi has buckets, and did not take
     admin import --from-directory`";
 const WRONG_SECRETS: &str = "start with the root user, the password and the KMS key that MinIO had, or move \
     .minio.sys/config out of each directory to do without its users and settings";
-const IMPORT_REST_ADVICE: &str = "Once the cause is mended, `onggi admin import --from-directory DIR --with-users --with-lifecycle` \
-    copies the rest, and also brings back what was deleted here";
+const IMPORT_REST_ADVICE: &str = "Once the cause is mended, `onggi admin import --from-directory DIR --check --with-users \
+    --with-lifecycle` copies the rest, and also brings back what was deleted here";
 const RETRY_ADVICE: &str = "Objects that are left out answer with an error, and their copy is tried again from time to time, and at each start";
 const GAPS: &str = "names versions that an earlier release has left out. Where the newest version of a key is among them, a \
     read gets an older version without an error. Import them with `onggi admin import`, or upload or delete those keys; \
@@ -283,7 +284,7 @@ impl Takeover {
             return warnings;
         }
         warnings.extend(self.freeing.lock().warnings());
-        warnings.extend(record.check_history().err().map(|error| error.to_string()));
+        warnings.extend(record.check_history(&self.directories).err().map(|error| error.to_string()));
         warnings.extend(unverified::advice(&record).filter(|_| !consent::covers_unverified(&self.directories)));
         if record.failed() > 0 {
             let failed = counted(record.failed(), "item", "items");
@@ -310,7 +311,11 @@ impl Takeover {
     pub fn copy_record(&self) {
         self.recorder.exclusively(|| {
             let record = self.state.lock().record.clone();
-            let record = record.map(|record| Record { inherited: self.inherited.clone(), ..record });
+            let mut record = record.map(|record| Record { inherited: self.inherited.clone(), ..record });
+            // The disks were opened after the record was read, and may have taken over from lost ones.
+            if let Some(record) = &mut record {
+                record::own_folders(&self.directories).for_each(|folder| record.note_marked_loss(&folder));
+            }
             self.state.lock().record.clone_from(&record);
             if let Some(Err(error)) = record.map(|record| record.write(&self.directories)) {
                 tracing::warn!(error = format!("{error:#}"), "cannot copy the record of the takeover");
@@ -420,6 +425,9 @@ impl Takeover {
             record.disks = record::own_folders(&self.directories).count();
             record.inherited.clone_from(&self.inherited);
             record.buckets = data.buckets().iter().cloned().collect();
+            if self.host_list.is_some() {
+                record.share_buckets();
+            }
             if record.defers_bodies {
                 record.versions = record.done.versions;
                 record.bytes = record.done.bytes;

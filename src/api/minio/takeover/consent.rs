@@ -12,6 +12,8 @@ use crate::takeover::{SYSTEM, SYSTEM_REMOVED};
 const FILE: &str = "onggi-free-as-copied";
 const FORCED_FILE: &str = "onggi-free-as-copied-by-force";
 const UNVERIFIED_FILE: &str = "onggi-free-as-copied-unverified";
+/// The time of the loss follows.
+const LOSS_FILE_PREFIX: &str = "onggi-free-as-copied-after-";
 
 pub const WARNING: &str = "This ends the way back to MinIO: each object is deleted from MinIO's files once its copy is \
     verified, unfinished uploads are deleted, and MinIO can never start on these directories again";
@@ -49,6 +51,15 @@ pub fn covers_unverified(directories: &[PathBuf]) -> bool {
 
 pub fn extend_to_unverified(directory: &Path) -> io::Result<()> {
     write_file(directory, UNVERIFIED_FILE)
+}
+
+/// Returns whether the operator lets files be freed despite the loss at this time.
+pub fn covers_loss(directories: &[PathBuf], loss_ns: u64) -> bool {
+    has_file(directories, &format!("{LOSS_FILE_PREFIX}{loss_ns}"))
+}
+
+pub fn extend_to_loss(directory: &Path, loss_ns: u64) -> io::Result<()> {
+    write_file(directory, &format!("{LOSS_FILE_PREFIX}{loss_ns}"))
 }
 
 fn has_file(directories: &[PathBuf], name: &str) -> bool {

@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::takeover::consent::{self, Consent};
+use crate::takeover::inventory::Inventory;
 use crate::takeover::key_removal::{self, Links, Outcome, SCRATCH};
 use crate::takeover::locator::Locator;
 use crate::takeover::record::{Bodies, Record, Trace};
@@ -87,8 +88,8 @@ impl Freeing {
         let obstacle = self.obstacle.iter().map(|obstacle| format!("MinIO's files are not being freed: {obstacle}"));
         let changed = (self.changed_keys > 0).then(|| {
             format!(
-                "MinIO's files of {} are not freed, because their contents, owner or mode have changed since the takeover \
-                 began",
+                "MinIO's files of {} are not freed, because they were moved, or their contents, owner or mode have \
+                 changed, since the takeover began",
                 counted(self.changed_keys, "key", "keys")
             )
         });
@@ -176,7 +177,7 @@ impl Takeover {
         }
         // What has failed or is unverified is removed only by the operator, whom the takeover's warnings tell about it.
         if record.failed() == 0 && (with_unverified || record.unverified.count == 0) {
-            check_store(node, services, &record).await?;
+            self.check_store(node, services).await?;
             let directories = self.directories.clone();
             match spawn_blocking(move || removal::remove_from(&directories, false, false)).await? {
                 Ok(sentence) => tracing::info!("the freeing of MinIO's files has ended; its last step {sentence}"),
@@ -207,7 +208,7 @@ impl Takeover {
                 self.inherited.join(", ")
             );
         }
-        check_store(node, services, record).await?;
+        self.check_store(node, services).await?;
         if let Some(bytes) = memory.minio_bytes {
             return Ok(bytes);
         }
@@ -222,7 +223,7 @@ impl Takeover {
         }
         let mut folders = Vec::new();
         for directory in &self.directories {
-            folders.extend(record.buckets.iter().map(|bucket| directory.join(bucket)));
+            folders.extend(record.imported_buckets().map(|bucket| directory.join(bucket)));
             folders.extend(SCRATCH.map(|folder| directory.join(SYSTEM).join(folder)));
         }
         let measure = move || folders.iter().map(|path| key_removal::used_bytes(path)).sum::<std::io::Result<u64>>();
@@ -254,7 +255,10 @@ impl Takeover {
             check_fit(bodies, &safety, usable_bytes, minio_bytes)?;
         }
         let directories = self.directories.clone();
-        spawn_blocking(move || lock_out(&directories, consent)).await??;
+        let imported = record.clone();
+        let begin =
+            move || take_inventories(&directories, &imported, consent).and_then(|()| lock_out(&directories, consent));
+        spawn_blocking(begin).await??;
         if let Some((origin, _)) = others.iter().find(|(_, other)| !other.is_locked_out) {
             bail!("{origin} has not locked MinIO out yet, and its status says why");
         }
@@ -269,7 +273,8 @@ impl Takeover {
     async fn sweep(&self, node: &CopyContext<'_>, services: &Services, record: &Record) -> Result<()> {
         let mut changed_keys = 0;
         let mut failure = None;
-        for bucket in &record.buckets {
+        let buckets: Vec<&String> = record.imported_buckets().collect();
+        for bucket in buckets {
             let mut changed_on_one_disk = 0;
             for directory in &self.directories {
                 // A bucket or a disk that fails must not hold up the others.
@@ -338,7 +343,7 @@ impl Takeover {
             questions.push(permit.needed_versions(services, space, bucket, key));
         }
         let answers = try_join_all(questions).await?;
-        check_store(node, services, &permit.record).await?;
+        self.check_store(node, services).await?;
         // The record is read after the answers, because a key is in it before the store says that it is copied.
         let unverified = self.state.lock().record.as_ref().map(|record| record.unverified.clone());
         let kept = unverified.filter(|_| !consent::covers_unverified(&self.directories)).unwrap_or_default();
@@ -360,6 +365,32 @@ impl Takeover {
             (changed_keys, failure)
         };
         Ok(spawn_blocking(remove).await?)
+    }
+
+    /// Fails unless this is the store that took the data over, with all its disks, no missing copies, and no loss.
+    async fn check_store(&self, node: &CopyContext<'_>, services: &Services) -> Result<()> {
+        let record = self.state.lock().record.clone().context("the takeover has not begun")?;
+        record.check_cluster(services.regions.cluster_id())?;
+        let layout = services.cluster.layout().await?;
+        let absent = layout.nodes.iter().find(|disk| disk.state != NodeState::Removed && !node.system.is_up(disk.node));
+        if let Some(absent) = absent {
+            bail!("disk {} of the store is down: bring it back, or remove it from the cluster", absent.node.0);
+        }
+        // Each machine sees a removed disk, whichever of them has run `onggi admin lost declare`.
+        let removed = layout.nodes.iter().filter(|disk| disk.state == NodeState::Removed).count();
+        if removed > record.removed_disks {
+            let recorder = self.recorder.clone();
+            spawn_blocking(move || recorder.update(|record| record.note_removed_disks(removed))).await??;
+        }
+        self.state.lock().record.as_ref().map_or(Ok(()), |record| record.check_history(&self.directories))?;
+        let status = node.system.status();
+        let is_repaired =
+            status.failures.is_empty() && status.chunks.damaged_chunks == 0 && status.repair.blobs_left == 0;
+        ensure!(
+            is_repaired && is_safe(&(node.safety)()),
+            "the store is less safe than it is meant to be, until its disks work and its repairs have ended"
+        );
+        Ok(())
     }
 }
 
@@ -418,14 +449,26 @@ impl Permit {
 /// moved in, whose keys would pass for deleted ones, and the freeing itself changes those times.
 pub(super) fn check_unchanged(directories: &[PathBuf], record: &Record) -> Result<()> {
     for directory in directories {
-        for bucket in record.buckets.iter().filter(|bucket| !record.unnamed.has_bucket(bucket)) {
-            if let Some(path) = removal::first_changed(&directory.join(bucket), record, true)? {
+        for bucket in record.imported_buckets().filter(|bucket| !record.unnamed.has_bucket(bucket)) {
+            if let Some(path) = removal::first_changed(&directory.join(bucket), record, None)? {
                 bail!(
                     "{} has changed since the takeover began: copy what is new, and run `onggi admin remove-minio-files \
                      --as-copied --force`",
                     path.display()
                 );
             }
+        }
+    }
+    Ok(())
+}
+
+/// Takes the inventory of each directory that MinIO is not yet locked out of. The check follows it, and so shows that
+/// nothing in it was moved in, however long ago this host has made its offer.
+pub(super) fn take_inventories(directories: &[PathBuf], record: &Record, consent: Consent) -> Result<()> {
+    for directory in directories.iter().filter(|directory| Inventory::can_be_taken(directory)) {
+        Inventory::take(directory, record).with_context(|| format!("list the files in {}", directory.display()))?;
+        if consent != Consent::Forced {
+            check_unchanged(std::slice::from_ref(directory), record)?;
         }
     }
     Ok(())
@@ -486,22 +529,4 @@ pub(super) fn is_safe(safety: &Safety) -> bool {
         && safety.volumes_unavailable == 0
         && safety.domains_missing == 0
         && safety.mirror.is_none_or(|mirror| mirror.is_complete)
-}
-
-/// Fails unless this is the store that took the data over, with all its disks and no missing copies.
-async fn check_store(node: &CopyContext<'_>, services: &Services, record: &Record) -> Result<()> {
-    record.check_cluster(services.regions.cluster_id())?;
-    record.check_history()?;
-    let layout = services.cluster.layout().await?;
-    let mut disks = layout.nodes.iter().filter(|disk| disk.state != NodeState::Removed);
-    if let Some(absent) = disks.find(|disk| !node.system.is_up(disk.node)) {
-        bail!("disk {} of the store is down: bring it back, or remove it from the cluster", absent.node.0);
-    }
-    let status = node.system.status();
-    let is_repaired = status.failures.is_empty() && status.chunks.damaged_chunks == 0 && status.repair.blobs_left == 0;
-    ensure!(
-        is_repaired && is_safe(&(node.safety)()),
-        "the store is less safe than it is meant to be, until its disks work and its repairs have ended"
-    );
-    Ok(())
 }

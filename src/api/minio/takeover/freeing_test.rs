@@ -8,7 +8,10 @@ use onggi_minio_data::{Secrets, keys_on_disk};
 use tempfile::TempDir;
 
 use crate::takeover::consent::Consent;
-use crate::takeover::freeing::{HostStage, agreed_bytes, check_fit, check_unchanged, is_safe, lock_out};
+use crate::takeover::freeing::{
+    HostStage, agreed_bytes, check_fit, check_unchanged, is_safe, lock_out, take_inventories,
+};
+use crate::takeover::inventory::Inventory;
 use crate::takeover::key_removal::{Links, Outcome, remove_key};
 use crate::takeover::record::{Bodies, Record};
 use crate::takeover::{SYSTEM, SYSTEM_REMOVED, Takeover, removal};
@@ -31,6 +34,12 @@ fn record() -> Record {
     Record { is_complete: true, began_ns: u64::MAX, buckets: ["jars".to_owned()].into(), ..Record::default() }
 }
 
+fn begin(directory: &Path, record: &Record) {
+    let directories = [directory.to_owned()];
+    take_inventories(&directories, record, Consent::Forced).unwrap();
+    lock_out(&directories, Consent::Forced).unwrap();
+}
+
 fn free(directory: &Path, record: &Record, key: &str) -> Outcome {
     remove_key(directory, record, ("jars", key), &BTreeSet::new()).unwrap()
 }
@@ -38,6 +47,8 @@ fn free(directory: &Path, record: &Record, key: &str) -> Outcome {
 #[test]
 fn a_key_is_freed_without_the_keys_below_it_and_without_foreign_files() {
     let disk = disk(ERASURE, &["jars/a/k/xl.meta", PART, "jars/a/k/below/xl.meta", "jars/notes.txt"]);
+    assert_eq!(free(disk.path(), &record(), "a/k"), Outcome::Changed);
+    begin(disk.path(), &record());
     let mut unnamed = record();
     unnamed.unnamed.add_key("jars", "a/k");
     assert_eq!(free(disk.path(), &unnamed, "a/k"), Outcome::Unnamed);
@@ -58,6 +69,7 @@ fn a_plain_file_is_known_by_all_keys_that_lead_to_it() {
     symlink("link", path("second")).unwrap();
     symlink("folder", path("other")).unwrap();
     fs::hard_link(path("twin"), path("twin2")).unwrap();
+    begin(&directory, &record());
     let links = Links::find(&directory, &record()).unwrap();
     let readers = |key: &str| links.readers_of(&path(key)).map(<[_]>::len);
     assert_eq!(["file", "alone", "folder/inner"].map(readers), [Some(2), Some(0), None]);
@@ -97,6 +109,28 @@ fn a_folder_that_is_newer_than_the_takeover_keeps_the_freeing_from_beginning() {
     let directories = [disk.path().to_owned()];
     assert!(check_unchanged(&directories, &record()).is_ok());
     assert!(check_unchanged(&directories, &Record { began_ns: 0, ..record() }).is_err());
+}
+
+#[test]
+fn a_folder_that_is_moved_in_during_the_freeing_is_kept() {
+    for (format, file) in [(ERASURE, "k/xl.meta"), (PLAIN, "k")] {
+        let files = ["jars/a", "jars/b", "outside", "other folder"].map(|folder| format!("{folder}/{file}"));
+        let disk = disk(format, &files.each_ref().map(String::as_str));
+        let path = |name: &str| disk.path().join(name);
+        fs::write(path(&files[3]), "longer").unwrap();
+        begin(disk.path(), &record());
+        let inventory = Inventory::open(disk.path()).unwrap().unwrap();
+        let first_changed = || removal::first_changed(&path("jars"), &record(), Some(&inventory)).unwrap();
+        assert_eq!(free(disk.path(), &record(), "a/k"), Outcome::Freed(1));
+        assert_eq!(first_changed(), None);
+        fs::rename(path("outside"), path("jars/new")).unwrap();
+        fs::rename(path("other folder"), path("jars/a")).unwrap();
+        // A restart must not list them.
+        begin(disk.path(), &record());
+        let outcomes = ["new/k", "a/k", "b/k"].map(|key| free(disk.path(), &record(), key));
+        assert_eq!(outcomes, [Outcome::Changed, Outcome::Changed, Outcome::Freed(1)]);
+        assert!(first_changed().is_some());
+    }
 }
 
 #[test]

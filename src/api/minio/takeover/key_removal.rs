@@ -1,6 +1,7 @@
 //! Removes the files of single keys from this machine's disks, while other keys are still read from MinIO's files.
 //!
-//! Invariant: a key keeps all its files if one of them has changed since the takeover began, or if it is unnamed.
+//! Invariant: a key keeps all its files if one of them has changed since the takeover began or is not in the
+//! inventory, or if it is unnamed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,6 +12,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use onggi_minio_data::{KeyFiles, files_of_key, folders_of_other_versions};
 
+use crate::takeover::inventory::Inventory;
 use crate::takeover::record::Record;
 use crate::takeover::removal::{is_newer, unless_gone};
 
@@ -42,7 +44,7 @@ pub fn remove_key(
     (bucket, key): (&str, &str),
     needed: &BTreeSet<String>,
 ) -> Result<Outcome> {
-    if !record.buckets.contains(bucket) || record.unnamed.contains(bucket, key) {
+    if !record.has_imported(bucket) || record.unnamed.contains(bucket, key) {
         return Ok(Outcome::Unnamed);
     }
     let spare_folders =
@@ -51,6 +53,8 @@ pub fn remove_key(
         return Ok(Outcome::Freed(0));
     }
     let KeyFiles { mut files, mut folders } = files_of_key(directory, bucket, key)?;
+    let top = directory.join(bucket);
+    let inventory = Inventory::open(directory)?;
     // The time of a folder counts only if the folder is the object, because the freeing itself changes it.
     for path in if files.is_empty() && key.ends_with('/') { &folders } else { &files } {
         let found = fs::symlink_metadata(path)?;
@@ -60,6 +64,10 @@ pub fn remove_key(
         // Removing one of several hard links frees nothing, and makes the others look changed.
         if found.is_file() && found.nlink() > 1 {
             return Ok(Outcome::Freed(0));
+        }
+        let Some(inventory) = &inventory else { return Ok(Outcome::Changed) };
+        if found.is_file() && path.starts_with(&top) && !inventory.contains(path, &found)? {
+            return Ok(Outcome::Changed);
         }
     }
     if let Some(spare) = spare_folders {
@@ -73,7 +81,6 @@ pub fn remove_key(
     }
     // A folder that stays costs little, and the removal of the remaining files tries it again.
     folders.iter().for_each(|folder| drop(fs::remove_dir(folder)));
-    let top = directory.join(bucket);
     // A file in the bucket shows that no link leads to the folders above it.
     if files.first().is_some_and(|file| file.starts_with(&top)) {
         let path = top.join(key);

@@ -13,18 +13,25 @@ use onggi_cluster::id::ClusterId;
 use onggi_config::private_file;
 use onggi_formats::text::counted;
 use onggi_import::Counts;
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::start::OWN_FOLDER;
 use crate::takeover::unverified::Unverified;
-use crate::takeover::{SYSTEM, has_files};
+use crate::takeover::{SYSTEM, consent, has_files};
 
 const FILE: &str = "minio-takeover.json";
 /// The most bytes of names in `Unnamed`, because the record must fit into a response to another host.
 const UNNAMED_BYTES_MAX: usize = 32 << 10;
-const LOST_COMMITS: &str = "`onggi recover` may have discarded objects that only MinIO's files still have: save what you \
-    need from those files before you run `onggi admin remove-minio-files --force`";
+/// The most buckets in `Record::bucket_hashes`, for the same reason.
+const SHARED_BUCKETS_MAX: usize = 10_000;
+/// The file that a node writes when its disks take over from disks that `--replace-drive` has declared lost.
+const LOSS_MARK: &str = "peer/lost-commits";
+const LOSS: &str = "after `onggi recover`, `--replace-drive` or the removal of a disk, the store may have lost objects \
+    that MinIO's files still have. Check your objects and `onggi admin lost list`, and save what you need from those \
+    files. Then run `onggi admin remove-minio-files` with --after-recovery, and also with --as-copied if the copy needs \
+    their space";
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Record {
@@ -42,8 +49,12 @@ pub struct Record {
     /// Whether all names are imported, so that clients may have been served. The file says `false` as long as `bodies`
     /// needs MinIO's files, because commit b2f29ef3 would remove them otherwise.
     pub is_complete: bool,
-    /// MinIO's buckets. The set is empty until the takeover is complete.
+    /// MinIO's buckets. The set is empty until the takeover is complete. A host that has not imported them itself has
+    /// all its folders here, so only `imported_buckets` may be freed.
     pub buckets: BTreeSet<String>,
+    /// In a list of hosts, the hashes of the buckets that the first host has imported. Commit b2f29ef3 wrote none.
+    #[serde(default)]
+    pub bucket_hashes: Option<BTreeSet<u64>>,
     /// The number of disks that the store had when the takeover completed.
     pub disks: usize,
     /// The variables that the last start has derived from MinIO's stored settings.
@@ -63,9 +74,13 @@ pub struct Record {
     /// The cluster that has imported the names. It is set once the takeover is complete, but not by commit b2f29ef3.
     #[serde(default)]
     pub cluster: Option<ClusterId>,
-    /// Whether `onggi recover` may have discarded commits. A version that the store lacks is then not known to be deleted.
+    /// When the store may last have lost commits or copies, or 0. A version that it lacks is then not known to be
+    /// deleted, and one that it has is not known to be readable.
     #[serde(default)]
-    pub has_lost_commits: bool,
+    pub loss_ns: u64,
+    /// The number of disks that had been removed from the cluster when the freeing last looked.
+    #[serde(default)]
+    pub removed_disks: usize,
 }
 
 /// The bodies that only MinIO's files have.
@@ -111,6 +126,11 @@ fn nanoseconds(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).ok().and_then(|since| u64::try_from(since.as_nanos()).ok()).unwrap_or(0)
 }
 
+/// Returns 48 bits of a bucket's hash, which are short in JSON.
+fn hash(bucket: &str) -> u64 {
+    digest(&SHA256, bucket.as_bytes()).as_ref().iter().take(6).fold(0, |high, byte| (high << 8) | u64::from(*byte))
+}
+
 /// Returns the `.onggi` folders in `directories` that are disks of the store.
 pub fn own_folders(directories: &[PathBuf]) -> impl Iterator<Item = PathBuf> {
     directories.iter().map(|directory| directory.join(OWN_FOLDER)).filter(|folder| folder.join("drive.json").exists())
@@ -122,7 +142,7 @@ impl Record {
         // The number of external bodies only falls, and that of unverified keys only grows.
         let progress = |record: &Self| {
             let bodies = Reverse(record.bodies.as_ref().map(Bodies::count));
-            (record.rank(), record.has_lost_commits, record.unverified.count, bodies)
+            (record.rank(), record.loss_ns, record.unverified.count, bodies)
         };
         own_folders(directories).filter_map(|folder| Self::read_in(&folder)).max_by_key(progress)
     }
@@ -131,7 +151,50 @@ impl Record {
     pub fn read_in(folder: &Path) -> Option<Self> {
         let mut record: Self = serde_json::from_slice(&fs::read(folder.join(FILE)).ok()?).ok()?;
         record.is_complete |= record.bodies.is_some();
+        record.note_marked_loss(folder);
         Some(record)
+    }
+
+    /// Notes the loss that the node has marked in a data directory, unless it is known.
+    pub fn note_marked_loss(&mut self, folder: &Path) {
+        let marked_ns = fs::metadata(folder.join(LOSS_MARK)).and_then(|mark| mark.modified()).map_or(0, nanoseconds);
+        if marked_ns > self.loss_ns && has_files(&folder.join("..")) {
+            self.note_discarded_commits(marked_ns);
+        }
+    }
+
+    fn note_discarded_commits(&mut self, at_ns: u64) {
+        self.note_loss(at_ns);
+        // A copy or a deletion may be undone too, so the copier must count the bodies again.
+        if let Some(bodies) = self.bodies.as_mut().filter(|bodies| bodies.count() == 0) {
+            bodies.left_out = 1;
+        }
+    }
+
+    /// Notes how many disks have been removed from the cluster. Any of them may have been declared lost with its data.
+    pub fn note_removed_disks(&mut self, count: usize) {
+        if count > self.removed_disks {
+            self.removed_disks = count;
+            self.note_loss(now_ns());
+        }
+    }
+
+    /// Each loss gets a new time, so that the consent to go on after an earlier one does not cover it.
+    fn note_loss(&mut self, at_ns: u64) {
+        self.loss_ns = at_ns.max(self.loss_ns.saturating_add(1));
+    }
+
+    /// Lets the other hosts tell which of their folders are buckets.
+    pub fn share_buckets(&mut self) {
+        self.bucket_hashes = Some(self.buckets.iter().take(SHARED_BUCKETS_MAX).map(|name| hash(name)).collect());
+    }
+
+    pub fn has_imported(&self, bucket: &str) -> bool {
+        self.buckets.contains(bucket) && self.bucket_hashes.as_ref().is_none_or(|known| known.contains(&hash(bucket)))
+    }
+
+    pub fn imported_buckets(&self) -> impl Iterator<Item = &String> {
+        self.buckets.iter().filter(move |bucket| self.has_imported(bucket))
     }
 
     /// Fails for any other store than the one that took the data over, because no other knows which files are needed.
@@ -143,9 +206,9 @@ impl Record {
         Ok(())
     }
 
-    /// Fails if the store may lack versions that nobody has deleted.
-    pub fn check_history(&self) -> Result<()> {
-        ensure!(!self.has_lost_commits, LOST_COMMITS);
+    /// Fails if the store may lack versions that nobody has deleted, until the operator accepts that.
+    pub fn check_history(&self, directories: &[PathBuf]) -> Result<()> {
+        ensure!(self.loss_ns == 0 || consent::covers_loss(directories, self.loss_ns), LOSS);
         Ok(())
     }
 
@@ -191,11 +254,7 @@ impl Record {
 /// Notes in the record of a stopped disk that a recovery may discard commits, if the disk has MinIO's files.
 pub fn note_lost_commits(data_dir: &Path) -> Result<()> {
     let Some(mut record) = Record::read_in(data_dir).filter(|_| has_files(&data_dir.join(".."))) else { return Ok(()) };
-    record.has_lost_commits = true;
-    // A copy or a deletion may be undone too, so the copier must count the bodies again.
-    if let Some(bodies) = record.bodies.as_mut().filter(|bodies| bodies.count() == 0) {
-        bodies.left_out = 1;
-    }
+    record.note_discarded_commits(now_ns());
     let file = data_dir.join(FILE);
     let before = fs::metadata(&file)?;
     private_file::replace(&file, &record.to_text()?).with_context(|| format!("write {}", file.display()))?;

@@ -17,6 +17,7 @@ use onggi_minio_data::ellipses;
 use serde_json::Value;
 
 use crate::takeover::consent::{self, Consent};
+use crate::takeover::inventory::Inventory;
 use crate::takeover::record::{Record, Trace, own_folders};
 use crate::takeover::{SYSTEM, SYSTEM_REMOVED, copier, has_files, has_uploads, unverified};
 
@@ -49,6 +50,10 @@ pub struct RemoveArguments {
     /// or an ETag that does not follow from their bytes. Download and check them first
     #[arg(long)]
     pub unverified: bool,
+    /// Go on after `onggi recover`, --replace-drive or the removal of a disk. The files of objects that the store has
+    /// lost are removed, too: check your objects first
+    #[arg(long)]
+    pub after_recovery: bool,
     /// Confirm --as-copied without being asked
     #[arg(long, requires = "as_copied")]
     pub yes: bool,
@@ -79,8 +84,23 @@ pub fn remove(arguments: &RemoveArguments) -> Result<String> {
     if arguments.as_copied {
         return consent_to_freeing(&directories, arguments);
     }
+    if arguments.after_recovery {
+        accept_losses(&directories)?;
+    }
     wait_for_copy(&directories)?;
     remove_from(&directories, arguments.force, arguments.unverified)
+}
+
+/// Lets files be freed despite the losses that the records know of, but not despite a later one.
+fn accept_losses(directories: &[PathBuf]) -> Result<()> {
+    let records = own_folders(directories).filter_map(|folder| Record::read_in(&folder));
+    for record in records.filter(|record| record.loss_ns > 0) {
+        for directory in directories {
+            let written = consent::extend_to_loss(directory, record.loss_ns);
+            written.with_context(|| format!("write to {}", directory.join(SYSTEM).display()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Tells the server to free the files as they are copied. If the copy has already ended, it removes them.
@@ -92,6 +112,9 @@ fn consent_to_freeing(directories: &[PathBuf], arguments: &RemoveArguments) -> R
          .onggi from each directory, and run this command again"
     );
     consent::confirm(arguments.yes)?;
+    if arguments.after_recovery {
+        accept_losses(directories)?;
+    }
     let given = if arguments.force { Consent::Forced } else { Consent::Given };
     for directory in directories {
         let extended = if arguments.unverified { consent::extend_to_unverified(directory) } else { Ok(()) };
@@ -124,6 +147,11 @@ pub(super) fn remove_from(directories: &[PathBuf], is_forced: bool, with_unverif
         bail!("nothing was removed: {advice}");
     }
     let had_uploads = checked.iter().any(|(directory, _)| has_uploads(directory));
+    for (directory, record) in checked.iter().filter(|(directory, _)| !is_forced && Inventory::can_be_taken(directory))
+    {
+        // The disk may be full. Without an inventory, only a removal that is interrupted needs `--force`.
+        let _ = Inventory::take(directory, record);
+    }
     // MinIO's system folder is first replaced on all disks, so that no MinIO can serve half-removed data.
     for (directory, _) in &checked {
         lock_out(directory).with_context(|| format!("rename {}", directory.join(SYSTEM).display()))?;
@@ -199,7 +227,7 @@ fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Recor
     if is_forced {
         return Ok(Some(record));
     }
-    record.check_history()?;
+    record.check_history(&only_this)?;
     ensure!(
         disks >= record.disks,
         "the data was copied to {}, and the store is on {disks} of these directories, so MinIO's files may be the only \
@@ -211,10 +239,9 @@ fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Recor
         "settings of `mc admin config` would be lost: restart the server with {}, or pass --force",
         record.inherited.join(", ")
     );
-    // After an interrupted removal, the times of folders are ignored, because the removal itself has changed them.
-    let with_folders = directory.join(SYSTEM).is_dir();
-    for bucket in &record.buckets {
-        if let Some(path) = first_changed(&directory.join(bucket), &record, with_folders)? {
+    let inventory = if directory.join(SYSTEM).is_dir() { None } else { Inventory::open(directory)? };
+    for bucket in record.imported_buckets() {
+        if let Some(path) = first_changed(&directory.join(bucket), &record, inventory.as_ref())? {
             bail!("{} has changed since the takeover began: copy what is new, and pass --force", path.display());
         }
     }
@@ -227,19 +254,28 @@ pub(super) fn is_newer(file: &Metadata, record: &Record) -> bool {
     i128::from(file.ctime()) * 1_000_000_000 + i128::from(file.ctime_nsec()) > i128::from(record.began_ns)
 }
 
-pub(super) fn first_changed(path: &Path, record: &Record, with_folders: bool) -> io::Result<Option<PathBuf>> {
+/// Once files have been removed, the inventory takes the place of the times of folders, which the removal has changed.
+pub(super) fn first_changed(
+    path: &Path,
+    record: &Record,
+    inventory: Option<&Inventory>,
+) -> io::Result<Option<PathBuf>> {
     let found = match fs::symlink_metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         found => found?,
     };
     if found.is_dir() {
         for entry in fs::read_dir(path)? {
-            if let Some(changed) = first_changed(&entry?.path(), record, with_folders)? {
+            if let Some(changed) = first_changed(&entry?.path(), record, inventory)? {
                 return Ok(Some(changed));
             }
         }
     }
-    Ok(((with_folders || !found.is_dir()) && is_newer(&found, record)).then(|| path.to_owned()))
+    let has_changed = match inventory {
+        Some(inventory) => !found.is_dir() && (is_newer(&found, record) || !inventory.contains(path, &found)?),
+        None => is_newer(&found, record),
+    };
+    Ok(has_changed.then(|| path.to_owned()))
 }
 
 /// Turns the error that a file does not exist into `None`.
@@ -282,7 +318,7 @@ impl Removal {
         let is_minio_file = |path: &Path, file: &Metadata| {
             if is_plain { !is_newer(file, record) } else { is_metadata(path) || is_part(path) }
         };
-        for bucket in record.buckets.iter().filter(|name| !name.starts_with('.') && !name.contains('/')) {
+        for bucket in record.imported_buckets().filter(|name| !name.starts_with('.') && !name.contains('/')) {
             self.tree(&directory.join(bucket), &is_minio_file).with_context(|| format!("bucket {bucket}"))?;
         }
         fs::remove_file(directory.join(SYSTEM)).with_context(|| format!("remove {SYSTEM}"))?;

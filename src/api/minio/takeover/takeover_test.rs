@@ -52,6 +52,7 @@ impl Disk {
             force,
             as_copied: false,
             unverified: false,
+            after_recovery: false,
             yes: false,
         };
         remove(&arguments).unwrap_or_else(|error| format!("{error:#}"))
@@ -125,7 +126,15 @@ fn the_files_of_unverified_copies_are_removed_only_with_their_own_flag() {
     assert!([false, true].into_iter().all(|force| disk.remove(force).contains("files of 1 key are kept")));
     assert!(disk.path(PART).exists() && disk.path(SYSTEM).is_dir());
     let directories = vec![disk.path("").display().to_string()];
-    remove(&RemoveArguments { directories, force: false, as_copied: false, unverified: true, yes: false }).unwrap();
+    remove(&RemoveArguments {
+        directories,
+        force: false,
+        as_copied: false,
+        unverified: true,
+        after_recovery: false,
+        yes: false,
+    })
+    .unwrap();
     assert_eq!(names_in(disk.0.path()), [".onggi"]);
 }
 
@@ -279,16 +288,54 @@ fn versions_that_b2f29ef3_left_out_are_warned_of_even_without_minios_files() {
 }
 
 #[test]
-fn after_a_recovery_the_bodies_are_counted_again_and_only_force_removes_files() {
+fn after_a_recovery_the_bodies_are_counted_again_and_the_files_are_kept() {
     let disk = Disk::new(ERASURE, &["jars/k/xl.meta", PART]);
     disk.keep(Record { defers_bodies: true, bodies: Some(Bodies::default()), ..complete() });
     note_lost_commits(&disk.path(".onggi")).unwrap();
     let record = Record::read(&[disk.path("")]).unwrap();
-    assert!(record.has_external_bodies() && record.check_history().is_err());
+    assert!(record.has_external_bodies() && record.check_history(&[disk.path("")]).is_err());
     disk.keep(Record { bodies: Some(Bodies::default()), ..record });
     assert!(disk.find().unwrap().warnings()[0].contains("onggi recover"));
     assert!(disk.remove(false).contains("onggi recover") && disk.path(PART).exists());
     assert!(disk.remove(true).starts_with("removed"));
+}
+
+#[test]
+fn the_operator_accepts_each_loss_by_itself() {
+    let disk = Disk::new(ERASURE, &["jars/k/xl.meta", PART]);
+    let all = [disk.path("")];
+    disk.keep(Record { bodies: Some(Bodies { waiting: 1, ..Bodies::default() }), ..complete() });
+    let is_held = || Record::read(&all).unwrap().check_history(&all).is_err();
+    let go_on = |after_recovery| {
+        let directories = vec![disk.path("").display().to_string()];
+        let arguments =
+            RemoveArguments { directories, force: true, as_copied: true, unverified: false, after_recovery, yes: true };
+        remove(&arguments).unwrap();
+        !is_held()
+    };
+    assert!(go_on(true));
+    disk.write(".onggi/peer/lost-commits", "");
+    assert!(!go_on(false) && go_on(true));
+    note_lost_commits(&disk.path(".onggi")).unwrap();
+    assert!(is_held() && go_on(true));
+    for is_new in [true, false] {
+        let mut record = Record::read(&all).unwrap();
+        record.note_removed_disks(1);
+        disk.keep(record);
+        assert_eq!(is_held(), is_new);
+        assert!(go_on(true));
+    }
+}
+
+#[test]
+fn a_host_keeps_its_folders_that_the_first_host_did_not_import() {
+    let disk = Disk::new(ERASURE, &[PART, "stray/k/xl.meta"]);
+    let mut record = complete();
+    record.share_buckets();
+    record.buckets.insert("stray".to_owned());
+    disk.keep(record);
+    assert!(disk.remove(true).starts_with("removed"));
+    assert_eq!(names_in(disk.0.path()), [".onggi", "stray"]);
 }
 
 #[test]

@@ -29,6 +29,9 @@ use crate::startup::directories::KnownDisk;
 use crate::startup::identity::PeerFiles;
 
 const FORMAT: u32 = 1;
+/// Its date says when this disk has last taken over from disks that may have been newer. The freeing of MinIO's files
+/// looks for it (docs/internals/minio-data.md).
+const LOSS_MARK: &str = "peer/lost-commits";
 
 /// How long startup waits for new volumes after a takeover. The volume rebalancer checks the disks once a second.
 const VOLUMES_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -164,6 +167,11 @@ pub async fn execute(
     let survivors: BTreeMap<NodeId, &OpenDisk> = survivors.collect();
     match recovery::plan_for_local_groups(&reports, &lost) {
         Ok(plan) => {
+            if !plan.takeovers.is_empty() && lost != recorded {
+                for path in survivors.values().map(|disk| disk.data_dir.join(LOSS_MARK)) {
+                    private_file::replace(&path, "").with_context(|| format!("write {}", path.display()))?;
+                }
+            }
             if !plan.takeovers.is_empty()
                 && let Err(error) = witness.record_or_remove(&survivors.keys().copied().collect())
             {
