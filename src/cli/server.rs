@@ -4,6 +4,7 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use clap::Args;
@@ -18,6 +19,9 @@ use onggi_services::Secret;
 use onggi_tasks::jobs::Jobs;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Mutex;
+
+/// How long the runtime gets to pass on a signal that has already arrived.
+const SIGNAL_DELAY_MAX: Duration = Duration::from_millis(10);
 
 /// All flags except `--config`, `--set`, `--join-token`, `--replace-drive` and `--welcome` set the setting of the
 /// same name; see `onggi config-reference`.
@@ -135,6 +139,9 @@ async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
         node = Node::start(config, join_token, &replaced, extension) => match node {
             Err(error) if error.is::<RestartNeeded>() => {
                 export::flush().await;
+                if pending_stop(&mut terminate, &mut interrupt).await.is_some() {
+                    return Ok(());
+                }
                 return Err(anyhow::Error::new(same_command()?.exec()).context(RestartNeeded));
             }
             node => node?,
@@ -146,12 +153,15 @@ async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
     let mut import = node.import();
     let mut is_ready = false;
     let (s3, web) = node.addresses();
+    let mut has_banner = false;
+    let mut banner = std::pin::pin!(async {
+        if let Some(operator) = &operator {
+            operator.announce(s3, web).await;
+        }
+    });
     let mut requested = std::pin::pin!(async {
         let Some(operator) = &operator else { return std::future::pending().await };
-        tokio::select! {
-            action = operator.requested_action() => action,
-            () = operator.announce(s3, web) => operator.requested_action().await,
-        }
+        operator.requested_action().await
     });
     let stopped_by = loop {
         tokio::select! {
@@ -162,7 +172,8 @@ async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
                 }
                 Err(error) => break Err(error),
             },
-            action = &mut requested, if is_ready => {
+            () = &mut banner, if is_ready && !has_banner => has_banner = true,
+            action = &mut requested => {
                 tracing::info!(?action, "`mc admin service`: stopping");
                 drop(import);
                 // The socket stays open during a restart, so that clients wait instead of being refused.
@@ -170,12 +181,19 @@ async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
                 node.stop().await;
                 export::flush().await;
                 let Some(socket) = socket else { return Ok(()) };
+                if let Some(name) = pending_stop(&mut terminate, &mut interrupt).await {
+                    tracing::info!("{name}: not restarting");
+                    return Ok(());
+                }
                 return Err(same_command()?.stdin(socket).exec().into());
             }
             _ = terminate.recv() => break Ok("SIGTERM"),
             _ = interrupt.recv() => break Ok("SIGINT"),
             () = restart.cancelled() => {
                 export::flush().await;
+                if let Some(name) = pending_stop(&mut terminate, &mut interrupt).await {
+                    break Ok(name);
+                }
                 return Err(restart_process(&node));
             }
             failed = node.failed() => break Err(failed),
@@ -198,6 +216,16 @@ async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
     node.stop().await;
     export::flush().await;
     Ok(())
+}
+
+/// Returns the name of a signal to stop that has arrived meanwhile. A process that replaces itself would lose it.
+async fn pending_stop(terminate: &mut Signal, interrupt: &mut Signal) -> Option<&'static str> {
+    tokio::select! {
+        biased;
+        _ = terminate.recv() => Some("SIGTERM"),
+        _ = interrupt.recv() => Some("SIGINT"),
+        () = tokio::time::sleep(SIGNAL_DELAY_MAX) => None,
+    }
 }
 
 /// `onggi config check`: finds what would stop a start with these arguments, and prints the settings that are not the

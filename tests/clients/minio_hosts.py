@@ -23,6 +23,7 @@ class Hosts:
 
     def __init__(self, folder: Path):
         self.folder, self.ports, self.peer_ports, self.processes = folder, free_ports(4), free_ports(4), {}
+        self.region = "us-east-1"
 
     def url(self, host: int) -> str:
         return f"http://127.0.0.1:{self.ports[host]}"
@@ -54,7 +55,7 @@ class Hosts:
     def s3(self, host: int, password=PASSWORD):
         keys = {"aws_access_key_id": USER, "aws_secret_access_key": password}
         config = Config(retries={"total_max_attempts": 1})
-        return boto3.client("s3", endpoint_url=self.url(host), region_name="us-east-1", config=config, **keys)
+        return boto3.client("s3", endpoint_url=self.url(host), region_name=self.region, config=config, **keys)
 
     def has_object(self, host: int, password=PASSWORD) -> bool:
         try:

@@ -16,12 +16,20 @@ from test_minio_takeover import RATE, held, remove_files, wait_for_copy
 from test_replication import wait_until
 
 BUCKETS = ["history", "large"]
+REGION = "eu-jar-1"
+WEBHOOK = f"arn:minio:sqs:{REGION}:x:webhook"
 
 
 def fill_with_minio(hosts):
     """Returns what it served. One process writes the set, because in a container MinIO refuses hosts on loopback."""
     settings = {"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": PASSWORD, "MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
     settings |= {"MINIO_CI_CD": "1", "HOME": str(hosts.folder), "PATH": os.environ["PATH"]}
+    # With these variables, MinIO needs no restart for the settings that it stores. No event is sent to the webhook.
+    endpoint = f"{hosts.url(0)}/events"
+    settings |= {"MINIO_SITE_REGION": REGION, "MINIO_NOTIFY_WEBHOOK_ENABLE_x": "on", "MINIO_NOTIFY_WEBHOOK_ENDPOINT_x": endpoint}
+    client = {"MC_HOST_s": f"http://{USER}:{PASSWORD}@127.0.0.1:{hosts.ports[0]}", "MC_UPDATE": "off"}
+    client |= {"HOME": str(hosts.folder), "PATH": os.environ["PATH"]}
+    hosts.region = REGION
     s3 = hosts.s3(0)
 
     command = ["minio", "server", "--address", f"127.0.0.1:{hosts.ports[0]}", f"{hosts.folder}/data{{0...3}}"]
@@ -39,6 +47,10 @@ def fill_with_minio(hosts):
         s3.delete_object(Bucket="history", Key="a/k")
         for key in range(6):
             s3.put_object(Bucket="large", Key=str(key), Body=payload(MIB + key))
+        for words in (["site", f"region={REGION}"], ["notify_webhook:x", f"endpoint={endpoint}"]):
+            subprocess.run(["mc", "admin", "config", "set", "s", *words], env=client, check=True, timeout=60)
+        rules = {"QueueConfigurations": [{"QueueArn": WEBHOOK, "Events": ["s3:ObjectRemoved:*"]}]}
+        s3.put_bucket_notification_configuration(Bucket="history", NotificationConfiguration=rules)
         return [contents(s3, bucket) for bucket in BUCKETS]
 
 
@@ -71,6 +83,11 @@ def test_the_takeover_does_without_an_empty_disk_and_waits_for_a_host(hosts: Hos
     hosts.wait(lambda: "the takeover waits for a machine" in hosts.log(0))
     hosts.start(2, listed=4, **paused)
     hosts.wait(lambda: all(hosts.health(host) == 200 for host in range(4)))
+    # No host has variables for the region and the webhook.
+    for host in range(4):
+        assert hosts.s3(host).head_bucket(Bucket="large")["BucketRegion"] == REGION
+    rules = hosts.s3(3).get_bucket_notification_configuration(Bucket="history")["QueueConfigurations"]
+    assert [rule["QueueArn"] for rule in rules] == [WEBHOOK]
     # No body is copied, so the host without MinIO's files reads those of the others, and parity for an absent host.
     assert serves(hosts, 3, served)
     hosts.kill(2)
@@ -80,6 +97,7 @@ def test_the_takeover_does_without_an_empty_disk_and_waits_for_a_host(hosts: Hos
     for host in range(4):
         hosts.start(host, listed=4)
     hosts.wait(lambda: serves(hosts, 1, served))
+    assert hosts.log(0).count("the machines restart with the settings") == 1
     wait_for_copy(hosts.folder / "data2")
     removed = remove_files(hosts.folder / "data2")
     assert (removed.returncode, os.listdir(hosts.folder / "data2")) == (0, [".onggi"]), removed.stderr

@@ -65,7 +65,7 @@ impl Extension for Endpoints {
     fn import<'a>(&'a self, node: ImportContext<'a>) -> LocalBoxFuture<'a, Result<()>> {
         Box::pin(async move {
             match &self.setup.takeover {
-                Some(takeover) => takeover.run(&node, &self.setup.root).await,
+                Some(takeover) => takeover.run(&node, &self.setup.root, &self.operator).await,
                 None => Ok(()),
             }
         })

@@ -4,6 +4,7 @@
 //! Invariant: a setting is stored only after a trial translation has shown that the next start accepts it.
 
 pub mod banner;
+mod inheritance;
 pub mod store;
 pub mod subsystems;
 
@@ -48,6 +49,8 @@ pub(crate) struct Peer {
     pub origin: String,
     /// The ID of its process if it has the same settings as this host, or else the reason.
     pub process: Result<u64, String>,
+    /// Whether that process has started with other settings.
+    needs_restart: bool,
 }
 
 pub struct Operator {
@@ -119,7 +122,7 @@ impl Operator {
         self.banner.print(s3, web);
     }
 
-    /// Waits for `mc admin service restart` or `stop`.
+    /// Waits for `mc admin service restart` or `stop`, or for the restart that applies MinIO's stored settings.
     pub async fn requested_action(&self) -> ServiceAction {
         loop {
             if let Some(action) = self.action.get() {
@@ -187,25 +190,25 @@ impl Operator {
         let mut exchanges = Vec::new();
         for origin in link.others() {
             exchanges.push(async move {
-                let process = self.exchange(link, &origin).await;
-                Peer { origin, process }
+                let outcome = self.exchange(link, &origin).await;
+                let needs_restart = matches!(outcome, Ok((_, true)));
+                Peer { origin, process: outcome.map(|(process, _)| process), needs_restart }
             });
         }
         join_all(exchanges).await
     }
 
-    async fn exchange(&self, link: &Link, origin: &str) -> Result<u64, String> {
-        let Answer::Settings { entries, process } = ask(link, origin, Question::Settings(Entries::new())).await? else {
-            return Err(format!("{origin} has not joined"));
-        };
+    /// Returns the ID of the host's process, and whether it needs a restart.
+    async fn exchange(&self, link: &Link, origin: &str) -> Result<(u64, bool), String> {
+        let (entries, mut state) = offer(link, origin, Entries::new()).await?;
         self.merge(entries.clone()).await.map_err(|error| format!("{error:#}"))?;
         // A request travels in a header, which has space for one entry.
         for (name, entry) in self.store.entries() {
             if entries.get(&name) != Some(&entry) {
-                ask(link, origin, Question::Settings(BTreeMap::from([(name, entry)]))).await?;
+                state = offer(link, origin, BTreeMap::from([(name, entry)])).await?.1;
             }
         }
-        Ok(process)
+        Ok(state)
     }
 
     pub(crate) async fn request_of(&self, peer: &Peer, action: ServiceAction) -> Result<(), String> {
@@ -217,7 +220,9 @@ impl Operator {
     /// Stores the entries of another host, and answers with those of this host.
     pub(crate) async fn answer_settings(&self, entries: Entries) -> Result<Answer> {
         self.merge(entries).await?;
-        Ok(Answer::Settings { entries: self.store.entries(), process: self.process })
+        // The entries are read first, so that `needs_restart` covers all of them.
+        let entries = self.store.entries();
+        Ok(Answer::Settings { entries, process: self.process, needs_restart: self.needs_restart() })
     }
 
     pub(crate) fn answer_service(&self, action: ServiceAction, process: u64) -> Option<Answer> {
@@ -226,6 +231,14 @@ impl Operator {
         }
         self.request(action);
         Some(Answer::Member)
+    }
+}
+
+/// Sends entries to a host. Returns all of its entries, the ID of its process, and whether that needs a restart.
+async fn offer(link: &Link, origin: &str, entries: Entries) -> Result<(Entries, (u64, bool)), String> {
+    match ask(link, origin, Question::Settings(entries)).await? {
+        Answer::Settings { entries, process, needs_restart } => Ok((entries, (process, needs_restart))),
+        _ => Err(format!("{origin} has not joined")),
     }
 }
 

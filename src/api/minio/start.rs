@@ -167,25 +167,13 @@ impl Start {
     }
 
     fn new(arguments: Arguments, variables: Vec<(String, String)>) -> Result<Self> {
-        let mut inherited = Vec::new();
-        Self::translate(arguments, variables, &mut inherited).map_err(|error| {
-            let text = format!("{error:#}");
-            match inherited.iter().find(|name| text.contains(name.as_str())) {
-                Some(name) => error.context(format!(
-                    "{name} stands for a setting of `mc admin config`; to override that, set the variable to `off` or `on`"
-                )),
-                None => error,
-            }
-        })
+        let mut stored = Vec::new();
+        Self::translate(arguments, variables, &mut stored).map_err(|error| with_override_advice(error, &stored))
     }
 
-    /// Converts the arguments and variables. `inherited` receives the names of the variables that stand for settings in
-    /// MinIO's configuration files.
-    fn translate(
-        mut arguments: Arguments,
-        variables: Vec<(String, String)>,
-        inherited: &mut Vec<String>,
-    ) -> Result<Self> {
+    /// Converts the arguments and variables. `stored` receives the names of the variables that stand for settings of
+    /// `mc admin config`.
+    fn translate(mut arguments: Arguments, variables: Vec<(String, String)>, stored: &mut Vec<String>) -> Result<Self> {
         let mut environment = Environment::new(&variables)?;
         arguments.read_config_file(&mut environment)?;
         let mut settings = Settings::default();
@@ -230,8 +218,9 @@ impl Start {
         }
         let own = store.targets();
         let config = subsystems::inherited_config(&minios, &own);
-        environment.add_defaults(subsystems::own_variables(&own));
-        *inherited = environment.add_defaults(config.variables);
+        *stored = environment.add_defaults(subsystems::own_variables(&own));
+        let inherited = environment.add_defaults(config.variables);
+        stored.extend_from_slice(&inherited);
         ignored.extend(config.ignored);
         ignored.extend(subsystems::without_effect(&own));
         let mut setup = match multi_host {
@@ -267,7 +256,7 @@ impl Start {
             setup.minio_files = Some((directories.clone(), environment.secrets()?));
         }
         if let Some(takeover) = &mut setup.takeover {
-            takeover.inherited.clone_from(inherited);
+            takeover.inherited = inherited;
         }
         setup.buckets.extend(match setup.takeover.as_ref().filter(|takeover| !takeover.is_idle()) {
             Some(takeover) => takeover.exclude_minio_folders(buckets_from_folders(&directories[0], &mut Vec::new())),
@@ -294,6 +283,17 @@ impl Start {
         let operator = Operator::new(store, minios, trial, link, banner, s3);
         let endpoints = Endpoints::new(Setup { allows_plain_http, ..setup }, operator);
         Ok(Self { inputs: settings.into_inputs(variables), endpoints, ignored, master_key })
+    }
+}
+
+/// Adds the way out to an error that names one of the variables in `stored`, which stand for stored settings.
+pub fn with_override_advice(error: anyhow::Error, stored: &[String]) -> anyhow::Error {
+    let text = format!("{error:#}");
+    match stored.iter().find(|name| text.contains(name.as_str())) {
+        Some(name) => error.context(format!(
+            "{name} stands for a setting of `mc admin config`; to override that, set the variable to `off` or `on`"
+        )),
+        None => error,
     }
 }
 

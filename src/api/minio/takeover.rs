@@ -43,6 +43,7 @@ use onggi_services::KeyPair;
 use parking_lot::Mutex;
 
 use crate::hosts::Link;
+use crate::operator::Operator;
 use crate::setup::NewBucket;
 use crate::start::OWN_FOLDER;
 use crate::takeover::freeing::Freeing;
@@ -323,7 +324,7 @@ impl Takeover {
         });
     }
 
-    pub async fn run(&self, node: &ImportContext<'_>, root: &KeyPair) -> Result<()> {
+    pub async fn run(&self, node: &ImportContext<'_>, root: &KeyPair, operator: &Operator) -> Result<()> {
         let found = match &self.host_list {
             Some(host_list) => self.lead_or_follow(host_list).await?,
             None => self.data.clone().map(|data| (data, self.trace.clone())),
@@ -332,9 +333,17 @@ impl Takeover {
         let region = if node.region.is_empty() { "us-east-1" } else { node.region };
         let store = Store::new(&format!("http://{}", node.s3), region, root.clone(), None)?;
         let admin = AdminClient::on_loopback(node.admin, root.clone())?;
+        let settings = match &self.host_list {
+            Some(_) => Some(operator.check_inheritance(&host_list::stored_settings(data.clone()).await?)?),
+            None => None,
+        };
         let is_new = self.state.lock().record.is_none();
         if is_new {
             self.begin(&store, trace).await?;
+        }
+        // This follows `begin`, so that a store that is in use keeps its settings.
+        if let Some(settings) = settings {
+            operator.inherit(settings).await?;
         }
         let mut attempts = 1;
         let record = loop {

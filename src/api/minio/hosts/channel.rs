@@ -75,6 +75,8 @@ pub enum Answer {
     Settings {
         entries: Entries,
         process: u64,
+        /// Whether the process has started with other settings.
+        needs_restart: bool,
     },
     /// An invitation to join. It has no token if the earlier token has already admitted the host.
     Invited {

@@ -327,6 +327,21 @@ pub fn inherited_config(inherited: &Targets, own: &Targets) -> Config {
     to_config(inherited.iter().filter(|(name, _)| !own.contains_key(*name)))
 }
 
+/// Returns the values in MinIO's files that `inherited_config` converts. Stored in Onggi, they have the same effect.
+pub fn inheritable(inherited: &Targets) -> Targets {
+    let mut targets = Targets::new();
+    for (name, values) in inherited {
+        let variables = to_config(std::iter::once((name, values))).variables;
+        if variables.is_empty() {
+            continue;
+        }
+        let mut values = values.clone();
+        values.retain(|key, _| key == "enable" || variables.iter().any(|(known, _)| *known == variable(name, key)));
+        targets.insert(name.clone(), values);
+    }
+    targets
+}
+
 /// Converts the targets that were set in Onggi. Some keys count here although they are not inherited, because MinIO's
 /// files do not tell a choice from a default.
 pub fn own_variables(own: &Targets) -> Vec<(String, String)> {
@@ -368,6 +383,26 @@ mod tests {
         assert_eq!(targets["identity_ldap"]["lookup_bind_password"], "a b=c");
         let shown = get(&targets, "identity_ldap", &BTreeMap::new()).unwrap();
         assert!(shown.contains("server_addr=d:636") && !shown.contains("b=c"), "{shown}");
+    }
+
+    #[test]
+    fn inherited_targets_have_the_same_effect_once_they_are_stored() {
+        let target = |(name, pairs): (&str, &str)| (name.to_owned(), parse_pairs(pairs).unwrap());
+        let minios = [
+            ("api", "requests_max=9 cors_allow_origin=https://a.example odirect=off"),
+            ("compression", "enable=off"),
+            ("storage_class", "standard=EC:3"),
+            ("site", "region=west"),
+            ("identity_ldap", "enable= server_addr=d:636"),
+            ("notify_webhook:x", "enable=on endpoint=http://a.example queue_limit=5"),
+            ("notify_webhook:y", "enable=off endpoint=http://b.example"),
+            ("policy_plugin", "url=http://c.example"),
+        ];
+        let minios = Targets::from(minios.map(target));
+        let stored = inheritable(&minios);
+        assert_eq!(stored.len(), 5);
+        assert_eq!(own_variables(&stored), inherited_config(&minios, &Targets::new()).variables);
+        assert!(without_effect(&stored).is_empty());
     }
 
     #[test]

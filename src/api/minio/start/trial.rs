@@ -38,6 +38,13 @@ impl Trial {
         self.environment.variables()
     }
 
+    /// Returns those variables together with the ones that the targets in `own` add.
+    pub fn variables_with(&self, own: &Targets) -> BTreeMap<String, String> {
+        let mut environment = self.environment.clone();
+        environment.add_defaults(subsystems::own_variables(own));
+        environment.variables().clone()
+    }
+
     pub fn run(&self, inherited: &Targets, own: &Targets, check: Option<ConfigCheck>) -> Result<Outcome> {
         let mut environment = self.environment.clone();
         let mut settings = self.settings.clone();

@@ -1,5 +1,5 @@
-//! Converts what `mc admin config` has set to the equivalent environment variables. MinIO's files are read at each
-//! start, and their settings are not copied.
+//! Converts what `mc admin config` has set to the equivalent environment variables. A single machine reads MinIO's
+//! files at each start, and a list of hosts stores their settings during the takeover.
 
 use serde_json::Value;
 

@@ -17,7 +17,7 @@ use tokio::task::spawn_blocking;
 
 use crate::hosts::Link;
 use crate::hosts::channel::{Answer, Question};
-use crate::takeover::config::Config;
+use crate::operator::subsystems::{self, Targets};
 use crate::takeover::freeing::HostStage;
 use crate::takeover::record::{self, Record, TakeoverCounts, Trace};
 use crate::takeover::remote_files::{self, FileQuestion, FileResponse, HostDisks, RemoteHost, WhenAbsent};
@@ -28,8 +28,6 @@ const POLL: Duration = Duration::from_millis(500);
 const READERS_MAX: usize = 64;
 /// How long a request waits for one of those threads.
 const READER_WAIT_MAX: Duration = Duration::from_secs(3);
-/// Prefixes of the variables whose stored settings protect something.
-const PROTECTING: [&str; 3] = ["MINIO_API_", "MINIO_POLICY_", "MINIO_AUDIT_"];
 const START_AGAIN: &str = "mend this, remove the folder .onggi from each directory of each machine, and start again";
 
 pub(super) struct HostListTakeover {
@@ -228,23 +226,23 @@ impl HostListTakeover {
     }
 }
 
-/// Opens MinIO's data on all hosts, and checks its stored settings. The settings of `mc admin config` can be read only
-/// now, when the hosts already run without them.
+/// Opens MinIO's data on all hosts, and checks the secrets.
 fn open(disks: &[DiskPath], secrets: Secrets) -> Result<MinioData> {
     let data = MinioData::from_disks(disks, secrets).context("the machines hold MinIO's data, which cannot be read")?;
     // If the KMS key is wrong, it has already become the master key, so the operator must start again.
     data.check_secrets().with_context(|| format!("{WRONG_SECRETS}; {START_AGAIN}"))?;
-    let config = match data.config() {
-        Ok(json) => Config::from_json(&json),
-        Err(error) => Config { variables: Vec::new(), ignored: vec![format!("{error:#}")] },
-    };
-    config.ignored.iter().for_each(|warning| tracing::warn!("{warning}"));
-    for (name, _) in config.variables.iter().filter(|(name, _)| std::env::var_os(name).is_none()) {
-        let advice = format!("a list of hosts does not inherit `mc admin config`: set {name} on each machine");
-        ensure!(!PROTECTING.iter().any(|beginning| name.starts_with(beginning)), "{advice}");
-        tracing::warn!("{advice}");
-    }
     Ok(data)
+}
+
+/// Reads what `mc admin config` has set in MinIO's files.
+pub(super) async fn stored_settings(data: MinioData) -> Result<Targets> {
+    match spawn_blocking(move || data.config()).await? {
+        Ok(document) => Ok(subsystems::from_json(&document)),
+        Err(error) => {
+            tracing::warn!("what `mc admin config` has set is ignored: {error:#}");
+            Ok(Targets::new())
+        }
+    }
 }
 
 fn folders_in(directory: &std::path::Path) -> Vec<String> {
