@@ -110,13 +110,9 @@ impl MinioPolicy {
     }
 
     pub fn denies_everything(&self) -> bool {
-        let has_all = |patterns: &[String]| patterns.iter().any(|pattern| pattern == "*");
         self.statements.iter().any(|statement| {
-            let is_everywhere = statement.resources.is_empty() || has_all(&statement.resources);
-            let has_no_exception = statement.excepted_actions.is_empty()
-                && statement.excepted_resources.is_empty()
-                && statement.conditions.is_empty();
-            statement.effect == Effect::Deny && has_all(&statement.actions) && is_everywhere && has_no_exception
+            let has_no_exception = statement.excepted_actions.is_empty() && statement.conditions.is_empty();
+            statement.effect == Effect::Deny && statement.is_global(self.is_bucket_policy) && has_no_exception
         })
     }
 
@@ -126,6 +122,15 @@ impl MinioPolicy {
 }
 
 impl Statement {
+    /// Returns whether the statement applies to every resource. MinIO ignores the resources of an identity's statement
+    /// with the action `*`. An Allow keeps those that it names, because it would otherwise make an administrator.
+    fn is_global(&self, is_bucket_policy: bool) -> bool {
+        let has_no_resource = self.resources.is_empty() && self.excepted_resources.is_empty();
+        !is_bucket_policy
+            && (self.effect == Effect::Deny || has_no_resource)
+            && self.actions.iter().any(|action| action == "*")
+    }
+
     fn applies_to(&self, question: Question<'_>) -> bool {
         let is_deny = self.effect == Effect::Deny;
         let is_met = |condition: &Condition| {
@@ -161,6 +166,9 @@ impl Statement {
         }
         // MinIO had no drives, so a wildcard must not open one.
         let bucket = question.requester.bucket;
+        if self.is_global(question.is_bucket_policy) {
+            return is_deny || !bucket.ends_with(DRIVE_SUFFIX);
+        }
         let may_open = |pattern: &&String| {
             is_deny || !bucket.ends_with(DRIVE_SUFFIX) || pattern.split(['/', '*']).next() == Some(bucket)
         };

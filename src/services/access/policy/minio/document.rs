@@ -205,6 +205,11 @@ fn check_statement(written: &Value, bucket: Option<&str>) -> Result<()> {
         }
         return Ok(());
     }
+    // MinIO counts `*` among the actions of STS, which need no resource.
+    let is_sts = |action: &String| action == "*" || service(action) == "sts";
+    if bucket.is_none() && !actions.is_empty() && actions.iter().all(is_sts) {
+        return Ok(());
+    }
     let patterns: Vec<&String> = resources.iter().chain(&excepted_resources).collect();
     require(!patterns.is_empty(), "Resource must not be empty")?;
     for action in &actions {

@@ -116,6 +116,23 @@ fn wildcards_open_no_drive_no_role_and_no_prefix_with_a_deny() {
 }
 
 #[test]
+fn the_action_star_needs_no_resource_and_its_deny_ignores_them() {
+    let bare = |effect: &str| json!({"Effect": effect, "Principal": "*", "Action": "*"});
+    let read = access(Action::GetObject, "a");
+    assert!(user_may_in("jars", &[bare("Allow")], &read));
+    assert!(!user_may_in("root--drive", &[bare("Allow")], &read));
+    assert!(!user_may_in("jars", &[statement("Allow", "*", "pots/*")], &read));
+    let but_jars = with(bare("Deny"), "NotResource", json!("arn:aws:s3:::jars/*"));
+    for deny in [bare("Deny"), statement("Deny", "*", "pots/*"), but_jars] {
+        assert!(!user_may_in("jars", &[statement("Allow", "s3:*", "*"), deny], &read));
+    }
+    assert!(mark_new(&document(&[bare("Deny")]), Some("jars")).is_err());
+    for actions in [json!("s3:*"), json!(["*", "s3:GetObject"]), json!(["*", "admin:ServerInfo"])] {
+        assert!(mark_new(&document(&[with(bare("Deny"), "Action", actions)]), None).is_err());
+    }
+}
+
+#[test]
 fn conditions_hold_as_in_minio() {
     let read = access(Action::GetObject, "a").with_existing_tags(&vec![("Kind".to_owned(), "jar".to_owned())]);
     for (operator, key, value, holds) in [
@@ -248,11 +265,11 @@ fn only_a_deny_without_exceptions_denies_everything() {
     let all = statement("Deny", "*", "*");
     assert!(denies_everything(&all));
     assert!(denies_everything(&json!({"Effect": "Deny", "Action": "*"})));
+    assert!(denies_everything(&statement("Deny", "*", "jars/*")));
+    assert!(denies_everything(&json!({"Effect": "Deny", "Action": "*", "NotResource": "arn:aws:s3:::jars/*"})));
     for less in [
         statement("Allow", "*", "*"),
         statement("Deny", "s3:*", "*"),
-        statement("Deny", "*", "jars/*"),
-        json!({"Effect": "Deny", "Action": "*", "NotResource": "arn:aws:s3:::jars/*"}),
         with(all, "Condition", json!({"Bool": {"aws:SecureTransport": "false"}})),
     ] {
         assert!(!denies_everything(&less), "{less}");
