@@ -15,9 +15,10 @@ use tokio::sync::Mutex;
 const CACHE_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
-pub struct SurveyCache(Mutex<Option<(Instant, Arc<Survey>)>>);
+pub struct SurveyCache(Mutex<Option<Arc<Survey>>>);
 
 pub struct Survey {
+    pub collected_at: Instant,
     pub local: Status,
     pub machines: Vec<Machine>,
     pub buckets: Vec<BucketSummary>,
@@ -33,7 +34,7 @@ pub struct Machine {
 impl SurveyCache {
     pub async fn current(&self, context: ExtensionContext<'_>) -> Result<Arc<Survey>> {
         let mut last = self.0.lock().await;
-        if let Some((_, survey)) = last.as_ref().filter(|(cached_at, _)| cached_at.elapsed() < CACHE_TIME) {
+        if let Some(survey) = last.as_ref().filter(|survey| survey.collected_at.elapsed() < CACHE_TIME) {
             return Ok(survey.clone());
         }
         let mut machines = Vec::new();
@@ -45,8 +46,9 @@ impl SurveyCache {
         for user in context.services.identity.users().await? {
             buckets.extend(context.services.buckets.summaries(&Principal::new(user, CredentialCheck::none())).await?);
         }
-        let survey = Arc::new(Survey { local: context.system.status(), machines, buckets });
-        *last = Some((Instant::now(), survey.clone()));
+        let survey =
+            Arc::new(Survey { collected_at: Instant::now(), local: context.system.status(), machines, buckets });
+        *last = Some(survey.clone());
         Ok(survey)
     }
 }

@@ -1,7 +1,13 @@
 //! The metrics of the whole cluster and of its buckets.
 
+use std::time::SystemTime;
+
+use onggi_observability::recent::unix_ms;
+
 use crate::metrics::page::Page;
 use crate::survey::{Survey, used_bytes};
+
+const NANOS_PER_MS: f64 = 1e6;
 
 pub fn health(page: &mut Page, survey: &Survey) {
     let stored = survey.sum(|counters| counters.bytes);
@@ -42,7 +48,12 @@ pub fn health(page: &mut Page, survey: &Survey) {
         page.gauge(names, &[], value as f64);
     }
     let set = if page.is_version_3() { [("pool_id", "0"), ("set_id", "0")] } else { [("pool", "0"), ("set", "0")] };
+    // A status does not say which of the machine's disks lack data, so each such machine counts as one disk.
+    let healing = survey.statuses().filter(|status| status.repair.blobs_left > 0).count() as u64;
     for (names, value) in [
+        (["cluster_health_erasure_set_healing_drives", "cluster_erasure_set_healing_drives_count"], healing),
+        (["", "cluster_erasure_set_read_health"], is_healthy),
+        (["", "cluster_erasure_set_write_health"], is_healthy),
         (["cluster_health_erasure_set_status", "cluster_erasure_set_health"], is_healthy),
         (["cluster_health_erasure_set_online_drives", "cluster_erasure_set_online_drives_count"], online),
         (["cluster_health_erasure_set_read_quorum", "cluster_erasure_set_read_quorum"], quorum),
@@ -52,9 +63,29 @@ pub fn health(page: &mut Page, survey: &Survey) {
     ] {
         page.gauge(names, &set, value as f64);
     }
+    usage_age(page, survey, "cluster_usage_objects_since_last_update_seconds");
+    last_scrub(page, survey);
+}
+
+/// MinIO's figures of usage are as old as its last scan. Onggi counts with each write, so they are as old as the survey.
+fn usage_age(page: &mut Page, survey: &Survey, name_in_version_3: &'static str) {
+    let age = survey.collected_at.elapsed();
+    page.gauge(["usage_last_activity_nano_seconds", ""], &[], age.as_nanos() as f64);
+    page.gauge(["", name_in_version_3], &[], age.as_secs_f64());
+}
+
+/// A scrub is the counterpart of MinIO's healing in the background. There is no figure before the first scrub.
+fn last_scrub(page: &mut Page, survey: &Survey) {
+    let now_ms = unix_ms(SystemTime::now());
+    let times = survey.statuses().map(|status| if status.scrub.running { now_ms } else { status.scrub.finished_ms });
+    if let Some(last_ms) = times.max().filter(|last_ms| *last_ms > 0) {
+        let nanos = now_ms.saturating_sub(last_ms) as f64 * NANOS_PER_MS;
+        page.gauge(["heal_time_last_activity_nano_seconds", ""], &[], nanos);
+    }
 }
 
 pub fn buckets(page: &mut Page, survey: &Survey) {
+    usage_age(page, survey, "cluster_usage_buckets_since_last_update_seconds");
     for summary in &survey.buckets {
         let name = summary.bucket.name.to_string();
         let counters = &summary.counters;
