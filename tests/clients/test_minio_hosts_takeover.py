@@ -86,6 +86,7 @@ def test_the_takeover_does_without_an_empty_disk_and_waits_for_a_host(hosts: Hos
     # No host has variables for the region and the webhook.
     for host in range(4):
         assert hosts.s3(host).head_bucket(Bucket="large")["BucketRegion"] == REGION
+        assert hosts.s3(host).get_bucket_location(Bucket="large")["LocationConstraint"] == REGION
     rules = hosts.s3(3).get_bucket_notification_configuration(Bucket="history")["QueueConfigurations"]
     assert [rule["QueueArn"] for rule in rules] == [WEBHOOK]
     # No body is copied, so the host without MinIO's files reads those of the others, and parity for an absent host.

@@ -348,7 +348,10 @@ fn entry<'a>(options: &'a S3Options, bucket: &'a BucketRecord) -> BucketEntry<'a
 /// Returns the location given to CreateBucket. Empty means the default region.
 pub async fn get_bucket_location(services: &Services, request: Request) -> Result<Reply> {
     let bucket = services.buckets.get(&request.principal, request.bucket()?).await?;
-    Ok(reply::xml(location(&bucket.location)))
+    // MinIO has one region, and reports it for every bucket.
+    let region = request.options.region_of(&bucket);
+    let is_reported = request.dialect.is_minio() && region != "us-east-1";
+    Ok(reply::xml(location(if is_reported { region } else { &bucket.location })))
 }
 
 #[cfg(test)]
