@@ -56,7 +56,9 @@ async fn in_a_store_with_literal_keys_only_reads_reach_the_key_without_its_slash
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deny_applies_to_the_key_without_its_slashes() {
     let server = start().await;
-    server.services.cluster.set_dialect(Dialect::MINIO).await.unwrap();
+    // With the earlier rights, a bucket policy applies to other accounts too.
+    let dialect = Dialect::Minio { has_literal_keys: false, has_earlier_rights: true };
+    server.services.cluster.set_dialect(dialect).await.unwrap();
     let client = client_with(&server.endpoint(), &server.access_key, &server.secret);
     client.create_bucket().bucket(BUCKET).send().await.unwrap();
     assert_eq!(code(&client.create_bucket().bucket(BUCKET).send().await), "BucketAlreadyOwnedByYou");

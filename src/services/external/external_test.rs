@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use md5::{Digest, Md5};
 use onggi_cluster::client::bucket_steps::NewBucket;
-use onggi_cluster::data::{ExternalFault, ExternalSource, ExternalStream, ReadPurpose};
+use onggi_cluster::data::{DataKey, EncryptionOptions, ExternalFault, ExternalSource, ExternalStream, ReadPurpose};
 use onggi_cluster::id::VersionId;
 use onggi_cluster::key_ring::KeyChoice;
 use onggi_cluster::membership::Membership;
@@ -97,7 +97,8 @@ async fn start(source: Arc<Source>) -> (Cluster, Services) {
     let environment = Environment { clock: Arc::new(SystemClock), random: Arc::new(SystemRandom), fs };
     let options = EngineOptions::new("/external".into());
     let engine = StorageEngine::open_simulated(options, environment.clone(), MemoryDatabase::default()).await;
-    let options = ClusterOptions { groups: 1, ..ClusterOptions::default() };
+    let encryption = Some(EncryptionOptions { key: DataKey::derive(&[7; 32]), encrypts_all: false });
+    let options = ClusterOptions { groups: 1, encryption, ..ClusterOptions::default() };
     options.external_source.set(source);
     let cluster = Cluster::start(options, engine.unwrap()).await.unwrap();
     let membership = Membership::new([1; 16], MasterKey([7; 32]), cluster.metadata(), environment);

@@ -154,6 +154,7 @@ fn only_the_first_limit_of_versions_applies_and_needs_no_days() {
 #[test]
 fn an_excluded_key_gets_no_versions_and_keeps_its_earlier_ones() {
     let mut bucket = Bucket::new(Versioning::Enabled);
+    bucket.0.level = Level::NEWEST;
     bucket.put("a/tmp/k");
     let exclusions = VersioningExclusions { prefixes: vec!["*/tmp/".to_owned()], folders: true };
     let setting = BucketSetting::VersioningExcept { versioning: Versioning::Enabled, exclusions };

@@ -126,7 +126,7 @@ fn root_gets_no_default_or_invalid_password() {
     assert!(check(&command, &[]).contains("would get MinIO's default password"));
     let own = [("ONGGI_ROOT_ACCESS_KEY", "operator"), ("ONGGI_ROOT_SECRET_KEY", "a-password")];
     assert_eq!(start(&command, &own).unwrap().unwrap().endpoints.setup.root.access_key, "operator");
-    let short = [("MINIO_ROOT_USER", "operator"), ("MINIO_ROOT_PASSWORD", "pässwör")];
+    let short = [("MINIO_ROOT_USER", "operator"), ("MINIO_ROOT_PASSWORD", "pässwd")];
     assert!(check(LOCAL, &short).contains("at least 8 characters"));
 }
 
