@@ -153,7 +153,7 @@ impl ExternalService {
     }
 
     /// Stores a body as an upload would, and reads it back unless it is a part of its command.
-    pub(super) async fn store(
+    async fn store(
         &self,
         owner: OwnerKey,
         pieces: ContentStream,

@@ -83,7 +83,6 @@ fn object() -> NewObject {
         locator: Bytes::from_static(b"there"),
         parts: Vec::new(),
         left_out: None,
-        body: None,
     }
 }
 
@@ -199,12 +198,10 @@ async fn a_version_whose_etag_differs_is_copied_only_after_that_is_noted() {
 }
 
 #[tokio::test]
-async fn an_empty_body_that_comes_with_its_version_stays_encrypted() {
+async fn an_empty_body_needs_no_copy() {
     let encryption = ImportEncryption::Cluster;
-    let empty = NewObject { bytes: 0, is_etag_md5: false, encryption, body: Some(Bytes::new()), ..object() };
-    let store = Store::with("a", empty).await;
-    let found = store.services.objects.find(&store.principal, &target("a"), VersionSelector::Latest).await.unwrap();
-    assert!(found.object.content.is_encrypted());
+    let store = Store::with("a", NewObject { bytes: 0, is_etag_md5: false, encryption, ..object() }).await;
+    assert!(whole(store.open("a", 0..0).await.unwrap()).await.is_empty());
     assert_eq!(store.totals().await, ExternalTotals::default());
 }
 

@@ -4,13 +4,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, stream};
-use md5::{Digest, Md5};
 use onggi_cluster::key_ring::KeyChoice;
 use onggi_cluster::metadata::field::{Encoder, Field, Level};
 use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::limits::check_texts;
 use onggi_cluster::metadata::named_key::SealedKey;
-use onggi_cluster::metadata::object::command::NewContent;
 use onggi_cluster::metadata::object::external::{
     ExternalContent, ExternalPart, ImportedContent, ImportedObject, ImportedVersion, SealedContent,
 };
@@ -19,7 +17,6 @@ use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_cluster::metadata::object::{Checksum, ETag, ObjectHeaders, Pairs, StorageClass};
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
-use onggi_cluster::{ContentStream, DataKey};
 use onggi_minio_data::Sealed;
 
 use crate::error::{Error, ErrorKind, Result};
@@ -31,8 +28,6 @@ use crate::{CredentialCheck, fresh};
 const COMMAND_VERSIONS_MAX: usize = 500;
 /// A command takes no further version once it has this size.
 const COMMAND_BYTES_MAX: usize = 256 << 10;
-/// The largest body that is stored with the import.
-const CARRIED_BYTES_MAX: usize = 32 << 10;
 /// A larger seal loses the indexes of its compressed parts, because every read of the record decodes it.
 const INDEXED_SEAL_BYTES_MAX: usize = 256 << 10;
 /// The most versions that wait for their key or for their body at once.
@@ -65,8 +60,6 @@ pub struct NewObject {
     pub parts: Vec<ExternalPart>,
     /// Why the body cannot be read, if that is known already.
     pub left_out: Option<String>,
-    /// The whole body, if the importer has it at hand. A small one is stored at once, and needs no copy later.
-    pub body: Option<Bytes>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -145,50 +138,25 @@ impl ExternalService {
         };
         let is_encrypted =
             sealed.is_none() && (object.encryption != ImportEncryption::None || self.data.encrypts_all());
-        let (own_key, sealed_key) = match std::mem::take(&mut object.encryption) {
+        let sealed_key = match std::mem::take(&mut object.encryption) {
             ImportEncryption::Named(choice) => {
-                let (key, sealed) = self.keys.generate(bucket.bucket.user(bucket.owner), choice).await?;
-                (Some(key), Some(sealed))
+                let (_, sealed) = self.keys.generate(bucket.bucket.user(bucket.owner), choice).await?;
+                Some(sealed)
             }
-            ImportEncryption::None | ImportEncryption::Cluster | ImportEncryption::Sealed(_) => (None, None),
+            ImportEncryption::None | ImportEncryption::Cluster | ImportEncryption::Sealed(_) => None,
         };
-        let carried = if sealed.is_none() { self.carry(bucket, &object, is_encrypted, own_key).await? } else { None };
-        let content = match carried {
-            Some(content) => ImportedContent::Stored(content),
-            None => ImportedContent::External(ExternalContent {
-                bytes: object.bytes,
-                locator: object.locator,
-                is_encrypted,
-                is_etag_md5: object.is_etag_md5,
-                left_out: object.left_out.map(shortened),
-                upload: fresh::upload_id(),
-                parts: object.parts,
-                sealed,
-            }),
-        };
+        let content = ImportedContent::External(ExternalContent {
+            bytes: object.bytes,
+            locator: object.locator,
+            is_encrypted,
+            is_etag_md5: object.is_etag_md5,
+            left_out: object.left_out.map(shortened),
+            upload: fresh::upload_id(),
+            parts: object.parts,
+            sealed,
+        });
         let NewObject { etag, checksum, headers, tags, lock, storage_class, .. } = object;
         Ok(ImportedObject { etag, checksum, headers, tags, lock, storage_class, sealed_key, content })
-    }
-
-    /// Stores a small body that came with its version. A body that looks damaged stays external, so that its copy finds
-    /// and records what is wrong.
-    async fn carry(
-        &self,
-        bucket: BucketSpace,
-        object: &NewObject,
-        is_encrypted: bool,
-        own_key: Option<DataKey>,
-    ) -> Result<Option<NewContent>> {
-        let Some(body) = &object.body else { return Ok(None) };
-        if body.len() > CARRIED_BYTES_MAX || !object.parts.is_empty() || object.left_out.is_some() {
-            return Ok(None);
-        }
-        let md5: [u8; 16] = Md5::digest(body).into();
-        if body.len() as u64 != object.bytes || (object.is_etag_md5 && md5 != object.etag.md5) {
-            return Ok(None);
-        }
-        let pieces: ContentStream = Box::pin(stream::iter([Ok(body.clone())]));
-        Ok(Some(self.store(bucket.owner, pieces, is_encrypted, own_key).await?.content))
     }
 
     /// Returns the results of the first versions, of which there is at least one.

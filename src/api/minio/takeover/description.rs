@@ -69,8 +69,6 @@ impl Describer {
             locator,
             parts,
             left_out,
-            // An empty version has no external body, and only a stored one can say that it is encrypted.
-            body: (version.bytes == 0 && object.encryption.is_some()).then(Bytes::new),
         })
     }
 
@@ -107,7 +105,6 @@ pub fn placeholder(reason: String) -> NewObject {
         locator: Bytes::new(),
         parts: Vec::new(),
         left_out: Some(reason),
-        body: None,
     }
 }
 
