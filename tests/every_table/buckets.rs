@@ -10,7 +10,7 @@ use onggi_cluster::metadata::lifecycle::{Expiration, LifecycleFilter, LifecycleR
 use onggi_cluster::metadata::notification::{NotificationRecord, NotificationRule, SetNotifications};
 use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::{DeleteObject, PutObject, VersionSelector, WriteCondition};
-use onggi_cluster::metadata::object::external::{ExternalContent, ImportedContent, ImportedObject, ImportedVersion};
+use onggi_cluster::metadata::object::external::{ExternalContent, ImportedObject, ImportedVersion};
 use onggi_cluster::metadata::object::import::{Origin, OriginId};
 use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_cluster::metadata::object::{ETag, ObjectHeaders, StorageClass, VersionOptions};
@@ -256,7 +256,7 @@ impl<'s> Bucket<'s> {
             lock: ObjectLock::NONE,
             storage_class: StorageClass::Standard,
             sealed_key: None,
-            content: ImportedContent::External(content),
+            content,
         };
         let origin = Origin { version: VersionId::new(1 << 16, 1), modified_ms: 1, id: OriginId::Null };
         let versions = vec![ImportedVersion { key: key.to_owned(), origin, object: Some(object) }];

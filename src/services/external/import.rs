@@ -10,7 +10,7 @@ use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::limits::check_texts;
 use onggi_cluster::metadata::named_key::SealedKey;
 use onggi_cluster::metadata::object::external::{
-    ExternalContent, ExternalPart, ImportedContent, ImportedObject, ImportedVersion, SealedContent,
+    ExternalContent, ExternalPart, ImportedObject, ImportedVersion, SealedContent,
 };
 use onggi_cluster::metadata::object::import::Origin;
 use onggi_cluster::metadata::object::lock::ObjectLock;
@@ -145,7 +145,7 @@ impl ExternalService {
             }
             ImportEncryption::None | ImportEncryption::Cluster | ImportEncryption::Sealed(_) => None,
         };
-        let content = ImportedContent::External(ExternalContent {
+        let content = ExternalContent {
             bytes: object.bytes,
             locator: object.locator,
             is_encrypted,
@@ -154,7 +154,7 @@ impl ExternalService {
             upload: fresh::upload_id(),
             parts: object.parts,
             sealed,
-        });
+        };
         let NewObject { etag, checksum, headers, tags, lock, storage_class, .. } = object;
         Ok(ImportedObject { etag, checksum, headers, tags, lock, storage_class, sealed_key, content })
     }

@@ -2,7 +2,7 @@
 //! place (docs/internals/external-bodies.md).
 
 use bytes::Bytes;
-use onggi_cluster::metadata::object::external::{ExternalContent, ImportedContent, ImportedObject, ImportedVersion};
+use onggi_cluster::metadata::object::external::{ExternalContent, ImportedObject, ImportedVersion};
 use onggi_cluster::metadata::object::import::Origin;
 use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_cluster::metadata::object::{ObjectHeaders, StorageClass};
@@ -43,7 +43,7 @@ impl ObjectService {
             lock: ObjectLock::NONE,
             storage_class: StorageClass::Standard,
             sealed_key: None,
-            content: ImportedContent::External(content),
+            content,
         };
         let versions = vec![ImportedVersion { key: target.key.into_string(), origin, object: Some(object) }];
         let change = OwnerChange::ImportVersions { bucket: in_bucket.bucket.id, versions };

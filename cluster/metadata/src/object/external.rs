@@ -113,15 +113,7 @@ pub struct ImportedObject {
     pub lock: ObjectLock,
     pub storage_class: StorageClass,
     pub sealed_key: Option<SealedKey>,
-    pub content: ImportedContent,
-}
-
-#[derive(Clone, Debug, PartialEq, Field)]
-pub enum ImportedContent {
-    #[tag(0, level = 4)]
-    Stored(NewContent),
-    #[tag(1, level = 4)]
-    External(ExternalContent),
+    pub content: ExternalContent,
 }
 
 /// The bytes of an imported version that stay outside the store. See `ExternalBody` for the fields that it has, too.

@@ -14,8 +14,7 @@ use crate::id::{BucketId, OwnerKey, VersionId};
 use crate::key::{BucketSpace, OwnerSpace};
 use crate::object::external::query::{self, FoundBody};
 use crate::object::external::{
-    BodyId, BodyResult, ExternalBody, ExternalBodyRecord, ExternalContent, ExternalTotals, ImportedContent,
-    ImportedVersion, SettleBody,
+    BodyId, BodyResult, ExternalBody, ExternalBodyRecord, ExternalContent, ExternalTotals, ImportedVersion, SettleBody,
 };
 use crate::object::lock::ObjectLock;
 use crate::object::versions::NewVersionAttributes;
@@ -60,9 +59,7 @@ fn check(bucket: &BucketDraft<'_, '_>, version: &ImportedVersion) -> Result<(), 
     if object.lock != ObjectLock::NONE && bucket.record.object_lock.is_none() {
         return Err(Refusal::NoObjectLock);
     }
-    let ImportedContent::External(ExternalContent { bytes, parts, sealed, .. }) = &object.content else {
-        return Ok(());
-    };
+    let ExternalContent { bytes, parts, sealed, .. } = &object.content;
     if let Some(sealed) = sealed {
         let sum = sealed.stored_bytes.iter().try_fold(0_u64, |sum, bytes| sum.checked_add(*bytes));
         if sum.is_none() || sealed.stored_bytes.len() != parts.len().max(1) {
@@ -93,15 +90,13 @@ fn import_version(bucket: &mut BucketDraft<'_, '_>, imported: &ImportedVersion) 
     let replaced = bucket.left_out_version(key, origin)?;
     let version = replaced.as_ref().map_or(origin.version, |replaced| replaced.version);
     let id = BodyId { bucket: bucket.space.bucket, key: key.to_owned(), version, part: 0 };
-    let (bytes, content) = match &object.content {
-        ImportedContent::Stored(new) => (new.bytes, new.content.clone()),
-        ImportedContent::External(external) if external.left_out.is_some() && replaced.is_some() => {
-            return Ok(Err(Refusal::PreconditionFailed));
-        }
-        ImportedContent::External(external) => (external.bytes, content_of_version(external, &id)),
-    };
+    let external = &object.content;
+    if external.left_out.is_some() && replaced.is_some() {
+        return Ok(Err(Refusal::PreconditionFailed));
+    }
+    let content = content_of_version(external, &id);
     let record = ObjectRecord {
-        bytes,
+        bytes: external.bytes,
         etag: object.etag,
         content: content.clone(),
         checksum: object.checksum.clone(),
@@ -109,11 +104,9 @@ fn import_version(bucket: &mut BucketDraft<'_, '_>, imported: &ImportedVersion) 
         tags: object.tags.clone(),
     };
     let sealed_key = object.sealed_key.clone();
-    let customer_key = match &object.content {
-        ImportedContent::External(ExternalContent { sealed: Some(sealed), .. }) => {
-            CustomerKeyRecord::MinioSeal { seal: sealed.seal.clone() }
-        }
-        ImportedContent::External(_) | ImportedContent::Stored(_) => CustomerKeyRecord::None,
+    let customer_key = match &external.sealed {
+        Some(sealed) => CustomerKeyRecord::MinioSeal { seal: sealed.seal.clone() },
+        None => CustomerKeyRecord::None,
     };
     let options =
         VersionOptions { customer_key, sealed_key, storage_class: object.storage_class, ..VersionOptions::default() };
@@ -122,14 +115,13 @@ fn import_version(bucket: &mut BucketDraft<'_, '_>, imported: &ImportedVersion) 
         return Ok(Err(refusal));
     }
     let owner = bucket.space.owner;
-    match (&object.content, &content) {
-        (ImportedContent::Stored(new), _) => references::add_first_reference(bucket.draft, owner, new)?,
-        (ImportedContent::External(external), Content::Parts { .. }) => {
+    match &content {
+        Content::Parts { .. } => {
             put_parts(bucket, external, &id, origin.modified_ms)?;
             references::add_reference(bucket.draft, owner, &content)?;
         }
-        (ImportedContent::External(_), Content::External { body }) => put_row(bucket.draft, owner, body, bytes)?,
-        (ImportedContent::External(_), _) => {}
+        Content::External { body } => put_row(bucket.draft, owner, body, external.bytes)?,
+        _ => {}
     }
     Ok(Ok(()))
 }

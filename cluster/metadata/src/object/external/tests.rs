@@ -67,7 +67,7 @@ pub(crate) fn version(key: &str, modified_ms: u64, numbers: &[u16]) -> ImportedV
         lock: ObjectLock::NONE,
         storage_class: StorageClass::Standard,
         sealed_key: None,
-        content: ImportedContent::External(content),
+        content,
     };
     let origin = Origin { version: VersionId::new(modified_ms << 16, 1), modified_ms, id: OriginId::Null };
     ImportedVersion { key: key.to_owned(), origin, object: Some(object) }
