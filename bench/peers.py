@@ -9,7 +9,6 @@ import argparse
 import json
 import os
 import shutil
-import signal
 import statistics
 import subprocess
 import sys
@@ -298,16 +297,12 @@ def parse_arguments() -> argparse.Namespace:
     load_names = [load.name for load in ALL_LOADS + COMPRESSION_LOADS]
     parser.add_argument("--load", action="append", choices=load_names, help="measure only this load; may be repeated")
     parser.add_argument("--raw", type=Path, default=os.devnull, help="file to which the report of each run is appended, as JSON")
-    parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
     return parser.parse_args()
 
 
 def main() -> None:
     options = parse_arguments()
-    if not options.in_namespace:
-        os.execvp("unshare", ["unshare", "--net", sys.executable, *sys.argv, "--in-namespace"])
-    stores.set_up_network()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    stores.enter_network_namespace()
     setup = SETUPS[options.setup]
     loads = [load for load in setup.loads if not options.load or load.name in options.load]
     with options.raw.open("a") as raw:

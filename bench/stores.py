@@ -3,10 +3,14 @@
 Owns: the command lines of the stores, and knowing when a store is ready. A "machine" is a process, and a "disk" is a directory.
 """
 
+import argparse
 import itertools
 import json
 import os
+import shutil
+import signal
 import subprocess
+import sys
 import time
 import urllib.request
 from abc import ABC, abstractmethod
@@ -21,6 +25,8 @@ BUCKET = "bench"
 LOOPBACK = "127.0.0.1"
 # In a container, MinIO refuses loopback addresses for a cluster. This address exists only in the namespace.
 MINIO_HOST = "10.77.0.1"
+# Holds the ID of the process that has entered the namespace.
+NAMESPACE_VARIABLE = "ONGGI_BENCH_NAMESPACE"
 START_SECONDS_MAX = 300
 # Longer than the interval of 5 s in which Onggi's disks hand over groups.
 STABLE_SECONDS = 6
@@ -32,9 +38,30 @@ ports = itertools.count(11000)
 http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-def set_up_network() -> None:
+def program(name: str) -> Path:
+    """Finds a program that an argument names, by its path or on the PATH."""
+    if found := shutil.which(name):
+        return Path(found).absolute()
+    raise argparse.ArgumentTypeError(f"{name} is not a program, and is not on the PATH")
+
+
+def enter_network_namespace() -> None:
+    """Starts this script again in a new network namespace, and returns there. Without root, a user namespace holds it."""
+    if os.environ.get(NAMESPACE_VARIABLE) != str(os.getpid()):
+        if not (shutil.which("unshare") and shutil.which("ip")):
+            sys.exit("The stores run in a network namespace. Install `unshare` and `ip` (Debian: util-linux and iproute2).")
+        unshare = ["unshare", "--net"] if os.geteuid() == 0 else ["unshare", "--map-root-user", "--net"]
+        trial = subprocess.run([*unshare, "ip", "link", "set", "lo", "up"], capture_output=True, text=True, check=False)
+        if trial.returncode != 0:
+            sys.exit(
+                f"The stores run in a network namespace, but `{' '.join(unshare)}` failed: {trial.stderr.strip()}\n"
+                "Run this command as root, or allow user namespaces. A container needs CAP_SYS_ADMIN and CAP_NET_ADMIN."
+            )
+        os.execvpe("unshare", [*unshare, sys.executable, *sys.argv], os.environ | {NAMESPACE_VARIABLE: str(os.getpid())})
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     subprocess.run(["ip", "address", "add", f"{MINIO_HOST}/32", "dev", "lo"], check=True)
+    # The stores are stopped while the exception unwinds.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
 
 
 def fetch(address: str, path: str) -> str:
@@ -47,6 +74,8 @@ class Store(ABC):
     name: str
     binary: Path
     machines: int = 1
+    # A command that runs the server, such as valgrind.
+    wrapper: tuple[str, ...] = field(default=(), kw_only=True)
     home: Path = field(init=False)
     # The addresses and the processes of the machines that are up.
     s3_addresses: list[str] = field(init=False, default_factory=list)
@@ -93,7 +122,7 @@ class Store(ABC):
     def spawn(self, arguments: list[str], variables: dict[str, str]) -> None:
         environment = {"HOME": str(self.home), "PATH": os.environ["PATH"]} | variables
         with (self.home / "log").open("a") as log:
-            command = [self.binary, *arguments]
+            command = [*self.wrapper, self.binary, *arguments]
             self.processes.append(subprocess.Popen(command, cwd=self.home, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
 
     def wait_for(self, condition: Callable[[], Any]) -> Any:
@@ -165,6 +194,8 @@ class Onggi(Store):
         return has_all_disks and not is_moving and all(len(group["voters"]) >= replicas for group in status["groups"])
 
     def uses_expected_code(self) -> bool:
+        if not self.codes:
+            return True
         code = self.codes[self.machines - len(self.processes)]
         return all(status["safety"]["code"] == code for status in self.statuses())
 
