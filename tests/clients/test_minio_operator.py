@@ -80,6 +80,8 @@ def test_metrics_have_minios_names_in_both_versions(minio):
         ("v2/metrics/node", f'minio_s3_requests_ttfb_seconds_distribution{{api="putobject",le="1.000",{server}}} '),
         ("metrics/v3/api", 'minio_api_requests_ttfb_seconds_distribution{le="+Inf",name="PutObject",'),
         ("metrics/v3/cluster/usage", "minio_cluster_usage_buckets_since_last_update_seconds "),
+        ("v2/metrics/cluster", f"minio_node_go_routine_total{{{server}}} "),
+        ("metrics/v3/system/process", f"minio_system_process_go_routine_total{{{server}}} "),
         ("v2/metrics/node", "minio_node_drive_free_bytes{drive="),
         ("v2/metrics/bucket", f'minio_bucket_usage_object_total{{bucket="jars",{server}}} '),
         ("v2/metrics/resource", f"minio_node_mem_total{{{server}}} "),

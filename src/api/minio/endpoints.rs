@@ -18,6 +18,7 @@ use onggi_s3::auth::{AuthOptions, Authenticator};
 use onggi_s3::reply::{self, Reply};
 use onggi_services::Services;
 
+use crate::metrics::device::DeviceHistory;
 use crate::operator::Operator;
 use crate::setup::Setup;
 use crate::survey::SurveyCache;
@@ -30,13 +31,20 @@ pub struct Endpoints {
     pub operator: Arc<Operator>,
     pub(crate) authenticator: Authenticator,
     pub(crate) surveys: SurveyCache,
+    pub(crate) devices: DeviceHistory,
 }
 
 impl Endpoints {
     pub(crate) fn new(setup: Setup, operator: Operator) -> Self {
         // MinIO's admin clients sign for S3, and for no region.
         let authenticator = Authenticator::new(AuthOptions { sigv2_presigned: false, ..AuthOptions::default() });
-        Self { setup, operator: Arc::new(operator), authenticator, surveys: SurveyCache::default() }
+        Self {
+            setup,
+            operator: Arc::new(operator),
+            authenticator,
+            surveys: SurveyCache::default(),
+            devices: DeviceHistory::default(),
+        }
     }
 }
 

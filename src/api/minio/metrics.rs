@@ -2,6 +2,7 @@
 //! verifies the token that `mc admin prometheus generate` creates.
 
 mod cluster;
+pub mod device;
 mod machine;
 mod page;
 
@@ -47,7 +48,7 @@ async fn collect(endpoints: &Endpoints, path: &str, context: ExtensionContext<'_
         if page.has_group("system_") {
             machine::process(&mut page, &status);
             machine::resources(&mut page);
-            machine::disks(&mut page, &status).await;
+            machine::disks(&mut page, &status, &endpoints.devices).await;
         }
         machine::requests(&mut page, context.metrics);
         return Ok(page);
@@ -58,7 +59,7 @@ async fn collect(endpoints: &Endpoints, path: &str, context: ExtensionContext<'_
         "bucket" => cluster::buckets(&mut page, &*endpoints.surveys.current(context).await?),
         "resource" => {
             machine::resources(&mut page);
-            machine::disks(&mut page, &status).await;
+            machine::disks(&mut page, &status, &endpoints.devices).await;
         }
         name @ ("cluster" | "/minio/prometheus/metrics" | "node") => {
             if name != "node" {
@@ -66,7 +67,7 @@ async fn collect(endpoints: &Endpoints, path: &str, context: ExtensionContext<'_
             }
             machine::requests(&mut page, context.metrics);
             machine::process(&mut page, &status);
-            machine::disks(&mut page, &status).await;
+            machine::disks(&mut page, &status, &endpoints.devices).await;
         }
         _ => return Err(MinioError::not_implemented(path)),
     }

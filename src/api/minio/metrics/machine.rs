@@ -7,7 +7,9 @@ use onggi_admin::message::Status;
 use onggi_observability::metrics::Metrics;
 use onggi_observability::recent::unix_ms;
 use onggi_tasks::spawn_blocking;
+use tokio::runtime::Handle;
 
+use crate::metrics::device::{DeviceHistory, Sample};
 use crate::metrics::is_s3_operation;
 use crate::metrics::page::Page;
 
@@ -93,7 +95,10 @@ pub fn process(page: &mut Page, status: &Status) {
     let bytes = |name: &str| number(&memory, name).map(|kib| kib * KIB);
     let open = std::fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as f64);
     let limit = number(&read("/proc/self/limits"), "Max open files");
+    // Tasks are the counterpart of goroutines.
+    let tasks = Handle::try_current().ok().map(|runtime| runtime.metrics().num_alive_tasks() as f64);
     for (names, value) in [
+        (["node_go_routine_total", "system_process_go_routine_total"], tasks),
         (["node_process_uptime_seconds", "system_process_uptime_seconds"], Some(uptime)),
         (["node_process_starttime_seconds", "system_process_start_time_seconds"], Some(started)),
         (["node_process_resident_memory_bytes", "system_process_resident_memory_bytes"], bytes("VmRSS:")),
@@ -125,7 +130,7 @@ pub fn process(page: &mut Page, status: &Status) {
     page.gauge(["software_version_info", ""], &[("version", format!("Onggi {}", status.version).as_str())], 0.0);
 }
 
-pub async fn disks(page: &mut Page, status: &Status) {
+pub async fn disks(page: &mut Page, status: &Status, devices: &DeviceHistory) {
     let online = status.drives.iter().filter(|disk| disk.failure.is_none()).count();
     for (names, value) in [
         (["node_drive_total", "system_drive_count"], status.drives.len()),
@@ -143,6 +148,10 @@ pub async fn disks(page: &mut Page, status: &Status) {
         page.gauge(["", "system_drive_health"], &labels, f64::from(u8::from(disk.failure.is_none())));
         if disk.failure.is_some() {
             continue;
+        }
+        let path = disk.data_dir.clone();
+        if let Ok(Some(sample)) = spawn_blocking(move || Sample::read(&path)).await {
+            devices.report(page, &disk.data_dir, &labels, sample);
         }
         let path = disk.data_dir.clone();
         let Ok(Ok(space)) = spawn_blocking(move || rustix::fs::statvfs(path.as_str())).await else { continue };
