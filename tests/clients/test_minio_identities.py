@@ -3,6 +3,7 @@
 import json
 
 import pytest
+import requests
 from botocore.exceptions import ClientError
 from minio import MinioAdmin
 from minio.credentials import StaticProvider
@@ -65,6 +66,16 @@ def test_service_accounts_and_sessions_administer_within_their_policy(minio):
         for call in [limited.user_list, limited.add_service_account]:
             with pytest.raises(MinioAdminException, match="AccessDenied"):
                 call()
+
+
+def test_a_service_account_scrapes_metrics_within_its_policy(minio):
+    add_user(minio, "watcher", "diagnostics")
+    for name, terms, status in [("scraper", {}, 200), ("no-scraper", {"policy": READING}, 403)]:
+        admin_of(minio, "watcher", SECRET).add_service_account(access_key=name, secret_key=SECRET, **terms)
+        minio.mc("alias", "set", name, minio.endpoint.url, name, SECRET, "--api", "S3v4")
+        token = minio.mc("admin", "prometheus", "generate", name).split("bearer_token: ")[1].split()[0]
+        answer = requests.get(f"{minio.endpoint.url}/minio/v2/metrics/cluster", headers={"Authorization": f"Bearer {token}"}, timeout=60)
+        assert answer.status_code == status
 
 
 def test_a_service_account_does_not_change_another(minio):

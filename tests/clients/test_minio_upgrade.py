@@ -35,6 +35,8 @@ def test_the_upgrade_gives_no_right_and_the_adoption_gives_those_of_minio(tmp_pa
         for change in ["empty-key: its policy", "member: its user", "the policy reading", "the policy of the bucket public"]:
             assert change in preview
         assert (objects(old), rights(old)) == (found["objects"], found["release"])
+        # MinIO wrote this object, so it is stored without the slash.
+        assert old.endpoint.boto3().get_object(Bucket="jars", Key="/k")["Body"].read() == b"clay"
         old.endpoint.boto3().create_bucket(Bucket="jars")
 
         admin(old, "adopt-minio-rights", "--yes")
