@@ -23,6 +23,7 @@ use crate::id::{BucketId, OwnerKey, RequestId, UserId};
 use crate::notification::{self, NotificationRecord};
 use crate::object::Pairs;
 use crate::object::lock::{BucketLock, DefaultRetention};
+use crate::object::opaque::ETagMode;
 use crate::outcome::{Outcome, Refusal};
 
 // ---- one owner's records ----
@@ -80,6 +81,9 @@ pub struct BucketRecord {
     /// Whether the notification rules have MinIO's meaning (`notification::minio`).
     #[since(level = 4)]
     pub has_minio_notifications: bool,
+    /// The ETags of new objects. `None` leaves the choice to the machine that receives them.
+    #[since(level = 4)]
+    pub etag_mode: Option<ETagMode>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
@@ -157,6 +161,7 @@ impl BucketRecord {
             website: Bytes::new(),
             exclusions: VersioningExclusions::default(),
             has_minio_notifications: false,
+            etag_mode: None,
         }
     }
 }
@@ -273,6 +278,9 @@ pub enum BucketSetting {
     /// Like `SetNotifications`, but the rules have MinIO's meaning.
     #[tag(206, level = 4)]
     MinioNotifications(NotificationRecord),
+    /// `None` returns to the setting of the machines.
+    #[tag(207, level = 4)]
+    ETagMode(Option<ETagMode>),
 }
 
 impl BucketSetting {
@@ -293,6 +301,7 @@ impl BucketSetting {
             Self::ObjectLock(default_retention) => set_object_lock(&mut bucket, *default_retention)?,
             Self::Encryption(encryption) => bucket.record.encryption.clone_from(encryption),
             Self::Quota(quota_bytes) => bucket.record.quota_bytes = *quota_bytes,
+            Self::ETagMode(mode) => bucket.record.etag_mode = *mode,
             Self::Logging(target) => bucket.record.log_target.clone_from(target),
             Self::Website(website) => bucket.record.website.clone_from(website),
             Self::Policy(document) => {

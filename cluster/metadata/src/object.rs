@@ -7,6 +7,7 @@ pub mod command;
 pub mod external;
 pub mod import;
 pub mod lock;
+pub mod opaque;
 pub mod query;
 pub(crate) mod references;
 pub(crate) mod rename;
@@ -212,10 +213,11 @@ impl Compression {
 }
 
 /// Entity tag: the MD5 of the bytes, or of the parts' MD5s with their count ("…-N"). RFC 9110 §8.8.3, Amazon S3 "ETag".
+/// A body that was stored without its MD5 has an `opaque` digest in that place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub struct ETag {
     pub md5: [u8; 16],
-    /// Number of parts of a completed multipart upload.
+    /// Number of parts of a completed multipart upload. It is 1 for a single PUT with an opaque digest.
     pub parts: Option<u32>,
 }
 

@@ -55,6 +55,7 @@ pub struct PartRecord {
     /// 1 to 10,000.
     pub number: u16,
     pub bytes: u64,
+    /// The MD5 of the bytes, or an opaque digest (`object::opaque`).
     pub md5: [u8; 16],
     pub modified_ms: u64,
     pub content: Content,

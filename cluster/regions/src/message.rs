@@ -40,7 +40,6 @@ pub struct PutVersions {
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]
-#[expect(clippy::large_enum_variant, reason = "tags seldom change afterwards")]
 pub enum SentVersion {
     /// A version with all of its bytes. A delete marker has none.
     #[tag(0)]
@@ -51,6 +50,9 @@ pub enum SentVersion {
     /// The alias of a version that has arrived. Older releases refuse the whole message, so it holds nothing else.
     #[tag(2)]
     Alias { key: String, version: VersionId, alias: VersionAlias },
+    /// Like `Whole`, for a version whose ETag is not the MD5 of its bytes. It is sent only to format level 4 or higher.
+    #[tag(3)]
+    Opaque { replica: Replica, payload: Bytes, md5: [u8; 16] },
 }
 
 /// One entry for each version, in order: why it was refused, or `None` if it exists there.

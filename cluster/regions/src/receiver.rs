@@ -236,8 +236,9 @@ impl VersionReceiver {
 
     /// Stores one version. Returns the reason if this version is refused while others may still be accepted.
     async fn put_version(&self, target_bucket: &ReplicaTargetBucket, version: SentVersion) -> Result<Option<String>> {
-        let (replica, payload) = match version {
-            SentVersion::Whole { replica, payload } => (replica, payload),
+        let (replica, payload, sent_md5) = match version {
+            SentVersion::Whole { replica, payload } => (replica, payload, None),
+            SentVersion::Opaque { replica, payload, md5 } => (replica, payload, Some(md5)),
             SentVersion::Tags { key, version, tags } => {
                 let set = SetReplicaTags { bucket: target_bucket.bucket, key, version, tags };
                 return self.commit_change(target_bucket, OwnerChange::SetReplicaTags(set)).await.map(|_| None);
@@ -252,7 +253,7 @@ impl VersionReceiver {
         };
         let content = match &replica.object {
             None => ReplicaContent::None,
-            Some(object) if Md5::digest(&payload).as_slice() != object.etag.md5 => {
+            Some(object) if Md5::digest(&payload).as_slice() != sent_md5.unwrap_or(object.etag.md5) => {
                 return Ok(Some("the content does not match the ETag".to_owned()));
             }
             Some(_) => self.store(target_bucket, payload).await?,

@@ -1,6 +1,7 @@
 //! Tests two clusters in one process. The link between them is cut, loses responses, and interrupts bodies.
 
 mod imported;
+mod opaque_etags;
 mod rollback;
 mod turns;
 mod what_comes;
@@ -137,6 +138,11 @@ impl Region {
     }
 
     async fn put_in_parts(&self, key: &str, parts: &[usize]) {
+        self.put_in_parts_with(key, parts, |md5| md5).await;
+    }
+
+    /// `digest` turns the MD5 of a part into what is stored in its place.
+    async fn put_in_parts_with(&self, key: &str, parts: &[usize], digest: fn([u8; 16]) -> [u8; 16]) {
         let upload = UploadId([9; 16]);
         let create = OwnerChange::CreateUpload {
             options: VersionOptions::default(),
@@ -154,7 +160,8 @@ impl Region {
         let mut references = Vec::new();
         for (number, bytes) in (1..).zip(parts) {
             let (content, etag) = store(&self.cluster.data(), *bytes).await;
-            let part = NewPart { number, content, md5: etag.md5, checksum: None };
+            let md5 = digest(etag.md5);
+            let part = NewPart { number, content, md5, checksum: None };
             let put = OwnerChange::PutPart {
                 sealed_key: None,
                 bucket: BUCKET,
@@ -164,7 +171,7 @@ impl Region {
                 quota_bytes: None,
             };
             self.change(put).await;
-            references.push(PartReference { number, md5: etag.md5, checksum: None });
+            references.push(PartReference { number, md5, checksum: None });
         }
         let complete = CompleteUpload {
             bucket: BUCKET,
@@ -344,7 +351,7 @@ impl RegionLink for Wire {
 fn corrupt_head(head: &Bytes) -> Bytes {
     let mut put = PutVersions::from_bytes(head).expect("as it was sent");
     for version in &mut put.versions {
-        if let SentVersion::Whole { payload, .. } = version {
+        if let SentVersion::Whole { payload, .. } | SentVersion::Opaque { payload, .. } = version {
             *payload = payload.iter().map(|byte| !byte).collect();
         }
     }

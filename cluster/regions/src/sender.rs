@@ -14,6 +14,7 @@ mod bucket_list;
 mod bucket_state;
 mod delivery;
 mod marker;
+mod opaque;
 mod recipient;
 mod rows;
 mod tasks;

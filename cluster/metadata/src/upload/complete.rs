@@ -15,7 +15,7 @@ use crate::error::Result;
 use crate::id::{OwnerKey, UploadId};
 use crate::notification::EventKind;
 use crate::object::versions::NewVersionAttributes;
-use crate::object::{self, Checksum, ChecksumType, Content, ETag, ObjectRecord};
+use crate::object::{self, Checksum, ChecksumType, Content, ETag, ObjectRecord, opaque};
 use crate::outcome::{ObjectWritten, Outcome, Refusal};
 use crate::upload::apply::{self, PARTS_MAX};
 use crate::upload::{
@@ -85,7 +85,10 @@ pub(crate) fn assemble(
     let selected = select(completion.parts, &mut unselected)?;
     let bytes = checked_bytes(&selected, completion.expected_bytes, bucket.draft.level)?;
     let checksum = whole_checksum::compute_and_verify(&upload, completion, &selected)?;
-    let etag = etag_of_parts(&selected);
+    let mut etag = etag_of_parts(&selected);
+    if bucket.draft.level >= opaque::LEVEL && selected.iter().any(|part| opaque::is_opaque(&part.md5)) {
+        etag.md5 = opaque::digest(etag.md5);
+    }
 
     let content = join(bucket, &upload, &selected, unselected.into_values().collect())?;
     Ok(ObjectRecord { bytes, etag, content, checksum, headers: upload.headers, tags: upload.tags })

@@ -17,7 +17,7 @@ use onggi_metadata::bucket::DefaultKey;
 use onggi_metadata::command::Change;
 use onggi_metadata::field::Field;
 use onggi_metadata::id::{BucketId, OwnerKey};
-use onggi_metadata::object::{Checksum, Content};
+use onggi_metadata::object::{Checksum, Content, opaque};
 use onggi_metadata::outcome::{Outcome, Refusal};
 use onggi_metadata::owner_change::OwnerChange;
 use onggi_metadata::replication::source::{Source, SourceVersion};
@@ -32,6 +32,7 @@ use crate::message::{
 };
 use crate::receiver::{ReplicaEncryption, VersionReceiver};
 use crate::sender::RegionSender;
+use crate::sender::opaque::verified_md5;
 use crate::sender::rows::TURN;
 use crate::sender::tasks::run_concurrently;
 
@@ -75,7 +76,7 @@ pub enum DeliveryResult {
     Unfinished,
 }
 
-type DeliveryResults = Vec<(u64, DeliveryResult)>;
+pub type DeliveryResults = Vec<(u64, DeliveryResult)>;
 
 fn is_refused(results: &[(u64, DeliveryResult)]) -> bool {
     results.iter().any(|(_, result)| matches!(result, DeliveryResult::Refused(_)))
@@ -89,6 +90,7 @@ impl Delivery<'_> {
             sources.iter().filter_map(|(clock, source)| Some((*clock, alias_of(source)?))).collect();
         let is_local = self.destination.region.is_empty();
         let (found, sources) = if is_local { (Vec::new(), sources) } else { self.find(sources).await };
+        let (held, sources) = if is_local { (Vec::new(), sources) } else { self.hold_back_opaque(sources).await };
         let (calls, at_once) = if is_local {
             (self.copies(sources).await, COPIES_AT_ONCE_MAX)
         } else {
@@ -96,7 +98,7 @@ impl Delivery<'_> {
         };
         let outcomes: Vec<DeliveryResults> = run_concurrently(calls, at_once, |results| is_refused(results)).await;
         let found = found.into_iter().map(|clock| (clock, DeliveryResult::Delivered));
-        let mut results: DeliveryResults = outcomes.into_iter().flatten().chain(found).collect();
+        let mut results: DeliveryResults = outcomes.into_iter().flatten().chain(found).chain(held).collect();
         for batch in results.chunks_mut(BATCH_VERSIONS_MAX) {
             self.send_aliases(batch, &aliases).await;
         }
@@ -307,6 +309,13 @@ impl Delivery<'_> {
             Ok([only]) => only,
             Err(pieces) => pieces.concat().into(),
         };
+        if let Some(object) = &source.replica.object
+            && object.etag.is_opaque()
+        {
+            let body: ContentStream = Box::pin(futures::stream::iter([Ok(payload.clone())]));
+            let md5 = verified_md5(body, object.checksum.as_ref()).await?;
+            return Ok(SentVersion::Opaque { replica: source.replica.clone(), payload, md5 });
+        }
         let replica = replica_with_etag(&source, || Md5::digest(&payload).into());
         Ok(SentVersion::Whole { replica, payload })
     }
@@ -490,7 +499,8 @@ impl<'a> LargeTransfer<'a> {
         let number = piece.number;
         let bytes = piece.range.end - piece.range.start;
         let arrived = known.get(&number).filter(|(known_bytes, _)| *known_bytes == bytes);
-        let arrived = arrived.filter(|(_, md5)| piece.md5.is_none_or(|expected| expected == *md5));
+        let expected = piece.md5.filter(|digest| !opaque::is_opaque(digest));
+        let arrived = arrived.filter(|(_, md5)| expected.is_none_or(|expected| expected == *md5));
         let md5 = match arrived {
             Some((_, md5)) => *md5,
             None => self.put_piece(piece, bytes, turn_ends_at).await?,
@@ -499,7 +509,7 @@ impl<'a> LargeTransfer<'a> {
     }
 
     async fn put_piece(&self, piece: Piece, bytes: u64, turn_ends_at: Instant) -> Result<[u8; 16]> {
-        let put = PutPiece {
+        let mut put = PutPiece {
             target: self.delivery.target(),
             key: self.source.replica.key.clone(),
             version: self.source.replica.version,
@@ -516,12 +526,19 @@ impl<'a> LargeTransfer<'a> {
         // The semaphore is never closed.
         let _permit = permits.pieces.acquire().await;
         let lost = self.read_error.clone();
-        let pieces = self.delivery.read(&self.source, &piece.content, piece.content_bytes, piece.range).await;
-        let pieces = pieces.inspect_err(move |error| {
+        let note_loss = move |error: &Error| {
             if is_lost(error) {
                 lost.get_or_init(|| error.to_string());
             }
-        });
+        };
+        if piece.md5.as_ref().is_some_and(opaque::is_opaque) {
+            // The MD5 precedes the bytes in the call, so the part is read twice.
+            let part = self.delivery.read(&self.source, &piece.content, piece.content_bytes, piece.range.clone()).await;
+            let md5 = verified_md5(part, put.checksum.as_ref()).await.inspect_err(note_loss.clone())?;
+            put.md5 = Some(md5);
+        }
+        let pieces = self.delivery.read(&self.source, &piece.content, piece.content_bytes, piece.range).await;
+        let pieces = pieces.inspect_err(note_loss);
         let body = RegionBody { bytes, pieces: Box::pin(pieces) };
         let call = RegionCall { method: RegionMethod::PutPiece, head: put.to_bytes(), body: Some(body) };
         let answer = sender.link.call(&self.delivery.destination.region, call).await?;

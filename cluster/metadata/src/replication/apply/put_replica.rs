@@ -14,7 +14,7 @@ use crate::key::BucketSpace;
 use crate::named_key::SealedKey;
 use crate::object::command::VersionSelector;
 use crate::object::lock::ObjectLock;
-use crate::object::{self, Content, ObjectRecord, VersionKind, VersionOptions, VersionRecord};
+use crate::object::{self, Content, ObjectRecord, VersionKind, VersionOptions, VersionRecord, opaque};
 use crate::outcome::{Outcome, Refusal};
 use crate::replication::{
     Absence, PutReplica, Replica, ReplicaContent, ReplicaObject, ReplicaTags, Replication, ReplicationState,
@@ -146,7 +146,7 @@ fn content_of_source(bucket: &BucketDraft<'_, '_>, source: BucketId, replica: &R
 }
 
 /// Turns the uploaded pieces into the object's content. They equal the source's bytes: each piece was checked on
-/// arrival, and the ETag of a multipart upload follows from its parts.
+/// arrival, and the ETag of a multipart upload follows from its parts, unless it is opaque.
 fn join_uploaded_pieces(
     bucket: &mut BucketDraft<'_, '_>,
     key: &str,
@@ -162,7 +162,8 @@ fn join_uploaded_pieces(
     if selected.iter().map(|part| part.bytes).sum::<u64>() != object.bytes {
         return Err(Refusal::SizeMismatch.into());
     }
-    if object.etag.parts.is_some() && etag_of_parts(&selected) != object.etag {
+    let is_opaque = bucket.draft.level >= opaque::LEVEL && object.etag.is_opaque();
+    if object.etag.parts.is_some() && !is_opaque && etag_of_parts(&selected) != object.etag {
         return Err(Refusal::ChecksumMismatch.into());
     }
     let content = upload::complete::join(bucket, &record, &selected, unselected.into_values().collect())?;
