@@ -5,7 +5,7 @@ use clap::Subcommand;
 
 use crate::cli::limit;
 use crate::cli::user::{Quota, parse_quota};
-use onggi_admin::message::{Bucket, Buckets, CreateBucket, RateLimitKind, UpdateBucket};
+use onggi_admin::message::{Bucket, BucketETag, Buckets, CreateBucket, RateLimitKind, SetBucketETag, UpdateBucket};
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::output;
 use onggi_formats::percent::segment;
@@ -36,6 +36,13 @@ pub enum BucketCommand {
         /// Maximum size of all versions and of the parts of unfinished uploads, like `10GiB`, or `none`
         #[arg(value_name = "SIZE", value_parser = parse_quota)]
         quota: Quota,
+    },
+    /// Choose the ETags of a bucket's new objects
+    Etag {
+        name: String,
+        /// `opaque` leaves out the MD5 of uploads without Content-MD5, and `default` follows the setting `s3.etag`
+        #[arg(value_enum)]
+        etag: BucketETag,
     },
     /// Limit the requests and bytes per second of a bucket; an option that is left out keeps its limit
     Limit {
@@ -70,6 +77,10 @@ pub async fn run(client: &AdminClient, command: BucketCommand, json: bool) -> Re
             let quota_bytes = if let Quota::Bytes(bytes) = quota { Some(bytes) } else { None };
             let path = format!("/buckets/{}", segment(&name));
             print_buckets(vec![client.patch(&path, &UpdateBucket { quota_bytes }).await?], json)
+        }
+        BucketCommand::Etag { name, etag } => {
+            let path = format!("/buckets/{}/etag", segment(&name));
+            print_buckets(vec![client.post(&path, &SetBucketETag { etag }).await?], json)
         }
         BucketCommand::Limit { name, rates } => limit::set(client, RateLimitKind::Bucket, name, rates, json).await,
         BucketCommand::Delete { name, with_objects } => {

@@ -120,10 +120,19 @@ impl BucketService {
 
     /// Limits the size of a bucket of any user; `None` removes the limit. For operators.
     pub async fn set_quota(&self, check: &CredentialCheck, name: &BucketName, quota_bytes: Option<u64>) -> Result<()> {
+        self.set_as_operator(check, name, BucketSetting::Quota(quota_bytes)).await
+    }
+
+    /// Changes a setting of a bucket of any user.
+    pub async fn set_as_operator(
+        &self,
+        check: &CredentialCheck,
+        name: &BucketName,
+        setting: BucketSetting,
+    ) -> Result<()> {
         let in_bucket = self.metadata.read_bucket_of(self.owner(name).await?, name, |_, _, _| Ok(())).await?;
         let owner = in_bucket.owner;
         let bucket = in_bucket.bucket.id;
-        let setting = BucketSetting::Quota(quota_bytes);
         self.metadata.commit(check, owner, OwnerChange::SetBucketSetting { bucket, setting }).await.map(drop)
     }
 

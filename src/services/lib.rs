@@ -68,6 +68,7 @@ use onggi_cluster::key_ring::{KeyRing, KeyService};
 use onggi_cluster::losses::Losses;
 use onggi_cluster::membership::Membership;
 use onggi_cluster::metadata::master_keys::MasterKeys;
+use onggi_cluster::metadata::object::opaque::ETagMode;
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::{DataClient, MetadataClient};
 use rate_limits::RateLimitService;
@@ -127,6 +128,8 @@ pub struct ServiceOptions {
     pub lifecycle_day: Option<Duration>,
     /// Whether new buckets start with `IgnorePublicAcls`.
     pub ignores_public_acls: bool,
+    /// The ETags of new objects in buckets that have no setting of their own.
+    pub etag_mode: ETagMode,
 }
 
 impl Services {
@@ -147,7 +150,13 @@ impl Services {
         let encryption = EncryptionService::new(metadata.clone(), keys);
         let live_events = options.live_events;
         let read_events = ReadEventService::new(metadata.clone(), live_events.clone());
-        let objects = ObjectService::new(metadata.clone(), data.clone(), encryption.clone(), live_events.clone());
+        let objects = ObjectService::new(
+            metadata.clone(),
+            data.clone(),
+            encryption.clone(),
+            live_events.clone(),
+            options.etag_mode,
+        );
         let drive = DriveService::new(metadata.clone(), data.clone(), master_key);
         let ldap = LdapService::new(options.ldap, metadata.clone());
         let accounts = AccountService::new(metadata.clone(), master_key).with_ldap(ldap.clone());

@@ -13,10 +13,12 @@ mod left_out;
 pub mod listing;
 pub mod lock;
 pub mod multipart;
+mod rename;
 pub mod sealed;
 pub mod staging;
 
 pub use copy::CopyOptions;
+pub use rename::RenameOptions;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,12 +30,12 @@ use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
 use onggi_cluster::metadata::field::Field;
 use onggi_cluster::metadata::lifecycle::{self, LifecycleRecord, ObjectTraits};
-use onggi_cluster::metadata::named_key::SealedKey;
 use onggi_cluster::metadata::notification::EventKind;
 use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::{DeleteObject, PutObject, VersionSelector, WriteCondition};
 use onggi_cluster::metadata::object::import::Origin;
 use onggi_cluster::metadata::object::lock::ObjectLock;
+use onggi_cluster::metadata::object::opaque::{self, ETagMode};
 use onggi_cluster::metadata::object::{
     self, Content, ETag, ObjectHeaders, Pairs, StorageClass, VersionKind, VersionOptions,
 };
@@ -65,6 +67,8 @@ pub struct ObjectService {
     encryption: EncryptionService,
     pub(super) external: ExternalService,
     live_events: Arc<LiveEvents>,
+    /// The mode of buckets that have none of their own.
+    default_etag_mode: ETagMode,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -81,6 +85,8 @@ pub struct PutOptions {
     pub storage_class: StorageClass,
     /// Set if the object is imported. It then has no lock.
     pub origin: Option<Origin>,
+    /// Set if the client compares the ETag with an MD5 that it has not sent, and fails on an opaque ETag.
+    pub needs_md5: bool,
 }
 
 /// A new version that was committed.
@@ -90,15 +96,6 @@ pub struct Written {
     pub encryption: Encryption,
     /// The alias of an imported version. Clients see it instead of the id in `object`.
     pub alias: Option<VersionAlias>,
-}
-
-#[derive(Clone, Debug)]
-pub struct RenameOptions {
-    pub source: ObjectKey,
-    pub source_condition: WriteCondition,
-    pub target_condition: WriteCondition,
-    /// A repeated request with the same token gets the same response.
-    pub token: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -114,10 +111,20 @@ impl ObjectService {
         data: DataClient,
         encryption: EncryptionService,
         live_events: Arc<LiveEvents>,
+        default_etag_mode: ETagMode,
     ) -> Self {
         let content = ContentReader::new(metadata.clone(), data.clone());
         let external = ExternalService::new(metadata.clone(), data.clone(), encryption.key_ring());
-        Self { metadata, data, content, encryption, external, live_events }
+        Self { metadata, data, content, encryption, external, live_events, default_etag_mode }
+    }
+
+    /// Returns the mode for a new body. Drives show the MD5s of their files, and an import verifies its copy by them.
+    fn etag_mode(&self, bucket: &BucketRecord, origin: Option<Origin>) -> ETagMode {
+        let is_opaque = bucket.etag_mode.unwrap_or(self.default_etag_mode) == ETagMode::Opaque
+            && origin.is_none()
+            && !bucket_view::is_drive(bucket)
+            && self.metadata.level() >= opaque::LEVEL;
+        if is_opaque { ETagMode::Opaque } else { ETagMode::Md5 }
     }
 
     /// Returns whether every new object is encrypted.
@@ -168,7 +175,8 @@ impl ObjectService {
         let keeps_checksum = body.claims.checksum != ChecksumClaim::None
             || !self.metadata.dialect().is_minio()
             || bucket_view::is_drive(&bucket);
-        let mut received = Box::pin(body::receive(body, writer, None)).await?;
+        let etag_mode = if options.needs_md5 { ETagMode::Md5 } else { self.etag_mode(&bucket, origin) };
+        let mut received = Box::pin(body::receive(body, writer, None, etag_mode)).await?;
         if matches!(encryption, Encryption::None | Encryption::Cluster) {
             encryption = Encryption::from_stored(received.content.content.is_encrypted(), None, None);
         }
@@ -182,8 +190,8 @@ impl ObjectService {
             key: key.into_string(),
             condition: options.condition,
             content: received.content,
-            etag: ETag { md5: received.md5, parts: None },
-            checksum: keeps_checksum.then_some(received.checksum),
+            etag: ETag::from_digest(received.md5),
+            checksum: if keeps_checksum { received.checksum } else { None },
             headers: options.headers,
             tags: options.tags,
             lock: options.lock,
@@ -350,50 +358,6 @@ impl ObjectService {
         Ok(sealed::with_part_checksums(parts.await?, found.unsealed.as_deref()))
     }
 
-    /// Renames an object within a bucket atomically: nobody ever sees both keys, or neither.
-    pub async fn rename(
-        &self,
-        principal: &Principal,
-        target: ObjectTarget,
-        options: RenameOptions,
-    ) -> Result<ObjectWritten> {
-        // Nodes with format level 1 do not know tokens. Until all nodes are upgraded, a repeated request is another
-        // rename.
-        let token = if self.metadata.level() >= OwnerChange::RENAME_TOKEN_LEVEL { options.token } else { None };
-        let source_key = options.source.as_str().to_owned();
-        let read = move |view: &dyn MetadataView, owner, bucket: &BucketRecord| {
-            key_to_be_locked(view, owner, bucket, &source_key)
-        };
-        let in_bucket = self.metadata.read_bucket(principal, &target.bucket, read).await?;
-        if let Some(sealed_key) = &in_bucket.found {
-            self.encryption.keys.claim(sealed_key).await?;
-        }
-        let target_key = target.key.as_str().to_owned();
-        let bucket = in_bucket.bucket.id;
-        let source = options.source.into_string();
-        let target = target.key.into_string();
-        let source_condition = options.source_condition;
-        let target_condition = options.target_condition;
-        let watched =
-            |key: &str| if source == target { None } else { self.live_events.key_if_watched(&in_bucket.bucket, key) };
-        let watched_source = watched(&source);
-        let watched_target = watched(&target);
-        let random = fresh::random();
-        let rename =
-            OwnerChange::RenameObject { token, bucket, source, target, source_condition, target_condition, random };
-        let written = self.write_sharing(principal, (in_bucket.owner, &in_bucket.bucket), rename).await?;
-        if written.versioned {
-            Box::pin(self.encryption.keys.confirm_version(in_bucket.owner, bucket, &target_key, written.version))
-                .await?;
-        }
-        let target_bucket = (principal, &in_bucket.bucket);
-        self.live_events.record_write(EventKind::Copy, target_bucket, watched_target, &written);
-        // The outcome does not have the id of the source's delete marker.
-        let deleted = ObjectDeleted { version: None, is_null: false, delete_marker: written.versioned };
-        self.live_events.record_delete(target_bucket, watched_source, &deleted, VersionSelector::Latest);
-        Ok(written)
-    }
-
     pub async fn delete(
         &self,
         principal: &Principal,
@@ -557,20 +521,6 @@ impl ObjectService {
             outcome => Err(Error::unexpected(outcome)),
         }
     }
-}
-
-/// Returns the sealed key of the object that is renamed, if the bucket's default retention will lock the new version.
-fn key_to_be_locked(
-    view: &dyn MetadataView,
-    owner: OwnerKey,
-    bucket: &BucketRecord,
-    source: &str,
-) -> onggi_cluster::Result<Option<SealedKey>> {
-    if bucket.object_lock.is_none_or(|lock| lock.default_retention.is_none()) {
-        return Ok(None);
-    }
-    let latest = object::query::version(view, owner, bucket.id, source, VersionSelector::Latest)?;
-    Ok(latest.and_then(|(version, _)| version.options.sealed_key))
 }
 
 /// Fails if the object will be locked and its body has no checksum (`has_checksum`), because a locked version cannot be

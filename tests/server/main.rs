@@ -10,6 +10,7 @@ mod comes_back;
 mod compression;
 mod drive;
 mod durability;
+mod etags;
 mod groups;
 mod hostile;
 mod http2;

@@ -80,9 +80,12 @@ struct Arguments {
     quiet: bool,
     #[arg(long, hide = true)]
     anonymous: bool,
-    // This flag is ignored. It chose how old releases of MinIO computed ETags.
-    #[arg(long, hide = true, alias = "no-compat")]
+    // This flag is ignored, because it asks for the default.
+    #[arg(long, hide = true)]
     compat: bool,
+    /// Do not compute the MD5 of an upload that has no Content-MD5
+    #[arg(long)]
+    no_compat: bool,
     #[arg(skip)]
     more: flags::Given,
 }
@@ -193,6 +196,9 @@ impl Start {
         settings.set("the directories", "storage.more_data_dirs", data_dirs[1..].join(","));
         if arguments.json {
             settings.set("--json", "observability.log_format", "json");
+        }
+        if arguments.no_compat {
+            settings.set("--no-compat", "s3.etag", "opaque");
         }
         let home = arguments.config_dir.clone().or_else(|| Some(Path::new(&environment.home()?).join(".minio")));
         let certs = arguments.certs_dir.clone().or(home.map(|home| home.join("certs"))).unwrap_or_default();

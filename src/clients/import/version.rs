@@ -216,6 +216,7 @@ impl Version<'_> {
         let uses_kms = text(head, "x-amz-server-side-encryption") == Some("aws:kms");
         let verified = match etag::parse(etag) {
             _ if uses_kms => Err(EtagUnverified.into()),
+            Some(etag) if etag.is_opaque() => Err(EtagUnverified.into()),
             Some(ETag { parts: None, md5 }) if self.entry.bytes <= PUT_BYTES_MAX => {
                 let put = begin(Method::PUT).header("content-md5", STANDARD.encode(md5));
                 self.copy_span(Span::Whole, put).await.map(drop)

@@ -7,6 +7,7 @@
 
 pub mod backup;
 mod cluster;
+mod etag;
 pub mod history;
 pub mod hosts;
 pub mod ldap;
@@ -33,6 +34,7 @@ pub use cluster::{
     ClusterGroup, ClusterStatus, Copy, CreateToken, CreatedToken, Moves, Node, Nodes, Token, Tokens, UpdateNode,
 };
 pub use cluster::{GroupSplit, Inventory, InventoryDisk, OwnersGroup, OwnersGroups, SplitBy, SplitGroup};
+pub use etag::{BucketETag, SetBucketETag};
 pub use rate_limit::{RateLimit, RateLimitKind, RateLimits, SetRateLimit};
 pub use region::{
     AccountProblems, Accounts, AccountsDirection, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region,
@@ -311,6 +313,10 @@ pub struct Bucket {
     #[serde(default)]
     #[schema(required)]
     pub growth_bytes: i64,
+    /// The ETags of new objects.
+    #[serde(default)]
+    #[schema(required)]
+    pub etag: BucketETag,
 }
 
 /// A change to a bucket.

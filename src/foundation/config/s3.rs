@@ -3,7 +3,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use onggi_metadata::object::opaque::ETagMode;
+
 use crate::section::section;
+use crate::setting::Setting;
 
 section! {
     /// The S3 API.
@@ -42,6 +45,9 @@ section! {
         public_acls: bool = true;
         /// A key that is denied `s3:ListAllMyBuckets` gets the buckets that it may list, instead of an error.
         always_list_buckets: bool = false;
+        /// The [ETags](../s3/etags.md) of new objects: `md5`, or `opaque` to save the time for MD5 when the client
+        /// sends no `Content-MD5`. A bucket can have its own setting.
+        etag: ETagMode = ETagMode::Md5;
         /// How long the access log entries of buckets are collected before they are delivered.
         access_log_delay: Duration = Duration::from_secs(300);
         /// For tests only: the length of a day for lifecycle rules, from `1s` to `1d`. Rules keep the length that was
@@ -65,5 +71,23 @@ section! {
             problems.push("`s3.lifecycle_day` must be from 1s to 1d".into());
         }
         problems
+    }
+}
+
+impl Setting for ETagMode {
+    fn parse(text: &str) -> Result<Self, String> {
+        match text.to_ascii_lowercase().as_str() {
+            "md5" => Ok(Self::Md5),
+            "opaque" => Ok(Self::Opaque),
+            _ => Err("expected `md5` or `opaque`".into()),
+        }
+    }
+
+    fn text(&self) -> String {
+        match self {
+            Self::Md5 => "md5",
+            Self::Opaque => "opaque",
+        }
+        .into()
     }
 }

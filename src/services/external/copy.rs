@@ -12,6 +12,7 @@ use onggi_cluster::metadata::object::checksum::ChecksumHasher;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::external::query::{self, FoundBody};
 use onggi_cluster::metadata::object::external::{BodyId, BodyResult, ExternalBody, SettleBody};
+use onggi_cluster::metadata::object::opaque::ETagMode;
 use onggi_cluster::metadata::object::{self, Compression, Content, VersionKind};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
@@ -182,7 +183,8 @@ impl ExternalService {
     ) -> Result<ReceivedBody> {
         let pieces = pieces.map_ok(BodyPiece::Data).map_err(BoxError::from).boxed();
         let body = Body { pieces, bytes: None, claims: BodyClaims::default() };
-        let received = Box::pin(body::receive(body, writer, None)).await.map_err(Error::into_source_error)?;
+        let received =
+            Box::pin(body::receive(body, writer, None, ETagMode::Md5)).await.map_err(Error::into_source_error)?;
         let content = &received.content.content;
         let bytes = received.content.bytes;
         if !matches!(content, Content::Blob { .. }) {
@@ -192,11 +194,12 @@ impl ExternalService {
             Some(key) => self.data.read_with(Some(key), content, bytes, 0..bytes),
             None => self.data.read(content, bytes, 0..bytes),
         };
-        let mut hasher = ChecksumHasher::new(received.checksum.algorithm);
+        let checksum = received.checksum.as_ref().ok_or(Error::Hashing)?;
+        let mut hasher = ChecksumHasher::new(checksum.algorithm);
         while let Some(piece) = stored.try_next().await? {
             hasher.update(&piece);
         }
-        if hasher.finish().value != received.checksum.value {
+        if hasher.finish().value != checksum.value {
             let context = "the stored copy of an external body differs from what was written";
             return Err(Error::Cluster(onggi_cluster::Error::new(ClusterErrorKind::Corrupt, context)));
         }

@@ -10,6 +10,7 @@ use futures::stream::BoxStream;
 use onggi_cluster::BlobWriter;
 use onggi_cluster::metadata::object::checksum::ChecksumHasher;
 use onggi_cluster::metadata::object::command::NewContent;
+use onggi_cluster::metadata::object::opaque::{self, ETagMode};
 use onggi_cluster::metadata::object::{Checksum, ChecksumAlgorithm, ChecksumType};
 use onggi_storage_engine::md5::Md5Stream;
 use onggi_tasks::{Task, spawn_blocking};
@@ -17,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::error::{BoxError, Digest, Error, Result};
+use crate::fresh;
 
 pub struct Body {
     pub pieces: BoxStream<'static, Result<BodyPiece, BoxError>>,
@@ -76,8 +78,8 @@ const IN_PLACE_BYTES_MAX: usize = 64 * 1024;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Digests {
-    pub md5: [u8; 16],
-    pub checksum: Checksum,
+    pub md5: Option<[u8; 16]>,
+    pub checksum: Option<Checksum>,
 }
 
 /// A hash that is computed piece by piece.
@@ -201,13 +203,14 @@ impl Drop for CloseOnPanic<'_> {
     }
 }
 
-/// Hashes of an object: MD5 and one of Amazon's checksums.
+/// Hashes of an object: MD5 and one of Amazon's checksums. Either may be left out.
 struct ObjectHash {
-    md5: Md5Stream,
+    md5: Option<Md5Stream>,
     checksum: RunningChecksum,
 }
 
 enum RunningChecksum {
+    None,
     /// The checksum is the MD5 itself.
     Md5,
     /// A checksum that is fast enough to run in the connection's task, where the bytes are still in the processor's
@@ -216,38 +219,52 @@ enum RunningChecksum {
     OnThread(BodyHash<ChecksumHasher>),
 }
 
-impl ObjectHash {
+impl RunningChecksum {
     fn new(algorithm: ChecksumAlgorithm) -> Self {
         use ChecksumAlgorithm::{Crc32, Crc32c, Crc64Nvme, Md5, Sha1, Sha256, Sha512, XxHash3, XxHash64, XxHash128};
-        let checksum = match algorithm {
-            Md5 => RunningChecksum::Md5,
+        match algorithm {
+            Md5 => Self::Md5,
             Crc32 | Crc32c | Crc64Nvme | XxHash64 | XxHash3 | XxHash128 => {
-                RunningChecksum::InPlace(Box::new(ChecksumHasher::new(algorithm)))
+                Self::InPlace(Box::new(ChecksumHasher::new(algorithm)))
             }
-            Sha1 | Sha256 | Sha512 => RunningChecksum::OnThread(BodyHash::new(ChecksumHasher::new(algorithm))),
-        };
-        Self { md5: Md5Stream::default(), checksum }
+            Sha1 | Sha256 | Sha512 => Self::OnThread(BodyHash::new(ChecksumHasher::new(algorithm))),
+        }
+    }
+}
+
+impl ObjectHash {
+    fn new(algorithm: Option<ChecksumAlgorithm>, needs_md5: bool) -> Self {
+        let has_md5 = needs_md5 || algorithm == Some(ChecksumAlgorithm::Md5);
+        let checksum = algorithm.map_or(RunningChecksum::None, RunningChecksum::new);
+        Self { md5: has_md5.then(Md5Stream::default), checksum }
     }
 
-    async fn update(&mut self, piece: Bytes) -> Result<()> {
+    async fn update(&mut self, piece: &Bytes) -> Result<()> {
         match &mut self.checksum {
-            RunningChecksum::Md5 => {}
-            RunningChecksum::InPlace(checksum) => checksum.update(&piece),
+            RunningChecksum::None | RunningChecksum::Md5 => {}
+            RunningChecksum::InPlace(checksum) => checksum.update(piece),
             RunningChecksum::OnThread(checksum) => checksum.update(piece.clone()).await?,
         }
-        self.md5.update(piece).await.map_err(|_| Error::Hashing)
+        if let Some(md5) = &mut self.md5 {
+            md5.update(piece.clone()).await.map_err(|_| Error::Hashing)?;
+        }
+        Ok(())
     }
 
     async fn finish(self) -> Result<Digests> {
-        let md5 = self.md5.finish().await.map_err(|_| Error::Hashing)?;
+        let md5 = match self.md5 {
+            Some(md5) => Some(md5.finish().await.map_err(|_| Error::Hashing)?),
+            None => None,
+        };
         let checksum = match self.checksum {
+            RunningChecksum::None => None,
             RunningChecksum::Md5 => {
                 let algorithm = ChecksumAlgorithm::Md5;
                 let kind = ChecksumType::FullObject;
-                Checksum { algorithm, kind, value: md5.to_vec() }
+                md5.map(|md5| Checksum { algorithm, kind, value: md5.to_vec() })
             }
-            RunningChecksum::InPlace(checksum) => checksum.finish(),
-            RunningChecksum::OnThread(checksum) => checksum.finish().await?.finish(),
+            RunningChecksum::InPlace(checksum) => Some(checksum.finish()),
+            RunningChecksum::OnThread(checksum) => Some(checksum.finish().await?.finish()),
         };
         Ok(Digests { md5, checksum })
     }
@@ -259,29 +276,37 @@ impl ObjectHash {
 /// A body that is stored (or is part of the command), and can be committed.
 pub(crate) struct ReceivedBody {
     pub content: NewContent,
+    /// The MD5, or an opaque digest if the MD5 was left out.
     pub md5: [u8; 16],
-    pub checksum: Checksum,
+    /// `None` only with `ETagMode::Opaque`.
+    pub checksum: Option<Checksum>,
 }
 
 /// The checksum that S3 stores if the client sends none.
 const CHECKSUM_DEFAULT: ChecksumAlgorithm = ChecksumAlgorithm::Crc64Nvme;
 
 /// Receives a body into `writer`, and verifies the client's claims. The checksum uses the algorithm that the client
-/// claims, or else `upload_algorithm`, or else the default.
+/// claims, or else `upload_algorithm`, or else the default. With `ETagMode::Opaque`, only the hashes that the client
+/// has asked for are computed.
 pub(crate) async fn receive(
     mut body: Body,
     mut writer: BlobWriter,
     upload_algorithm: Option<ChecksumAlgorithm>,
+    etag_mode: ETagMode,
 ) -> Result<ReceivedBody> {
-    let algorithm = body.claims.checksum.algorithm().or(upload_algorithm).unwrap_or(CHECKSUM_DEFAULT);
-    let mut hash = ObjectHash::new(algorithm);
+    let requested = body.claims.checksum.algorithm().or(upload_algorithm);
+    let mut hash = match etag_mode {
+        ETagMode::Md5 => ObjectHash::new(requested.or(Some(CHECKSUM_DEFAULT)), true),
+        // The MD5 of an empty body costs nothing, and some programs recognize the markers of folders by it.
+        ETagMode::Opaque => ObjectHash::new(requested, body.claims.md5.is_some() || body.bytes == Some(0)),
+    };
     let mut received = 0;
     let mut trailer = None;
     while let Some(piece) = body.pieces.next().await {
         match piece.map_err(Error::Body)? {
             BodyPiece::Data(bytes) => {
                 received += bytes.len() as u64;
-                hash.update(bytes.clone()).await?;
+                hash.update(&bytes).await?;
                 writer.push(bytes).await?;
             }
             BodyPiece::Trailer(checksum) => trailer = Some(checksum),
@@ -294,11 +319,18 @@ pub(crate) async fn receive(
     let (digests, content) = futures::join!(hash.finish(), writer.finish());
     let digests = digests?;
     verify(&body.claims, trailer.as_ref(), &digests)?;
-    Ok(ReceivedBody { content: content?, md5: digests.md5, checksum: digests.checksum })
+    let md5 = digests.md5.unwrap_or_else(random_digest);
+    Ok(ReceivedBody { content: content?, md5, checksum: digests.checksum })
+}
+
+fn random_digest() -> [u8; 16] {
+    let mut random = [0; 16];
+    fresh::fill(&mut random);
+    opaque::digest(random)
 }
 
 fn verify(claims: &BodyClaims, trailer: Option<&Checksum>, digests: &Digests) -> Result<()> {
-    if claims.md5.is_some_and(|md5| md5 != digests.md5) {
+    if claims.md5.is_some() && claims.md5 != digests.md5 {
         return Err(Error::DigestMismatch(Digest::ContentMd5));
     }
     let claimed = match &claims.checksum {
@@ -306,7 +338,8 @@ fn verify(claims: &BodyClaims, trailer: Option<&Checksum>, digests: &Digests) ->
         ChecksumClaim::Value(checksum) => Some(checksum),
         ChecksumClaim::Trailer(_) => trailer,
     };
-    let is_equal = claimed.is_some_and(|checksum| checksum.value == digests.checksum.value);
+    let is_equal =
+        claimed.zip(digests.checksum.as_ref()).is_some_and(|(claimed, computed)| claimed.value == computed.value);
     match claims.checksum.algorithm() {
         Some(algorithm) if !is_equal => Err(Error::DigestMismatch(Digest::Checksum(algorithm))),
         _ => Ok(()),
@@ -336,13 +369,13 @@ mod tests {
         for (piece_bytes, algorithm) in
             [1000, IN_PLACE_BYTES_MAX, BATCH_BYTES, whole.len()].into_iter().zip(algorithms.into_iter().cycle())
         {
-            let mut hash = ObjectHash::new(algorithm);
+            let mut hash = ObjectHash::new(Some(algorithm), true);
             for piece in whole.chunks(piece_bytes) {
-                hash.update(Bytes::copy_from_slice(piece)).await.unwrap();
+                hash.update(&Bytes::copy_from_slice(piece)).await.unwrap();
             }
             let digests = hash.finish().await.unwrap();
-            assert_eq!(hex::encode(digests.md5), expected);
-            assert_eq!(digests.checksum, of_whole(algorithm));
+            assert_eq!(hex::encode(digests.md5.unwrap()), expected);
+            assert_eq!(digests.checksum, Some(of_whole(algorithm)));
         }
     }
 }

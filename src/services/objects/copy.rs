@@ -160,6 +160,7 @@ impl ObjectService {
             encryption: options.encryption,
             storage_class: options.storage_class,
             origin: None,
+            needs_md5: false,
         };
         let mut body = self.read(source, 0..bytes).await?.into_body(bytes);
         body.claims.checksum = checksum.unwrap_or_default();

@@ -114,7 +114,10 @@ impl FoundObject {
     /// Returns the parts of a completed multipart upload. A replica of a single PUT may be stored in pieces, but these
     /// are not parts.
     fn uploaded_parts(&self) -> Option<&ManifestRecord> {
-        if self.object.etag.parts.is_some() { self.manifest.as_ref() } else { None }
+        let etag = &self.object.etag;
+        let count = etag.parts? as usize;
+        // The opaque ETag of a single PUT counts one part, however many pieces its replica has.
+        self.manifest.as_ref().filter(|manifest| !etag.is_opaque() || manifest.parts.len() == count)
     }
 
     /// Returns the number of uploaded parts, or `None` for a single PUT.

@@ -75,8 +75,8 @@ pub struct CreatedUpload {
 
 pub struct StoredPart {
     pub md5: [u8; 16],
-    /// The part's checksum, or `None` if the client did not request one. The part is still stored with S3's default
-    /// checksum, from which the object's checksum is computed.
+    /// The part's checksum, or `None` if the client did not request one. Unless ETags are opaque, the part is still
+    /// stored with S3's default checksum, from which the object's checksum is computed.
     pub checksum: Option<Checksum>,
     pub modified_ms: u64,
     pub encryption: Encryption,
@@ -207,19 +207,20 @@ impl MultipartService {
         let own_key = self.encryption.key_for_stored(sealed_key.as_ref(), customer_key).await?;
         ticket::expect_upload(body.bytes);
         let writer = self.metadata.blob_writer(&self.data, open.owner, open.upload.is_encrypted, own_key).await?;
-        let mut received = body::receive(body, writer, upload_algorithm).await?;
+        let etag_mode = self.objects.etag_mode(&open.bucket, open.upload.options.origin);
+        let mut received = body::receive(body, writer, upload_algorithm, etag_mode).await?;
         let encryption =
             Encryption::from_stored(received.content.content.is_encrypted(), sealed_key.as_ref(), customer_key);
         if customer_key.is_some() {
             fresh::fill(&mut received.md5);
         }
-        let returned_checksum = claimed.or(upload_algorithm).map(|_| received.checksum.clone());
+        let returned_checksum = claimed.or(upload_algorithm).and_then(|_| received.checksum.clone());
         // MinIO reports a checksum only if the client has asked for one.
         let keeps_checksum =
             returned_checksum.is_some() || !self.metadata.dialect().is_minio() || bucket_view::is_drive(&open.bucket);
         let stored =
             StoredPart { md5: received.md5, checksum: returned_checksum, modified_ms: fresh::unix_ms(), encryption };
-        let checksum = keeps_checksum.then_some(received.checksum);
+        let checksum = if keeps_checksum { received.checksum } else { None };
         let part = NewPart { number, content: received.content, md5: received.md5, checksum };
         let key = open.upload.key;
         let upload = open.upload.upload;

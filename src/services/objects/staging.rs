@@ -7,6 +7,7 @@ use futures::stream::BoxStream;
 use onggi_cluster::DataClient;
 use onggi_cluster::metadata::object::Content;
 use onggi_cluster::metadata::object::command::WriteCondition;
+use onggi_cluster::metadata::object::opaque::ETagMode;
 
 use crate::access::principal::Principal;
 use crate::error::{Error, Result};
@@ -39,7 +40,7 @@ impl ObjectService {
         if self.data.encrypts_all() {
             self.metadata.require_encryption(&self.data).await?;
         }
-        let received = Box::pin(receive(body, self.data.staging_writer(owner), None)).await?;
+        let received = Box::pin(receive(body, self.data.staging_writer(owner), None, ETagMode::Md5)).await?;
         let bytes = received.content.bytes;
         let staged = DiscardOnDrop { data: self.data.clone(), content: received.content.content };
         let read = (bytes > 0).then(|| self.data.read(&staged.content, bytes, 0..bytes));

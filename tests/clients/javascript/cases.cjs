@@ -31,7 +31,8 @@ const cases = {
     for (const size of sizes) {
       const Body = randomBytes(size);
       const put = await send('PutObject', { Bucket, Key: 'object', Body });
-      assert.equal(put.ETag, `"${createHash('md5').update(Body).digest('hex')}"`);
+      if (process.env.OPAQUE_ETAGS && size > 0) assert.match(put.ETag, /^"[0-9a-f]{32}-1"$/);
+      else assert.equal(put.ETag, `"${createHash('md5').update(Body).digest('hex')}"`);
       await assertStored(Bucket, 'object', Body);
       assert.equal((await send('HeadObject', { Bucket, Key: 'object' })).ContentLength, size);
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::metadata::account::UserRecord;
-use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
+use onggi_cluster::metadata::bucket::{BucketRecord, BucketSetting, Versioning};
 use onggi_cluster::metadata::usage::DAYS;
 use onggi_services::{BucketName, CredentialCheck, Principal};
 use onggi_web_middleware::routes;
@@ -18,7 +18,7 @@ use utoipa::IntoParams;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
-use crate::message::{Bucket, Buckets, CreateBucket, UpdateBucket};
+use crate::message::{Bucket, Buckets, CreateBucket, SetBucketETag, UpdateBucket};
 use crate::operations::{Subject, wire};
 
 /// The number of buckets that are read at a time. The response contains all buckets.
@@ -30,7 +30,12 @@ pub fn subject() -> Subject {
     Subject {
         name: "Buckets",
         description: "An administrator manages the buckets of all users, and their quotas.",
-        routes: vec![routes!(list_buckets, create_bucket), routes!(delete_bucket, update_bucket), routes!(usage)],
+        routes: vec![
+            routes!(list_buckets, create_bucket),
+            routes!(delete_bucket, update_bucket),
+            routes!(set_bucket_etag),
+            routes!(usage),
+        ],
     }
 }
 
@@ -107,6 +112,31 @@ pub async fn update_bucket(
     Ok(Json(describe_bucket(&api, &owner, record).await?))
 }
 
+/// Choose the ETags of a bucket
+///
+/// Existing objects keep their ETags.
+#[utoipa::path(
+    post, path = "/buckets/{name}/etag", request_body = SetBucketETag,
+    params(("name" = String, Path, description = "The name of the bucket.")), responses((status = 200, body = Bucket)),
+)]
+pub async fn set_bucket_etag(
+    State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Json<Bucket>> {
+    let SetBucketETag { etag } = wire::parse(&body)?;
+    let name = BucketName::parse(&name)?;
+    let buckets = &api.services.buckets;
+    let owner = api.principal(&admin, buckets.owner(&name).await?).await?;
+    if name.is_drive() {
+        return Err(AdminError::conflict("the bucket is the drive of a user, whose files always get an MD5"));
+    }
+    buckets.set_as_operator(&admin.credential_check, &name, BucketSetting::ETagMode(etag.mode())).await?;
+    let record = buckets.get(&owner, &name).await?;
+    Ok(Json(describe_bucket(&api, &owner, record).await?))
+}
+
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -179,6 +209,7 @@ async fn describe_bucket(api: &AdminApi, owner: &Principal, record: BucketRecord
         bytes: counters.bytes,
         quota_bytes: record.quota_bytes,
         growth_bytes: 0,
+        etag: record.etag_mode.into(),
     })
 }
 

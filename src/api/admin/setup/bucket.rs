@@ -20,6 +20,7 @@ use onggi_services::{BucketName, Principal};
 use onggi_types::format::Level;
 use serde_json::{Value as Json, json};
 
+use crate::message::BucketETag;
 use crate::setup::apply::{Run, existing, ignore_already_exists};
 use crate::setup::document::{ROOT, quota};
 use crate::setup::fields::{Entry, Value};
@@ -41,6 +42,7 @@ pub struct Bucket {
     cors: Option<String>,
     lifecycle: Option<Vec<LifecycleRule>>,
     encryption: Option<BucketEncryption>,
+    etag: Option<BucketETag>,
     tags: Pairs,
     notifications: Option<Vec<NotificationRule>>,
 }
@@ -57,7 +59,7 @@ impl Bucket {
     pub fn parse(entry: &Entry) -> Result<Self> {
         entry.check_keys(
             "owner versioning object_lock quota public_read policy cors expire_days expire_old_versions_days lifecycle \
-             encryption tags notifications",
+             encryption etag tags notifications",
         )?;
         let bucket = Self {
             location: entry.location(),
@@ -71,6 +73,7 @@ impl Bucket {
             cors: entry.read("cors", parse_cors)?,
             lifecycle: parse_lifecycle(entry)?,
             encryption: entry.read("encryption", parse_encryption)?,
+            etag: entry.read("etag", parse_etag)?,
             tags: entry.read("tags", parse_tags)?.unwrap_or_default(),
             notifications: entry.read("notifications", parse_notifications)?,
         };
@@ -203,6 +206,9 @@ impl Bucket {
         if let Some(encryption) = self.encryption.clone().filter(|encryption| *encryption != record.encryption) {
             settings.push(("encryption", BucketSetting::Encryption(encryption)));
         }
+        if let Some(mode) = self.etag.map(BucketETag::mode).filter(|mode| *mode != record.etag_mode) {
+            settings.push(("ETags", BucketSetting::ETagMode(mode)));
+        }
         if let Some(cors) = self.cors.clone().filter(|cors| *cors.as_bytes() != *record.cors) {
             settings.push(("CORS rules", BucketSetting::Cors(cors.into())));
         }
@@ -326,6 +332,10 @@ fn parse_encryption(value: &Value) -> Result<BucketEncryption> {
         }),
     };
     encryption::parse_configuration(text.as_bytes()).map_err(from_s3_error)
+}
+
+fn parse_etag(value: &Value) -> Result<BucketETag> {
+    serde_json::from_value(Json::String(value.trimmed_text()?)).ok().context("expected md5, opaque or default")
 }
 
 fn parse_tags(value: &Value) -> Result<Pairs> {

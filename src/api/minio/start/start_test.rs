@@ -197,6 +197,14 @@ fn minios_parity_counts_disks() {
 }
 
 #[test]
+fn no_compat_makes_etags_opaque() {
+    assert!(check(&format!("{LOCAL} --no-compat"), &[]).contains("s3.etag = opaque\n"));
+    for flag in ["--compat", "--no-compat=false"] {
+        assert_eq!(check(&format!("{LOCAL} {flag}"), &[]), check(LOCAL, &[]));
+    }
+}
+
+#[test]
 fn encrypted_objects_are_compressed_only_if_minio_compressed_them() {
     let enable = |value: &'static str| ("MINIO_COMPRESSION_ENABLE", value);
     let allow = ("MINIO_COMPRESSION_ALLOW_ENCRYPTION", "on");

@@ -112,7 +112,7 @@ pub fn object_copied(etag: &ETag, modified_ms: u64, checksum: Option<&Checksum>)
 pub fn part_copied(md5: [u8; 16], modified_ms: u64, checksum: Option<&Checksum>) -> String {
     XmlWriter::root("CopyPartResult", |xml| {
         xml.text("LastModified", &iso_8601(modified_ms));
-        xml.text("ETag", &etag::quoted(&ETag { md5, parts: None }));
+        xml.text("ETag", &etag::quoted(&ETag::from_digest(md5)));
         write_checksum(xml, checksum, None);
     })
 }

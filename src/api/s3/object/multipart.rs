@@ -80,7 +80,7 @@ fn parse_part(part: &Element) -> Result<PartReference> {
     let etag_text = part.require("ETag")?.text.trim();
     let invalid_part =
         || S3Error::new(ErrorCode::InvalidPart).field("PartNumber", number.to_string()).field("ETag", etag_text);
-    let etag = etag::parse(etag_text).filter(|etag| etag.parts.is_none()).ok_or_else(invalid_part)?;
+    let etag = etag::parse(etag_text).filter(|etag| *etag == ETag::from_digest(etag.md5)).ok_or_else(invalid_part)?;
     let mut checksum = None;
     for algorithm in ChecksumAlgorithm::ALL {
         let Some(text) = part.text(element_name(algorithm)).filter(|text| !text.is_empty()) else { continue };
@@ -155,7 +155,7 @@ impl PartListing<'_> {
                 xml.nest("Part", |xml| {
                     xml.number("PartNumber", part.number);
                     xml.text("LastModified", &iso_8601(part.modified_ms));
-                    xml.text("ETag", &etag::quoted(&ETag { md5: part.md5, parts: None }));
+                    xml.text("ETag", &etag::quoted(&ETag::from_digest(part.md5)));
                     xml.number("Size", part.bytes);
                     write_checksum(xml, part.checksum, None);
                 });
@@ -211,7 +211,7 @@ pub async fn begin_upload(services: &Services, request: &mut Request) -> Result<
 pub async fn upload_part(services: &Services, request: Request) -> Result<Reply> {
     let part = store_part(services, request).await.map_err(part_error)?;
     let mut reply = reply::empty(StatusCode::OK);
-    reply::insert(reply.headers_mut(), ETAG, etag::quoted(&ETag { md5: part.md5, parts: None }));
+    reply::insert(reply.headers_mut(), ETAG, etag::quoted(&ETag::from_digest(part.md5)));
     write_part_checksum(reply.headers_mut(), part.checksum.as_ref());
     encryption::write(&part.encryption, reply.headers_mut());
     Ok(reply)

@@ -101,6 +101,7 @@ pub async fn post_object(
         encryption: encryption::from_headers(&headers, sender.origin)?,
         storage_class: storage_class(&headers),
         origin: origin::refuse(&headers)?,
+        needs_md5: false,
     };
     let route = Route {
         operation: Operation::PutObject,

@@ -1,6 +1,7 @@
 //! PutObject and RenameObject.
 
-use http::StatusCode;
+use http::header::USER_AGENT;
+use http::{HeaderMap, StatusCode};
 use onggi_cluster::metadata::limits::CLIENT_TOKEN_BYTES;
 use onggi_cluster::metadata::notification::EventKind;
 use onggi_cluster::metadata::object::command::VersionSelector;
@@ -18,7 +19,7 @@ use crate::{authorize, condition_keys, conditional, dialect, headers, object_loc
 use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::{Access, AccessTarget, Action};
 use onggi_services::objects::{PutOptions, RenameOptions, Written};
-use onggi_services::{ObjectKey, Services};
+use onggi_services::{ChecksumClaim, ObjectKey, Services};
 
 pub async fn put_object(services: &Services, request: Request) -> Result<Reply> {
     if let Some((origin, reason)) = origin::placeholder(&request)? {
@@ -59,11 +60,19 @@ pub async fn store_object(services: &Services, mut request: Request) -> Result<W
         encryption: encryption::from_headers(&request.headers, request.origin)?,
         storage_class: headers::storage_class(&request.headers),
         origin: origin::from_request(&request)?,
+        needs_md5: false,
     };
     let actor = (&mut request.principal, request.restricted.as_ref());
     options.acl = NewObject::for_put(&options).admit(services, actor, &target.bucket, &request.headers).await?;
     let body = request.body.into_upload(&request.headers)?;
+    options.needs_md5 = body.claims.checksum == ChecksumClaim::None && is_java_sdk_2(&request.headers);
     Ok(services.objects.put(&request.principal, target, options, body).await?)
+}
+
+/// Unless it sends a checksum, version 2 of the AWS SDK for Java decodes the ETag of a PUT as an MD5, and fails on a
+/// suffix (minio/minio#7756).
+fn is_java_sdk_2(headers: &HeaderMap) -> bool {
+    headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).is_some_and(|agent| agent.contains("aws-sdk-java/2."))
 }
 
 pub async fn rename_object(services: &Services, request: Request) -> Result<Reply> {
