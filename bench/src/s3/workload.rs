@@ -15,8 +15,8 @@ use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use crate::s3::LoadOptions;
 use crate::s3::client::{Client, Request};
 
-/// Object n has the payload from byte n modulo this number, so that neighbours differ without a copy.
-const PAYLOAD_SHIFTS: u64 = 4096;
+/// Object n has the payload from byte n modulo this number, so that objects differ without a copy.
+const PAYLOAD_SHIFTS: u64 = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -59,7 +59,10 @@ pub struct Done {
 
 impl Workload {
     pub fn new(options: &LoadOptions) -> Self {
-        let payload = options.content.generate((options.size + PAYLOAD_SHIFTS) as usize, options.size);
+        let run = options.prefix.clone().unwrap_or_else(|| format!("{:08x}", rand::rng().random::<u32>()));
+        // Each prefix has its own bytes, because a store that deduplicates would not write those of an earlier run.
+        let seed = run.bytes().fold(options.size, |seed, byte| seed.wrapping_mul(257).wrapping_add(u64::from(byte)));
+        let payload = options.content.generate((options.size + PAYLOAD_SHIFTS) as usize, seed);
         let objects = match options.operation {
             Kind::Put | Kind::Multipart => 0,
             _ => options.objects,
@@ -73,7 +76,7 @@ impl Workload {
             size: options.size,
             part_size: options.part_size,
             payload: payload.into(),
-            run: options.prefix.clone().unwrap_or_else(|| format!("{:08x}", rand::rng().random::<u32>())),
+            run,
             next_put: AtomicU64::new(objects),
             next_once: AtomicU64::new(0),
             reads_once: false,
@@ -294,6 +297,16 @@ mod tests {
         assert!(!taken.is_sorted());
         taken.sort_unstable();
         assert_eq!(taken, (0..100).collect::<Vec<u64>>());
+    }
+
+    #[test]
+    fn only_runs_with_the_same_prefix_store_the_same_bytes() {
+        let first_body = |prefix: &str| {
+            let puts = LoadOptions::for_puts("bucket".into(), 64, 1, 1.0);
+            Workload::new(&LoadOptions { prefix: Some(prefix.into()), ..puts }).body(0)
+        };
+        assert_eq!(first_body("a"), first_body("a"));
+        assert_ne!(first_body("a"), first_body("b"));
     }
 
     #[test]
