@@ -24,6 +24,14 @@ BINARY ?=
 SEEDS ?= 400
 ROUNDS ?= 50
 
+# docs/internals/benchmarks.md describes these. If one is empty, bench/manual.py has the default.
+BENCH_SETUPS ?=
+BENCH_PEERS ?=
+BENCH_ROUNDS ?=
+BENCH_SECONDS ?=
+BENCH_PROFILES ?=
+BENCH_DIR ?= $(CARGO_TARGET_DIR)/bench-data
+
 .PHONY: help run cluster quick build packages release test test-rust test-computing test-others test-beside test-outside test-clients test-console test-packages simulate soak lint doc bench
 
 help:
@@ -37,7 +45,7 @@ help:
 	@echo "make simulate  clusters on one thread under faults, from SEEDS=$(SEEDS) seeds (docs/internals/testing.md)"
 	@echo "make soak    the long sweeps: the simulation, and ROUNDS=$(ROUNDS) rounds of each test with random faults"
 	@echo "make lint    formatting and lints of Rust, Python and the web page; licences of dependencies"
-	@echo "make bench   measure a server on this machine"
+	@echo "make bench   measure Onggi beside the peers on the PATH, and write the figures into the manual (docs/internals/benchmarks.md)"
 
 run: quick
 	@$(CARGO_TARGET_DIR)/quick/onggi server --data-dir $(DATA_DIR) --welcome
@@ -140,7 +148,11 @@ doc:
 	@.ci/setup
 	RUSTDOCFLAGS="-D warnings" .ci/cargo doc --workspace --no-deps --document-private-items --locked
 
+# The tests of the scripts come first, so that a page with a broken marker does not cost a measurement.
 bench:
-	@.ci/setup
-	cargo build --release --locked -p onggi -p onggi-bench --bins
-	$(CARGO_TARGET_DIR)/release/bench calib
+	@python3 -B -m unittest discover --quiet --start-directory bench
+	$(if $(IS_BUILT),,@.ci/setup)
+	$(if $(IS_BUILT),,cargo build --release --locked -p onggi -p onggi-bench --bins)
+	@python3 -B bench/manual.py $(BENCH_SETUPS) --onggi $(CARGO_TARGET_DIR)/release/onggi --bench $(CARGO_TARGET_DIR)/release/bench \
+		--dir "$(BENCH_DIR)" --peers "$(BENCH_PEERS)" $(addprefix --rounds ,$(BENCH_ROUNDS)) $(addprefix --seconds ,$(BENCH_SECONDS)) \
+		$(if $(BENCH_PROFILES),--profiles "$(BENCH_PROFILES)")

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import stores
-from stores import Onggi
+from stores import MeasurementFailed, Onggi
 
 REQUESTS = 500
 # Objects for the GETs. The warm-up reads nearly all of them.
@@ -51,7 +51,7 @@ def count_per_request(load: str, busy: Interval, idle: Interval, requests: int) 
 def total_instructions(profile: str) -> int:
     totals = re.search(r"^totals: (\d+)", profile, re.MULTILINE)
     if not totals:
-        sys.exit("callgrind wrote a profile without totals.")
+        raise MeasurementFailed("callgrind wrote a profile without totals.")
     return int(totals[1])
 
 
@@ -71,7 +71,7 @@ class CountedServer:
         vgdb = ["vgdb", self.vgdb_prefix, f"--pid={self.store.processes[0].pid}", *command]
         result = subprocess.run(vgdb, capture_output=True, text=True, check=False)
         if result.returncode != 0:
-            sys.exit(f"{' '.join(vgdb)} failed:\n{result.stderr}\n{self.store.log_tail()}")
+            raise MeasurementFailed(f"{' '.join(vgdb)} failed:\n{result.stderr}\n{self.store.log_tail()}")
 
     def try_requests(self, operation: str, requests: int, clients: int, *arguments: str) -> subprocess.CompletedProcess:
         command = [self.bench, "s3", *self.store.client_arguments(0), "--bucket", stores.BUCKET, "--operation", operation, *arguments]
@@ -82,7 +82,7 @@ class CountedServer:
         # With `--reuse-objects`, the client sends nothing but the requests that are counted.
         result = self.try_requests(operation, requests, clients, "--prefix", prefix, "--reuse-objects")
         if result.returncode != 0:
-            sys.exit(f"{operation.upper()} failed under callgrind:\n{result.stdout}{result.stderr}\n{self.store.log_tail()}")
+            raise MeasurementFailed(f"{operation.upper()} failed under callgrind:\n{result.stdout}{result.stderr}\n{self.store.log_tail()}")
 
     def count(self, work: Callable[[], None], profile: Path) -> Interval:
         """Counts the instructions while `work` runs, and writes their profile."""
@@ -133,36 +133,34 @@ def measure(
 
 
 def missing_requirement() -> str | None:
-    return None if shutil.which("valgrind") and shutil.which("vgdb") else "counting instructions needs valgrind, which is not on the PATH"
+    if shutil.which("valgrind") and shutil.which("vgdb"):
+        return None
+    return "Counting instructions needs valgrind, which is not on the PATH."
 
 
 def print_counts(counts: list[Count]) -> None:
     for count in counts:
-        print(f"{count.load}: {count.instructions:,.0f} instructions, after subtracting {count.idle_instructions:,.0f} of idle work", flush=True)
-
-
-def positive(text: str) -> int:
-    if int(text) < 1:
-        raise argparse.ArgumentTypeError("must be at least 1")
-    return int(text)
+        print(f"{count.load}: {count.instructions:,.0f} instructions, without {count.idle_instructions:,.0f} of idle work", flush=True)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--onggi", type=stores.program, default="onggi")
     parser.add_argument("--bench", type=stores.program, default="bench")
-    parser.add_argument("--disks", type=positive, default=1)
+    parser.add_argument("--disks", type=stores.positive, default=1)
     parser.add_argument("--profiles", type=Path, help="directory that keeps callgrind.get, callgrind.put and the idle profiles")
-    parser.add_argument("--requests", type=positive, default=REQUESTS, help="requests of each kind that are counted")
-    parser.add_argument("--clients", type=positive, default=1, help="several clients share wake-ups and syncs, so their count varies more")
+    parser.add_argument("--requests", type=stores.positive, default=REQUESTS, help="requests of each kind that are counted")
+    parser.add_argument("--clients", type=stores.positive, default=1, help="several share wake-ups and syncs, so the count varies more")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the server; may be repeated")
     parser.add_argument("--dir", type=Path, default=tempfile.gettempdir(), help="directory for the server's data")
     options = parser.parse_args()
     if reason := missing_requirement():
         sys.exit(reason)
     stores.enter_network_namespace()
-    settings = tuple(options.set)
-    print_counts(measure(options.onggi, options.bench, options.dir, options.profiles, options.disks, options.requests, options.clients, settings))
+    counts = measure(
+        options.onggi, options.bench, options.dir, options.profiles, options.disks, options.requests, options.clients, tuple(options.set)
+    )
+    print_counts(counts)
 
 
 if __name__ == "__main__":

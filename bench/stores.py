@@ -1,4 +1,4 @@
-"""Onggi, MinIO and SeaweedFS as processes in one network namespace, for `peers.py`.
+"""Onggi, MinIO, SeaweedFS and Garage as processes in one network namespace.
 
 Owns: the command lines of the stores, and knowing when a store is ready. A "machine" is a process, and a "disk" is a directory.
 """
@@ -7,6 +7,7 @@ import argparse
 import itertools
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -16,11 +17,15 @@ import urllib.request
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 
 ACCESS_KEY = "bench"
 SECRET_KEY = "bench-secret-key"
+# Garage takes only keys of this form.
+GARAGE_ACCESS_KEY = "GK" + "be" * 12
+GARAGE_SECRET_KEY = "5e" * 32
 BUCKET = "bench"
 LOOPBACK = "127.0.0.1"
 # In a container, MinIO refuses loopback addresses for a cluster. This address exists only in the namespace.
@@ -36,6 +41,16 @@ SWEEP_SECONDS = 15
 # Nothing else listens in the namespace. SeaweedFS also takes each of its ports plus 10,000.
 ports = itertools.count(11000)
 http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+class MeasurementFailed(SystemExit):
+    """Ends a script with its message, unless the script goes on with another measurement."""
+
+
+def positive(text: str) -> int:
+    if int(text) < 1:
+        raise argparse.ArgumentTypeError("must be at least 1")
+    return int(text)
 
 
 def program(name: str) -> Path:
@@ -71,6 +86,10 @@ def fetch(address: str, path: str) -> str:
 
 @dataclass
 class Store(ABC):
+    product: ClassVar[str]
+    conda_package: ClassVar[str | None] = None
+    version_argument: ClassVar[str] = "--version"
+
     name: str
     binary: Path
     machines: int = 1
@@ -81,9 +100,15 @@ class Store(ABC):
     s3_addresses: list[str] = field(init=False, default_factory=list)
     processes: list[subprocess.Popen] = field(init=False, default_factory=list)
 
-    @property
-    def is_measured_for_reads(self) -> bool:
-        return True
+    def version(self) -> str:
+        """Returns the product's name and version."""
+        # Some builds of conda-forge do not know their own version.
+        if self.conda_package:
+            for record in self.binary.resolve().parent.parent.glob(f"conda-meta/{self.conda_package}-[0-9]*.json"):
+                return f"{self.product} {json.loads(record.read_text())['version']}"
+        output = subprocess.run([self.binary, self.version_argument], capture_output=True, text=True, check=False).stdout
+        version = re.search(r"RELEASE\S+|\d+\.\d+\S*|git:\S+", output.partition("\n")[0])
+        return f"{self.product} {version[0] if version else 'of an unknown version'}"
 
     @abstractmethod
     def start(self, home: Path) -> None:
@@ -123,7 +148,8 @@ class Store(ABC):
         environment = {"HOME": str(self.home), "PATH": os.environ["PATH"]} | variables
         with (self.home / "log").open("a") as log:
             command = [*self.wrapper, self.binary, *arguments]
-            self.processes.append(subprocess.Popen(command, cwd=self.home, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
+            process = subprocess.Popen(command, cwd=self.home, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.processes.append(process)
 
     def wait_for(self, condition: Callable[[], Any]) -> Any:
         """Returns the first result of `condition` that is true."""
@@ -134,14 +160,16 @@ class Store(ABC):
                 if result := condition():
                     return result
             except (OSError, subprocess.CalledProcessError) as error:
-                last_error = error
+                last_error = f"{error} {getattr(error, 'stderr', '')}"
             time.sleep(0.25)
         exit_codes = [process.poll() for process in self.processes]
-        raise SystemExit(f"{self.name} did not become ready (exit codes {exit_codes}, last error {last_error}):\n{self.log_tail()}")
+        raise MeasurementFailed(f"{self.name} did not become ready (exit codes {exit_codes}, last error {last_error}):\n{self.log_tail()}")
 
 
 @dataclass
 class Onggi(Store):
+    product = "Onggi"
+
     disks: int = 1
     settings: tuple[str, ...] = ()
     uses_tls: bool = False
@@ -220,6 +248,10 @@ class Onggi(Store):
         endpoint = f"https://{ACCESS_KEY}:{SECRET_KEY}@{self.s3_addresses[machine]}"
         return ["--endpoint", endpoint, "--ca", str(self.data_dir(machine, 0) / "tls/ca.pem")]
 
+    def has_setting(self, name: str) -> bool:
+        reference = subprocess.run([self.binary, "config-reference"], stdout=subprocess.PIPE, text=True, check=True).stdout
+        return f"`ONGGI_{name.upper().replace('.', '_')}`" in reference
+
     def keys(self) -> dict[str, str]:
         return {"ONGGI_ROOT_ACCESS_KEY": ACCESS_KEY, "ONGGI_ROOT_SECRET_KEY": SECRET_KEY}
 
@@ -231,6 +263,9 @@ class Onggi(Store):
 
 @dataclass
 class Minio(Store):
+    product = "MinIO"
+    conda_package = "minio-server"
+
     disks: int = 1
 
     def start(self, home: Path) -> None:
@@ -261,16 +296,15 @@ class Minio(Store):
 class Seaweedfs(Store):
     """Each machine runs a master, a volume server, a filer with LevelDB, and an S3 gateway."""
 
+    product = "SeaweedFS"
+    conda_package = "seaweedfs"
+    version_argument = "version"
+
     # SeaweedFS 4.18 has no setting that syncs an S3 upload: its gateway ignores `fs.configure -fsync`. With `chattr +S`
     # on its directory, each of its writes returns only when it is on the disk.
     is_synced: bool = False
     master_addresses: list[str] = field(init=False)
     used_ports: list[int] = field(init=False, default_factory=list)
-
-    @property
-    def is_measured_for_reads(self) -> bool:
-        """Syncing makes no difference to reads."""
-        return not self.is_synced
 
     def start(self, home: Path) -> None:
         self.home = home.absolute()
@@ -281,8 +315,8 @@ class Seaweedfs(Store):
         for machine, master_port in enumerate(master_ports):
             data_dir = self.home / f"machine{machine}"
             data_dir.mkdir()
-            if self.is_synced:
-                subprocess.run(["chattr", "+S", data_dir], check=True)
+            if self.is_synced and not (shutil.which("chattr") and subprocess.call(["chattr", "+S", data_dir]) == 0):
+                raise MeasurementFailed("Synced SeaweedFS needs `chattr +S`. Install e2fsprogs, and use a directory on ext4 or XFS.")
             volume_port, filer_port, s3_port = itertools.islice(ports, 3)
             self.used_ports += [master_port, volume_port, filer_port, s3_port]
             self.s3_addresses.append(f"{LOOPBACK}:{s3_port}")
@@ -311,3 +345,62 @@ class Seaweedfs(Store):
         for port in self.used_ports:
             for socket in Path("/tmp").glob(f"seaweedfs-*-grpc-{port + 10_000}.sock"):
                 socket.unlink()
+
+
+@dataclass
+class Garage(Store):
+    """Each machine stores a copy of everything, and syncs its data and its metadata."""
+
+    product = "Garage"
+    conda_package = "garage"
+
+    def start(self, home: Path) -> None:
+        self.home = home.absolute()
+        self.s3_addresses = []
+        for machine in range(self.machines):
+            s3, rpc = (f"{LOOPBACK}:{next(ports)}" for _ in range(2))
+            self.s3_addresses.append(s3)
+            settings = {
+                "metadata_dir": str(self.data_dir(machine, 0) / "metadata"),
+                "data_dir": str(self.data_dir(machine, 0) / "data"),
+                "metadata_fsync": True,
+                "data_fsync": True,
+                "replication_factor": self.machines,
+                "rpc_bind_addr": rpc,
+                "rpc_public_addr": rpc,
+                "rpc_secret": GARAGE_SECRET_KEY,
+                "s3_api.api_bind_addr": s3,
+                "s3_api.s3_region": "us-east-1",
+            }
+            lines = [f"{key} = {json.dumps(value, ensure_ascii=False)}\n" for key, value in settings.items()]
+            (self.home / f"garage{machine}.toml").write_text("".join(lines))
+            # By default, it logs each request.
+            self.spawn(["--config", f"garage{machine}.toml", "server"], {"RUST_LOG": "warn"})
+        self.form_cluster()
+
+    def form_cluster(self) -> None:
+        for machine in range(self.machines):
+            self.admin("status", machine=machine)
+            node = self.admin("node", "id", "--quiet", machine=machine).strip()
+            if machine > 0:
+                self.admin("node", "connect", node)
+            self.admin("layout", "assign", "--zone", f"zone{machine}", "--capacity", "1T", node.partition("@")[0])
+        self.admin("layout", "apply", "--version", "1")
+        self.admin("key", "import", "--yes", GARAGE_ACCESS_KEY, GARAGE_SECRET_KEY)
+        self.admin("bucket", "create", BUCKET)
+        self.admin("bucket", "allow", "--read", "--write", "--key", GARAGE_ACCESS_KEY, BUCKET)
+
+    def wait_until_ready(self) -> None:
+        for machine in range(len(self.processes)):
+            self.wait_for(partial(self.knows_key, machine))
+
+    def knows_key(self, machine: int) -> bool:
+        return GARAGE_ACCESS_KEY in self.admin("bucket", "info", BUCKET, machine=machine)
+
+    def client_arguments(self, machine: int) -> list[str]:
+        return ["--endpoint", f"http://{GARAGE_ACCESS_KEY}:{GARAGE_SECRET_KEY}@{self.s3_addresses[machine]}"]
+
+    def admin(self, *arguments: str, machine: int = 0) -> str:
+        """Repeats a command until it succeeds, because the machines learn of each other and of the layout with a delay."""
+        command = [self.binary, "--config", f"garage{machine}.toml", *arguments]
+        return self.wait_for(lambda: subprocess.run(command, cwd=self.home, env={}, capture_output=True, text=True, check=True)).stdout
