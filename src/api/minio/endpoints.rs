@@ -10,6 +10,7 @@ use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue, Request, StatusCode};
 use onggi_admin::router::System;
 use onggi_cluster::data::ExternalSource;
+use onggi_gateway::access_log::RequestObserver;
 use onggi_gateway::body::RequestBody;
 use onggi_gateway::extension::{CopyContext, Extension, ExtensionContext, ImportContext, Invitation, StreamingContext};
 use onggi_gateway::front::OperationName;
@@ -19,11 +20,13 @@ use onggi_s3::reply::{self, Reply};
 use onggi_services::Services;
 
 use crate::metrics::device::DeviceHistory;
+use crate::metrics::requests::RequestCounters;
 use crate::operator::Operator;
 use crate::setup::Setup;
 use crate::survey::SurveyCache;
 use crate::{admin, hosts, metrics, watch};
 
+const HEALTH: &str = "/minio/health/";
 const METRICS: [&str; 3] = ["/minio/v2/metrics/", "/minio/metrics/v3", "/minio/prometheus/metrics"];
 
 pub struct Endpoints {
@@ -32,6 +35,7 @@ pub struct Endpoints {
     pub(crate) authenticator: Authenticator,
     pub(crate) surveys: SurveyCache,
     pub(crate) devices: DeviceHistory,
+    pub(crate) requests: RequestCounters,
 }
 
 impl Endpoints {
@@ -44,6 +48,7 @@ impl Endpoints {
             authenticator,
             surveys: SurveyCache::default(),
             devices: DeviceHistory::default(),
+            requests: RequestCounters::default(),
         }
     }
 }
@@ -109,7 +114,7 @@ impl Extension for Endpoints {
             return Some(with_operation_name("hosts", self.setup.hosts.as_ref()?.answer_if_new(request.headers())?));
         }
         let is_ready = || self.setup.is_formed() && system.problems().is_empty();
-        let is_healthy = match request.uri().path().strip_prefix("/minio/health/")? {
+        let is_healthy = match request.uri().path().strip_prefix(HEALTH)? {
             "live" => true,
             "ready" | "cluster/read" => is_ready(),
             // This query asks whether this machine may be stopped.
@@ -129,12 +134,17 @@ impl Extension for Endpoints {
         Some(with_operation_name("health", reply))
     }
 
+    fn observe(&self, request: &Request<RequestBody>, s3: &S3Api) -> Option<Box<dyn RequestObserver>> {
+        let path = request.uri().path();
+        if self.owns(path) || path.starts_with(HEALTH) { None } else { self.requests.observe(request, s3) }
+    }
+
     fn streams(&self, request: &Request<RequestBody>, s3: &S3Api) -> bool {
         watch::is_watch_request(request, s3)
     }
 
     fn stream<'a>(&'a self, request: Request<RequestBody>, node: StreamingContext<'a>) -> BoxFuture<'a, Reply> {
-        Box::pin(async move { with_operation_name("ListenBucketNotification", watch::answer(request, node).await) })
+        Box::pin(async move { with_operation_name(watch::OPERATION, watch::answer(request, node).await) })
     }
 
     fn owns(&self, path: &str) -> bool {

@@ -5,6 +5,7 @@ mod cluster;
 pub mod device;
 mod machine;
 mod page;
+pub mod requests;
 
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
@@ -20,6 +21,7 @@ use crate::Endpoints;
 use crate::admin::Caller;
 use crate::fault::{MinioError, Result};
 use crate::metrics::page::Page;
+use crate::survey::Survey;
 
 pub async fn answer(endpoints: &Endpoints, head: &Parts, context: ExtensionContext<'_>) -> Result<Reply> {
     if !endpoints.setup.has_public_metrics {
@@ -38,6 +40,12 @@ pub async fn answer(endpoints: &Endpoints, head: &Parts, context: ExtensionConte
 async fn collect(endpoints: &Endpoints, path: &str, context: ExtensionContext<'_>) -> Result<Page> {
     let server = &endpoints.operator.server;
     let status = context.system.status();
+    if let Some(bucket) = bucket_in_version_3(path) {
+        let mut page = Page::bucket_version_3(server);
+        let survey = endpoints.surveys.current(context).await?;
+        bucket_requests(&mut page, endpoints, &survey, Some(bucket));
+        return Ok(page);
+    }
     if let Some(group) = path.strip_prefix("/minio/metrics/v3") {
         let mut page = Page::version_3(server, group).ok_or_else(|| MinioError::not_implemented(path))?;
         if page.has_group("cluster_") {
@@ -51,12 +59,17 @@ async fn collect(endpoints: &Endpoints, path: &str, context: ExtensionContext<'_
             machine::disks(&mut page, &status, &endpoints.devices).await;
         }
         machine::requests(&mut page, context.metrics);
+        endpoints.requests.report_totals(&mut page);
         return Ok(page);
     }
     let dialect = context.services.dialect();
     let mut page = Page::version_2(server, !dialect.is_minio() || dialect.has_literal_keys());
     match path.strip_prefix("/minio/v2/metrics/").unwrap_or(path) {
-        "bucket" => cluster::buckets(&mut page, &*endpoints.surveys.current(context).await?),
+        "bucket" => {
+            let survey = endpoints.surveys.current(context).await?;
+            cluster::buckets(&mut page, &survey);
+            bucket_requests(&mut page, endpoints, &survey, None);
+        }
         "resource" => {
             machine::resources(&mut page);
             machine::disks(&mut page, &status, &endpoints.devices).await;
@@ -66,12 +79,25 @@ async fn collect(endpoints: &Endpoints, path: &str, context: ExtensionContext<'_
                 cluster::health(&mut page, &*endpoints.surveys.current(context).await?);
             }
             machine::requests(&mut page, context.metrics);
+            endpoints.requests.report_totals(&mut page);
             machine::process(&mut page, &status);
             machine::disks(&mut page, &status, &endpoints.devices).await;
         }
         _ => return Err(MinioError::not_implemented(path)),
     }
     Ok(page)
+}
+
+/// Returns the bucket in a path that ends with `/bucket/api/BUCKET` or `/bucket/BUCKET`.
+fn bucket_in_version_3(path: &str) -> Option<&str> {
+    let rest = path.strip_prefix("/minio/metrics/v3/bucket/")?;
+    Some(rest.strip_prefix("api/").unwrap_or(rest)).filter(|bucket| !bucket.is_empty() && !bucket.contains('/'))
+}
+
+fn bucket_requests(page: &mut Page, endpoints: &Endpoints, survey: &Survey, only: Option<&str>) {
+    let names = survey.buckets.iter().map(|summary| summary.bucket.name.clone()).collect();
+    endpoints.requests.set_buckets(names, survey.started_at);
+    endpoints.requests.report_buckets(page, only);
 }
 
 #[derive(Deserialize)]

@@ -18,6 +18,7 @@ const CACHE_TIME: Duration = Duration::from_secs(2);
 pub struct SurveyCache(Mutex<Option<Arc<Survey>>>);
 
 pub struct Survey {
+    pub started_at: Instant,
     pub collected_at: Instant,
     pub local: Status,
     pub machines: Vec<Machine>,
@@ -37,6 +38,7 @@ impl SurveyCache {
         if let Some(survey) = last.as_ref().filter(|survey| survey.collected_at.elapsed() < CACHE_TIME) {
             return Ok(survey.clone());
         }
+        let started_at = Instant::now();
         let mut machines = Vec::new();
         let mut buckets = Vec::new();
         for report in context.system.ask_hosts(HostQuestion::Status).await {
@@ -46,8 +48,13 @@ impl SurveyCache {
         for user in context.services.identity.users().await? {
             buckets.extend(context.services.buckets.summaries(&Principal::new(user, CredentialCheck::none())).await?);
         }
-        let survey =
-            Arc::new(Survey { collected_at: Instant::now(), local: context.system.status(), machines, buckets });
+        let survey = Arc::new(Survey {
+            started_at,
+            collected_at: Instant::now(),
+            local: context.system.status(),
+            machines,
+            buckets,
+        });
         *last = Some(survey.clone());
         Ok(survey)
     }

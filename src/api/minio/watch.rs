@@ -36,6 +36,8 @@ use onggi_services::{BoxError, BucketName, ObjectKey, Principal, Secret, Service
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+/// The name of the operation in logs and metrics.
+pub const OPERATION: &str = "ListenBucketNotification";
 /// The interval at which the machines are polled for events.
 const INTERVAL: Duration = Duration::from_millis(250);
 /// How often the caller's rights are checked again. Together with the half second for which a node caches credentials,

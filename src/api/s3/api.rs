@@ -211,6 +211,16 @@ impl S3Api {
         if is_website { None } else { Target::parse(uri.path(), host, &self.options.domains).ok() }
     }
 
+    /// Returns the route of a request. Returns `None` for a website and for a request that is no S3 operation.
+    pub fn route_of(&self, request: &http::Request<Incoming>) -> Option<Route> {
+        let host = host_of(request.uri(), request.headers());
+        let is_website = website::bucket_for_host(host, &self.options.website_domains).is_some();
+        if is_website || iam::is_call(request, &self.options.domains) {
+            return None;
+        }
+        router::route(request.method(), request.uri(), request.headers(), &self.options.domains).ok()
+    }
+
     /// Authenticates a request without a body on behalf of the extension that answers it. Returns the sender and
     /// the secret key, unless the request is anonymous.
     pub async fn authenticate_signer(

@@ -28,6 +28,19 @@ pub struct Observers {
     pub recent: Arc<Recent>,
 }
 
+/// An extension's observer of one request.
+pub trait RequestObserver: Send + Sync {
+    fn ended(self: Box<Self>, request: &EndedRequest);
+}
+
+pub struct EndedRequest {
+    pub status: u16,
+    /// `None` if the client disconnected before there was a response.
+    pub time_to_response: Option<Duration>,
+    pub bytes_received: u64,
+    pub bytes_sent: u64,
+}
+
 /// Logs and counts a request when it is dropped. It lives from the request's headers to the end of its response, even
 /// if the client disconnects in between.
 pub struct RequestTracker {
@@ -38,6 +51,7 @@ pub struct RequestTracker {
     path: String,
     started: Instant,
     observers: Arc<Observers>,
+    pub(crate) observer: Option<Box<dyn RequestObserver>>,
     traced: Option<Traced>,
     note: Arc<Mutex<Note>>,
     bytes_received: Arc<AtomicU64>,
@@ -68,6 +82,7 @@ impl RequestTracker {
             path: redact_path(request.uri().path()),
             started: Instant::now(),
             observers,
+            observer: None,
             traced: export::traces().and_then(|traces| traces.sample(request.headers())),
             note: Arc::new(Mutex::new(note)),
             bytes_received: Arc::default(),
@@ -156,6 +171,10 @@ impl Drop for RequestTracker {
         let bytes_received = self.bytes_received.load(Ordering::Relaxed);
         if bytes_received > 0 && self.api == "s3" && operation != "admin" {
             self.observers.metrics.count_s3_bytes_received(bytes_received);
+        }
+        if let Some(observer) = self.observer.take() {
+            let time_to_response = self.time_to_response;
+            observer.ended(&EndedRequest { status, time_to_response, bytes_received, bytes_sent: self.bytes_sent });
         }
         let note = std::mem::take(&mut *self.note.lock());
         self.notify_observers(status, operation, elapsed, &note);

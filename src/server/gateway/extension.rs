@@ -17,6 +17,7 @@ use onggi_s3::reply::Reply;
 use onggi_s3::{RequestInfo, S3Api};
 use onggi_services::{Secret, Services};
 
+use crate::access_log::RequestObserver;
 use crate::body::RequestBody;
 
 /// The parts of a running node that an extension may use.
@@ -100,6 +101,9 @@ pub trait Extension: Send + Sync + 'static {
 
     /// Answers a health check on the S3 port, also while the node starts or is overloaded.
     fn health(&self, request: &Request<RequestBody>, system: &dyn System) -> Option<Reply>;
+
+    /// Returns an observer for a client's request on the S3 port, if the extension counts it.
+    fn observe(&self, request: &Request<RequestBody>, s3: &S3Api) -> Option<Box<dyn RequestObserver>>;
 
     /// Returns whether `stream` handles this request, which has an S3 address.
     fn streams(&self, request: &Request<RequestBody>, s3: &S3Api) -> bool;

@@ -16,7 +16,7 @@ use onggi_config::gateway::GatewayConfig;
 use onggi_observability::access::with_note;
 use tracing::Instrument;
 
-use crate::access_log::{Observers, RequestId, RequestTracker};
+use crate::access_log::{Observers, RequestId, RequestObserver, RequestTracker};
 use crate::activity::RequestGuard;
 use crate::body::{ReceivedBody, Receiving, RequestBody, Sending, SentBody, UnreadBody};
 use crate::connection::{BoxError, ConnectionInfo, Service};
@@ -54,6 +54,11 @@ pub trait Api: Clone + Send + Sync + 'static {
     /// Returns whether the request monitors or manages the store. Repairs do not slow down for such requests.
     fn is_for_operators(_uri: &Uri) -> bool {
         false
+    }
+
+    /// Returns an observer for a request that has just arrived, if an extension wants to know how it ends.
+    fn observe(&self, _request: &Request<RequestBody>) -> Option<Box<dyn RequestObserver>> {
+        None
     }
 
     /// Returns the 503 response to a request that was not admitted: nothing was done, and the client should retry after
@@ -124,6 +129,7 @@ impl<A: Api> Service for Front<A> {
         };
         let request = request.map(|body| ReceivedBody::new(body, receiving));
         let (mut request, unread_body) = UnreadBody::wrap_request(request);
+        tracker.observer = self.api.observe(&request);
         let mut response = if slot.is_some() || A::is_for_monitoring(&request) {
             if let Some(slot) = &slot {
                 request.extensions_mut().insert(slot.clone());

@@ -17,22 +17,6 @@ use crate::metrics::page::Page;
 const TICKS_PER_SECOND: f64 = 100.0;
 const KIB: f64 = 1024.0;
 
-/// The bounds that Onggi's histogram of latency shares with MinIO's, in Onggi's and in MinIO's spelling.
-const LATENCY_BOUNDS: [(&str, &str); 7] = [
-    ("0.05", "0.050"),
-    ("0.1", "0.100"),
-    ("0.25", "0.250"),
-    ("0.5", "0.500"),
-    ("1.0", "1.000"),
-    ("5.0", "5.000"),
-    ("+Inf", "+Inf"),
-];
-
-/// Onggi measures the time to the last byte, which is near that to the first byte only if the response is short.
-fn has_long_response(operation: &str) -> bool {
-    operation == "GetObject" || operation.starts_with("Select") || operation.starts_with("Listen")
-}
-
 fn read(path: &str) -> String {
     std::fs::read_to_string(path).unwrap_or_default()
 }
@@ -58,19 +42,10 @@ pub fn requests(page: &mut Page, metrics: &Metrics) {
         let label = |name: &str| line.split_once(&format!("{name}=\"")).and_then(|(_, rest)| rest.split('"').next());
         let Some(value) = line.rsplit(' ').next().and_then(|value| value.parse::<f64>().ok()) else { continue };
         let Some(operation) = label("operation").filter(|operation| is_s3_operation(operation)) else { continue };
-        let lower = operation.to_ascii_lowercase();
-        let api =
-            if page.is_version_3() { vec![("name", operation), ("type", "s3")] } else { vec![("api", lower.as_str())] };
+        let labels = page.operation_labels(operation);
+        let api = labels.pairs(&[]);
         if line.starts_with("onggi_response_bytes_total") {
             page.counter(SENT, kind, value);
-        } else if line.starts_with("onggi_request_seconds_bucket") && !has_long_response(operation) {
-            let Some((_, bound)) = LATENCY_BOUNDS.into_iter().find(|(own, _)| label("le") == Some(*own)) else {
-                continue;
-            };
-            let mut labels = api;
-            labels.push(("le", bound));
-            page.gauge(["s3_requests_ttfb_seconds_distribution", ""], &labels, value);
-            page.counter(["", "api_requests_ttfb_seconds_distribution"], &labels, value);
         } else if line.starts_with("onggi_requests_total") {
             page.counter(["s3_requests_total", "api_requests_total"], &api, value);
             let errors = match label("status").and_then(|status| status.parse::<u16>().ok()) {

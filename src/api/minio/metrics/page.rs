@@ -22,7 +22,54 @@ const GROUPS: [(&str, &str); 9] = [
 ];
 
 /// The beginnings of the names in version 2 that commit b2f29ef3 has served, which had no `server` label.
-const EARLIER_NAMES: [&str; 5] = ["bucket_", "cluster_", "node_process_uptime_", "s3_requests_", "s3_traffic_sent_"];
+const EARLIER_NAMES: [&str; 6] =
+    ["bucket_quota_", "bucket_usage_", "cluster_", "node_process_uptime_", "s3_requests_", "s3_traffic_sent_"];
+
+/// Returns MinIO's name of an S3 operation.
+fn minio_name(operation: &str) -> &str {
+    match operation {
+        "CreateBucket" => "PutBucket",
+        "CreateMultipartUpload" => "NewMultipartUpload",
+        "DeleteBucketReplication" => "DeleteBucketReplicationConfig",
+        "DeleteObjects" => "DeleteMultipleObjects",
+        "GetBucketAccelerateConfiguration" => "GetBucketAccelerate",
+        "GetBucketAcl" => "GetBucketACL",
+        "GetBucketLifecycleConfiguration" => "GetBucketLifecycle",
+        "GetBucketNotificationConfiguration" => "GetBucketNotification",
+        "GetBucketReplication" => "GetBucketReplicationConfig",
+        "GetObjectAcl" => "GetObjectACL",
+        "GetObjectLockConfiguration" => "GetBucketObjectLockConfig",
+        "ListObjects" => "ListObjectsV1",
+        "ListParts" => "ListObjectParts",
+        "ListenBucketNotification" => "ListenNotification",
+        "PostObject" => "PostPolicyBucket",
+        "PutBucketAcl" => "PutBucketACL",
+        "PutBucketLifecycleConfiguration" => "PutBucketLifecycle",
+        "PutBucketNotificationConfiguration" => "PutBucketNotification",
+        "PutBucketReplication" => "PutBucketReplicationConfig",
+        "PutObjectAcl" => "PutObjectACL",
+        "PutObjectLockConfiguration" => "PutBucketObjectLockConfig",
+        "UploadPart" => "PutObjectPart",
+        "UploadPartCopy" => "CopyObjectPart",
+        same => same,
+    }
+}
+
+/// The labels by which a page names an S3 operation.
+pub struct OperationLabels {
+    name: String,
+    is_version_3: bool,
+}
+
+impl OperationLabels {
+    /// Returns these labels together with `others`.
+    pub fn pairs<'a>(&'a self, others: &[(&'static str, &'a str)]) -> Vec<(&'static str, &'a str)> {
+        let name = self.name.as_str();
+        let mut pairs = if self.is_version_3 { vec![("name", name), ("type", "s3")] } else { vec![("api", name)] };
+        pairs.extend_from_slice(others);
+        pairs
+    }
+}
 
 pub struct Page {
     /// The prefixes of the wanted names in version 3, or `None` in version 2.
@@ -30,6 +77,8 @@ pub struct Page {
     server: String,
     /// The beginnings of the names whose series have no `server` label.
     without_server: &'static [&'static str],
+    /// Whether operations keep Amazon's names, as in commit b2f29ef3.
+    keeps_earlier_series: bool,
     /// The values, keyed by name and type, and then by labels.
     values: BTreeMap<(&'static str, &'static str), BTreeMap<String, f64>>,
 }
@@ -38,7 +87,13 @@ impl Page {
     /// A store that commit b2f29ef3 may have run keeps its series, because a further label would start new ones.
     pub fn version_2(server: &str, keeps_earlier_series: bool) -> Self {
         let without_server: &'static [&'static str] = if keeps_earlier_series { &EARLIER_NAMES } else { &[] };
-        Self { prefixes: None, server: server.to_owned(), without_server, values: BTreeMap::new() }
+        Self {
+            prefixes: None,
+            server: server.to_owned(),
+            without_server,
+            keeps_earlier_series,
+            values: BTreeMap::new(),
+        }
     }
 
     /// Returns the page with the groups at or below `path`, if there are any.
@@ -51,6 +106,17 @@ impl Page {
             without_server: &["cluster_"],
             ..Self::version_2(server, false)
         })
+    }
+
+    /// Returns the page of version 3 with the requests of a bucket.
+    pub fn bucket_version_3(server: &str) -> Self {
+        Self { prefixes: Some(vec!["bucket_api_"]), ..Self::version_2(server, false) }
+    }
+
+    pub fn operation_labels(&self, operation: &str) -> OperationLabels {
+        let name = if self.keeps_earlier_series { operation } else { minio_name(operation) };
+        let is_version_3 = self.is_version_3();
+        OperationLabels { name: if is_version_3 { name.to_owned() } else { name.to_ascii_lowercase() }, is_version_3 }
     }
 
     pub fn is_version_3(&self) -> bool {
@@ -68,6 +134,12 @@ impl Page {
 
     pub fn counter(&mut self, names: Names, labels: Labels<'_>, value: f64) {
         self.add(names, "counter", labels, value);
+    }
+
+    /// Adds a figure that MinIO declares as a gauge in version 2, and as a counter in version 3.
+    pub fn gauge_or_counter(&mut self, names: Names, labels: Labels<'_>, value: f64) {
+        let kind = if self.is_version_3() { "counter" } else { "gauge" };
+        self.add(names, kind, labels, value);
     }
 
     fn add(&mut self, names: Names, kind: &'static str, labels: Labels<'_>, value: f64) {
@@ -113,6 +185,14 @@ mod tests {
             page.gauge(["node_drive_total", ""], &[], 1.0);
             let text = page.text();
             assert!(text.contains(expected) && text.contains("node_drive_total{server=\"s\"} 1\n"), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_earlier_store_keeps_its_names_of_operations() {
+        for (is_earlier, expected) in [(true, "uploadpart"), (false, "putobjectpart")] {
+            let labels = Page::version_2("s", is_earlier).operation_labels("UploadPart");
+            assert_eq!(labels.pairs(&[]), [("api", expected)]);
         }
     }
 }

@@ -13,7 +13,7 @@ use http::header::RETRY_AFTER;
 use http::{Method, Request, Response, StatusCode, Uri};
 use onggi_admin::PATH_PREFIX;
 use onggi_admin::router::System;
-use onggi_gateway::access_log::RequestId;
+use onggi_gateway::access_log::{RequestId, RequestObserver};
 use onggi_gateway::body::RequestBody;
 use onggi_gateway::connection::ConnectionInfo;
 use onggi_gateway::extension::{ExtensionContext, StreamingContext};
@@ -117,6 +117,15 @@ impl Api for S3Port {
 
     fn is_for_monitoring(request: &Request<RequestBody>) -> bool {
         <S3Api as Api>::is_for_monitoring(request)
+    }
+
+    fn observe(&self, request: &Request<RequestBody>) -> Option<Box<dyn RequestObserver>> {
+        let extension = self.system.extension()?;
+        if self.is_private {
+            return None;
+        }
+        let node = self.roster.serving()?;
+        extension.observe(request, &node.s3)
     }
 
     fn slow_down(
