@@ -85,7 +85,7 @@ pub enum OwnerChange {
     #[effects(regions = Sent, quota = Exempt)]
     ImportVersions { bucket: BucketId, versions: Vec<ImportedVersion> },
     #[tag(237, level = 4)]
-    #[effects(regions = Local, quota = Free)]
+    #[effects(regions = Sent, quota = Free)]
     SettleBody(SettleBody),
     /// Renames an object. With versioning, the source stays as an older version. It counts against the quota, but no
     /// byte is stored again.

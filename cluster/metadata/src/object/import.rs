@@ -142,7 +142,8 @@ impl BucketDraft<'_, '_> {
         Ok(bodies.iter().any(|body| body.left_out.is_some()).then_some(found))
     }
 
-    /// Gives a version that is left out another object. It keeps its ids, its date, its place and its lock.
+    /// Gives a version that is left out another object. It keeps its ids, its date, its place and its lock. It is
+    /// replicated like a version that is imported now.
     fn replace_left_out(
         &mut self,
         key: &str,
@@ -153,7 +154,10 @@ impl BucketDraft<'_, '_> {
         self.discard(&old)?;
         let lock = if old.lock == ObjectLock::NONE { attributes.lock } else { old.lock };
         let options = VersionOptions { origin: old.options.origin, ..attributes.options };
-        let record = VersionRecord { kind, lock, options, ..old };
+        let mut record = VersionRecord { kind, lock, options, ..old };
+        if !record.is_null || record.replication.state.is_undelivered() {
+            self.enqueue_filled_in(key, &mut record)?;
+        }
         self.count(&record, 1);
         self.replace_in_place(key, &record)?;
         Ok(record)

@@ -323,7 +323,7 @@ impl Regions {
     }
 }
 
-fn rule(region: &str) -> ReplicationRule {
+pub(crate) fn rule(region: &str) -> ReplicationRule {
     ReplicationRule {
         id: region.to_owned(),
         priority: 1,

@@ -182,7 +182,7 @@ fn put_parts(
 
 pub(crate) fn settle_body(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleBody) -> Decision<Outcome> {
     let id = &settle.body.id;
-    let mut bucket = BucketDraft::open(draft, owner, id.bucket)?;
+    let mut bucket = BucketDraft::open_objects(draft, owner, id.bucket)?;
     let found = query::body(bucket.draft.view(), owner, id)?.ok_or(Refusal::NoSuchVersion)?;
     let FoundBody { mut version, etag, mut part, content: Content::External { mut body }, bytes } = found else {
         return Err(Refusal::NoSuchVersion.into());
@@ -192,7 +192,11 @@ pub(crate) fn settle_body(draft: &mut Draft<'_>, owner: OwnerKey, settle: &Settl
     if *body != expected || version.options.sealed_key != settle.sealed_key {
         return Err(Refusal::NoSuchVersion.into());
     }
-    let must_match_etag = body.is_etag_md5 && matches!(settle.result, BodyResult::Copied { .. });
+    let is_copied = matches!(settle.result, BodyResult::Copied { .. });
+    let must_match_etag = body.is_etag_md5 && is_copied;
+    // Replication may have failed on this body, or on an earlier part.
+    let state = version.replication.state;
+    let needs_sending = is_copied && state.is_undelivered() && (body.left_out.is_some() || state.has_dead_letters());
     delete_row(bucket.draft, owner, &body, bytes)?;
     let content = match &settle.result {
         BodyResult::LeftOut { reason } => {
@@ -228,6 +232,10 @@ pub(crate) fn settle_body(draft: &mut Draft<'_>, owner: OwnerKey, settle: &Settl
         }
     } else {
         object.content = content;
+        bucket.replace_in_place(&id.key, &version)?;
+    }
+    if needs_sending && !has_external_parts(bucket.draft, bucket.space, id)? {
+        bucket.enqueue_filled_in(&id.key, &mut version)?;
         bucket.replace_in_place(&id.key, &version)?;
     }
     Ok(Outcome::Done)

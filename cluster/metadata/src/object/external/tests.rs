@@ -12,11 +12,13 @@ use crate::contents;
 use crate::field::Sample;
 use crate::id::BlobId;
 use crate::key::{self, BucketKey, Key};
-use crate::object::command::{CopyObject, PutObject, WriteCondition};
+use crate::object::command::{CopyObject, PutObject, VersionSelector, WriteCondition};
 use crate::object::import::OriginId;
 use crate::object::{Content, VersionOptions};
 use crate::outcome::{Outcome, Refusal};
 use crate::owner_change::OwnerChange;
+use crate::replication::replication_test::rule;
+use crate::replication::{self, ReplicationState, SetReplication, SettleOutbox, Settled, Settlement};
 use crate::test_group::{TestGroup, owner};
 use crate::testing::put_object;
 use crate::view::{MemoryView, MetadataView};
@@ -200,6 +202,75 @@ fn an_import_replaces_only_a_version_that_is_left_out() {
     assert!(matches!(group.commit(ordinary), Outcome::ObjectWritten(written) if written.modified_ms == 1));
     assert!(bodies(&group).is_empty());
     group.check(&BTreeSet::new());
+}
+
+fn replicate(group: &mut TestGroup) {
+    let set = SetReplication { bucket: BUCKET, role: String::new(), rules: vec![rule("there")] };
+    assert_eq!(group.commit(OwnerChange::SetReplication(set)), Outcome::Done);
+}
+
+fn versioned_group() -> TestGroup {
+    let mut group = group_with(Vec::new());
+    let setting = BucketSetting::Versioning(Versioning::Enabled);
+    group.commit(OwnerChange::SetBucketSetting { bucket: BUCKET, setting });
+    group
+}
+
+fn with_own_id(mut version: ImportedVersion) -> ImportedVersion {
+    version.origin.id = OriginId::Own;
+    version
+}
+
+fn replication_state(group: &TestGroup, key: &str) -> ReplicationState {
+    let found = crate::object::query::version(&group.records, owner(), BUCKET, key, VersionSelector::Latest);
+    found.unwrap().unwrap().0.replication.state
+}
+
+#[test]
+fn a_version_that_is_filled_in_is_replicated_again() {
+    let space = BucketSpace::new(owner(), BUCKET);
+    let failed = ReplicationState::Sent { rows: 0, dead_letters: 1, has_arrived: false };
+    let pending = ReplicationState::Sent { rows: 1, dead_letters: 0, has_arrived: false };
+    for (numbers, is_imported_again) in [(&[][..], true), (&[][..], false), (&[1, 2][..], false)] {
+        let mut group = versioned_group();
+        replicate(&mut group);
+        let imported = with_own_id(version("a", 1, numbers));
+        assert_eq!(import(&mut group, vec![imported.clone(), with_own_id(version("b", 2, &[]))]), [Ok(()), Ok(())]);
+        assert_eq!(settle_first(&mut group, BodyResult::LeftOut { reason: "it is damaged".to_owned() }), Outcome::Done);
+        let destination = replication::query::outbox_counts(&group.records, space).unwrap()[0].0;
+        let outbox =
+            |group: &TestGroup| replication::query::outbox(&group.records, space, destination, None, 9).unwrap();
+        let result = Settlement::GivenUp { reason: "it is damaged".to_owned() };
+        let settled = outbox(&group)
+            .into_iter()
+            .map(|(clock, _)| Settled { destination, clock, result: result.clone() })
+            .collect();
+        group.commit(OwnerChange::SettleOutbox(SettleOutbox { bucket: BUCKET, settled, refusal: None }));
+
+        if is_imported_again {
+            assert_eq!(import(&mut group, vec![imported]), [Ok(())]);
+        } else {
+            for _ in 0..numbers.len().max(1) {
+                assert_eq!(replication_state(&group, "a"), failed, "a body is still missing");
+                assert_eq!(copy_first(&mut group, MD5), Outcome::Done);
+            }
+        }
+        assert_eq!([replication_state(&group, "a"), replication_state(&group, "b")], [pending, failed]);
+        assert_eq!(outbox(&group).into_iter().map(|(_, row)| row.key).collect::<Vec<_>>(), ["a"]);
+        let (_, counts) = replication::query::outbox_counts(&group.records, space).unwrap().remove(0);
+        assert_eq!((counts.rows, counts.dead_letters), (1, 1));
+        assert_eq!(replication::query::dead_letters(&group.records, space, destination, 9).unwrap().len(), 1);
+    }
+}
+
+#[test]
+fn a_copy_does_not_replicate_a_version_from_before_the_rule() {
+    let mut group = versioned_group();
+    assert_eq!(import(&mut group, vec![with_own_id(version("a", 1, &[]))]), [Ok(())]);
+    assert_eq!(settle_first(&mut group, BodyResult::LeftOut { reason: "it is damaged".to_owned() }), Outcome::Done);
+    replicate(&mut group);
+    assert_eq!(copy_first(&mut group, MD5), Outcome::Done);
+    assert_eq!(replication_state(&group, "a"), ReplicationState::None);
 }
 
 #[test]

@@ -150,6 +150,15 @@ impl ReplicationState {
         self.reset_if_unsent();
     }
 
+    /// Returns whether a destination still lacks the version or its tags.
+    pub(crate) fn is_undelivered(self) -> bool {
+        matches!(self, Self::Sent { rows: 1.., .. }) || self.has_dead_letters()
+    }
+
+    pub(crate) fn has_dead_letters(self) -> bool {
+        matches!(self, Self::Sent { dead_letters: 1.., .. })
+    }
+
     /// Decrements the count of dead letters.
     pub(crate) fn remove_dead_letter(&mut self) {
         if let Self::Sent { dead_letters, .. } = self {

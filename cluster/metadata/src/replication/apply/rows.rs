@@ -94,6 +94,42 @@ impl BucketDraft<'_, '_> {
 /// deletes more.
 const DROPPED_MAX: usize = 10_000;
 
+/// How many of a destination's oldest dead letters are searched for those of one version, because they have no index.
+const SEARCHED_MAX: usize = 200;
+
+impl BucketDraft<'_, '_> {
+    /// Enqueues a version whose bytes could not be read until now, and deletes the dead letters of earlier attempts. The
+    /// caller writes the record.
+    ///
+    /// A row that is still in the outbox does not suffice, because the sender may be about to give it up.
+    pub(crate) fn enqueue_filled_in(&mut self, key: &str, record: &mut VersionRecord) -> Result<()> {
+        let Some(rules) = &self.rules else {
+            return Ok(());
+        };
+        let wanted = rules.destinations_for(key, &record.kind);
+        let clock = self.draft.next_clock();
+        self.enqueue(key, record, &wanted, NewOutboxRow::for_version(clock))?;
+        for destination in wanted {
+            if !record.replication.state.has_dead_letters() {
+                break;
+            }
+            let oldest = query::dead_letters(self.draft.view(), self.space, destination, SEARCHED_MAX)?;
+            for (clock, DeadLetterRecord { row, .. }) in oldest {
+                if row.version == record.version && row.key == key && row.tags.is_none() {
+                    self.delete_dead_letter(destination, clock)?;
+                    record.replication.state.remove_dead_letter();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn delete_dead_letter(&mut self, destination: DestinationId, clock: u64) -> Result<()> {
+        self.draft.delete(self.space.dead_letter(destination, clock));
+        self.update_outbox_counts(destination, |counts| counts.dead_letters = counts.dead_letters.saturating_sub(1))
+    }
+}
+
 /// Turns up to `rows` dead letters back into outbox rows.
 pub(crate) fn replay(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, rows: u32) -> Decision<Outcome> {
     let limit = rows as usize;
@@ -135,8 +171,7 @@ fn take_dead_letter(
     clock: u64,
     row: &OutboxRecord,
 ) -> Result<Option<VersionRecord>> {
-    bucket.draft.delete(bucket.space.dead_letter(destination, clock));
-    bucket.update_outbox_counts(destination, |counts| counts.dead_letters = counts.dead_letters.saturating_sub(1))?;
+    bucket.delete_dead_letter(destination, clock)?;
     let selector = VersionSelector::Id(row.version);
     let found =
         object::query::version(bucket.draft.view(), bucket.space.owner, bucket.space.bucket, &row.key, selector)?;
