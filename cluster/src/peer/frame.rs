@@ -159,7 +159,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                     LENGTH_BYTES + length - self.buffer.len()
                 }
             };
-            self.buffer.reserve(missing.max(READ_BYTES_MIN));
+            // Reserving more than is missing would move a large frame that is almost complete, and would allocate a
+            // buffer for each small frame.
+            if self.buffer.capacity() - self.buffer.len() < missing {
+                self.buffer.reserve(missing.max(READ_BYTES_MIN));
+            }
             let in_frame = !self.buffer.is_empty();
             let read = self.io.read_buf(&mut self.buffer);
             let bytes = if in_frame {
@@ -269,6 +273,8 @@ mod tests {
     use std::time::Duration;
 
     use bytes::Bytes;
+    use futures::FutureExt;
+    use tokio::io::AsyncWriteExt;
 
     use crate::error::ErrorKind;
     use crate::peer::Method;
@@ -325,6 +331,21 @@ mod tests {
         assert!(read(b"\0\0\0\x08\x01\0\0\0\0\0\0\0").await.is_err(), "too short for its kind");
         assert!(Outgoing::response(1, vec![Bytes::from(vec![0; FRAME_BYTES_MAX])]).is_too_large());
         assert!(!Outgoing::response(1, vec![Bytes::from(vec![0; FRAME_BYTES_MAX - 9])]).is_too_large());
+    }
+
+    #[tokio::test]
+    async fn the_buffer_does_not_grow_for_the_end_of_a_large_frame() {
+        let payload = Bytes::from(vec![7; 100_000]);
+        let input = bytes(&Outgoing::response(1, vec![payload.clone()]));
+        let (start, end) = input.split_at(input.len() - 10);
+        let (mut near, far) = tokio::io::duplex(input.len());
+        let mut reader = FrameReader::new(far, Duration::from_secs(60));
+        near.write_all(start).await.expect("writes");
+        assert!(reader.next(FRAME_BYTES_MAX).now_or_never().is_none());
+        assert_eq!(reader.buffer.len(), start.len());
+        assert_eq!(reader.buffer.capacity(), input.len());
+        near.write_all(end).await.expect("writes");
+        assert_eq!(reader.next(FRAME_BYTES_MAX).await.expect("reads"), Some(Frame::Response { call: 1, payload }));
     }
 
     #[test]
