@@ -15,7 +15,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig,
+    CertificateError, CipherSuite, ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig,
     SignatureScheme,
 };
 
@@ -60,7 +60,10 @@ pub fn invited_client_config(credentials: &PeerCredentials, cluster: ClusterId) 
 }
 
 fn client(credentials: &PeerCredentials, any_member_of: Option<ClusterId>) -> Result<ClientConfig> {
-    let provider = Arc::new(ring::default_provider());
+    let mut provider = ring::default_provider();
+    // The server takes the caller's first suite. AES-128 is faster than AES-256, and as strong as the key exchange.
+    provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    let provider = Arc::new(provider);
     let webpki = WebPkiServerVerifier::builder_with_provider(roots(credentials)?, provider.clone())
         .build()
         .map_err(|cause| Error::caused_by(ErrorKind::Internal, "trust the cluster's authority", cause))?;
