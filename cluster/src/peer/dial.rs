@@ -21,11 +21,12 @@ use crate::id::{ClusterId, DiskId, NodeId};
 use crate::peer::authority::PeerCredentials;
 use crate::peer::frame::{FRAME_BYTES_MAX, Frame, FrameReader, FrameWriter, HELLO_BYTES_MAX, Outgoing};
 use crate::peer::limits::PeerLimits;
+use crate::peer::tls::Socket;
 use crate::peer::{Class, Method, Payload, explain, tls};
 
-pub type DialedReader = FrameReader<ReadHalf<TlsStream<TcpStream>>>;
+pub type DialedReader = FrameReader<ReadHalf<TlsStream<Socket>>>;
 
-pub type DialedWriter = FrameWriter<WriteHalf<TlsStream<TcpStream>>>;
+pub type DialedWriter = FrameWriter<WriteHalf<TlsStream<Socket>>>;
 
 pub struct Dial<'a> {
     pub address: &'a str,
@@ -99,8 +100,8 @@ impl Dial<'_> {
     async fn handshake(self) -> std::result::Result<Dialed, DialError> {
         let tcp = tokio::time::timeout(self.connect_timeout, TcpStream::connect(self.address)).await;
         let tcp = tcp.map_err(|_| format!("no answer within {:?}", self.connect_timeout))??;
-        tcp.set_nodelay(true)?;
-        let tls = TlsConnector::from(self.config).connect(self.server_name, tcp).await;
+        let socket = tls::socket(tcp)?;
+        let tls = TlsConnector::from(self.config).connect(self.server_name, socket).await;
         let tls = tls.map_err(|error| match error.kind() {
             // That is how a host refuses a node that it does not run.
             io::ErrorKind::UnexpectedEof => {

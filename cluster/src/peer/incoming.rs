@@ -8,7 +8,6 @@ use bytes::Bytes;
 use onggi_tasks::spawn;
 use onggi_types::format::Record;
 use tokio::io::{ReadHalf, WriteHalf};
-use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_rustls::StartHandshake;
 use tokio_rustls::server::TlsStream;
@@ -16,6 +15,7 @@ use tokio_rustls::server::TlsStream;
 use super::frame::{FRAME_BYTES_MAX, Frame, FrameReader, HELLO_BYTES_MAX, Outgoing};
 use super::limits::{BULK_REQUESTS_MAX, CONTROL_REQUESTS_MAX, REQUEST_BYTES_MAX};
 use super::server::{NodeConnection, Server};
+use super::tls::Socket;
 use super::{Caller, Class, Method, Payload, tls};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::DiskId;
@@ -25,8 +25,8 @@ use crate::peer::health;
 
 const UNIT_BYTES: usize = 1024;
 
-type RequestReader = FrameReader<ReadHalf<TlsStream<TcpStream>>>;
-type AnswerWriter = FrameWriter<WriteHalf<TlsStream<TcpStream>>>;
+type RequestReader = FrameReader<ReadHalf<TlsStream<Socket>>>;
+type AnswerWriter = FrameWriter<WriteHalf<TlsStream<Socket>>>;
 
 pub(super) struct Incoming {
     reader: RequestReader,
@@ -45,7 +45,7 @@ impl Queued for Outgoing {
 
 impl Incoming {
     /// Completes the handshake and authenticates the other node. The caller of this function has to apply a timeout.
-    pub async fn accept(handshake: StartHandshake<TcpStream>, server: &Arc<Server>) -> io::Result<Self> {
+    pub async fn accept(handshake: StartHandshake<Socket>, server: &Arc<Server>) -> io::Result<Self> {
         let mesh = &server.mesh.inner;
         let tls = handshake.into_stream(mesh.server_config()).await?;
         let bearer = tls::bearer(tls.get_ref().1.peer_certificates(), mesh.cluster);

@@ -23,6 +23,7 @@ use crate::peer::authority::PeerName;
 use crate::peer::incoming::Incoming;
 use crate::peer::limits::{CALLS_IN_FLIGHT_MAX, CONNECTIONS_MIN, CONNECTIONS_PER_NODE, HANDSHAKES_MAX, LogThrottle};
 use crate::peer::mesh::Mesh;
+use crate::peer::tls::Socket;
 use crate::peer::{Caller, Handlers, tls};
 
 /// The most connections from one node. This is twice its lanes, to allow for connections that the node has dropped
@@ -75,7 +76,7 @@ impl Server {
     /// limit the time.
     pub async fn admit(
         self: Arc<Self>,
-        handshake: StartHandshake<TcpStream>,
+        handshake: StartHandshake<Socket>,
     ) -> io::Result<impl Future<Output = ()> + use<>> {
         let connections_max = CONNECTIONS_MIN.max(self.mesh.inner.book.nodes().len() * CONNECTIONS_PER_NODE);
         if self.open_connections.load(Ordering::Relaxed) >= connections_max {
@@ -233,15 +234,14 @@ impl LocalNodes {
 
     /// Accepts a connection, and returns a future that serves it.
     async fn accept(&self, tcp: TcpStream) -> io::Result<impl Future<Output = ()> + use<>> {
-        tcp.set_nodelay(true)?;
-        let handshake = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
+        let handshake = LazyConfigAcceptor::new(Acceptor::default(), tls::socket(tcp)?).await?;
         let server = self
             .requested_server(&handshake)
             .ok_or_else(|| io::Error::other("the requested disk is not on this machine"))?;
         server.admit(handshake).await
     }
 
-    fn requested_server(&self, handshake: &StartHandshake<TcpStream>) -> Option<Arc<Server>> {
+    fn requested_server(&self, handshake: &StartHandshake<Socket>) -> Option<Arc<Server>> {
         let name = handshake.client_hello().server_name().and_then(PeerName::parse);
         match name.map(|name| name.bearer) {
             Some(Caller::Node(node)) if node != tls::ANY_NODE => self.get(node)?,

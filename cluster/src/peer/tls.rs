@@ -18,6 +18,8 @@ use rustls::{
     CertificateError, CipherSuite, ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig,
     SignatureScheme,
 };
+use tokio::io::BufReader;
+use tokio::net::TcpStream;
 
 use super::Caller;
 use super::authority::{PeerCredentials, PeerName};
@@ -26,6 +28,17 @@ use crate::id::{ClusterId, NodeId};
 
 /// A number that no node has. A caller uses it to accept any node.
 pub const ANY_NODE: NodeId = NodeId(0);
+
+/// The most bytes that one system call reads. Each connection has a buffer of this size.
+const SOCKET_READ_BYTES_MAX: usize = 64 * 1024;
+
+/// The connection below TLS. It is buffered, because rustls asks for only 4 to 18 KiB at a time.
+pub type Socket = BufReader<TcpStream>;
+
+pub fn socket(tcp: TcpStream) -> std::io::Result<Socket> {
+    tcp.set_nodelay(true)?;
+    Ok(BufReader::with_capacity(SOCKET_READ_BYTES_MAX, tcp))
+}
 
 /// The TLS configuration of a node for both ends of connections.
 #[derive(Clone)]
