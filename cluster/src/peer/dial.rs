@@ -21,7 +21,7 @@ use crate::id::{ClusterId, DiskId, NodeId};
 use crate::peer::authority::PeerCredentials;
 use crate::peer::frame::{FRAME_BYTES_MAX, Frame, FrameReader, FrameWriter, HELLO_BYTES_MAX, Outgoing};
 use crate::peer::limits::PeerLimits;
-use crate::peer::tls::Socket;
+use crate::peer::tls::{SOCKET_WRITE_BYTES_MAX, Socket};
 use crate::peer::{Class, Method, Payload, explain, tls};
 
 pub type DialedReader = FrameReader<ReadHalf<TlsStream<Socket>>>;
@@ -102,13 +102,14 @@ impl Dial<'_> {
         let tcp = tcp.map_err(|_| format!("no answer within {:?}", self.connect_timeout))??;
         let socket = tls::socket(tcp)?;
         let tls = TlsConnector::from(self.config).connect(self.server_name, socket).await;
-        let tls = tls.map_err(|error| match error.kind() {
+        let mut tls = tls.map_err(|error| match error.kind() {
             // That is how a host refuses a node that it does not run.
             io::ErrorKind::UnexpectedEof => {
                 "the machine hung up: it is stopping, or this disk is not in use".to_owned().into()
             }
             _ => DialError::from(error),
         })?;
+        tls.get_mut().1.set_buffer_limit(Some(SOCKET_WRITE_BYTES_MAX));
         let (read, write) = tokio::io::split(tls);
         let mut reader = FrameReader::new(read, self.stall_timeout);
         let mut writer = FrameWriter::new(write, self.stall_timeout);

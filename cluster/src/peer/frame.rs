@@ -10,7 +10,7 @@
 //!          | nothing                           kind 4, goodbye: send nothing more here
 //! ```
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -242,6 +242,10 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         while let Some(queued) = next {
             if let Some(frame) = queued.to_write() {
                 timeout(self.stall_timeout, self.write(&frame)).await??;
+                // Tokio counts system calls, not bytes, so it would let many large frames delay a heartbeat's task.
+                if frame.bytes() >= BUFFER_BYTES && !queue.is_empty() {
+                    tokio::task::yield_now().await;
+                }
             }
             next = queue.try_recv().ok();
         }
@@ -258,10 +262,18 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         timeout(self.stall_timeout, self.io.shutdown()).await?
     }
 
+    /// Hands over all pieces at once, so that those of a large frame bypass the buffer, and share records and packets.
     async fn write(&mut self, frame: &Outgoing) -> io::Result<()> {
-        self.io.write_all(&frame.header).await?;
-        for piece in &frame.payload {
-            self.io.write_all(piece).await?;
+        let mut slices = Vec::with_capacity(1 + frame.payload.len());
+        slices.push(IoSlice::new(&frame.header));
+        slices.extend(frame.payload.iter().map(|piece| IoSlice::new(piece)));
+        let mut rest = slices.as_mut_slice();
+        while !rest.is_empty() {
+            let written = self.io.write_vectored(rest).await?;
+            if written == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+            IoSlice::advance_slices(&mut rest, written);
         }
         Ok(())
     }
@@ -278,7 +290,7 @@ mod tests {
 
     use crate::error::ErrorKind;
     use crate::peer::Method;
-    use crate::peer::frame::{FRAME_BYTES_MAX, Frame, FrameReader, Outgoing, error_kind, error_number};
+    use crate::peer::frame::{FRAME_BYTES_MAX, Frame, FrameReader, FrameWriter, Outgoing, error_kind, error_number};
 
     fn bytes(frame: &Outgoing) -> Vec<u8> {
         [&frame.header[..], &frame.payload.concat()].concat()
@@ -346,6 +358,20 @@ mod tests {
         assert_eq!(reader.buffer.capacity(), input.len());
         near.write_all(end).await.expect("writes");
         assert_eq!(reader.next(FRAME_BYTES_MAX).await.expect("reads"), Some(Frame::Response { call: 1, payload }));
+    }
+
+    #[tokio::test]
+    async fn a_frame_in_pieces_survives_short_writes() {
+        let large: Bytes = (0..=250_u8).cycle().take(200_000).collect();
+        let pieces = vec![Bytes::new(), Bytes::from_static(b"small"), large.clone(), Bytes::new(), large, Bytes::new()];
+        let payload = Bytes::from(pieces.concat());
+        let frame = Outgoing::response(1, pieces);
+        let (near, far) = tokio::io::duplex(1000);
+        let mut writer = FrameWriter::new(near, Duration::from_secs(60));
+        let mut reader = FrameReader::new(far, Duration::from_secs(60));
+        let (sent, received) = tokio::join!(writer.send(&frame), reader.next(FRAME_BYTES_MAX));
+        sent.expect("writes");
+        assert_eq!(received.expect("reads"), Some(Frame::Response { call: 1, payload }));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use tokio_rustls::server::TlsStream;
 use super::frame::{FRAME_BYTES_MAX, Frame, FrameReader, HELLO_BYTES_MAX, Outgoing};
 use super::limits::{BULK_REQUESTS_MAX, CONTROL_REQUESTS_MAX, REQUEST_BYTES_MAX};
 use super::server::{NodeConnection, Server};
-use super::tls::Socket;
+use super::tls::{SOCKET_WRITE_BYTES_MAX, Socket};
 use super::{Caller, Class, Method, Payload, tls};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::DiskId;
@@ -47,11 +47,12 @@ impl Incoming {
     /// Completes the handshake and authenticates the other node. The caller of this function has to apply a timeout.
     pub async fn accept(handshake: StartHandshake<Socket>, server: &Arc<Server>) -> io::Result<Self> {
         let mesh = &server.mesh.inner;
-        let tls = handshake.into_stream(mesh.server_config()).await?;
+        let mut tls = handshake.into_stream(mesh.server_config()).await?;
         let bearer = tls::bearer(tls.get_ref().1.peer_certificates(), mesh.cluster);
         let Some(caller) = bearer else {
             return Err(io::Error::other("its certificate names no disk of this cluster"));
         };
+        tls.get_mut().1.set_buffer_limit(Some(SOCKET_WRITE_BYTES_MAX));
         let (read, write) = tokio::io::split(tls);
         let mut reader = FrameReader::new(read, mesh.limits.stall_timeout);
         let mut writer = FrameWriter::new(write, mesh.limits.stall_timeout);

@@ -32,6 +32,10 @@ pub const ANY_NODE: NodeId = NodeId(0);
 /// The most bytes that one system call reads. Each connection has a buffer of this size.
 const SOCKET_READ_BYTES_MAX: usize = 64 * 1024;
 
+/// The most bytes that rustls encrypts before it writes them with one system call. With 17 records, 256 KiB of a shard
+/// and the headers before it fit. The memory is held only until the socket has taken the bytes.
+pub const SOCKET_WRITE_BYTES_MAX: usize = 17 * 16 * 1024;
+
 /// The connection below TLS. It is buffered, because rustls asks for only 4 to 18 KiB at a time.
 pub type Socket = BufReader<TcpStream>;
 
