@@ -2,6 +2,7 @@
 //! operation, report errors.
 
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -148,23 +149,26 @@ impl S3Api {
         let region = &self.options.region;
         let host = host_of(request.uri(), request.headers());
         let site = website::bucket_for_host(host, &self.options.website_domains).map(str::to_ascii_lowercase);
-        // Boxed, because the future of an operation is large and would enlarge every future that contains it.
+        // The wrappers get only a pointer to the future, because each of them would copy it.
         match site {
             Some(bucket) => {
                 let answer = Box::pin(self.serve_website(&bucket, &request, &info));
                 add_common_headers(facts.for_website().log_request(logs, region, answer).await, &info.id)
             }
-            None => facts.log_request(logs, region, Box::pin(self.handle_s3(request, info))).await,
+            None => {
+                let answer = pin!(self.handle_s3(request, &info));
+                facts.log_request(logs, region, answer).await
+            }
         }
     }
 
-    async fn handle_s3(&self, request: http::Request<Incoming>, info: RequestInfo) -> Reply {
+    async fn handle_s3(&self, request: http::Request<Incoming>, info: &RequestInfo) -> Reply {
         if iam::is_call(&request, &self.options.domains) {
             // The signature covers the form, so the form is read first.
             if let Err(overload) = ticket::await_body() {
                 return refusal(overload.into(), &request, &info.id);
             }
-            return add_common_headers(Box::pin(self.iam.answer(request, &info)).await, &info.id);
+            return add_common_headers(Box::pin(self.iam.answer(request, info)).await, &info.id);
         }
         let routed = router::route(request.method(), request.uri(), request.headers(), &self.options.domains);
         let routed = routed.and_then(|route| {
@@ -181,7 +185,8 @@ impl S3Api {
                     Target::Bucket { bucket } => access::note_object(|| bucket.to_string()),
                     Target::Object { bucket, key } => note_object(bucket, key, route.query.get("versionId")),
                 }
-                let mut reply = self.answer(request, route, &info).await;
+                // Boxed, because the future of an operation is large and would enlarge every future that contains it.
+                let mut reply = Box::pin(self.answer(request, route, info)).await;
                 reply.extensions_mut().insert(operation);
                 reply
             }
