@@ -204,6 +204,9 @@ impl ChunkStore {
 
     /// Like `chunks_of`, for one chunk: returns its payload bytes if it is durable.
     pub async fn durable_bytes(&self, chunk: ChunkId) -> Result<Option<u32>> {
+        if let Some(bytes) = self.store.index.durable_bytes_in_memory(chunk) {
+            return Ok(Some(bytes));
+        }
         self.blocking(move |store| store.index.durable_bytes(chunk)).await
     }
 

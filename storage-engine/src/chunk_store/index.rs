@@ -277,8 +277,7 @@ impl Index {
         Ok(blobs)
     }
 
-    /// Returns the number and payload bytes of the durable chunks of a blob, in order, without those in missing
-    /// extents.
+    /// Returns the number and payload bytes of a blob's durable chunks, in order, without those in missing extents.
     pub fn chunks_of(&self, blob: BlobId) -> Result<Vec<(u32, u32)>> {
         let mut chunks = Vec::new();
         let missing = lock(&self.missing).clone();
@@ -294,8 +293,13 @@ impl Index {
     /// Returns the payload bytes of a chunk, if `chunks_of` lists it.
     pub fn durable_bytes(&self, chunk: ChunkId) -> Result<Option<u32>> {
         let Some(location) = self.find_durable(chunk)? else { return Ok(None) };
-        let is_missing = lock(&self.missing).contains(&location.extent);
-        Ok((!is_missing).then_some(location.payload_bytes))
+        Ok((!self.is_lost(location.extent)).then_some(location.payload_bytes))
+    }
+
+    /// Like `durable_bytes`, but never waits for the disk. `None` does not mean that the chunk is missing.
+    pub fn durable_bytes_in_memory(&self, chunk: ChunkId) -> Option<u32> {
+        let location = ChunkLocation::from_bytes(&self.store.get_in_memory(&chunk_key(chunk))?).ok()?;
+        (!self.is_lost(location.extent)).then_some(location.payload_bytes)
     }
 
     /// Returns the chunks that the index has in a range of an extent. Reads the whole index, so use it only after

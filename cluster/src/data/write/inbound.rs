@@ -137,8 +137,13 @@ impl InboundParts {
         self.received.touch(layout.blob)?;
         self.chunks.sync(&self.received.unsynced(layout.blob)).await?;
         // The index knows which chunks from before a restart are durable.
-        let stored = self.chunks.chunks_of(vec![layout.blob]).await?;
-        let missing = stored.first().map_or(layout.chunks() as usize, |stored| layout.missing(stored).len());
+        let stored = if layout.chunks() == 1 {
+            // The entry that the sync has just written is found in memory, whereas a scan needs another thread.
+            Vec::from_iter(self.chunks.durable_bytes(layout.blob.chunk(0)).await?.map(|bytes| (0, bytes)))
+        } else {
+            self.chunks.chunks_of(vec![layout.blob]).await?.pop().unwrap_or_default()
+        };
+        let missing = layout.missing(&stored).len();
         if missing > 0 {
             let context = format!("{missing} of {} chunks of {:?} are not on this disk", layout.chunks(), layout.blob);
             return Err(Error::new(ErrorKind::NotFound, context));

@@ -418,7 +418,12 @@ async fn a_sync_is_refused_as_long_as_a_chunk_is_missing() {
         let request = chunk_message::append_request(blob.chunk(number), checksum, payload);
         call(Method::CHUNK_APPEND, request).await.expect("is taken");
     };
+    let one_chunk = |bytes| chunk_message::sync_request(&BlobLayout { bytes, ..layout });
+    let refused = call(Method::CHUNK_SYNC, one_chunk(1000)).await;
+    assert_eq!(refused.expect_err("the only chunk is missing").kind(), ErrorKind::NotFound);
     append(0, std::slice::from_ref(&bytes)).await;
+    let refused = call(Method::CHUNK_SYNC, one_chunk(999)).await;
+    assert_eq!(refused.expect_err("the only chunk has another length").kind(), ErrorKind::NotFound);
     let refused = call(Method::CHUNK_SYNC, chunk_message::sync_request(&layout)).await;
     assert_eq!(refused.expect_err("the second is missing").kind(), ErrorKind::NotFound);
     append(1, &[bytes.slice(..499)]).await;
