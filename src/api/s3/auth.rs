@@ -9,6 +9,7 @@ pub mod body;
 pub mod chunked_body;
 pub mod post_form;
 pub mod post_policy;
+pub mod sha256;
 pub mod signature;
 pub mod sigv2;
 pub mod sigv4;

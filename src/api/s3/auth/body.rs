@@ -6,10 +6,10 @@
 use bytes::{Buf, Bytes};
 use http::HeaderMap;
 use http::header::CONTENT_LENGTH;
-use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use crate::auth::chunked_body::{ChunkedDecoder, ChunkedMode, Trailers};
+use crate::auth::sha256::Sha256;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::headers::is_aws_chunked;
 
@@ -122,7 +122,7 @@ impl BodyDecoder {
                     return Err(ErrorCode::IncompleteBody.into());
                 }
                 if let Some((hasher, expected)) = sha256 {
-                    let computed = <[u8; 32]>::from(hasher.finalize());
+                    let computed = hasher.finish();
                     if !bool::from(computed.ct_eq(&expected)) {
                         return Err(S3Error::new(ErrorCode::XAmzContentSHA256Mismatch)
                             .field("ClientComputedContentSHA256", hex::encode(expected))

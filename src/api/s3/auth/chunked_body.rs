@@ -5,9 +5,9 @@
 //! Invariant: memory is limited to one line and the announced trailers. The payload is returned as slices of the input.
 
 use bytes::{Buf, Bytes};
-use sha2::{Digest, Sha256};
 
-use crate::auth::signature::{EMPTY_SHA256, SigningKey, matches, sha256_hex};
+use crate::auth::sha256::{HexDigest, Sha256};
+use crate::auth::signature::{EMPTY_SHA256, SigningKey, matches};
 use crate::error::{ErrorCode, Result, S3Error};
 
 /// Minimum size of all chunks except the last one.
@@ -51,7 +51,7 @@ pub struct ChunkedDecoder {
 #[derive(Debug)]
 enum State {
     ChunkHeader,
-    Payload { remaining_bytes: u64, signed: Option<(ChunkHasher, String)> },
+    Payload { remaining_bytes: u64, signed: Option<(Box<Sha256>, String)> },
     ChunkEnd,
     TrailerLine,
     Done,
@@ -153,7 +153,7 @@ impl ChunkedDecoder {
             Some(_) => {
                 let signature = extension.strip_prefix("chunk-signature=");
                 let signature = signature.ok_or_else(|| malformed("A chunk has no signature."))?;
-                Some((ChunkHasher::default(), signature.to_owned()))
+                Some((Box::default(), signature.to_owned()))
             }
         };
         self.state = State::Payload { remaining_bytes: chunk_bytes, signed };
@@ -171,7 +171,7 @@ impl ChunkedDecoder {
         if let (State::Payload { signed: Some((hasher, signature)), .. }, Some(signer)) =
             (finished, &mut self.mode.signer)
         {
-            signer.verify_chunk(hasher, &signature)?;
+            signer.verify_chunk(&hasher.finish(), &signature)?;
         }
         Ok(())
     }
@@ -249,45 +249,27 @@ impl ChunkSigner {
         Self { key, date_time, scope, previous: seed }
     }
 
-    pub(crate) fn verify_chunk(&mut self, payload: ChunkHasher, signature: &str) -> Result<()> {
-        let string_to_sign = self.string_to_sign(
-            "AWS4-HMAC-SHA256-PAYLOAD",
-            &format!("{EMPTY_SHA256}\n{}", hex::encode(payload.sha256.finalize())),
-        );
-        self.verify(string_to_sign, signature)
+    pub(crate) fn verify_chunk(&mut self, payload_hash: &[u8; 32], signature: &str) -> Result<()> {
+        let payload_hash = HexDigest::new(payload_hash);
+        self.verify("AWS4-HMAC-SHA256-PAYLOAD", &[EMPTY_SHA256, payload_hash.as_str()].join("\n"), signature)
     }
 
     /// Verifies the trailers in the order of their arrival, each as `name:value` with a line feed.
     pub(crate) fn verify_trailers(&mut self, trailers: &[(String, String)], signature: &str) -> Result<()> {
         let canonical: String = trailers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
-        let string_to_sign = self.string_to_sign("AWS4-HMAC-SHA256-TRAILER", &sha256_hex(canonical.as_bytes()));
-        self.verify(string_to_sign, signature)
+        self.verify("AWS4-HMAC-SHA256-TRAILER", HexDigest::sha256(canonical.as_bytes()).as_str(), signature)
     }
 
-    fn string_to_sign(&self, algorithm: &str, digest: &str) -> String {
-        format!("{algorithm}\n{}\n{}\n{}\n{digest}", self.date_time, self.scope, self.previous)
-    }
-
-    fn verify(&mut self, string_to_sign: String, signature: &str) -> Result<()> {
-        let computed = self.key.sign(&string_to_sign);
-        if !matches(&computed, signature) {
+    fn verify(&mut self, algorithm: &str, digest: &str, signature: &str) -> Result<()> {
+        let string_to_sign =
+            [algorithm, self.date_time.as_str(), self.scope.as_str(), self.previous.as_str(), digest].join("\n");
+        if !matches(self.key.sign(&string_to_sign).as_str(), signature) {
             return Err(S3Error::new(ErrorCode::SignatureDoesNotMatch)
                 .field("StringToSign", string_to_sign)
                 .field("SignatureProvided", signature));
         }
-        self.previous = computed;
+        signature.clone_into(&mut self.previous);
         Ok(())
-    }
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct ChunkHasher {
-    sha256: Sha256,
-}
-
-impl ChunkHasher {
-    pub(crate) fn update(&mut self, bytes: &[u8]) {
-        self.sha256.update(bytes);
     }
 }
 

@@ -52,7 +52,7 @@ impl Authenticator {
         let secret = lookup(access_key.clone()).await?.ok_or_else(|| unknown_access_key(&access_key))?;
         let (computed, provided) = match &form_signature {
             FormSignature::V4 { credential, signature } => {
-                (self.signing_keys.get(&secret, credential).sign(policy), signature)
+                (self.signing_keys.get(&secret, credential).sign(policy).as_str().to_owned(), signature)
             }
             FormSignature::V2 { signature, .. } => (sigv2::sign(&secret, policy), signature),
         };

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
+use std::sync::Arc;
 
 use hmac::{Hmac, KeyInit, Mac};
 use http::header::HOST;
@@ -11,10 +12,11 @@ use onggi_formats::http::host_of;
 use onggi_formats::percent;
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
-use sha2::{Digest, Sha256};
+use ring::hmac::{HMAC_SHA256, Key, Tag};
 use subtle::ConstantTimeEq;
 
 use crate::auth::body::{BodyIntegrity, ChunkSigner};
+use crate::auth::sha256::HexDigest;
 use crate::auth::sigv4::Credential;
 use crate::auth::{SecretKey, SignedRequest};
 use crate::error::{ErrorCode, Result, S3Error};
@@ -25,21 +27,22 @@ pub const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934c
 /// and each key must be derived again with four HMACs.
 const SIGNING_KEYS_MAX: usize = 4096;
 
-/// A key derived from a secret, valid for one day, region and service.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub struct SigningKey([u8; 32]);
+/// A key derived from a secret, valid for one day, region and service. It holds the state of an HMAC that has already
+/// hashed the key, which saves two of the six blocks of a signature.
+#[derive(Clone)]
+pub struct SigningKey(Arc<Key>);
 
 impl SigningKey {
     pub fn derive(secret: &SecretKey, date: &str, region: &str, service: &str) -> Self {
-        let date_key = hmac_sha256(format!("AWS4{}", secret.expose()).as_bytes(), date.as_bytes());
-        let region_key = hmac_sha256(&date_key, region.as_bytes());
-        let service_key = hmac_sha256(&region_key, service.as_bytes());
-        Self(hmac_sha256(&service_key, b"aws4_request"))
+        let date_key = hmac_sha256(format!("AWS4{}", secret.expose()).as_bytes(), date);
+        let region_key = hmac_sha256(date_key.as_ref(), region);
+        let service_key = hmac_sha256(region_key.as_ref(), service);
+        let signing_key = hmac_sha256(service_key.as_ref(), "aws4_request");
+        Self(Arc::new(Key::new(HMAC_SHA256, signing_key.as_ref())))
     }
 
-    /// Returns the signature as lower-case hex, as in requests.
-    pub fn sign(&self, string_to_sign: &str) -> String {
-        to_hex(&hmac_sha256(&self.0, string_to_sign.as_bytes()))
+    pub fn sign(&self, string_to_sign: &str) -> HexDigest {
+        HexDigest::new(ring::hmac::sign(&self.0, string_to_sign.as_bytes()).as_ref())
     }
 }
 
@@ -49,41 +52,25 @@ impl fmt::Debug for SigningKey {
     }
 }
 
-/// A signing key with an HMAC state that is already initialized with it. This saves hashing two of the six blocks of a
-/// signature.
-#[derive(Clone)]
-pub struct PreparedKey {
-    key: SigningKey,
-    mac: Hmac<Sha256>,
-}
-
-impl PreparedKey {
-    /// Returns the same signature as `SigningKey::sign`.
-    pub fn sign(&self, string_to_sign: &str) -> String {
-        to_hex(&finish_hmac(self.mac.clone(), string_to_sign.as_bytes()))
-    }
-}
-
 /// Cache of derived keys. Its key includes the secret, so a changed secret never finds an old entry.
 #[derive(Default)]
 pub struct SigningKeys {
-    derived: Mutex<HashMap<(String, String), PreparedKey>>,
+    derived: Mutex<HashMap<(String, String), SigningKey>>,
 }
 
 impl SigningKeys {
-    pub fn get(&self, secret: &SecretKey, credential: &Credential) -> PreparedKey {
+    pub fn get(&self, secret: &SecretKey, credential: &Credential) -> SigningKey {
         let cache_key = (secret.expose().to_owned(), credential.scope());
         let mut derived = self.derived.lock();
-        if let Some(prepared) = derived.get(&cache_key) {
-            return prepared.clone();
+        if let Some(key) = derived.get(&cache_key) {
+            return key.clone();
         }
         if derived.len() >= SIGNING_KEYS_MAX {
             derived.clear();
         }
         let key = SigningKey::derive(secret, &credential.date, &credential.region, &credential.service);
-        let prepared = PreparedKey { key, mac: begin_hmac(&key.0) };
-        derived.insert(cache_key, prepared.clone());
-        prepared
+        derived.insert(cache_key, key.clone());
+        key
     }
 }
 
@@ -108,30 +95,11 @@ pub fn mismatch(access_key: &str, string_to_sign: &str, provided: &str) -> S3Err
 }
 
 pub fn sha256_hex(bytes: &[u8]) -> String {
-    to_hex(&Sha256::digest(bytes).into())
+    HexDigest::sha256(bytes).as_str().to_owned()
 }
 
-/// Encodes a hash as lower-case hex. `hex::encode` works character by character, which takes longer than computing the
-/// hash.
-fn to_hex(hash: &[u8; 32]) -> String {
-    let mut text = [0; 64];
-    // It fails only if the sizes do not match.
-    let _ = hex::encode_to_slice(hash, &mut text);
-    str::from_utf8(&text).unwrap_or_default().to_owned()
-}
-
-fn hmac_sha256(key: &[u8], message: &[u8]) -> [u8; 32] {
-    finish_hmac(begin_hmac(key), message)
-}
-
-#[expect(clippy::expect_used, reason = "HMAC takes keys of any length: RFC 2104 §2")]
-fn begin_hmac(key: &[u8]) -> Hmac<Sha256> {
-    Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length")
-}
-
-fn finish_hmac(mut mac: Hmac<Sha256>, message: &[u8]) -> [u8; 32] {
-    mac.update(message);
-    mac.finalize().into_bytes().into()
+fn hmac_sha256(key: &[u8], message: &str) -> Tag {
+    ring::hmac::sign(&Key::new(HMAC_SHA256, key), message.as_bytes())
 }
 
 #[expect(clippy::expect_used, reason = "HMAC takes keys of any length: RFC 2104 §2")]
@@ -284,18 +252,19 @@ impl SignatureV4 {
         };
         let string_to_sign = string_to_sign(&self.date_time, &scope, &canonical);
         let key = keys.get(secret, &self.credential);
-        if !matches(&key.sign(&string_to_sign), &self.signature) && !matches(&key.sign(&unsorted()), &self.signature) {
+        let is_signed = |text: &str| matches(key.sign(text).as_str(), &self.signature);
+        if !is_signed(&string_to_sign) && !is_signed(&unsorted()) {
             return Err(
                 mismatch(self.access_key(), &string_to_sign, &self.signature).field("CanonicalRequest", canonical)
             );
         }
-        let signer = ChunkSigner::new(key.key, self.date_time.clone(), scope, self.signature.clone());
+        let signer = ChunkSigner::new(key, self.date_time.clone(), scope, self.signature.clone());
         BodyIntegrity::from_payload_hash(&self.payload_hash, Some(signer))
     }
 }
 
 fn string_to_sign(date_time: &str, scope: &str, canonical_request: &str) -> String {
-    [ALGORITHM, date_time, scope, &sha256_hex(canonical_request.as_bytes())].join("\n")
+    [ALGORITHM, date_time, scope, HexDigest::sha256(canonical_request.as_bytes()).as_str()].join("\n")
 }
 
 pub(crate) fn require_signed(request: &SignedRequest<'_>, signed_headers: &[String]) -> Result<()> {
@@ -319,7 +288,7 @@ pub(crate) fn check_algorithm(algorithm: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use crate::auth::SecretKey;
-    use crate::auth::signature::{SIGNING_KEYS_MAX, SigningKey, SigningKeys};
+    use crate::auth::signature::{SIGNING_KEYS_MAX, SigningKey, SigningKeys, hmac_sha256};
     use crate::auth::sigv4::Credential;
 
     /// AWS General Reference, "Deriving a signing key: examples".
@@ -327,7 +296,8 @@ mod tests {
     fn derived_key_of_the_documentation() {
         let secret = SecretKey::new("wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY");
         let key = SigningKey::derive(&secret, "20120215", "us-east-1", "iam");
-        assert_eq!(hex::encode(key.0), "f4780e2d9f65fa895f9c67b32ce1baf0b0d8a43505a000a1a9e090d414db404d");
+        let documented = hex::decode("f4780e2d9f65fa895f9c67b32ce1baf0b0d8a43505a000a1a9e090d414db404d").unwrap();
+        assert_eq!(key.sign("text").as_str(), hex::encode(hmac_sha256(&documented, "text")));
         assert_eq!(format!("{key:?} {secret:?}"), "SigningKey(…) Secret(…)");
     }
 
@@ -342,11 +312,15 @@ mod tests {
         };
         let one = SecretKey::new("one");
         let other = SecretKey::new("other");
-        let of_one = keys.get(&one, &credential("r".to_owned())).key;
-        assert_eq!(keys.get(&one, &credential("r".to_owned())).key, of_one);
-        assert_ne!(keys.get(&other, &credential("r".to_owned())).key, of_one);
+        let sign = |secret: &SecretKey, region: &str| {
+            keys.get(secret, &credential(region.to_owned())).sign("text").as_str().to_owned()
+        };
+        let of_one = sign(&one, "r");
+        assert_eq!(sign(&one, "r"), of_one);
+        assert_ne!(sign(&one, "s"), of_one);
+        assert_ne!(sign(&other, "r"), of_one);
         for region in 0..SIGNING_KEYS_MAX + 10 {
-            keys.get(&one, &credential(region.to_string()));
+            sign(&one, &region.to_string());
         }
         assert!(keys.derived.lock().len() <= SIGNING_KEYS_MAX);
     }
