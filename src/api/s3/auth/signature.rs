@@ -82,7 +82,14 @@ impl fmt::Debug for SigningKeys {
 
 /// Compares signatures in constant time.
 pub fn matches(computed: &str, provided: &str) -> bool {
-    computed.as_bytes().ct_eq(provided.as_bytes()).into()
+    // Each comparison passes an optimization barrier, so words are faster than bytes.
+    let (computed_words, computed_rest) = computed.as_bytes().as_chunks::<8>();
+    let (provided_words, provided_rest) = provided.as_bytes().as_chunks::<8>();
+    let mut is_equal = computed_rest.ct_eq(provided_rest);
+    for (one, other) in computed_words.iter().zip(provided_words) {
+        is_equal &= u64::from_ne_bytes(*one).ct_eq(&u64::from_ne_bytes(*other));
+    }
+    computed.len() == provided.len() && bool::from(is_equal)
 }
 
 /// Returns a 403 error with the signed text, which helps authors of clients to find the difference. It contains no
@@ -288,7 +295,7 @@ pub(crate) fn check_algorithm(algorithm: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use crate::auth::SecretKey;
-    use crate::auth::signature::{SIGNING_KEYS_MAX, SigningKey, SigningKeys, hmac_sha256};
+    use crate::auth::signature::{EMPTY_SHA256, SIGNING_KEYS_MAX, SigningKey, SigningKeys, hmac_sha256, matches};
     use crate::auth::sigv4::Credential;
 
     /// AWS General Reference, "Deriving a signing key: examples".
@@ -299,6 +306,21 @@ mod tests {
         let documented = hex::decode("f4780e2d9f65fa895f9c67b32ce1baf0b0d8a43505a000a1a9e090d414db404d").unwrap();
         assert_eq!(key.sign("text").as_str(), hex::encode(hmac_sha256(&documented, "text")));
         assert_eq!(format!("{key:?} {secret:?}"), "SigningKey(…) Secret(…)");
+    }
+
+    #[test]
+    fn a_signature_matches_only_in_every_byte_and_in_length() {
+        // The lengths of Versions 4 and 2.
+        for computed in [EMPTY_SHA256, &EMPTY_SHA256[..28]] {
+            assert!(matches(computed, computed));
+            assert!(!matches(computed, &computed.repeat(3)));
+            for at in 0..computed.len() {
+                let mut changed = computed.to_owned();
+                changed.replace_range(at..=at, "x");
+                assert!(!matches(computed, &changed), "{changed}");
+                assert!(!matches(computed, &computed[..at]), "{at}");
+            }
+        }
     }
 
     #[test]
