@@ -25,7 +25,7 @@ use onggi_observability::access;
 use onggi_services::accounts::identity::{Credentials, SESSION_KEY_PREFIX};
 use onggi_services::{Error, Principal, Services};
 
-use crate::auth::body::{BodyIntegrity, UNSIGNED_PAYLOAD};
+use crate::auth::body::{BodyIntegrity, UNSIGNED_PAYLOAD, has_signed_chunks};
 use crate::auth::signature::{SignatureV4, SigningKeys};
 use crate::auth::sigv2::SignatureV2;
 use crate::condition_keys::Signature;
@@ -156,27 +156,29 @@ pub(crate) fn unknown_access_key(access_key: &str) -> S3Error {
     S3Error::new(ErrorCode::InvalidAccessKeyId).field("AWSAccessKeyId", access_key)
 }
 
-enum RequestSignature {
-    Header(SignatureV4),
-    Query(SignatureV4),
+enum RequestSignature<'a> {
+    Header(SignatureV4<'a>),
+    Query(SignatureV4<'a>),
     HeaderV2(SignatureV2),
     QueryV2(SignatureV2),
 }
 
-impl RequestSignature {
-    fn find(request: &SignedRequest<'_>, options: &AuthOptions) -> Result<Self> {
+impl<'a> RequestSignature<'a> {
+    fn find(request: &SignedRequest<'a>, options: &AuthOptions) -> Result<Self> {
         let in_header = request.headers.contains_key(AUTHORIZATION);
+        let authorization = authorization(request.headers).unwrap_or("");
+        let is_v2_header = authorization.starts_with(sigv2::HEADER_PREFIX);
         let in_query = request.query.has("X-Amz-Algorithm") || request.query.has("X-Amz-Signature");
         let in_query_v2 = request.query.has("AWSAccessKeyId") || request.query.has("Signature");
         match (in_header, in_query, in_query_v2) {
-            (true, false, false) if options.sigv2_headers && sigv2::in_header(request.headers).is_some() => {
+            (true, false, false) if options.sigv2_headers && is_v2_header => {
                 Ok(Self::HeaderV2(SignatureV2::in_header(request)?))
             }
             // Services other than S3 never accept Version 2.
-            (true, false, false) if options.service == "s3" && sigv2::in_header(request.headers).is_some() => {
+            (true, false, false) if options.service == "s3" && is_v2_header => {
                 Err(sigv2::disabled_error("s3.sigv2_headers"))
             }
-            (true, false, false) => Ok(Self::Header(SignatureV4::in_header(request, options)?)),
+            (true, false, false) => Ok(Self::Header(SignatureV4::in_header(request, authorization, options)?)),
             (false, true, false) => Ok(Self::Query(SignatureV4::in_query(request, options)?)),
             (false, false, true) => Ok(Self::QueryV2(SignatureV2::in_query(request, options)?)),
             (false, false, false) => Err(ErrorCode::AccessDenied.into()),
@@ -231,7 +233,7 @@ pub fn anonymous_body_integrity(request: &SignedRequest<'_>) -> Result<Option<Bo
 fn unsigned_body(headers: &HeaderMap) -> Result<BodyIntegrity> {
     let payload_hash = headers.get("x-amz-content-sha256").map(|value| value.to_str().unwrap_or(""));
     let payload_hash = payload_hash.unwrap_or(UNSIGNED_PAYLOAD);
-    if payload_hash.starts_with("STREAMING-AWS4-") {
+    if has_signed_chunks(payload_hash) {
         // The chunks are signed, but the request does not say by whom.
         return Err(ErrorCode::AccessDenied.into());
     }

@@ -20,6 +20,11 @@ const SIGNED_CHUNKS: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD";
 const SIGNED_CHUNKS_AND_TRAILER: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER";
 const UNSIGNED_CHUNKS_AND_TRAILER: &str = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
 
+/// Returns whether `x-amz-content-sha256` announces chunks with signatures, of any algorithm.
+pub fn has_signed_chunks(payload_hash: &str) -> bool {
+    payload_hash.starts_with("STREAMING-AWS4-")
+}
+
 #[derive(Clone, Debug)]
 pub enum BodyIntegrity {
     Unsigned,

@@ -69,7 +69,7 @@ impl Authenticator {
 }
 
 enum FormSignature<'a> {
-    V4 { credential: Credential, signature: &'a str },
+    V4 { credential: Credential<'a>, signature: &'a str },
     V2 { access_key: &'a str, signature: &'a str },
 }
 
@@ -92,7 +92,7 @@ impl<'a> FormSignature<'a> {
 
     fn access_key(&self) -> &str {
         match self {
-            FormSignature::V4 { credential, .. } => &credential.access_key,
+            FormSignature::V4 { credential, .. } => credential.access_key,
             FormSignature::V2 { access_key, .. } => access_key,
         }
     }

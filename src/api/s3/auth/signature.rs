@@ -15,7 +15,7 @@ use percent_encoding::percent_decode_str;
 use ring::hmac::{HMAC_SHA256, Key, Tag};
 use subtle::ConstantTimeEq;
 
-use crate::auth::body::{BodyIntegrity, ChunkSigner};
+use crate::auth::body::{BodyIntegrity, ChunkSigner, has_signed_chunks};
 use crate::auth::sha256::HexDigest;
 use crate::auth::sigv4::Credential;
 use crate::auth::{SecretKey, SignedRequest};
@@ -55,12 +55,13 @@ impl fmt::Debug for SigningKey {
 /// Cache of derived keys. Its key includes the secret, so a changed secret never finds an old entry.
 #[derive(Default)]
 pub struct SigningKeys {
-    derived: Mutex<HashMap<(String, String), SigningKey>>,
+    derived: Mutex<HashMap<String, SigningKey>>,
 }
 
 impl SigningKeys {
-    pub fn get(&self, secret: &SecretKey, credential: &Credential) -> SigningKey {
-        let cache_key = (secret.expose().to_owned(), credential.scope());
+    pub fn get(&self, secret: &SecretKey, credential: &Credential<'_>) -> SigningKey {
+        // A scope has exactly four parts, so it is clear where the secret begins.
+        let cache_key = [credential.scope, secret.expose()].join("/");
         let mut derived = self.derived.lock();
         if let Some(key) = derived.get(&cache_key) {
             return key.clone();
@@ -68,7 +69,7 @@ impl SigningKeys {
         if derived.len() >= SIGNING_KEYS_MAX {
             derived.clear();
         }
-        let key = SigningKey::derive(secret, &credential.date, &credential.region, &credential.service);
+        let key = SigningKey::derive(secret, credential.date, credential.region, credential.service);
         derived.insert(cache_key, key.clone());
         key
     }
@@ -123,7 +124,7 @@ pub fn hmac_sha1(key: &[u8], message: &[u8]) -> [u8; 20] {
 /// that carries the signature, if there is one.
 pub fn canonical_request(
     request: &SignedRequest<'_>,
-    signed_headers: &[String],
+    signed_headers: &[Cow<'_, str>],
     skip_parameter: Option<&str>,
     payload_hash: &str,
     sorts_values: bool,
@@ -135,11 +136,19 @@ pub fn canonical_request(
     push_query(&mut out, request, skip_parameter, sorts_values);
     out.push('\n');
     for name in signed_headers {
-        out.extend([name.as_str(), ":"]);
+        out.push_str(name);
+        out.push(':');
         push_header_value(&mut out, request, name);
         out.push('\n');
     }
-    out.extend(["\n", &signed_headers.join(";"), "\n", payload_hash]);
+    out.push('\n');
+    for (index, name) in signed_headers.iter().enumerate() {
+        if index > 0 {
+            out.push(';');
+        }
+        out.push_str(name);
+    }
+    out.extend(["\n", payload_hash]);
     out
 }
 
@@ -157,18 +166,20 @@ fn push_path(out: &mut String, raw: &str) {
 }
 
 fn push_query(out: &mut String, request: &SignedRequest<'_>, skip: Option<&str>, sorts_values: bool) {
-    let mut pairs: Vec<(String, String)> = request
+    let mut pairs: Vec<(Cow<'_, str>, Cow<'_, str>)> = request
         .query
         .iter()
         .filter(|(name, _)| Some(*name) != skip)
-        .map(|(name, value)| (percent::segment(name).to_string(), percent::segment(value).to_string()))
+        .map(|(name, value)| (Cow::from(percent::segment(name)), Cow::from(percent::segment(value))))
         .collect();
     pairs.sort_by(|one, other| if sorts_values { one.cmp(other) } else { one.0.cmp(&other.0) });
     for (index, (name, value)) in pairs.iter().enumerate() {
         if index > 0 {
             out.push('&');
         }
-        out.extend([name, "=", value]);
+        out.push_str(name);
+        out.push('=');
+        out.push_str(value);
     }
 }
 
@@ -188,16 +199,24 @@ fn push_header_value(out: &mut String, request: &SignedRequest<'_>, name: &str) 
 
 /// Returns the names in `SignedHeaders` in lower case. A repeated name is refused with `code`, because each repetition
 /// would add the header's value to the canonical request, which is computed before the client is authenticated.
-pub fn signed_header_names(list: &str, code: ErrorCode) -> Result<Vec<String>> {
-    let names = list.split(';').map(|name| name.trim().to_ascii_lowercase()).filter(|name| !name.is_empty());
-    let names: Vec<String> = names.collect();
+pub fn signed_header_names(list: &str, code: ErrorCode) -> Result<Vec<Cow<'_, str>>> {
+    let names: Vec<Cow<'_, str>> =
+        list.split(';').map(str::trim).filter(|name| !name.is_empty()).map(lower_case).collect();
     // Clients sort the names, which proves that they differ without hashing them.
     let all_differ =
-        names.is_sorted_by(|one, next| one < next) || names.iter().collect::<HashSet<&String>>().len() == names.len();
+        names.is_sorted_by(|one, next| one < next) || names.iter().collect::<HashSet<_>>().len() == names.len();
     if all_differ {
         Ok(names)
     } else {
         Err(S3Error::with_message(code, "SignedHeaders names a header more than once."))
+    }
+}
+
+fn lower_case(name: &str) -> Cow<'_, str> {
+    if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        Cow::Owned(name.to_ascii_lowercase())
+    } else {
+        Cow::Borrowed(name)
     }
 }
 
@@ -207,14 +226,13 @@ const NEED_NOT_BE_SIGNED: &[&str] = &["x-amz-cf-id", "x-amz-content-sha256"];
 
 /// Returns headers that are not signed although they must be, because they change the meaning of the request: `host`
 /// and every `x-amz-*`.
-pub fn unsigned_headers(request: &SignedRequest<'_>, signed: &[String]) -> Vec<String> {
-    let host = std::iter::once(Cow::Borrowed(HOST.as_str()));
-    let present = request.headers.keys().map(|name| Cow::Borrowed(name.as_str()));
-    let must_be_signed =
-        present.filter(|name| name.starts_with("x-amz-") && !NEED_NOT_BE_SIGNED.contains(&name.as_ref()));
-    host.chain(must_be_signed)
+pub fn unsigned_headers(request: &SignedRequest<'_>, signed: &[Cow<'_, str>]) -> Vec<String> {
+    let present = request.headers.keys().map(|name| name.as_str());
+    let must_be_signed = present.filter(|name| name.starts_with("x-amz-") && !NEED_NOT_BE_SIGNED.contains(name));
+    std::iter::once("host")
+        .chain(must_be_signed)
         .filter(|name| !signed.iter().any(|signed_name| signed_name == name))
-        .map(Cow::into_owned)
+        .map(str::to_owned)
         .collect()
 }
 
@@ -226,47 +244,45 @@ const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
 const ALGORITHM_V4A: &str = "AWS4-ECDSA-P256-SHA256";
 
-pub struct SignatureV4 {
-    pub(crate) credential: Credential,
-    pub(crate) signed_headers: Vec<String>,
-    pub(crate) signature: String,
+pub struct SignatureV4<'a> {
+    pub(crate) credential: Credential<'a>,
+    pub(crate) signed_headers: Vec<Cow<'a, str>>,
+    pub(crate) signature: &'a str,
     /// `YYYYMMDDTHHMMSSZ`.
-    pub(crate) date_time: String,
+    pub(crate) date_time: Cow<'a, str>,
     /// `date_time` in Unix seconds.
     pub(crate) signed_at_s: u64,
-    pub(crate) payload_hash: String,
+    pub(crate) payload_hash: Cow<'a, str>,
     /// The query parameter with the signature, which is not signed itself.
     pub(crate) signature_parameter: Option<&'static str>,
 }
 
-impl SignatureV4 {
+impl SignatureV4<'_> {
     pub fn access_key(&self) -> &str {
-        &self.credential.access_key
+        self.credential.access_key
     }
 
     pub fn verify(&self, request: &SignedRequest<'_>, secret: &SecretKey, keys: &SigningKeys) -> Result<BodyIntegrity> {
         let names = &self.signed_headers;
-        let hash = &self.payload_hash;
+        let hash: &str = &self.payload_hash;
+        let date_time: &str = &self.date_time;
+        let scope = self.credential.scope;
         let canonical = canonical_request(request, names, self.signature_parameter, hash, true);
-        let scope = self.credential.scope();
         // minio-go signs the values of a repeated parameter in the order in which it sends them.
         let unsorted = || {
-            string_to_sign(
-                &self.date_time,
-                &scope,
-                &canonical_request(request, names, self.signature_parameter, hash, false),
-            )
+            string_to_sign(date_time, scope, &canonical_request(request, names, self.signature_parameter, hash, false))
         };
-        let string_to_sign = string_to_sign(&self.date_time, &scope, &canonical);
+        let string_to_sign = string_to_sign(date_time, scope, &canonical);
         let key = keys.get(secret, &self.credential);
-        let is_signed = |text: &str| matches(key.sign(text).as_str(), &self.signature);
+        let is_signed = |text: &str| matches(key.sign(text).as_str(), self.signature);
         if !is_signed(&string_to_sign) && !is_signed(&unsorted()) {
             return Err(
-                mismatch(self.access_key(), &string_to_sign, &self.signature).field("CanonicalRequest", canonical)
+                mismatch(self.access_key(), &string_to_sign, self.signature).field("CanonicalRequest", canonical)
             );
         }
-        let signer = ChunkSigner::new(key, self.date_time.clone(), scope, self.signature.clone());
-        BodyIntegrity::from_payload_hash(&self.payload_hash, Some(signer))
+        let signer = has_signed_chunks(hash)
+            .then(|| ChunkSigner::new(key, date_time.to_owned(), scope.to_owned(), self.signature.to_owned()));
+        BodyIntegrity::from_payload_hash(hash, signer)
     }
 }
 
@@ -274,7 +290,7 @@ fn string_to_sign(date_time: &str, scope: &str, canonical_request: &str) -> Stri
     [ALGORITHM, date_time, scope, HexDigest::sha256(canonical_request.as_bytes()).as_str()].join("\n")
 }
 
-pub(crate) fn require_signed(request: &SignedRequest<'_>, signed_headers: &[String]) -> Result<()> {
+pub(crate) fn require_signed(request: &SignedRequest<'_>, signed_headers: &[Cow<'_, str>]) -> Result<()> {
     let unsigned = unsigned_headers(request, signed_headers);
     if unsigned.is_empty() {
         return Ok(());
@@ -326,16 +342,11 @@ mod tests {
     #[test]
     fn the_cache_is_bounded_and_depends_on_the_secret() {
         let keys = SigningKeys::default();
-        let credential = |region: String| Credential {
-            access_key: "a".to_owned(),
-            date: "20130524".to_owned(),
-            region,
-            service: "s3".to_owned(),
-        };
         let one = SecretKey::new("one");
         let other = SecretKey::new("other");
         let sign = |secret: &SecretKey, region: &str| {
-            keys.get(secret, &credential(region.to_owned())).sign("text").as_str().to_owned()
+            let text = format!("a/20130524/{region}/s3/aws4_request");
+            keys.get(secret, &Credential::parse(&text).unwrap()).sign("text").as_str().to_owned()
         };
         let of_one = sign(&one, "r");
         assert_eq!(sign(&one, "r"), of_one);

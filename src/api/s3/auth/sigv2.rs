@@ -6,7 +6,6 @@ use std::collections::btree_map::Entry;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use http::HeaderMap;
 use onggi_formats::http::timestamp::{parse_date, unix_seconds};
 
 use crate::auth::signature::{hmac_sha1, matches, mismatch};
@@ -76,15 +75,13 @@ pub fn disabled_error(setting: &str) -> S3Error {
     ))
 }
 
-/// Returns `KEY:SIGNATURE` from the `Authorization` header, if that header uses Version 2.
-pub fn in_header(headers: &HeaderMap) -> Option<&str> {
-    super::authorization(headers)?.strip_prefix("AWS ")
-}
+/// An `Authorization` header of Version 2 is `AWS KEY:SIGNATURE`.
+pub const HEADER_PREFIX: &str = "AWS ";
 
 impl SignatureV2 {
     pub fn in_header(request: &SignedRequest<'_>) -> Result<Self> {
-        let Some((access_key, signature)) = in_header(request.headers).and_then(|proof| proof.trim().rsplit_once(':'))
-        else {
+        let proof = super::authorization(request.headers).and_then(|header| header.strip_prefix(HEADER_PREFIX));
+        let Some((access_key, signature)) = proof.and_then(|proof| proof.trim().rsplit_once(':')) else {
             let message = "AWS authorization header is invalid.  Expected AwsAccessKeyId:signature";
             return Err(S3Error::invalid_argument(message, "Authorization", ""));
         };

@@ -1,6 +1,8 @@
 //! Signature Version 4 in the Authorization header.
 //! Amazon S3 API Reference, "Authenticating Requests: Using the Authorization Header (AWS Signature Version 4)".
 
+use std::borrow::Cow;
+
 use http::HeaderMap;
 use http::header::DATE;
 use onggi_formats::http::timestamp::{iso_8601, parse_date, parse_iso_8601_basic, unix_seconds};
@@ -12,36 +14,35 @@ use crate::auth::signature::{SignatureV4, check_algorithm, require_signed, signe
 use crate::auth::{AuthOptions, CLOCK_SKEW_MAX, SignedRequest, sigv2};
 use crate::error::{ErrorCode, Result, S3Error};
 
-impl SignatureV4 {
-    pub fn in_header(request: &SignedRequest<'_>, options: &AuthOptions) -> Result<Self> {
-        let authorization = super::authorization(request.headers).unwrap_or("");
+impl<'a> SignatureV4<'a> {
+    /// `authorization` is the value of the request's `Authorization` header.
+    pub fn in_header(request: &SignedRequest<'a>, authorization: &'a str, options: &AuthOptions) -> Result<Self> {
         let fields = parse_authorization(authorization)?;
         let code = ErrorCode::AuthorizationHeaderMalformed;
-        let field = |name: &str| {
-            let value = fields.iter().find(|(field_name, _)| *field_name == name).map(|(_, value)| *value);
+        let required = |value: Option<&'a str>, name: &str| {
             value.filter(|value| !value.is_empty()).ok_or_else(|| malformed(code, &format!("missing {name}.")))
         };
-        let credential = Credential::parse(field("Credential")?).ok_or_else(|| {
+        let credential = Credential::parse(required(fields.credential, "Credential")?).ok_or_else(|| {
             malformed(
                 code,
                 "the Credential is mal-formed; expecting \"<YOUR-AKID>/YYYYMMDD/REGION/SERVICE/aws4_request\".",
             )
         })?;
-        let signed_headers = signed_header_names(field("SignedHeaders")?, code)?;
-        let signature = field("Signature")?.to_owned();
+        let signed_headers = signed_header_names(required(fields.signed_headers, "SignedHeaders")?, code)?;
+        let signature = required(fields.signature, "Signature")?;
 
         let (date_time, unix_s) = request_time(request.headers)?;
         let skew = unix_seconds(request.now).abs_diff(unix_s);
         if skew > CLOCK_SKEW_MAX.as_secs() {
             return Err(S3Error::new(ErrorCode::RequestTimeTooSkewed)
-                .field("RequestTime", date_time)
+                .field("RequestTime", date_time.into_owned())
                 .field("ServerTime", onggi_formats::http::timestamp::iso_8601(unix_seconds(request.now) * 1000))
                 .field("MaxAllowedSkewMilliseconds", CLOCK_SKEW_MAX.as_millis().to_string()));
         }
         credential.check(&date_time, options, code)?;
         require_signed(request, &signed_headers)?;
         let payload_hash = match request.headers.get("x-amz-content-sha256") {
-            Some(value) => String::from_utf8_lossy(value.as_bytes()).into_owned(),
+            Some(value) => String::from_utf8_lossy(value.as_bytes()),
             None => {
                 let message = "Missing required header for this request: x-amz-content-sha256";
                 return Err(S3Error::invalid_request(message));
@@ -59,25 +60,42 @@ impl SignatureV4 {
     }
 }
 
+/// The fields of an `Authorization` header. If a field is repeated, the first one counts.
+#[derive(Default)]
+struct AuthorizationFields<'a> {
+    credential: Option<&'a str>,
+    signed_headers: Option<&'a str>,
+    signature: Option<&'a str>,
+}
+
 /// Parses `AWS4-HMAC-SHA256 Credential=…, SignedHeaders=…, Signature=…`. Spaces after the commas are optional.
-fn parse_authorization(authorization: &str) -> Result<Vec<(&str, &str)>> {
+fn parse_authorization(authorization: &str) -> Result<AuthorizationFields<'_>> {
     let (algorithm, rest) = authorization.trim().split_once(' ').unwrap_or((authorization, ""));
     if algorithm == "AWS" {
         return Err(S3Error::invalid_request(sigv2::UNSUPPORTED));
     }
     check_algorithm(algorithm)?;
-    let fields = rest.split(',').filter_map(|field| field.trim().split_once('='));
-    Ok(fields.map(|(name, value)| (name.trim(), value.trim())).collect())
+    let mut fields = AuthorizationFields::default();
+    for (name, value) in rest.split(',').filter_map(|field| field.split_once('=')) {
+        let field = match name.trim() {
+            "Credential" => &mut fields.credential,
+            "SignedHeaders" => &mut fields.signed_headers,
+            "Signature" => &mut fields.signature,
+            _ => continue,
+        };
+        *field = field.or(Some(value.trim()));
+    }
+    Ok(fields)
 }
 
 /// Returns the signed time from `x-amz-date`, or else from `Date`, both as `YYYYMMDDTHHMMSSZ` and in Unix seconds.
-fn request_time(headers: &HeaderMap) -> Result<(String, u64)> {
+fn request_time(headers: &HeaderMap) -> Result<(Cow<'_, str>, u64)> {
     let text = headers.get("x-amz-date").or(headers.get(DATE)).and_then(|value| value.to_str().ok());
     let time = text.and_then(|text| match parse_iso_8601_basic(text) {
-        Some(unix_s) => Some((text.to_owned(), unix_s)),
+        Some(unix_s) => Some((Cow::Borrowed(text), unix_s)),
         None => {
             let unix_s = parse_date(text)?;
-            Some((iso_8601_basic(unix_s)?, unix_s))
+            Some((Cow::Owned(iso_8601_basic(unix_s)?), unix_s))
         }
     });
     time.ok_or_else(|| S3Error::access_denied("AWS authentication requires a valid Date or x-amz-date header"))
@@ -97,11 +115,12 @@ const SIGNATURE: &str = "X-Amz-Signature";
 /// The longest validity of a presigned URL: seven days.
 const EXPIRES_SECONDS_MAX: u64 = 604_800;
 
-impl SignatureV4 {
-    pub fn in_query(request: &SignedRequest<'_>, options: &AuthOptions) -> Result<Self> {
+impl<'a> SignatureV4<'a> {
+    pub fn in_query(request: &SignedRequest<'a>, options: &AuthOptions) -> Result<Self> {
         let code = ErrorCode::AuthorizationQueryParametersError;
+        let query = request.query;
         let parameter = |name: &str| {
-            request.query.get(name).filter(|value| !value.is_empty()).ok_or_else(|| {
+            query.get(name).filter(|value| !value.is_empty()).ok_or_else(|| {
                 S3Error::with_message(code, "Query-string authentication version 4 requires the X-Amz-Algorithm, X-Amz-Credential, X-Amz-Signature, X-Amz-Date, X-Amz-SignedHeaders, and X-Amz-Expires parameters.")
             })
         };
@@ -112,11 +131,11 @@ impl SignatureV4 {
                 "the Credential is mal-formed; expecting \"<YOUR-AKID>/YYYYMMDD/REGION/SERVICE/aws4_request\".",
             )
         })?;
-        let signature = parameter(SIGNATURE)?.to_owned();
-        if request.query.iter().filter(|(name, _)| *name == SIGNATURE).count() > 1 {
+        let signature = parameter(SIGNATURE)?;
+        if query.iter().filter(|(name, _)| *name == SIGNATURE).count() > 1 {
             return Err(S3Error::invalid_argument("The request has more than one signature.", SIGNATURE, ""));
         }
-        let date_time = parameter("X-Amz-Date")?.to_owned();
+        let date_time = Cow::Borrowed(parameter("X-Amz-Date")?);
         let signed_headers = signed_header_names(parameter("X-Amz-SignedHeaders")?, code)?;
         let expires = parse_expires(parameter("X-Amz-Expires")?)?;
 
@@ -131,7 +150,7 @@ impl SignatureV4 {
         // A hash from the header is signed even if `SignedHeaders` omits it, because it is the last line of the
         // canonical request.
         let header = request.headers.get("x-amz-content-sha256").and_then(|value| value.to_str().ok());
-        let payload_hash = request.query.get("X-Amz-Content-Sha256").or(header).unwrap_or(UNSIGNED_PAYLOAD).to_owned();
+        let payload_hash = Cow::Borrowed(query.get("X-Amz-Content-Sha256").or(header).unwrap_or(UNSIGNED_PAYLOAD));
         let signature_parameter = Some(SIGNATURE);
         Ok(Self {
             credential,
@@ -178,50 +197,39 @@ pub fn expired(now: u64, valid_until: u64) -> S3Error {
 // Credential: `AccessKey/20130524/us-east-1/s3/aws4_request`, the access key and the scope of a Version 4 signature.
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Credential {
-    pub access_key: String,
+pub struct Credential<'a> {
+    pub access_key: &'a str,
+    /// All that follows the access key, which is the scope in its signed form.
+    pub scope: &'a str,
     /// `YYYYMMDD`.
-    pub date: String,
-    pub region: String,
-    pub service: String,
+    pub date: &'a str,
+    pub region: &'a str,
+    pub service: &'a str,
 }
 
-impl Credential {
+impl<'a> Credential<'a> {
     /// Parses from the right, because an access key may contain slashes.
-    pub fn parse(text: &str) -> Option<Self> {
-        let mut fields = text.rsplitn(5, '/');
-        let terminator = fields.next()?;
+    pub fn parse(text: &'a str) -> Option<Self> {
+        let mut fields = text.strip_suffix("/aws4_request")?.rsplitn(4, '/');
         let service = fields.next()?;
         let region = fields.next()?;
         let date = fields.next()?;
         let access_key = fields.next()?;
-        let well_formed = terminator == "aws4_request"
-            && !access_key.is_empty()
-            && date.len() == 8
-            && date.bytes().all(|b| b.is_ascii_digit());
-        well_formed.then(|| Self {
-            access_key: access_key.to_owned(),
-            date: date.to_owned(),
-            region: region.to_owned(),
-            service: service.to_owned(),
-        })
-    }
-
-    /// Returns the scope in its signed form.
-    pub fn scope(&self) -> String {
-        [&self.date, &self.region, &self.service, "aws4_request"].join("/")
+        let scope = text.get(access_key.len() + 1..)?;
+        let well_formed = !access_key.is_empty() && date.len() == 8 && date.bytes().all(|b| b.is_ascii_digit());
+        well_formed.then_some(Self { access_key, scope, date, region, service })
     }
 
     /// Checks that the scope matches this server. `code` is the error to return, which differs between signatures in
     /// the header and in the query.
     pub fn check(&self, date_time: &str, options: &AuthOptions, code: ErrorCode) -> Result<(), S3Error> {
         if self.service != options.service {
-            let service = &self.service;
+            let service = self.service;
             let expected_service = options.service;
             let message = format!("incorrect service \"{service}\". This endpoint belongs to \"{expected_service}\".");
             return Err(malformed(code, &message));
         }
-        if date_time.get(..8) != Some(self.date.as_str()) {
+        if date_time.get(..8) != Some(self.date) {
             let message = format!(
                 "Invalid credential date \"{}\". This date is not the same as X-Amz-Date: \"{date_time}\".",
                 self.date
@@ -256,7 +264,7 @@ mod tests {
     fn forms() {
         let credential = Credential::parse("a/b/20130524/us-east-1/s3/aws4_request").unwrap();
         assert_eq!(credential.access_key, "a/b");
-        assert_eq!(credential.scope(), "20130524/us-east-1/s3/aws4_request");
+        assert_eq!(credential.scope, "20130524/us-east-1/s3/aws4_request");
         for bad in [
             "",
             "20130524/us-east-1/s3/aws4_request",
@@ -270,7 +278,7 @@ mod tests {
 
     #[test]
     fn the_credential_scope_must_match_this_server() {
-        let credential = |text| Credential::parse(text).unwrap();
+        let credential = |text: &'static str| Credential::parse(text).unwrap();
         let code = ErrorCode::AuthorizationHeaderMalformed;
         let any = AuthOptions::default();
         let only = |region: &str| AuthOptions { region: Some(region.to_owned()), ..AuthOptions::default() };
