@@ -18,7 +18,7 @@ use std::future::Future;
 use std::time::{Duration, SystemTime};
 
 use http::header::AUTHORIZATION;
-use http::{HeaderMap, Method, Uri};
+use http::{HeaderMap, HeaderName, Method, Uri};
 use onggi_admission::ticket::{self, Sender};
 use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_observability::access;
@@ -53,6 +53,10 @@ impl Default for AuthOptions {
 
 /// Maximum difference to the client's clock (Amazon S3 API Reference, "RequestTimeTooSkewed").
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(15 * 60);
+
+const AMZ_DATE: HeaderName = HeaderName::from_static("x-amz-date");
+const CONTENT_SHA256: HeaderName = HeaderName::from_static("x-amz-content-sha256");
+const SECURITY_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
 
 /// The signed parts of a request, as they were received.
 #[derive(Clone, Copy, Debug)]
@@ -140,6 +144,9 @@ const LIST_HEADERS: &[&str] = &["x-amz-trailer", "x-amz-object-attributes", "x-a
 /// Refuses repeated headers. Signatures cover them joined with commas, but operations read only the first one. Somebody
 /// could split a signed value at a comma and change its meaning.
 fn refuse_repeated_headers(headers: &HeaderMap) -> Result<()> {
+    if headers.len() == headers.keys_len() {
+        return Ok(());
+    }
     let is_single = |name: &str| match name {
         "authorization" | "content-md5" | "content-type" => true,
         _ => name.starts_with("x-amz-") && !name.starts_with("x-amz-meta-") && !LIST_HEADERS.contains(&name),
@@ -215,7 +222,7 @@ pub fn claims_identity(headers: &HeaderMap, query: &Query) -> bool {
         name.starts_with("x-amz-") || SIGV2_PARAMETERS.contains(&name.as_str())
     };
     headers.contains_key(AUTHORIZATION)
-        || headers.contains_key("x-amz-security-token")
+        || headers.contains_key(SECURITY_TOKEN)
         || query.iter().any(|(name, _)| is_auth_parameter(name))
 }
 
@@ -231,7 +238,7 @@ pub fn anonymous_body_integrity(request: &SignedRequest<'_>) -> Result<Option<Bo
 
 /// Returns how to verify a body that no Version 4 signature covers.
 fn unsigned_body(headers: &HeaderMap) -> Result<BodyIntegrity> {
-    let payload_hash = headers.get("x-amz-content-sha256").map(|value| value.to_str().unwrap_or(""));
+    let payload_hash = headers.get(CONTENT_SHA256).map(|value| value.to_str().unwrap_or(""));
     let payload_hash = payload_hash.unwrap_or(UNSIGNED_PAYLOAD);
     if has_signed_chunks(payload_hash) {
         // The chunks are signed, but the request does not say by whom.
@@ -272,7 +279,7 @@ fn authorization(headers: &HeaderMap) -> Option<&str> {
 
 /// Returns the token that temporary credentials need with every request.
 pub fn session_token<'a>(headers: &'a HeaderMap, query: &'a Query) -> Option<&'a str> {
-    let header = headers.get("x-amz-security-token").map(|value| value.to_str().unwrap_or(""));
+    let header = headers.get(SECURITY_TOKEN).map(|value| value.to_str().unwrap_or(""));
     header.or_else(|| query.get_ignore_case("X-Amz-Security-Token"))
 }
 

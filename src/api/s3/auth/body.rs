@@ -4,8 +4,8 @@
 //! verified yet.
 
 use bytes::{Buf, Bytes};
-use http::HeaderMap;
 use http::header::CONTENT_LENGTH;
+use http::{HeaderMap, HeaderName};
 use subtle::ConstantTimeEq;
 
 use crate::auth::chunked_body::{ChunkedDecoder, ChunkedMode, Trailers};
@@ -19,6 +19,8 @@ pub const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 const SIGNED_CHUNKS: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD";
 const SIGNED_CHUNKS_AND_TRAILER: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER";
 const UNSIGNED_CHUNKS_AND_TRAILER: &str = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
+
+const DECODED_LENGTH: HeaderName = HeaderName::from_static("x-amz-decoded-content-length");
 
 /// Returns whether `x-amz-content-sha256` announces chunks with signatures, of any algorithm.
 pub fn has_signed_chunks(payload_hash: &str) -> bool {
@@ -76,7 +78,7 @@ impl BodyDecoder {
     pub fn new(integrity: BodyIntegrity, headers: &HeaderMap) -> Result<Self> {
         match integrity {
             BodyIntegrity::Chunked { signer, trailer } => {
-                let payload_bytes = length_header(headers, "x-amz-decoded-content-length")?;
+                let payload_bytes = length_header(headers, DECODED_LENGTH)?;
                 let mode = ChunkedMode { signer, trailer, announced: announced_trailers(headers) };
                 let decoder = Box::new(ChunkedDecoder::new(mode, payload_bytes));
                 Ok(Self { payload_bytes, framing: Framing::Chunked(decoder) })
@@ -91,7 +93,7 @@ impl BodyDecoder {
     }
 
     fn plain(headers: &HeaderMap, sha256: Option<(Box<Sha256>, [u8; 32])>) -> Result<Self> {
-        let payload_bytes = length_header(headers, CONTENT_LENGTH.as_str())?;
+        let payload_bytes = length_header(headers, CONTENT_LENGTH)?;
         Ok(Self { payload_bytes, framing: Framing::Plain { seen_bytes: 0, sha256 } })
     }
 
@@ -140,13 +142,13 @@ impl BodyDecoder {
     }
 }
 
-fn length_header(headers: &HeaderMap, name: &str) -> Result<Option<u64>> {
-    let Some(value) = headers.get(name) else { return Ok(None) };
+fn length_header(headers: &HeaderMap, name: HeaderName) -> Result<Option<u64>> {
+    let Some(value) = headers.get(&name) else { return Ok(None) };
     let text = value.to_str().unwrap_or("");
     let is_numeric = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     match text.parse() {
         Ok(bytes) if is_numeric => Ok(Some(bytes)),
-        _ => Err(S3Error::invalid_argument("The length must be a number.", name, text)),
+        _ => Err(S3Error::invalid_argument("The length must be a number.", name.as_str(), text)),
     }
 }
 

@@ -11,7 +11,7 @@ use time::macros::format_description;
 
 use crate::auth::body::UNSIGNED_PAYLOAD;
 use crate::auth::signature::{SignatureV4, check_algorithm, require_signed, signed_header_names};
-use crate::auth::{AuthOptions, CLOCK_SKEW_MAX, SignedRequest, sigv2};
+use crate::auth::{AMZ_DATE, AuthOptions, CLOCK_SKEW_MAX, CONTENT_SHA256, SignedRequest, sigv2};
 use crate::error::{ErrorCode, Result, S3Error};
 
 impl<'a> SignatureV4<'a> {
@@ -41,7 +41,7 @@ impl<'a> SignatureV4<'a> {
         }
         credential.check(&date_time, options, code)?;
         require_signed(request, &signed_headers)?;
-        let payload_hash = match request.headers.get("x-amz-content-sha256") {
+        let payload_hash = match request.headers.get(CONTENT_SHA256) {
             Some(value) => String::from_utf8_lossy(value.as_bytes()),
             None => {
                 let message = "Missing required header for this request: x-amz-content-sha256";
@@ -90,7 +90,7 @@ fn parse_authorization(authorization: &str) -> Result<AuthorizationFields<'_>> {
 
 /// Returns the signed time from `x-amz-date`, or else from `Date`, both as `YYYYMMDDTHHMMSSZ` and in Unix seconds.
 fn request_time(headers: &HeaderMap) -> Result<(Cow<'_, str>, u64)> {
-    let text = headers.get("x-amz-date").or(headers.get(DATE)).and_then(|value| value.to_str().ok());
+    let text = headers.get(AMZ_DATE).or_else(|| headers.get(DATE)).and_then(|value| value.to_str().ok());
     let time = text.and_then(|text| match parse_iso_8601_basic(text) {
         Some(unix_s) => Some((Cow::Borrowed(text), unix_s)),
         None => {
@@ -149,7 +149,7 @@ impl<'a> SignatureV4<'a> {
 
         // A hash from the header is signed even if `SignedHeaders` omits it, because it is the last line of the
         // canonical request.
-        let header = request.headers.get("x-amz-content-sha256").and_then(|value| value.to_str().ok());
+        let header = request.headers.get(CONTENT_SHA256).and_then(|value| value.to_str().ok());
         let payload_hash = Cow::Borrowed(query.get("X-Amz-Content-Sha256").or(header).unwrap_or(UNSIGNED_PAYLOAD));
         let signature_parameter = Some(SIGNATURE);
         Ok(Self {
