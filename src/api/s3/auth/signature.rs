@@ -155,6 +155,9 @@ pub fn canonical_request(
 /// Decodes and re-encodes each segment, because clients may leave different characters unencoded. `%2F` is not a
 /// separator.
 fn push_path(out: &mut String, raw: &str) {
+    if raw.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'/' | b'-' | b'.' | b'_' | b'~')) {
+        return out.push_str(raw);
+    }
     for (index, segment) in raw.split('/').enumerate() {
         if index > 0 {
             out.push('/');
