@@ -10,7 +10,7 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 
 use crate::audit::{self, AuditLayer};
 use crate::export;
-use crate::text_lines::TextLines;
+use crate::text_lines::{TextFields, TextLines};
 
 /// The log targets of earlier releases, which operators' directives may still name, and their names today. They are
 /// replaced in this order.
@@ -64,6 +64,7 @@ pub fn init(config: &ObservabilityConfig, defaults: &'static str) -> Result<LogF
     let lines = match config.log_format {
         LogFormat::Text => lines
             .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
+            .fmt_fields(TextFields)
             .event_format(TextLines::default())
             .boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),

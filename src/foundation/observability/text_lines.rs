@@ -1,13 +1,15 @@
 //! The text format of the log. It is that of `tracing-subscriber`, whose code styles each name even where there are no
-//! colours, and so takes a tenth of the time of a small request. Lines of the access log are written here instead.
-//! Invariant: these lines are the same as that crate would write.
+//! colours, and so takes a tenth of the time of a small request. What each request needs is written here instead: its
+//! line of the access log, and the fields of its span.
+//! Invariant: the text is the same as that crate would write.
 
 use std::fmt::{self, Write};
 
 use time::OffsetDateTime;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
-use tracing_subscriber::fmt::format::{Format, Writer};
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, Format, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
@@ -28,6 +30,24 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>, N: for<'a> FormatFields<'a> + 'stat
         event.record(&mut text);
         text.0.push('\n');
         line.write_str(&text.0)
+    }
+}
+
+/// The fields of a span are formatted when it begins, even if nothing is logged in it.
+pub struct TextFields;
+
+impl<'writer> FormatFields<'writer> for TextFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
+        let mut is_request_span = true;
+        fields.record(&mut |field: &Field, _: &dyn fmt::Debug| {
+            is_request_span &= matches!(field.name(), "request_id" | "api");
+        });
+        if !is_request_span || writer.has_ansi_escapes() {
+            return DefaultFields::new().format_fields(writer, fields);
+        }
+        let mut text = Text::new();
+        fields.record(&mut text);
+        writer.write_str(text.0.strip_prefix(' ').unwrap_or_default())
     }
 }
 
@@ -107,14 +127,14 @@ mod tests {
     use tracing_subscriber::fmt::layer;
     use tracing_subscriber::layer::SubscriberExt;
 
-    use super::{Text, TextLines};
+    use super::{Text, TextFields, TextLines};
 
     /// Checks that the events of `log` are written as without this code, apart from their times.
     fn check(events: usize, log: impl FnOnce()) {
         let directory = tempfile::tempdir().unwrap();
         let file = Arc::new(File::create(directory.path().join("log")).unwrap());
         let theirs = layer().with_ansi(false).with_writer(file.clone());
-        let ours = layer().with_ansi(false).with_writer(file).event_format(TextLines::default());
+        let ours = layer().with_ansi(false).with_writer(file).fmt_fields(TextFields).event_format(TextLines::default());
         tracing::subscriber::with_default(tracing_subscriber::registry().with(theirs).with(ours), log);
         let log = std::fs::read_to_string(directory.path().join("log")).unwrap();
         let lines: Vec<&str> = log.lines().map(|line| line.split_once('Z').unwrap().1).collect();
@@ -134,6 +154,16 @@ mod tests {
                 let path = format!("/{}", char::from(byte));
                 tracing::info!(target: "onggi::access", path, bytes = byte, ms = u64::MAX, "request");
             }
+        });
+    }
+
+    #[test]
+    fn the_fields_of_spans_are_the_same_as_without_this_code() {
+        check(1, || {
+            let _request = tracing::info_span!("request", request_id = %"A1", api = "s3").entered();
+            let _other = tracing::info_span!("other", api = "s3", r#type = 1).entered();
+            let _empty = tracing::info_span!("empty").entered();
+            tracing::info!(api = "web", "an event");
         });
     }
 
