@@ -5,6 +5,7 @@
 //! share link.
 
 use std::fmt;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
@@ -183,8 +184,8 @@ impl Drop for RequestTracker {
             target: "onggi::access",
             request_id = %self.id,
             api = self.api,
-            client = %self.connection.client.address,
-            peer = %self.connection.peer,
+            client = %Address(self.connection.client.address),
+            peer = %Address(self.connection.peer),
             user,
             access_key,
             method = %self.method,
@@ -198,6 +199,33 @@ impl Drop for RequestTracker {
             ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX),
             "request"
         );
+    }
+}
+
+/// Displays an address as the standard library does, which takes several times as long for IPv4.
+struct Address<T>(T);
+
+impl fmt::Display for Address<IpAddr> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let IpAddr::V4(address) = self.0 else { return write!(f, "{}", self.0) };
+        let mut text = [b'.'; 16];
+        let mut end = 0;
+        for octet in address.octets() {
+            for unit in [100, 10, 1] {
+                if octet >= unit || unit == 1 {
+                    text[end] = b'0' + octet / unit % 10;
+                    end += 1;
+                }
+            }
+            end += 1;
+        }
+        f.write_str(std::str::from_utf8(&text[..end - 1]).map_err(|_| fmt::Error)?)
+    }
+}
+
+impl fmt::Display for Address<SocketAddr> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.is_ipv4() { write!(f, "{}:{}", Address(self.0.ip()), self.0.port()) } else { write!(f, "{}", self.0) }
     }
 }
 
@@ -234,7 +262,18 @@ impl fmt::Display for RequestId {
 
 #[cfg(test)]
 mod tests {
-    use crate::access_log::redact_path;
+    use std::net::SocketAddr;
+
+    use crate::access_log::{Address, redact_path};
+
+    #[test]
+    fn addresses_are_written_as_usual() {
+        for text in ["0.9.10.99:1", "100.101.200.255:65535", "[::ffff:10.0.0.1]:80", "[fe80::1%2]:9000"] {
+            let address: SocketAddr = text.parse().unwrap();
+            assert_eq!(Address(address).to_string(), address.to_string());
+            assert_eq!(Address(address.ip()).to_string(), address.ip().to_string());
+        }
+    }
 
     #[test]
     fn a_share_link_is_not_logged() {
