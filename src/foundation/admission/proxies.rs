@@ -64,7 +64,8 @@ impl Proxies {
             |address: IpAddr, is_known| Client { address: address.to_canonical(), is_known, over_tls: false };
         if !self.is_trusted(peer) {
             // No proxies are configured: a peer that sends a proxy's headers may be one, and so not the client.
-            let may_be_proxy = self.trusted.is_empty() && PROXY_HEADERS.iter().any(|name| headers.contains_key(*name));
+            let may_be_proxy =
+                self.trusted.is_empty() && headers.keys().any(|name| PROXY_HEADERS.contains(&name.as_str()));
             return client_at(peer, !may_be_proxy);
         }
         if let Some(proxy_reported) = proxy_reported.filter(|proxy_reported| !self.is_trusted(*proxy_reported)) {
