@@ -178,12 +178,14 @@ async fn serve_http<S: Service, I: AsyncRead + AsyncWrite + Send + Unpin + 'stat
     let activity = Activity::new();
     let io = TokioIo::new(ActiveStream::new(stream, http2, activity.clone()));
     let shared_activity = activity.clone();
-    let shared_limit = limit.clone();
+    // A request clones only these pointers, and so changes no reference count that other connections share.
+    let shared_limit = Arc::new(limit.clone());
+    let service = Arc::new(service);
     let handle = service_fn(move |request: Request<Incoming>| {
         let guard = shared_activity.begin_request();
-        let service = service.clone();
+        let service = Arc::clone(&service);
         let activity = shared_activity.clone();
-        let limit = shared_limit.clone();
+        let limit = Arc::clone(&shared_limit);
         // hyper keeps space for this future as long as the connection lives. Boxed, an idle connection does not hold
         // it.
         Box::pin(async move {
