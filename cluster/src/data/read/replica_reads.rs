@@ -162,7 +162,7 @@ impl ReplicaReads {
     }
 
     /// Returns the best sources for a chunk if its parity may be needed, because a disk with a data shard is down or
-    /// busy, or was at the last read.
+    /// busy, or was at the last read, or because parity on this machine saves a transfer.
     pub fn row_sources(&self, chunk: ChunkId) -> Option<RowSources> {
         let set = self.inner.replicas.borrow().set_for_blob(chunk.blob()).ok()?;
         self.inner.row_sources(set, chunk)
@@ -218,12 +218,15 @@ impl Sources {
         attempts
     }
 
+    /// Returns whether the node is this one, or another disk of this process that is up.
+    fn is_local(&self, node: NodeId) -> bool {
+        node == self.node || self.remote.is_in_same_process(node)
+    }
+
     /// Spreads reads over the disks of this process by reordering the leading attempts that go to them. With `by_load`,
     /// a shorter queue wins over the disk that may have the blob in its cache.
     fn balance_local_disks<T>(&self, attempts: &mut [Attempt<T>], blob: BlobId, by_load: bool) {
-        let is_local =
-            |attempt: &&Attempt<T>| attempt.node == self.node || self.remote.is_in_same_process(attempt.node);
-        let local_count = attempts.iter().take_while(is_local).count();
+        let local_count = attempts.iter().take_while(|attempt| self.is_local(attempt.node)).count();
         share_among_disks(&mut attempts[..local_count], blob);
         if by_load
             && let Some(at) = self.loads.shorter_queue(attempts[..local_count].iter().map(|attempt| attempt.node))

@@ -50,6 +50,23 @@ async fn the_nearest_parity_takes_the_place_of_a_missing_shard() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn local_parity_takes_the_place_of_a_shard_on_another_host_and_is_repaired_if_missing() {
+    for (holders, own_shard) in [([3, 5, 1, 6], 2), ([3, 5, 6, 1], 3)] {
+        let (nodes, content, body) = store(2, &holders, 3).await;
+        let node = nodes.node(1);
+        let remote_reads = || reads_by_source(&nodes).iter().map(|(_, count)| count).sum::<u64>();
+        assert_eq!(node.read(&content, 0..content.bytes).await.expect("reads"), body);
+        assert_eq!(remote_reads(), 3, "one shard for each chunk");
+        assert!(reads_by_source(&nodes).iter().all(|(id, _)| *id != 6), "parity elsewhere saves nothing");
+
+        node.engine.chunk_store().free(layout_of(&content).blob.shard(own_shard)).await.expect("frees");
+        assert_eq!(node.read(&content, 0..content.bytes).await.expect("reads"), body);
+        assert_eq!(remote_reads(), 3 + 2 * 3);
+        assert_eq!(node.data.replication_status().repair.queued, 3);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_host_that_hangs_with_two_shards_does_not_make_a_read_wait_for_a_timeout() {
     let (nodes, content, body) = store(4, &[3, 4, 1, 2, 5, 6], 8).await;
     for id in [3, 4] {

@@ -10,6 +10,7 @@ use onggi_types::format::Level;
 use tokio::time::timeout;
 
 use super::recent_shards::ShardSet;
+use super::shard_reads::PARITY_LAST;
 use super::{ReplicaReads, Sources};
 use crate::data::replica_map::ReplicaSet;
 use crate::error::Result;
@@ -20,9 +21,6 @@ const LEVEL: Level = Level(3);
 /// The longest wait for a prefetch. A healthy disk reads a full queue of runs in this time. After it, hedged reads take
 /// over.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-
-/// A cost that ranks parity shards last, because it is more reads than a disk ever has pending.
-const PARITY_LAST: usize = 1 << 16;
 
 impl ReplicaReads {
     pub fn can_prefetch(&self, set: &ReplicaSet) -> bool {

@@ -1,5 +1,5 @@
 //! Reads a range of a chunk that is divided into shards: from the nodes that have these shards, or restored from others if
-//! one is slow, is busy or does not have it.
+//! one is slow, is busy or does not have it, or if parity on this machine saves a transfer.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,6 +15,9 @@ use crate::data::read::shards;
 use crate::data::replica_map::ReplicaSet;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{ChunkId, NodeId};
+
+/// A cost that ranks parity shards last, because it is more reads than a disk ever has pending.
+pub(super) const PARITY_LAST: usize = 1 << 16;
 
 /// A range of the shards of one chunk.
 #[derive(Clone)]
@@ -68,17 +71,36 @@ impl Sources {
         let is_on_hard_disks = self.is_on_hard_disks(&set);
         let has_parity_cached = recent.is_some_and(|recent| !(0..set.data_shards).all(|shard| recent.contains(shard)));
         let is_busy = |node: NodeId| self.loads.is_busy(node) || (is_on_hard_disks && self.loads.pending(node) > 0);
-        if !is_degraded && !has_parity_cached && !data().any(|node| is_busy(*node)) {
+        let has_busy_data = data().any(|node| is_busy(*node));
+        // Hard disks are chosen by their queues and caches alone, because a seek costs more than a transfer.
+        let prefers_local = !is_on_hard_disks && self.local_parity_saves_transfer(&set);
+        if !is_degraded && !has_parity_cached && !has_busy_data && !prefers_local {
             return None;
         }
         // Decoding with parity takes much less time than one seek, so it costs nothing on hard disks.
-        let ranked = self.ranked_shard_sources(&set, recent, usize::from(!is_on_hard_disks));
+        let parity_cost = if prefers_local && !has_busy_data { PARITY_LAST } else { usize::from(!is_on_hard_disks) };
+        let mut ranked = self.ranked_shard_sources(&set, recent, parity_cost);
+        if prefers_local {
+            ranked.sort_by_cached_key(|(node, _)| !self.is_local_and_prompt(*node));
+        }
         Some(RowSources {
             set,
             ranked,
             is_degraded,
             lacks_data: is_degraded || (is_on_hard_disks && has_parity_cached),
         })
+    }
+
+    /// Returns whether a parity shard on this machine can replace a data shard on another one. Decoding a shard takes
+    /// less processor time than sending it through TLS.
+    fn local_parity_saves_transfer(&self, set: &ReplicaSet) -> bool {
+        let Some((data, parity)) = set.holders.split_at_checked(set.data_shards.into()) else { return false };
+        data.iter().any(|node| !self.is_local(*node) && self.is_fast(*node))
+            && parity.iter().any(|node| self.is_local_and_prompt(*node))
+    }
+
+    fn is_local_and_prompt(&self, node: NodeId) -> bool {
+        self.is_local(node) && self.is_fast(node) && !self.loads.is_lagging(node) && !self.loads.is_busy(node)
     }
 
     /// Returns the nodes and their shards, the best first. `recent` are the shards that are probably cached. The
