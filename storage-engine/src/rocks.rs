@@ -15,6 +15,7 @@ mod journal;
 mod open;
 mod options;
 mod overlay;
+mod record_cache;
 mod replacement;
 mod scan;
 #[cfg(any(test, feature = "simulation"))]
@@ -47,6 +48,7 @@ use compactor::Activity;
 use fault::fault;
 use open::Degraded;
 use overlay::{Lookup, Overlay};
+use record_cache::RecordCache;
 use wal_zeros::WalZeros;
 
 pub use batch::WriteBatch;
@@ -84,6 +86,7 @@ pub struct Rocks {
 
 struct RocksState {
     database: Database,
+    records: RecordCache,
     poison: Poison,
     activity: Activity,
     /// Writes zeros ahead of the write-ahead log. `Some` only on a hard disk whose file system overwrites in place.
@@ -113,11 +116,13 @@ impl Rocks {
     pub fn write(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
         let deletes = batch.deletes;
         let bytes = batch.bytes();
-        let (changes, for_overlay) = batch.into_checked_changes(durability);
+        let (changes, copies) = batch.into_checked_changes(durability);
         self.inner.poison.check()?;
         match &self.inner.degraded {
-            Some(degraded) => degraded.write(for_overlay, durability).map_err(|error| self.write_failed(error))?,
-            None => self.check_write_result(self.inner.database.write(changes, durability != Durability::Unlogged))?,
+            Some(degraded) => degraded.write(copies, durability).map_err(|error| self.write_failed(error))?,
+            None => self.inner.records.write(copies, || {
+                self.check_write_result(self.inner.database.write(changes, durability != Durability::Unlogged))
+            })?,
         }
         self.inner.activity.record_write(&deletes);
         if let Some(zeros) = self.inner.zeros.as_ref()

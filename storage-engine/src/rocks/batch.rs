@@ -6,13 +6,15 @@ use bytes::Bytes;
 
 use super::compactor::Deletes;
 use super::overlay::Change;
+use super::record_cache::CACHED;
 use super::{Changes, ColumnFamily, Durability, Rocks};
 
 pub struct WriteBatch {
     rocks: Rocks,
     changes: Changes,
-    /// A copy of the changes for the overlay, kept only if the database is read-only.
-    for_overlay: Vec<Change>,
+    /// Copies of the changes: all of them for the overlay if the database is read-only, and otherwise those that
+    /// concern the record cache.
+    copies: Vec<Change>,
     has_logged: bool,
     has_unlogged: bool,
     pub(super) deletes: [Deletes; ColumnFamily::ALL.len()],
@@ -21,26 +23,19 @@ pub struct WriteBatch {
 impl WriteBatch {
     pub(super) fn new(rocks: Rocks) -> Self {
         let changes = rocks.inner.database.changes();
-        Self {
-            rocks,
-            changes,
-            for_overlay: Vec::new(),
-            has_logged: false,
-            has_unlogged: false,
-            deletes: Default::default(),
-        }
+        Self { rocks, changes, copies: Vec::new(), has_logged: false, has_unlogged: false, deletes: Default::default() }
     }
 
     pub fn put(&mut self, cf: ColumnFamily, key: &[u8], value: &[u8]) {
         self.mark(cf);
-        self.copy_for_overlay(|| Change::Put { cf, key: key.to_vec(), value: Bytes::copy_from_slice(value) });
+        self.copy(cf, || Change::Put { cf, key: key.to_vec(), value: Bytes::copy_from_slice(value) });
         self.rocks.inner.database.put(&mut self.changes, cf, key, value);
     }
 
     pub fn delete(&mut self, cf: ColumnFamily, key: &[u8]) {
         self.mark(cf);
         self.deletes[cf as usize].keys += 1;
-        self.copy_for_overlay(|| Change::Delete { cf, key: key.to_vec() });
+        self.copy(cf, || Change::Delete { cf, key: key.to_vec() });
         self.rocks.inner.database.delete(&mut self.changes, cf, key);
     }
 
@@ -48,7 +43,7 @@ impl WriteBatch {
     pub fn delete_range(&mut self, cf: ColumnFamily, from: &[u8], to: &[u8]) {
         self.mark(cf);
         self.deletes[cf as usize].has_ranges = true;
-        self.copy_for_overlay(|| Change::DeleteRange { cf, from: from.to_vec(), to: to.to_vec() });
+        self.copy(cf, || Change::DeleteRange { cf, from: from.to_vec(), to: to.to_vec() });
         self.rocks.inner.database.delete_range(&mut self.changes, cf, from, to);
     }
 
@@ -56,7 +51,7 @@ impl WriteBatch {
     pub fn delete_keys(&mut self, cf: ColumnFamily, from: &[u8], to: &[u8], keys: u64) {
         self.mark(cf);
         self.deletes[cf as usize].keys = self.deletes[cf as usize].keys.saturating_add(keys);
-        self.copy_for_overlay(|| Change::DeleteRange { cf, from: from.to_vec(), to: to.to_vec() });
+        self.copy(cf, || Change::DeleteRange { cf, from: from.to_vec(), to: to.to_vec() });
         self.rocks.inner.database.delete_range(&mut self.changes, cf, from, to);
     }
 
@@ -74,12 +69,12 @@ impl WriteBatch {
             if wants_log { !self.has_unlogged } else { !self.has_logged },
             "{durability:?} write to a family of the other kind"
         );
-        (self.changes, self.for_overlay)
+        (self.changes, self.copies)
     }
 
-    fn copy_for_overlay(&mut self, change: impl FnOnce() -> Change) {
-        if self.rocks.is_degraded() {
-            self.for_overlay.push(change());
+    fn copy(&mut self, cf: ColumnFamily, change: impl FnOnce() -> Change) {
+        if cf == CACHED || self.rocks.is_degraded() {
+            self.copies.push(change());
         }
     }
 

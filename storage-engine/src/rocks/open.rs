@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use super::compactor::Activity;
 use super::journal::{self, Contents, Journal};
 use super::overlay::{Change, Overlay};
+use super::record_cache::RecordCache;
 use super::wal_zeros::WalZeros;
 use super::{Database, Durability, Rocks, RocksOptions, RocksState, as_damage, fault, wal_tail};
 use crate::disk::{JournalSpace, Poison};
@@ -86,6 +87,7 @@ impl Rocks {
         let wants_zeros = options.is_rotational && degraded.is_none() && !RealDisk.copies_on_write(path);
         let state = RocksState {
             database,
+            records: RecordCache::new(),
             poison,
             activity: Activity::default(),
             zeros: wants_zeros.then(|| Mutex::new(WalZeros::new(path))),

@@ -12,6 +12,7 @@ use rocksdb::{Error, ReadTier};
 
 use super::{ColumnFamily, Direction, KeyRange, Rocks, RocksOptions, RocksState, RocksStatus, database};
 use crate::disk::Poison;
+use crate::rocks::record_cache::RecordCache;
 use crate::rocks::simulated::memory::{Change, Entries, Families};
 
 pub use memory::MemoryDatabase;
@@ -46,6 +47,7 @@ impl Rocks {
         Self {
             inner: Arc::new(RocksState {
                 database,
+                records: RecordCache::new(),
                 poison,
                 activity,
                 zeros: None,

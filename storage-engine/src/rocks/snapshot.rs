@@ -6,6 +6,7 @@ use onggi_types::error::Result;
 use rocksdb::ReadTier;
 
 use super::overlay::{Lookup, Overlay, OverlayScan, Version};
+use super::record_cache::{CACHED, Generation};
 use super::{ColumnFamily, Direction, KeyRange, Moment, Rocks, Scan};
 use crate::rocks::fault::fault;
 
@@ -17,18 +18,20 @@ pub struct Snapshot {
     rocks: Rocks,
     /// The matching version of the overlay, if the database is read-only.
     version: Version,
+    generation: Generation,
     in_memory: bool,
 }
 
 impl Snapshot {
     pub(super) fn new(rocks: Rocks) -> Self {
+        let generation = rocks.inner.records.generation();
         let moment: Moment<'_> = rocks.inner.database.moment();
         // SAFETY: the moment refers to the database inside the `Arc` that `rocks` holds. It does not move, and it lives
         // until `rocks` is dropped, which is after `moment` (fields are dropped in the order of declaration). The
         // extended lifetime does not leave this struct: `get` copies, and `scan` borrows from `self`.
         let moment: Moment<'static> = unsafe { std::mem::transmute(moment) };
         let version = rocks.overlay().map(Overlay::version).unwrap_or_default();
-        Self { moment, rocks, version, in_memory: false }
+        Self { moment, rocks, version, generation, in_memory: false }
     }
 
     /// If set, reads are answered from memory or fail with `WouldBlock`.
@@ -42,8 +45,11 @@ impl Snapshot {
             Some(Lookup::Deleted) => return Ok(None),
             Some(Lookup::Unchanged) | None => {}
         }
-        let value = self.rocks.inner.database.get_at(&self.moment, cf, key, self.tier());
-        value.map_err(|error| self.rocks.read_failed(fault("read from rocksdb", error)))
+        let read = || {
+            let value = self.rocks.inner.database.get_at(&self.moment, cf, key, self.tier());
+            value.map_err(|error| self.rocks.read_failed(fault("read from rocksdb", error)))
+        };
+        if cf == CACHED { self.rocks.inner.records.get(key, self.generation, read) } else { read() }
     }
 
     pub fn scan(&self, cf: ColumnFamily, range: &KeyRange, direction: Direction) -> Scan<'_> {
