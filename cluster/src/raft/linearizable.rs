@@ -253,6 +253,10 @@ impl Group {
         } else {
             match self.local_read_index() {
                 Some(index) => Some(index),
+                // Raft would give the same answer, after a round trip to its task.
+                None if self.leader_hint().is_some_and(|leader| leader != self.node) => {
+                    return Err(Error::new(ErrorKind::NotLeader, self.context("read")));
+                }
                 None => Some(self.read_index().await?),
             }
         };
