@@ -9,6 +9,7 @@ pub(crate) mod placement;
 mod proposal_checks;
 mod proposer;
 mod quota;
+mod read_index_calls;
 mod reader;
 mod remote_view;
 mod routing;

@@ -11,6 +11,7 @@ use onggi_types::format::Record;
 use crate::blocking;
 use crate::client::Route;
 use crate::client::proposer::Attempts;
+use crate::client::read_index_calls::ReadIndexCalls;
 use crate::client::remote_view::RemoteView;
 use crate::client::routing::Routing;
 use crate::client::wire::{ReadIndexAnswer, ReadIndexRequest};
@@ -85,11 +86,12 @@ impl CurrentView {
 #[derive(Clone)]
 pub(crate) struct Reader {
     routing: Routing,
+    read_index_calls: ReadIndexCalls,
 }
 
 impl Reader {
     pub fn new(routing: Routing) -> Self {
-        Self { routing }
+        Self { routing, read_index_calls: ReadIndexCalls::default() }
     }
 
     pub fn group_of(&self, owner: OwnerKey) -> GroupId {
@@ -251,13 +253,19 @@ impl Reader {
         let Some(leader) = leader else {
             return Err(Error::new(ErrorKind::NotLeader, format!("group {} has no leader yet", id.0)));
         };
-        let request = vec![ReadIndexRequest { group: id }.to_bytes()];
+        // Boxed, so that it does not enlarge the future of every read.
+        let index = Box::pin(self.read_index_calls.read_index(id, self.ask_for_read_index(leader, id))).await?;
+        group.wait_applied(index, ATTEMPT_TIME_MAX).await?;
+        group.local_view()
+    }
+
+    async fn ask_for_read_index(&self, leader: NodeId, group: GroupId) -> Result<u64> {
+        let request = vec![ReadIndexRequest { group }.to_bytes()];
         let answer = self.routing.peers.call(leader, Method::READ_INDEX, request, ATTEMPT_TIME_MAX).await;
         let answer = answer.map_err(|error| {
             // A read changes nothing, so it can be retried after any error.
             Error::caused_by(ErrorKind::Unavailable, format!("ask disk {} for a read index", leader.0), error)
         })?;
-        group.wait_applied(ReadIndexAnswer::from_bytes(&answer)?.index, ATTEMPT_TIME_MAX).await?;
-        group.local_view()
+        Ok(ReadIndexAnswer::from_bytes(&answer)?.index)
     }
 }
