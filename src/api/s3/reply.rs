@@ -191,7 +191,9 @@ pub fn written(written: &ObjectWritten) -> Reply {
 /// Writes the ID of a new version, except for a null version, which every write to a bucket with suspended versioning
 /// creates (Amazon S3 User Guide, "Adding objects to versioning-suspended buckets").
 pub fn write_new_version(headers: &mut HeaderMap, written: &ObjectWritten) {
-    write_version(headers, written.versioned && !written.is_null, written.version.to_string());
+    if written.versioned && !written.is_null {
+        insert(headers, VERSION_ID, written.version.to_string());
+    }
 }
 
 /// Writes the version ID. A bucket that never had versioning has none.
@@ -206,7 +208,7 @@ pub fn write_version(headers: &mut HeaderMap, versioned: bool, id: String) {
 pub fn write_checksum(headers: &mut HeaderMap, stored: Option<&Checksum>, etag: &ETag) {
     if let Some(stored) = stored {
         insert(headers, checksum::header_name(stored.algorithm), checksum::text(stored, etag.parts));
-        insert(headers, CHECKSUM_TYPE, checksum::type_name(stored.kind));
+        headers.insert(CHECKSUM_TYPE, HeaderValue::from_static(checksum::type_name(stored.kind)));
     }
 }
 
