@@ -436,9 +436,7 @@ impl S3Api {
         }
         let now = self.services.accounts.latest_time();
         let sender = condition_keys::sender(self.services.dialect(), Some(user), info.origin(), None, &headers, now);
-        let (mut head, ()) = http::Request::new(()).into_parts();
-        head.headers = headers;
-        self.admit_as(sender, head, RequestBody::from_bytes(Bytes::new()), route, info).await
+        self.admit_as(sender, &Uri::default(), headers, RequestBody::from_bytes(Bytes::new()), route, info).await
     }
 
     /// Authenticates the request and determines the owner in whose name it runs. The body has not been read at this
@@ -482,7 +480,7 @@ impl S3Api {
         }
         let sender =
             condition_keys::sender(self.services.dialect(), principal, info.origin(), signature, &head.headers, latest);
-        self.admit_as(sender, head, RequestBody::new(incoming, body), route, info).await
+        self.admit_as(sender, &head.uri, head.headers, RequestBody::new(incoming, body), route, info).await
     }
 
     fn dialect_of(&self, route: &Route) -> Dialect {
@@ -492,13 +490,13 @@ impl S3Api {
     async fn admit_as(
         &self,
         sender: RequestSender,
-        head: Parts,
+        uri: &Uri,
+        headers: HeaderMap,
         body: RequestBody,
         route: Route,
         info: &RequestInfo,
     ) -> Result<Request> {
-        let bucket_url = self.bucket_url(&route.target, &head.uri, &head.headers, info.tls);
-        let headers = head.headers;
+        let bucket_url = self.bucket_url(&route.target, uri, &headers, info.tls);
         let origin = sender.origin;
         let facts = sender.facts.clone();
         let Admission { principal, restricted, .. } =

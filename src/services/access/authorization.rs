@@ -220,6 +220,16 @@ impl PolicyService {
             };
             return Ok(Admission { log, ..admission? });
         }
+        // Boxed, because this future is large and would enlarge that of every request.
+        Box::pin(self.admit_non_owner(sender, bucket, bucket_owner)).await
+    }
+
+    async fn admit_non_owner(
+        &self,
+        sender: RequestSender,
+        bucket: &BucketName,
+        bucket_owner: Option<Arc<Principal>>,
+    ) -> Result<Admission> {
         let access = match &bucket_owner {
             Some(bucket_owner) => match Box::pin(self.bucket_access(bucket_owner, bucket)).await {
                 // A policy that an older release accepted but this one does not enforce admits nobody.
