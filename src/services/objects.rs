@@ -145,7 +145,8 @@ impl ObjectService {
         if options.origin.is_none() {
             check_lock(&admitted.bucket, options.lock, body.claims != BodyClaims::default())?;
         }
-        self.store(principal, admitted, target.key, options, body).await
+        // Boxed, because this future is large and would be copied with the future of each caller.
+        Box::pin(self.store(principal, admitted, target.key, options, body)).await
     }
 
     async fn store(

@@ -254,8 +254,8 @@ pub async fn for_own_object(
         // The request grants nothing beyond the default, so the settings of the bucket do not matter.
         return Ok(None);
     }
-    let access = services.policies.bucket_access(principal, bucket).await?;
-    for_new_object(services, &access, None, from_headers(headers, &access)?).await
+    let access = Box::pin(services.policies.bucket_access(principal, bucket)).await?;
+    Box::pin(for_new_object(services, &access, None, from_headers(headers, &access)?)).await
 }
 
 /// Returns the ACL of an object that a restricted caller creates with the access `write`.

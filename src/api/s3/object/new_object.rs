@@ -46,15 +46,26 @@ impl<'a> NewObject<'a> {
     /// Authorizes all accesses of the write, and returns the ACL of the object. The ACL and the storage class are read
     /// from `headers`. If `restricted` is set, `principal` is the owner of the bucket.
     pub async fn admit(
-        mut self,
+        self,
         services: &Services,
         (principal, restricted): (&mut Principal, Option<&RestrictedCaller>),
         bucket: &BucketName,
         headers: &HeaderMap,
     ) -> Result<Option<Acl>> {
-        let Some(restricted) = restricted else {
-            return acl::for_own_object(services, principal, bucket, headers).await;
-        };
+        match restricted {
+            None => acl::for_own_object(services, principal, bucket, headers).await,
+            // Boxed, because this future is large and would enlarge that of every write.
+            Some(restricted) => Box::pin(self.admit_restricted(services, principal, restricted, headers)).await,
+        }
+    }
+
+    async fn admit_restricted(
+        mut self,
+        services: &Services,
+        principal: &mut Principal,
+        restricted: &RestrictedCaller,
+        headers: &HeaderMap,
+    ) -> Result<Option<Acl>> {
         let requested_acl = acl::from_headers(headers, &restricted.access)?;
         acl::add_facts(&mut self.facts, requested_acl.as_ref());
         let condition = self.condition.unwrap_or(&WriteCondition::None);
