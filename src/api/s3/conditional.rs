@@ -11,6 +11,7 @@ use onggi_formats::http::etag::ETagList;
 use onggi_formats::http::timestamp::{parse_date, unix_seconds};
 
 use crate::error::{Result, S3Error};
+use crate::headers::first_value;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ReadConditions {
@@ -139,7 +140,7 @@ pub fn rename_source_condition(headers: &HeaderMap) -> Result<WriteCondition> {
 }
 
 fn refuse(headers: &HeaderMap, names: &[&str]) -> Result<()> {
-    match names.iter().find(|name| headers.contains_key(**name)) {
+    match names.iter().find(|name| first_value(headers, name).is_some()) {
         Some(name) => Err(S3Error::header_not_implemented(name)),
         None => Ok(()),
     }
@@ -147,8 +148,9 @@ fn refuse(headers: &HeaderMap, names: &[&str]) -> Result<()> {
 
 /// Joins repeated headers to one list (RFC 9110 §5.3).
 fn joined(headers: &HeaderMap, name: &str) -> Option<String> {
+    first_value(headers, name)?;
     let values: Vec<_> = headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes())).collect();
-    (!values.is_empty()).then(|| values.join(","))
+    Some(values.join(","))
 }
 
 #[cfg(test)]

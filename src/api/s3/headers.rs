@@ -123,6 +123,9 @@ pub fn is_unset(name: &str, value: &[u8]) -> bool {
 
 /// Removes empty headers. This must follow the verification of the signature, which covers them.
 pub fn remove_unset(headers: &mut HeaderMap) {
+    if !headers.values().any(|value| value.as_bytes().trim_ascii().is_empty()) {
+        return;
+    }
     let is_unset =
         |name: &&HeaderName| headers.get_all(*name).iter().all(|value| is_unset(name.as_str(), value.as_bytes()));
     let unset: Vec<_> = headers.keys().filter(is_unset).cloned().collect();
@@ -144,11 +147,17 @@ pub fn is_aws_chunked(headers: &HeaderMap) -> bool {
     values.flat_map(|value| value.split(',')).any(|coding| coding.trim().eq_ignore_ascii_case("aws-chunked"))
 }
 
+/// Returns the first value of a header. `name` must be in lower case. Most headers that an operation asks for are
+/// missing, and comparing the few names of a request is several times as fast as parsing and hashing `name`.
+pub fn first_value<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a HeaderValue> {
+    debug_assert!(!name.bytes().any(|byte| byte.is_ascii_uppercase()), "{name} is not in lower case");
+    headers.get(headers.keys().find(|present| present.as_str() == name)?)
+}
+
 /// Returns a header as text, decoded as UTF-8 if it is valid, and otherwise as ISO 8859-1. Repeated headers are joined.
 /// An empty header counts as missing.
 pub fn text(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
-    let values: Vec<_> = headers.get_all(name).iter().map(value_text).collect();
-    let value = values.join(",");
+    let value = headers.get_all(name).iter().map(value_text).reduce(|joined, next| joined + "," + next.as_str())?;
     (!value.is_empty()).then_some(value)
 }
 

@@ -5,6 +5,7 @@ use onggi_cluster::id::UserId;
 
 use crate::dialect::MINIO_OWNER_ID;
 use crate::error::{ErrorCode, Result};
+use crate::headers::first_value;
 use crate::request::Request;
 use crate::xml::Owner;
 use onggi_services::Principal;
@@ -31,5 +32,5 @@ pub fn check_expected(headers: &HeaderMap, name: &str, principal: &Principal) ->
     let is_other = |expected: &HeaderValue| {
         expected != canonical_id(principal.user).as_str() && expected != account_id(principal.user).as_str()
     };
-    if headers.get(name).is_some_and(is_other) { Err(ErrorCode::AccessDenied.into()) } else { Ok(()) }
+    if first_value(headers, name).is_some_and(is_other) { Err(ErrorCode::AccessDenied.into()) } else { Ok(()) }
 }

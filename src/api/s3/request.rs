@@ -90,9 +90,9 @@ impl Request {
     }
 
     /// Returns a header as text. `x-amz-*` headers are always valid UTF-8 (`headers::require_text`); others are ignored
-    /// if they are not.
+    /// if they are not. `name` must be in lower case.
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name).and_then(|value| std::str::from_utf8(value.as_bytes()).ok())
+        headers::first_value(&self.headers, name).and_then(|value| std::str::from_utf8(value.as_bytes()).ok())
     }
 
     /// Parses `x-amz-tagging`.

@@ -203,7 +203,7 @@ fn could_be_sub_resource(name: &str) -> bool {
 /// check, a presigned copy would create an empty object.
 fn is_copy(query: &Query, headers: &HeaderMap) -> bool {
     let is_set = |source: &[u8]| !headers::is_unset(COPY_SOURCE, source);
-    headers.get(COPY_SOURCE).is_some_and(|source| is_set(source.as_bytes()))
+    headers::first_value(headers, COPY_SOURCE).is_some_and(|source| is_set(source.as_bytes()))
         || query.get_ignore_case(COPY_SOURCE).is_some_and(|source| is_set(source.as_bytes()))
 }
 

@@ -14,6 +14,7 @@ use onggi_services::access::{BucketAccess, CannedAcl, RequestedAcl};
 use onggi_services::{BucketName, Principal, Services};
 
 use crate::error::{ErrorCode, Result, S3Error};
+use crate::headers::first_value;
 use crate::reply::{self, Reply};
 use crate::request::Request;
 use crate::request_body::DocumentChecksum;
@@ -133,7 +134,7 @@ fn parse_group(uri: &str) -> Result<Grantee> {
 // Headers.
 
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    let value = headers.get(name).map(|value| std::str::from_utf8(value.as_bytes()).unwrap_or(""));
+    let value = first_value(headers, name).map(|value| std::str::from_utf8(value.as_bytes()).unwrap_or(""));
     value.filter(|value| !value.is_empty())
 }
 

@@ -16,6 +16,7 @@ use onggi_services::objects::encryption::{CustomerKey, CustomerKeyFault, Encrypt
 use onggi_services::{Error, Services};
 
 use crate::error::{ErrorCode, Result, S3Error};
+use crate::headers::first_value;
 use crate::reply::{self, Reply};
 use crate::request::Request;
 use crate::request_body::DocumentChecksum;
@@ -161,7 +162,7 @@ fn parse_customer_key(
     headers: &HeaderMap,
     origin: RequestOrigin,
 ) -> Result<Option<CustomerKey>> {
-    let [algorithm, key, md5] = names.map(|name| headers.get(name).map(|value| value.to_str().unwrap_or("?")));
+    let [algorithm, key, md5] = names.map(|name| first_value(headers, name).map(|value| value.to_str().unwrap_or("?")));
     if (algorithm, key, md5) == (None, None, None) {
         return Ok(None);
     }

@@ -13,6 +13,7 @@ use subtle::ConstantTimeEq;
 
 use crate::checksum::{algorithm_name, header_name, parse_algorithm, parse_value, type_name};
 use crate::error::{ErrorCode, Result, S3Error};
+use crate::headers::first_value;
 
 /// Headers named `x-amz-checksum-…` that do not contain a checksum.
 const NOT_A_VALUE: &[&str] = &["x-amz-checksum-algorithm", "x-amz-checksum-type", "x-amz-checksum-mode"];
@@ -72,7 +73,7 @@ impl BodyChecksum {
 
 /// Parses `Content-MD5`, the base64 of 16 bytes (RFC 1864).
 pub fn content_md5(headers: &HeaderMap) -> Result<Option<[u8; 16]>> {
-    let Some(value) = headers.get("content-md5") else { return Ok(None) };
+    let Some(value) = first_value(headers, "content-md5") else { return Ok(None) };
     let digest = STANDARD.decode(value.as_bytes()).ok().and_then(|digest| <[u8; 16]>::try_from(digest).ok());
     match digest {
         Some(digest) => Ok(Some(digest)),
