@@ -496,7 +496,10 @@ impl S3Api {
         route: Route,
         info: &RequestInfo,
     ) -> Result<Request> {
-        let bucket_url = self.bucket_url(&route.target, uri, &headers, info.tls);
+        let bucket_url = match route.operation {
+            Operation::CompleteMultipartUpload => self.bucket_url(&route.target, uri, &headers, info.tls),
+            _ => String::new(),
+        };
         let origin = sender.origin;
         let facts = sender.facts.clone();
         let Admission { principal, restricted, .. } =

@@ -36,7 +36,7 @@ pub struct Request {
     pub target: Target,
     pub query: Query,
     pub headers: HeaderMap,
-    /// Prefix of object URLs, in the style of the request.
+    /// Prefix of object URLs, in the style of the request. It is empty except for CompleteMultipartUpload.
     pub bucket_url: String,
     pub body: RequestBody,
 }

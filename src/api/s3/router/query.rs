@@ -47,6 +47,9 @@ impl Query {
 
 /// Percent-decodes a text once. A `%` without two hex digits is an error, not a literal.
 pub fn decode(raw: &str) -> Result<String> {
+    if !raw.contains('%') {
+        return Ok(raw.to_owned());
+    }
     let mut rest = raw.as_bytes();
     while let Some(at) = rest.iter().position(|&byte| byte == b'%') {
         let escape = rest.get(at + 1..at + 3).unwrap_or_default();
