@@ -8,6 +8,7 @@ pub mod access;
 pub mod accounts;
 pub mod buckets;
 pub mod cluster;
+pub mod deferred;
 pub mod dialect;
 pub mod drive;
 pub mod error;

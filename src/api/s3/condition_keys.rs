@@ -2,10 +2,10 @@
 //! values that the operation runs with.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::time::SystemTime;
 
-use http::HeaderMap;
+use http::header::{REFERER, USER_AGENT};
+use http::{HeaderMap, HeaderValue};
 use onggi_cluster::metadata::dialect::Dialect;
 use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::named_key;
@@ -17,10 +17,12 @@ use onggi_formats::http::timestamp::unix_seconds;
 use onggi_services::Principal;
 use onggi_services::access::authorization::RequestSender;
 use onggi_services::access::policy::{Facts, RequestOrigin, minio};
+use onggi_services::deferred::Deferred;
 use onggi_services::objects::encryption::Encryption;
 
 use crate::auth::body::UNSIGNED_PAYLOAD;
 use crate::bucket::versioning;
+use crate::headers::first_value;
 use crate::object_lock;
 
 const DAY_S: u64 = 24 * 60 * 60;
@@ -45,20 +47,34 @@ pub fn sender(
     headers: &HeaderMap,
     now: LatestTime,
 ) -> RequestSender {
-    let mut facts = Facts::default();
-    let mut add_header = |key: &'static str, name: &str| {
-        if let Some(value) = headers.get(name) {
-            facts.add(key, String::from_utf8_lossy(value.as_bytes()));
-        }
-    };
-    add_header("aws:referer", "referer");
-    add_header("aws:useragent", "user-agent");
-    if signature.is_some_and(|signature| signature.is_payload_unsigned) {
-        facts.add("s3:x-amz-content-sha256", UNSIGNED_PAYLOAD)
+    let content_sha256 = if signature.is_some_and(|signature| signature.is_payload_unsigned) {
+        Some(HeaderValue::from_static(UNSIGNED_PAYLOAD))
     } else {
-        add_header("s3:x-amz-content-sha256", "x-amz-content-sha256")
-    }
+        first_value(headers, "x-amz-content-sha256").cloned()
+    };
+    let header_keys = [
+        ("aws:referer", headers.get(REFERER).cloned()),
+        ("aws:useragent", headers.get(USER_AGENT).cloned()),
+        ("s3:x-amz-content-sha256", content_sha256),
+    ];
+    let source = claimed_source(dialect, origin, headers);
     let now_s = now.unix_seconds();
+    let facts = Deferred::new(move || sender_facts(&header_keys, signature, source, now_s));
+    RequestSender { principal, origin, facts }
+}
+
+fn sender_facts(
+    header_keys: &[(&'static str, Option<HeaderValue>)],
+    signature: Option<Signature>,
+    claimed_source: Option<IpAddr>,
+    now_s: u64,
+) -> Facts {
+    let mut facts = Facts::default();
+    for (key, value) in header_keys {
+        if let Some(value) = value {
+            facts.add(*key, String::from_utf8_lossy(value.as_bytes()));
+        }
+    }
     facts.add("aws:currenttime", now_s.to_string());
     facts.add("aws:epochtime", now_s.to_string());
     if let Some(Signature { auth_type, signed_at_s, .. }) = signature {
@@ -69,10 +85,10 @@ pub fn sender(
             None => facts.add_unknown("s3:signatureage"),
         }
     }
-    if let Some(address) = claimed_source(dialect, origin, headers) {
+    if let Some(address) = claimed_source {
         facts.add(minio::CLAIMED_SOURCE, address.to_string());
     }
-    RequestSender { principal, origin, facts: Arc::new(facts) }
+    facts
 }
 
 /// Returns the client's address as MinIO takes it from the headers of any peer. Only MinIO's policies compare it.

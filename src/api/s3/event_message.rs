@@ -1,8 +1,6 @@
 //! Event messages for notification targets, in the format of Amazon S3 (User Guide, "Event message structure"), with
 //! the two additional names that receivers for MinIO read.
 
-use std::sync::Arc;
-
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::notification::EventRequest;
 use onggi_cluster::metadata::object::alias;
@@ -11,6 +9,7 @@ use onggi_formats::http::{etag, timestamp};
 use onggi_services::access::authorization::RequestSender;
 use onggi_services::account_id;
 use onggi_services::buckets::live_events::{BucketEvent, header_pairs};
+use onggi_services::deferred::Deferred;
 use serde_json::{Value, json};
 
 use crate::api::HOST_ID;
@@ -19,16 +18,22 @@ use crate::api::HOST_ID;
 const SERVICE: &str = "s3.amazonaws.com";
 
 /// Returns the details of a request that event messages contain.
-pub fn event_request(sender: &RequestSender, request_id: &str) -> Arc<EventRequest> {
-    let principal_id = match &sender.principal {
-        None => "Anonymous".to_owned(),
-        Some(principal) if principal.identity().is_some() || principal.federated_user().is_some() => {
-            format!("AWS:{}", principal.unique_id())
-        }
-        Some(principal) => principal.unique_id(),
-    };
-    let source_ip = sender.origin.source.map(|address| address.to_string()).unwrap_or_default();
-    Arc::new(EventRequest { principal_id, source_ip, request_id: request_id.to_owned(), ..EventRequest::default() })
+pub fn event_request(sender: &RequestSender, request_id: &str) -> Deferred<EventRequest> {
+    let principal = sender.principal.as_ref();
+    let user = principal.map(|principal| principal.user);
+    let identity = principal.filter(|principal| principal.identity().is_some() || principal.federated_user().is_some());
+    let identity_id = identity.map(|principal| principal.unique_id());
+    let source = sender.origin.source;
+    let request_id = request_id.to_owned();
+    Deferred::new(move || {
+        let principal_id = match (identity_id, user) {
+            (Some(id), _) => format!("AWS:{id}"),
+            (None, Some(user)) => account_id(user),
+            (None, None) => "Anonymous".to_owned(),
+        };
+        let source_ip = source.map(|address| address.to_string()).unwrap_or_default();
+        EventRequest { principal_id, source_ip, request_id, ..EventRequest::default() }
+    })
 }
 
 pub fn event_message(event: &Event, region: &str) -> Value {

@@ -9,6 +9,7 @@ use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::{ObjectHeaders, Pairs};
 use onggi_services::access::authorization::{RequestSender, RestrictedCaller};
 use onggi_services::access::policy::{Facts, RequestOrigin};
+use onggi_services::deferred::Deferred;
 use onggi_services::objects::multipart::UploadTarget;
 use onggi_services::{BucketName, ObjectKey, ObjectTarget, Principal};
 
@@ -32,7 +33,7 @@ pub struct Request {
     pub restricted: Option<RestrictedCaller>,
     pub origin: RequestOrigin,
     /// The condition keys of the sender, as in `RequestSender`.
-    pub facts: Arc<Facts>,
+    pub facts: Deferred<Facts>,
     pub target: Target,
     pub query: Query,
     pub headers: HeaderMap,

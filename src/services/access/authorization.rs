@@ -30,6 +30,7 @@ use crate::access::principal::Principal;
 use crate::access::{BucketAccess, ObjectGrant, Verdict};
 use crate::accounts::teams::TeamService;
 use crate::buckets::access_logs::LoggedBucket;
+use crate::deferred::Deferred;
 use crate::drive::spaces;
 use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
@@ -55,7 +56,7 @@ pub struct RequestSender {
     pub principal: Option<Principal>,
     pub origin: RequestOrigin,
     /// The condition key values that are the same for all accesses of the request, excluding the principal's values.
-    pub facts: Arc<Facts>,
+    pub facts: Deferred<Facts>,
 }
 
 /// The user in whose name a request is executed.

@@ -13,6 +13,7 @@ use super::key_limits::{IamIdentity, KeyLimits};
 use crate::access::ObjectGrant;
 use crate::access::credential_check::CredentialCheck;
 use crate::access::policy::{Facts, minio};
+use crate::deferred::Deferred;
 
 pub use onggi_formats::aws_id::{account_id, parse_account_id};
 pub use onggi_formats::key_pair::Secret;
@@ -39,7 +40,7 @@ pub struct Principal {
     /// Set if a member of a team space uses its bucket in the name of the space.
     pub author: Option<Arc<Author>>,
     /// The request that event notifications describe. Its sender need not be this user.
-    pub request: Option<Arc<EventRequest>>,
+    pub request: Option<Deferred<EventRequest>>,
     /// The checks that are repeated before each commit. They concern the sender of the request, who need not be this
     /// user.
     pub credential_check: CredentialCheck,

@@ -1,15 +1,14 @@
 //! Events in MinIO's form: the message, what it says about the request, and the events that only MinIO has
 //! (docs/s3/notifications.md, "In MinIO's dialect").
 
-use std::sync::Arc;
-
-use http::HeaderMap;
 use http::header::{HOST, USER_AGENT};
+use http::{HeaderMap, HeaderValue};
 use onggi_cluster::metadata::notification::{EventRequest, minio};
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_formats::http::timestamp;
 use onggi_services::access::authorization::RequestSender;
 use onggi_services::buckets::live_events::BucketEvent;
+use onggi_services::deferred::Deferred;
 use onggi_services::{ObjectTarget, Principal, Services};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
@@ -33,19 +32,27 @@ pub fn event_request(
     sender: &RequestSender,
     headers: &HeaderMap,
     request_id: &str,
-) -> Arc<EventRequest> {
+) -> Deferred<EventRequest> {
     if !services.notifications.has_minio_events() {
         return event_message::event_request(sender, request_id);
     }
-    let header = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let principal_id = shortened(sender.principal.as_ref().map_or("", user_name));
     let scheme = if sender.origin.over_tls { "https" } else { "http" };
-    Arc::new(EventRequest {
-        principal_id: shortened(sender.principal.as_ref().map_or("", user_name)),
-        source_ip: sender.origin.source.map(|address| address.to_string()).unwrap_or_default(),
-        request_id: request_id.to_owned(),
-        user_agent: shortened(header(USER_AGENT)),
-        endpoint: shortened(&format!("{scheme}://{}", header(HOST))),
+    let source = sender.origin.source;
+    let request_id = request_id.to_owned();
+    let user_agent = headers.get(USER_AGENT).cloned();
+    let host = headers.get(HOST).cloned();
+    Deferred::new(move || EventRequest {
+        principal_id,
+        source_ip: source.map(|address| address.to_string()).unwrap_or_default(),
+        request_id,
+        user_agent: shortened(text_or_empty(user_agent.as_ref())),
+        endpoint: shortened(&format!("{scheme}://{}", text_or_empty(host.as_ref()))),
     })
+}
+
+fn text_or_empty(header: Option<&HeaderValue>) -> &str {
+    header.and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 /// MinIO's root user is named by its access key.

@@ -9,8 +9,9 @@ use serde_json::{Value, json};
 
 use crate::access::authorization::RequestSender;
 use crate::access::key_limits::{IamIdentity, KeyLimits};
-use crate::access::policy::{Access, AccessTarget, Action, CLAIM, PolicyFault, Requester};
+use crate::access::policy::{Access, AccessTarget, Action, CLAIM, Facts, PolicyFault, Requester};
 use crate::access::trust::Trust;
+use crate::deferred::Deferred;
 use crate::{CredentialCheck, Principal};
 
 const CI: &str = "arn:aws:iam::000000000003:user/ci";
@@ -34,7 +35,11 @@ fn ana(limits: Option<KeyLimits>) -> RequestSender {
         limits: limits.map(Arc::new),
         ..Principal::new(user, CredentialCheck::none())
     };
-    RequestSender { principal: Some(principal), origin: Requester::for_user(None).origin, facts: Arc::default() }
+    RequestSender {
+        principal: Some(principal),
+        origin: Requester::for_user(None).origin,
+        facts: Deferred::new(Facts::default),
+    }
 }
 
 fn policy(effect: &str, action: &str) -> String {
