@@ -165,6 +165,25 @@ async fn header_names_are_spelled_as_on_aws() {
     assert_eq!(names, expected, "{head}");
 }
 
+/// A response without rare headers gets its spelling from a shorter list.
+#[tokio::test]
+async fn header_names_of_a_plain_read_are_spelled_as_on_aws() {
+    let (client, bucket) = test_bucket().await;
+    client.put_object().bucket(&bucket).key("k").body(ByteStream::from_static(b"hello")).send().await.unwrap();
+    let config = PresigningConfig::expires_in(Duration::from_secs(3600)).unwrap();
+    let url = client.get_object().bucket(&bucket).key("k").presigned(config).await.unwrap();
+    let path = url.uri().splitn(4, '/').nth(3).unwrap();
+    let server = server().await;
+    let mut stream = connect().await;
+    let signed: String = url.headers().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+    let request = format!("GET /{path} HTTP/1.1\r\nHost: {}\r\n{signed}\r\n", server.address);
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let head = head(&mut stream).await;
+    for name in ["Accept-Ranges", "Content-Length", "Content-Type", "Date", "ETag", "Last-Modified", "Server"] {
+        assert!(head.contains(&format!("\n{name}: ")), "{name} is missing: {head}");
+    }
+}
+
 #[tokio::test]
 async fn every_reply_has_its_request_id() {
     let server = server().await;

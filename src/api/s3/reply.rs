@@ -116,12 +116,23 @@ pub fn insert(headers: &mut HeaderMap, name: HeaderName, text: impl Into<String>
 // response: htslib looks for `ETag: "`. In HTTP/2, all names are lower case.
 //
 // hyper writes names in lower case unless the extensions of a response contain their original spelling, in a type that
-// only hyper's own parser creates. So the parser is given one response with all names, and its result is copied into
-// each response.
+// only hyper's own parser creates. So the parser is given a response with the names, and its result is copied into each
+// response. The copy takes time for each name, so most responses get a short list.
 
-/// A response with every header name that is not written in lower case. The `x-amz-…` names are lower case.
-const ALL_NAMES: &[u8] = b"HTTP/1.1 204 No Content\r\n\
+/// The names of a plain read or write of an object, and those that are added to any response later.
+const USUAL_NAMES: &str = "\
     Accept-Ranges:\r\n\
+    Connection:\r\n\
+    Content-Length: 0\r\n\
+    Content-Type:\r\n\
+    Date:\r\n\
+    ETag:\r\n\
+    Last-Modified:\r\n\
+    Server:\r\n\
+    Transfer-Encoding:\r\n";
+
+/// All other names that are not written in lower case. The `x-amz-…` names are lower case.
+const OTHER_NAMES: &str = "\
     Access-Control-Allow-Credentials:\r\n\
     Access-Control-Allow-Headers:\r\n\
     Access-Control-Allow-Methods:\r\n\
@@ -130,40 +141,36 @@ const ALL_NAMES: &[u8] = b"HTTP/1.1 204 No Content\r\n\
     Access-Control-Max-Age:\r\n\
     Allow:\r\n\
     Cache-Control:\r\n\
-    Connection:\r\n\
     Content-Disposition:\r\n\
     Content-Encoding:\r\n\
     Content-Language:\r\n\
-    Content-Length: 0\r\n\
     Content-Range:\r\n\
-    Content-Type:\r\n\
-    Date:\r\n\
-    ETag:\r\n\
     Expires:\r\n\
-    Last-Modified:\r\n\
     Location:\r\n\
     Retry-After:\r\n\
-    Server:\r\n\
-    Transfer-Encoding:\r\n\
-    Vary:\r\n\r\n";
+    Vary:\r\n";
 
-static SPELLING: LazyLock<Extensions> = LazyLock::new(|| {
+static USUAL_SPELLING: LazyLock<Extensions> = LazyLock::new(|| spelling(USUAL_NAMES));
+static FULL_SPELLING: LazyLock<Extensions> = LazyLock::new(|| spelling(&[USUAL_NAMES, OTHER_NAMES].concat()));
+
+fn spelling(names: &str) -> Extensions {
+    let head = format!("HTTP/1.1 204 No Content\r\n{names}\r\n");
     // Both ends are in memory, so each poll makes progress without waiting.
-    let mut parsed = pin!(tokio::task::unconstrained(parse()));
+    let mut parsed = pin!(tokio::task::unconstrained(parse(head.as_bytes())));
     let mut context = Context::from_waker(Waker::noop());
     let polls = std::iter::repeat_with(|| parsed.as_mut().poll(&mut context)).take(100);
     let parsed = polls.filter_map(|poll| if let Poll::Ready(parsed) = poll { Some(parsed) } else { None }).next();
     parsed.flatten().unwrap_or_default()
-});
+}
 
-async fn parse() -> Option<Extensions> {
-    let (client, mut server) = tokio::io::duplex(ALL_NAMES.len());
+async fn parse(head: &[u8]) -> Option<Extensions> {
+    let (client, mut server) = tokio::io::duplex(head.len());
     let mut parser = http1::Builder::new();
     let (mut sender, connection) = parser.preserve_header_case(true).handshake(TokioIo::new(client)).await.ok()?;
     let response = sender.send_request(Request::new(Empty::<Bytes>::new()));
     let answer = async {
         server.read_u8().await?;
-        server.write_all(ALL_NAMES).await
+        server.write_all(head).await
     };
     tokio::select! {
         response = response => Some(response.ok()?.into_parts().0.extensions),
@@ -172,7 +179,14 @@ async fn parse() -> Option<Extensions> {
 }
 
 pub fn capitalize_header_names(reply: &mut Reply) {
-    reply.extensions_mut().extend(SPELLING.clone());
+    let is_usual = |name: &HeaderName| {
+        let name = name.as_str();
+        name.starts_with("x-")
+            || matches!(name, "accept-ranges" | "content-length" | "content-type" | "etag" | "last-modified" | "server")
+    };
+    // The gateway may add `Retry-After` and CORS headers to an error.
+    let is_plain = reply.status().is_success() && reply.headers().keys().all(is_usual);
+    reply.extensions_mut().extend(if is_plain { USUAL_SPELLING.clone() } else { FULL_SPELLING.clone() });
 }
 
 // Response headers about an object, shared by PutObject, GetObject and similar operations.
