@@ -68,7 +68,7 @@ impl Applier {
             _ => super::apply(view, &decisions, voters, self.range, command)?,
         };
         decisions.clock = decided.clock;
-        let (slot_key, remembered) = self.ring.remember(view, command, &decided.outcome, &mut decisions)?;
+        let (slot_key, remembered) = self.ring.remember(command, &decided.outcome, &mut decisions);
         let mut writes = decided.writes;
         writes.push(Write::Put { key: slot_key, value: remembered.to_bytes_at(decisions.level) });
         writes.push(Write::Put { key: self.space.decisions(), value: decisions.to_bytes_at(decisions.level) });

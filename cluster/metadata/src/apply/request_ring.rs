@@ -2,7 +2,7 @@
 //! assigns slots to requests, and detects when a retry may have been forgotten (docs/internals/consensus.md,
 //! "Changes").
 //! Cost: opening it reads all `SLOTS`.
-//! Invariant: the index holds exactly the requests in the group's slots.
+//! Invariant: the ring in memory holds exactly the requests in the group's slots.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -51,6 +51,14 @@ pub(super) const SLOTS: u32 = 4096;
 pub(super) struct RequestRing {
     space: GroupSpace,
     slot_of: HashMap<RequestId, u32>,
+    /// The request in each slot, so that replacing it needs no read. Ends with the last slot that was used.
+    slots: Vec<Option<Occupant>>,
+}
+
+#[derive(Clone, Copy)]
+struct Occupant {
+    request: RequestId,
+    time_ms: u64,
 }
 
 impl RequestRing {
@@ -60,14 +68,28 @@ impl RequestRing {
             rows.push((key::parse(key), RequestRecord::from_bytes(value)));
             ControlFlow::Continue(())
         })?;
-        let mut slot_of = HashMap::with_capacity(rows.len());
+        let mut ring = Self { space, slot_of: HashMap::with_capacity(rows.len()), slots: Vec::new() };
         for (key, row) in rows {
             match key? {
-                Key::Group(_, GroupKey::Request { slot }) => slot_of.insert(row?.request, slot),
+                Key::Group(_, GroupKey::Request { slot }) if slot < SLOTS => ring.occupy(slot, &row?),
                 other => return Err(key::out_of_place(&other)),
             };
         }
-        Ok(Self { space, slot_of })
+        Ok(ring)
+    }
+
+    /// Puts a request into a slot, and returns the request that was there.
+    fn occupy(&mut self, slot: u32, record: &RequestRecord) -> Option<Occupant> {
+        let index = slot as usize;
+        if self.slots.len() <= index {
+            self.slots.resize(index + 1, None);
+        }
+        let forgotten = self.slots[index].replace(Occupant { request: record.request, time_ms: record.time_ms });
+        if let Some(forgotten) = forgotten {
+            self.slot_of.remove(&forgotten.request);
+        }
+        self.slot_of.insert(record.request, slot);
+        forgotten
     }
 
     /// Returns the outcome of a request that was decided before, a refusal if it may have been forgotten, or `None` if
@@ -91,19 +113,16 @@ impl RequestRing {
     /// Remembers the outcome, replacing the oldest request in the ring.
     pub(super) fn remember(
         &mut self,
-        view: &dyn MetadataView,
         command: &Command,
         outcome: &Outcome,
         decisions: &mut DecisionsRecord,
-    ) -> Result<(Vec<u8>, RequestRecord)> {
+    ) -> (Vec<u8>, RequestRecord) {
         let slot = (decisions.requests % u64::from(SLOTS)) as u32;
-        let slot_key = self.space.request(slot);
-        if let Some(forgotten) = view::record::<RequestRecord>(view, &slot_key)? {
+        let record = RequestRecord { request: command.request, time_ms: command.time_ms, outcome: outcome.clone() };
+        if let Some(forgotten) = self.occupy(slot, &record) {
             decisions.forgotten_ms = decisions.forgotten_ms.max(forgotten.time_ms);
-            self.slot_of.remove(&forgotten.request);
         }
         decisions.requests += 1;
-        self.slot_of.insert(command.request, slot);
-        Ok((slot_key, RequestRecord { request: command.request, time_ms: command.time_ms, outcome: outcome.clone() }))
+        (self.space.request(slot), record)
     }
 }
