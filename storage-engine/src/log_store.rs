@@ -135,8 +135,8 @@ impl LogStore {
         .await
     }
 
-    /// Saves the committed position, and returns when the change is queued. It does not wait for a sync, so an older
-    /// value may come back after a power loss.
+    /// Saves the committed position, and returns when the change is queued. It is written with the next round, or a
+    /// moment later, and needs no sync. An older value may therefore come back after a crash.
     pub async fn save_committed(&self, group: u32, committed: Bytes) -> Result<()> {
         let permit = self.reserve_capacity(committed.len()).await?;
         self.change(group, permit, Completion::ignored(), |log, _| {

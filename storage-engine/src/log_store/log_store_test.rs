@@ -244,6 +244,20 @@ async fn a_log_that_ends_before_its_sync_mark_is_refused() {
 }
 
 #[tokio::test]
+async fn a_committed_position_is_written_even_if_no_other_change_follows() {
+    let bench = Bench::new();
+    let store = bench.open();
+    store.save_committed(1, Bytes::from_static(b"committed")).await.expect("saves");
+    let written = async {
+        while store.counters().requests == 0 {
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(60), written).await.expect("is written");
+    assert_eq!(store.counters().syncs, 0);
+}
+
+#[tokio::test]
 async fn a_deleted_log_starts_empty_and_keeps_its_vote_and_promise() {
     let bench = Bench::new();
     let store = bench.open();

@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::Receiver;
+use std::time::Duration;
 
 use onggi_types::error::{Context, Result};
 use onggi_types::format::Record;
@@ -28,6 +29,9 @@ const LOG: ColumnFamily = ColumnFamily::RaftLog;
 
 /// Limits a round of many small requests, which `round_bytes_max` does not.
 pub(super) const ROUND_REQUESTS_MAX: usize = 4096;
+
+/// How long committed positions wait for another change to share its write. No caller waits for them.
+const COMMITTED_DELAY_MAX: Duration = Duration::from_millis(10);
 
 pub(super) struct Writer {
     pub(super) shared: Arc<Shared>,
@@ -61,6 +65,8 @@ impl Writer {
     fn collect(&mut self, queue: &Receiver<Message>, requests: &mut Vec<Request>) -> bool {
         let mut bytes = 0;
         let mut deadline = None;
+        let mut is_awaited = false;
+        let mut committed_deadline = None;
         let mut next = queue.recv().ok();
         loop {
             match next {
@@ -71,21 +77,21 @@ impl Writer {
                     if let (Some(commit), Some(Change::Append(entries))) = (&mut self.group_commit, &request.change) {
                         commit.record_dequeued(entries.len());
                     }
+                    is_awaited |= !matches!(request.change, Some(Change::Committed(_)));
                     requests.push(request);
                 }
             }
             if bytes >= self.shared.options.round_bytes_max || requests.len() >= ROUND_REQUESTS_MAX {
                 return true;
             }
-            next = queue.try_recv().ok().or_else(|| self.wait_for_more(queue, &mut deadline));
+            next = queue.try_recv().ok().or_else(|| {
+                if is_awaited {
+                    receive_within(queue, self.group_commit.as_ref()?.window()?, &mut deadline)
+                } else {
+                    receive_within(queue, COMMITTED_DELAY_MAX, &mut committed_deadline)
+                }
+            });
         }
-    }
-
-    /// Waits for another message during the group commit window. The first wait of a round sets its `deadline`.
-    fn wait_for_more(&self, queue: &Receiver<Message>, deadline: &mut Option<Instant>) -> Option<Message> {
-        let window = self.group_commit.as_ref()?.window()?;
-        let now = Instant::now();
-        queue.recv_timeout(deadline.get_or_insert(now + window).saturating_duration_since(now)).ok()
     }
 
     fn write_round(&mut self, requests: &mut Vec<Request>) {
@@ -179,6 +185,12 @@ impl Writer {
             }
         }
     }
+}
+
+/// Waits for another message of a round. The first wait sets `deadline` to the end of `window`.
+fn receive_within(queue: &Receiver<Message>, window: Duration, deadline: &mut Option<Instant>) -> Option<Message> {
+    let now = Instant::now();
+    queue.recv_timeout(deadline.get_or_insert(now + window).saturating_duration_since(now)).ok()
 }
 
 fn delete_entries(batch: &mut WriteBatch, group: u32, entries: &Range<u64>) {
