@@ -17,7 +17,7 @@ const KIND_BLANK: u8 = 0;
 const KIND_COMMAND: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 /// Version, term, node, index and kind, each at its maximum length.
-const ENTRY_HEADER_BYTES_MAX: usize = 1 + 3 * 10 + 1;
+pub const ENTRY_HEADER_BYTES_MAX: usize = 1 + 3 * 10 + 1;
 
 /// Like `Field`, for the types of openraft, which cannot implement a trait of another crate here.
 pub trait RaftField: Sized {
@@ -162,14 +162,15 @@ pub fn decode_entry_log_id(bytes: &[u8]) -> Result<LogId> {
 
 pub fn encode_membership(encoder: &mut Encoder, membership: &Membership) {
     encoder.list(membership.get_joint_config(), |encoder, voters| {
-        encoder.list(&voters.iter().copied().collect::<Vec<_>>(), |encoder, node| {
+        encoder.varint(voters.len() as u64);
+        for node in voters {
             encoder.varint(*node);
-        });
+        }
     });
-    let nodes: Vec<u64> = membership.nodes().map(|(node, _)| *node).collect();
-    encoder.list(&nodes, |encoder, node| {
+    encoder.varint(membership.nodes().count() as u64);
+    for (node, _) in membership.nodes() {
         encoder.varint(*node);
-    });
+    }
 }
 
 pub fn decode_membership(decoder: &mut Decoder<'_>) -> Result<Membership> {

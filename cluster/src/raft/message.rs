@@ -11,7 +11,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use crate::id::GroupId;
 use crate::metadata::field::{Field, Record, unknown_variant};
 use crate::peer::Payload;
-use crate::raft::format::{RaftField, command_of, decode_entry, encode_entry_header};
+use crate::raft::format::{ENTRY_HEADER_BYTES_MAX, RaftField, command_of, decode_entry, encode_entry_header};
 use crate::raft::options::{LogId, TypeConfig, Vote};
 
 type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
@@ -192,7 +192,8 @@ pub type AppendRequest = AppendEntriesRequest<TypeConfig>;
 
 pub fn encode_append(group: GroupId, request: &AppendRequest) -> Payload {
     let mut payload = Vec::new();
-    let mut encoder = Encoder::new();
+    // This is enough for the fields of the request and the header of an entry.
+    let mut encoder = Encoder::with_capacity(4 * ENTRY_HEADER_BYTES_MAX);
     encoder.u8(VERSION);
     group.write(&mut encoder);
     request.vote.write_to(&mut encoder);
@@ -200,10 +201,10 @@ pub fn encode_append(group: GroupId, request: &AppendRequest) -> Payload {
     request.leader_commit.write_to(&mut encoder);
     encoder.varint(request.entries.len() as u64);
     for entry in &request.entries {
-        let mut header = Encoder::new();
+        let mut header = Encoder::with_capacity(ENTRY_HEADER_BYTES_MAX);
         encode_entry_header(&mut header, entry);
         let command = command_of(entry);
-        encoder.varint((header.len() + command.len()) as u64).raw(&header.finish());
+        encoder.varint((header.len() + command.len()) as u64).raw(&header.into_vec());
         if command.len() < SHARED_BYTES_MIN {
             encoder.raw(command);
         } else {

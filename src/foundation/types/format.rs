@@ -8,6 +8,9 @@ use bytes::Bytes;
 
 use crate::error::{Error, Result};
 
+/// Most records fit into this many bytes, so that their buffer need not grow.
+const RECORD_CAPACITY_BYTES: usize = 128;
+
 #[derive(Default)]
 pub struct Encoder {
     buffer: Vec<u8>,
@@ -25,7 +28,7 @@ impl Encoder {
 
     /// Creates an encoder that writes records, including nested ones, in the format of `level`.
     pub fn at(level: Level) -> Self {
-        Self { level, ..Self::default() }
+        Self { buffer: Vec::with_capacity(RECORD_CAPACITY_BYTES), level }
     }
 
     /// Returns the format level, for fields that were added later: `if encoder.level() >= Level(2)`.
