@@ -35,7 +35,7 @@ struct State {
     begun: u64,
     ended: u64,
     answered: u64,
-    /// The highest read index of any answer.
+    /// The answer to call number `answered`. It may be lower than an earlier one, after a recovery of the group.
     index: u64,
 }
 
@@ -76,8 +76,10 @@ struct Call<'a> {
 impl Call<'_> {
     fn answer(self, index: u64) {
         let mut state = self.calls.state.lock();
-        state.answered = state.answered.max(self.number);
-        state.index = state.index.max(index);
+        if self.number > state.answered {
+            state.answered = self.number;
+            state.index = index;
+        }
     }
 }
 
@@ -117,6 +119,18 @@ mod tests {
         let mut answers: Vec<Option<u64>> = answers.into_iter().map(Result::ok).collect();
         answers.sort_unstable();
         assert_eq!(answers, [None, Some(1), Some(3), Some(3), Some(3)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_earlier_answer_is_not_shared_even_if_it_is_higher() {
+        let calls = ReadIndexCalls::default();
+        let ask_leader = |index: u64| async move {
+            sleep(Duration::from_millis(1)).await;
+            Ok(index)
+        };
+        let answers = join_all([9, 4, 4].map(|index| calls.read_index(GroupId::SYSTEM, ask_leader(index)))).await;
+        let answers: Vec<Option<u64>> = answers.into_iter().map(Result::ok).collect();
+        assert_eq!(answers, [Some(9), Some(4), Some(4)]);
     }
 
     #[tokio::test(start_paused = true)]
