@@ -1,11 +1,14 @@
 """The clients of the other files, with their default settings, on a store with `s3.etag = "opaque"`."""
 
+import base64
 import os
 import re
+import zlib
 from pathlib import Path
 
 import pytest
 
+import test_applications
 import test_aws_cli
 import test_javascript
 import test_minio_py
@@ -25,6 +28,7 @@ store = test_object_store.store
 http = test_minio_py.http
 client = test_minio_py.client
 
+test_django_and_ruby_upload = test_applications.test_an_upload_is_published
 test_aws_cli_syncs = test_aws_cli.test_sync_of_a_tree
 test_aws_cli_streams_and_moves = test_aws_cli.test_streams_moves_and_links
 test_rclone_syncs_and_checks = test_rclone.test_sync_and_check_of_a_tree
@@ -86,9 +90,11 @@ def test_javascript(run, endpoint, bucket):
     run("node", test_javascript.SCRIPT, bucket, *SIZES, OPAQUE_ETAGS="1", **endpoint.trust("NODE_EXTRA_CA_CERTS"))
 
 
-def test_version_2_of_the_java_sdk_gets_an_md5_unless_it_sends_a_checksum(endpoint, bucket):
+def test_version_2_of_the_java_sdk_gets_an_md5_unless_it_names_an_algorithm(endpoint, bucket):
     java = endpoint.boto3(user_agent="aws-sdk-java/2.20.0 Linux/6.1", request_checksum_calculation="when_required")
     assert java.put_object(Bucket=bucket, Key="k", Body=b"body")["ETag"].strip('"') == md5(b"body")
+    crc32 = base64.b64encode(zlib.crc32(b"body").to_bytes(4, "big")).decode()
+    assert java.put_object(Bucket=bucket, Key="k", Body=b"body", ChecksumCRC32=crc32)["ETag"].strip('"') == md5(b"body")
     assert OPAQUE.fullmatch(java.put_object(Bucket=bucket, Key="k", Body=b"body", ChecksumAlgorithm="CRC32")["ETag"])
 
 

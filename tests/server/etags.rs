@@ -73,9 +73,9 @@ async fn parts_with_and_without_an_md5_make_one_object() {
     put(&client, "source", &bodies[2]).await;
     let created = client.create_multipart_upload().bucket(BUCKET).key("key").send().await.unwrap();
     let upload = created.upload_id.unwrap();
-    let part = client.upload_part().bucket(BUCKET).key("key").upload_id(&upload);
-    let first = part.clone().part_number(1).body(bodies[0].clone().into()).send().await.unwrap();
-    let second = part.part_number(2).content_md5(STANDARD.encode(Md5::digest(&bodies[1])));
+    let part = || client.upload_part().bucket(BUCKET).key("key").upload_id(&upload);
+    let first = part().part_number(1).body(bodies[0].clone().into()).send().await.unwrap();
+    let second = part().part_number(2).content_md5(STANDARD.encode(Md5::digest(&bodies[1])));
     let second = second.body(bodies[1].clone().into()).send().await.unwrap();
     let third = client.upload_part_copy().bucket(BUCKET).key("key").upload_id(&upload).part_number(3);
     let third = third.copy_source("jars/source").send().await.unwrap().copy_part_result.unwrap();

@@ -19,7 +19,7 @@ use crate::{authorize, condition_keys, conditional, dialect, headers, object_loc
 use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::{Access, AccessTarget, Action};
 use onggi_services::objects::{PutOptions, RenameOptions, Written};
-use onggi_services::{ChecksumClaim, ObjectKey, Services};
+use onggi_services::{ObjectKey, Services};
 
 pub async fn put_object(services: &Services, request: Request) -> Result<Reply> {
     if let Some((origin, reason)) = origin::placeholder(&request)? {
@@ -60,19 +60,21 @@ pub async fn store_object(services: &Services, mut request: Request) -> Result<W
         encryption: encryption::from_headers(&request.headers, request.origin)?,
         storage_class: headers::storage_class(&request.headers),
         origin: origin::from_request(&request)?,
-        needs_md5: false,
+        needs_md5: compares_etag(&request.headers),
     };
     let actor = (&mut request.principal, request.restricted.as_ref());
     options.acl = NewObject::for_put(&options).admit(services, actor, &target.bucket, &request.headers).await?;
     let body = request.body.into_upload(&request.headers)?;
-    options.needs_md5 = body.claims.checksum == ChecksumClaim::None && is_java_sdk_2(&request.headers);
     Ok(services.objects.put(&request.principal, target, options, body).await?)
 }
 
-/// Unless it sends a checksum, version 2 of the AWS SDK for Java decodes the ETag of a PUT as an MD5, and fails on a
-/// suffix (minio/minio#7756).
-fn is_java_sdk_2(headers: &HeaderMap) -> bool {
-    headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).is_some_and(|agent| agent.contains("aws-sdk-java/2."))
+/// Version 2 of the AWS SDK for Java decodes the ETag of a PUT as an MD5, and fails on a suffix (minio/minio#7756). It
+/// skips that only if it was given a checksum algorithm, not if it was given just the value of a checksum.
+fn compares_etag(headers: &HeaderMap) -> bool {
+    let agent = headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
+    agent.is_some_and(|agent| agent.contains("aws-sdk-java/2."))
+        && !headers.contains_key("x-amz-sdk-checksum-algorithm")
+        && !headers.contains_key("x-amz-trailer")
 }
 
 pub async fn rename_object(services: &Services, request: Request) -> Result<Reply> {
