@@ -54,7 +54,7 @@ pub struct VersionOptions {
     pub sealed_key: Option<SealedKey>,
     pub storage_class: StorageClass,
     /// The version's origin, set while it is being imported. The stored record keeps the origin only if it has an
-    /// alias.
+    /// alias, or if its external body did not match its ETag.
     pub origin: Option<Origin>,
 }
 

@@ -31,6 +31,8 @@ pub struct SourceVersion {
     /// Set if the content is encrypted under a named key.
     pub sealed_key: Option<SealedKey>,
     pub alias: Option<VersionAlias>,
+    /// The version was imported, and its ETag need not be the MD5 of its bytes.
+    pub has_origin: bool,
     /// The version was written elsewhere.
     pub is_replica: bool,
 }
@@ -53,6 +55,7 @@ impl Source {
             return Ok(None);
         };
         let alias = version.options.alias();
+        let has_origin = version.options.origin.is_some();
         let is_replica = matches!(version.replication.state, ReplicationState::Replica { .. });
         let (object, content) = match version.kind {
             VersionKind::DeleteMarker => (None, Content::Empty),
@@ -76,7 +79,7 @@ impl Source {
         };
         let parts = parts(view, owner, &content)?;
         let sealed_key = version.options.sealed_key;
-        Ok(Some(Self::Version(SourceVersion { replica, content, parts, sealed_key, alias, is_replica })))
+        Ok(Some(Self::Version(SourceVersion { replica, content, parts, sealed_key, alias, has_origin, is_replica })))
     }
 }
 

@@ -60,3 +60,19 @@ async fn long_headers_are_divided_among_messages() {
     here.stop().await;
     there_region.stop().await;
 }
+
+/// With `--no-compat`, MinIO gives a single PUT a random ETag with the suffix `-1`, and copies of the object keep it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_foreign_etag_with_a_suffix_does_not_stop_replication() {
+    let here = Region::new().await;
+    let there_region = Region::new().await;
+    here.replicate(remote_destination(), Wire::to(&there_region, false)).await;
+    for bytes in [10, (16 << 20) + 5] {
+        let (content, _) = store(&here.cluster.data(), bytes).await;
+        here.put_content(BUCKET, &bytes.to_string(), content, ETag { md5: [1; 16], parts: Some(1) }).await;
+    }
+    here.wait_until_sent().await;
+    assert_eq!(there_region.versions(BUCKET).await.len(), 2);
+    here.stop().await;
+    there_region.stop().await;
+}

@@ -17,7 +17,7 @@ use onggi_metadata::bucket::DefaultKey;
 use onggi_metadata::command::Change;
 use onggi_metadata::field::Field;
 use onggi_metadata::id::{BucketId, OwnerKey};
-use onggi_metadata::object::{Checksum, Content, opaque};
+use onggi_metadata::object::{Checksum, Content, ETag, opaque};
 use onggi_metadata::outcome::{Outcome, Refusal};
 use onggi_metadata::owner_change::OwnerChange;
 use onggi_metadata::replication::source::{Source, SourceVersion};
@@ -316,7 +316,7 @@ impl Delivery<'_> {
             let md5 = verified_md5(body, object.checksum.as_ref()).await?;
             return Ok(SentVersion::Opaque { replica: source.replica.clone(), payload, md5 });
         }
-        let replica = replica_with_etag(&source, || Md5::digest(&payload).into());
+        let replica = replica_with_etag(&source, |etag| ETag { md5: Md5::digest(&payload).into(), ..etag });
         Ok(SentVersion::Whole { replica, payload })
     }
 
@@ -373,15 +373,16 @@ fn contents_of(version: &SourceVersion) -> impl Iterator<Item = &Content> {
 }
 
 /// Returns the replica to send. The destination refuses an ETag that does not follow from the bytes, and a version that
-/// was imported may have such an ETag. Its replica gets the one that `md5` computes.
-fn replica_with_etag(source: &SourceVersion, md5: impl FnOnce() -> [u8; 16]) -> Replica {
+/// was imported may have such an ETag. Its replica gets the one that `recompute` returns.
+fn replica_with_etag(source: &SourceVersion, recompute: impl FnOnce(ETag) -> ETag) -> Replica {
     let mut replica = source.replica.clone();
+    let Some(object) = &mut replica.object else { return replica };
     let is_unverified = contents_of(source).filter_map(Content::external).any(|body| body.is_etag_md5);
-    if let Some(object) = &mut replica.object
-        && source.alias.is_some()
-        && !is_unverified
-    {
-        object.etag.md5 = md5();
+    let is_imported = source.has_origin || source.content.external().is_some();
+    // Parts are verified by their own MD5s, and an empty body has nothing to verify.
+    let needs_no_etag = object.etag.parts.is_some() || object.bytes == 0;
+    if (is_imported || needs_no_etag) && !is_unverified && !object.etag.is_opaque() {
+        object.etag = recompute(object.etag);
     }
     replica
 }
@@ -451,10 +452,12 @@ impl<'a> LargeTransfer<'a> {
         let mut pieces: Vec<PartReference> = sent.into_iter().collect::<Result<_>>()?;
         pieces.sort_unstable_by_key(|piece| piece.number);
         let is_multipart = self.source.replica.object.as_ref().is_some_and(|object| object.etag.parts.is_some());
-        let md5_of_parts =
-            || pieces.iter().fold(Md5::new(), |md5, piece| md5.chain_update(piece.md5)).finalize().into();
+        let etag_of_pieces = |_: ETag| ETag {
+            md5: pieces.iter().fold(Md5::new(), |md5, piece| md5.chain_update(piece.md5)).finalize().into(),
+            parts: Some(pieces.len() as u32),
+        };
         let replica =
-            if is_multipart { replica_with_etag(&self.source, md5_of_parts) } else { self.source.replica.clone() };
+            if is_multipart { replica_with_etag(&self.source, etag_of_pieces) } else { self.source.replica.clone() };
         let finish = FinishVersion { target: self.delivery.target(), replica, pieces };
         let call = RegionCall { method: RegionMethod::FinishVersion, head: finish.to_bytes(), body: None };
         self.delivery.sender.link.call(&self.delivery.destination.region, call).await.map(drop)

@@ -16,6 +16,7 @@ use crate::object::external::query::{self, FoundBody};
 use crate::object::external::{
     BodyId, BodyResult, ExternalBody, ExternalBodyRecord, ExternalContent, ExternalTotals, ImportedVersion, SettleBody,
 };
+use crate::object::import::{Origin, OriginId};
 use crate::object::lock::ObjectLock;
 use crate::object::versions::NewVersionAttributes;
 use crate::object::{Content, CustomerKeyRecord, ETag, ObjectRecord, VersionKind, VersionOptions, references};
@@ -212,6 +213,12 @@ pub(crate) fn settle_body(draft: &mut Draft<'_>, owner: OwnerKey, settle: &Settl
                 Some(part) => part.md5 = *md5,
                 None if must_match_etag && etag.parts.is_none() && etag.md5 != *md5 => {
                     return Err(Refusal::ChecksumMismatch.into());
+                }
+                None if etag.md5 != *md5 => {
+                    // The origin tells replication that this ETag is foreign, and no sign of damage.
+                    let id = if version.is_null { OriginId::Null } else { OriginId::Own };
+                    let origin = Origin { version: version.version, modified_ms: version.modified_ms, id };
+                    version.options.origin.get_or_insert(origin);
                 }
                 None => {}
             }

@@ -264,6 +264,19 @@ fn a_version_that_is_filled_in_is_replicated_again() {
 }
 
 #[test]
+fn a_copy_keeps_its_origin_only_if_its_etag_is_not_its_md5() {
+    for md5 in [MD5, [8; 16]] {
+        let mut imported = version("a", 1, &[]);
+        imported.object.as_mut().unwrap().content.is_etag_md5 = false;
+        let expected = (md5 != MD5).then_some(imported.origin);
+        let mut group = group_with(vec![imported]);
+        assert_eq!(copy_first(&mut group, md5), Outcome::Done);
+        let found = crate::object::query::version(&group.records, owner(), BUCKET, "a", VersionSelector::Latest);
+        assert_eq!(found.unwrap().unwrap().0.options.origin, expected);
+    }
+}
+
+#[test]
 fn a_copy_does_not_replicate_a_version_from_before_the_rule() {
     let mut group = versioned_group();
     assert_eq!(import(&mut group, vec![with_own_id(version("a", 1, &[]))]), [Ok(())]);
