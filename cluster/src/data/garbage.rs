@@ -114,6 +114,23 @@ struct Counts {
     undecided: AtomicU64,
 }
 
+/// Tells when to look for departures. Only a new replica map can bring one, and looking visits every shard of every
+/// volume.
+struct MapChanges(ReplicaMapWatch);
+
+impl MapChanges {
+    fn new(replicas: &ReplicaMapWatch) -> Self {
+        let mut replicas = replicas.clone();
+        replicas.mark_changed();
+        Self(replicas)
+    }
+
+    /// Returns `true` at the first call, and if the map was replaced since the last call. Read the map afterwards.
+    fn take(&mut self) -> bool {
+        self.0.borrow_and_update().has_changed()
+    }
+}
+
 /// When the next pass over the chunk index begins.
 struct Schedule {
     options: SweepOptions,
@@ -177,6 +194,7 @@ impl Sweeper {
         // no I/O of chunks (ten million blobs take seven minutes). A stored position would be one more thing on the
         // disk that can be wrong.
         let mut cursor = None;
+        let mut map_changes = MapChanges::new(&self.parts.replicas);
         loop {
             tokio::select! {
                 biased;
@@ -186,7 +204,7 @@ impl Sweeper {
             self.parts.open_blobs.forget_expired();
             // Each received body keeps the extents of its chunks open.
             self.parts.received.close_idle();
-            if self.detect_departures() {
+            if map_changes.take() && self.detect_departures() {
                 schedule.on_departure(Instant::now());
             }
             if self.parts.spaces.get(self.parts.node).is_some_and(|space| !space.takes_objects) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{PAGE_BLOBS, PAGE_PAUSE, Sweeper, TICK};
+use super::{MapChanges, PAGE_BLOBS, PAGE_PAUSE, Sweeper, TICK};
 use crate::data::blob_changes::BlobLayout;
 use crate::data::group_state::Departed;
 use crate::data::replica_map::ReplicaMap;
@@ -29,9 +29,10 @@ impl Sweeper {
         let departed = Departed::new(self.parts.clock.clone(), MOVE_PROPAGATION_TIME);
         // When passes are due, and how often each may be repeated.
         let mut due: BTreeMap<Instant, usize> = BTreeMap::new();
+        let mut map_changes = MapChanges::new(&self.parts.replicas);
         loop {
             tokio::time::sleep(TICK).await;
-            if self.detect_departed_volumes(&departed) {
+            if map_changes.take() && self.detect_departed_volumes(&departed) {
                 due.insert(Instant::now() + MOVE_PROPAGATION_TIME + TICK, RETRIES_MAX);
             }
             let later = due.split_off(&Instant::now());

@@ -225,6 +225,18 @@ async fn nothing_is_freed_on_possibly_stale_state_and_moved_blobs_are_freed() {
     assert_eq!(bench.stored().await, [], "another node has them now");
 }
 
+#[test]
+fn the_first_map_and_each_new_one_are_examined_once() {
+    let (replicas, watched) = watch::channel(only_on(NodeId(1)));
+    let mut changes = super::MapChanges::new(&watched);
+    assert!(changes.take());
+    assert!(!changes.take());
+    replicas.send_replace(only_on(NodeId(2)));
+    drop(replicas);
+    assert!(changes.take());
+    assert!(!changes.take());
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_blob_is_freed_in_seconds_unless_it_is_being_read() {
     let directory = TestEngine::new();
