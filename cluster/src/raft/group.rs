@@ -380,13 +380,14 @@ impl Group {
     where
         F: Future<Output = WriteResult<T>>,
     {
-        let written = self.while_majority_is_up(operation, append(self.raft.clone())).await?;
+        // The inner futures are boxed, because they are large, and each caller up to the proposer's task would copy them.
+        let written = self.while_majority_is_up(operation, Box::pin(append(self.raft.clone()))).await?;
         match &written {
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))
                 if forward.reason == ForwardReason::LeaseExpired =>
             {
-                self.read_index().await?;
-                self.while_majority_is_up(operation, append(self.raft.clone())).await
+                Box::pin(self.read_index()).await?;
+                self.while_majority_is_up(operation, Box::pin(append(self.raft.clone()))).await
             }
             _ => Ok(written),
         }
