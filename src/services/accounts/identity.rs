@@ -39,12 +39,13 @@ pub use sessions::{
 /// The description of the access key that a cluster was created with. Root can sign in by its name.
 pub const ROOT_KEY: &str = "root";
 
+/// Each request keeps a clone for its credential check, so the parts that hold many pointers are behind one.
 #[derive(Clone)]
 pub struct IdentityService {
-    metadata: MetadataAccess,
+    metadata: Arc<MetadataAccess>,
     secret_box: Arc<SecretBox>,
     drive_keys: DriveKeys,
-    accounts: AccountService,
+    accounts: Arc<AccountService>,
     cache: Arc<ShortCache<String, Credentials>>,
     /// Seals the tokens of temporary credentials.
     session_box: Arc<SecretBox>,
@@ -68,6 +69,8 @@ impl IdentityService {
         let secret_box = Arc::new(SecretBox::new(master_key));
         let drive_keys = DriveKeys::derive(master_key);
         let session_box = Arc::new(SecretBox::new(master_key.derived("onggi session token v1").without_earlier()));
+        let metadata = Arc::new(metadata);
+        let accounts = Arc::new(accounts);
         Self { metadata, secret_box, drive_keys, accounts, cache: Arc::default(), session_box }
     }
 
