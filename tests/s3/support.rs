@@ -9,8 +9,10 @@ use std::sync::{Arc, Weak};
 use aws_sdk_s3::Client;
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use aws_sdk_s3::types::{BucketVersioningStatus, VersioningConfiguration};
+use http::HeaderValue;
+use http::header::CONNECTION;
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use onggi_admission::proxies::Proxies;
@@ -156,12 +158,17 @@ async fn serve(listener: TcpListener, api: S3Api, tls: bool) {
             let api = api.clone();
             let id: Arc<str> = format!("{:016X}", NUMBER.fetch_add(1, Ordering::Relaxed)).into();
             let source = Proxies::default().client(peer.ip(), None, request.headers()).known();
+            let has_body = !request.body().is_end_stream();
             let request = request.map(|body| body.map_err(Into::into).boxed());
             async move {
-                Ok::<_, std::convert::Infallible>(
-                    api.handle(request, RequestInfo { id, tls, tls_version: None, source, is_peer_trusted: false })
-                        .await,
-                )
+                let info = RequestInfo { id, tls, tls_version: None, source, is_peer_trusted: false };
+                let mut response = api.handle(request, info).await;
+                // Without the gateway, hyper closes the connection silently if a refused body has not arrived yet, and
+                // the client's next request on it would fail.
+                if has_body && !response.status().is_success() {
+                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                }
+                Ok::<_, std::convert::Infallible>(response)
             }
         });
         tokio::spawn(async move {
