@@ -86,7 +86,7 @@ def test_boto3_transfers_and_copies(s3, bucket, tmp_path):
             assert (tmp_path / "back").read_bytes() == payload(size)
 
 
-def test_javascript(run, endpoint, bucket):
+def test_the_javascript_sdk(run, endpoint, bucket):
     run("node", test_javascript.SCRIPT, bucket, *SIZES, OPAQUE_ETAGS="1", **endpoint.trust("NODE_EXTRA_CA_CERTS"))
 
 
