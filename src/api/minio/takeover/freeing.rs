@@ -524,8 +524,9 @@ pub(super) fn check_fit(bodies: &Bodies, safety: &Safety, usable_bytes: u64, min
 
 /// Returns whether the store survives as many failures as it is meant to.
 pub(super) fn is_safe(safety: &Safety) -> bool {
-    (safety.disks_may_fail >= safety.disks_to_tolerate || safety.has_too_few_devices)
-        && (safety.hosts_may_fail >= safety.hosts_to_tolerate || safety.has_too_few_devices)
+    let meets_tolerance =
+        safety.disks_may_fail >= safety.disks_to_tolerate && safety.hosts_may_fail >= safety.hosts_to_tolerate;
+    (meets_tolerance || safety.has_too_few_devices)
         && safety.volumes_unavailable == 0
         && safety.domains_missing == 0
         && safety.mirror.is_none_or(|mirror| mirror.is_complete)
