@@ -40,7 +40,9 @@ def measure(bench: Path, onggi: Path, peers: dict[str, Path], seconds: int) -> l
     """Returns the figures of each load."""
     command = [bench, "hard-disks", "--json", f"--binary={onggi}", f"--dir={IMAGES_DIR}", f"--seconds={seconds}"]
     command += [f"--{peer}={binary}" for peer, binary in peers.items()]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+    # The server would take the variables of `make` and of these scripts for settings, and refuse them.
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("ONGGI_")}
+    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as process:
         try:
             output, _ = process.communicate()
         except KeyboardInterrupt:
