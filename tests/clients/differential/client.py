@@ -122,9 +122,12 @@ class Client:
             fields.append(("body", hashlib.md5(body).hexdigest()))
             if response.status != 304:
                 fields += [(name, response.getheader(name)) for name in ("content-type", "content-length")]
+        elif step.is_sealed:
+            # The answer is sealed, too, and its random salt may begin like XML or JSON.
+            pass
         elif body.lstrip().startswith(b"<"):
             fields += xml_fields(ElementTree.fromstring(body.strip()), "")
-        elif body.startswith(b"{") and not step.is_sealed:
+        elif body.startswith(b"{"):
             fields += json_fields(json.loads(body), "json")
         for name, value in fields:
             if step.name and name in ("x-amz-version-id", "/UploadId"):
