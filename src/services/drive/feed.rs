@@ -72,13 +72,65 @@ pub(super) fn tree_version(view: &dyn MetadataView, tree: TreeSpace) -> ClusterR
     Ok(tree::query::tree(view, tree.0.owner, tree.0.bucket)?.map_or(0, |record| record.seq))
 }
 
+/// Returns the number of the tree's latest change, and the folder.
+fn find_folder(
+    view: &dyn MetadataView,
+    scope: &TreeScope,
+    folder: &At,
+) -> ClusterResult<Result<(u64, Entry), Refusal>> {
+    Ok(match scope.find(view, folder)? {
+        None => Err(Refusal::NoSuchEntry),
+        Some(found) if !found.record.is_folder() => Err(Refusal::NotAFolder),
+        Some(found) => Ok((tree_version(view, scope.tree)?, found)),
+    })
+}
+
+/// The listing of a folder as it was after the change `seq`.
+struct Listing<'a> {
+    tree: TreeSpace,
+    folder: &'a Entry,
+    recursive: bool,
+    seq: u64,
+}
+
+impl Listing<'_> {
+    fn page(&self, view: &dyn MetadataView, after: Option<String>, limit: usize) -> ClusterResult<Page> {
+        let Self { tree, folder, recursive, seq } = *self;
+        let walk = Walk {
+            folder: folder.record.id,
+            prefix: String::new(),
+            recursive,
+            after,
+            unchanged_since: Some(seq),
+            limit: tree::query::limit_below(&folder.path, limit),
+        };
+        let page = tree::query::walk(view, tree, &walk)?;
+        let top = folder.path.trim_end_matches('/');
+        let entry = |path: String, record| Item::Entry(Entry { path: format!("{top}/{path}"), record });
+        let items = page.entries.into_iter().map(|walked| entry(walked.path, walked.record)).collect();
+        let has_more = page.next.is_some();
+        let stage = match page.next {
+            Some(after) => Stage::Listing { seq, after },
+            None => Stage::Changes { seq, within: None },
+        };
+        let next = Position { tree: tree.0.bucket, folder: folder.record.id, recursive, stage };
+        Ok(Page { items, next, has_more })
+    }
+}
+
 impl DriveService {
-    /// Returns the first page of a folder's listing.
+    /// Returns the first page of a folder's listing. The folder and its entries come from one read, so a change in
+    /// between can neither hide an entry nor reset a cursor that the client does not have yet.
     pub async fn list(&self, actor: &Actor, folder: At, recursive: bool, limit: usize) -> Result<Page> {
-        let begin = self.latest_position(actor, folder, recursive).await?;
-        let Stage::Changes { seq, .. } = begin.stage else { return Err(Error::Vanished) };
-        let stage = Stage::Listing { seq, after: String::new() };
-        self.next_page(actor, Position { stage, ..begin }, limit).await
+        let page = self.read_within(actor, move |view, scope| {
+            let (seq, found) = match find_folder(view, scope, &folder)? {
+                Ok(found) => found,
+                Err(refusal) => return Ok(Err(refusal)),
+            };
+            let listing = Listing { tree: scope.tree, folder: &found, recursive, seq };
+            listing.page(view, None, limit).map(Ok)
+        });
+        page.await?.map_err(Error::Refused)
     }
 
     /// Returns a folder and a stream of pages of its contents, all from one snapshot. Unlike `list`, this does not omit
@@ -126,20 +178,15 @@ impl DriveService {
 
     /// Returns the position after the folder's latest change.
     pub async fn latest_position(&self, actor: &Actor, folder: At, recursive: bool) -> Result<Position> {
-        let owner = actor.principal.owner_key();
-        let found = self
-            .read_within(actor, move |view, scope| {
-                let bucket = scope.tree.0.bucket;
-                let record = tree::query::tree(view, owner, bucket)?;
-                let found = scope.find(view, &folder)?;
-                Ok(record.zip(found).map(|(record, found)| (bucket, record.seq, found.record)))
-            })
-            .await?;
-        let (tree, seq, record) = found.ok_or(Error::Refused(Refusal::NoSuchEntry))?;
-        if !record.is_folder() {
-            return Err(Error::Refused(Refusal::NotAFolder));
-        }
-        Ok(Position { tree, folder: record.id, recursive, stage: Stage::Changes { seq, within: None } })
+        let position = self.read_within(actor, move |view, scope| {
+            Ok(find_folder(view, scope, &folder)?.map(|(seq, found)| Position {
+                tree: scope.tree.0.bucket,
+                folder: found.record.id,
+                recursive,
+                stage: Stage::Changes { seq, within: None },
+            }))
+        });
+        position.await?.map_err(Error::Refused)
     }
 
     /// Returns the page at a position. `CursorReset` means that too much has changed, so the client must list the
@@ -161,37 +208,18 @@ impl DriveService {
         after: String,
         limit: usize,
     ) -> Result<Page> {
-        let walk = Walk {
-            folder: position.folder,
-            prefix: String::new(),
-            recursive: position.recursive,
-            after: Some(after).filter(|after| !after.is_empty()),
-            unchanged_since: Some(seq),
-            limit,
-        };
-        let cursor_tree = position.tree;
-        let (top, page) = self
-            .read_within(actor, move |view, scope| {
-                if scope.tree.0.bucket != cursor_tree {
-                    return Ok(None);
-                }
-                let Some(top) = scope.find(view, &At::Entry(walk.folder))? else {
-                    return Ok(None);
-                };
-                let walk = Walk { limit: tree::query::limit_below(&top.path, limit), ..walk.clone() };
-                Ok(Some((top.path, tree::query::walk(view, scope.tree, &walk)?)))
-            })
-            .await?
-            .ok_or(Error::CursorReset)?;
-        let top = top.trim_end_matches('/');
-        let entry = |path: String, record| Item::Entry(Entry { path: format!("{top}/{path}"), record });
-        let items = page.entries.into_iter().map(|walked| entry(walked.path, walked.record)).collect();
-        let has_more = page.next.is_some();
-        let stage = match page.next {
-            Some(after) => Stage::Listing { seq, after },
-            None => Stage::Changes { seq, within: None },
-        };
-        Ok(Page { items, next: Position { stage, ..position }, has_more })
+        let Position { tree: cursor_tree, folder, recursive, .. } = position;
+        let page = self.read_within(actor, move |view, scope| {
+            if scope.tree.0.bucket != cursor_tree {
+                return Ok(None);
+            }
+            let Some(found) = scope.find(view, &At::Entry(folder))? else {
+                return Ok(None);
+            };
+            let listing = Listing { tree: scope.tree, folder: &found, recursive, seq };
+            listing.page(view, Some(after.clone()).filter(|after| !after.is_empty()), limit).map(Some)
+        });
+        page.await?.ok_or(Error::CursorReset)
     }
 
     async fn next_changes_page(

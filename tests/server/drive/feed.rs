@@ -1,5 +1,6 @@
 //! Listings and the changes that follow them.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -54,6 +55,30 @@ async fn a_listing_and_its_changes_are_the_state() {
         paths.sort();
         paths
     });
+}
+
+#[tokio::test]
+async fn a_first_page_is_whole_while_the_folder_changes() {
+    let node = Node::start(&[]);
+    let ana = Client::for_user(&node, "ana").await;
+    ana.put("/kept/file", "", b"x").await.ok();
+    let is_done = Cell::new(false);
+    let changing = async {
+        for number in 0..30 {
+            ana.put("/kept/file", "&mode=overwrite", &[number]).await.ok();
+            ana.call("/files/create_folder", json!({ "path": "/passing" })).await.ok();
+            ana.call("/files/delete", json!({ "path": "/passing" })).await.ok();
+        }
+        is_done.set(true);
+    };
+    let listing = async || {
+        while !is_done.get() {
+            assert_eq!(ana.paths("/kept").await, ["/kept/file"]);
+            let status = ana.call("/files/list", json!({ "path": "/passing" })).await.status;
+            assert!(matches!(status.as_u16(), 200 | 404), "{status}");
+        }
+    };
+    tokio::join!(changing, listing(), listing(), listing());
 }
 
 #[tokio::test]
