@@ -298,17 +298,36 @@ impl RepairerParts {
             // No node has any of the blob: it was deleted, or declared lost. That must not lower the reported fault
             // tolerance.
             Err(error) if error.kind() == ErrorKind::NotFound => self.queue.requeue_unreferenced(job),
+            Err(error) if error.kind() == ErrorKind::Corrupt => self.report_if_lost(job, error).await,
             Err(error) => {
-                let blob = job.repair.blob();
-                if error.kind() == ErrorKind::Corrupt {
-                    self.counters.count_unrepairable();
-                    tracing::error!(?blob, %error, "no disk has an intact copy of a referenced blob");
-                } else {
-                    tracing::debug!(?blob, %error, "cannot repair a blob yet");
-                }
+                tracing::debug!(blob = ?job.repair.blob(), %error, "cannot repair a blob yet");
                 self.try_again(job);
             }
         }
+    }
+
+    /// Handles a job for which no disk had an intact copy. Since the job was checked, the blob may have been deleted or
+    /// recoded, and freed everywhere. So it is lost only if it is still needed *after* the disks have answered.
+    async fn report_if_lost(&self, job: Job, error: Error) {
+        let blob = job.repair.blob();
+        match self.is_still_needed(blob).await {
+            Ok(true) => {
+                self.counters.count_unrepairable();
+                tracing::error!(?blob, %error, "no disk has an intact copy of a referenced blob");
+                self.try_again(job);
+            }
+            Ok(false) => self.queue.requeue_unreferenced(job),
+            Err(lookup_error) => {
+                tracing::debug!(?blob, %error, %lookup_error, "cannot tell yet whether a blob is lost or deleted");
+                self.try_again(job);
+            }
+        }
+    }
+
+    /// Returns whether the current state of its group references the blob, and this node should have it.
+    async fn is_still_needed(&self, blob: BlobId) -> Result<bool> {
+        let unreferenced = self.references.all_unreferenced(vec![blob]).await?;
+        Ok(unreferenced.is_empty() && self.fetcher.is_placed_locally(blob)?)
     }
 
     async fn fetch_missing_chunks(
@@ -429,31 +448,33 @@ impl ChunkFetcher {
     }
 
     /// Returns the whole chunk, which must have `bytes` bytes if that is known. Fails with `Corrupt` if all nodes
-    /// answered and none has an intact copy.
+    /// answered and none has an intact copy, which is also the case for a blob that was deleted.
     pub async fn chunk(&self, chunk: ChunkId, bytes: Option<u32>) -> Result<Bytes> {
         if chunk.blob().shard_number().is_some() {
             return Ok(self.shard(chunk, bytes, &[]).await?.0);
         }
-        let mut last_error = Error::new(ErrorKind::NotFound, "there is no other disk");
+        let mut cause = Error::new(ErrorKind::NotFound, "there is no other disk");
         let mut all_answered = true;
         for node in self.sources(chunk)? {
-            match self.remote.read(node, &ChunkPiece::whole(chunk)).await {
+            let error = match self.remote.read(node, &ChunkPiece::whole(chunk)).await {
                 Ok(payload) if bytes.is_none_or(|bytes| payload.len() as u64 == u64::from(bytes)) => {
                     self.rate.throttle(payload.len() as u64).await;
                     return Ok(payload);
                 }
                 Ok(payload) => {
                     let context = format!("disk {} has {} bytes, not {bytes:?}", node.0, payload.len());
-                    last_error = Error::new(ErrorKind::Corrupt, context);
+                    Error::new(ErrorKind::Corrupt, context)
                 }
-                Err(error) => {
-                    all_answered &= matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt);
-                    last_error = error;
-                }
+                Err(error) => error,
+            };
+            all_answered &= matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt);
+            // The disks that are asked last are not expected to have the chunk, so their answers must not hide a fault.
+            if cause.kind() == ErrorKind::NotFound {
+                cause = error;
             }
         }
         let kind = if all_answered { ErrorKind::Corrupt } else { ErrorKind::Unavailable };
-        Err(Error::caused_by(kind, format!("cannot fetch chunk {chunk:?}"), last_error))
+        Err(Error::caused_by(kind, format!("cannot fetch chunk {chunk:?}"), cause))
     }
 
     /// Returns a shard from the node that had it before, or restores it from the nearest `data_shards` others.

@@ -168,7 +168,7 @@ impl Store {
         let mut missing = None;
         for _ in 0..LOOKUPS_MAX {
             let Some(location) = self.index.find(chunk)? else {
-                return Err(Error::new(ErrorKind::NotFound, format!("read chunk {chunk:?}")));
+                return Err(Error::new(ErrorKind::NotFound, format!("read chunk {chunk:?}: it is not on this disk")));
             };
             match self.files.get(location.extent) {
                 Ok(file) => {

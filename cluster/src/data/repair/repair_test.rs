@@ -4,10 +4,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
+use tokio_util::sync::CancellationToken;
 
 use crate::data::blob_changes::BlobLayout;
 use crate::data::testing::test_nodes::{CHUNK_BYTES, OWNER, TestNodes, body, layout_of};
-use crate::id::NodeId;
+use crate::error::ErrorKind;
+use crate::id::{BlobId, NodeId};
 use crate::testing::until;
 
 const BODY_BYTES: usize = 3 * CHUNK_BYTES as usize + 1000;
@@ -136,23 +139,84 @@ async fn a_disk_without_space_or_sources_that_are_down_are_tried_again() {
     assert_eq!(node.stored(layout.blob).await, body);
 }
 
-#[tokio::test(start_paused = true)]
-async fn what_no_node_has_is_counted_for_a_human() {
+/// The map contains nodes that the tests do not start. Makes them answer like node 3, which has no chunks.
+fn serve_other_nodes(nodes: &TestNodes) {
+    for id in 4..=9 {
+        nodes.network.serve(NodeId(id), nodes.node(3).data.handlers(crate::peer::Handlers::new()));
+    }
+}
+
+/// Runs a repair on node 3 of a blob that no node has. `meanwhile` is called after the job was found to be necessary,
+/// and before the other nodes have answered.
+async fn repair_freed_blob(meanwhile: impl FnOnce(&TestNodes, BlobId)) -> TestNodes {
     let nodes = TestNodes::start(3, 3).await;
     let (layout, _) = stored_on_two(&nodes).await;
-    for id in 1..=9 {
-        // The map contains nodes that this test does not start. They have no chunks either.
-        if id > 3 {
-            nodes.network.serve(NodeId(id), nodes.node(3).data.handlers(crate::peer::Handlers::new()));
-        }
+    serve_other_nodes(&nodes);
+    nodes.all().for_each(|node| node.add_reference(layout.blob));
+    let parts = nodes.node(3).data.repairer().parts.clone();
+    parts.queue.add_missing(layout);
+    let needed = parts.filter_needed_jobs(parts.queue.take_due(1)).await.expect("checks").pop().expect("is needed");
+    for id in [1, 2] {
+        nodes.node(id).engine.chunk_store().free(layout.blob).await.expect("frees");
     }
+    let stop = CancellationToken::new();
+    let mut job = std::pin::pin!(parts.run_job(needed, &stop));
+    assert!(job.as_mut().now_or_never().is_none(), "it waits for the first node");
+    meanwhile(&nodes, layout.blob);
+    job.await;
+    nodes
+}
+
+fn unrepairable(nodes: &TestNodes) -> u64 {
+    nodes.node(3).data.replication_status().repair.unrepairable
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_no_node_has_is_counted_for_a_human() {
+    let nodes = repair_freed_blob(|_, _| {}).await;
+    assert_eq!(unrepairable(&nodes), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blob_that_is_deleted_during_its_repair_is_not_reported_as_lost() {
+    let nodes = repair_freed_blob(|nodes, blob| nodes.all().for_each(|node| node.remove_reference(blob))).await;
+    assert_eq!(unrepairable(&nodes), 0);
+    assert!(!nodes.node(3).data.queues().repairs.has_needed_jobs());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_is_replaced_by_shards_during_its_repair_is_not_reported_as_lost() {
+    let nodes = repair_freed_blob(|nodes, _| nodes.set_shards(2, &[1, 2, 3], &[1, 2, 3])).await;
+    assert_eq!(unrepairable(&nodes), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_blob_is_reported_once_its_references_are_known() {
+    let set_cut_off = |nodes: &TestNodes, is_cut_off: bool| {
+        nodes.all().for_each(|node| node.replica.cut_off.store(is_cut_off, Ordering::Relaxed));
+    };
+    let nodes = repair_freed_blob(|nodes, _| set_cut_off(nodes, true)).await;
+    assert_eq!(unrepairable(&nodes), 0, "it may have been deleted");
+    set_cut_off(&nodes, false);
+    nodes.pass_time(DELAY);
+    nodes.node(3).repair().await;
+    assert_eq!(unrepairable(&nodes), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_fetch_names_the_damaged_copy_and_not_a_disk_without_one() {
+    let nodes = TestNodes::start(3, 3).await;
+    let (layout, body) = stored_on_two(&nodes).await;
+    serve_other_nodes(&nodes);
     nodes.node(1).engine.chunk_store().free(layout.blob).await.expect("frees");
-    nodes.node(2).engine.chunk_store().free(layout.blob).await.expect("frees");
-    let node = nodes.node(3);
-    node.add_reference(layout.blob);
-    node.data.queues().repairs.add_missing(layout);
-    node.repair().await;
-    assert_eq!(node.data.replication_status().repair.unrepairable, 1);
+    let piece = &body[..100];
+    nodes.node(2).damage(piece, |file, at| {
+        std::os::unix::fs::FileExt::write_all_at(file, &[!piece[0]], at).expect("writes");
+    });
+    let fetcher = &nodes.node(3).data.repairer().parts.fetcher;
+    let error = fetcher.chunk(layout.blob.chunk(0), None).await.expect_err("has no intact copy");
+    assert_eq!(error.kind(), ErrorKind::Corrupt);
+    assert!(error.to_string().contains("does not match its checksum"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -182,7 +246,7 @@ async fn a_blob_whose_repair_was_ended_by_a_panic_is_repaired_after_the_restart(
     queue.add_missing(layout);
     assert_eq!(queue.take_due(1).len(), 1);
 
-    let stop = tokio_util::sync::CancellationToken::new();
+    let stop = CancellationToken::new();
     let restarted = tokio::spawn(node.data.repairer().clone().run(stop.clone()));
     until("a pass is asked for", async || queue.take_overflow()).await;
     queue.add_referenced([layout]);

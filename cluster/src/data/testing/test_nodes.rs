@@ -279,6 +279,13 @@ impl TestNode {
         self.engine.metadata_store().apply(batch).expect("writes");
     }
 
+    pub fn remove_reference(&self, blob: BlobId) {
+        let key = OwnerSpace(blob.owner()).reference(&Referent::Blob(blob));
+        let mut batch = self.engine.metadata_store().batch();
+        batch.delete(&key);
+        self.engine.metadata_store().apply(batch).expect("writes");
+    }
+
     /// Damages the only stored copy of `piece`, as a failing disk would.
     pub fn damage(&self, piece: &[u8], how: impl Fn(&std::fs::File, u64)) {
         assert_eq!(self.damage_all(piece, how), 1, "the piece is stored once");
