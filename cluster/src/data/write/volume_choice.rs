@@ -98,8 +98,8 @@ pub fn choose_for_small(
     }
     let volumes = map.new_volumes().get(&(0, 0)).filter(|volumes| !volumes.is_empty())?;
     let is_better = |set: &Arc<ReplicaSet>| {
-        matches!(fitness(map, set, disk_status), Fitness::Healthy { .. })
-            && set.holders.iter().filter_map(space).any(|space| space.free_bytes > fullest.free_bytes.saturating_mul(2))
+        set.holders.iter().filter_map(space).any(|space| space.free_bytes > fullest.free_bytes.saturating_mul(2))
+            && matches!(fitness(map, set, disk_status), Fitness::Healthy { .. })
     };
     let draws = (0..RANDOM_SAMPLES).map(|_| volumes[(random() % volumes.len() as u64) as usize]);
     let drawn = draws.filter_map(|volume| map.set_for_volume(volume).ok()).find(is_better);
