@@ -163,7 +163,7 @@ impl MetadataAccess {
         Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + Sync + 'static,
     {
         authorize(principal, principal.user)?;
-        self.read_bucket_for_object(principal, name, query).await
+        Ok(*self.read_bucket_for_object(principal, name, query).await?)
     }
 
     /// Like `read_bucket`, but also accepts a principal whose access depends on an object's ACL. The caller must check
@@ -173,7 +173,7 @@ impl MetadataAccess {
         principal: &Principal,
         name: &BucketName,
         query: Q,
-    ) -> Result<InBucket<T>>
+    ) -> Result<Box<InBucket<T>>>
     where
         T: Send + 'static,
         Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + Sync + 'static,
@@ -195,8 +195,9 @@ impl MetadataAccess {
         denied.err().unwrap_or(Error::Refused(Refusal::NoSuchBucket))
     }
 
-    /// Reads in a bucket of `user` without authorizing a principal. CORS preflights, for example, have none.
-    pub async fn read_bucket_of<T, Q>(&self, user: UserId, name: &BucketName, query: Q) -> Result<InBucket<T>>
+    /// Reads in a bucket of `user` without authorizing a principal. CORS preflights, for example, have none. The
+    /// result is boxed, because it is large and each future on its way would copy it.
+    pub async fn read_bucket_of<T, Q>(&self, user: UserId, name: &BucketName, query: Q) -> Result<Box<InBucket<T>>>
     where
         T: Send + 'static,
         Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + Sync + 'static,
@@ -217,7 +218,7 @@ impl MetadataAccess {
                         return Ok(None);
                     };
                     let found = query(view, owner, &bucket)?;
-                    Ok(Some(InBucket { owner, bucket, found }))
+                    Ok(Some(Box::new(InBucket { owner, bucket, found })))
                 })
                 .await?;
             if in_bucket.is_some() || is_current {
