@@ -133,7 +133,8 @@ task_local! {
 
 #[derive(Default)]
 struct AccessLogNotes {
-    main: Option<LoggedAccess>,
+    /// Boxed, because every request moves these notes several times, and few requests are logged.
+    main: Option<Box<LoggedAccess>>,
     /// The source of a copy, or the keys of a batch.
     secondary: Vec<LoggedAccess>,
 }
@@ -180,7 +181,8 @@ pub fn note(admission: &Admission, route: &Route) {
     }
     let Some(logged) = LoggedAccess::new(admission, || operation_name(route.operation, None)) else { return };
     let key = route.target.object().ok().map(|(_, key)| key.to_owned());
-    update_notes(|notes| notes.main = Some(LoggedAccess { key, version: version.map(str::to_owned), ..logged }));
+    let logged = Box::new(LoggedAccess { key, version: version.map(str::to_owned), ..logged });
+    update_notes(|notes| notes.main = Some(logged));
 }
 
 /// Notes the object that a copy reads.
@@ -195,7 +197,7 @@ pub fn note_source(admission: &Admission, source: &ObjectTarget, version: Versio
 /// Notes one of the keys that the current DeleteObjects request deletes.
 pub fn note_deletion(key: &str, version: Option<&str>, error: Option<ErrorCode>) {
     update_notes(|notes| {
-        notes.secondary.extend(notes.main.clone().map(|batch| LoggedAccess {
+        notes.secondary.extend(notes.main.as_deref().cloned().map(|batch| LoggedAccess {
             operation: "BATCH.DELETE.OBJECT".to_owned(),
             key: Some(key.chars().take(ObjectKey::BYTES_MAX).collect()),
             version: version.map(|version| version.chars().take(ObjectKey::BYTES_MAX).collect()),
@@ -355,7 +357,7 @@ struct PendingLogRecord {
 impl Drop for PendingLogRecord {
     fn drop(&mut self) {
         let received_ms = timestamp::unix_seconds(self.facts.received) * 1000;
-        let main = self.notes.main.iter().map(|logged| (logged, true));
+        let main = self.notes.main.iter().map(|logged| (&**logged, true));
         for (logged, is_main) in main.chain(self.notes.secondary.iter().map(|logged| (logged, false))) {
             self.logs.add(&logged.bucket, received_ms, &self.format_line(logged, is_main));
         }
