@@ -177,22 +177,20 @@ impl S3Api {
             }
             Ok(route)
         });
-        let reply = match routed {
-            Ok(route) => {
-                let operation = route.operation;
-                match &route.target {
-                    Target::Service => {}
-                    Target::Bucket { bucket } => access::note_object(|| bucket.to_string()),
-                    Target::Object { bucket, key } => note_object(bucket, key, route.query.get("versionId")),
-                }
-                // Boxed, because the future of an operation is large and would enlarge every future that contains it.
-                let mut reply = Box::pin(self.answer(request, route, info)).await;
-                reply.extensions_mut().insert(operation);
-                reply
-            }
+        let route = match routed {
+            Ok(route) => route,
             Err(error) => return refusal(error, &request, &info.id),
         };
-        add_common_headers(reply, &info.id)
+        let operation = route.operation;
+        match &route.target {
+            Target::Service => {}
+            Target::Bucket { bucket } => access::note_object(|| bucket.to_string()),
+            Target::Object { bucket, key } => note_object(bucket, key, route.query.get("versionId")),
+        }
+        // Boxed, because the future of an operation is large and would enlarge every future that contains it.
+        let mut reply = add_common_headers(Box::pin(self.answer(request, route, info)).await, &info.id);
+        reply.extensions_mut().insert(operation);
+        reply
     }
 
     /// Runs a request that the web page makes about buckets, and records it in the access logs of those buckets.
