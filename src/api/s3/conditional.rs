@@ -49,8 +49,7 @@ impl ReadConditions {
     fn with_names(headers: &HeaderMap, names: [&str; 4]) -> Self {
         let [if_match, if_none_match, if_modified_since, if_unmodified_since] = names.map(|name| joined(headers, name));
         // A date in the future is ignored. Otherwise a client whose clock is ahead would miss changes.
-        let now = unix_seconds(SystemTime::now());
-        let is_past = |date: &u64| *date <= now;
+        let is_past = |date: &u64| *date <= unix_seconds(SystemTime::now());
         Self {
             if_match: if_match.map(|text| ETagList::parse(&text)),
             if_none_match: if_none_match.map(|text| ETagList::parse(&text)),

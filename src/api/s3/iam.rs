@@ -61,8 +61,8 @@ type Result<T, E = IamFault> = std::result::Result<T, E>;
 
 /// Returns whether the request is a call of IAM or STS. No operation of S3 has such a form.
 pub fn is_call(request: &http::Request<Incoming>, domains: &[String]) -> bool {
-    let content_type = request.headers().get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
-    let is_form = || content_type.to_ascii_lowercase().starts_with(b"application/x-www-form-urlencoded");
+    let content_type = || request.headers().get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
+    let is_form = || content_type().to_ascii_lowercase().starts_with(b"application/x-www-form-urlencoded");
     request.method() == Method::POST
         && request.uri().path() == "/"
         && (is_form()

@@ -29,6 +29,7 @@ use crate::api::{HOST_ID, RequestInfo, note_object};
 use crate::authorize;
 use crate::bucket::versioning;
 use crate::error::{ErrorCode, Result, S3Error};
+use crate::headers::first_value;
 use crate::owner::canonical_id;
 use crate::reply::{self, Reply, ReplyBody};
 use crate::request::Request;
@@ -237,7 +238,7 @@ pub struct RequestFacts {
 impl RequestFacts {
     pub fn from_request<B>(request: &http::Request<B>, info: &RequestInfo) -> Self {
         let headers = request.headers();
-        let uploaded = headers.get("x-amz-decoded-content-length").or(headers.get(CONTENT_LENGTH));
+        let uploaded = first_value(headers, "x-amz-decoded-content-length").or(headers.get(CONTENT_LENGTH));
         Self {
             received: SystemTime::now(),
             started: Instant::now(),

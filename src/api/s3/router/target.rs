@@ -73,8 +73,8 @@ pub fn host_without_port(host: &str) -> &str {
 
 /// Returns `bucket` of `bucket.<base domain>[:port]`.
 pub fn virtual_host_bucket<'a>(host: &'a str, base_domains: &[String]) -> Option<&'a str> {
-    let name = host_without_port(host);
     base_domains.iter().find_map(|domain| {
+        let name = host_without_port(host);
         let split = name.len().checked_sub(domain.len())?;
         let tail = name.get(split..)?;
         let bucket = name.get(..split)?.strip_suffix('.')?;
