@@ -256,7 +256,10 @@ impl RequestId {
 
 impl fmt::Display for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016X}", self.0)
+        // Each request writes its ID three times, and `{:016X}` is slow.
+        let digit = |index: usize| b"0123456789ABCDEF"[((self.0 >> (60 - 4 * index)) & 0xf) as usize];
+        let digits: [u8; 16] = std::array::from_fn(digit);
+        f.write_str(std::str::from_utf8(&digits).map_err(|_| fmt::Error)?)
     }
 }
 
@@ -264,7 +267,12 @@ impl fmt::Display for RequestId {
 mod tests {
     use std::net::SocketAddr;
 
-    use crate::access_log::{Address, redact_path};
+    use crate::access_log::{Address, RequestId, redact_path};
+
+    #[test]
+    fn a_request_id_has_sixteen_upper_case_digits() {
+        assert_eq!(RequestId(0x0123_4567_89AB_CDEF).to_string(), "0123456789ABCDEF");
+    }
 
     #[test]
     fn addresses_are_written_as_usual() {
