@@ -68,7 +68,7 @@ async fn only_the_hashes_that_the_client_asks_for_are_computed() {
 
 #[tokio::test]
 async fn parts_with_and_without_an_md5_make_one_object() {
-    let (_node, client) = start(&["--set", "s3.etag=opaque"]).await;
+    let (node, client) = start(&["--set", "s3.etag=opaque"]).await;
     let bodies = [pattern(PART, 1), pattern(PART, 2), pattern(100, 3)];
     put(&client, "source", &bodies[2]).await;
     let created = client.create_multipart_upload().bucket(BUCKET).key("key").send().await.unwrap();
@@ -98,6 +98,16 @@ async fn parts_with_and_without_an_md5_make_one_object() {
     assert!(get(&client, "key").await == (etag, bodies.concat()));
     let head = client.head_object().bucket(BUCKET).key("key").part_number(3).send().await.unwrap();
     assert_eq!((head.parts_count, head.content_length), (Some(3), Some(100)));
+
+    // An import cannot keep the ETag, but it keeps the parts.
+    let (other, imported) = start(&["--set", "s3.etag=opaque"]).await;
+    let mut import = other.admin_command(ACCESS_KEY, SECRET_KEY, &["import", &node.s3, "--to", &other.s3]);
+    let output = import.env("FROM_ACCESS_KEY", ACCESS_KEY).env("FROM_SECRET_KEY", SECRET_KEY).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let md5s: Vec<u8> = bodies.iter().flat_map(Md5::digest).collect();
+    let etag = format!("\"{}-3\"", hex::encode(Md5::digest(md5s)));
+    assert!(get(&imported, "key").await == (etag, bodies.concat()));
+    assert_eq!(get(&imported, "source").await.0, md5_etag(&bodies[2]));
 }
 
 #[tokio::test]
@@ -128,6 +138,7 @@ async fn the_setting_of_a_bucket_and_its_etags_survive_a_restore() {
     assert_opaque(&etag, 1);
     let backups = directory.path().join("backups");
     node.admin_ok(&["backup", "create", backups.to_str().unwrap()]);
+    node.admin_ok(&["backup", "check", backups.to_str().unwrap()]);
 
     let restored = start_in("restored");
     restored.admin_ok(&["backup", "restore", backups.to_str().unwrap()]);

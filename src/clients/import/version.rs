@@ -239,7 +239,9 @@ impl Version<'_> {
         let bytes = self.entry.bytes;
         let step = RANGE_BYTES.max(self.entry.bytes.div_ceil(PARTS_MAX));
         let is_in_directory = known_parts.is_some();
+        let is_copied = self.copy_opaque_parts(begin(Method::POST), etag, checksum).await?;
         match known_parts.filter(|parts| parts.len() > 1) {
+            _ if is_copied => {}
             Some(parts) => {
                 self.copy_multipart(begin(Method::POST), parts.into_iter().map(Span::Range).collect(), None).await?
             }
@@ -261,6 +263,23 @@ impl Version<'_> {
             self.import.report.note(&subject, "it is copied, but its ETag could not be verified, and changes");
         }
         Ok(())
+    }
+
+    /// Copies a multipart object with an opaque ETag part by part, so that it keeps its parts and a composite checksum.
+    /// Returns `false` for other objects, and if the source does not serve the parts. The caller verifies the copy.
+    async fn copy_opaque_parts(&self, begin: Call, etag: &str, checksum: Option<StoredChecksum<'_>>) -> Result<bool> {
+        let Some(parts) = etag::parse(etag).filter(ETag::is_opaque).and_then(|etag| etag.parts) else {
+            return Ok(false);
+        };
+        // The ETag of a single PUT counts one part, too.
+        if parts == 1 && checksum.is_none_or(|checksum| checksum.whole.is_some()) {
+            return Ok(false);
+        }
+        let by_number = (1..=parts.min(PARTS_MAX as u32)).map(Span::Part).collect();
+        match self.copy_multipart(begin, by_number, None).await {
+            Err(error) if needs_fallback(&error) => Ok(false),
+            outcome => outcome.map(|()| true),
+        }
     }
 
     /// Returns parts that have `step` bytes, except the last one.
