@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use aws_sdk_s3::operation::get_object::builders::GetObjectFluentBuilder;
 use aws_sdk_s3::presigning::PresigningConfig;
 use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{CorsConfiguration, CorsRule};
@@ -131,21 +132,26 @@ async fn chunks_without_an_end_store_nothing() {
     assert_eq!(status(&client.head_object().bucket(&bucket).key("k").send().await), 404);
 }
 
-/// htslib looks for `ETag: "` in the text of a reply.
-#[tokio::test]
-async fn header_names_are_spelled_as_on_aws() {
-    let (client, bucket) = test_bucket().await;
-    let put = client.put_object().bucket(&bucket).key("k").body(ByteStream::from_static(b"hello"));
-    put.cache_control("no-store").metadata("colour", "green").send().await.unwrap();
+/// Sends the request with a presigned URL, and returns the head of the response.
+async fn response_head(get: GetObjectFluentBuilder) -> String {
     let config = PresigningConfig::expires_in(Duration::from_secs(3600)).unwrap();
-    let url = client.get_object().bucket(&bucket).key("k").range("bytes=1-2").presigned(config).await.unwrap();
+    let url = get.presigned(config).await.unwrap();
     let path = url.uri().splitn(4, '/').nth(3).unwrap();
     let server = server().await;
     let mut stream = connect().await;
     let signed: String = url.headers().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
     let request = format!("GET /{path} HTTP/1.1\r\nHost: {}\r\n{signed}\r\n", server.address);
     stream.write_all(request.as_bytes()).await.unwrap();
-    let head = head(&mut stream).await;
+    head(&mut stream).await
+}
+
+/// htslib looks for `ETag: "` in the text of a reply.
+#[tokio::test]
+async fn header_names_are_spelled_as_on_aws() {
+    let (client, bucket) = test_bucket().await;
+    let put = client.put_object().bucket(&bucket).key("k").body(ByteStream::from_static(b"hello"));
+    put.cache_control("no-store").metadata("colour", "green").send().await.unwrap();
+    let head = response_head(client.get_object().bucket(&bucket).key("k").range("bytes=1-2")).await;
     let mut names: Vec<_> = head.lines().skip(1).filter_map(|line| Some(line.split_once(": ")?.0)).collect();
     names.sort_unstable();
     let expected = [
@@ -170,15 +176,7 @@ async fn header_names_are_spelled_as_on_aws() {
 async fn header_names_of_a_plain_read_are_spelled_as_on_aws() {
     let (client, bucket) = test_bucket().await;
     client.put_object().bucket(&bucket).key("k").body(ByteStream::from_static(b"hello")).send().await.unwrap();
-    let config = PresigningConfig::expires_in(Duration::from_secs(3600)).unwrap();
-    let url = client.get_object().bucket(&bucket).key("k").presigned(config).await.unwrap();
-    let path = url.uri().splitn(4, '/').nth(3).unwrap();
-    let server = server().await;
-    let mut stream = connect().await;
-    let signed: String = url.headers().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
-    let request = format!("GET /{path} HTTP/1.1\r\nHost: {}\r\n{signed}\r\n", server.address);
-    stream.write_all(request.as_bytes()).await.unwrap();
-    let head = head(&mut stream).await;
+    let head = response_head(client.get_object().bucket(&bucket).key("k")).await;
     for name in ["Accept-Ranges", "Content-Length", "Content-Type", "Date", "ETag", "Last-Modified", "Server"] {
         assert!(head.contains(&format!("\n{name}: ")), "{name} is missing: {head}");
     }

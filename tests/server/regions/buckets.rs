@@ -43,6 +43,9 @@ async fn verify_compares_both_sides() {
     for client in [&home, &elsewhere] {
         versioned_bucket(client, "photos").await;
     }
+    // Replicas keep opaque ETags, whatever the setting of their bucket is. Each command waits for the format level.
+    here.admin_ok(&["bucket", "etag", "photos", "opaque"]);
+    there.admin_ok(&["bucket", "etag", "photos", "md5"]);
     put(&home, "before the rule", b"1").await;
     assert_refused(&here, &["region", "verify", "photos"], "no replication rule of photos matches");
     replicate_all(&home, "there", "photos").await;
@@ -70,6 +73,8 @@ async fn verify_compares_both_sides() {
     here.admin_ok(&["region", "resync", "photos"]);
     elsewhere.delete_object().bucket("photos").key("written there").version_id(own).send().await.unwrap();
     until("both buckets are the same", async || verify(&here).1).await;
+    let resent = elsewhere.head_object().bucket("photos").key("before the rule").send().await.unwrap();
+    assert!(resent.e_tag().unwrap().ends_with("-1\""), "{resent:?}");
 }
 
 /// Returns the files of a node that contain these bytes, each with the offset.
