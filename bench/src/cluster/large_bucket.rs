@@ -1,8 +1,10 @@
 //! Measures one bucket with very many objects: start, reads, writes, and moving its group to another node.
 //! Owns: the phases, which can run one at a time on the same directory.
-//! Does not own: the objects (`objects`), and writing their records (`store`).
+//! Does not own: the objects (`objects`), writing their records (`store`), and the comparison with a fresh store
+//! (`rates`).
 
 mod objects;
+mod rates;
 mod store;
 
 use std::fs::File;
@@ -32,7 +34,6 @@ const INITIALIZED_AFTER: Duration = Duration::from_secs(3);
 const SAMPLES: usize = 1000;
 const PAGES: usize = 50;
 const PUT_CLIENTS: usize = 32;
-const PUT_TIME: Duration = Duration::from_secs(8);
 /// Clients during the move, half of them through each node, and the pause between their PUTs.
 const MOVE_CLIENTS: usize = 4;
 const MOVE_PAUSE: Duration = Duration::from_millis(40);
@@ -62,7 +63,7 @@ pub struct LargeBucketOptions {
 enum Phase {
     /// Create a node, and write the records into its store.
     Fill,
-    /// Start, LIST, HEAD, PUT and memory.
+    /// Start, LIST, memory, and the rates of PUT and HEAD beside those of a fresh store.
     Measure,
     /// Add a second node and drain the first, while clients write.
     Move,
@@ -77,7 +78,10 @@ pub async fn run(options: &LargeBucketOptions) -> anyhow::Result<Figures> {
     let count_file = options.dir.join("objects");
     if wants(Phase::Fill) {
         ensure!(nodes.count() == 0, "{} is in use: delete it, or leave out the fill", options.dir.display());
-        fill(&mut nodes, options.objects, &mut figures).await?;
+        let Filled { elapsed, bytes } = fill(&mut nodes, options.objects).await?;
+        figures.add_and_print(format!("fill of {} objects", options.objects), elapsed.as_secs_f64(), "s");
+        figures.add_and_print("  on disk", bytes as f64 / MIB, "MiB");
+        figures.add_and_print("  for each object", bytes as f64 / options.objects as f64, "bytes");
         std::fs::write(&count_file, options.objects.to_string())?;
     }
     let count: u64 = std::fs::read_to_string(&count_file).context("the directory was not filled")?.parse()?;
@@ -92,7 +96,7 @@ pub async fn run(options: &LargeBucketOptions) -> anyhow::Result<Figures> {
     let ready = Instant::now();
     figures.add_and_print("start with a cold page cache", (ready - started).as_secs_f64(), "s");
     if wants(Phase::Measure) {
-        measure(&nodes, count, &mut figures).await?;
+        measure(options, &nodes, count, &mut figures).await?;
     }
     if wants(Phase::Move) {
         sleep_until(ready + PURGED_AFTER).await;
@@ -105,7 +109,13 @@ pub async fn run(options: &LargeBucketOptions) -> anyhow::Result<Figures> {
     Ok(figures)
 }
 
-async fn fill(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> anyhow::Result<()> {
+/// The time and the disk space that the records of a fill took.
+struct Filled {
+    elapsed: Duration,
+    bytes: u64,
+}
+
+async fn fill(nodes: &mut Nodes, count: u64) -> anyhow::Result<Filled> {
     nodes.start()?;
     sleep(INITIALIZED_AFTER).await;
     let mut bucket = Bucket::on_last(nodes).await?;
@@ -121,14 +131,10 @@ async fn fill(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> anyhow::R
     let step_started = Instant::now();
     let before = nodes.disk_bytes(0);
     store::fill(nodes.data_dir(0), count).await?;
-    figures.add_and_print(format!("fill of {count} objects"), step_started.elapsed().as_secs_f64(), "s");
-    let bytes = nodes.disk_bytes(0).saturating_sub(before) as f64;
-    figures.add_and_print("  on disk", bytes / MIB, "MiB");
-    figures.add_and_print("  for each object", bytes / count as f64, "bytes");
-    Ok(())
+    Ok(Filled { elapsed: step_started.elapsed(), bytes: nodes.disk_bytes(0).saturating_sub(before) })
 }
 
-async fn measure(nodes: &Nodes, count: u64, figures: &mut Figures) -> anyhow::Result<()> {
+async fn measure(options: &LargeBucketOptions, nodes: &Nodes, count: u64, figures: &mut Figures) -> anyhow::Result<()> {
     let last = nodes.count() - 1;
     figures.add_and_print("  memory", nodes.peak_memory_bytes(last)? as f64 / MIB, "MiB");
     let mut bucket = Bucket::on_last(nodes).await?;
@@ -155,12 +161,7 @@ async fn measure(nodes: &Nodes, count: u64, figures: &mut Figures) -> anyhow::Re
     let read_bytes = nodes.counters(last)?.since(before).read_bytes as f64;
     figures.add_and_print("  read from the disk for each", read_bytes / SAMPLES as f64 / 1024.0, "KiB");
 
-    let writers = Writers::start(&nodes.root_endpoints()?[last..], &puts(count, PUT_CLIENTS, Duration::ZERO));
-    sleep(PUT_TIME).await;
-    let written = writers.stop().await?;
-    let label = format!("PUT of 4 KiB between random keys, {PUT_CLIENTS} clients");
-    figures.add_and_print(label, written.requests_per_second(), "/s");
-    figures.add_and_print("  p99", written.wait_ms(0.99), "ms");
+    rates::compare(options, nodes, count, figures).await?;
     figures.add_and_print("peak memory", nodes.peak_memory_bytes(last)? as f64 / MIB, "MiB");
     Ok(())
 }
