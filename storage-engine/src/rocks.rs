@@ -8,6 +8,7 @@
 //! from disk.
 
 mod batch;
+mod block_cache;
 mod compactor;
 mod database;
 mod fault;
@@ -44,6 +45,7 @@ use database as backend;
 use simulated as backend;
 
 use backend::{Changes, Database, Moment};
+use block_cache::CacheShare;
 use compactor::Activity;
 use fault::fault;
 use open::Degraded;
@@ -52,10 +54,11 @@ use record_cache::RecordCache;
 use wal_zeros::WalZeros;
 
 pub use batch::WriteBatch;
+pub use block_cache::BlockCache;
 pub(crate) use compactor::Compactor;
 pub use fault::Scan;
 pub(crate) use fault::as_damage;
-pub use options::{BlockCache, RocksOptions};
+pub use options::RocksOptions;
 pub(crate) use replacement::{check_not_lost, replace};
 pub use replacement::{remove_replaced, replaced_database_bytes};
 pub use scan::{Direction, KeyRange};
@@ -87,6 +90,8 @@ pub struct Rocks {
 struct RocksState {
     database: Database,
     records: RecordCache,
+    /// `None` for a database in memory.
+    cache_share: Option<CacheShare>,
     poison: Poison,
     activity: Activity,
     /// Writes zeros ahead of the write-ahead log. `Some` only on a hard disk whose file system overwrites in place.

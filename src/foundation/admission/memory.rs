@@ -23,6 +23,8 @@ const BUDGET_BYTES_MIN: u64 = 64 << 20;
 const UNSTATED_BUDGET_BYTES_MAX: u64 = 4 << 30;
 /// The memory for the recent entries of its Raft logs that a disk keeps, if there is enough memory.
 const LOG_TAIL_BYTES: u64 = 32 << 20;
+/// The size to which the block cache may grow. It holds the filters and indexes of more than 100 million objects.
+const BLOCK_CACHE_BYTES_MAX: u64 = 512 << 20;
 /// Below this limit, connections get small buffers.
 const SCARCE_BYTES: u64 = 1536 << 20;
 /// What a thumbnail may take, with its input, if there is enough memory.
@@ -43,6 +45,8 @@ const ASSUMED_BYTES: u64 = 4 << 30;
 pub struct MemoryPlan {
     pub limit_bytes: u64,
     pub block_cache_bytes: u64,
+    /// The size to which the block cache grows with the metadata.
+    pub block_cache_bytes_max: u64,
     /// The write buffers of all disks together.
     pub write_buffer_bytes: u64,
     /// The cached tail of the Raft logs of each disk.
@@ -128,6 +132,11 @@ impl MemoryPlan {
         let drive = DriveConfig::default();
         let share = limit_bytes / 16;
         let block_cache_bytes = cache(config.storage.block_cache_bytes, storage.block_cache_bytes, share);
+        let block_cache_bytes_max = if config.storage.block_cache_bytes == storage.block_cache_bytes {
+            BLOCK_CACHE_BYTES_MAX.min(share).max(block_cache_bytes)
+        } else {
+            block_cache_bytes
+        };
         let write_buffer_bytes = cache(config.storage.write_buffer_bytes, storage.write_buffer_bytes, share);
         let search_cache_bytes = if config.drive.search_contents { SEARCH_CACHE_BYTES_MAX.min(share / 2) } else { 0 };
         // Thumbnails are on the disk, too, so their cache shrinks in favour of the search cache before the budget of
@@ -138,13 +147,15 @@ impl MemoryPlan {
         let disks = config.data_dirs().len() as u64;
         let log_tail_bytes = LOG_TAIL_BYTES.min(limit_bytes / 32 / disks);
         let drive_cache_bytes = thumbnail_cache_bytes + search_cache_bytes;
-        let reserved = [FIXED_BYTES, block_cache_bytes, write_buffer_bytes, drive_cache_bytes, disks * log_tail_bytes];
+        let reserved =
+            [FIXED_BYTES, block_cache_bytes_max, write_buffer_bytes, drive_cache_bytes, disks * log_tail_bytes];
         let budget = reserved.into_iter().fold(limit_bytes, u64::saturating_sub).clamp(BUDGET_BYTES_MIN, budget_max);
         let connections = usize::try_from(budget / 4 / CONNECTION_BYTES).unwrap_or(usize::MAX);
         let at_least_one = |count: usize| NonZeroUsize::new(count).unwrap_or(NonZeroUsize::MIN);
         Self {
             limit_bytes,
             block_cache_bytes,
+            block_cache_bytes_max,
             write_buffer_bytes,
             log_tail_bytes,
             thumbnail_cache_bytes,
@@ -234,8 +245,10 @@ mod tests {
         config.storage.more_data_dirs = vec!["b".into(), "c".into(), "d".into()];
         for limit in [384 * MIB, 512 * MIB, 2048 * MIB, 65_536 * MIB] {
             let plan = MemoryPlan::divide(&config, limit, u64::MAX);
-            let caches =
-                plan.block_cache_bytes + plan.write_buffer_bytes + plan.thumbnail_cache_bytes + plan.search_cache_bytes;
+            let caches = plan.block_cache_bytes_max
+                + plan.write_buffer_bytes
+                + plan.thumbnail_cache_bytes
+                + plan.search_cache_bytes;
             assert!(plan.search_cache_bytes > 0 && plan.index_commit_bytes() <= plan.buffer_bytes, "{plan:?}");
             let connections = (plan.s3_connections.get() + plan.web_connections.get()) as u64;
             let budget = plan.buffer_bytes + plan.open_requests * REQUEST_BYTES + connections * CONNECTION_BYTES;
@@ -243,6 +256,7 @@ mod tests {
         }
         let plan = MemoryPlan::divide(&config, 4096 * MIB, UNSTATED_BUDGET_BYTES_MAX);
         assert_eq!((plan.block_cache_bytes, plan.thumbnail_cache_bytes), (64 * MIB, 256 * MIB));
+        assert_eq!(plan.block_cache_bytes_max, 256 * MIB);
         assert!(plan.web_connections >= config.gateway.connections_max);
     }
 
@@ -265,5 +279,6 @@ mod tests {
         config.storage.block_cache_bytes = ByteSize::mib(132);
         let plan = MemoryPlan::divide(&config, 512 * MIB, u64::MAX);
         assert_eq!((plan.block_cache_bytes, plan.buffer_bytes), (132 * MIB, 70 * MIB));
+        assert_eq!(MemoryPlan::divide(&config, 16_384 * MIB, u64::MAX).block_cache_bytes_max, 132 * MIB);
     }
 }

@@ -203,6 +203,7 @@ impl Compactor {
     pub(super) fn step(&mut self) -> Result<bool> {
         let rocks = self.rocks.clone();
         let Some(database) = rocks.inner.database.files() else { return Ok(false) };
+        rocks.resize_block_cache();
         let written = rocks.inner.activity.take();
         written.inspect(|deletes| add(&mut self.deletes, deletes));
         let usages = ColumnFamily::ALL.map(|cf| database.usage(cf));

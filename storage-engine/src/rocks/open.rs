@@ -10,6 +10,7 @@ use std::sync::Arc;
 use onggi_types::error::{Context, Error, ErrorKind, Result};
 use parking_lot::Mutex;
 
+use super::block_cache::CacheShare;
 use super::compactor::Activity;
 use super::journal::{self, Contents, Journal};
 use super::overlay::{Change, Overlay};
@@ -88,6 +89,7 @@ impl Rocks {
         let state = RocksState {
             database,
             records: RecordCache::new(),
+            cache_share: Some(CacheShare::new(&options.block_cache)),
             poison,
             activity: Activity::default(),
             zeros: wants_zeros.then(|| Mutex::new(WalZeros::new(path))),
@@ -97,7 +99,9 @@ impl Rocks {
             path: Some(path.to_owned()),
             _lock: lock,
         };
-        Ok(Self { inner: Arc::new(state) })
+        let rocks = Self { inner: Arc::new(state) };
+        rocks.resize_block_cache();
+        Ok(rocks)
     }
 
     /// Whether the database was opened read-only for lack of space. Writes work, but nothing can be flushed.

@@ -1,13 +1,11 @@
 //! Options of RocksDB, with the reason for each. All others have their default values.
 
-use std::fmt;
-
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode, LogLevel,
     Options,
 };
 
-use super::ColumnFamily;
+use super::{BlockCache, ColumnFamily};
 
 const MIB: usize = 1 << 20;
 
@@ -16,26 +14,6 @@ pub(super) const COMPACTION_BYTES_MAX: u64 = 256 << 20;
 /// A table is compacted at once if this many of twice as many consecutive records are tombstones. Skipping this many
 /// takes a listing as long as the rest of its request.
 pub(super) const DENSE_DELETES: usize = 1000;
-
-/// Blocks, indexes, filters and payloads kept in memory. All clones are one cache, which the disks of a process can
-/// share.
-#[derive(Clone)]
-pub struct BlockCache {
-    cache: Cache,
-    bytes: usize,
-}
-
-impl BlockCache {
-    pub fn new(bytes: usize) -> Self {
-        Self { cache: Cache::new_lru_cache(bytes), bytes }
-    }
-}
-
-impl fmt::Debug for BlockCache {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes", self.bytes)
-    }
-}
 
 #[derive(Clone, Debug)]
 pub struct RocksOptions {
@@ -120,7 +98,7 @@ impl RocksOptions {
     }
 
     pub(super) fn column_families(&self) -> Vec<ColumnFamilyDescriptor> {
-        let cache = &self.block_cache.cache;
+        let cache = self.block_cache.handle();
         ColumnFamily::ALL.map(|cf| ColumnFamilyDescriptor::new(cf.name(), self.column_family(cf, cache))).into()
     }
 

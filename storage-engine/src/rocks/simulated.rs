@@ -48,6 +48,7 @@ impl Rocks {
             inner: Arc::new(RocksState {
                 database,
                 records: RecordCache::new(),
+                cache_share: None,
                 poison,
                 activity,
                 zeros: None,

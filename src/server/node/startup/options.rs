@@ -89,7 +89,7 @@ const WRITE_BUFFER_BYTES_MIN: usize = 8 << 20;
 impl SharedMemory {
     pub fn new(config: &Config, plan: &MemoryPlan) -> Self {
         let disks = config.data_dirs().len();
-        let block_cache = BlockCache::new(memory(plan.block_cache_bytes));
+        let block_cache = BlockCache::growing(memory(plan.block_cache_bytes), memory(plan.block_cache_bytes_max));
         let total = memory(plan.write_buffer_bytes);
         let write_buffer_bytes = (total / disks).max(WRITE_BUFFER_BYTES_MIN.min(total));
         Self { block_cache, write_buffer_bytes, log_tail_bytes: memory(plan.log_tail_bytes) }
