@@ -21,6 +21,7 @@ mod replacement;
 mod scan;
 #[cfg(any(test, feature = "simulation"))]
 mod simulated;
+mod skipped;
 mod snapshot;
 mod verification;
 mod wal_tail;

@@ -1,9 +1,9 @@
 //! Compactor: makes RocksDB release the space of deleted data (docs/internals/space.md). By itself, RocksDB compacts
 //! only when more is written, which a full disk does not allow. This module decides when a column family is compacted,
-//! which blob files are rewritten, and when tombstones are flushed from the memtables, where they slow listings down.
+//! which blob files are rewritten, and when tombstones that slow scans down are removed (docs/internals/storage.md).
 //!
-//! Invariants: a step begins only if the disk has space for all that it may write. Without deletes or a lack of space,
-//! nothing touches the disk.
+//! Invariants: a step begins only if the disk has space for all that it may write. Without deletes, slow scans or a
+//! lack of space, nothing touches the disk.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,11 +12,12 @@ use std::time::Duration;
 use onggi_tasks::spawn_blocking;
 use onggi_types::error::Result;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::database::Database;
 use super::options::{COMPACTION_BYTES_MAX, DENSE_DELETES};
+use super::skipped::RateLimit;
 use super::{ColumnFamily, Rocks, fault};
 use crate::disk::{Health, tolerated_garbage};
 
@@ -149,6 +150,7 @@ pub struct Compactor {
     was_idle: bool,
     /// The number of records that were deleted since tombstones were last flushed, and the time of that flush.
     tombstones: (u64, Instant),
+    skipped_limit: RateLimit,
 }
 
 impl Compactor {
@@ -171,22 +173,30 @@ impl Compactor {
             is_low_on_space: false,
             was_idle: false,
             tombstones: (0, Instant::now()),
+            skipped_limit: RateLimit::new(Instant::now()),
         })
     }
 
     /// Runs until stopped. A step in progress is finished first.
     pub async fn run(mut self, stop: CancellationToken) {
-        let mut pause = TICK;
-        while stop.run_until_cancelled(sleep(pause)).await.is_some() && self.health.poison().cause().is_none() {
+        let mut next_step = Instant::now() + TICK;
+        while stop.run_until_cancelled(self.wait(next_step)).await.is_some() && self.health.poison().cause().is_none() {
             let started_at = Instant::now();
-            let (step, compactor) = match spawn_blocking(move || (self.step(), self)).await {
+            // Scans do not bring a step forward, because no writes between two steps must mean a quiet disk.
+            let is_step_due = started_at >= next_step;
+            let work = move || {
+                let step = if is_step_due { self.step() } else { self.compact_skipped().map(|()| false) };
+                (step, self)
+            };
+            let (step, compactor) = match spawn_blocking(work).await {
                 Ok(stepped) => stepped,
                 // The supervisor starts a new compactor.
                 Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                 Err(_runtime_ends) => return,
             };
             self = compactor;
-            pause = match step {
+            let pause = match step {
+                Ok(_) if !is_step_due => continue,
                 Ok(false) => TICK,
                 Ok(true) if self.is_low_on_space => Duration::ZERO,
                 // Pause for as long as the step took, so that clients keep half of the disk's time.
@@ -196,6 +206,17 @@ impl Compactor {
                     RETRY_AFTER
                 }
             };
+            next_step = Instant::now() + pause;
+        }
+    }
+
+    /// Waits until `next_step`, or until scans have skipped many more rows.
+    async fn wait(&self, next_step: Instant) {
+        match self.rocks.inner.database.files() {
+            Some(database) if self.skipped_limit.allows(Instant::now()) => {
+                timeout_at(next_step, database.skipped_ranges().wait_for_growth()).await.unwrap_or_default();
+            }
+            _ => sleep_until(next_step).await,
         }
     }
 
@@ -204,6 +225,7 @@ impl Compactor {
         let rocks = self.rocks.clone();
         let Some(database) = rocks.inner.database.files() else { return Ok(false) };
         rocks.resize_block_cache();
+        self.compact_skipped()?;
         let written = rocks.inner.activity.take();
         written.inspect(|deletes| add(&mut self.deletes, deletes));
         let usages = ColumnFamily::ALL.map(|cf| database.usage(cf));
@@ -229,6 +251,31 @@ impl Compactor {
         let log_bytes = usages[ColumnFamily::RaftLog as usize].memtable_bytes;
         self.was_idle = true;
         Ok(pressure.is_low_on_space && pressure.is_quiet && log_bytes > tolerated_bytes && self.flush()?)
+    }
+
+    /// Compacts the range in which scans have skipped the most rows, if that is worth it and the rate limit allows it.
+    fn compact_skipped(&mut self) -> Result<()> {
+        let Some(database) = self.rocks.inner.database.files() else { return Ok(()) };
+        let skipped = database.skipped_ranges();
+        let Some(range) = skipped.most_skipped() else { return Ok(()) };
+        let started_at = Instant::now();
+        // A table of level 0 may span all keys, so even a narrow range can rewrite much.
+        let bytes = database.status().memtable_bytes + database.usage(range.cf).table_bytes.min(COMPACTION_BYTES_MAX);
+        if !self.skipped_limit.allows(started_at) || !range.is_worth_compacting(bytes) {
+            return Ok(());
+        }
+        skipped.remove(&range);
+        // The flushed tables are compacted too, so they need their space twice.
+        let reserve_bytes = self.health.reserve().store_bytes / 8;
+        if database.table_bytes_in(&range) > SLICE_BYTES || !self.has_space(2 * bytes, reserve_bytes)? {
+            return Ok(());
+        }
+        database.compact_skipped(&range);
+        // The other ranges have often been compacted along with this one. If not, their scans report them again.
+        skipped.clear();
+        self.skipped_limit.record(started_at, started_at.elapsed());
+        tracing::debug!(family = range.cf.name(), rows = range.rows, "compacted a range in which scans skipped rows");
+        Ok(())
     }
 
     /// Flushes the memtables if they hold many tombstones. RocksDB compacts a table with many deletes by itself, but it

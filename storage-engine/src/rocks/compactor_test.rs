@@ -1,4 +1,5 @@
-//! Tests that RocksDB reclaims the space of deleted data, on a disk whose size the test sets.
+//! Tests that RocksDB reclaims the space of deleted data, on a disk whose size the test sets, and that scans stop
+//! stepping over deleted rows.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -6,8 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use onggi_types::error::ErrorKind;
 use onggi_types::id::mix64;
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+use tokio_util::sync::CancellationToken;
 
 use super::compactor::{BlobFile, Compactor, oldest_to_rewrite};
 use super::{ColumnFamily, Direction, Durability, KeyRange, Rocks, RocksOptions};
@@ -222,4 +225,139 @@ fn a_scan_soon_steps_over_no_deleted_records() {
         assert!(Instant::now() < end, "{} deleted records are left", skipped());
         std::thread::sleep(Duration::from_millis(10));
     }
+}
+
+/// Fewer deletes than cause a flush or a compaction by themselves.
+const CONSUMED: u64 = 400;
+
+/// A queue whose middle row is the only one left, so that scans from both ends step over `CONSUMED` tombstones.
+struct Queue {
+    rocks: Rocks,
+    cf: ColumnFamily,
+    prefix: u8,
+}
+
+impl Queue {
+    fn filled(rocks: &Rocks, cf: ColumnFamily, prefix: u8) -> Self {
+        let queue = Self { rocks: rocks.clone(), cf, prefix };
+        let mut batch = rocks.batch();
+        (0..=2 * CONSUMED).for_each(|number| batch.put(cf, &queue.key(number), b"row"));
+        rocks.write(batch, Durability::Unlogged).expect("writes");
+        queue
+    }
+
+    fn key(&self, number: u64) -> Vec<u8> {
+        [&[self.prefix][..], &number.to_be_bytes()[..]].concat()
+    }
+
+    fn consume(&self) {
+        let mut batch = self.rocks.batch();
+        for number in (0..=2 * CONSUMED).filter(|number| *number != CONSUMED) {
+            batch.delete(self.cf, &self.key(number));
+        }
+        self.rocks.write(batch, Durability::Unlogged).expect("deletes");
+    }
+
+    /// Reads the first row, and returns the number of tombstones before it.
+    fn poll(&self, direction: Direction) -> u64 {
+        let counts = PerfContext::default();
+        let before = counts.metric(PerfMetric::InternalDeleteSkippedCount);
+        let mut scan = self.rocks.scan(self.cf, &KeyRange::prefix([self.prefix]), direction);
+        assert_eq!(scan.next_entry().expect("scans").map(|(key, _)| key.to_vec()), Some(self.key(CONSUMED)));
+        counts.metric(PerfMetric::InternalDeleteSkippedCount) - before
+    }
+
+    fn poll_often(&self, direction: Direction) {
+        for _ in 0..300 {
+            self.poll(direction);
+        }
+    }
+}
+
+#[test]
+fn tombstones_that_are_scanned_often_are_removed_from_memtables_and_tables() {
+    let mut bench = Bench::new(PAYLOADS);
+    let cases = [
+        (ColumnFamily::Metadata, Direction::Forward, false),
+        (ColumnFamily::Metadata, Direction::Reverse, true),
+        (ColumnFamily::ChunkIndex, Direction::Forward, true),
+        (ColumnFamily::ChunkIndex, Direction::Reverse, false),
+    ];
+    for (prefix, (cf, direction, is_flushed)) in (0..).zip(cases) {
+        // A new compactor has not used up its rate limit.
+        bench.compactor = Compactor::new(bench.rocks.clone(), bench.health.clone()).expect("has files");
+        let queue = Queue::filled(&bench.rocks, cf, prefix);
+        if is_flushed {
+            bench.rocks.flush().expect("flushes");
+        }
+        queue.consume();
+        if is_flushed {
+            bench.rocks.flush().expect("flushes");
+        }
+        queue.poll(direction);
+        bench.settle();
+        assert!(queue.poll(direction) >= CONSUMED, "case {prefix}: one scan is not worth a compaction");
+        queue.poll_often(direction);
+        bench.settle();
+        assert_eq!(queue.poll(direction), 0, "case {prefix}");
+    }
+}
+
+#[test]
+fn slow_scans_cause_no_flush_on_a_full_disk_and_take_nothing_from_a_snapshot() {
+    let mut bench = Bench::new(PAYLOADS);
+    let queue = Queue::filled(&bench.rocks, ColumnFamily::Metadata, 0);
+    let snapshot = bench.rocks.snapshot();
+    queue.consume();
+    let is_flushed = || queue.rocks.get_persisted(queue.cf, &queue.key(CONSUMED)).expect("reads").is_some();
+
+    bench.leave_free(0);
+    queue.poll_often(Direction::Forward);
+    bench.settle();
+    assert!(!is_flushed());
+
+    bench.leave_free(1 << 40);
+    queue.poll_often(Direction::Forward);
+    bench.settle();
+    assert!(is_flushed());
+    for number in 0..=2 * CONSUMED {
+        assert!(snapshot.get(queue.cf, &queue.key(number)).expect("reads").is_some(), "{number}");
+    }
+}
+
+#[tokio::test]
+async fn the_running_compactor_removes_scanned_tombstones_and_stops() {
+    let bench = Bench::new(PAYLOADS);
+    let queue = Queue::filled(&bench.rocks, ColumnFamily::Metadata, 0);
+    queue.consume();
+    let compactor = Compactor::new(bench.rocks.clone(), bench.health.clone()).expect("has files");
+    let stop = CancellationToken::new();
+    let poll = async {
+        let end = Instant::now() + Duration::from_secs(60);
+        while queue.poll(Direction::Forward) > 0 {
+            assert!(Instant::now() < end, "the tombstones are still there");
+            tokio::task::yield_now().await;
+        }
+        stop.cancel();
+    };
+    tokio::join!(compactor.run(stop.clone()), poll);
+}
+
+#[test]
+fn a_scan_that_must_not_block_gives_up_on_a_long_run_of_tombstones() {
+    let directory = tempfile::tempdir().expect("directory");
+    let rocks = Rocks::open(directory.path(), &RocksOptions::default(), Default::default()).expect("opens");
+    let mut batch = rocks.batch();
+    (0..2000_u64).for_each(|number| batch.delete(ColumnFamily::Metadata, &number.to_be_bytes()));
+    batch.put(ColumnFamily::Metadata, b"last", b"record");
+    rocks.write(batch, Durability::Unlogged).expect("writes");
+    let first_key = |only_in_memory: bool| {
+        let mut snapshot = rocks.snapshot();
+        snapshot.only_in_memory(only_in_memory);
+        let mut scan = snapshot.scan(ColumnFamily::Metadata, &KeyRange::all(), Direction::Forward);
+        let key = scan.next_entry().map(|entry| entry.map(|(key, _)| key.to_vec()));
+        key.map_err(|error| error.kind)
+    };
+    assert_eq!(first_key(true), Err(ErrorKind::WouldBlock));
+    assert_eq!(first_key(false), Ok(Some(b"last".to_vec())));
 }

@@ -12,6 +12,7 @@ use rocksdb::{
 };
 
 use super::compactor::{BlobFile, Slice, Usage};
+use super::skipped::{SkippedRange, SkippedRanges};
 use super::{ColumnFamily, Direction, KeyRange, RocksOptions, RocksStatus};
 
 pub use super::scan::Scan;
@@ -21,16 +22,23 @@ pub type Changes = rocksdb::WriteBatch;
 /// A RocksDB snapshot: the records at one moment.
 pub type Moment<'a> = SnapshotWithThreadMode<'a, DB>;
 
-pub struct Database(DB);
+/// A scan that must not block gives up after this many consecutive deleted or overwritten rows.
+const SKIPPED_IN_MEMORY_MAX: u64 = 1000;
+
+pub struct Database(DB, SkippedRanges);
 
 impl Database {
     pub fn open(path: &Path, options: &RocksOptions) -> Result<Self, Error> {
-        DB::open_cf_descriptors(&options.database(), path, options.column_families()).map(Self)
+        DB::open_cf_descriptors(&options.database(), path, options.column_families()).map(Self::new)
     }
 
     /// Opens the database without changing any file or starting a compaction.
     pub fn open_read_only(path: &Path, options: &RocksOptions) -> Result<Self, Error> {
-        DB::open_cf_descriptors_read_only(&options.database(), path, options.column_families(), false).map(Self)
+        DB::open_cf_descriptors_read_only(&options.database(), path, options.column_families(), false).map(Self::new)
+    }
+
+    fn new(db: DB) -> Self {
+        Self(db, SkippedRanges::default())
     }
 
     /// Returns the sequence number of the last change. The numbers ascend with each change.
@@ -111,6 +119,9 @@ impl Database {
     ) -> Scan<'a> {
         let mut options = read_from(tier);
         options.set_snapshot(snapshot);
+        if tier == ReadTier::BlockCache {
+            options.set_max_skippable_internal_keys(SKIPPED_IN_MEMORY_MAX);
+        }
         self.scan_with(cf, range, direction, options)
     }
 
@@ -218,12 +229,32 @@ impl Database {
         blob_share.map_or(Ok(()), |_| set_cutoff(0.0))
     }
 
+    pub fn skipped_ranges(&self) -> &SkippedRanges {
+        &self.1
+    }
+
+    /// Estimates the bytes that tables hold of a range. May read their indexes.
+    pub fn table_bytes_in(&self, range: &SkippedRange) -> u64 {
+        let keys = rocksdb::Range::new(&range.first, &range.last);
+        self.0.get_approximate_sizes_cf(self.handle(range.cf), &[keys]).into_iter().sum()
+    }
+
+    /// Removes the deleted and overwritten rows of a range that no snapshot sees. If a memtable has keys of the range,
+    /// all column families are flushed first, as of one moment. If that fails, RocksDB fails the next write.
+    pub fn compact_skipped(&self, range: &SkippedRange) {
+        let mut options = CompactOptions::default();
+        // Otherwise a table that overlaps no other is moved to the last level with its tombstones.
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.0.compact_range_cf_opt(self.handle(range.cf), Some(&range.first), Some(&range.last), &options);
+    }
+
     fn get_with(&self, cf: ColumnFamily, key: &[u8], options: &ReadOptions) -> Result<Option<Bytes>, Error> {
         Ok(self.0.get_cf_opt(self.handle(cf), key, options)?.map(Bytes::from))
     }
 
     fn scan_with(&self, cf: ColumnFamily, range: &KeyRange, direction: Direction, options: ReadOptions) -> Scan<'_> {
-        Scan::new(self.0.raw_iterator_cf_opt(self.handle(cf), range.bound(options)), direction)
+        let iterator = self.0.raw_iterator_cf_opt(self.handle(cf), range.bound(options));
+        Scan::new(iterator, cf, range.clone(), direction, self.skipped_ranges())
     }
 
     fn handle(&self, cf: ColumnFamily) -> &rocksdb::ColumnFamily {
