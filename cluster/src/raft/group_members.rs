@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::group::{Group, GroupRaft};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId};
-use crate::metadata::membership::groups::VoterSets;
+use crate::metadata::membership::groups::{VoterSets, majority};
 use crate::raft::options::{LogId, Membership, Vote};
 
 const TRANSFER_POLL: Duration = Duration::from_millis(10);
@@ -166,13 +166,13 @@ impl Group {
     pub fn majority_is_up(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
         let is_up = |node: NodeId| node == self.node || self.network.peers.is_up(node);
-        voter_sets(metrics.membership_config.membership()).have_majority(is_up)
+        has_majority(metrics.membership_config.membership(), is_up)
     }
 
     /// Whether a majority of each set of voters takes entries, as far as this node knows.
     pub(super) fn majority_has_space(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
-        voter_sets(metrics.membership_config.membership()).have_majority(|node| !self.network.is_full(node))
+        has_majority(metrics.membership_config.membership(), |node| !self.network.is_full(node))
     }
 
     /// Returns whether a voter has used up its reserve of free space, and no majority without it is known to work. That
@@ -185,7 +185,7 @@ impl Group {
         if membership.get_joint_config().iter().flatten().all(|node| reserves.get(&NodeId(*node)) != Some(&false)) {
             return false;
         }
-        !voter_sets(membership).have_majority(|node| node == self.node || reserves.get(&node) == Some(&true))
+        !has_majority(membership, |node| node == self.node || reserves.get(&node) == Some(&true))
     }
 
     /// Checks that the disk takes entries from the leader. A disk that has used up its reserve leaves them to the other
@@ -240,6 +240,12 @@ impl Group {
 /// for each call.
 pub(super) fn is_voter_in(membership: &Membership, node: NodeId) -> bool {
     membership.get_joint_config().iter().any(|voters| voters.contains(&node.0))
+}
+
+/// Like `VoterSets::have_majority`, without a copy of the sets.
+fn has_majority(membership: &Membership, is_counted: impl Fn(NodeId) -> bool) -> bool {
+    let counted = |voters: &BTreeSet<u64>| voters.iter().filter(|voter| is_counted(NodeId(**voter))).count();
+    membership.get_joint_config().iter().all(|voters| counted(voters) >= majority(voters.len()))
 }
 
 pub(super) fn voter_sets(membership: &Membership) -> VoterSets {
