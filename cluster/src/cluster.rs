@@ -165,7 +165,7 @@ impl Cluster {
 
     /// Whether some group has no other voter than this node.
     pub fn is_only_voter(&self) -> bool {
-        self.inner.groups.all().iter().any(|group| group.voters().into_iter().eq([self.inner.node]))
+        self.inner.groups.all().iter().any(|group| group.is_only_voter())
     }
 
     /// Returns whether this node has a replica that is not in its status yet, because the install of a large snapshot

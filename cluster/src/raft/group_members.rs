@@ -85,6 +85,11 @@ impl Group {
         self.id != GroupId::SYSTEM && metrics.state != ServerState::Leader && (is_behind || self.gate.is_installing())
     }
 
+    /// Returns whether this node is the only voter in the last membership of the log.
+    pub fn is_only_voter(&self) -> bool {
+        is_only_voter_in(self.metrics.borrow_watched().membership_config.membership(), self.node)
+    }
+
     pub(super) fn has_other_voters(&self) -> bool {
         self.metrics.borrow_watched().membership_config.membership().voter_ids().any(|voter| voter != self.node.0)
     }
@@ -240,6 +245,10 @@ impl Group {
 /// for each call.
 pub(super) fn is_voter_in(membership: &Membership, node: NodeId) -> bool {
     membership.get_joint_config().iter().any(|voters| voters.contains(&node.0))
+}
+
+pub(super) fn is_only_voter_in(membership: &Membership, node: NodeId) -> bool {
+    is_voter_in(membership, node) && membership.get_joint_config().iter().flatten().all(|voter| *voter == node.0)
 }
 
 /// Like `VoterSets::have_majority`, without a copy of the sets.

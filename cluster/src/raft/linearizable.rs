@@ -35,7 +35,7 @@ use crate::id::NodeId;
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::membership::groups::VoterSets;
 use crate::raft::group::Group;
-use crate::raft::group_members::voter_sets;
+use crate::raft::group_members::{is_only_voter_in, voter_sets};
 use crate::raft::options::{LeaderId, LogId, Membership, StoredMembership};
 use crate::store_view::StoreView;
 
@@ -120,7 +120,7 @@ impl ReadGate {
         let mut state = self.state.lock();
         state.appended = Some(index);
         state.leadership = None;
-        if !self.is_only_this_node(membership) {
+        if !is_only_voter_in(membership, self.node) {
             self.is_sole_voter.store(false, Ordering::Release);
         }
     }
@@ -133,7 +133,7 @@ impl ReadGate {
         let led_by_this_node = |last: &LogId| last.leader_id.node_id == self.node.0;
         let is_from_this_run = |last: &LogId| state.start.is_some_and(|start| last.leader_id.term > start.term);
         let own_entry = last.filter(|last| is_newest && led_by_this_node(last) && is_from_this_run(last));
-        let is_open = own_entry.is_some() && self.is_only_this_node(membership.membership());
+        let is_open = own_entry.is_some() && is_only_voter_in(membership.membership(), self.node);
         self.is_sole_voter.store(is_open, Ordering::Release);
         state.leadership = own_entry.map(|own_entry| {
             Arc::new(Leadership { id: own_entry.leader_id, voters: voter_sets(membership.membership()) })
@@ -184,11 +184,6 @@ impl ReadGate {
 
     pub fn end_install(&self) {
         self.is_installing.store(false, Ordering::Release);
-    }
-
-    fn is_only_this_node(&self, membership: &Membership) -> bool {
-        let mut voters = membership.voter_ids();
-        voters.next() == Some(self.node.0) && voters.next().is_none()
     }
 }
 
