@@ -135,9 +135,11 @@ impl ReadGate {
         let own_entry = last.filter(|last| is_newest && led_by_this_node(last) && is_from_this_run(last));
         let is_open = own_entry.is_some() && is_only_voter_in(membership.membership(), self.node);
         self.is_sole_voter.store(is_open, Ordering::Release);
-        state.leadership = own_entry.map(|own_entry| {
-            Arc::new(Leadership { id: own_entry.leader_id, voters: voter_sets(membership.membership()) })
-        });
+        let leader = own_entry.map(|own_entry| own_entry.leader_id);
+        // The voters of a leadership stay the same, because `membership_appended` ends it.
+        if state.leadership.as_ref().map(|leadership| leadership.id) != leader {
+            state.leadership = leader.map(|id| Arc::new(Leadership { id, voters: voter_sets(membership.membership()) }));
+        }
     }
 
     /// Records a vote. Must be called before the vote is stored.
