@@ -142,7 +142,7 @@ impl MetadataClient {
             let context = "the time is in doubt: set the clocks of the machines, or complete their upgrade";
             return Err(Error::new(ErrorKind::Unavailable, context));
         }
-        let mut command = Command::new(self.new_request_id(time_ms), time_ms, change);
+        let mut command = Box::new(Command::new(self.new_request_id(time_ms), time_ms, change));
         command.latest_ms = (latest_ms > time_ms).then_some(latest_ms);
         command.event_request = request.cloned();
         command.fit_to_level(self.level());
@@ -184,7 +184,9 @@ impl MetadataClient {
 
     /// Commits with a given request ID and time, so that a later attempt can be the same request. Every change
     /// passes here, and is refused if some node could not read it.
-    pub(crate) async fn commit_command(&self, command: Command) -> Result<Outcome> {
+    pub(crate) async fn commit_command(&self, command: impl Into<Box<Command>>) -> Result<Outcome> {
+        // Boxed, because a command is large, and each future on its way would hold a copy.
+        let command: Box<Command> = command.into();
         self.require_level(command.needed_level()).await?;
         let Ok(permit) = self.inner.in_flight.clone().try_acquire_owned() else {
             return Err(Error::new(ErrorKind::Overloaded, "too many changes are in progress; try again later"));
