@@ -104,6 +104,7 @@ pub fn payload_of(key: &[u8]) -> Option<BlobId> {
 }
 
 /// Begins a key, with room for the parts of most kinds.
+#[inline]
 fn start(parts: &[&[u8]]) -> Vec<u8> {
     let mut key = Vec::with_capacity(64);
     for part in parts {
