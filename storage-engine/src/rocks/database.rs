@@ -17,6 +17,9 @@ use super::{ColumnFamily, Direction, KeyRange, RocksOptions, RocksStatus};
 
 pub use super::scan::Scan;
 
+/// Most batches fit into this many bytes, so that their buffer need not grow.
+const BATCH_CAPACITY_BYTES: usize = 8 * 1024;
+
 pub type Changes = rocksdb::WriteBatch;
 
 /// A RocksDB snapshot: the records at one moment.
@@ -47,7 +50,7 @@ impl Database {
     }
 
     pub fn changes(&self) -> Changes {
-        Changes::default()
+        Changes::with_capacity_bytes(BATCH_CAPACITY_BYTES)
     }
 
     pub fn put(&self, changes: &mut Changes, cf: ColumnFamily, key: &[u8], value: &[u8]) {
