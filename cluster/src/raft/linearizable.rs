@@ -138,7 +138,8 @@ impl ReadGate {
         let leader = own_entry.map(|own_entry| own_entry.leader_id);
         // The voters of a leadership stay the same, because `membership_appended` ends it.
         if state.leadership.as_ref().map(|leadership| leadership.id) != leader {
-            state.leadership = leader.map(|id| Arc::new(Leadership { id, voters: voter_sets(membership.membership()) }));
+            state.leadership =
+                leader.map(|id| Arc::new(Leadership { id, voters: voter_sets(membership.membership()) }));
         }
     }
 
