@@ -25,6 +25,7 @@ mod snapshot_file;
 mod snapshot_install;
 mod snapshot_receive;
 mod snapshot_send;
+mod snapshot_tables;
 mod state_machine;
 mod stored_replica;
 pub(crate) mod work;
@@ -57,6 +58,8 @@ mod lost_log_test;
 mod nodes_test;
 #[cfg(test)]
 mod slow_disk_test;
+#[cfg(test)]
+mod stream_test;
 #[cfg(test)]
 mod suite_test;
 #[cfg(test)]

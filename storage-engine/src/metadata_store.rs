@@ -5,6 +5,8 @@
 //! Invariant: batches are not in the write-ahead log (docs/internals/storage.md). After a crash, all column families
 //! are as of the last flush, and the rest is applied again from the Raft logs.
 
+use std::path::PathBuf;
+
 use bytes::Bytes;
 use onggi_types::error::{Context, DiskFault, Error, ErrorKind, Result};
 use onggi_types::id::BlobId;
@@ -54,6 +56,14 @@ impl MetadataStore {
     pub fn apply_bulk(&self, batch: MetadataBatch) -> Result<()> {
         self.rocks.wait_for_background(&[ColumnFamily::Metadata, ColumnFamily::InlinePayload]);
         self.apply(batch)
+    }
+
+    /// Durably adds files of `TableWriter`, one at a time, after everything that was applied before. The files stay as
+    /// they are. Blocks.
+    pub fn ingest(&self, tables: &[(ColumnFamily, PathBuf)]) -> Result<()> {
+        // RocksDB would itself flush the memtables that a table overlaps, but it would stop all writers meanwhile.
+        self.rocks.flush().context("flush metadata")?;
+        tables.iter().try_for_each(|(cf, path)| self.rocks.ingest(*cf, path)).context("ingest a table")
     }
 
     pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
@@ -207,6 +217,11 @@ impl MetadataSnapshot {
     /// Scans forward without filling the block cache, for a reader of many records that should evict nothing.
     pub fn scan_past_cache(&self, range: &KeyRange) -> Scan<'_> {
         self.snapshot.scan_past_cache(ColumnFamily::Metadata, range)
+    }
+
+    /// Estimates the bytes that the keys `from ≤ key < to` take in files, without a scan. It is 0 for a store in memory.
+    pub fn stored_bytes(&self, cf: ColumnFamily, from: &[u8], to: &[u8]) -> u64 {
+        self.snapshot.stored_bytes(cf, from, to)
     }
 
     /// Scans payloads in the order of their blob ids, past the block cache. `range` is a range of encoded ids.

@@ -173,6 +173,9 @@ async fn move_group(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> any
     }
     let endpoints = nodes.root_endpoints()?;
     let writers = Writers::start(&endpoints, &puts(count, MOVE_CLIENTS, MOVE_PAUSE));
+    let files = std::fs::read_dir(nodes.data_dir(0).join("rocks"))?.filter_map(Result::ok);
+    let tables = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "sst"));
+    let table_bytes: u64 = tables.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum();
     let step_started = Instant::now();
     let mut peak_bytes = [0_u64; 2];
     nodes.admin(&["node", "drain", "1"]).await?;
@@ -189,7 +192,9 @@ async fn move_group(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> any
         }
         sleep(Duration::from_secs(1)).await;
     }
-    figures.add_and_print("move to another node", step_started.elapsed().as_secs_f64(), "s");
+    let seconds = step_started.elapsed().as_secs_f64();
+    figures.add_and_print("move to another node", seconds, "s");
+    figures.add_and_print("  tables of the old node, moved at", table_bytes as f64 / MIB / seconds, "MiB/s");
     for (node, role) in ["old", "new"].into_iter().enumerate() {
         figures.add_and_print(format!("  peak disk space of the {role} node"), peak_bytes[node] as f64 / MIB, "MiB");
         figures.add_and_print(

@@ -155,7 +155,8 @@ impl Handler for HostFence {
 /// Heartbeats and leadership transfers are left out, because only a replica that follows the sender heeds them.
 fn claimed_term(method: Method, payload: &[Bytes]) -> Option<(GroupId, u64)> {
     let is_candidate = method == Method::RAFT_VOTE || method == Method::RAFT_PRE_VOTE;
-    if !is_candidate && method != Method::RAFT_APPEND && method != Method::RAFT_SNAPSHOT_BEGIN {
+    let is_leader = [Method::RAFT_APPEND, Method::RAFT_SNAPSHOT_BEGIN, Method::RAFT_SNAPSHOT_STREAM].contains(&method);
+    if !is_candidate && !is_leader {
         return None;
     }
     let mut decoder = Decoder::new(payload.first()?);

@@ -168,6 +168,7 @@ methods! {
     RAFT_PRE_VOTE = 18 Control,
     RAFT_TRANSFER_LEADER = 19 Control,
     RAFT_HEARTBEAT = 20 Control,
+    RAFT_SNAPSHOT_STREAM = 23 Bulk,
     RAFT_SNAPSHOT_BEGIN = 24 Bulk,
     RAFT_SNAPSHOT_BLOCK = 25 Bulk,
     RAFT_SNAPSHOT_END = 26 Bulk,

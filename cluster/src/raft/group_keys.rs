@@ -6,6 +6,7 @@
 //! state has the range that the group was founded with.
 
 use onggi_storage_engine::metadata_store::{MetadataBatch, MetadataSnapshot};
+use onggi_storage_engine::rocks;
 use onggi_types::error::Result;
 use onggi_types::format::Record;
 use onggi_types::id::BlobId;
@@ -44,6 +45,23 @@ pub struct StateKeys {
 }
 
 impl StateKeys {
+    /// Returns the ranges that have a key in `view`. Blocks.
+    pub fn without_empty_ranges(self, view: &MetadataSnapshot) -> Result<Self> {
+        let bounds = |range: &KeyRange| rocks::KeyRange::new(range.from.clone(), range.to.clone());
+        let mut used = Self::default();
+        for range in self.records {
+            if view.scan_past_cache(&bounds(&range)).next_entry()?.is_some() {
+                used.records.push(range);
+            }
+        }
+        for range in self.payloads {
+            if view.scan_inline(&bounds(&range)).next_entry()?.is_some() {
+                used.payloads.push(range);
+            }
+        }
+        Ok(used)
+    }
+
     pub fn delete(&self, batch: &mut MetadataBatch) {
         for range in &self.records {
             batch.delete_range(&range.from, &range.to);

@@ -21,7 +21,7 @@ use super::options::RaftOptions;
 use super::snapshot::{GroupState, Snapshots, read_flushed};
 use super::snapshot_file::{SnapshotFiles, for_each_pair};
 use super::snapshot_install;
-use super::snapshot_receive::SnapshotReceiver;
+use super::snapshot_receive::{Form, SnapshotReceiver};
 use super::state_machine::StateMachine;
 use super::test_nodes::records;
 use crate::client::Route;
@@ -256,12 +256,12 @@ async fn a_snapshot_for_which_there_is_no_space_does_not_fill_the_disk() {
     assert!(files.fs.list(&files.directory).expect("lists").is_empty(), "half a file is left");
     let receiver = Arc::new(SnapshotReceiver::new(files.clone(), Arc::new(RepairRate::fixed(64 << 20))));
     let vote = Vote { leader_id: LeaderId { term: 1, node_id: 2 }, committed: true };
-    let begun = receiver.begin(NodeId(2), GroupId::SYSTEM, vote, 3 << 20).await;
+    let begun = receiver.begin(NodeId(2), GroupId::SYSTEM, vote, Form::File, 3 << 20).await;
     assert_eq!(begun.err().map(|error| error.kind()), Some(ErrorKind::Full));
 
     fs.set_capacity(1 << 40);
     files.write(state, &path).await.expect("writes");
-    let transfer = receiver.begin(NodeId(2), GroupId::SYSTEM, vote, 3 << 20).await.expect("begins");
+    let transfer = receiver.begin(NodeId(2), GroupId::SYSTEM, vote, Form::File, 3 << 20).await.expect("begins");
 
     let block = Bytes::from(vec![7; 1 << 20]);
     let send = |offset: u64| receiver.block(NodeId(2), GroupId::SYSTEM, transfer, offset, block.clone());

@@ -127,6 +127,7 @@ pub struct SnapshotBegin {
     pub group: GroupId,
     #[field(by = RaftField)]
     pub vote: Vote,
+    /// For a stream, an estimate of the space that its tables will take.
     pub file_bytes: u64,
 }
 

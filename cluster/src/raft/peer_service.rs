@@ -26,7 +26,7 @@ use super::message::{
 };
 use super::snapshot::SnapshotData;
 use super::snapshot_file::SnapshotFile;
-use super::snapshot_receive::{Received, SnapshotReceiver};
+use super::snapshot_receive::{Form, Received, SnapshotReceiver};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId};
 use crate::peer::{Caller, Handlers, Method, Payload};
@@ -60,6 +60,7 @@ pub fn serve_groups(groups: &Arc<GroupSet>, handlers: Handlers) -> Handlers {
         .with(Method::RAFT_TRANSFER_LEADER, service(Service::transfer_leader))
         .with(Method::RAFT_HEARTBEAT, service(Service::heartbeat))
         .with(Method::RAFT_SNAPSHOT_BEGIN, service(Service::begin_snapshot))
+        .with(Method::RAFT_SNAPSHOT_STREAM, service(Service::begin_stream))
         .with(Method::RAFT_SNAPSHOT_BLOCK, service(Service::snapshot_block))
         .with(Method::RAFT_SNAPSHOT_END, service(Service::end_snapshot))
 }
@@ -180,6 +181,14 @@ impl Service {
     }
 
     fn begin_snapshot(&self, from: NodeId, payload: Bytes) -> Result<Answer> {
+        self.begin_transfer(from, payload, Form::File)
+    }
+
+    fn begin_stream(&self, from: NodeId, payload: Bytes) -> Result<Answer> {
+        self.begin_transfer(from, payload, Form::Stream)
+    }
+
+    fn begin_transfer(&self, from: NodeId, payload: Bytes, form: Form) -> Result<Answer> {
         let begin = SnapshotBegin::from_bytes(&payload)?;
         let group = self.group_led_by(from, begin.group, &begin.vote)?;
         // An install outlives a Raft core that stops, and a new transfer would replace the file that the install needs
@@ -194,7 +203,7 @@ impl Service {
         }
         let receiver = self.receiver.clone();
         let answer = async move {
-            let transfer = receiver.begin(from, begin.group, begin.vote, begin.file_bytes).await?;
+            let transfer = receiver.begin(from, begin.group, begin.vote, form, begin.file_bytes).await?;
             Ok(vec![SnapshotBegun(transfer).to_bytes()])
         };
         Ok(answer.boxed())

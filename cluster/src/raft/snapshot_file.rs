@@ -7,7 +7,8 @@
 //! block  = kind u8 ‖ payload bytes u32 ‖ payload ‖ crc32 u32 of all before in this block
 //! header = version u8 ‖ group u32 ‖ applied record          records, payloads = (key, value) pairs, in key order
 //! short records (level 3) = (bytes shared with the block's previous key, rest of the key, value), in key order
-//! end    = number of pairs u64: without it the file is torn
+//! table (level 4, never sent) = is payloads u8 ‖ transfer u64 ‖ number u64 ‖ bytes u64 ‖ pairs u64: a file beside this one
+//! end    = number of pairs u64, with those in tables: without it the file is torn
 //! ```
 
 use std::collections::VecDeque;
@@ -19,7 +20,7 @@ use bytes::Bytes;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::disk::Health;
 use onggi_storage_engine::env::{DiskFile, FileSystem, OpenMode};
-use onggi_storage_engine::rocks::KeyRange;
+use onggi_storage_engine::rocks::{ColumnFamily, KeyRange};
 use onggi_tasks::spawn_blocking;
 use onggi_types::error::{Context, Error, Result};
 use onggi_types::format::{Decoder, Encoder, Level, Record};
@@ -31,14 +32,17 @@ use crate::id::GroupId;
 use crate::metadata::apply::request_ring::DecisionsRecord;
 use crate::metadata::key::GroupSpace;
 use crate::metadata::membership::RangeRecord;
+use crate::metadata::view;
 
 const HEADER_VERSION: u8 = 1;
-const MAGIC: &[u8; 8] = b"ONGGISNP";
+pub const MAGIC: &[u8; 8] = b"ONGGISNP";
 const BLOCK_HEAD_BYTES: usize = 5;
 /// A block is closed once its keys and values have this many bytes.
 const BLOCK_BYTES: usize = 1024 * 1024;
 /// Maximum length of a block. Its last pair may exceed `BLOCK_BYTES`, but no record or payload is nearly this large.
 const BLOCK_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// A state is streamed if it takes this many bytes on the disk. A smaller one would give the receiver tiny tables.
+const STREAM_BYTES_MIN: u64 = 32 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlockKind {
@@ -47,6 +51,38 @@ pub enum BlockKind {
     Payloads = 3,
     End = 4,
     PrefixCompressedRecords = 5,
+    Table = 6,
+}
+
+/// A table file that holds pairs of a snapshot in place of its staging file (`snapshot_tables`).
+pub struct StagedTable {
+    pub family: ColumnFamily,
+    pub transfer: u64,
+    pub number: u64,
+    pub bytes: u64,
+    pub pairs: u64,
+}
+
+impl StagedTable {
+    pub fn encode(&self) -> Vec<u8> {
+        let mut encoder = Encoder::new();
+        encoder.u8(u8::from(self.family == ColumnFamily::InlinePayload));
+        encoder.u64(self.transfer).u64(self.number).u64(self.bytes).u64(self.pairs);
+        encoder.into_vec()
+    }
+
+    fn decode(payload: &[u8]) -> Result<Self> {
+        let mut decoder = Decoder::new(payload);
+        let table = Self {
+            family: if decoder.u8()? == 0 { ColumnFamily::Metadata } else { ColumnFamily::InlinePayload },
+            transfer: decoder.u64()?,
+            number: decoder.u64()?,
+            bytes: decoder.u64()?,
+            pairs: decoder.u64()?,
+        };
+        decoder.finish()?;
+        Ok(table)
+    }
 }
 
 /// The directory of the snapshot files.
@@ -65,6 +101,7 @@ pub struct SnapshotFile {
     group: GroupId,
     applied: AppliedRecord,
     range: Option<RangeRecord>,
+    tables: Vec<(ColumnFamily, PathBuf)>,
 }
 
 impl SnapshotFiles {
@@ -103,17 +140,45 @@ impl SnapshotFiles {
     /// Removes all files of a group, which were left by interrupted transfers. An interrupted install must be completed
     /// before.
     pub fn remove_all(&self, group: GroupId) -> Result<()> {
-        let prefix = format!("group-{}.", group.0);
-        for path in self.fs.list(&self.directory).context("list snapshots")? {
-            let name = path.file_name().and_then(|name| name.to_str());
-            if name.is_some_and(|name| name.starts_with(&prefix)) {
-                self.fs.remove(&path).context("remove snapshot")?;
+        self.remove_with_prefix(&format!("group-{}.", group.0))
+    }
+
+    pub(super) fn table_path(&self, group: GroupId, table: &StagedTable) -> PathBuf {
+        self.directory.join(format!("{}{}.sst", table_prefix(group, Some(table.transfer)), table.number))
+    }
+
+    /// Removes the staged tables of a group: those of one transfer, or all.
+    pub fn remove_tables(&self, group: GroupId, transfer: Option<u64>) -> Result<()> {
+        self.remove_with_prefix(&table_prefix(group, transfer))
+    }
+
+    /// Returns the size of the staging file of a group and its tables. A file that cannot be opened counts as empty.
+    pub fn staged_bytes(&self, group: GroupId) -> Result<u64> {
+        let paths = self.list_with_prefix(&table_prefix(group, None))?.into_iter().chain([self.staging_path(group)]);
+        Ok(paths.filter_map(|path| self.fs.open(&path, OpenMode::Read).and_then(|file| file.bytes()).ok()).sum())
+    }
+
+    fn remove_with_prefix(&self, prefix: &str) -> Result<()> {
+        for path in self.list_with_prefix(prefix)? {
+            match self.fs.remove(&path) {
+                // A transfer that fails removes its own tables.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                removed => removed.context("remove snapshot")?,
             }
         }
         Ok(())
     }
 
-    /// Reads and verifies the whole file.
+    fn list_with_prefix(&self, prefix: &str) -> Result<Vec<PathBuf>> {
+        let mut paths = self.fs.list(&self.directory).context("list snapshots")?;
+        paths.retain(|path| {
+            path.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(prefix))
+        });
+        Ok(paths)
+    }
+
+    /// Reads and verifies the whole file. Of its tables, this checks only the sizes. Like all tables, they have checksums
+    /// that the database verifies at each read.
     pub fn open(&self, path: &Path) -> Result<SnapshotFile> {
         let mut blocks = Blocks::open(&*self.fs, path)?;
         let (kind, header) = blocks.next_block()?;
@@ -123,6 +188,7 @@ impl SnapshotFiles {
         let (group, applied) = decode_header(&header)?;
         let mut pairs = 0_u64;
         let mut range = None;
+        let mut tables = Vec::new();
         let range_key = GroupSpace(group).range();
         loop {
             let (kind, payload) = blocks.next_block()?;
@@ -136,11 +202,31 @@ impl SnapshotFiles {
                         }
                     })?
                 }
+                BlockKind::Table => {
+                    let table = StagedTable::decode(&payload)?;
+                    let table_path = self.table_path(group, &table);
+                    let file = self.fs.open(&table_path, OpenMode::Read).context("open a table of a snapshot")?;
+                    if file.bytes().context("open a table of a snapshot")? != table.bytes {
+                        return Err(Error::corrupt(format!(
+                            "read snapshot: table {} has the wrong size",
+                            table.number
+                        )));
+                    }
+                    pairs = pairs.saturating_add(table.pairs);
+                    tables.push((table.family, table_path));
+                }
                 BlockKind::End if Decoder::new(&payload).u64()? == pairs => break,
                 BlockKind::End => return Err(Error::corrupt(format!("read snapshot: wrong end after {pairs} pairs"))),
             }
         }
-        Ok(SnapshotFile { path: path.to_owned(), group, applied, range: range.transpose()? })
+        Ok(SnapshotFile { path: path.to_owned(), group, applied, range: range.transpose()?, tables })
+    }
+}
+
+fn table_prefix(group: GroupId, transfer: Option<u64>) -> String {
+    match transfer {
+        Some(transfer) => format!("group-{}.table-{transfer:016x}-", group.0),
+        None => format!("group-{}.table-", group.0),
     }
 }
 
@@ -162,6 +248,11 @@ impl SnapshotFile {
         self.range
     }
 
+    /// Returns the tables with the pairs that are not in the file itself. Only a streamed snapshot has any.
+    pub fn tables(&self) -> &[(ColumnFamily, PathBuf)] {
+        &self.tables
+    }
+
     /// Calls `visit` with each block of pairs, in order.
     pub fn for_each_block(
         &self,
@@ -171,7 +262,7 @@ impl SnapshotFile {
         let mut blocks = Blocks::open(fs, &self.path)?;
         loop {
             match blocks.next_block()? {
-                (BlockKind::Header, _) => {}
+                (BlockKind::Header | BlockKind::Table, _) => {}
                 (BlockKind::End, _) => return Ok(()),
                 (kind, payload) => visit(kind, payload)?,
             }
@@ -238,6 +329,7 @@ pub struct SnapshotEncoder {
     /// What is left to read. Empty after the last piece.
     ranges: VecDeque<(BlockKind, KeyRange)>,
     pairs: u64,
+    stream_bytes: Option<u64>,
 }
 
 impl SnapshotEncoder {
@@ -247,12 +339,23 @@ impl SnapshotEncoder {
         let records_kind =
             if decisions.level >= Level(3) { BlockKind::PrefixCompressedRecords } else { BlockKind::Records };
         let keys = state.keys.state_keys(&state.view)?;
+        let stored_bytes = |family: ColumnFamily, ranges: &[view::KeyRange]| -> u64 {
+            ranges.iter().map(|range| state.view.stored_bytes(family, &range.from, &range.to)).sum()
+        };
+        let bytes = stored_bytes(ColumnFamily::Metadata, &keys.records)
+            + stored_bytes(ColumnFamily::InlinePayload, &keys.payloads);
+        let stream_bytes = (decisions.level >= Level(4) && bytes >= STREAM_BYTES_MIN).then_some(bytes);
         let records = keys.records.into_iter().map(|range| (records_kind, range));
         let payloads = keys.payloads.into_iter().map(|range| (BlockKind::Payloads, range));
         let ranges = records.chain(payloads).map(|(kind, range)| (kind, KeyRange::new(range.from, range.to))).collect();
         let mut start = MAGIC.to_vec();
         push_block(&mut start, BlockKind::Header, &encode_header(&state));
-        Ok(Self { state, start, ranges, pairs: 0 })
+        Ok(Self { state, start, ranges, pairs: 0, stream_bytes })
+    }
+
+    /// Returns about how many bytes the state takes on a disk, if it is to be streamed.
+    pub fn stream_bytes(&self) -> Option<u64> {
+        self.stream_bytes
     }
 
     /// Returns the number of pairs in the pieces so far.
@@ -260,7 +363,7 @@ impl SnapshotEncoder {
         self.pairs
     }
 
-    /// Returns the next bytes, about a block of them, or `None` at the end.
+    /// Returns the next bytes, which are whole blocks, or `None` at the end.
     pub fn next_piece(&mut self) -> Result<Option<Vec<u8>>> {
         if self.ranges.is_empty() {
             return Ok(None);
@@ -305,7 +408,7 @@ impl SnapshotEncoder {
     }
 }
 
-fn push_block(file: &mut Vec<u8>, kind: BlockKind, payload: &[u8]) {
+pub fn push_block(file: &mut Vec<u8>, kind: BlockKind, payload: &[u8]) {
     assert!(payload.len() <= BLOCK_BYTES_MAX, "a block of {} bytes", payload.len());
     let mut head = [0; BLOCK_HEAD_BYTES];
     head[0] = kind as u8;
@@ -315,6 +418,33 @@ fn push_block(file: &mut Vec<u8>, kind: BlockKind, payload: &[u8]) {
     file.extend_from_slice(&head);
     file.extend_from_slice(payload);
     file.extend_from_slice(&checksum);
+}
+
+/// Removes the first block from `bytes`, and returns its kind and its verified payload.
+pub fn split_block<'a>(bytes: &mut &'a [u8]) -> Result<(BlockKind, &'a [u8])> {
+    let torn = || Error::corrupt("read snapshot: a block is incomplete");
+    let whole = *bytes;
+    let (head, rest) = whole.split_first_chunk::<BLOCK_HEAD_BYTES>().ok_or_else(torn)?;
+    let [kind, length @ ..] = *head;
+    let (payload, rest) = rest.split_at_checked(u32::from_be_bytes(length) as usize).ok_or_else(torn)?;
+    let (stored, rest) = rest.split_first_chunk::<4>().ok_or_else(torn)?;
+    if payload.len() > BLOCK_BYTES_MAX || checksum(head, payload) != u32::from_be_bytes(*stored) {
+        return Err(Error::corrupt("read snapshot: a block is damaged"));
+    }
+    *bytes = rest;
+    Ok((block_kind(kind)?, payload))
+}
+
+fn block_kind(number: u8) -> Result<BlockKind> {
+    match number {
+        1 => Ok(BlockKind::Header),
+        2 => Ok(BlockKind::Records),
+        3 => Ok(BlockKind::Payloads),
+        4 => Ok(BlockKind::End),
+        5 => Ok(BlockKind::PrefixCompressedRecords),
+        6 => Ok(BlockKind::Table),
+        other => Err(Error::corrupt(format!("read snapshot: block kind {other} is not known"))),
+    }
 }
 
 /// Reads verified blocks from front to back.
@@ -351,15 +481,7 @@ impl Blocks {
             return Err(Error::corrupt(format!("read snapshot: the block at {} is damaged", self.offset)));
         }
         self.offset = payload_offset + payload_bytes as u64 + stored.len() as u64;
-        let kind = match kind {
-            1 => BlockKind::Header,
-            2 => BlockKind::Records,
-            3 => BlockKind::Payloads,
-            4 => BlockKind::End,
-            5 => BlockKind::PrefixCompressedRecords,
-            other => return Err(Error::corrupt(format!("read snapshot: block kind {other} is not known"))),
-        };
-        Ok((kind, payload.into()))
+        Ok((block_kind(kind)?, payload.into()))
     }
 }
 

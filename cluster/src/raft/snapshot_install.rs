@@ -68,8 +68,7 @@ pub fn unfinished_bytes(files: &SnapshotFiles, group: GroupId) -> engine::Result
         return Ok(None);
     }
     // The install may have ended just now. Any other error is left to `resume`.
-    let bytes = files.fs.open(&files.staging_path(group), OpenMode::Read).and_then(|file| file.bytes());
-    Ok(Some(bytes.unwrap_or(0)))
+    Ok(Some(files.staged_bytes(group).unwrap_or(0)))
 }
 
 async fn finish(store: &MetadataStore, keys: &Arc<GroupKeys>, files: &SnapshotFiles) -> Result<()> {
@@ -104,17 +103,25 @@ impl Install {
         // The intent is removed first, because an intent without its file could not be resumed.
         ignore_not_found(fs.remove(&self.intent_path()))?;
         fs.sync_directory(&self.files.directory).context("end install")?;
+        self.files.remove_tables(self.keys.group(), None)?;
         ignore_not_found(fs.remove(&self.files.staging_path(self.keys.group())))
     }
 
-    /// Replaces the state, with one batch per block. The state is incomplete until the last one, which the intent makes
-    /// safe.
+    /// Replaces the state, with one batch per block, and then table by table. The state is incomplete until the end,
+    /// which the intent makes safe.
     fn replace(&self, file: &SnapshotFile) -> engine::Result<()> {
         // The old state may have a larger range than the new one, if the group was split in between. No other group on
         // this node uses that range (docs/internals/consensus.md).
         let mut batch = self.store.batch();
-        self.keys.state_keys(&self.store.snapshot())?.delete(&mut batch);
-        self.keys.keys_for_recorded_range(file.range()).delete(&mut batch);
+        let view = self.store.snapshot();
+        for mut keys in [self.keys.state_keys(&view)?, self.keys.keys_for_recorded_range(file.range())] {
+            // A table cannot be placed below the tombstone of its range, so compactions would have to rewrite it.
+            if !file.tables().is_empty() {
+                keys = keys.without_empty_ranges(&view)?;
+            }
+            keys.delete(&mut batch);
+        }
+        drop(view);
         // The range may come a block later than the applied position. A state without it counts as having the range that
         // the group was founded with, so a repeated install would delete the groups that were split off.
         if let Some(range) = file.range() {
@@ -134,6 +141,9 @@ impl Install {
             }
             self.store.apply_bulk(batch)
         })?;
+        if !file.tables().is_empty() {
+            self.store.ingest(file.tables())?;
+        }
         // The records of the file should contain this position. It is written again in case a bug of the writer made
         // them older.
         let mut batch = self.store.batch();

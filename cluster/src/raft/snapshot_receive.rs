@@ -1,5 +1,6 @@
 //! Receives a leader's snapshot: writes its blocks, in order and rate-limited, to the staging file of a group, to which
 //! only one transfer at a time may write. `snapshot_file` then verifies the file, and `snapshot_install` installs it.
+//! The blocks of a stream pass through `snapshot_tables`.
 //!
 //! Invariant: the bytes of a group's staging file never change while it is being installed.
 
@@ -18,6 +19,7 @@ use tokio::task::JoinError;
 use tokio::time::Instant;
 
 use super::snapshot_file::{SnapshotFile, SnapshotFiles};
+use super::snapshot_tables::TableStaging;
 use crate::blocking;
 use crate::data::RepairRate;
 use crate::error::{Error, ErrorKind, Result};
@@ -34,6 +36,15 @@ const BLOCK_WAIT_MAX: Duration = Duration::from_secs(2);
 /// sender keeps the log after the snapshot in the meantime (`log`), and must still have it when the snapshot is
 /// installed.
 const PACED_TIME_MAX: Duration = Duration::from_secs(3 * 60);
+
+/// How a snapshot is announced and staged. Its bytes are the same in both forms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// The sender announces the exact size, and the bytes are staged as they are.
+    File,
+    /// The sender announces an estimate of the size on the disk, and sends whole blocks, which are staged as tables.
+    Stream,
+}
 
 pub struct SnapshotReceiver {
     files: SnapshotFiles,
@@ -71,6 +82,8 @@ struct Receiving {
     from: NodeId,
     vote: Vote,
     file: Arc<dyn DiskFile>,
+    /// `Some` for a stream.
+    tables: Option<Arc<Mutex<TableStaging>>>,
     bytes: u64,
     next_offset: u64,
     started_at: Instant,
@@ -125,7 +138,14 @@ impl SnapshotReceiver {
 
     /// Begins a transfer, and returns its number. It replaces an unfinished transfer of the same group, whose sender
     /// has started again or has lost leadership.
-    pub async fn begin(self: &Arc<Self>, from: NodeId, group: GroupId, vote: Vote, bytes: u64) -> Result<u64> {
+    pub async fn begin(
+        self: &Arc<Self>,
+        from: NodeId,
+        group: GroupId,
+        vote: Vote,
+        form: Form,
+        bytes: u64,
+    ) -> Result<u64> {
         let opening = self.reserve(group)?;
         let files = self.files.clone();
         let path = self.files.staging_path(group);
@@ -135,16 +155,20 @@ impl SnapshotReceiver {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(receive_error(error)),
                 _ => {}
             }
-            // The state needs its size twice: as a file, and as records.
-            files.health.check_space(bytes.saturating_mul(2))?;
+            files.remove_tables(group, None)?;
+            // A file needs its size twice, because it is copied into the database. Tables become part of the database.
+            files.health.check_space(if form == Form::File { bytes.saturating_mul(2) } else { bytes })?;
             Ok((files.fs.open(&path, OpenMode::CreateNew).map_err(receive_error)?, opening))
         });
         let (file, opening) = created.await?;
+        let tables = (form == Form::Stream)
+            .then(|| Arc::new(Mutex::new(TableStaging::new(self.files.clone(), group, file.clone()))));
         Ok(opening.start_receiving(|transfer| Receiving {
             transfer,
             from,
             vote,
             file,
+            tables,
             bytes,
             next_offset: 0,
             started_at: Instant::now(),
@@ -155,30 +179,38 @@ impl SnapshotReceiver {
     /// Writes a block, and returns when the rate limit allows the next one. The last block may be sent again.
     pub async fn block(&self, from: NodeId, group: GroupId, transfer: u64, offset: u64, block: Bytes) -> Result<()> {
         let bytes = block.len() as u64;
-        let (file, latest) = {
+        let Receiving { file, tables, bytes: announced_bytes, started_at, last_block_at, .. } = {
             let mut slots = self.slots.lock();
             let receiving = slots.transfer(from, group, transfer)?;
             let end = offset.saturating_add(bytes);
             let is_in_order = offset == receiving.next_offset || end == receiving.next_offset;
-            if !is_in_order || end > receiving.bytes {
+            if !is_in_order || (receiving.tables.is_none() && end > receiving.bytes) {
                 let context = format!("snapshot of group {}: unexpected block from {offset} to {end}", group.0);
                 return Err(Error::new(ErrorKind::Conflict, context));
             }
             receiving.next_offset = end;
             receiving.last_block_at = Instant::now();
-            let fraction = end as f64 / receiving.bytes as f64;
-            (receiving.file.clone(), may_wait_until(receiving.started_at, fraction, receiving.last_block_at))
+            receiving.clone()
         };
         let health = self.files.health.clone();
         let written = blocking::run("receive snapshot", move || {
-            health.check_space(block.len() as u64)?;
-            file.write_at(&[IoSlice::new(&block)], offset).map_err(receive_error)
+            if let Some(tables) = tables {
+                let staged_bytes = tables.lock().push(offset, &block)?;
+                return Ok(staged_bytes);
+            }
+            health.check_space(bytes)?;
+            file.write_at(&[IoSlice::new(&block)], offset).map_err(receive_error)?;
+            Ok(offset + bytes)
         });
-        if let Err(error) = written.await {
-            self.abandon(from, group, transfer).await;
-            return Err(error);
-        }
-        self.rate.throttle_until(bytes, latest).await;
+        let staged_bytes = match written.await {
+            Ok(staged_bytes) => staged_bytes,
+            Err(error) => {
+                self.abandon(from, group, transfer).await;
+                return Err(error);
+            }
+        };
+        let fraction = (staged_bytes as f64 / announced_bytes as f64).min(1.0);
+        self.rate.throttle_until(bytes, may_wait_until(started_at, fraction, last_block_at)).await;
         Ok(())
     }
 
@@ -207,7 +239,8 @@ impl SnapshotReceiver {
         let receiving = {
             let mut slots = self.slots.lock();
             let receiving = slots.transfer(from, group, transfer)?.clone();
-            if receiving.next_offset != receiving.bytes {
+            // An incomplete stream lacks its end, which `verify` notices.
+            if receiving.tables.is_none() && receiving.next_offset != receiving.bytes {
                 let context =
                     format!("snapshot of group {}: it is incomplete after {} bytes", group.0, receiving.next_offset);
                 return Err(Error::new(ErrorKind::Conflict, context));
@@ -222,6 +255,7 @@ impl SnapshotReceiver {
             if verified.is_err() {
                 // Frees its space, as `abandon` does.
                 let _ = receiving.file.truncate(0);
+                let _ = files.remove_tables(group, None);
             }
             verified
         };
@@ -278,7 +312,7 @@ fn verify(files: &SnapshotFiles, group: GroupId, receiving: &Receiving) -> Resul
     receiving.file.sync_data().map_err(|error| Error::caused_by(ErrorKind::Internal, "sync snapshot", error))?;
     let file = files.open(&files.staging_path(group))?;
     // The disk may have filled up during a long transfer, and an install cannot be undone.
-    files.health.check_space(receiving.bytes)?;
+    files.health.check_space(receiving.file.bytes().map_err(receive_error)?)?;
     Ok(file)
 }
 
@@ -350,7 +384,7 @@ mod tests {
         let block = Bytes::from(vec![7; 100 << 10]);
         let blocks = 5;
         let bytes = block.len() as u64;
-        let transfer = receiver.begin(NodeId(2), GroupId(3), VOTE, blocks * bytes).await.expect("begins");
+        let transfer = receiver.begin(NodeId(2), GroupId(3), VOTE, Form::File, blocks * bytes).await.expect("begins");
         let started_at = Instant::now();
         for number in 0..blocks {
             let received = receiver.block(NodeId(2), GroupId(3), transfer, number * bytes, block.clone());
@@ -383,12 +417,12 @@ mod tests {
         let engine = TestEngine::new();
         let receiver = receiver(&engine, 64 << 20).await;
         for _ in 0..20 {
-            let mut started_at = Box::pin(receiver.begin(NodeId(2), GroupId(3), VOTE, 100));
+            let mut started_at = Box::pin(receiver.begin(NodeId(2), GroupId(3), VOTE, Form::File, 100));
             // Poll once, so that the file is being created when the call is cancelled.
             let _ = futures::poll!(&mut started_at);
         }
         let started_at = async {
-            while receiver.begin(NodeId(2), GroupId(3), VOTE, 100).await.is_err() {
+            while receiver.begin(NodeId(2), GroupId(3), VOTE, Form::File, 100).await.is_err() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };

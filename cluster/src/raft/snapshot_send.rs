@@ -7,6 +7,8 @@
 //! is accepted, read it again and send it, and end the transfer, which the follower answers once it has installed the
 //! snapshot. While the follower is down, openraft tries again five times a second, but the first step fails and nothing
 //! is read.
+//!
+//! A large state is streamed: it is offered with an estimate of its size, and read only once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +40,7 @@ struct Limits {
     total: Duration,
 }
 
-/// The limits for sending a block, which the follower only writes to a file.
+/// The limits for sending a block, which the follower only writes to files.
 const BLOCK: Limits = Limits { call: Duration::from_secs(10), total: Duration::from_secs(30) };
 
 /// The limits for ending a transfer, at which the follower verifies the whole file and writes it to its store. Release
@@ -85,22 +87,22 @@ pub async fn send(target: &PeerGroup, vote: Vote, snapshot: SnapshotData) -> Res
         return Err(unreachable(&Error::new(ErrorKind::Internal, "send snapshot: it has no state")));
     };
     // Asked before waiting for a permit, so that groups with a reachable follower do not wait for others.
-    begin(target, vote, 0).await?;
+    begin(target, Method::RAFT_SNAPSHOT_BEGIN, vote, 0).await?;
     let pairs = target.network.sent.begin(target.group);
     // The semaphore is never closed.
     let permit = target.network.snapshot_permits.acquire().await;
     target.network.snapshots_sent.fetch_add(1, Ordering::Relaxed);
     let started_at = Instant::now();
     let offered = measure_and_offer(target, vote, state.clone(), &pairs).await;
-    let (file_bytes, transfer) = match offered {
-        Ok(accepted) => accepted,
+    let transfer = match offered {
+        Ok(transfer) => transfer,
         Err(error) => {
             drop((permit, state, pairs));
             sleep(READ_AGAIN_AFTER.max(started_at.elapsed())).await;
             return Err(error);
         }
     };
-    send_blocks(target, transfer, state).await?;
+    let file_bytes = send_blocks(target, transfer, state, &pairs).await?;
     drop(permit);
     let end = SnapshotEnd { group: target.group, transfer };
     let answer = call(target, Method::RAFT_SNAPSHOT_END, vec![end.to_bytes()], END).await?;
@@ -109,24 +111,23 @@ pub async fn send(target: &PeerGroup, vote: Vote, snapshot: SnapshotData) -> Res
     Ok(SnapshotResponse::new(vote))
 }
 
-/// Reads the state to measure it, and offers the snapshot. Returns its size, and the number of its transfer.
-async fn measure_and_offer(
-    target: &PeerGroup,
-    vote: Vote,
-    state: Arc<GroupState>,
-    pairs: &AtomicU64,
-) -> Result<(u64, u64)> {
+/// Offers the snapshot, and returns the number of its transfer. Unless it is streamed, it is read first to measure it.
+async fn measure_and_offer(target: &PeerGroup, vote: Vote, state: Arc<GroupState>, pairs: &AtomicU64) -> Result<u64> {
     let (mut encoder, mut piece) = read_first(state).await?;
-    let mut file_bytes = 0;
-    while let Some(bytes) = piece {
+    let stream_bytes = encoder.stream_bytes();
+    let method = if stream_bytes.is_some() { Method::RAFT_SNAPSHOT_STREAM } else { Method::RAFT_SNAPSHOT_BEGIN };
+    let mut file_bytes = stream_bytes.unwrap_or(0);
+    while stream_bytes.is_none()
+        && let Some(bytes) = piece.take()
+    {
         file_bytes += bytes.len() as u64;
         pairs.fetch_max(encoder.pairs(), Ordering::Relaxed);
         (encoder, piece) = read_next(encoder).await?;
     }
     let end = Instant::now() + RETRY_TIME_MAX;
     loop {
-        match begin(target, vote, file_bytes).await {
-            Ok(transfer) => return Ok((file_bytes, transfer)),
+        match begin(target, method, vote, file_bytes).await {
+            Ok(transfer) => return Ok(transfer),
             Err(error) if Instant::now() >= end => return Err(error),
             Err(_) => sleep(RETRY_PAUSE).await,
         }
@@ -135,26 +136,27 @@ async fn measure_and_offer(
 
 /// Offers a snapshot, and returns the number of the transfer. If `file_bytes` is 0, only asks whether a snapshot would
 /// be accepted.
-async fn begin(target: &PeerGroup, vote: Vote, file_bytes: u64) -> Result<u64> {
+async fn begin(target: &PeerGroup, method: Method, vote: Vote, file_bytes: u64) -> Result<u64> {
     let begin = SnapshotBegin { group: target.group, vote, file_bytes };
-    let response = target.call(Method::RAFT_SNAPSHOT_BEGIN, vec![begin.to_bytes()], BLOCK.call).await?;
+    let response = target.call(method, vec![begin.to_bytes()], BLOCK.call).await?;
     let SnapshotBegun(transfer) = decode(&response)?;
     Ok(transfer)
 }
 
-/// Sends all blocks, reading each while the one before is in flight.
-async fn send_blocks(target: &PeerGroup, transfer: u64, state: Arc<GroupState>) -> Result<()> {
+/// Sends all blocks, reading each while the one before is in flight. Returns the number of bytes.
+async fn send_blocks(target: &PeerGroup, transfer: u64, state: Arc<GroupState>, pairs: &AtomicU64) -> Result<u64> {
     let (mut encoder, mut piece) = read_first(state).await?;
     let mut offset = 0;
     while let Some(bytes) = piece {
         let block = SnapshotBlock { group: target.group, transfer, offset, bytes: Bytes::from(bytes) };
         offset += block.bytes.len() as u64;
+        pairs.fetch_max(encoder.pairs(), Ordering::Relaxed);
         let sending = call(target, Method::RAFT_SNAPSHOT_BLOCK, block.to_payload(), BLOCK);
         let (sent, next) = futures::future::join(sending, read_next(encoder)).await;
         sent?;
         (encoder, piece) = next?;
     }
-    Ok(())
+    Ok(offset)
 }
 
 /// Repeats a call whose answer was lost, because the transfer of a large group may well outlast a connection.

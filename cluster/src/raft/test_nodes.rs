@@ -91,6 +91,18 @@ impl Nodes {
         nodes
     }
 
+    /// Like `start`, on the given engines. These nodes cannot be killed.
+    pub async fn start_on(engines: Vec<(NodeId, StorageEngine)>) -> Self {
+        let network = Network::new(NetworkOptions::default());
+        let fences = ALL.into_iter().map(|node| (node, HostFence::default())).collect();
+        let mut nodes = Self { network, fences, running: BTreeMap::new(), disks: BTreeMap::new() };
+        for (node, engine) in engines {
+            nodes.run_on(node, engine).await;
+        }
+        nodes.initialize().await;
+        nodes
+    }
+
     /// Starts three nodes that are all voters of the system group, with Anna as the leader.
     pub async fn start_as_voters() -> Self {
         let nodes = Self::start(NetworkOptions::default()).await;
@@ -108,6 +120,10 @@ impl Nodes {
 
     pub async fn run(&mut self, node: NodeId) {
         let engine = self.disks[&node].open().await;
+        self.run_on(node, engine).await;
+    }
+
+    async fn run_on(&mut self, node: NodeId, engine: StorageEngine) {
         let options = GroupSetOptions {
             node,
             cluster_name: "test".to_owned(),

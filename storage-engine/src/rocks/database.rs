@@ -178,6 +178,18 @@ impl Database {
         }
     }
 
+    /// Estimates the bytes of the keys `from ≤ key < to` in tables, from their indexes.
+    pub fn table_bytes_between(&self, cf: ColumnFamily, from: &[u8], to: &[u8]) -> u64 {
+        self.0.get_approximate_sizes_cf(self.handle(cf), &[rocksdb::Range::new(from, to)]).into_iter().sum()
+    }
+
+    /// Adds a table file to the database, by moving or by copying it.
+    pub fn ingest(&self, cf: ColumnFamily, path: &Path, is_moved: bool) -> Result<(), Error> {
+        let mut options = rocksdb::IngestExternalFileOptions::default();
+        options.set_move_files(is_moved);
+        self.0.ingest_external_file_cf_opts(self.handle(cf), &options, vec![path])
+    }
+
     /// Returns the blob files, oldest first. RocksDB reports the garbage of each only in a human-readable text; a test
     /// checks its format.
     pub fn blob_files(&self, cf: ColumnFamily) -> Result<Vec<BlobFile>, Error> {
@@ -238,8 +250,7 @@ impl Database {
 
     /// Estimates the bytes that tables hold of a range. May read their indexes.
     pub fn table_bytes_in(&self, range: &SkippedRange) -> u64 {
-        let keys = rocksdb::Range::new(&range.first, &range.last);
-        self.0.get_approximate_sizes_cf(self.handle(range.cf), &[keys]).into_iter().sum()
+        self.table_bytes_between(range.cf, &range.first, &range.last)
     }
 
     /// Removes the deleted and overwritten rows of a range that no snapshot sees. If a memtable has keys of the range,

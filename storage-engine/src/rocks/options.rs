@@ -97,6 +97,10 @@ impl RocksOptions {
         options
     }
 
+    pub(super) fn for_table_writer(&self, cf: ColumnFamily) -> Options {
+        self.column_family(cf, self.block_cache.handle())
+    }
+
     pub(super) fn column_families(&self) -> Vec<ColumnFamilyDescriptor> {
         let cache = self.block_cache.handle();
         ColumnFamily::ALL.map(|cf| ColumnFamilyDescriptor::new(cf.name(), self.column_family(cf, cache))).into()

@@ -67,6 +67,11 @@ impl Snapshot {
         self.rocks.overlay().map(|overlay| overlay.scan(cf, range, direction, self.version))
     }
 
+    /// Estimates the bytes that the keys `from ≤ key < to` now take in files. Blocks.
+    pub fn stored_bytes(&self, cf: ColumnFamily, from: &[u8], to: &[u8]) -> u64 {
+        self.rocks.stored_bytes(cf, from, to)
+    }
+
     fn tier(&self) -> ReadTier {
         if self.in_memory { ReadTier::BlockCache } else { ReadTier::All }
     }

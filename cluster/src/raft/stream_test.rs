@@ -1,0 +1,174 @@
+//! Tests of streamed snapshots, which the receiver stages as tables. They need real disks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use onggi_storage_engine::StorageEngine;
+use onggi_storage_engine::env::OpenMode;
+use onggi_types::format::{Level, Record};
+
+use super::format::AppliedRecord;
+use super::group_keys::GroupKeys;
+use super::snapshot::GroupState;
+use super::snapshot_file::{SnapshotEncoder, SnapshotFiles};
+use super::snapshot_install;
+use super::snapshot_tables::TableStaging;
+use super::test_nodes::{ANNA, BERTA, Nodes, records};
+use crate::id::{BlobId, GroupId, OwnerKey};
+use crate::metadata::apply::request_ring::DecisionsRecord;
+use crate::metadata::key::{GroupSpace, OwnerSpace, SystemSpace};
+use crate::metadata::membership::partition_map::PartitionMap;
+use crate::peer::Method;
+use crate::testing::TestEngine;
+
+const GROUP: GroupId = GroupId(1);
+const OWNER: OwnerKey = OwnerKey(7);
+
+fn put(engine: &StorageEngine, key: &[u8], value: &[u8]) {
+    let mut batch = engine.metadata_store().batch();
+    batch.put(key, value);
+    engine.metadata_store().apply(batch).expect("writes");
+}
+
+fn group_keys() -> Arc<GroupKeys> {
+    Arc::new(GroupKeys::for_owner_group(GROUP, &PartitionMap::even(1)))
+}
+
+fn encoder(engine: &StorageEngine, keys: Arc<GroupKeys>) -> SnapshotEncoder {
+    let state = GroupState { keys, view: engine.metadata_store().snapshot(), applied: AppliedRecord::default() };
+    SnapshotEncoder::new(Arc::new(state)).expect("reads")
+}
+
+/// Writes a state with records and a payload, and returns the pieces of its snapshot.
+fn fill(engine: &StorageEngine) -> Vec<Vec<u8>> {
+    put(engine, &group_keys().applied(), &AppliedRecord::default().to_bytes());
+    for number in 0..40_u8 {
+        put(engine, &OwnerSpace(OWNER).bucket_name(&format!("bucket-{number}")), &vec![number; 64 << 10]);
+    }
+    let mut batch = engine.metadata_store().batch();
+    batch.put_inline(BlobId::new(OWNER, 1, 2), &[9; 4096]);
+    engine.metadata_store().apply(batch).expect("writes");
+    let mut encoder = encoder(engine, group_keys());
+    std::iter::from_fn(|| encoder.next_piece().expect("reads")).collect()
+}
+
+fn begin(files: &SnapshotFiles) -> TableStaging {
+    let file = files.fs.open(&files.staging_path(GROUP), OpenMode::CreateNew).expect("creates");
+    TableStaging::new(files.clone(), GROUP, file)
+}
+
+/// Stages each piece twice, as if every answer was lost, and writes the intent.
+fn stage_and_begin_install(files: &SnapshotFiles, pieces: &[Vec<u8>]) {
+    let mut staging = begin(files);
+    let mut offset = 0;
+    for piece in pieces {
+        staging.push(offset, piece).expect("stages");
+        staging.push(offset, piece).expect("may come again");
+        offset += piece.len() as u64;
+    }
+    std::fs::write(files.directory.join("group-1.install"), b"install\n").expect("writes");
+}
+
+fn count_files(files: &SnapshotFiles) -> usize {
+    files.fs.list(&files.directory).expect("lists").len()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_install_of_tables_is_completed_after_a_crash_behind_any_table() {
+    let source_directory = TestEngine::new();
+    let source = source_directory.open().await;
+    let pieces = fill(&source);
+    let keys = group_keys();
+    for ingested in 0..=2 {
+        let directory = TestEngine::new();
+        let target = directory.open().await;
+        put(&target, &OwnerSpace(OWNER).bucket_name("stale"), b"a record that the snapshot does not have");
+        let files = SnapshotFiles::from_engine(&target);
+        stage_and_begin_install(&files, &pieces);
+        let file = files.open(&files.staging_path(GROUP)).expect("is complete");
+        assert_eq!(file.tables().len(), 2, "one for the records, and one for the payload");
+        target.metadata_store().ingest(&file.tables()[..ingested]).expect("ingests");
+
+        let killed = directory.killed();
+        let target = killed.open().await;
+        let files = SnapshotFiles::from_engine(&target);
+        snapshot_install::resume(target.metadata_store(), &keys, &files).await.expect("resumes");
+        assert!(records(&source, &keys) == records(&target, &keys), "after {ingested} tables");
+        let payload = target.metadata_store().inline_payload(BlobId::new(OWNER, 1, 2)).await.expect("reads");
+        assert_eq!(payload.expect("is there"), vec![9_u8; 4096]);
+        assert_eq!(count_files(&files), 0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_that_is_lost_during_an_install_counts_as_damage() {
+    let directories = [TestEngine::new(), TestEngine::new()];
+    let pieces = fill(&directories[0].open().await);
+    let target = directories[1].open().await;
+    let files = SnapshotFiles::from_engine(&target);
+    stage_and_begin_install(&files, &pieces);
+    let file = files.open(&files.staging_path(GROUP)).expect("is complete");
+    std::fs::remove_file(&file.tables()[0].1).expect("removes");
+    snapshot_install::resume(target.metadata_store(), &group_keys(), &files).await.expect_err("lacks a table");
+    assert!(target.disk().poison().damage().is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_piece_or_a_retirement_ends_a_stream_and_leaves_no_table() {
+    let directories = [TestEngine::new(), TestEngine::new()];
+    let pieces = fill(&directories[0].open().await);
+    let target = directories[1].open().await;
+    let files = SnapshotFiles::from_engine(&target);
+    let second = pieces[0].len() as u64;
+
+    let mut staging = begin(&files);
+    staging.push(0, &pieces[0]).expect("stages");
+    assert_eq!(count_files(&files), 2);
+    let mut damaged = pieces[1].clone();
+    damaged[1000] ^= 1;
+    staging.push(second, &damaged).expect_err("is damaged");
+    staging.push(second, &pieces[1]).expect_err("has failed");
+    assert_eq!(count_files(&files), 1);
+    assert!(files.open(&files.staging_path(GROUP)).is_err());
+
+    files.remove_all(GROUP).expect("removes");
+    let mut staging = begin(&files);
+    files.remove_all(GROUP).expect("removes");
+    staging.push(0, &pieces[0]).expect_err("the group has left");
+    assert_eq!(count_files(&files), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_group_is_streamed_to_a_new_replica_from_level_4_on() {
+    let directories = [TestEngine::new(), TestEngine::new()];
+    let nodes = Nodes::start_on(vec![(ANNA, directories[0].open().await), (BERTA, directories[1].open().await)]).await;
+    let source = nodes.engine(ANNA);
+    // These fill more than one table, because a random value cannot be compressed.
+    let value: Vec<u8> = (0..64 << 10).map(|_| rand::random()).collect();
+    for number in 0..1100 {
+        put(source, &SystemSpace.user_name(&format!("user-{number}")), &value);
+    }
+    source.metadata_store().flush().await.expect("flushes");
+    let keys = Arc::new(GroupKeys::system());
+    let decisions_key = GroupSpace(GroupId::SYSTEM).decisions();
+    let stored = source.metadata_store().get(&decisions_key).await.expect("reads");
+    let mut decisions = stored.map(|bytes| DecisionsRecord::from_bytes(&bytes).expect("decodes")).unwrap_or_default();
+    for level in [Level(3), Level(4)] {
+        decisions.level = level;
+        put(source, &decisions_key, &decisions.to_bytes_at(level));
+        assert_eq!(encoder(source, keys.clone()).stream_bytes().is_some(), level == Level(4));
+    }
+
+    let leader = nodes.system(ANNA);
+    let applied = leader.status().applied_index.expect("has applied");
+    leader.purge_through(applied, Duration::from_secs(20)).await.expect("purges");
+    leader.add_learner(BERTA).await.expect("adds");
+    nodes.until("Berta has caught up", |_| leader.entries_behind(BERTA) == Some(0)).await;
+    nodes.until("same state", |test| test.records(ANNA, &keys) == test.records(BERTA, &keys)).await;
+    assert!(nodes.network.calls().contains_key(&(ANNA, BERTA, Method::RAFT_SNAPSHOT_STREAM.0)));
+    assert_eq!(count_files(&SnapshotFiles::from_engine(nodes.engine(BERTA))), 0);
+    for node in [ANNA, BERTA] {
+        nodes.groups(node).stop().await;
+        nodes.engine(node).close().await.expect("closes");
+    }
+}
