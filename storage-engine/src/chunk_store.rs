@@ -12,6 +12,7 @@ mod holes;
 mod index;
 mod index_store;
 mod lane;
+mod lane_assignments;
 mod layout;
 mod open_files;
 mod prefetch;

@@ -4,10 +4,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use onggi_types::error::ErrorKind;
+use onggi_types::id::{BlobId, OwnerKey};
 
 use super::ChunkStoreOptions;
 use super::scrubber::Scrubber;
-use super::test_bed::{TestBed, options};
+use super::test_bed::{TestBed, options, payload};
 
 fn hard_disk() -> ChunkStoreOptions {
     ChunkStoreOptions {
@@ -29,6 +30,21 @@ fn short_bodies_share_one_sync_and_long_ones_stay_apart() {
 
     bed.append(&[(1 << 20) + 1, 5_000]).expect("appends");
     assert!(bed.unsynced[0].extent() != shared && bed.unsynced[1].extent() == bed.unsynced[0].extent());
+}
+
+#[test]
+fn long_bodies_that_arrive_together_share_no_extent_whatever_their_ids() {
+    let bed = TestBed::with_options(1, 1 << 40, hard_disk());
+    let blobs = [12, 24, 36].map(|number| BlobId::new(OwnerKey(1), 2, number));
+    let append = |number, bytes| {
+        blobs.map(|blob| {
+            let chunk = blob.chunk(number);
+            bed.store.append(chunk, vec![payload(chunk, bytes)]).expect("appends").extent()
+        })
+    };
+    let [first, second, third] = append(0, (1 << 20) + 1);
+    assert!(first != second && second != third && first != third);
+    assert_eq!(append(1, 5_000), [first, second, third]);
 }
 
 #[test]

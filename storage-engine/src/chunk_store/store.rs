@@ -12,6 +12,7 @@ use onggi_types::id::{BlobId, ChunkId};
 use crate::chunk_store::extent::{Frame, SyncContext, WriteBackRuns};
 use crate::chunk_store::index::{Index, Origin};
 use crate::chunk_store::lane::{Appended, Lane};
+use crate::chunk_store::lane_assignments::LaneAssignments;
 use crate::chunk_store::layout::ExtentId;
 use crate::chunk_store::open_files::OpenFiles;
 use crate::chunk_store::reader::{Quarantine, RecentReads};
@@ -35,6 +36,8 @@ pub struct Store {
     pub write_back: Option<Arc<WriteBackRuns>>,
     scrub: Mutex<ScrubStatus>,
     lanes: Vec<Mutex<Lane>>,
+    /// The lanes of long bodies on a hard disk.
+    lane_assignments: Mutex<LaneAssignments>,
     /// The lane for chunks that compaction moves. They are likely to live long, so they are kept apart from new chunks.
     garbage_lane: Mutex<Lane>,
     next_extent: AtomicU64,
@@ -52,6 +55,7 @@ impl Store {
         let files = OpenFiles::new(options.directory.clone(), environment.fs.clone(), options.open_files_max);
         Self {
             lanes: (0..options.lanes).map(|_| Mutex::new(Lane::new(options.reserve_bytes))).collect(),
+            lane_assignments: Mutex::default(),
             // Garbage collection may use half of the reserve to free more space.
             garbage_lane: Mutex::new(Lane::new(options.reserve_bytes / 2)),
             next_extent: AtomicU64::new(next_extent.0),
@@ -197,22 +201,22 @@ impl Store {
 
     /// Chooses the lane for a frame. All chunks of a blob use one lane, so that the sync at the end covers one extent,
     /// or two if a new one was begun. A hard disk syncs one file at a time, so short bodies share its first lane. Long
-    /// bodies are spread over the other lanes, so that they are read with few seeks.
+    /// bodies that arrive together get different ones of the other lanes, so that they are read with few seeks.
     fn choose_lane(&self, frame: &Frame) -> &Mutex<Lane> {
         let chunk = frame.header.chunk;
-        let payload_bytes = frame.header.payload_bytes;
-        let lanes = match &self.lanes[..] {
-            [shared, others @ ..] if self.options.is_rotational && !others.is_empty() => {
-                if chunk.number() == 0 && payload_bytes <= SHORT_BODY_BYTES_MAX {
-                    return shared;
-                }
-                others
+        if self.options.is_rotational
+            && let [shared, others @ ..] = &self.lanes[..]
+            && !others.is_empty()
+        {
+            if chunk.number() == 0 && frame.header.payload_bytes <= SHORT_BODY_BYTES_MAX {
+                return shared;
             }
-            all => all,
-        };
+            let lane = lock(&self.lane_assignments).assign(chunk.blob(), others.len());
+            return &others[lane];
+        }
         let mut random = [0; 8];
         random.copy_from_slice(&chunk.blob().as_bytes()[BlobId::BYTES - 8..]);
-        &lanes[(u64::from_be_bytes(random) % lanes.len() as u64) as usize]
+        &self.lanes[(u64::from_be_bytes(random) % self.lanes.len() as u64) as usize]
     }
 }
 
