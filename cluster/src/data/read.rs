@@ -155,7 +155,7 @@ pub(super) fn read(
                 next: range.start,
                 end: range.end,
                 started: VecDeque::new(),
-                reads_ahead_until: 0,
+                is_cached: false,
             };
             Box::pin(stream::unfold(read, BlobRead::next_piece))
         }
@@ -196,8 +196,8 @@ struct BlobRead {
     end: u64,
     /// The pieces before `next` that the stream has not returned yet.
     started: VecDeque<PendingPiece>,
-    /// The position one chunk after the last piece that did not complete at once, from the cache.
-    reads_ahead_until: u64,
+    /// Whether the last piece that was started completed at once, from the cache.
+    is_cached: bool,
 }
 
 struct PendingPiece {
@@ -232,10 +232,9 @@ impl BlobRead {
 
     /// Returns how many pieces to read ahead: at least one for each data shard, so that all their disks work at the
     /// same time. Cached pieces are read only when they are needed, and so are still in the processor's cache when they
-    /// are sent. Read-ahead ends only after a whole chunk of them, because a cached shard says nothing about the next
-    /// one, which may be on another machine.
+    /// are sent.
     fn pieces_ahead(&self) -> usize {
-        if self.next < self.reads_ahead_until { usize::from(self.data_shards()).max(PIECES_AHEAD_MIN) } else { 0 }
+        if self.is_cached { 0 } else { usize::from(self.data_shards()).max(PIECES_AHEAD_MIN) }
     }
 
     fn data_shards(&self) -> u8 {
@@ -283,9 +282,8 @@ impl BlobRead {
         let range = offset as u32..(offset + bytes) as u32;
         let replicas = self.replicas.clone();
         let (sender, read) = oneshot::channel();
-        if !poll_or_spawn(async move { drop(sender.send(replicas.chunk(chunk, chunk_size, range).await)) }) {
-            self.reads_ahead_until = self.next + self.chunk_bytes;
-        }
+        self.is_cached =
+            poll_or_spawn(async move { drop(sender.send(replicas.chunk(chunk, chunk_size, range).await)) });
         self.started.push_back(PendingPiece { bytes, read, permit });
     }
 
@@ -313,7 +311,6 @@ impl BlobRead {
             self.budget.try_pieces(needed)
         };
         let Some(mut permits) = permits else { return false };
-        self.next += u64::from(chunk_size);
         let mut pieces = Vec::new();
         for start in starts {
             let range = start..shard_bytes.min(start + piece_bytes);
@@ -327,12 +324,12 @@ impl BlobRead {
             }
             let replicas = self.replicas.clone();
             let sources = sources.clone();
-            if !poll_or_spawn(async move { distribute_row(replicas.row(sources, chunk, range).await, senders) }) {
-                self.reads_ahead_until = self.next + self.chunk_bytes;
-            }
+            self.is_cached =
+                poll_or_spawn(async move { distribute_row(replicas.row(sources, chunk, range).await, senders) });
         }
         pieces.sort_by_key(|(offset, _)| *offset);
         self.started.extend(pieces.into_iter().map(|(_, piece)| piece).filter(|piece| piece.bytes > 0));
+        self.next += u64::from(chunk_size);
         true
     }
 }
