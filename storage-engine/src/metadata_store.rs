@@ -29,6 +29,12 @@ impl MetadataStore {
         self.rocks.status().file_bytes
     }
 
+    /// Returns the part of `database_bytes` that holds small objects: their payloads, and the logs that carry them.
+    pub fn inline_bytes(&self) -> u64 {
+        let status = self.rocks.status();
+        status.file_bytes.saturating_sub(status.record_file_bytes)
+    }
+
     /// Whether the disk was too full to open the database writable. `flush` then fails.
     pub fn is_degraded(&self) -> bool {
         self.rocks.is_degraded()

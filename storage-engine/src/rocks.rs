@@ -302,6 +302,8 @@ pub struct RocksStatus {
     pub block_cache_bytes: u64,
     /// Table and blob files of all column families.
     pub file_bytes: u64,
+    /// The part of `file_bytes` that holds metadata records and the chunk index.
+    pub record_file_bytes: u64,
     /// Bytes that compaction still has to rewrite. RocksDB slows writers down if they grow without end.
     pub compaction_pending_bytes: u64,
     pub flushes_running: u64,

@@ -35,6 +35,26 @@ async fn a_batch_is_seen_whole_and_a_snapshot_never_sees_a_later_one() {
 }
 
 #[tokio::test]
+async fn records_do_not_count_as_inline_bytes() {
+    let directory = tempfile::tempdir().expect("directory");
+    let store = open(&directory);
+    let mut batch = store.batch();
+    batch.put(b"record", b"1");
+    batch.note_freed(blob(1));
+    store.apply(batch).expect("applies");
+    store.flush().await.expect("flushes");
+    let record_bytes = store.database_bytes();
+    assert!(record_bytes > 0);
+    assert_eq!(store.inline_bytes(), 0);
+    let mut batch = store.batch();
+    batch.put_inline(blob(2), &[7; 4096]);
+    store.apply(batch).expect("applies");
+    store.flush().await.expect("flushes");
+    assert!(store.inline_bytes() > 0);
+    assert_eq!(store.database_bytes(), record_bytes + store.inline_bytes());
+}
+
+#[tokio::test]
 async fn the_flushed_position_follows_a_flush() {
     let directory = tempfile::tempdir().expect("directory");
     let store = open(&directory);

@@ -154,6 +154,8 @@ impl Database {
             // One cache serves all column families, and each reports its whole size.
             block_cache_bytes: family(ColumnFamily::Metadata, "rocksdb.block-cache-usage"),
             file_bytes: sum("rocksdb.total-sst-files-size") + sum("rocksdb.total-blob-file-size"),
+            record_file_bytes: family(ColumnFamily::Metadata, "rocksdb.total-sst-files-size")
+                + family(ColumnFamily::ChunkIndex, "rocksdb.total-sst-files-size"),
             compaction_pending_bytes: sum("rocksdb.estimate-pending-compaction-bytes"),
             flushes_running: database("rocksdb.num-running-flushes"),
             compactions_running: database("rocksdb.num-running-compactions"),

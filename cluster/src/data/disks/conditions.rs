@@ -25,10 +25,10 @@ use crate::peer::{Caller, Handler, Method, Payload, Peers};
 const INTERVAL: Duration = Duration::from_secs(1);
 const CALL_LIMIT: Duration = Duration::from_secs(2);
 
-/// The database takes small bodies until it has 1/N of the store's space. The limit exists because they never move to a
-/// disk that is added.
+/// The database takes small bodies until they have 1/N of the store's space. The limit exists because they never move to
+/// a disk that is added. Records do not count, because a body in a volume needs them too, and is slower to write.
 const DATABASE_SPACE_DIVISOR: u64 = 8;
-/// A database below this size never counts as large, because it is mostly logs.
+/// Fewer inline bytes than this never count as large, because they are mostly logs.
 const DATABASE_BYTES_MIN: u64 = 32 << 20;
 
 /// The state of a node's disk, as the node reports it. A node of an earlier release cannot report it, and gets the
@@ -43,7 +43,7 @@ pub struct Condition {
     pub failed_groups: Vec<GroupId>,
     /// The device of the data directory. With `None`, the directory counts as a separate disk.
     pub device: Option<Device>,
-    /// The database has reached its share of the disk, so further small bodies should go to volumes.
+    /// The small bodies in the database have reached their share of the disk, so further ones should go to volumes.
     pub has_large_database: bool,
 }
 
@@ -134,8 +134,8 @@ impl Conditions {
 
     fn measure_database(&self) {
         let ConditionsParts { health, chunks, metadata, .. } = &*self.parts;
-        let bytes = metadata.database_bytes();
-        let space = || bytes + chunks.status().live_bytes + health.status().available_bytes;
+        let bytes = metadata.inline_bytes();
+        let space = || metadata.database_bytes() + chunks.status().live_bytes + health.status().available_bytes;
         let is_large = bytes > DATABASE_BYTES_MIN && bytes > space() / DATABASE_SPACE_DIVISOR;
         self.state.lock().has_large_database = is_large;
     }
