@@ -137,10 +137,12 @@ impl Database {
     }
 
     /// Whether flushes or compactions are so far behind that RocksDB will soon delay every write. It does so from three
-    /// full memtables, or 20 tables in level 0.
+    /// full memtables, 20 tables in level 0, or 64 GiB that wait for a compaction.
     pub fn is_behind(&self, cf: ColumnFamily) -> bool {
         let property = |name: &str| self.0.property_int_value_cf(self.handle(cf), name).ok().flatten().unwrap_or(0);
-        property("rocksdb.num-immutable-mem-table") >= 2 || property("rocksdb.num-files-at-level0") >= 12
+        property("rocksdb.num-immutable-mem-table") >= 2
+            || property("rocksdb.num-files-at-level0") >= 12
+            || property("rocksdb.estimate-pending-compaction-bytes") >= 32 << 30
     }
 
     pub fn status(&self) -> RocksStatus {

@@ -4,6 +4,7 @@
 //! Invariant: ingesting a table neither changes nor removes its file, so the caller can repeat it after a crash.
 
 use std::fs;
+use std::io;
 use std::path::Path;
 use std::sync::LazyLock;
 
@@ -57,7 +58,7 @@ impl Rocks {
         let Some(database) = self.inner.database.files() else {
             return Err(Error::new(ErrorKind::Internal, "a database in memory cannot ingest a table"));
         };
-        // A table that fits into no lower level goes to level 0, and too many tables there stop all writers.
+        // Tables are linked far faster than they are compacted, and RocksDB would then delay all writers.
         for _ in 0..WAITS_MAX {
             self.inner.poison.check()?;
             if !database.is_behind(cf) {
@@ -69,12 +70,27 @@ impl Rocks {
         // name. If the file system has no hard links, RocksDB copies the file.
         let link = path.with_extension("link");
         let _ = fs::remove_file(&link);
-        let is_linked = fs::hard_link(path, &link).is_ok();
+        let is_linked = match fs::hard_link(path, &link) {
+            // RocksDB would report an I/O error, which counts as a failed disk.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(Error::io("link a table", error)),
+            linked => linked.is_ok(),
+        };
         let source = if is_linked { link.as_path() } else { path };
         // For the record cache, any record may have changed.
         let everything = Change::DeleteRange { cf, from: Vec::new(), to: vec![0xFF] };
         let changes = if cf == CACHED { vec![everything] } else { Vec::new() };
-        self.inner.records.write(changes, || self.check_write_result(database.ingest(cf, source, is_linked)))
+        let ingest = || database.ingest(cf, source, is_linked).map_err(|error| self.ingest_failed(error));
+        self.inner.records.write(changes, ingest)?;
+        // Otherwise the compactor would take the disk for quiet, and compact the whole column family meanwhile.
+        self.inner.activity.record_write(&Default::default());
+        Ok(())
+    }
+
+    /// RocksDB refuses a damaged table before it changes anything, so the disk takes further writes. Otherwise each
+    /// repetition after a start would stop all its groups again.
+    fn ingest_failed(&self, error: rocksdb::Error) -> Error {
+        let error = fault("add a table to rocksdb", error);
+        if error.kind == ErrorKind::Corrupt { self.read_failed(error) } else { self.write_failed(error) }
     }
 
     /// Estimates the bytes that the keys `from ≤ key < to` take in files, without a scan. It is 0 for a database in
@@ -91,6 +107,8 @@ impl Rocks {
 
 #[cfg(test)]
 mod tests {
+    use onggi_types::error::ErrorKind;
+
     use super::TableWriter;
     use crate::disk::Poison;
     use crate::rocks::{ColumnFamily, Durability, Rocks, RocksOptions};
@@ -124,6 +142,22 @@ mod tests {
             assert_eq!(std::fs::read(&path).unwrap(), staged);
         }
         assert_eq!(open().get(RECORDS, b"key").unwrap().unwrap(), "value");
+    }
+
+    #[test]
+    fn a_missing_or_damaged_table_does_not_stop_other_writes() {
+        let directory = tempfile::tempdir().unwrap();
+        let rocks = Rocks::open(&directory.path().join("rocks"), &RocksOptions::default(), Poison::default()).unwrap();
+        let path = directory.path().join("staged.sst");
+        assert_eq!(rocks.ingest(RECORDS, &path).unwrap_err().kind, ErrorKind::NotFound);
+        std::fs::write(&path, [0_u8; 4096]).unwrap();
+        assert_eq!(rocks.ingest(RECORDS, &path).unwrap_err().kind, ErrorKind::Corrupt);
+        assert!(rocks.poison().damage().is_some());
+
+        let mut batch = rocks.batch();
+        batch.put(RECORDS, b"key", b"value");
+        rocks.write(batch, Durability::Unlogged).unwrap();
+        assert_eq!(rocks.snapshot().get(RECORDS, b"key").unwrap().unwrap(), "value");
     }
 
     #[test]
