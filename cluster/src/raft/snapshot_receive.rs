@@ -13,8 +13,9 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use onggi_storage_engine::env::{DiskFile, OpenMode};
-use onggi_tasks::spawn;
+use onggi_tasks::{spawn, spawn_blocking};
 use parking_lot::Mutex;
+use tokio::sync::Mutex as AsyncMutex;
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
@@ -82,8 +83,8 @@ struct Receiving {
     from: NodeId,
     vote: Vote,
     file: Arc<dyn DiskFile>,
-    /// `Some` for a stream.
-    tables: Option<Arc<Mutex<TableStaging>>>,
+    /// `Some` for a stream. Locked while a block is being staged.
+    tables: Option<Arc<AsyncMutex<TableStaging>>>,
     bytes: u64,
     next_offset: u64,
     started_at: Instant,
@@ -156,13 +157,14 @@ impl SnapshotReceiver {
                 _ => {}
             }
             files.remove_tables(group, None)?;
-            // A file needs its size twice, because it is copied into the database. Tables become part of the database.
-            files.health.check_space(if form == Form::File { bytes.saturating_mul(2) } else { bytes })?;
+            // The size is needed twice: a file is copied into the database, and compactions may rewrite the tables while
+            // the install still keeps the staged ones.
+            files.health.check_space(bytes.saturating_mul(2))?;
             Ok((files.fs.open(&path, OpenMode::CreateNew).map_err(receive_error)?, opening))
         });
         let (file, opening) = created.await?;
         let tables = (form == Form::Stream)
-            .then(|| Arc::new(Mutex::new(TableStaging::new(self.files.clone(), group, file.clone()))));
+            .then(|| Arc::new(AsyncMutex::new(TableStaging::new(self.files.clone(), group, file.clone()))));
         Ok(opening.start_receiving(|transfer| Receiving {
             transfer,
             from,
@@ -176,7 +178,8 @@ impl SnapshotReceiver {
         }))
     }
 
-    /// Writes a block, and returns when the rate limit allows the next one. The last block may be sent again.
+    /// Writes a block, and returns when the rate limit allows the next one. The last block may be sent again. If
+    /// a block of a stream cannot be staged, the next block or the end fails.
     pub async fn block(&self, from: NodeId, group: GroupId, transfer: u64, offset: u64, block: Bytes) -> Result<()> {
         let bytes = block.len() as u64;
         let Receiving { file, tables, bytes: announced_bytes, started_at, last_block_at, .. } = {
@@ -192,17 +195,18 @@ impl SnapshotReceiver {
             receiving.last_block_at = Instant::now();
             receiving.clone()
         };
-        let health = self.files.health.clone();
-        let written = blocking::run("receive snapshot", move || {
-            if let Some(tables) = tables {
-                let staged_bytes = tables.lock().push(offset, &block)?;
-                return Ok(staged_bytes);
-            }
-            health.check_space(bytes)?;
-            file.write_at(&[IoSlice::new(&block)], offset).map_err(receive_error)?;
-            Ok(offset + bytes)
-        });
-        let staged_bytes = match written.await {
+        let written = if let Some(tables) = tables {
+            stage_in_background(tables, offset, block).await
+        } else {
+            let health = self.files.health.clone();
+            let write = move || {
+                health.check_space(bytes)?;
+                file.write_at(&[IoSlice::new(&block)], offset).map_err(receive_error)?;
+                Ok(offset + bytes)
+            };
+            blocking::run("receive snapshot", write).await
+        };
+        let staged_bytes = match written {
             Ok(staged_bytes) => staged_bytes,
             Err(error) => {
                 self.abandon(from, group, transfer).await;
@@ -249,9 +253,13 @@ impl SnapshotReceiver {
             receiving
         };
         let received = Received { receiver: self.clone(), group, vote: receiving.vote };
+        let table_bytes = match &receiving.tables {
+            Some(tables) => tables.lock().await.staged_bytes().map_err(Error::from),
+            None => Ok(0),
+        };
         let files = self.files.clone();
         let check = move || {
-            let verified = verify(&files, group, &receiving);
+            let verified = table_bytes.and_then(|table_bytes| verify(&files, group, &receiving, table_bytes));
             if verified.is_err() {
                 // Frees its space, as `abandon` does.
                 let _ = receiving.file.truncate(0);
@@ -307,12 +315,22 @@ impl SnapshotReceiver {
     }
 }
 
+/// Waits until the blocks before are staged, and returns their bytes on the disk. This block is then staged while the
+/// next one is on its way.
+async fn stage_in_background(tables: Arc<AsyncMutex<TableStaging>>, offset: u64, block: Bytes) -> Result<u64> {
+    let mut tables = tables.lock_owned().await;
+    let staged_bytes = tables.staged_bytes()?;
+    // If this panics, the stream lacks a piece or its end, and is refused.
+    drop(spawn_blocking(move || tables.push(offset, &block)));
+    Ok(staged_bytes)
+}
+
 /// Returns the file of a complete transfer, if it can be installed. Blocks.
-fn verify(files: &SnapshotFiles, group: GroupId, receiving: &Receiving) -> Result<SnapshotFile> {
+fn verify(files: &SnapshotFiles, group: GroupId, receiving: &Receiving, table_bytes: u64) -> Result<SnapshotFile> {
     receiving.file.sync_data().map_err(|error| Error::caused_by(ErrorKind::Internal, "sync snapshot", error))?;
     let file = files.open(&files.staging_path(group))?;
     // The disk may have filled up during a long transfer, and an install cannot be undone.
-    files.health.check_space(receiving.file.bytes().map_err(receive_error)?)?;
+    files.health.check_space(receiving.file.bytes().map_err(receive_error)? + table_bytes)?;
     Ok(file)
 }
 

@@ -3,7 +3,7 @@
 //! and the end. All functions block.
 //!
 //! Invariant: the end is written only after all tables are durable, and a staging file without its end is never
-//! installed.
+//! installed. After the end, no file changes.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -33,11 +33,10 @@ pub struct TableStaging {
     state: State,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Receiving,
     Complete,
-    Failed,
+    Failed(Error),
 }
 
 impl TableStaging {
@@ -57,29 +56,38 @@ impl TableStaging {
         }
     }
 
-    /// Stages a piece of `SnapshotEncoder`, unless it was staged before, and returns the bytes that the snapshot has on
-    /// the disk so far. An error removes the tables, and all later calls fail.
-    pub fn push(&mut self, offset: u64, piece: &[u8]) -> Result<u64> {
-        let is_repeated = offset < self.received_bytes && self.state != State::Failed;
-        if !is_repeated {
-            if offset != self.received_bytes || self.state != State::Receiving {
-                return Err(Error::corrupt(format!("receive snapshot: the transfer takes no piece at {offset}")));
-            }
-            if let Err(error) = self.stage_piece(piece) {
-                self.state = State::Failed;
+    /// Stages a piece of `SnapshotEncoder`, unless it was staged before. An error removes the tables, and
+    /// `staged_bytes` returns it from then on.
+    pub fn push(&mut self, offset: u64, piece: &[u8]) {
+        if offset < self.received_bytes || !matches!(self.state, State::Receiving) {
+            return;
+        }
+        match self.stage_piece(offset, piece) {
+            Ok(()) => self.received_bytes += piece.len() as u64,
+            Err(error) => {
+                self.state = State::Failed(error);
                 self.open_table = None;
-                // The caller reports the first error.
+                // The first error is reported.
                 let _ = self.files.remove_tables(self.group, Some(self.id));
-                return Err(error);
             }
-            self.received_bytes += piece.len() as u64;
+        }
+    }
+
+    /// Returns the bytes that the snapshot has on the disk so far, or why it has failed. Does not block.
+    pub fn staged_bytes(&self) -> Result<u64> {
+        if let State::Failed(error) = &self.state {
+            return Err(error.clone());
         }
         let open_bytes = self.open_table.as_ref().map_or(0, |(_, writer)| writer.bytes());
         Ok(self.file_bytes + self.finished_bytes + open_bytes)
     }
 
-    fn stage_piece(&mut self, mut piece: &[u8]) -> Result<()> {
-        self.files.health.check_space(piece.len() as u64)?;
+    fn stage_piece(&mut self, offset: u64, mut piece: &[u8]) -> Result<()> {
+        if offset != self.received_bytes {
+            return Err(Error::corrupt(format!("receive snapshot: the piece before {offset} is missing")));
+        }
+        // The install needs the staged bytes once more. If the estimate was too low, this fails before the disk is full.
+        self.files.health.check_space(self.staged_bytes()? + piece.len() as u64)?;
         if self.received_bytes == 0 {
             piece = piece.strip_prefix(MAGIC).ok_or_else(|| Error::corrupt("receive snapshot: it is no snapshot"))?;
             self.append(MAGIC)?;

@@ -3,17 +3,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use onggi_storage_engine::StorageEngine;
-use onggi_storage_engine::env::OpenMode;
+use bytes::Bytes;
+use onggi_storage_engine::env::simulated_disk::{Fuse, SimulatedDisk};
+use onggi_storage_engine::env::{Environment, OpenMode};
+use onggi_storage_engine::rocks::MemoryDatabase;
+use onggi_storage_engine::{EngineOptions, StorageEngine};
 use onggi_types::format::{Level, Record};
 
 use super::format::AppliedRecord;
 use super::group_keys::GroupKeys;
+use super::options::{LeaderId, Vote};
 use super::snapshot::GroupState;
 use super::snapshot_file::{SnapshotEncoder, SnapshotFiles};
 use super::snapshot_install;
+use super::snapshot_receive::{Form, SnapshotReceiver};
 use super::snapshot_tables::TableStaging;
 use super::test_nodes::{ANNA, BERTA, Nodes, records};
+use crate::data::RepairRate;
+use crate::error::ErrorKind;
 use crate::id::{BlobId, GroupId, OwnerKey};
 use crate::metadata::apply::request_ring::DecisionsRecord;
 use crate::metadata::key::{GroupSpace, OwnerSpace, SystemSpace};
@@ -39,11 +46,17 @@ fn encoder(engine: &StorageEngine, keys: Arc<GroupKeys>) -> SnapshotEncoder {
     SnapshotEncoder::new(Arc::new(state)).expect("reads")
 }
 
+/// Returns a value of 64 KiB that cannot be compressed.
+fn random_value() -> Vec<u8> {
+    (0..64 << 10).map(|_| rand::random()).collect()
+}
+
 /// Writes a state with records and a payload, and returns the pieces of its snapshot.
 fn fill(engine: &StorageEngine) -> Vec<Vec<u8>> {
     put(engine, &group_keys().applied(), &AppliedRecord::default().to_bytes());
-    for number in 0..40_u8 {
-        put(engine, &OwnerSpace(OWNER).bucket_name(&format!("bucket-{number}")), &vec![number; 64 << 10]);
+    let value = random_value();
+    for number in 0..40 {
+        put(engine, &OwnerSpace(OWNER).bucket_name(&format!("bucket-{number}")), &value);
     }
     let mut batch = engine.metadata_store().batch();
     batch.put_inline(BlobId::new(OWNER, 1, 2), &[9; 4096]);
@@ -62,8 +75,9 @@ fn stage_and_begin_install(files: &SnapshotFiles, pieces: &[Vec<u8>]) {
     let mut staging = begin(files);
     let mut offset = 0;
     for piece in pieces {
-        staging.push(offset, piece).expect("stages");
-        staging.push(offset, piece).expect("may come again");
+        staging.push(offset, piece);
+        staging.push(offset, piece);
+        staging.staged_bytes().expect("stages");
         offset += piece.len() as u64;
     }
     std::fs::write(files.directory.join("group-1.install"), b"install\n").expect("writes");
@@ -122,20 +136,59 @@ async fn a_damaged_piece_or_a_retirement_ends_a_stream_and_leaves_no_table() {
     let second = pieces[0].len() as u64;
 
     let mut staging = begin(&files);
-    staging.push(0, &pieces[0]).expect("stages");
+    staging.push(0, &pieces[0]);
+    staging.staged_bytes().expect("stages");
     assert_eq!(count_files(&files), 2);
     let mut damaged = pieces[1].clone();
     damaged[1000] ^= 1;
-    staging.push(second, &damaged).expect_err("is damaged");
-    staging.push(second, &pieces[1]).expect_err("has failed");
+    staging.push(second, &damaged);
+    staging.push(second, &pieces[1]);
+    staging.staged_bytes().expect_err("stays failed");
     assert_eq!(count_files(&files), 1);
     assert!(files.open(&files.staging_path(GROUP)).is_err());
 
     files.remove_all(GROUP).expect("removes");
     let mut staging = begin(&files);
     files.remove_all(GROUP).expect("removes");
-    staging.push(0, &pieces[0]).expect_err("the group has left");
+    staging.push(0, &pieces[0]);
+    staging.staged_bytes().expect_err("the group has left");
     assert_eq!(count_files(&files), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_is_refused_unless_compactions_can_rewrite_its_tables() {
+    let directories = [TestEngine::new(), TestEngine::new()];
+    let pieces = fill(&directories[0].open().await);
+    let target = directories[1].open().await;
+    // The tables are on a real disk, and the free space is that of a simulated one.
+    let fs = SimulatedDisk::new(1 << 40, Fuse::never());
+    let environment = Environment { fs: Arc::new(fs.clone()), ..Environment::real() };
+    let options = EngineOptions::new("/drive".into());
+    let reserve_bytes = options.reserve.store_bytes;
+    let small = StorageEngine::open_simulated(options, environment, MemoryDatabase::default()).await.expect("opens");
+    let set_free_bytes = |bytes: u64| fs.set_capacity(fs.used_bytes() + reserve_bytes + bytes);
+    let files = SnapshotFiles { health: small.disk().health().clone(), ..SnapshotFiles::from_engine(&target) };
+    let receiver = Arc::new(SnapshotReceiver::new(files.clone(), Arc::new(RepairRate::fixed(1 << 40))));
+    let vote = Vote { leader_id: LeaderId { term: 1, node_id: ANNA.0 }, committed: true };
+
+    set_free_bytes(3 << 20);
+    let begun = receiver.begin(ANNA, GROUP, vote, Form::Stream, 2 << 20).await;
+    assert_eq!(begun.err().map(|error| error.kind()), Some(ErrorKind::Full));
+
+    // The estimate is far too low. Each piece has about 1 MiB, so the second one is too much.
+    set_free_bytes(3 << 19);
+    for is_ended in [false, true] {
+        let transfer = receiver.begin(ANNA, GROUP, vote, Form::Stream, 1).await.expect("begins");
+        let send = |number: usize| {
+            let offset: usize = pieces[..number].iter().map(Vec::len).sum();
+            receiver.block(ANNA, GROUP, transfer, offset as u64, Bytes::from(pieces[number].clone()))
+        };
+        send(0).await.expect("is taken");
+        send(1).await.expect("is answered before it is staged");
+        let error = if is_ended { receiver.end(ANNA, GROUP, transfer).await.err() } else { send(2).await.err() };
+        assert_eq!(error.map(|error| error.kind()), Some(ErrorKind::Full));
+        assert_eq!(files.staged_bytes(GROUP).expect("lists"), 0);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,8 +196,8 @@ async fn a_large_group_is_streamed_to_a_new_replica_from_level_4_on() {
     let directories = [TestEngine::new(), TestEngine::new()];
     let nodes = Nodes::start_on(vec![(ANNA, directories[0].open().await), (BERTA, directories[1].open().await)]).await;
     let source = nodes.engine(ANNA);
-    // These fill more than one table, because a random value cannot be compressed.
-    let value: Vec<u8> = (0..64 << 10).map(|_| rand::random()).collect();
+    // These fill more than one table.
+    let value = random_value();
     for number in 0..1100 {
         put(source, &SystemSpace.user_name(&format!("user-{number}")), &value);
     }
