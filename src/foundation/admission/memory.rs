@@ -25,6 +25,11 @@ const UNSTATED_BUDGET_BYTES_MAX: u64 = 4 << 30;
 const LOG_TAIL_BYTES: u64 = 32 << 20;
 /// The size to which the block cache may grow. It holds the filters and indexes of more than 100 million objects.
 const BLOCK_CACHE_BYTES_MAX: u64 = 512 << 20;
+/// The size to which the block cache may grow beyond its usual share of the limit. The filters and indexes of 100 million
+/// objects take about three quarters of it.
+const BLOCK_CACHE_FILTER_BYTES: u64 = 224 << 20;
+/// The least limit for a busy machine. Of the memory beyond it, the block cache may take half for filters and indexes.
+const BUSY_BYTES_MIN: u64 = 512 << 20;
 /// Below this limit, connections get small buffers.
 const SCARCE_BYTES: u64 = 1536 << 20;
 /// What a thumbnail may take, with its input, if there is enough memory.
@@ -133,7 +138,8 @@ impl MemoryPlan {
         let share = limit_bytes / 16;
         let block_cache_bytes = cache(config.storage.block_cache_bytes, storage.block_cache_bytes, share);
         let block_cache_bytes_max = if config.storage.block_cache_bytes == storage.block_cache_bytes {
-            BLOCK_CACHE_BYTES_MAX.min(share).max(block_cache_bytes)
+            let filter_bytes = BLOCK_CACHE_FILTER_BYTES.min(limit_bytes.saturating_sub(BUSY_BYTES_MIN) / 2);
+            BLOCK_CACHE_BYTES_MAX.min(share).max(filter_bytes).max(block_cache_bytes)
         } else {
             block_cache_bytes
         };
@@ -243,7 +249,7 @@ mod tests {
     fn the_parts_fit_the_limit_and_a_high_one_changes_no_default() {
         let mut config = Config::default();
         config.storage.more_data_dirs = vec!["b".into(), "c".into(), "d".into()];
-        for limit in [384 * MIB, 512 * MIB, 2048 * MIB, 65_536 * MIB] {
+        for limit in [384 * MIB, 512 * MIB, 768 * MIB, 1024 * MIB, 2048 * MIB, 65_536 * MIB] {
             let plan = MemoryPlan::divide(&config, limit, u64::MAX);
             let caches = plan.block_cache_bytes_max
                 + plan.write_buffer_bytes
@@ -271,6 +277,19 @@ mod tests {
         assert_eq!((small.for_peers(64), large.for_peers(64)), (8, 64));
         assert_eq!(small.lowered_settings(&config)[0], ("gateway.requests_max", 320));
         assert!(large.lowered_settings(&config).is_empty());
+    }
+
+    #[test]
+    fn the_block_cache_may_hold_the_filters_of_a_large_bucket_in_one_gibibyte() {
+        let config = Config::default();
+        let plan = |mib: u64| MemoryPlan::divide(&config, mib * MIB, u64::MAX);
+        let sizes = [512, 768, 1024, 2048, 16_384].map(|mib| plan(mib).block_cache_bytes_max / MIB);
+        assert_eq!(sizes, [32, 128, 224, 224, 512]);
+        assert_eq!(plan(1024).block_cache_bytes, 64 * MIB);
+        for mib in 512..1536 {
+            assert!(plan(mib).buffer_bytes >= plan(mib - 1).buffer_bytes, "requests get less at {mib} MiB");
+        }
+        assert!(plan(1536).open_requests >= config.gateway.requests_max.get() as u64);
     }
 
     #[test]

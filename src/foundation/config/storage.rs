@@ -56,8 +56,8 @@ section! {
         reserve_bytes: ByteSize = ByteSize::gib(1);
         /// Size at which an extent (an append-only file of chunks) is closed and a new one is started.
         extent_bytes_max: ByteSize = ByteSize::gib(1);
-        /// Memory for the block cache of RocksDB. With the default, the cache grows with the metadata, up to 512MiB or a
-        /// sixteenth of the memory limit. Any other size is fixed.
+        /// Memory for the block cache of RocksDB. With the default, the cache grows with the metadata: up to 224MiB with
+        /// a memory limit of 1GiB, and up to 512MiB with 8GiB. Any other size is fixed.
         block_cache_bytes: ByteSize = ByteSize::mib(64);
         /// Memory for the write buffers of RocksDB.
         write_buffer_bytes: ByteSize = ByteSize::mib(64);
