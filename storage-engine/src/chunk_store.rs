@@ -30,7 +30,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use onggi_tasks::spawn_blocking;
 use onggi_types::error::{ErrorKind, Result};
-use onggi_types::id::{BlobId, ChunkId};
+use onggi_types::id::{BlobId, ChunkId, VolumeId};
 
 use crate::chunk_store::background::Wake;
 use crate::chunk_store::index::Index;
@@ -45,6 +45,7 @@ use crate::rocks::Rocks;
 pub use background::Background;
 pub use background::RateLimit;
 pub(crate) use index::TABLE_FREED;
+pub use index::digests::{DiskDigests, VolumeDigests, digest_range};
 pub use lane::Appended;
 pub use layout::{DiskId, PAYLOAD_BYTES_MAX};
 pub use prefetch::PREFETCH_CHUNKS_MAX;
@@ -57,6 +58,10 @@ const EARLY_SYNCS_AHEAD_MAX: u64 = 3;
 /// A hard disk does early syncs this many times less often, because write-back in runs already keeps the last sync of a
 /// body short.
 const EARLY_SYNCS_MERGED: u64 = 8;
+
+/// The index entries in one step of computing the digests. Changes of the index wait for a step, and run in the pause.
+const DIGEST_STEP_CHUNKS: usize = 1024;
+const DIGEST_STEP_PAUSE: Duration = Duration::from_millis(1);
 
 /// Cheap to clone. File operations run on blocking threads. Dropping the future of a call does not undo it.
 #[derive(Clone)]
@@ -236,6 +241,17 @@ impl ChunkStore {
     /// still referenced.
     pub async fn blobs(&self, after: Option<BlobId>, limit: usize) -> Result<Vec<(BlobId, u64)>> {
         self.blocking(move |store| store.index.blobs(after, limit)).await
+    }
+
+    /// Returns the digests of the chunks that `chunks_of` lists in these volumes, or `None` if the disk cannot vouch for
+    /// them. Only the first call reads the index. If it is dropped, the next call continues its work.
+    pub async fn digests(&self, volumes: Vec<VolumeId>) -> Result<Option<DiskDigests>> {
+        let turn = self.store.index.digest_turn.lock().await;
+        while !self.blocking(|store| store.index.compute_digests(DIGEST_STEP_CHUNKS)).await? {
+            tokio::time::sleep(DIGEST_STEP_PAUSE).await;
+        }
+        drop(turn);
+        self.blocking(move |store| Ok(store.index.digests(&volumes))).await
     }
 
     /// Starts a scrub. If one is in progress, another one follows it.

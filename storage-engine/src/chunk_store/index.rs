@@ -5,6 +5,9 @@
 //! Invariant: an entry is written only after the bytes that it points at are durable. A crash leaves a prefix of the
 //! batches, so the index never points past the durable end of an extent.
 
+mod change;
+pub mod digests;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, Mutex};
@@ -14,6 +17,8 @@ use onggi_types::format::{Decoder, Encoder, Record};
 use onggi_types::id::{BlobId, ChunkId};
 
 use crate::chunk_store::holes::hole_bytes;
+use crate::chunk_store::index::change::Change;
+use crate::chunk_store::index::digests::Digests;
 use crate::chunk_store::index_store::{IndexStore, IndexWrite};
 use crate::chunk_store::layout::{EXTENT_HEADER_BYTES, ExtentId, frame_bytes};
 use crate::chunk_store::store::lock;
@@ -22,8 +27,10 @@ pub struct Index {
     store: Arc<dyn IndexStore>,
     /// Chunks that are appended but not synced yet. They are readable, but in no batch.
     pending: Mutex<HashMap<ChunkId, ChunkLocation>>,
-    /// Held during every change, so that records and entries stay consistent.
-    change_lock: Mutex<()>,
+    /// Held during every change, so that records, entries and digests stay consistent.
+    change_lock: Mutex<Digests>,
+    /// Held by the one task that computes the digests, so that changes wait for one page at most.
+    pub digest_turn: tokio::sync::Mutex<()>,
     /// Locked only for a moment, so that readers do not wait for a write that RocksDB slows down.
     extents: Mutex<BTreeMap<ExtentId, ExtentRecord>>,
     /// Extents that have entries but no file.
@@ -79,6 +86,7 @@ impl Index {
             store,
             pending: Mutex::default(),
             change_lock: Mutex::default(),
+            digest_turn: tokio::sync::Mutex::new(()),
             extents: Mutex::new(extents),
             missing: Mutex::default(),
         })
@@ -132,7 +140,7 @@ impl Index {
 
     /// Indexes frames of one extent. They must be durable, in file order, and end at `through`.
     pub fn commit(&self, extent: ExtentId, frames: &[DurableFrame], through: u64) -> Result<()> {
-        let _guard = lock(&self.change_lock);
+        let mut digests = lock(&self.change_lock);
         let mut change = Change::new(&self.extents);
         change.record(extent).indexed_through = through;
         for frame in frames {
@@ -154,7 +162,7 @@ impl Index {
                 change.note_dead(dead);
             }
         }
-        change.write(&*self.store)?;
+        change.write(&*self.store, &mut digests)?;
         let mut pending = lock(&self.pending);
         for frame in frames {
             if pending.get(&frame.chunk) == Some(&frame.location) {
@@ -166,7 +174,7 @@ impl Index {
 
     /// Removes all chunks of a blob. Returns the frame bytes that became dead.
     pub fn free(&self, blob: BlobId) -> Result<u64> {
-        let _guard = lock(&self.change_lock);
+        let mut digests = lock(&self.change_lock);
         lock(&self.pending).retain(|chunk, _| chunk.blob() != blob);
         let mut change = Change::new(&self.extents);
         let mut freed_bytes = 0;
@@ -176,16 +184,16 @@ impl Index {
             change.note_dead(location);
             ControlFlow::Continue(())
         })?;
-        change.write(&*self.store)?;
+        change.write(&*self.store, &mut digests)?;
         Ok(freed_bytes)
     }
 
     /// Seals an extent. Nothing may be appended to it after this, and all its frames must be committed.
     pub fn seal(&self, extent: ExtentId) -> Result<()> {
-        let _guard = lock(&self.change_lock);
+        let mut digests = lock(&self.change_lock);
         let mut change = Change::new(&self.extents);
         change.record(extent).sealed = true;
-        change.write(&*self.store)
+        change.write(&*self.store, &mut digests)
     }
 
     /// Returns frames that were noted as dead and have no hole yet, in file order.
@@ -205,7 +213,7 @@ impl Index {
         noted: impl Iterator<Item = ChunkLocation>,
         punched_bytes: u64,
     ) -> Result<()> {
-        let _guard = lock(&self.change_lock);
+        let mut digests = lock(&self.change_lock);
         let mut change = Change::new(&self.extents);
         let mut noted_bytes = 0;
         for location in noted {
@@ -217,16 +225,16 @@ impl Index {
             record.noted_bytes = record.noted_bytes.saturating_sub(noted_bytes);
             record.hole_bytes += punched_bytes;
         }
-        change.write(&*self.store)
+        change.write(&*self.store, &mut digests)
     }
 
     /// Records that a sealed extent now ends at `end`, and that the removed tail contained `hole_bytes` of holes.
     pub fn shorten(&self, extent: ExtentId, end: u64, hole_bytes: u64) -> Result<()> {
-        let _guard = lock(&self.change_lock);
+        let mut digests = lock(&self.change_lock);
         let mut change = Change::new(&self.extents);
         let record = change.record(extent);
         (record.indexed_through, record.hole_bytes) = (end, record.hole_bytes.saturating_sub(hole_bytes));
-        change.write(&*self.store)
+        change.write(&*self.store, &mut digests)
     }
 
     /// Removes the record of an extent whose file is gone, or about to be removed.
@@ -347,82 +355,6 @@ impl Index {
             }
         })?;
         damage
-    }
-}
-
-// Index change: a batch in preparation, with entries and the extent records that count them.
-// Invariant: `live_chunks` and `live_bytes` of a record match the entries of the same batch.
-
-pub struct Change<'a> {
-    extents: &'a Mutex<BTreeMap<ExtentId, ExtentRecord>>,
-    records: BTreeMap<ExtentId, ExtentRecord>,
-    entries: BTreeMap<ChunkId, Option<ChunkLocation>>,
-    notes: Vec<IndexWrite>,
-}
-
-impl<'a> Change<'a> {
-    pub fn new(extents: &'a Mutex<BTreeMap<ExtentId, ExtentRecord>>) -> Self {
-        Self { extents, records: BTreeMap::new(), entries: BTreeMap::new(), notes: Vec::new() }
-    }
-
-    pub fn has_extent(&self, extent: ExtentId) -> bool {
-        self.records.contains_key(&extent) || lock(self.extents).contains_key(&extent)
-    }
-
-    /// Returns the record as this change leaves it. An extent that is not known yet gets a new record.
-    pub fn record(&mut self, extent: ExtentId) -> &mut ExtentRecord {
-        let initial = || lock(self.extents).get(&extent).copied().unwrap_or(ExtentRecord::new());
-        self.records.entry(extent).or_insert_with(initial)
-    }
-
-    /// Returns the new entry of a chunk, if this change affects it.
-    pub fn entry(&self, chunk: ChunkId) -> Option<Option<ChunkLocation>> {
-        self.entries.get(&chunk).copied()
-    }
-
-    pub fn replace(&mut self, chunk: ChunkId, old: Option<ChunkLocation>, new: Option<ChunkLocation>) {
-        // If the old location is in an extent that is gone, there is no record to update.
-        if let Some(old) = old.filter(|old| self.has_extent(old.extent)) {
-            let record = self.record(old.extent);
-            assert!(record.live_chunks > 0, "an entry points into an extent without live chunks");
-            record.live_chunks -= 1;
-            record.live_bytes -= frame_bytes(old.payload_bytes);
-        }
-        if let Some(new) = new {
-            let record = self.record(new.extent);
-            record.live_chunks += 1;
-            record.live_bytes += frame_bytes(new.payload_bytes);
-        }
-        self.entries.insert(chunk, new);
-    }
-
-    /// Notes a frame that the index does not point at any more, if it is large enough for a hole.
-    pub fn note_dead(&mut self, location: ChunkLocation) {
-        if hole_bytes(location) > 0 && self.has_extent(location.extent) {
-            self.record(location.extent).noted_bytes += hole_bytes(location);
-            self.notes.push(IndexWrite::Put { key: dead_key(location), value: bytes::Bytes::new() });
-        }
-    }
-
-    pub fn write(mut self, store: &dyn IndexStore) -> Result<()> {
-        if self.entries.is_empty() && self.records.is_empty() && self.notes.is_empty() {
-            return Ok(());
-        }
-        for (id, record) in &self.records {
-            if lock(self.extents).get(id).map_or(0, |known| known.hole_bytes) != record.hole_bytes {
-                let value = record.hole_bytes.to_be_bytes().to_vec().into();
-                self.notes.push(IndexWrite::Put { key: holes_key(*id), value });
-            }
-        }
-        let entries = self.entries.iter().map(|(chunk, location)| match location {
-            Some(location) => IndexWrite::Put { key: chunk_key(*chunk), value: location.to_bytes() },
-            None => IndexWrite::Delete { key: chunk_key(*chunk) },
-        });
-        let records = self.records.iter();
-        let records = records.map(|(id, record)| IndexWrite::Put { key: extent_key(*id), value: record.to_bytes() });
-        store.write(entries.chain(records).chain(self.notes).collect())?;
-        lock(self.extents).extend(self.records);
-        Ok(())
     }
 }
 
