@@ -358,6 +358,11 @@ impl ReplicaMap {
         })
     }
 
+    /// Returns whether `volume_of` may return this volume for a blob whose ID does not name it.
+    pub fn holds_pre_volume_blobs(&self, volume: VolumeId) -> bool {
+        self.pre_volume_blobs.iter().any(|old| old.volumes.contains(&volume))
+    }
+
     fn pre_volume_blobs_of(&self, owner: OwnerKey) -> Option<&PreVolumeBlobs> {
         let after = self.pre_volume_blobs.partition_point(|old| old.owners.first <= owner);
         self.pre_volume_blobs.get(after.checked_sub(1)?).filter(|old| old.owners.contains(owner))

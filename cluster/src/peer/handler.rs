@@ -189,6 +189,8 @@ methods! {
     BLOB_FREE = 54 Bulk,
     BLOB_LACKS = 55 Bulk,
     VOLUME_BLOBS = 56 Bulk,
+    VOLUME_DIGESTS = 57 Bulk,
+    RANGE_BLOBS = 58 Bulk,
     BLOB_READERS = 61 Bulk,
     BLOB_STORED = 62 Bulk,
     DROP_REMNANTS = 63 Bulk,

@@ -1,11 +1,14 @@
-//! The paged lists of blobs that nodes exchange to compare or recode volumes (`VOLUME_BLOBS` and `SEALED_BLOBS`).
+//! The paged lists of blobs that nodes exchange to compare or recode volumes (`VOLUME_BLOBS`, `RANGE_BLOBS` and
+//! `SEALED_BLOBS`). `digests` finds the ranges that a comparison has to list.
 
-use std::collections::BTreeSet;
+mod digests;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use onggi_storage_engine::chunk_store::ChunkStore;
+use onggi_storage_engine::chunk_store::{ChunkStore, digest_range};
 
 use crate::data::blob_changes::StoredChunk;
 use crate::data::repair::RepairQueue;
@@ -50,6 +53,35 @@ struct ListRequest {
 }
 
 #[derive(Debug, PartialEq, Field, Record)]
+#[record("request for a list of the blobs in ranges")]
+struct RangesRequest {
+    selection: Vec<(VolumeId, Ranges)>,
+    after: Option<BlobId>,
+}
+
+/// The ranges to list of each volume.
+pub type Selection = BTreeMap<VolumeId, Ranges>;
+
+/// A set of the 256 ranges into which `digest_range` divides the blobs of a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub struct Ranges {
+    bits: [u8; 32],
+}
+
+impl Ranges {
+    const NONE: Self = Self { bits: [0; 32] };
+    const ALL: Self = Self { bits: [u8::MAX; 32] };
+
+    fn insert(&mut self, range: u8) {
+        self.bits[usize::from(range / 8)] |= 1 << (range % 8);
+    }
+
+    fn contains(&self, range: u8) -> bool {
+        self.bits[usize::from(range / 8)] & (1 << (range % 8)) != 0
+    }
+}
+
+#[derive(Debug, PartialEq, Field, Record)]
 #[record("list of blobs")]
 pub struct List {
     /// The blobs. They may include copies or shards of an earlier or a later code.
@@ -85,15 +117,29 @@ impl VolumeLists {
         volumes: &[VolumeId],
         after: Option<BlobId>,
     ) -> Result<List> {
-        let request = ListRequest { volumes: volumes.to_vec(), after };
         if source == self.node {
-            return self.list(listing, request).await;
+            return self.list(listing, whole_volumes(volumes), after).await;
         }
+        let request = ListRequest { volumes: volumes.to_vec(), after };
         let answer = self.peers.call(source, listing.method(), vec![request.to_bytes()], CALL_LIMIT);
         Ok(List::from_bytes(&answer.await?)?)
     }
 
+    /// Returns a page of what another node has now in these ranges.
+    pub async fn page_of_ranges(&self, source: NodeId, selection: &Selection, after: Option<BlobId>) -> Result<List> {
+        // A release without digests can list only whole volumes, and no other selection is made for it.
+        if selection.values().all(|ranges| *ranges == Ranges::ALL) {
+            let volumes: Vec<VolumeId> = selection.keys().copied().collect();
+            return self.page(source, Listing::Current, &volumes, after).await;
+        }
+        let request = RangesRequest { selection: selection.clone().into_iter().collect(), after };
+        let answer = self.peers.call(source, Method::RANGE_BLOBS, vec![request.to_bytes()], CALL_LIMIT);
+        Ok(List::from_bytes(&answer.await?)?)
+    }
+
     pub fn handlers(&self, handlers: Handlers) -> Handlers {
+        let handlers = handlers.with(Method::VOLUME_DIGESTS, self.digests_handler());
+        let handlers = handlers.with(Method::RANGE_BLOBS, self.ranges_handler());
         let with = |handlers: Handlers, listing: Listing| handlers.with(listing.method(), self.handler(listing));
         [Listing::Current, Listing::Sealed].into_iter().fold(handlers, with)
     }
@@ -103,22 +149,36 @@ impl VolumeLists {
         move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
             let lists = lists.clone();
             Box::pin(async move {
-                let request = ListRequest::from_bytes(&request)?;
-                Ok(vec![lists.list(listing, request).await?.to_bytes()])
+                let ListRequest { volumes, after } = ListRequest::from_bytes(&request)?;
+                Ok(vec![lists.list(listing, whole_volumes(&volumes), after).await?.to_bytes()])
             })
         }
     }
 
-    async fn list(&self, listing: Listing, request: ListRequest) -> Result<List> {
+    fn ranges_handler(&self) -> impl Handler {
+        let lists = self.clone();
+        move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
+            let lists = lists.clone();
+            Box::pin(async move {
+                let RangesRequest { selection, after } = RangesRequest::from_bytes(&request)?;
+                let selection: Selection = selection.into_iter().collect();
+                Ok(vec![lists.list(Listing::Current, selection, after).await?.to_bytes()])
+            })
+        }
+    }
+
+    async fn list(&self, listing: Listing, selection: Selection, mut after: Option<BlobId>) -> Result<List> {
         let map = self.replicas.borrow().clone();
-        let volumes: BTreeSet<VolumeId> = request.volumes.into_iter().collect();
+        let volumes: BTreeSet<VolumeId> = selection.keys().copied().collect();
         check_known(&map, self.node, listing, &volumes)?;
-        let is_wanted = |blob: &BlobId| map.volume_of(*blob).is_some_and(|volume| volumes.contains(&volume));
+        let is_wanted = |blob: &BlobId| {
+            let ranges = map.volume_of(*blob).and_then(|volume| selection.get(&volume));
+            ranges.is_some_and(|ranges| ranges.contains(digest_range(*blob)))
+        };
         // An upload that began before a move may have been acknowledged on the old disks only.
-        if listing == Listing::Sealed && request.after.is_none() && self.repairs.awaits_blob(is_wanted) {
+        if listing == Listing::Sealed && after.is_none() && self.repairs.awaits_blob(is_wanted) {
             return Err(Error::new(ErrorKind::Unavailable, "this disk is still fetching a blob of these volumes"));
         }
-        let mut after = request.after;
         let mut scanned = 0;
         let mut chunks = 0;
         let mut listed = Vec::new();
@@ -134,6 +194,10 @@ impl VolumeLists {
         }
         Ok(List { blobs: listed, next: after })
     }
+}
+
+fn whole_volumes(volumes: &[VolumeId]) -> Selection {
+    volumes.iter().map(|volume| (*volume, Ranges::ALL)).collect()
 }
 
 /// Fails if this node does not know one of the volumes. Old blobs do not name their volume, so they would be left out
@@ -170,6 +234,11 @@ mod tests {
         let bytes = list.to_bytes();
         assert_eq!((bytes[..2].to_vec(), bytes[24..29].to_vec(), bytes.len()), (vec![1, 1], vec![1, 0, 5, 1, 1], 51));
         assert_eq!(List::from_bytes(&bytes).expect("reads"), list);
+        let mut ranges = Ranges::NONE;
+        ranges.insert(9);
+        let request = RangesRequest { selection: vec![(VolumeId(7), ranges)], after: None };
+        assert_eq!(request.to_bytes().to_vec(), [vec![1_u8, 1, 7, 0, 2], vec![0; 31]].concat());
+        assert_eq!(RangesRequest::from_bytes(&request.to_bytes()).expect("reads"), request);
     }
 
     #[test]

@@ -3,7 +3,8 @@
 //! each chunk, and `placement` decides who should hold a volume.
 //!
 //! Invariant: a node asks to join only after it has the lists of so many holders that every acknowledged blob was on
-//! one of them, and after it has fetched everything on these lists that is referenced or may become so.
+//! one of them, and after it has fetched everything on these lists that is referenced or may become so. A list leaves
+//! out only the ranges whose digests show that this node lacks nothing of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -262,13 +263,19 @@ impl VolumeSync {
         volumes: &[VolumeId],
         stop: &CancellationToken,
     ) -> Result<BTreeSet<VolumeId>> {
+        let stopping = || Error::new(ErrorKind::Unavailable, "this disk is stopping");
+        let differences = stop.run_until_cancelled(self.parts.lists.differences(source, volumes)).await;
+        let selection = differences.ok_or_else(stopping)??;
         let mut failed = BTreeSet::new();
+        if selection.is_empty() {
+            return Ok(failed);
+        }
         let mut after = None;
         loop {
-            let list = self.parts.lists.page(source, Listing::Current, volumes, after).await?;
+            let list = self.parts.lists.page_of_ranges(source, &selection, after).await?;
             failed.extend(self.fetch_missing(list.blobs, stop).await?);
             match list.next {
-                _ if stop.is_cancelled() => return Err(Error::new(ErrorKind::Unavailable, "this disk is stopping")),
+                _ if stop.is_cancelled() => return Err(stopping()),
                 Some(next) => after = Some(next),
                 None => return Ok(failed),
             }
