@@ -59,9 +59,8 @@ const EARLY_SYNCS_AHEAD_MAX: u64 = 3;
 /// body short.
 const EARLY_SYNCS_MERGED: u64 = 8;
 
-/// The index entries in one step of computing the digests. Changes of the index wait for a step, and run in the pause.
+/// The index entries in one step of computing the digests. Changes of the index wait while a step hashes them.
 const DIGEST_STEP_CHUNKS: usize = 1024;
-const DIGEST_STEP_PAUSE: Duration = Duration::from_millis(1);
 
 /// Cheap to clone. File operations run on blocking threads. Dropping the future of a call does not undo it.
 #[derive(Clone)]
@@ -247,9 +246,7 @@ impl ChunkStore {
     /// them. Only the first call reads the index. If it is dropped, the next call continues its work.
     pub async fn digests(&self, volumes: Vec<VolumeId>) -> Result<Option<DiskDigests>> {
         let turn = self.store.index.digest_turn.lock().await;
-        while !self.blocking(|store| store.index.compute_digests(DIGEST_STEP_CHUNKS)).await? {
-            tokio::time::sleep(DIGEST_STEP_PAUSE).await;
-        }
+        while !self.blocking(|store| store.index.compute_digests(DIGEST_STEP_CHUNKS)).await? {}
         drop(turn);
         self.blocking(move |store| Ok(store.index.digests(&volumes))).await
     }

@@ -29,7 +29,7 @@ pub struct Index {
     pending: Mutex<HashMap<ChunkId, ChunkLocation>>,
     /// Held during every change, so that records, entries and digests stay consistent.
     change_lock: Mutex<Digests>,
-    /// Held by the one task that computes the digests, so that changes wait for one page at most.
+    /// Held by the one task that computes the digests, so that no page is read twice.
     pub digest_turn: tokio::sync::Mutex<()>,
     /// Locked only for a moment, so that readers do not wait for a write that RocksDB slows down.
     extents: Mutex<BTreeMap<ExtentId, ExtentRecord>>,

@@ -26,11 +26,16 @@ pub struct DiskDigests {
     pub has_blobs_without_volume: bool,
 }
 
+/// The payload bytes of some entries, or `None` for an entry that was removed.
+type Entries = BTreeMap<ChunkId, Option<u32>>;
+
 #[derive(Default)]
 pub struct Digests {
     /// At most 256 sums for each volume and shard number of which the disk has chunks.
     sums: BTreeMap<Option<VolumeId>, VolumeDigests>,
     progress: Progress,
+    /// Set while the pass reads a page: the entries ahead of the pass that have changed since that read began.
+    changed_during_read: Option<Entries>,
 }
 
 /// How far the pass over the index has come.
@@ -40,8 +45,14 @@ enum Progress {
     NotBegun,
     Through(ChunkId),
     Complete,
-    /// A write has failed, so it is unknown what the index contains.
+    /// A read or a write has failed, so it is unknown what the index contains.
     Abandoned,
+}
+
+impl Progress {
+    fn has_ended(self) -> bool {
+        matches!(self, Self::Complete | Self::Abandoned)
+    }
 }
 
 impl Digests {
@@ -55,13 +66,34 @@ impl Digests {
         if is_covered {
             let hash_at = |location: ChunkLocation| hash(chunk, location.payload_bytes);
             self.add(chunk.blob(), new.map_or(0, hash_at).wrapping_sub(old.map_or(0, hash_at)));
+        } else if let Some(changed) = &mut self.changed_during_read {
+            changed.insert(chunk, new.map(|location| location.payload_bytes));
         }
     }
 
     /// Gives up the digests until the index is opened again.
     pub fn abandon(&mut self) {
-        self.sums.clear();
-        self.progress = Progress::Abandoned;
+        *self = Self { progress: Progress::Abandoned, ..Self::default() };
+    }
+
+    /// Starts to record the changes that the read of the next page may miss. Returns where that page begins.
+    fn begin_page(&mut self) -> Progress {
+        if !self.progress.has_ended() {
+            self.changed_during_read.get_or_insert_default();
+        }
+        self.progress
+    }
+
+    /// Adds a page that ends with `last`, or at the end of the index if that is `None`.
+    fn add_page(&mut self, mut page: Entries, last: Option<ChunkId>) {
+        let changed = self.changed_during_read.take().unwrap_or_default();
+        page.extend(changed.into_iter().filter(|(chunk, _)| last.is_none_or(|last| *chunk <= last)));
+        for (chunk, payload_bytes) in page {
+            if let Some(payload_bytes) = payload_bytes {
+                self.add(chunk.blob(), hash(chunk, payload_bytes));
+            }
+        }
+        self.progress = last.map_or(Progress::Complete, Progress::Through);
     }
 
     fn add(&mut self, blob: BlobId, amount: u128) {
@@ -80,27 +112,36 @@ impl Digests {
 
 impl Index {
     /// Adds the next `limit` entries to the digests. Returns whether the pass has ended.
+    ///
+    /// The entries are read without the change lock, because every sync needs that lock, and a read may have to seek or
+    /// to step over millions of deleted rows.
     pub fn compute_digests(&self, limit: usize) -> Result<bool> {
-        let mut digests = lock(&self.change_lock);
-        let from = match digests.progress {
+        let start = lock(&self.change_lock).begin_page();
+        let from = match start {
             Progress::NotBegun => chunk_keys().start,
             Progress::Through(last) => [chunk_key(last), vec![0]].concat(),
             Progress::Complete | Progress::Abandoned => return Ok(true),
         };
-        // The page is read first, so that a failed read adds nothing.
-        let mut page: Vec<(ChunkId, u32)> = Vec::new();
-        self.visit(from..chunk_keys().end, &mut |chunk, location| {
-            page.push((chunk, location.payload_bytes));
-            if page.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        for (chunk, payload_bytes) in &page {
-            digests.add(chunk.blob(), hash(*chunk, *payload_bytes));
+        let mut page = Entries::new();
+        let mut last = None;
+        let read = self.visit(from..chunk_keys().end, &mut |chunk, location| {
+            page.insert(chunk, Some(location.payload_bytes));
+            if page.len() < limit {
+                return ControlFlow::Continue(());
+            }
+            last = Some(chunk);
+            ControlFlow::Break(())
+        });
+        let mut digests = lock(&self.change_lock);
+        if let Err(error) = read {
+            digests.abandon();
+            return Err(error);
         }
-        digests.progress = match page.last() {
-            Some((last, _)) if page.len() >= limit => Progress::Through(*last),
-            _ => Progress::Complete,
-        };
-        Ok(digests.progress == Progress::Complete)
+        // Another call may have added the same page in the meantime.
+        if digests.progress == start {
+            digests.add_page(page, last);
+        }
+        Ok(digests.progress.has_ended())
     }
 
     /// Returns the digests of these volumes, or `None` if they might not match what `chunks_of` lists. That is also the

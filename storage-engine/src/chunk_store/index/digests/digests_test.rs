@@ -1,8 +1,8 @@
 //! Tests that the digests always match the entries of the index, and that only the first pass reads them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use onggi_types::error::{Error, ErrorKind, Result};
@@ -12,16 +12,21 @@ use super::{DiskDigests, VolumeDigests, digest_range, hash};
 use crate::chunk_store::index::{ChunkLocation, DurableFrame, Index, Origin};
 use crate::chunk_store::index_store::{IndexStore, IndexWrite, MemoryIndexStore, Visit};
 use crate::chunk_store::layout::{EXTENT_HEADER_BYTES, ExtentId};
+use crate::chunk_store::store::lock;
 use crate::env::simulated_disk::Fuse;
 
 const VOLUMES: [VolumeId; 2] = [VolumeId(1), VolumeId(2)];
 const EXTENT: ExtentId = ExtentId(1);
+
+type AfterScan = Box<dyn FnOnce() -> Result<()> + Send>;
 
 /// Counts the rows that are read, and can report a failure of a write that it has applied.
 struct WatchedStore {
     inner: MemoryIndexStore,
     rows_read: AtomicUsize,
     writes_fail: AtomicBool,
+    /// Runs once, before the next scan returns, and gives that scan its result.
+    after_scan: Mutex<Option<AfterScan>>,
 }
 
 impl IndexStore for WatchedStore {
@@ -34,7 +39,9 @@ impl IndexStore for WatchedStore {
         self.inner.scan(from, to, &mut |key, value| {
             self.rows_read.fetch_add(1, Ordering::Relaxed);
             visit(key, value)
-        })
+        })?;
+        let after_scan = lock(&self.after_scan).take();
+        after_scan.map_or(Ok(()), |after_scan| after_scan())
     }
 
     fn write(&self, batch: Vec<IndexWrite>) -> Result<()> {
@@ -53,7 +60,12 @@ impl IndexStore for WatchedStore {
 
 fn open() -> (Index, Arc<WatchedStore>) {
     let inner = MemoryIndexStore::new(Fuse::never());
-    let store = Arc::new(WatchedStore { inner, rows_read: AtomicUsize::new(0), writes_fail: AtomicBool::new(false) });
+    let store = Arc::new(WatchedStore {
+        inner,
+        rows_read: AtomicUsize::new(0),
+        writes_fail: AtomicBool::new(false),
+        after_scan: Mutex::new(None),
+    });
     (Index::open(store.clone()).expect("opens"), store)
 }
 
@@ -74,6 +86,19 @@ fn commit(index: &Index, chunk: ChunkId, sizes: &[u32], origin: Origin) {
         frames.iter().for_each(|frame| index.add_pending(chunk, frame.location));
     }
     index.commit(EXTENT, &frames, EXTENT_HEADER_BYTES).expect("commits");
+}
+
+/// Frees a blob, or indexes one of its chunks in one of the possible ways.
+fn change_at_random(index: &Index, random: u64) {
+    let chunk = blob(random % 20).chunk(((random >> 8) % 3) as u32);
+    let bytes = 100 + ((random >> 16) % 2) as u32;
+    match (random >> 24) % 6 {
+        0 => _ = index.free(chunk.blob()).expect("frees"),
+        1 => commit(index, chunk, &[bytes], Origin::Recovered),
+        2 => commit(index, chunk, &[bytes], Origin::Moved { from: location(bytes) }),
+        3 => commit(index, chunk, &[bytes, bytes + 1], Origin::Appended),
+        _ => commit(index, chunk, &[bytes], Origin::Appended),
+    }
 }
 
 fn digests(index: &Index) -> Option<DiskDigests> {
@@ -100,21 +125,40 @@ fn digests_follow_every_change_before_during_and_after_the_pass() {
         let (index, _) = open();
         let mut is_computed = false;
         for step in 0..400_u64 {
-            let random = mix64(seed * 1000 + step);
-            let chunk = blob(random % 20).chunk(((random >> 8) % 3) as u32);
-            let bytes = 100 + ((random >> 16) % 2) as u32;
-            match (random >> 24) % 8 {
-                0 => _ = index.free(chunk.blob()).expect("frees"),
-                1 => commit(&index, chunk, &[bytes], Origin::Recovered),
-                2 => commit(&index, chunk, &[bytes], Origin::Moved { from: location(bytes) }),
-                3 => commit(&index, chunk, &[bytes, bytes + 1], Origin::Appended),
-                4 | 5 if step > 100 => is_computed = index.compute_digests(2).expect("reads"),
-                _ => commit(&index, chunk, &[bytes], Origin::Appended),
+            change_at_random(&index, mix64(seed * 1000 + step));
+            if step > 100 && step.is_multiple_of(4) {
+                is_computed = index.compute_digests(2).expect("reads");
             }
             let expected = is_computed.then(|| listed_digests(&index));
             assert_eq!(index.digests(&VOLUMES), expected, "seed {seed}, step {step}");
         }
         assert!(is_computed, "seed {seed}");
+    }
+}
+
+#[test]
+fn the_index_can_change_while_the_pass_reads_a_page() {
+    for seed in 0..20_u64 {
+        let (index, store) = open();
+        let index = Arc::new(index);
+        (0..100).for_each(|step| change_at_random(&index, mix64(seed * 1000 + step)));
+        for step in 10..100_u64 {
+            let shared = index.clone();
+            let meanwhile = move || -> Result<()> {
+                assert!(shared.change_lock.try_lock().is_ok(), "changes have to wait for the read");
+                (0..10).for_each(|number| change_at_random(&shared, mix64(seed * 1000 + step * 10 + number)));
+                // The thread of a call that was dropped may still be running.
+                if step.is_multiple_of(4) {
+                    shared.compute_digests(3)?;
+                }
+                Ok(())
+            };
+            *lock(&store.after_scan) = Some(Box::new(meanwhile));
+            if index.compute_digests(4).expect("reads") {
+                break;
+            }
+        }
+        assert_eq!(index.digests(&VOLUMES), Some(listed_digests(&index)), "seed {seed}");
     }
 }
 
@@ -152,6 +196,16 @@ fn there_are_no_digests_after_a_failed_write() {
     assert!(digests(&index).is_some());
     store.writes_fail.store(true, Ordering::Relaxed);
     assert!(index.free(blob(1)).is_err());
+    assert_eq!(digests(&index), None);
+}
+
+#[test]
+fn there_are_no_digests_after_a_failed_read() {
+    let (index, store) = open();
+    commit(&index, blob(1).chunk(0), &[100], Origin::Appended);
+    let fail = || -> Result<()> { Err(Error::corrupt("read")) };
+    *lock(&store.after_scan) = Some(Box::new(fail));
+    assert!(index.compute_digests(7).is_err());
     assert_eq!(digests(&index), None);
 }
 
