@@ -245,6 +245,10 @@ impl ChunkStore {
     /// Returns the digests of the chunks that `chunks_of` lists in these volumes, or `None` if the disk cannot vouch for
     /// them. Only the first call reads the index. If it is dropped, the next call continues its work.
     pub async fn digests(&self, volumes: Vec<VolumeId>) -> Result<Option<DiskDigests>> {
+        // Digests in memory would still count the entries that a damaged database cannot read any more.
+        if self.store.poison.damage().is_some() {
+            return Ok(None);
+        }
         let turn = self.store.index.digest_turn.lock().await;
         while !self.blocking(|store| store.index.compute_digests(DIGEST_STEP_CHUNKS)).await? {}
         drop(turn);

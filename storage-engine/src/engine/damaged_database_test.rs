@@ -62,10 +62,13 @@ async fn the_scrub_finds_a_flipped_bit_and_the_disk_still_takes_writes() {
     for name in [None, Some(".sst"), Some("MANIFEST"), Some("CURRENT")] {
         let directory = tempfile::tempdir().expect("directory");
         let engine = open(&create_filled_disk(directory.path()).await).await;
+        let has_digests = async || engine.chunk_store().digests(Vec::new()).await.expect("reads").is_some();
+        assert!(has_digests().await);
         name.iter().for_each(|name| flip(directory.path(), name));
         assert_eq!(scrub(&engine).await, u64::from(name.is_some()), "{name:?}");
         let poison = engine.disk().poison();
         assert_eq!((poison.damage().is_some(), poison.check().is_ok()), (name.is_some(), true), "{name:?}");
+        assert_eq!(has_digests().await, name.is_none(), "{name:?}");
         engine.close().await.expect("closes");
     }
 }
