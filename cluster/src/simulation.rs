@@ -18,6 +18,7 @@ mod invariants;
 mod lasting_objects;
 mod losses;
 mod mirrors;
+mod nine_machines;
 mod node;
 mod node_logs;
 mod outages;

@@ -20,6 +20,17 @@ use crate::id::{DiskId, GroupId, HostId, NodeId, OwnerKey, TokenId};
 pub const HOSTS_MIN: usize = 3;
 /// The number of hosts with data disks in a mirror (docs/internals/two-machines.md).
 pub const MIRROR_HOSTS: usize = 2;
+/// The limits on moves and splits grow by one step for this many hosts. `apply` depends on it, so another value needs a
+/// new format level.
+const HOSTS_PER_LIMIT_STEP: usize = 8;
+
+/// Returns how many times the moves and splits of a small cluster may run at once on these nodes
+/// (docs/internals/nodes.md).
+pub fn limit_factor<'a>(nodes: impl IntoIterator<Item = &'a NodeRecord>) -> usize {
+    let members = nodes.into_iter().filter(|record| record.state != NodeState::Removed);
+    let hosts: BTreeSet<HostId> = members.map(|record| record.host).collect();
+    hosts.len().div_ceil(HOSTS_PER_LIMIT_STEP).max(1)
+}
 
 /// Properties that a node reports about itself when it joins.
 #[derive(Clone, Debug, PartialEq, Field)]

@@ -126,7 +126,7 @@ pub enum SystemChange {
     #[tag(18, level = 1)]
     #[effects(regions = Local)]
     SetGroup { record: GroupRecord, expected_step: u64 },
-    /// Refused unless the map has `epoch`, and while another split is in progress.
+    /// Refused unless the map has `epoch`, and while the group or too many others are being split.
     #[tag(19, level = 1)]
     #[effects(regions = Local)]
     BeginSplit { parent: GroupId, boundary: OwnerKey, epoch: u64 },

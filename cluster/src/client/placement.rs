@@ -159,10 +159,10 @@ impl Placement {
         without_volumes.filter(|node| !is_on_tiebreaker(node)).collect()
     }
 
-    /// Returns the groups that are placed, and the new one of a split in progress.
+    /// Returns the groups that are placed, and the new ones of splits in progress.
     pub fn known_groups(&self) -> impl Iterator<Item = GroupId> {
-        let new_group = self.split_under_way().map(|split| split.child);
-        self.groups.keys().copied().chain(new_group.filter(|child| !self.groups.contains_key(child)))
+        let new_groups = self.splits_under_way().map(|split| split.child);
+        self.groups.keys().copied().chain(new_groups.filter(move |child| !self.groups.contains_key(child)))
     }
 
     /// Returns the groups that hold part of the keys of a user whose other keys are in another group.
@@ -175,14 +175,18 @@ impl Placement {
             .collect()
     }
 
-    pub fn split_under_way(&self) -> Option<&SplitRecord> {
-        self.splits.values().find(|split| split.is_under_way())
+    pub fn splits_under_way(&self) -> impl Iterator<Item = &SplitRecord> {
+        self.splits.values().filter(|split| split.is_under_way())
+    }
+
+    pub fn is_splitting(&self) -> bool {
+        self.splits_under_way().next().is_some()
     }
 
     /// Returns the key ranges of a group, which are needed to open it.
     pub fn keys_of(&self, group: GroupId) -> GroupKeys {
         let range_at_split = self.splits.get(&group).map(SplitRecord::child_range);
-        // Children are numbered in the order of their splits.
+        // The children of one group are numbered in the order of their splits.
         let first_split = self.splits.values().find(|split| split.parent == group).map(|split| split.range);
         let mapped = self.map.range_of(group).or(range_at_split);
         let floors = self.splits.values().filter(|split| split.parent == group).filter_map(|split| split.floor);

@@ -109,7 +109,7 @@ impl LoadReporter {
 
     async fn report(&self, group: GroupId, placement: Arc<Placement>) -> Option<GroupReport> {
         let record = placement.groups.get(&group)?;
-        let child = placement.split_under_way().filter(|split| split.parent == group).map(|split| split.child);
+        let child = placement.splits_under_way().find(|split| split.parent == group).map(|split| split.child);
         let (survey, work) = tokio::join!(self.survey(group), self.work(group));
         Some(GroupReport {
             group,

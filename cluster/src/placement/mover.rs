@@ -7,6 +7,7 @@
 mod gone_nodes;
 mod group_mover;
 mod local_groups;
+mod move_limits;
 mod rebalancer;
 mod splitter;
 mod step;

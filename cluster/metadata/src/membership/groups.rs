@@ -1,10 +1,11 @@
 //! Decides changes of the nodes that hold a group, and splits of groups. Each change of a group's nodes names the step
 //! that it follows.
-//! Cost: BeginSplit is linear in earlier splits. The split itself copies the request ring, and may count the keys of
-//! one user.
+//! Cost: BeginSplit is linear in earlier splits, and in the nodes during another split. The split itself copies the
+//! request ring, and may count the keys of one user.
 //! Invariants: every node that may have a vote is on record. Below format level 4, the nodes of a group's target are
 //! either all on different hosts or all on one.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -18,10 +19,13 @@ use crate::error::Result;
 use crate::id::{GroupId, HostId, NodeId, OwnerKey};
 use crate::key::{self, GroupKey, GroupSpace, Key, SystemSpace};
 use crate::membership::partition_map::PartitionMap;
-use crate::membership::{GroupRecord, NodeRecord, NodeState, RangeRecord, SplitRecord, query};
+use crate::membership::{GroupRecord, NodeRecord, NodeState, RangeRecord, SplitRecord, limit_factor, query};
 use crate::outcome::{Outcome, Refusal};
 use crate::system_change::SystemChange;
 use crate::view::MetadataView;
+
+/// The most splits in which one host takes part at a time. Another value needs a new format level.
+const HOST_SPLITS_MAX: usize = 2;
 
 pub(crate) fn set_group(draft: &mut Draft<'_>, record: &GroupRecord, expected_step: u64) -> Decision<Outcome> {
     let key = SystemSpace.group_nodes(record.group);
@@ -70,14 +74,19 @@ fn check_nodes(draft: &Draft<'_>, nodes: &[NodeId]) -> Decision<Vec<HostId>> {
 
 pub(crate) fn begin_split(draft: &mut Draft<'_>, parent: GroupId, boundary: OwnerKey, epoch: u64) -> Decision<Outcome> {
     let splits = query::splits(draft.view())?;
-    if let Some(current) = splits.iter().find(|split| split.is_under_way()) {
-        let is_the_same = current.parent == parent && current.boundary == boundary;
+    let under_way: Vec<&SplitRecord> = splits.iter().filter(|split| split.is_under_way()).collect();
+    if let Some(current) = under_way.iter().find(|split| split.parent == parent) {
         let child = current.child;
-        return if is_the_same {
+        return if current.boundary == boundary {
             Ok(Outcome::SplitBegun { child })
         } else {
             Err(Refusal::SplitUnderWay { child }.into())
         };
+    }
+    if let Some(oldest) = under_way.first()
+        && !allows_further_split(draft, parent, &under_way)?
+    {
+        return Err(Refusal::SplitUnderWay { child: oldest.child }.into());
     }
     let map: PartitionMap = draft.get(&SystemSpace.partition_map())?.ok_or(Refusal::StalePartitionMap)?;
     if map.epoch() != epoch {
@@ -91,6 +100,25 @@ pub(crate) fn begin_split(draft: &mut Draft<'_>, parent: GroupId, boundary: Owne
     let record = SplitRecord { child, parent, range, boundary, begun_ms: draft.time_ms, floor: None };
     draft.put(SystemSpace.split(child), &record);
     Ok(Outcome::SplitBegun { child })
+}
+
+/// Returns whether `parent` may be split while these splits of other groups are in progress (docs/internals/nodes.md).
+fn allows_further_split(draft: &Draft<'_>, parent: GroupId, under_way: &[&SplitRecord]) -> Result<bool> {
+    // Earlier releases refuse a second split, and carry out only one.
+    if draft.level < Level(4) {
+        return Ok(false);
+    }
+    let nodes = query::nodes(draft.view())?;
+    if under_way.len() >= limit_factor(&nodes) {
+        return Ok(false);
+    }
+    let hosts_of = |group: GroupId| -> Result<BTreeSet<HostId>> {
+        let replicas = query::group(draft.view(), group)?.map(|record| record.nodes()).unwrap_or_default();
+        Ok(nodes.iter().filter(|record| replicas.contains(&record.node)).map(|record| record.host).collect())
+    };
+    let others = under_way.iter().map(|split| hosts_of(split.parent)).collect::<Result<Vec<_>>>()?;
+    let splits_on = |host: HostId| others.iter().filter(|hosts| hosts.contains(&host)).count();
+    Ok(hosts_of(parent)?.into_iter().all(|host| splits_on(host) < HOST_SPLITS_MAX))
 }
 
 pub(crate) fn finish_split(draft: &mut Draft<'_>, child: GroupId, voters: &[NodeId], floor: u64) -> Decision<Outcome> {

@@ -10,16 +10,16 @@ use onggi_types::format::{Level, Record};
 use crate::apply::request_ring::DecisionsRecord;
 use crate::apply::{Applier, Write};
 use crate::command::{Change, Command, GroupChange, Split};
-use crate::id::{BucketId, GroupId, NodeId, OwnerKey, RequestId};
+use crate::id::{BucketId, GroupId, NodeId, OwnerKey, RequestId, TokenId};
 use crate::key::{GroupSpace, SystemSpace};
 use crate::membership::partition_map::PartitionMap;
-use crate::membership::{RangeRecord, query};
+use crate::membership::{GroupRecord, RangeRecord, query};
 use crate::outcome::{Outcome, Refusal};
 use crate::owner_change::OwnerChange;
 use crate::script;
 use crate::system_change::SystemChange;
-use crate::test_group::voters;
-use crate::testing::put_object;
+use crate::test_group::{TestGroup, voters};
+use crate::testing::{new_node, put_object};
 use crate::view::{MemoryView, MetadataView, record};
 
 /// One disk, with the records of all its groups.
@@ -398,4 +398,81 @@ fn the_system_group_keeps_one_split_at_a_time_and_publishes_it_at_once() {
                 epoch 3: 0: 1, 7: 3, 9: 4, 8000000000000000: 2
         "#]],
     );
+}
+
+/// The number of groups in `system_group`.
+const GROUPS: u32 = 20;
+
+/// Returns the system group of a cluster with one node on each host. `voters_of` places the groups by their numbers.
+fn system_group(level: Level, hosts: u64, voters_of: impl Fn(u64) -> Vec<u64>) -> TestGroup {
+    let mut system = TestGroup::new();
+    system.level = level;
+    let mut changes = vec![
+        SystemChange::SetPartitionMap { map: PartitionMap::even(GROUPS) },
+        SystemChange::RegisterFounder { founder: new_node(NodeId::FOUNDER) },
+    ];
+    for node in (2..=hosts).map(NodeId) {
+        let token = TokenId([node.0 as u8; 16]);
+        changes.push(SystemChange::CreateJoinToken { token, expires_ms: u64::MAX, zone: None });
+        changes.push(SystemChange::AdmitNode { token, node: new_node(node) });
+    }
+    for group in 1..=GROUPS {
+        let nodes = voters_of(u64::from(group)).into_iter().map(NodeId).collect();
+        changes.push(SystemChange::SetGroup { record: GroupRecord::settled(GroupId(group), nodes), expected_step: 0 });
+    }
+    for change in changes {
+        let outcome = system.commit_system(change);
+        assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
+    }
+    system
+}
+
+fn current_map(system: &TestGroup) -> PartitionMap {
+    record(&system.records, &SystemSpace.partition_map()).unwrap().unwrap()
+}
+
+/// Asks to split a group `offset` owners after its first one.
+fn begin_split(system: &mut TestGroup, parent: GroupId, offset: u64) -> Outcome {
+    let map = current_map(system);
+    let boundary = OwnerKey(map.range_of(parent).unwrap().first.0 + offset);
+    system.commit_system(SystemChange::BeginSplit { parent, boundary, epoch: map.epoch() })
+}
+
+/// Asks to split every group, and returns how many splits have begun.
+fn begin_all_splits(mut system: TestGroup) -> usize {
+    let outcomes = (1..=GROUPS).map(|group| begin_split(&mut system, GroupId(group), 7));
+    outcomes.filter(|outcome| matches!(outcome, Outcome::SplitBegun { .. })).count()
+}
+
+#[test]
+fn a_cluster_has_one_split_at_a_time_for_every_eight_hosts() {
+    for (level, hosts, splits) in [(4, 8, 1), (4, 9, 2), (4, 16, 2), (4, 100, 13), (3, 100, 1)] {
+        let system = system_group(Level(level), hosts, |group| vec![group % hosts + 1]);
+        assert_eq!(begin_all_splits(system), splits, "{hosts} hosts at level {level}");
+    }
+}
+
+#[test]
+fn a_host_takes_part_in_two_splits_and_does_not_hold_up_the_others() {
+    let voters_of = |group: u64| if group <= 15 { vec![1, group + 1] } else { vec![group + 1] };
+    assert_eq!(begin_all_splits(system_group(Level(4), 100, voters_of)), 2 + 5);
+}
+
+#[test]
+fn splits_of_different_groups_finish_in_any_order() {
+    let mut system = system_group(Level(4), 100, |group| vec![group]);
+    let first = GroupId(GROUPS + 1);
+    let second = GroupId(GROUPS + 2);
+    assert_eq!(begin_split(&mut system, GroupId(1), 7), Outcome::SplitBegun { child: first });
+    assert_eq!(begin_split(&mut system, GroupId(2), 7), Outcome::SplitBegun { child: second });
+    assert_eq!(begin_split(&mut system, GroupId(2), 7), Outcome::SplitBegun { child: second }, "a repetition");
+    assert_eq!(begin_split(&mut system, GroupId(2), 8), Outcome::Refused(Refusal::SplitUnderWay { child: second }));
+    for child in [second, first] {
+        let finish = SystemChange::FinishSplit { child, voters: vec![NodeId(1)], floor: 1 };
+        assert_eq!(system.commit_system(finish), Outcome::Done);
+    }
+    let map = current_map(&system);
+    for split in query::splits(&system.records).unwrap() {
+        assert_eq!(map.range_of(split.child), Some(split.child_range()));
+    }
 }

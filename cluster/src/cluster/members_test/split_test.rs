@@ -398,9 +398,7 @@ async fn a_follower_is_cut_off(purge: bool) {
         .await;
     let child = begin_split(nodes.on(others[0]), boundary()).await;
     let deadline = Instant::now() + LIMIT;
-    while nodes.on(others[0]).placement().split_under_way().is_some()
-        || nodes.on(others[0]).placement().splits.is_empty()
-    {
+    while nodes.on(others[0]).placement().is_splitting() || nodes.on(others[0]).placement().splits.is_empty() {
         assert!(Instant::now() < deadline, "the split goes on without the third");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -1,6 +1,6 @@
 //! Decides where groups should be, on the node that leads the system group. It decides when a node counts as gone, and
-//! records the targets of `planner`, a few at a time. `group_mover` moves the groups there, and `gone_nodes` suspends
-//! this when too many nodes are gone.
+//! records the targets of `planner`, as many as `move_limits` allows. `group_mover` moves the groups there, and
+//! `gone_nodes` suspends this when too many nodes are gone.
 //!
 //! Invariant: two rebalancers at once do no harm, because a target is only accepted if the record that it was made from
 //! has not changed.
@@ -23,6 +23,7 @@ use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
 use crate::placement::NodeComponents;
 use crate::placement::mover::gone_nodes::{self, GoneNodes};
+use crate::placement::mover::move_limits;
 use crate::placement::mover::volume_rebalancer::VolumeRebalancer;
 use crate::placement::planner::{self, GroupView, Mirror, NodeState, NodeView};
 
@@ -37,9 +38,6 @@ const DISK_GONE_AFTER: Duration = Duration::from_secs(30);
 
 /// Interval for repeating the warning that nothing is moved, because too many nodes look gone.
 const SUSPENSION_WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
-
-/// The most groups that move at the same time. Their data moves with them.
-const MOVES_MAX: usize = 4;
 
 type Targets = BTreeMap<GroupId, Vec<NodeId>>;
 
@@ -133,23 +131,9 @@ impl Rebalancer {
         self.volumes.rebalance(placement, &nodes, &away).await?;
         let targets = self.plan(placement, for_groups, groups).await?;
 
-        let moving = placement.groups.values().filter(|record| !record.is_settled()).count();
-        let mut moves_left = MOVES_MAX.saturating_sub(moving);
-        for (group, target) in targets.iter() {
-            let Some(record) = placement.groups.get(group).filter(|record| record.target != *target) else { continue };
-            // The plan still includes a node that went down a moment ago, until it counts as gone. Do not move a group
-            // there.
-            let is_new_and_down = |node: &NodeId| !record.target.contains(node) && self.down_since.contains_key(node);
-            if target.iter().any(is_new_and_down) {
-                continue;
-            }
-            // A group that is already moving does not count against the limit again when its target changes.
-            let is_new_move = record.is_settled();
-            if is_new_move && moves_left == 0 {
-                continue;
-            }
-            moves_left -= usize::from(is_new_move);
-            self.set_target(record, target.clone()).await?;
+        let down: BTreeSet<NodeId> = self.down_since.keys().copied().collect();
+        for (record, target) in move_limits::next_targets(placement, &targets, &down) {
+            self.set_target(record, target).await?;
         }
         Ok(())
     }

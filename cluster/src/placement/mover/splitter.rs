@@ -19,7 +19,7 @@ use crate::raft::work::{GroupOperations, Middle, SMALLER_HALF_DIVISOR};
 use crate::raft::{Group, GroupSet};
 
 // `AutoSplit` begins to split a group that has grown too large, or has been too busy for long, if a split would help.
-// It runs on the node that leads the group. `apply` enforces that there is one split at a time.
+// It runs on the node that leads the group. `apply` limits how many splits run at a time.
 
 /// Interval for checking a split in progress. A new one starts with a change of the placement.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -38,17 +38,19 @@ impl Splitter {
     pub async fn run(mut self) {
         loop {
             let placement = self.parts.placement.current();
-            let split = placement.split_under_way();
-            if let Some(split) = split
-                && let Some(parent) = self.parts.groups.find(split.parent).filter(|parent| parent.is_leader())
-                && let Err(error) = self.advance(&parent, split).await
-            {
-                tracing::warn!(group = split.parent.0, child = split.child.0, %error, "a split waits; trying again");
+            let splits: Vec<&SplitRecord> = placement.splits_under_way().collect();
+            for split in splits {
+                if let Some(parent) = self.parts.groups.find(split.parent).filter(|parent| parent.is_leader())
+                    && let Err(error) = self.advance(&parent, split).await
+                {
+                    let group = split.parent.0;
+                    tracing::warn!(group, child = split.child.0, %error, "a split waits; trying again");
+                }
             }
             tokio::select! {
                 biased;
                 more = self.parts.placement.changed() => if !more { return },
-                () = tokio::time::sleep(INTERVAL), if split.is_some() => {}
+                () = tokio::time::sleep(INTERVAL), if placement.is_splitting() => {}
             }
         }
     }
@@ -153,7 +155,7 @@ impl AutoSplit {
         } else {
             return Ok(());
         };
-        // This is refused during another split, or if the map has just changed. The next check tries again.
+        // This is refused during too many other splits, or if the map has just changed. The next check tries again.
         let result = self.load_reporter.begin_split(group, point).await?;
         if result.is_ok() {
             busy.forget(group);

@@ -238,7 +238,7 @@ impl VolumeRebalancer {
     async fn detach(&self, placement: &Placement, group: GroupId) -> Result<()> {
         let Some(owners) = placement.map.range_of(group) else { return Ok(()) };
         let is_moving = placement.groups.get(&group).is_none_or(|record| !record.is_settled());
-        if is_moving || placement.split_under_way().is_some() {
+        if is_moving || placement.is_splitting() {
             return Ok(());
         }
         // If the group's replicas cannot be asked, try again later.
