@@ -18,6 +18,7 @@ mod message;
 mod network;
 mod options;
 mod peer_service;
+mod placement_changes;
 mod promise;
 mod slow_disk;
 mod snapshot;
@@ -39,6 +40,7 @@ pub use group_keys::{GroupKeys, OwnersRange};
 pub use group_set::{GroupSet, GroupSetOptions, Opening};
 pub use options::RaftOptions;
 pub use peer_service::serve_groups;
+pub use placement_changes::PlacementPart;
 pub use snapshot_file::SnapshotFiles;
 pub use stored_replica::{LogPosition, StoredReplica, TakeOver, lost_log};
 
@@ -56,6 +58,8 @@ mod local_quorum_test;
 mod lost_log_test;
 #[cfg(test)]
 mod nodes_test;
+#[cfg(test)]
+mod placement_test;
 #[cfg(test)]
 mod slow_disk_test;
 #[cfg(test)]

@@ -19,7 +19,7 @@ use crate::metadata::spread;
 use crate::metadata::view::MetadataView;
 use crate::metadata::volume::tolerance::{FailureTolerance, Location};
 use crate::metadata::volume::{self, VolumeRecord};
-use crate::raft::{GroupKeys, OwnersRange};
+use crate::raft::{GroupKeys, OwnersRange, PlacementPart};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Placement {
@@ -72,13 +72,38 @@ impl Placement {
 
     /// Reads the placement from the system group. Returns `None` if the cluster has no partition map yet.
     pub fn read(view: &dyn MetadataView) -> Result<Option<Self>> {
+        let Some(placement) = Self::read_without_volumes(view)? else { return Ok(None) };
+        let volumes = volume::volumes(view)?.into_iter().map(|record| (record.volume, record)).collect();
+        Ok(Some(Self { volumes, ..placement }))
+    }
+
+    /// Returns what `read` would, if `view` differs from this placement only in the `changed` parts. It reads only
+    /// those parts.
+    pub fn read_changed(&self, view: &dyn MetadataView, changed: &BTreeSet<PlacementPart>) -> Result<Option<Self>> {
+        let mut placement = if changed.contains(&PlacementPart::Rest) {
+            let Some(rest) = Self::read_without_volumes(view)? else { return Ok(None) };
+            Self { volumes: self.volumes.clone(), ..rest }
+        } else {
+            self.clone()
+        };
+        for part in changed {
+            let PlacementPart::Volume(number) = *part else { continue };
+            match volume::volume(view, number)? {
+                Some(record) => placement.volumes.insert(number, record),
+                None => placement.volumes.remove(&number),
+            };
+        }
+        Ok(Some(placement))
+    }
+
+    /// `PlacementPart::from_key` must know every table that this reads, and nothing here may depend on the volumes.
+    fn read_without_volumes(view: &dyn MetadataView) -> Result<Option<Self>> {
         let Some(map) = view.get(&SystemSpace.partition_map())? else { return Ok(None) };
         let map = PartitionMap::from_bytes(&map)?;
         let groups = membership::query::groups(view)?.into_iter().map(|record| (record.group, record)).collect();
         let nodes: BTreeMap<NodeId, NodeRecord> =
             membership::query::nodes(view)?.into_iter().map(|record| (record.node, record)).collect();
         let splits = membership::query::splits(view)?.into_iter().map(|record| (record.child, record)).collect();
-        let volumes = volume::volumes(view)?.into_iter().map(|record| (record.volume, record)).collect();
         let tolerance = volume::recorded_tolerance(view)?;
         let disk_kinds: BTreeMap<NodeId, DiskKindRecord> =
             disk_kinds(view)?.into_iter().map(|record| (record.node, record)).collect();
@@ -88,7 +113,7 @@ impl Placement {
             groups,
             nodes,
             splits,
-            volumes,
+            volumes: BTreeMap::new(),
             failures_to_tolerate: tolerance.failures.into(),
             domain_tolerance: tolerance.by_domain,
             disk_kinds,
@@ -229,11 +254,11 @@ impl PlacementPublisher {
     }
 
     /// Notifies the waiting tasks only if something has changed.
-    pub fn publish(&self, placement: Placement) {
+    pub fn publish(&self, placement: Arc<Placement>) {
         self.sender.send_if_modified(|current| {
-            let changed = **current != placement;
+            let changed = *current != placement;
             if changed {
-                *current = Arc::new(placement);
+                *current = placement;
             }
             changed
         });

@@ -166,7 +166,7 @@ impl StartingCluster {
         }
         local_groups.reconcile().await?;
         if self.membership.is_some() {
-            self.publisher.publish(self.announce_and_get_placement().await?);
+            self.publisher.publish(Arc::new(self.announce_and_get_placement().await?));
             // The majority may have been lost again.
             while let Err(error) = local_groups.reconcile().await {
                 if error.kind() != ErrorKind::Unavailable {
@@ -183,7 +183,7 @@ impl StartingCluster {
         let map = load_partition_map(groups.system(), self.options.groups, self.engine.environment()).await?;
         groups.bootstrap_all(&map).await?;
         // This applies until the founder has recorded itself and the groups.
-        self.publisher.publish(Placement::single_node(map, self.options.node));
+        self.publisher.publish(Arc::new(Placement::single_node(map, self.options.node)));
         Ok(())
     }
 

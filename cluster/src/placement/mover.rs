@@ -69,14 +69,17 @@ impl PlacementUpdater {
 
     async fn follow(&self) {
         let mut read_index = None;
+        let mut reader = PlacementReader::default();
         loop {
             if self.system.is_stalled() {
                 self.follow_others().await;
+                // The published placement is no longer the one that the reader holds.
+                reader = PlacementReader::default();
             }
             let Ok(applied) = timeout(STALLED_INTERVAL, self.system.wait_applied_beyond(read_index)).await else {
                 continue;
             };
-            match read_placement(&self.system).await {
+            match reader.read_if_changed(&self.system, applied).await {
                 Ok(placement) => {
                     self.publish(placement);
                     read_index = Some(applied);
@@ -95,7 +98,7 @@ impl PlacementUpdater {
             let was_stalled = self.system.is_stalled();
             match self.metadata.read(Route::System, |view| Placement::read(view)).await {
                 Ok(placement) => {
-                    self.publish(placement);
+                    self.publish(placement.map(Arc::new));
                     is_ahead = was_stalled || self.system.is_stalled();
                 }
                 Err(error) => tracing::debug!(%error, "cannot read on another disk where the groups are"),
@@ -104,11 +107,42 @@ impl PlacementUpdater {
         }
     }
 
-    fn publish(&self, placement: Option<Placement>) {
+    fn publish(&self, placement: Option<Arc<Placement>>) {
         let Some(placement) = placement else { return };
         self.addresses.set_removed(removed(&placement));
         self.addresses.replace(addresses(&placement));
         self.publisher.publish(placement);
+    }
+}
+
+/// Reads the placement from this node's copy of the system group: all of it at first, and then the parts that change.
+#[derive(Default)]
+pub struct PlacementReader {
+    /// The last placement that was read, and an index that was applied before that read.
+    held: Option<(Arc<Placement>, u64)>,
+}
+
+impl PlacementReader {
+    /// Returns the placement, or `None` if there is none or none of its records has changed since the last call.
+    /// `system` must have reported `applied` as its applied index before this call.
+    pub async fn read_if_changed(&mut self, system: &Group, applied: u64) -> Result<Option<Arc<Placement>>> {
+        // If this call fails, the next one reads everything.
+        let held = self.held.take();
+        let view = system.local_view()?;
+        let known = held.and_then(|(placement, index)| Some((placement, system.placement_changes_after(index)?)));
+        let read = match known {
+            Some((placement, changed)) if changed.is_empty() => {
+                self.held = Some((placement, applied));
+                return Ok(None);
+            }
+            Some((placement, changed)) => {
+                blocking::run("read placement", move || placement.read_changed(&view, &changed)).await?
+            }
+            None => blocking::run("read placement", move || Placement::read(&view)).await?,
+        };
+        let placement = read.map(Arc::new);
+        self.held = placement.clone().map(|placement| (placement, applied));
+        Ok(placement)
     }
 }
 

@@ -26,6 +26,7 @@ use super::linearizable::{LogStart, ReadGate};
 use super::log::Log;
 use super::network::{Network, NetworkFactory};
 use super::options::RaftOptions;
+use super::placement_changes::{PlacementChanges, PlacementPart};
 use super::promise::VoteRestriction;
 use super::snapshot::Snapshots;
 use super::snapshot_file::SnapshotFiles;
@@ -97,6 +98,7 @@ pub struct Group {
     pub(super) floor: Floor,
     pub(super) promise: VoteRestriction,
     pub(super) refusals: Refusals,
+    placement_changes: Arc<PlacementChanges>,
     /// Set once `has_panicked` has noticed a panic.
     is_core_dead: AtomicBool,
     /// Has a free permit once nothing writes to the state.
@@ -139,6 +141,7 @@ impl Group {
         let last_index = log_state.last;
         let promise = VoteRestriction::from_log_state(&log_state)?;
         let floor = Floor::new(id, keys.floor(), state_machine.is_empty() && last_index.is_none());
+        let placement_changes = state_machine.placement_changes.clone();
         let state_machine_use = Arc::new(Semaphore::new(1));
         let state_machine = state_machine.held_by(state_machine_use.clone().try_acquire_owned().ok());
         let log_store = options.log_store;
@@ -176,6 +179,7 @@ impl Group {
             floor,
             promise,
             refusals: Refusals::default(),
+            placement_changes,
             is_core_dead: AtomicBool::new(false),
             state_machine_use,
         };
@@ -189,6 +193,12 @@ impl Group {
 
     pub fn id(&self) -> GroupId {
         self.id
+    }
+
+    /// Returns the parts of the placement that may have changed after the applied entry at `index`, or `None` if that
+    /// is not known. Call this *after* taking a view, so that the answer covers every change in the view.
+    pub fn placement_changes_after(&self, index: u64) -> Option<BTreeSet<PlacementPart>> {
+        self.placement_changes.after(index)
     }
 
     /// Makes this node the only voter of a group, unless the group already has members.

@@ -33,6 +33,7 @@ use crate::raft::group_keys::GroupKeys;
 use crate::raft::group_members::voter_sets;
 use crate::raft::linearizable::ReadGate;
 use crate::raft::options::{Applied, Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::raft::placement_changes::PlacementChanges;
 use crate::raft::snapshot::{Snapshot, SnapshotBuilder, SnapshotData, Snapshots};
 use crate::store_view::StoreView;
 
@@ -51,6 +52,7 @@ pub struct StateMachine {
     gate: Arc<ReadGate>,
     level: FormatLevel,
     blob_changes: BlobChanges,
+    pub(super) placement_changes: Arc<PlacementChanges>,
     snapshots: Snapshots,
     /// Released when openraft drops the state machine, which is some time after it reports that it has stopped.
     _in_use: Option<OwnedSemaphorePermit>,
@@ -70,7 +72,19 @@ impl StateMachine {
         let stored = store.get(&keys.applied()).await?;
         let applied = stored.map(|bytes| AppliedRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
         gate.set_owners(recorded_range(&store, &keys).await?);
-        Ok(Self { store, keys, applied, applier: None, gate, level, blob_changes, snapshots, _in_use: None })
+        let placement_changes = Arc::default();
+        Ok(Self {
+            store,
+            keys,
+            applied,
+            applier: None,
+            gate,
+            level,
+            blob_changes,
+            placement_changes,
+            snapshots,
+            _in_use: None,
+        })
     }
 
     /// Whether no entry was ever applied here.
@@ -94,6 +108,7 @@ impl StateMachine {
             applied: self.applied.clone(),
             applier: self.applier.take(),
             level: self.level.clone(),
+            placement_changes: self.placement_changes.clone(),
         };
         // `apply` reads the store, which may wait for the disk.
         let result = spawn_blocking(move || work.run(entries)).await.map_err(io::Error::other)?;
@@ -159,6 +174,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
+        self.placement_changes.note_install(self.applied.last_applied.map_or(0, |log_id| log_id.index));
         // If the install fails, the state is incomplete, and cannot be read until the next start has repeated the
         // install.
         self.gate.begin_install();
@@ -201,6 +217,7 @@ pub struct ApplyBatch {
     /// If `None`, the remembered requests of the group are read from the store.
     pub applier: Option<Applier>,
     pub level: FormatLevel,
+    pub placement_changes: Arc<PlacementChanges>,
 }
 
 pub struct AppliedBatch {
@@ -260,7 +277,11 @@ impl ApplyBatch {
             result.outcomes.push(outcome);
             result.applied.last_applied = Some(log_id);
         }
+        let last_index = result.applied.last_applied.map_or(0, |log_id| log_id.index);
         for (key, value) in overlay.into_changes() {
+            if self.keys.group() == GroupId::SYSTEM {
+                self.placement_changes.note(last_index, &key);
+            }
             match value {
                 Some(value) => batch.put(&key, &value),
                 None => batch.delete(&key),
@@ -337,7 +358,9 @@ mod tests {
             let entry = Entry { log_id, payload: Payload::Normal(EncodedCommand(command.encode_at(proposed))) };
             let store = engine.metadata_store().clone();
             let keys = Arc::new(GroupKeys::system());
-            ApplyBatch { store, keys, applied, applier: None, level: FormatLevel::new(newest) }.run(vec![entry])
+            let level = FormatLevel::new(newest);
+            ApplyBatch { store, keys, applied, applier: None, level, placement_changes: Arc::default() }
+                .run(vec![entry])
         };
         let old = run(Level(1), AppliedRecord::default(), Level(1)).unwrap();
         let newer = run(Level(2), old.applied, Level(2)).unwrap();

@@ -57,7 +57,8 @@ pub async fn converge(world: &World) {
     let end = world.elapsed() + CONVERGED_WITHIN;
     loop {
         world.decommission_removed();
-        let problem = match replicas::unsettled(world).or_else(|| states::unequal(world)) {
+        let unsettled = replicas::unsettled(world).or_else(|| states::unequal(world));
+        let problem = match unsettled.or_else(|| states::outdated_placement(world)) {
             Some(problem) => Some(problem),
             None => referenced_bytes::unsettled(world).await,
         };

@@ -1,7 +1,8 @@
-//! Replicas that have applied the same entry have the same records.
+//! Replicas that have applied the same entry have the same records, and each node holds the placement of its records.
 
 use std::collections::BTreeMap;
 
+use crate::client::placement::Placement;
 use crate::id::GroupId;
 use crate::metadata::view::{KeyRange, MetadataView};
 use crate::raft::GroupKeys;
@@ -61,4 +62,15 @@ pub fn unequal(world: &World) -> Option<String> {
     let unequal = |states: &[(u64, Vec<u8>, u32)]| states.windows(2).any(|pair| pair[0].1 != pair[1].1);
     let (group, _) = states(world).into_iter().find(|(_, states)| unequal(states))?;
     Some(format!("the replicas of group {} have not applied the same", group.0))
+}
+
+/// Returns a node whose placement is not what a full read of its records gives.
+pub fn outdated_placement(world: &World) -> Option<String> {
+    for (id, up) in world.up() {
+        let Ok(view) = up.cluster.groups().system().local_view() else { continue };
+        if Placement::read(&view).expect("reads").is_some_and(|stored| stored != *up.cluster.placement()) {
+            return Some(format!("node {} holds another placement than its records have", id.0));
+        }
+    }
+    None
 }
