@@ -335,8 +335,8 @@ fn move_to_zone(world: &World) {
     });
 }
 
-/// Splits a group just before a random owner. The split is refused if a group begins there already, or if another split
-/// is in progress.
+/// Splits a group just before a random owner. The split is refused if a group begins there already, or if too many
+/// splits are in progress.
 fn split_group(world: &World) {
     let owners = world.owners();
     let boundary = owners[world.random_in(0..owners.len() as u64) as usize].owner;
