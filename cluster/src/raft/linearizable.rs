@@ -19,7 +19,7 @@
 //! While the gate is closed, a read asks a majority first: in memory (`local_quorum`), or by messages.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -45,6 +45,8 @@ pub struct ReadGate {
     is_sole_voter: AtomicBool,
     /// True while a snapshot replaces the state record by record.
     is_installing: AtomicBool,
+    /// The number of installs that have ended. It rises before `is_installing` is cleared.
+    ended_installs: AtomicU64,
     state: Mutex<ReadGateState>,
     /// The range in the applied state. Updated after the state was written, and before any caller gets an answer.
     owners: Mutex<Option<RangeRecord>>,
@@ -86,7 +88,8 @@ impl ReadGate {
     pub fn new(node: NodeId) -> Self {
         let is_sole_voter = AtomicBool::new(false);
         let is_installing = AtomicBool::new(false);
-        Self { node, is_sole_voter, is_installing, state: Mutex::default(), owners: Mutex::default() }
+        let ended_installs = AtomicU64::new(0);
+        Self { node, is_sole_voter, is_installing, ended_installs, state: Mutex::default(), owners: Mutex::default() }
     }
 
     /// Returns whether the gate is open. If so, no other node can have acknowledged a change that is not applied here.
@@ -94,9 +97,21 @@ impl ReadGate {
         self.is_sole_voter.load(Ordering::Acquire)
     }
 
-    /// Returns whether a snapshot is being installed. If not, a view that was taken *before* the call is complete.
+    /// Returns whether a snapshot is being installed.
     pub fn is_installing(&self) -> bool {
         self.is_installing.load(Ordering::Acquire)
+    }
+
+    /// Returns the result of `take_view`, or `None` if an install ran at any moment of the call, because the view may
+    /// then have only some of the records.
+    fn complete_view<View>(&self, take_view: impl FnOnce() -> View) -> Option<View> {
+        let ended_before = self.ended_installs.load(Ordering::Acquire);
+        let view = take_view();
+        // The flag is read first: if an install has cleared it, the count has already risen.
+        if self.is_installing() || self.ended_installs.load(Ordering::Acquire) != ended_before {
+            return None;
+        }
+        Some(view)
     }
 
     /// Returns the range of owners that the group holds. Call this *after* taking a view, so that the view is not newer
@@ -186,6 +201,7 @@ impl ReadGate {
     }
 
     pub fn end_install(&self) {
+        self.ended_installs.fetch_add(1, Ordering::Release);
         self.is_installing.store(false, Ordering::Release);
     }
 }
@@ -266,18 +282,16 @@ impl Group {
 
     /// Returns a view of what this node has applied.
     pub fn local_view(&self) -> Result<StoreView> {
-        let snapshot = self.store.snapshot();
-        // All groups of a node share its store, so the view is limited to the owners of this group. They are read after
-        // the snapshot was taken, so that they are not older than it.
-        let view = StoreView::for_owners(snapshot, self.gate.owners());
-        // Checked after the view was taken. If no install has begun by then, the view is complete.
-        if self.gate.is_installing() {
-            return Err(Error::new(
-                ErrorKind::Unavailable,
-                self.context("the records on this disk are being replaced or were removed: read"),
-            ));
-        }
-        Ok(view)
+        let view = self.gate.complete_view(|| {
+            let snapshot = self.store.snapshot();
+            // All groups of a node share its store, so the view is limited to the owners of this group. They are read
+            // after the snapshot was taken, so that they are not older than it.
+            StoreView::for_owners(snapshot, self.gate.owners())
+        });
+        view.ok_or_else(|| {
+            let context = self.context("the records on this disk are being replaced or were removed: read");
+            Error::new(ErrorKind::Unavailable, context)
+        })
     }
 
     /// Returns the index up to which a replica must have applied the log to contain everything that was acknowledged
@@ -464,6 +478,20 @@ mod tests {
         assert!(gate.is_installing() && !gate.is_sole_voter());
         gate.end_install();
         assert!(!gate.is_installing() && !gate.is_sole_voter());
+    }
+
+    #[test]
+    fn a_view_is_refused_even_if_the_install_ends_before_the_check() {
+        let gate = started(0, 0);
+        assert_eq!(gate.complete_view(|| gate.begin_install()), None, "an install has begun");
+        assert_eq!(gate.complete_view(|| 1), None, "the install is running");
+        assert_eq!(gate.complete_view(|| gate.end_install()), None, "the install has ended since the view was taken");
+        let whole_install = || {
+            gate.begin_install();
+            gate.end_install();
+        };
+        assert_eq!(gate.complete_view(whole_install), None, "an install has begun and ended");
+        assert_eq!(gate.complete_view(|| 1), Some(1));
     }
 
     #[tokio::test]
