@@ -33,6 +33,7 @@ use crate::metadata::command::Change;
 use crate::metadata::master_keys::MasterKeys;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::system_change::SystemChange;
+use crate::metadata::volume::VolumeRecord;
 use crate::metadata::{membership, volume};
 use crate::peer::{AddressBook, Handlers, Method, Peers, SlowDisks};
 use crate::placement::mover::{GoneNodes, LocalGroups, read_placement};
@@ -227,17 +228,24 @@ fn join_placement_callback(parts: &NodeComponents) -> JoinPlacement {
         let metadata = metadata.clone();
         Box::pin(async move {
             let record = metadata.read(Route::System, move |view| volume::volume(view, number)).await?;
-            let Some(record) = record.filter(|record| ReplicaSet::from(record) == *expected) else {
+            let Some(change) = record.and_then(|record| join_command(node, &expected, &record)) else {
                 let context = format!("the disks of volume {} have changed", number.0);
                 return Err(Error::new(ErrorKind::Conflict, context));
             };
-            let change = SystemChange::JoinPlacement { volume: number, node, expected_step: record.step };
             match metadata.commit(Change::System(change)).await? {
                 Outcome::Done => Ok(()),
                 other => Err(Error::new(ErrorKind::Conflict, format!("volume {}: {other:?}", number.0))),
             }
         })
     })
+}
+
+/// Returns the command with which `node` joins a volume, unless the volume has changed since the node began to compare
+/// it. That includes a target that has changed back: while the node was not in it, the comparison skipped blobs, and
+/// writers sent it none.
+fn join_command(node: NodeId, compared: &ReplicaSet, current: &VolumeRecord) -> Option<SystemChange> {
+    let is_unchanged = ReplicaSet::from(current) == *compared;
+    is_unchanged.then_some(SystemChange::JoinPlacement { volume: current.volume, node, expected_step: compared.step })
 }
 
 // Publishes a new replica map to the data path whenever the placement changes.
@@ -425,5 +433,26 @@ impl StartingCluster {
         let Some(membership) = &self.membership else { return handlers };
         let announcements = AnnouncementService::new(membership.clone(), self.addresses.clone());
         handlers.with(Method::JOIN, JoinService::new(membership.clone())).with(Method::ANNOUNCE, announcements)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::VolumeId;
+
+    #[test]
+    fn a_disk_does_not_join_a_volume_whose_target_has_changed_and_changed_back() {
+        let node = NodeId(2);
+        let at_step = |step: u64| VolumeRecord {
+            target: vec![node],
+            step,
+            ..VolumeRecord::settled(VolumeId(1), vec![NodeId(1)], 0)
+        };
+        let compared = ReplicaSet::from(&at_step(2));
+        let command = join_command(node, &compared, &at_step(2));
+        assert!(matches!(command, Some(SystemChange::JoinPlacement { expected_step: 2, .. })));
+        // Step 3 chose another disk, and step 4 chose this one again.
+        assert!(join_command(node, &compared, &at_step(4)).is_none());
     }
 }

@@ -58,21 +58,38 @@ pub struct ReplicaSet {
     pub data_shards: u8,
     /// The state of recoding. It is the default unless the volume is being recoded or once was.
     pub recoding: Recoding,
+    /// The step of the volume's record, or 0 for a group. It tells a volume that has not changed from one that has changed
+    /// and changed back.
+    pub step: u64,
 }
 
 impl From<&GroupRecord> for ReplicaSet {
     fn from(record: &GroupRecord) -> Self {
         let GroupRecord { group, voters, target, .. } = record.clone();
-        Self { id: ReplicaSetId::Group(group), holders: voters, target, data_shards: 0, recoding: Recoding::default() }
+        Self {
+            id: ReplicaSetId::Group(group),
+            holders: voters,
+            target,
+            data_shards: 0,
+            recoding: Recoding::default(),
+            step: 0,
+        }
     }
 }
 
 impl From<&VolumeRecord> for ReplicaSet {
     fn from(record: &VolumeRecord) -> Self {
-        let VolumeRecord { volume, holders, target, data_shards, recoding, .. } = record.clone();
+        let VolumeRecord { volume, holders, target, data_shards, recoding, step, .. } = record.clone();
         // No volume has more shards than a byte can count (`placement::volumes`).
         let data_shards = u8::try_from(data_shards).unwrap_or(u8::MAX);
-        Self { id: ReplicaSetId::Volume(volume), holders, target, data_shards, recoding: recoding.unwrap_or_default() }
+        Self {
+            id: ReplicaSetId::Volume(volume),
+            holders,
+            target,
+            data_shards,
+            recoding: recoding.unwrap_or_default(),
+            step,
+        }
     }
 }
 
@@ -480,6 +497,7 @@ mod tests {
             target: vec![NodeId(9)],
             data_shards: 0,
             recoding: Recoding::default(),
+            step: 0,
         };
         let map = ReplicaMap::new(PartitionMap::even(2), [of_group(1), of_group(2)], Vec::new()).with_volumes(&[
             record(1, &[1, 2], Holds::New),

@@ -89,6 +89,7 @@ fn only_on(node: NodeId) -> Arc<ReplicaMap> {
         target: vec![node],
         data_shards: 0,
         recoding: Default::default(),
+        step: 0,
     };
     Arc::new(ReplicaMap::new(PartitionMap::even(1), [set], vec![node]))
 }

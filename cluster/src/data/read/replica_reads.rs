@@ -419,6 +419,6 @@ mod tests {
 
     fn set(id: ReplicaSetId, holders: u64) -> ReplicaSet {
         let holders: Vec<NodeId> = (1..=holders).map(NodeId).collect();
-        ReplicaSet { id, target: holders.clone(), holders, data_shards: 0, recoding: Default::default() }
+        ReplicaSet { id, target: holders.clone(), holders, data_shards: 0, recoding: Default::default(), step: 0 }
     }
 }

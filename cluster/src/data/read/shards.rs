@@ -120,7 +120,7 @@ mod tests {
     /// Returns a volume with two data shards.
     fn volume_on(holders: Vec<NodeId>) -> ReplicaSet {
         let id = ReplicaSetId::Volume(VolumeId(1));
-        ReplicaSet { id, target: holders.clone(), holders, data_shards: 2, recoding: Default::default() }
+        ReplicaSet { id, target: holders.clone(), holders, data_shards: 2, recoding: Default::default(), step: 0 }
     }
 
     /// Requests shard 0 of a 2 + 2 code. `answers` are the responses of nodes 2, 3 and 4.

@@ -59,7 +59,7 @@ pub struct VolumeSyncParts {
     pub join_placement: JoinPlacement,
 }
 
-/// A callback that records that this node has everything in a volume, unless the volume's nodes have changed since.
+/// A callback that records that this node has everything in a volume, unless the volume has changed since.
 pub type JoinPlacement = Arc<dyn Fn(VolumeId, Arc<ReplicaSet>) -> BoxFuture<'static, Result<()>> + Send + Sync>;
 
 /// The result of a comparison.

@@ -239,6 +239,7 @@ fn replica_map(voters: &[u64], learners: &[u64]) -> Arc<ReplicaMap> {
         target: nodes(&[voters, learners].concat()),
         data_shards: 0,
         recoding: Default::default(),
+        step: 0,
     };
     let all = (1..=9).map(NodeId).collect();
     Arc::new(ReplicaMap::new(PartitionMap::even(1), [set], all))

@@ -352,6 +352,7 @@ mod tests {
                 target: group.map(NodeId).into(),
                 data_shards: 0,
                 recoding: Default::default(),
+                step: 0,
             };
             let map = map_of(all);
             let mut state = 7;
