@@ -15,6 +15,8 @@ from test_replication import wait_until
 # The store's smallest reserve, and what the copier leaves to clients. Only the rest of a disk counts as its size here.
 KEPT_FREE = (512 + 64) * MIB
 OBJECT_BYTES, VERSIONS, KEYS = 8 * MIB, 12, 20
+# Copies that a kill interrupts can take most of the free space. By default, the sweep frees them only after hours.
+QUICK_SWEEP = {"ONGGI_STORAGE_SWEEP_GRACE": "20s", "ONGGI_STORAGE_SWEEP_INTERVAL": "2s"}
 
 
 @pytest.fixture
@@ -32,7 +34,7 @@ def body(number):
 
 
 def test_a_disk_that_is_85_percent_full_is_taken_over_in_place_despite_kills(tmp_path, small_disk):
-    disk, variables = small_disk, SECRETS | {"ONGGI_STORAGE_RESERVE_BYTES": "512MiB"}
+    disk, variables = small_disk, SECRETS | QUICK_SWEEP | {"ONGGI_STORAGE_RESERVE_BYTES": "512MiB"}
     paused, start = on(tmp_path, disk, **variables, **{RATE: "0B"}), on(tmp_path, disk, **variables)
     # The versions of one key are larger than the free space.
     keys = ["history"] * VERSIONS + [f"folder/{number}" for number in range(KEYS)]
