@@ -5,6 +5,7 @@ Owns: the setups, the loads and their order. Does not own: starting the stores (
 """
 
 import argparse
+import itertools
 import json
 import os
 import shutil
@@ -12,7 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -28,6 +29,11 @@ FREE_BYTES_MIN = 20 << 30
 WARM_UP_SECONDS = 0.3
 PROBE_SECONDS = 0.1
 IDLE_WAIT_SECONDS_MAX = 3
+# A store that uses this many cores without requests is waited for. SeaweedFS 4.18 can stay in a busy loop for good.
+BUSY_CORES = 0.5
+# Far longer than the work that a run leaves, such as a compaction.
+BUSY_SECONDS_MAX = 60
+SAMPLE_SECONDS = 0.5
 OPAQUE_SETTING = "s3.etag=opaque"
 # The program of each peer.
 PEERS = {"minio": "minio", "seaweedfs": "weed", "garage": "garage", "unsynced-seaweedfs": "weed"}
@@ -140,6 +146,14 @@ def peer_stores(binaries: dict[str, Path], machines: int, disks: int) -> list[St
     return [make(binaries[peer]) for peer, make in makers.items() if peer in binaries]
 
 
+class StaysBusy(MeasurementFailed):
+    """A store takes the processor from the others, so their rates would be wrong."""
+
+    def __init__(self, store_name: str) -> None:
+        super().__init__(f"Without requests, {store_name} kept the processor busy for {BUSY_SECONDS_MAX} s.")
+        self.store_name = store_name
+
+
 class Comparison:
     """The stores of one setup, and their results."""
 
@@ -158,12 +172,16 @@ class Comparison:
         self.stored_prefixes: set[str] = set()
         self.small_puts_per_second: dict[str, float] = {}
         self.rows: list[Row] = []
-        # Sentences about the space that the stores take.
+        # Sentences about the peers that are left out, and about the space that the stores take.
         self.notes: list[str] = []
 
     @property
     def compared(self) -> list[Store]:
         return [self.own, *self.peers]
+
+    @property
+    def started(self) -> list[Store]:
+        return [*self.compared, self.opaque] if self.opaque else self.compared
 
     def opaque_store(self) -> Onggi | None:
         if not (self.setup.measures_opaque and any(load in OPAQUE_LOADS for load in self.loads)):
@@ -174,7 +192,22 @@ class Comparison:
         return replace(self.setup.onggi(self.options.onggi), name=f"Onggi with {OPAQUE_SETTING}", settings=(OPAQUE_SETTING,))
 
     def run_setup(self) -> None:
-        """Fills `rows` and `notes`, and prints each as soon as it is known."""
+        """Fills `rows` and `notes`, and prints each as soon as it is known. Begins again without a peer that stays busy."""
+        left_out: list[str] = []
+        while True:
+            self.rows, self.notes, self.is_machine_down = [], [*left_out], False
+            try:
+                return self.measure_setup()
+            except StaysBusy as busy:
+                others = [peer for peer in self.peers if peer.name != busy.store_name]
+                # Neither Onggi nor the last peer can be left out.
+                if len(others) == len(self.peers) or not others:
+                    raise
+                self.peers = others
+                left_out.append(f"{busy} It is left out.")
+                print(f"{left_out[-1]} The figures above are dropped, and the setup begins again.", flush=True)
+
+    def measure_setup(self) -> None:
         with self.running:
             self.start_empty_stores()
             print(pages.progress_heading([peer.name for peer in self.peers]), flush=True)
@@ -211,12 +244,11 @@ class Comparison:
         self.free_at_start = shutil.disk_usage(self.options.dir).free
         if self.free_at_start < FREE_BYTES_MIN:
             raise MeasurementFailed(f"The stores need {FREE_BYTES_MIN >> 30} GiB of free space in {self.options.dir}.")
-        started = [*self.compared, self.opaque] if self.opaque else self.compared
-        for store in started:
+        for store in self.started:
             home = self.running.enter_context(tempfile.TemporaryDirectory(prefix="peers-", dir=self.options.dir))
             self.running.callback(store.stop)
             store.start(Path(home))
-        for store in started:
+        for store in self.started:
             store.wait_until_ready()
             store.wait_for(partial(self.is_serving, store))
             self.small_puts_per_second[store.name] = rate(self.run(store, SMALL_PUT, WARM_UP_SECONDS, machine=0))
@@ -273,7 +305,7 @@ class Comparison:
         return (store.stored_bytes() - before) / (report["kinds"][0]["operations"] * report["size"])
 
     def run(self, store: Store, load: Load, seconds: float, machine: int, arguments: tuple[str, ...] = ()) -> dict:
-        wait_until_idle()
+        require_rest(cores_in_use(self.started))
         result = self.run_bench(store, load, seconds, machine, arguments)
         if result.returncode != 0:
             raise MeasurementFailed(f"{load.name} failed on {store.name}:\n{result.stdout}{result.stderr}\n{store.log_tail()}")
@@ -307,6 +339,25 @@ def wait_until_idle() -> bool:
         if idle - idle_before >= 0.75 * (total - total_before):
             return True
     return False
+
+
+def cores_in_use(watched: list[Store]) -> Iterator[dict[str, float]]:
+    """Yields how many cores each store uses: first during `wait_until_idle`, and then in each SAMPLE_SECONDS."""
+    for wait in itertools.chain([wait_until_idle], itertools.repeat(partial(time.sleep, SAMPLE_SECONDS))):
+        start, before = time.monotonic(), {store.name: store.processor_seconds() for store in watched}
+        wait()
+        seconds = time.monotonic() - start
+        yield {store.name: (store.processor_seconds() - before[store.name]) / seconds for store in watched}
+
+
+def require_rest(samples: Iterable[dict[str, float]]) -> None:
+    """Returns as soon as each store has rested in one of the samples. Raises StaysBusy if one has not within BUSY_SECONDS_MAX."""
+    least: dict[str, float] = {}
+    for cores in itertools.islice(samples, 1 + round(BUSY_SECONDS_MAX / SAMPLE_SECONDS)):
+        least = {name: min(used, least.get(name, used)) for name, used in cores.items()}
+        if max(least.values()) < BUSY_CORES:
+            return
+    raise StaysBusy(max(least, key=least.__getitem__))
 
 
 def processor_ticks() -> tuple[int, int]:

@@ -138,6 +138,12 @@ class Store(ABC):
             process.kill()
             process.wait()
 
+    def processor_seconds(self) -> float:
+        """Returns the processor time that the machines that are up have used."""
+        stats = [Path(f"/proc/{process.pid}/stat").read_text() for process in self.processes if process.poll() is None]
+        # These are utime and stime. The name in parentheses before them may contain spaces.
+        return sum(int(ticks) for stat in stats for ticks in stat.rpartition(")")[2].split()[11:13]) / os.sysconf("SC_CLK_TCK")
+
     def data_dir(self, machine: int, disk: int) -> Path:
         return self.home / f"machine{machine}-disk{disk}"
 
