@@ -14,6 +14,7 @@ mod failing_disks;
 mod faults;
 mod full_disks;
 mod idle;
+mod idle_calls;
 mod invariants;
 mod lasting_objects;
 mod losses;
