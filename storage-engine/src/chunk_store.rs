@@ -52,12 +52,11 @@ pub use prefetch::PREFETCH_CHUNKS_MAX;
 pub use reader::DamagedChunk;
 pub use recovery::Recovery;
 
-/// On a hard disk, appends wait while an extent has this many times `early_sync_bytes` that are only in the page cache.
-const EARLY_SYNCS_AHEAD_MAX: u64 = 3;
+/// On a hard disk, appends wait while an extent has this many runs that are only in the page cache.
+const RUNS_AHEAD_MAX: u64 = 6;
 
-/// A hard disk does early syncs this many times less often, because write-back in runs already keeps the last sync of a
-/// body short.
-const EARLY_SYNCS_MERGED: u64 = 8;
+/// A hard disk does an early sync only after this many runs, because the runs already keep the last sync of a body short.
+const RUNS_PER_EARLY_SYNC: u64 = 16;
 
 /// The index entries in one step of computing the digests. Changes of the index wait while a step hashes them.
 const DIGEST_STEP_CHUNKS: usize = 1024;
@@ -124,7 +123,7 @@ impl ChunkStore {
     async fn wait_if_far_ahead(&self, appended: &Appended) {
         let options = &self.store.options;
         let cached_bytes = appended.end.saturating_sub(appended.extent.written_back_through());
-        if options.is_rotational && cached_bytes >= EARLY_SYNCS_AHEAD_MAX * options.early_sync_bytes {
+        if options.is_rotational && cached_bytes >= RUNS_AHEAD_MAX * options.run_bytes {
             drop(appended.extent.sync_queue.lock().await);
         }
     }
@@ -133,8 +132,9 @@ impl ChunkStore {
     /// short.
     fn sync_early(&self, appended: &Appended) {
         let options = &self.store.options;
-        let factor = if options.is_rotational { EARLY_SYNCS_MERGED } else { 1 };
-        let is_sync_due = appended.unsynced_bytes() >= factor * options.early_sync_bytes;
+        let due_bytes =
+            if options.is_rotational { RUNS_PER_EARLY_SYNC * options.run_bytes } else { options.early_sync_bytes };
+        let is_sync_due = appended.unsynced_bytes() >= due_bytes;
         if !is_sync_due && !appended.extent.has_run_before(appended.end) {
             return;
         }
@@ -318,9 +318,12 @@ pub struct ChunkStoreOptions {
     pub preallocation_bytes: u64,
     /// Free space that is reserved for metadata and deletes. With less, appends fail with `Full`.
     pub reserve_bytes: u64,
-    /// An extent is synced in the background each time this much was appended, so that the sync at the end of a long
-    /// body is short (docs/internals/storage.md, "Chunks"). A hard disk gets runs of half this size instead.
+    /// An extent on an SSD is synced in the background each time this much was appended, so that the sync at the end of
+    /// a long body is short (docs/internals/storage.md, "Chunks"). A disk gets only its shard of each chunk, so this
+    /// must be small compared with a shard of a body.
     pub early_sync_bytes: u64,
+    /// The size of the runs in which an extent on a hard disk is written from the page cache.
+    pub run_bytes: u64,
     /// The index is flushed after this many appended bytes, which limits what a restart has to scan.
     pub checkpoint_bytes: u64,
     /// Maximum number of files that are kept open for reads.
@@ -346,7 +349,8 @@ impl ChunkStoreOptions {
             extent_bytes_max: 1 << 30,
             preallocation_bytes: 32 << 20,
             reserve_bytes: 256 << 20,
-            early_sync_bytes: 16 << 20,
+            early_sync_bytes: 4 << 20,
+            run_bytes: 8 << 20,
             checkpoint_bytes: 512 << 20,
             open_files_max: 256,
             garbage_percent_min: 50,

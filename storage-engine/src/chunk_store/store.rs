@@ -62,9 +62,7 @@ impl Store {
             counters: Counters::default(),
             quarantine: Quarantine::default(),
             recent_reads: RecentReads::new(options.is_rotational),
-            write_back: options
-                .is_rotational
-                .then(|| Arc::new(WriteBackRuns::new(options.early_sync_bytes.div_ceil(2)))),
+            write_back: options.is_rotational.then(|| Arc::new(WriteBackRuns::new(options.run_bytes))),
             scrub: Mutex::default(),
             options,
             environment,

@@ -231,7 +231,8 @@ async fn a_long_body_is_synced_while_it_arrives() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_body_does_not_run_far_ahead_of_a_hard_disk() {
     let mut options = options();
-    (options.early_sync_bytes, options.is_rotational) = (20_000, true);
+    options.run_bytes = 10_000;
+    options.is_rotational = true;
     let bed = TestBed::with_options(1, 1 << 40, options);
     let store = store_on(&bed);
     let append = |number| {

@@ -69,6 +69,7 @@ pub fn options() -> ChunkStoreOptions {
     options.extent_bytes_max = 400_000;
     options.preallocation_bytes = 100_000;
     options.early_sync_bytes = 100_000;
+    options.run_bytes = 50_000;
     options.reserve_bytes = 0;
     options.open_files_max = 3;
     options
