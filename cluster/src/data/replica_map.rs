@@ -126,9 +126,13 @@ impl ReplicaSet {
         self.members().chain(next.map(|(number, node)| Member { node: *node, shard: Some(number as u8) }))
     }
 
-    /// Returns the shard numbers of all codes so far, and `None` for copies.
+    /// Returns the shard numbers of all codes so far, and `None` for copies. They include those of a recoding that
+    /// waits, because its earlier target may have computed shards.
     pub fn all_shard_numbers(&self) -> impl Iterator<Item = Option<u8>> {
-        let last = self.all_members().filter_map(|member| member.shard).max();
+        let last = match &self.recoding.next {
+            Some(next) => Some((next.first_shard + next.width() - 1) as u8),
+            None => self.members().filter_map(|member| member.shard).max(),
+        };
         let had_copies = self.data_shards == 0 || self.recoding.is_sealed;
         last.into_iter().flat_map(|last| 0..=last).map(Some).chain(had_copies.then_some(None))
     }
@@ -451,6 +455,7 @@ impl ReplicaMap {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::volume::recoding::NextCode;
 
     fn record(volume: u32, holders: &[u64], holds: Holds) -> VolumeRecord {
         let holders: Vec<NodeId> = holders.iter().copied().map(NodeId).collect();
@@ -471,6 +476,16 @@ mod tests {
         assert_eq!((parts(&set, 5), parts(&set, 7)), (vec![blob.shard(0), blob.shard(2)], shard(2)));
         assert!(set.newcomers().eq([Member { node: NodeId(5), shard: Some(2) }]));
         assert!(set.expects_part_on(NodeId(5), blob.shard(2)) && !set.expects_part_on(NodeId(5), blob.shard(1)));
+    }
+
+    /// The sweep frees only shards whose numbers it knows.
+    #[test]
+    fn the_shards_of_a_recoding_that_has_lost_its_target_are_known() {
+        let (target, finished) = Default::default();
+        let next = NextCode { data_shards: 2, parity_shards: 1, first_shard: 4, target, target_step: 0, finished };
+        let recoding = Some(Recoding { next: Some(next), ..Recoding::default() });
+        let set = ReplicaSet::from(&VolumeRecord { data_shards: 3, recoding, ..record(1, &[1, 2, 3, 4], Holds::New) });
+        assert!(set.all_shard_numbers().eq((0..7).map(Some)));
     }
 
     #[test]
