@@ -28,7 +28,7 @@ const BLOCK_CACHE_BYTES_MAX: u64 = 512 << 20;
 /// The size to which the block cache may grow beyond its usual share of the limit. The filters and indexes of 100 million
 /// objects take about three quarters of it.
 const BLOCK_CACHE_FILTER_BYTES: u64 = 224 << 20;
-/// The least limit for a busy machine. Of the memory beyond it, the block cache may take half for filters and indexes.
+/// A busy machine needs at least this much memory. The block cache may take half of the rest for filters and indexes.
 const BUSY_BYTES_MIN: u64 = 512 << 20;
 /// Below this limit, connections get small buffers.
 const SCARCE_BYTES: u64 = 1536 << 20;
