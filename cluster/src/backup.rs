@@ -100,7 +100,7 @@ fn read_first_pack(view: &dyn MetadataView, range: &KeyRange) -> Result<(Pack, B
         }
         let mut row_bytes = (key.len() + value.len()) as u64;
         match contents::referenced_by(key, value) {
-            Ok(Some((Content::Inline { blob }, bytes))) => {
+            Ok(Some((Content::Inline { blob, .. }, bytes))) => {
                 inline.insert(blob);
                 row_bytes += bytes;
             }

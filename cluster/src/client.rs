@@ -9,6 +9,7 @@ pub(crate) mod placement;
 mod proposal_checks;
 mod proposer;
 mod quota;
+pub mod ranges;
 mod read_index_calls;
 mod reader;
 mod remote_view;
@@ -30,6 +31,7 @@ use tokio::time::Instant;
 
 use crate::client::proposer::Proposer;
 use crate::client::quota::UsageCache;
+use crate::client::ranges::{MapCache, QuotaReadings};
 use crate::client::reader::Reader;
 use crate::clock::{ClusterClock, FAR_OFF_MS, TimeRange};
 use crate::error::{Error, ErrorKind, Result};
@@ -75,6 +77,21 @@ struct ClientParts {
     in_flight: Arc<Semaphore>,
     spread_buckets: SpreadBuckets,
     usage_cache: UsageCache,
+    range_maps: MapCache,
+    quota_readings: QuotaReadings,
+}
+
+/// What a command carries besides its change and its time.
+#[derive(Clone, Copy, Default)]
+struct Envelope<'a> {
+    request: Option<&'a EventRequest>,
+    other_ranges_bytes: Option<u64>,
+}
+
+impl<'a> Envelope<'a> {
+    fn new(request: Option<&'a EventRequest>) -> Self {
+        Self { request, other_ranges_bytes: None }
+    }
 }
 
 impl MetadataClient {
@@ -101,6 +118,8 @@ impl MetadataClient {
                 in_flight,
                 spread_buckets,
                 usage_cache,
+                range_maps: MapCache::default(),
+                quota_readings: QuotaReadings::default(),
             }),
         }
     }
@@ -108,29 +127,37 @@ impl MetadataClient {
     /// Commits a change in the owner's group, or in the system group. A refusal is an `Outcome`, not an error.
     /// Continues if the caller is dropped. After the error `OutcomeUnknown`, the change may have been applied.
     /// A change that needs several log entries is sent until it is decided, unless the caller is dropped between two.
+    /// A change of objects or of settings may be addressed to any key range of its bucket (`ranges`).
     pub fn commit(&self, change: Change) -> impl Future<Output = Result<Outcome>> {
         self.commit_for(None, change)
     }
 
     /// Like `commit`, but the events that an owner's change causes record `request`, once all nodes can store it.
-    pub async fn commit_for(&self, request: Option<&EventRequest>, mut change: Change) -> Result<Outcome> {
-        if let Change::Owner { owner, change } = &mut change
-            && let Some((bucket, quota_bytes)) = change.quota_mut()
-        {
-            let other_groups_bytes = self.bytes_in_other_groups(bucket.user_key(*owner), *owner, *quota_bytes).await;
-            *quota_bytes = quota_bytes.saturating_sub(other_groups_bytes);
+    pub async fn commit_for(&self, request: Option<&EventRequest>, change: Change) -> Result<Outcome> {
+        match change {
+            Change::Owner { owner, change } => self.commit_routed(request, owner, change).await,
+            change => Box::pin(self.commit_unrouted(change)).await,
         }
+    }
+
+    /// Commits a change that has no quota, exactly where it is addressed to.
+    async fn commit_unrouted(&self, change: Change) -> Result<Outcome> {
+        Ok(self.commit_until_finished(Envelope::default(), change).await?.0)
+    }
+
+    /// Returns the change with its outcome, so that a caller who may have to send it elsewhere needs no copy.
+    async fn commit_until_finished(&self, envelope: Envelope<'_>, mut change: Change) -> Result<(Outcome, Change)> {
         for _ in 0..ENTRIES_MAX {
-            let next_attempt = change.may_be_unfinished().then(|| Box::new(change.clone()));
-            match (self.commit_once(request, change).await?, next_attempt) {
-                (Outcome::Unfinished, Some(next_attempt)) => change = *next_attempt,
-                (outcome, _) => return Ok(outcome),
+            let (outcome, command) = self.commit_once(envelope, change).await?;
+            change = command.change;
+            if outcome != Outcome::Unfinished || !change.may_be_unfinished() {
+                return Ok((outcome, change));
             }
         }
         Err(Error::new(ErrorKind::OutcomeUnknown, "the change is not complete, because others keep undoing its steps"))
     }
 
-    async fn commit_once(&self, request: Option<&EventRequest>, change: Change) -> Result<Outcome> {
+    async fn commit_once(&self, envelope: Envelope<'_>, change: Change) -> Result<(Outcome, Box<Command>)> {
         // Wait for the level first, because it decides which times and request the command can carry.
         self.require_level(change.needed_level()).await?;
         let TimeRange { earliest_ms: time_ms, latest_ms } = self.inner.clock.range();
@@ -144,9 +171,10 @@ impl MetadataClient {
         }
         let mut command = Box::new(Command::new(self.new_request_id(time_ms), time_ms, change));
         command.latest_ms = (latest_ms > time_ms).then_some(latest_ms);
-        command.event_request = request.cloned();
+        command.event_request = envelope.request.cloned();
+        command.other_ranges_bytes = envelope.other_ranges_bytes;
         command.fit_to_level(self.level());
-        self.commit_command(command).await
+        self.propose(command).await
     }
 
     /// Runs `query` on a state that contains every change acknowledged before the call, by any node. `query` may run
@@ -182,11 +210,14 @@ impl MetadataClient {
         Ok(self.inner.reader.view_of_group(group).await?.into_boxed())
     }
 
-    /// Commits with a given request ID and time, so that a later attempt can be the same request. Every change
-    /// passes here, and is refused if some node could not read it.
+    /// Commits with a given request ID and time, so that a later attempt can be the same request.
     pub(crate) async fn commit_command(&self, command: impl Into<Box<Command>>) -> Result<Outcome> {
-        // Boxed, because a command is large, and each future on its way would hold a copy.
-        let command: Box<Command> = command.into();
+        Ok(self.propose(command.into()).await?.0)
+    }
+
+    /// Every change passes here, and is refused if some node could not read it. The command is boxed, because it is
+    /// large, and each future on its way would hold a copy.
+    async fn propose(&self, mut command: Box<Command>) -> Result<(Outcome, Box<Command>)> {
         self.require_level(command.needed_level()).await?;
         let Ok(permit) = self.inner.in_flight.clone().try_acquire_owned() else {
             return Err(Error::new(ErrorKind::Overloaded, "too many changes are in progress; try again later"));
@@ -195,9 +226,9 @@ impl MetadataClient {
         let proposer = self.inner.proposer.clone();
         let started_at = Instant::now();
         let proposal = spawn(async move {
-            let outcome = proposer.propose(command).await;
+            let outcome = proposer.propose(&mut command).await;
             drop(permit);
-            outcome
+            outcome.map(|outcome| (outcome, command))
         });
         let outcome = proposal.await.map_err(|panic| Error::caused_by(ErrorKind::OutcomeUnknown, "commit", panic))?;
         self.inner.host.note_commit(started_at.elapsed());

@@ -344,7 +344,10 @@ impl DataClient {
         let Some(blob) = content_blob(content).filter(|blob| blob.is_encrypted() && is_valid) else {
             return Box::pin(read::read(reads, budget, content, bytes, range).map_ok(Piece::into_bytes));
         };
-        let key_blob = if matches!(content, Content::Blob { .. }) { blob.without_volume() } else { blob };
+        let key_blob = match content {
+            Content::Inline { written_as, .. } => written_as.unwrap_or(blob),
+            _ => blob.without_volume(),
+        };
         let Some(decryptor) = key.map(|key| BodyDecryptor::new(key, key_blob, bytes, range)) else {
             return read::failed(ErrorKind::Internal, "this machine has no key for encrypted data".to_owned());
         };
@@ -355,7 +358,7 @@ impl DataClient {
 
 fn content_blob(content: &Content) -> Option<BlobId> {
     match content {
-        Content::Inline { blob } | Content::Blob { blob, .. } => Some(*blob),
+        Content::Inline { blob, .. } | Content::Blob { blob, .. } => Some(*blob),
         Content::Empty | Content::Parts { .. } | Content::External { .. } => None,
     }
 }

@@ -1,5 +1,6 @@
 //! Jobs: background tasks that remove what has expired or was dropped.
 
 pub(crate) mod dropped_buckets;
+pub(crate) mod key_ranges;
 pub(crate) mod lifecycle;
 pub mod trees;

@@ -379,7 +379,11 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         // The copy was removed, because too much time passed between two of its steps. Copying again may succeed.
         Refusal::NoSuchCopy => ErrorKind::Unavailable,
         Refusal::NotYourComment => ErrorKind::Denied,
-        Refusal::FolderSealed | Refusal::ExternalBody => ErrorKind::Unavailable,
+        Refusal::FolderSealed
+        | Refusal::ExternalBody
+        | Refusal::OtherRange { .. }
+        | Refusal::RangeBusy
+        | Refusal::BucketDivided => ErrorKind::Unavailable,
         Refusal::QuotaExceeded => ErrorKind::QuotaExceeded,
         Refusal::RequestTooOld => ErrorKind::OutcomeUnknown,
     }

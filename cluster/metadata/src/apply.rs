@@ -22,8 +22,8 @@ use crate::tree::apply::member;
 use crate::upload::apply::{NewUpload, UploadLocator};
 use crate::view::MetadataView;
 use crate::{
-    account, acl, backup, lifecycle, membership, named_key, notification, object, region, replication, tree, upload,
-    volume,
+    account, acl, backup, bucket_range, lifecycle, membership, named_key, notification, object, region, replication,
+    tree, upload, volume,
 };
 
 mod applier;
@@ -232,6 +232,7 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
             draft.delete(SystemSpace.dropped_bucket(*user, *bucket));
             Ok(Outcome::Done)
         }
+        SystemChange::ChangeRangeMap { user, home, change } => bucket_range::map::change(draft, *user, *home, change),
         SystemChange::Transfer(change) => crate::transfer::change(draft, change),
         SystemChange::CreateRegionToken { token, expires_ms } => {
             region::apply::create_token(draft, *token, *expires_ms)
@@ -254,6 +255,12 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
 }
 
 fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) -> Decision<Outcome> {
+    let outcome = decide_owner_change(draft, owner, change)?;
+    bucket_range::apply::complete_command(draft, owner)?;
+    Ok(outcome)
+}
+
+pub(crate) fn decide_owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) -> Decision<Outcome> {
     match change {
         OwnerChange::CreateBucket { spread, name, location, object_lock } => match spread {
             Some(bucket) => {
@@ -263,8 +270,15 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
             None => bucket::apply::create(draft, owner, name, location, Versioning::Never),
         },
         OwnerChange::ForgetUsage => bucket::apply::forget_key(draft, owner),
-        OwnerChange::DeleteBucket { bucket } => bucket::apply::delete(draft, owner, *bucket),
-        OwnerChange::DropBucket { bucket } => bucket::removal::drop_bucket(draft, owner, *bucket),
+        OwnerChange::DeleteBucket { bucket } => {
+            bucket_range::apply::check_undivided(draft, owner, *bucket)?;
+            bucket::apply::delete(draft, owner, *bucket)
+        }
+        OwnerChange::DropBucket { bucket } => {
+            bucket_range::apply::check_undivided(draft, owner, *bucket)?;
+            bucket::removal::drop_bucket(draft, owner, *bucket)
+        }
+        OwnerChange::ChangeRange(change) => bucket_range::apply::change(draft, owner, change),
         OwnerChange::ClearBucket(clear) => bucket::removal::clear(draft, owner, clear),
         OwnerChange::Restore(change) => backup::change_owner(draft, owner, change),
         OwnerChange::SetBucketSetting { bucket, setting } => setting.apply(draft, owner, *bucket),

@@ -18,6 +18,7 @@ use crate::acl::Acl;
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
 use crate::bucket::exclusions::VersioningExclusions;
+use crate::bucket_range::BucketRange;
 use crate::field::{Field, Record};
 use crate::id::{BucketId, OwnerKey, RequestId, UserId};
 use crate::notification::{self, NotificationRecord};
@@ -84,6 +85,10 @@ pub struct BucketRecord {
     /// The ETags of new objects. `None` leaves the choice to the machine that receives them.
     #[since(level = 4)]
     pub etag_mode: Option<ETagMode>,
+    /// Set if the bucket is or was divided into key ranges. The record is then that of one range, and `id` is the
+    /// range's id.
+    #[since(level = 4)]
+    pub range: Option<Box<BucketRange>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
@@ -162,7 +167,18 @@ impl BucketRecord {
             exclusions: VersioningExclusions::default(),
             has_minio_notifications: false,
             etag_mode: None,
+            range: None,
         }
+    }
+
+    /// Returns the id that identifies the bucket, whichever of its ranges this record is from.
+    pub fn home_id(&self) -> BucketId {
+        self.range.as_ref().map_or(self.id, |range| range.home)
+    }
+
+    /// Returns whether this is the record of a bucket or of its home, and not that of a further range.
+    pub fn is_home(&self) -> bool {
+        self.home_id() == self.id
     }
 }
 

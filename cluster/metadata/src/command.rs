@@ -9,6 +9,7 @@ use onggi_types::error::Error;
 use onggi_types::format::{Decoder, Encoder, Level};
 
 use crate::account::team::TeamChange;
+use crate::bucket_range::RangeChange;
 use crate::expiry::LatestTime;
 use crate::field::Field;
 use crate::id::{GroupId, OwnerKey, RequestId};
@@ -36,6 +37,8 @@ pub struct Command {
     pub latest_ms: Option<u64>,
     /// The request that the events of an owner's change name.
     pub event_request: Option<EventRequest>,
+    /// The bytes in the other key ranges of the bucket that an owner's change writes to, if that has a quota.
+    pub other_ranges_bytes: Option<u64>,
     pub change: Change,
 }
 
@@ -89,16 +92,26 @@ impl Change {
                     | TreeChange::LinkCopy { .. }
                     | TreeChange::Transfer { step: TransferStep::Arrive { .. }, .. }
             ),
-            Self::Owner { change, .. } => matches!(change, OwnerChange::DropBucket { .. }),
+            Self::Owner { change, .. } => matches!(
+                change,
+                OwnerChange::DropBucket { .. }
+                    | OwnerChange::ChangeRange(RangeChange::DropHome { .. } | RangeChange::DropRange { .. })
+            ),
             Self::Group { .. } => false,
         }
+    }
+
+    /// Returns whether `apply` may read inline payloads, which its view must then have (`key::inline_payload`).
+    pub fn reads_payloads(&self) -> bool {
+        let Self::Owner { change: OwnerChange::ChangeRange(change), .. } = self else { return false };
+        matches!(change, RangeChange::StepMove { .. } | RangeChange::Forward(_))
     }
 }
 
 impl Command {
     /// Returns the first attempt at a change, at a time that is certain.
     pub fn new(request: RequestId, time_ms: u64, change: Change) -> Self {
-        Self { request, retry: false, time_ms, latest_ms: None, event_request: None, change }
+        Self { request, retry: false, time_ms, latest_ms: None, event_request: None, other_ranges_bytes: None, change }
     }
 
     /// Returns the timestamp of what the command writes. It is never before `time_ms`.

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use onggi_types::format::{Level, Record};
 
+use crate::bucket_range::message::MessageRecord;
 use crate::error::Result;
 use crate::key;
 use crate::key::table::References;
@@ -18,6 +19,7 @@ pub enum ReferencingRecord {
     Entry(EntryRecord),
     Trash(TrashRecord),
     Revision(RevisionRecord),
+    Message(MessageRecord),
 }
 
 impl ReferencingRecord {
@@ -30,16 +32,25 @@ impl ReferencingRecord {
             References::Entry => Self::Entry(Record::from_bytes(value)?),
             References::Trash => Self::Trash(Record::from_bytes(value)?),
             References::Revision => Self::Revision(Record::from_bytes(value)?),
+            References::Message => Self::Message(Record::from_bytes(value)?),
         }))
     }
 
-    /// Returns the content and its plain size; `None` for a folder or a delete marker.
+    /// Returns all contents that the record references, each with its plain size. Only a message has several.
+    pub fn contents(&mut self) -> Vec<(&mut Content, u64)> {
+        match self {
+            Self::Message(message) => message.blobs_mut(),
+            single => single.content().into_iter().collect(),
+        }
+    }
+
+    /// Returns the content and its plain size; `None` for a folder, a delete marker or a message.
     pub fn content(&mut self) -> Option<(&mut Content, u64)> {
         let revision = match self {
             Self::Version(VersionRecord { kind: VersionKind::Object(object), .. }) => {
                 return Some((&mut object.content, object.bytes));
             }
-            Self::Version(_) => return None,
+            Self::Version(_) | Self::Message(_) => return None,
             Self::Part(part) => return Some((&mut part.content, part.bytes)),
             Self::Entry(entry) | Self::Trash(TrashRecord { entry, .. }) => match &mut entry.kind {
                 EntryKind::File(file) => &mut file.head,
@@ -57,6 +68,7 @@ impl ReferencingRecord {
             Self::Entry(record) => record.to_bytes_at(level),
             Self::Trash(record) => record.to_bytes_at(level),
             Self::Revision(record) => record.to_bytes_at(level),
+            Self::Message(record) => record.to_bytes_at(level),
         }
     }
 }

@@ -12,7 +12,7 @@ use part::Part;
 use table::Table;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BlobId, BucketId, GroupId, OwnerKey};
+use crate::id::{BlobId, BucketId, GroupId, OwnerKey, UserId};
 
 pub use owner_tables::{BucketKey, GroupKey, OwnerTableKey, ReplicationKey, TreeKey};
 pub use part::Referent;
@@ -39,7 +39,7 @@ pub struct GroupSpace(pub GroupId);
 pub struct OwnerSpace(pub OwnerKey);
 
 /// Records of one bucket: `0x02 ‖ owner (8) ‖ bucket (8) ‖ table ‖ …`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BucketSpace {
     pub owner: OwnerKey,
     pub bucket: BucketId,
@@ -73,6 +73,20 @@ impl OwnerSpace {
 impl BucketSpace {
     pub fn new(owner: OwnerKey, bucket: BucketId) -> Self {
         Self { owner, bucket }
+    }
+
+    pub fn of_user(user: UserId, bucket: BucketId) -> Self {
+        Self::new(user.key_of(bucket), bucket)
+    }
+
+    pub fn user(self) -> UserId {
+        self.bucket.user(self.owner)
+    }
+
+    /// Returns another bucket or key range of the same user.
+    #[must_use]
+    pub fn sibling(self, bucket: BucketId) -> Self {
+        Self::of_user(self.user(), bucket)
     }
 
     fn start(self) -> Vec<u8> {

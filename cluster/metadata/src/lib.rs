@@ -11,6 +11,7 @@ pub mod acl;
 pub mod apply;
 pub mod backup;
 pub mod bucket;
+pub mod bucket_range;
 pub mod command;
 pub mod contents;
 pub mod dialect;

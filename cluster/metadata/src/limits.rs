@@ -392,6 +392,21 @@ static TABLE: &[Row] = &[
     row("the property", DAV_PROPERTIES_BYTES, &["DavProperty.namespace", "DavProperty.name", "DavProperty.content"]),
     row("the path", ENTRY_PATH_BYTES, &["DavLock.path"]),
     row("the owner of the lock", 1024, &["DavLock.owner"]),
+    // A boundary may be the name of an object, followed by a zero byte.
+    row("the boundary of the key range", OBJECT_KEY_BYTES + 1, &["NameRange.from", "NameRange.to", "Goal.Boundary"]),
+    row(
+        "the message between key ranges",
+        16 << 20,
+        &[
+            "Deliver.messages",
+            "Forward.change",
+            "SettingsCopy.bucket",
+            "SettingsCopy.policy",
+            "SettingsCopy.lifecycle",
+            "SettingsCopy.notifications",
+            "SettingsCopy.replication",
+        ],
+    ),
     row("the record of the backup", 64 << 20, &["StoredRow.key", "StoredRow.value", "InlinePayload.payload"]),
 ];
 

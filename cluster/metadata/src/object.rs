@@ -18,7 +18,7 @@ use bytes::Bytes;
 
 use crate::acl::Acl;
 use crate::field::{Field, Record};
-use crate::id::{BlobId, BucketId, UploadId, VersionId};
+use crate::id::{BlobId, BucketId, OwnerKey, UploadId, VersionId};
 use crate::named_key::SealedKey;
 use crate::object::external::ExternalBody;
 use crate::object::import::Origin;
@@ -122,8 +122,13 @@ pub enum Content {
     #[tag(0, level = 1)]
     Empty,
     /// In the `inline_payload` column family.
-    #[tag(1, level = 1)]
-    Inline { blob: BlobId },
+    #[tag(1, level = 1, omits(written_as))]
+    #[tag(6, level = 4, unwraps(written_as))]
+    Inline {
+        blob: BlobId,
+        /// The id from which the key of an encrypted payload is derived, if it has moved to another key range since.
+        written_as: Option<BlobId>,
+    },
     /// In chunks, of which all but the last one have `chunk_bytes`.
     #[tag(2, level = 1, omits(compression))]
     #[tag(4, level = 4, unwraps(compression))]
@@ -141,7 +146,7 @@ impl Content {
     /// Returns whether the bytes are encrypted. Each part of an upload has its own content.
     pub fn is_encrypted(&self) -> bool {
         match self {
-            Self::Inline { blob } | Self::Blob { blob, .. } => blob.is_encrypted(),
+            Self::Inline { blob, .. } | Self::Blob { blob, .. } => blob.is_encrypted(),
             Self::External { body } => body.is_encrypted,
             Self::Empty | Self::Parts { .. } => false,
         }
@@ -277,20 +282,33 @@ pub struct ObjectHeaders {
 }
 
 /// Number of versions, parts or manifests that refer to a blob or a manifest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Record)]
 #[record("reference record")]
 pub struct ReferenceRecord {
+    /// It includes the loans to other owner keys (docs/internals/key-ranges.md).
     pub count: u64,
+    /// The key that has lent the blob to this one, and must get it back.
+    #[since(level = 4)]
+    pub lender: Option<OwnerKey>,
+}
+
+impl ReferenceRecord {
+    pub fn own(count: u64) -> Self {
+        Self { count, lender: None }
+    }
 }
 
 /// The stored result of a rename, which answers a client that repeats it.
-#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Record)]
 #[record("rename record")]
 pub struct RenameRecord {
     pub renamed_ms: u64,
     /// MD5 of the request's parameters.
     pub asked: [u8; 16],
     pub written: ObjectWritten,
+    /// The name with which the record moves between key ranges.
+    #[since(level = 4)]
+    pub source: Option<String>,
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use onggi_types::error::Result;
 
+use crate::bucket_range::RangeMove;
 use crate::field::{Field, Record};
 use crate::id::{BucketId, EntryId, GroupId, NodeId, RequestId, UploadId, UserId, VersionId};
 use crate::object::{Checksum, ETag};
@@ -94,6 +95,14 @@ pub enum Outcome {
     /// One result for each version, in order. If there are fewer, the command was full, and the rest must be sent again.
     #[tag(50)]
     VersionsImported(Vec<Result<(), Refusal>>),
+    #[tag(60)]
+    MoveBegun(RangeMove),
+    /// The result of one step of a move between key ranges.
+    #[tag(61)]
+    MoveStepped { more: bool },
+    /// The receiver has applied all messages up to this number.
+    #[tag(62)]
+    Delivered { through: u64 },
 }
 
 /// An entry after it was changed.

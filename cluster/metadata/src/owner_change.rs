@@ -6,6 +6,7 @@ use crate::account::{GrantRecord, RenewGrant, TouchGrant};
 use crate::acl::Acl;
 use crate::backup::RestoreOwner;
 use crate::bucket::{BucketSetting, ClearBucket};
+use crate::bucket_range::RangeChange;
 use crate::command::effects::Effects;
 use crate::field::Field;
 use crate::id::{BucketId, EntryId, GrantId, UploadId, UserId, VersionId};
@@ -253,6 +254,10 @@ pub enum OwnerChange {
     #[tag(94, level = 2)]
     #[effects(regions = Sent, quota = Exempt)]
     Restore(RestoreOwner),
+
+    #[tag(250, level = 4 as KEY_RANGES_LEVEL)]
+    #[effects(regions = Sent, quota = Exempt)]
+    ChangeRange(RangeChange),
 }
 
 impl OwnerChange {

@@ -2,7 +2,7 @@
 //! request has to change. Error codes for programs are in the error module of each API.
 
 use crate::field::Field;
-use crate::id::{EntryId, GroupId, NodeId};
+use crate::id::{BucketId, EntryId, GroupId, NodeId};
 
 /// The one table of refusals. Each has a number in its encoding, which never changes, its fields, and its message.
 macro_rules! refusals {
@@ -211,6 +211,13 @@ refusals! {
     183 => InvalidRestore ("these are no records of a backup"),
     /// The proposer copies the body in, and tries again.
     240 => ExternalBody ("the object is still being copied from the store that is taken over; try again"),
+    /// The metadata client then finds the range that decides, and gives it what it needs.
+    241 => OtherRange { home: BucketId } ("another key range of bucket {} is responsible; try again", home.0),
+    242 => RangeBusy ("the key range is being split or merged; try again"),
+    243 => InvalidMove ("the bucket has no such key range, or the range cannot be split or merged there"),
+    244 => TooManyRanges { max: u64 } ("a bucket cannot have more than {max} key ranges"),
+    /// Never leaves the metadata client, which then deletes the bucket range by range.
+    245 => BucketDivided ("the bucket is divided into key ranges"),
 }
 
 fn too_few_nodes(needed: u32) -> String {

@@ -179,12 +179,15 @@ pub struct OutboxCounts {
 }
 
 /// The replication state of a version that does not exist here.
-#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Eq, Record)]
 #[record("absent version record")]
 pub struct AbsentVersionRecord {
     pub since_ms: u64,
     /// The reason why the version is absent.
     pub why: Absence,
+    /// The version's name, with which the record moves between key ranges.
+    #[since(level = 4)]
+    pub key: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Field)]

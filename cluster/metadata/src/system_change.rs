@@ -9,6 +9,7 @@ use crate::account::person::PersonChange;
 use crate::account::team::TeamChange;
 use crate::account::{AccessKeyRecord, SetPassword};
 use crate::backup::RestoreCluster;
+use crate::bucket_range::map::MapChange;
 use crate::command::effects::Effects;
 use crate::dialect::Dialect;
 use crate::field::Field;
@@ -300,6 +301,9 @@ pub enum SystemChange {
     #[tag(94, level = 2)]
     #[effects(regions = Sent)]
     Restore(RestoreCluster),
+    #[tag(250, level = 4)]
+    #[effects(regions = Local)]
+    ChangeRangeMap { user: UserId, home: BucketId, change: MapChange },
 }
 
 impl Field for PartitionMap {

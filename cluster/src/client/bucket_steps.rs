@@ -30,6 +30,7 @@ use crate::id::{BucketId, OwnerKey, RequestId, UserId};
 use crate::metadata::acl::Acl;
 use crate::metadata::bucket::{self, BucketNameRecord, BucketSetting, Ownership};
 use crate::metadata::command::{Change, Command};
+use crate::metadata::key::BucketSpace;
 use crate::metadata::membership::NodeState;
 use crate::metadata::names::DRIVE_SUFFIX;
 use crate::metadata::object::Pairs;
@@ -49,6 +50,9 @@ const PENDING_AGE_MIN_MS: u64 = 60_000;
 /// How often the janitor runs. That is rarely, because only a crash or a lost group during a creation or deletion
 /// leaves something to finish.
 const JANITOR_INTERVAL: Duration = Duration::from_secs(10 * 60);
+
+/// How often a deletion merges the key ranges of a bucket that is split again meanwhile.
+const MERGES_MAX: u32 = 3;
 
 /// Settings of a new bucket.
 #[derive(Clone, Debug, Default)]
@@ -200,7 +204,13 @@ impl MetadataClient {
         };
         self.commit(Change::System(SystemChange::MarkDropped { user: owner, bucket })).await?;
         let change = Change::Owner { owner: record.key(), change: OwnerChange::DropBucket { bucket } };
-        match self.commit(change).await? {
+        let outcome = match self.commit(change).await? {
+            Outcome::Refused(Refusal::BucketDivided) => {
+                self.drop_divided(BucketSpace::new(record.key(), bucket)).await?
+            }
+            outcome => outcome,
+        };
+        match outcome {
             Outcome::Done => {}
             // The mark stays until the bucket is gone, because another request may drop it at the same time.
             refused => return Ok(refused),
@@ -220,11 +230,19 @@ impl MetadataClient {
             return Ok(Outcome::Refused(Refusal::NoSuchBucket));
         };
         let change = Change::Owner { owner: record.key(), change: OwnerChange::DeleteBucket { bucket } };
+        let mut merges_left = MERGES_MAX;
         loop {
             match self.commit(change.clone()).await? {
                 Outcome::Done => break,
                 // One command deletes only some of the bucket's records about other regions and renames.
                 Outcome::Purged { .. } => {}
+                Outcome::Refused(Refusal::BucketDivided) if merges_left > 0 => {
+                    merges_left -= 1;
+                    if let Err(refusal) = self.merge_empty_ranges(BucketSpace::new(record.key(), bucket)).await? {
+                        return Ok(Outcome::Refused(refusal));
+                    }
+                }
+                Outcome::Refused(Refusal::BucketDivided) => return Ok(Outcome::Refused(Refusal::RangeBusy)),
                 refused => return Ok(refused),
             }
         }
@@ -297,6 +315,16 @@ impl MetadataClient {
                 Some((last, _)) => after = Some(last),
                 None => return Ok(()),
             }
+        }
+        Ok(())
+    }
+
+    /// Releases a name whose bucket is gone.
+    pub(crate) async fn release_name_if_deleted(&self, name: &str) -> Result<()> {
+        if let Some(record) = self.name_record(name).await?.filter(|record| !record.pending)
+            && self.bucket_id(record.key(), name).await?.is_none()
+        {
+            self.release_bucket_name(name, record.reservation).await?;
         }
         Ok(())
     }

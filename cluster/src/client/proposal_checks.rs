@@ -10,6 +10,7 @@ use onggi_storage_engine::disk::{Health, WritePurpose};
 use crate::clock::{ClusterClock, FAR_OFF_MS, TimeRange};
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::backup::RestoreOwner;
+use crate::metadata::bucket_range::RangeChange;
 use crate::metadata::command::{Change, Command};
 use crate::metadata::object::Content;
 use crate::metadata::object::command::NewContent;
@@ -94,7 +95,11 @@ fn owner_change_purpose(change: &OwnerChange) -> WritePurpose {
         OwnerChange::SettleBody(SettleBody { result: BodyResult::Copied { content, .. }, .. }) => {
             content_purpose(content)
         }
-        OwnerChange::CopyObject { .. } => WritePurpose::AddReference,
+        OwnerChange::CopyObject { .. } | OwnerChange::ChangeRange(RangeChange::Forward(_)) => {
+            WritePurpose::AddReference
+        }
+        // A delivery is accepted for as long as a delete, because the names in a parcel are unavailable until then.
+        OwnerChange::ChangeRange(RangeChange::CheckSpace) => WritePurpose::StoreData,
         OwnerChange::PutPart { part, .. } => content_purpose(&part.content),
         OwnerChange::PutReplica(put) => match &put.content {
             ReplicaContent::New(content) | ReplicaContent::Sealed { content, .. } => content_purpose(content),

@@ -65,7 +65,7 @@ impl Proposer {
 
     /// Proposes a command, with retries, and returns its outcome. After the error `OutcomeUnknown`, the change may have
     /// been made. After any other error, it was not.
-    pub async fn propose(&self, mut command: Box<Command>) -> Result<Outcome> {
+    pub async fn propose(&self, command: &mut Command) -> Result<Outcome> {
         let mut encoded = command.encode_at(self.level());
         let mut attempts = Attempts::new();
         let mut may_be_applied = false;

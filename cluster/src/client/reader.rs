@@ -42,8 +42,12 @@ pub(crate) fn boxed<T: Send + 'static>(
 }
 
 pub(crate) fn unboxed<T: 'static>(answer: Result<Answer>) -> Result<T> {
-    match answer?.downcast() {
-        Ok(answer) => Ok(*answer),
+    Ok(*downcast(answer?))
+}
+
+pub(crate) fn downcast<T: 'static>(answer: Answer) -> Box<T> {
+    match answer.downcast() {
+        Ok(answer) => answer,
         Err(_) => unreachable!("a query answers with its own type"),
     }
 }

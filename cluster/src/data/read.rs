@@ -131,7 +131,7 @@ pub(super) fn read(
         Content::Empty => failed(ErrorKind::Corrupt, format!("the content is empty, but should have {bytes} bytes")),
         Content::Parts { .. } => failed(ErrorKind::Internal, "read each part through the manifest".into()),
         Content::External { .. } => failed(ErrorKind::Internal, "read an external body from its source".into()),
-        Content::Inline { blob } => {
+        Content::Inline { blob, .. } => {
             let read = read_inline(replicas.clone(), *blob, bytes, range);
             Box::pin(stream::once(read.map_ok(|bytes| Piece { bytes, permit: None })))
         }

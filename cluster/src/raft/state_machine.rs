@@ -23,7 +23,7 @@ use crate::id::{BlobId, GroupId};
 use crate::metadata::apply::request_ring::DecisionsRecord;
 use crate::metadata::apply::{Applier, Write};
 use crate::metadata::command::Command;
-use crate::metadata::key::GroupSpace;
+use crate::metadata::key::{self, GroupSpace};
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::view::{MetadataView, Overlay, record};
@@ -248,6 +248,8 @@ impl ApplyBatch {
         let outcomes = Vec::with_capacity(entries.len());
         let mut result = AppliedBatch { applier, applied: self.applied, outcomes, blobs: ChangedBlobs::default() };
         let mut voters = voter_sets(result.applied.membership.membership());
+        // The inline payloads of this batch. They enter the overlay only for the rare command that reads them.
+        let mut payloads = Vec::new();
         for entry in entries {
             let log_id = entry.log_id;
             if result.applied.last_applied.is_some_and(|applied| log_id.index <= applied.index) {
@@ -267,8 +269,14 @@ impl ApplyBatch {
                     let level = Command::level(&command.0)?;
                     self.level.observe(level)?;
                     let command = Command::decode(&command.0)?;
+                    if command.change.reads_payloads() {
+                        payloads.drain(..).for_each(|(blob, payload)| overlay.put(key::inline_payload(blob), payload));
+                    }
                     let applied = result.applier.apply(&overlay, &voters, level, &command)?;
                     for write in applied.writes {
+                        if let Write::PutInline { blob, payload } = &write {
+                            payloads.push((*blob, payload.clone()));
+                        }
                         apply_write(write, &result.applied, &mut overlay, &mut batch, &mut result.blobs);
                     }
                     Some(applied.outcome)
@@ -278,7 +286,7 @@ impl ApplyBatch {
             result.applied.last_applied = Some(log_id);
         }
         let last_index = result.applied.last_applied.map_or(0, |log_id| log_id.index);
-        for (key, value) in overlay.into_changes() {
+        for (key, value) in overlay.into_changes().filter(|(key, _)| key::payload_of(key).is_none()) {
             if self.keys.group() == GroupId::SYSTEM {
                 self.placement_changes.note(last_index, &key);
             }

@@ -3,15 +3,19 @@
 
 use onggi_types::format::{Level, Record};
 
-use super::Write;
+use super::{Decision, Stop, Write};
 use crate::apply::request_ring::DecisionsRecord;
-use crate::command::Command;
+use crate::bucket_range::cargo::ReturnedLoan;
+use crate::bucket_range::name_index::IndexedRange;
+use crate::bucket_range::scope::Scope;
+use crate::command::{Change, Command};
 use crate::error::Result;
 use crate::expiry::LatestTime;
-use crate::id::{BlobId, RequestId, VersionId};
+use crate::id::{BlobId, OwnerKey, RequestId, VersionId};
 use crate::membership::RangeRecord;
 use crate::membership::groups::VoterSets;
 use crate::notification::EventRequest;
+use crate::outcome::Refusal;
 use crate::view::{KeyRange, MetadataView, Overlay, first_keys, record};
 
 /// Once a command has changed this many rows, it begins no further item of a list. One item adds at most the rows of
@@ -40,6 +44,16 @@ pub(crate) struct Draft<'a> {
     pub(crate) voters: &'a VoterSets,
     /// The group's range of owners. `None` if the group was never split.
     pub(crate) range: Option<RangeRecord>,
+    /// Which key range of a bucket may decide the command.
+    pub(crate) scope: Scope<'a>,
+    /// See `Command::other_ranges_bytes`.
+    pub(crate) other_ranges_bytes: Option<u64>,
+    /// Whether the command was forwarded, so that its new content is stored and referenced already.
+    pub(crate) is_content_stored: bool,
+    /// The loans that the command has returned, each with its lender. They become messages at its end.
+    pub(crate) returned_loans: Vec<(OwnerKey, ReturnedLoan)>,
+    /// The sources of moves that the command has opened. The rows that it writes there are indexed at its end.
+    pub(crate) indexed_ranges: Vec<IndexedRange>,
 }
 
 impl<'a> Draft<'a> {
@@ -48,8 +62,12 @@ impl<'a> Draft<'a> {
         decisions: &DecisionsRecord,
         voters: &'a VoterSets,
         range: Option<RangeRecord>,
-        command: &Command,
+        command: &'a Command,
     ) -> Self {
+        let scope = match &command.change {
+            Change::Owner { change, .. } => change.scope(),
+            Change::System(_) | Change::Group { .. } => Scope::Addressee,
+        };
         Self {
             records: Overlay::new(view),
             payloads: Vec::new(),
@@ -62,6 +80,52 @@ impl<'a> Draft<'a> {
             event_request: command.event_request.clone(),
             voters,
             range,
+            scope,
+            other_ranges_bytes: command.other_ranges_bytes,
+            is_content_stored: false,
+            returned_loans: Vec::new(),
+            indexed_ranges: Vec::new(),
+        }
+    }
+
+    /// Decides a part of the command in a draft of its own, and keeps its changes only if it is not refused.
+    pub(crate) fn attempt<T>(
+        &mut self,
+        scope: Scope<'_>,
+        decide: impl FnOnce(&mut Draft<'_>) -> Decision<T>,
+    ) -> Decision<Result<T, Refusal>> {
+        let mut part = Draft {
+            records: Overlay::new(&self.records),
+            payloads: Vec::new(),
+            event_request: self.event_request.clone(),
+            scope,
+            returned_loans: Vec::new(),
+            indexed_ranges: Vec::new(),
+            ..*self
+        };
+        let decided = match decide(&mut part) {
+            Ok(decided) => decided,
+            Err(Stop::Refused(refusal)) => return Ok(Err(refusal)),
+            Err(stop) => return Err(stop),
+        };
+        let Draft { records, payloads, clock, returned_loans, indexed_ranges, .. } = part;
+        let changes: Vec<_> = records.into_changes().collect();
+        for (key, value) in changes {
+            match value {
+                Some(value) => self.records.put(key, value),
+                None => self.records.delete(key),
+            }
+        }
+        self.payloads.extend(payloads);
+        self.clock = clock;
+        self.returned_loans.extend(returned_loans);
+        indexed_ranges.into_iter().for_each(|range| self.index_written_rows(range));
+        Ok(Ok(decided))
+    }
+
+    pub(crate) fn index_written_rows(&mut self, range: IndexedRange) {
+        if !self.indexed_ranges.contains(&range) {
+            self.indexed_ranges.push(range);
         }
     }
 

@@ -3,6 +3,8 @@
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::{BucketRecord, Counters, OwnerRecord, Versioning, quota};
+use crate::bucket_range::name_index::IndexedRange;
+use crate::bucket_range::{Phase, scope};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey};
 use crate::key::{BucketSpace, OwnerSpace, TreeSpace};
@@ -38,7 +40,14 @@ pub(crate) struct CountersChange {
 impl<'d, 'a> BucketDraft<'d, 'a> {
     pub(crate) fn open(draft: &'d mut Draft<'a>, owner: OwnerKey, bucket: BucketId) -> Decision<Self> {
         let space = BucketSpace::new(owner, bucket);
-        let record = draft.get(&space.bucket())?.ok_or(Refusal::NoSuchBucket)?;
+        let Some(record) = draft.get::<BucketRecord>(&space.bucket())? else {
+            return Err(scope::missing_bucket(draft, space)?.into());
+        };
+        scope::check(draft, space, &record)?;
+        let moving = record.range.as_ref().and_then(|range| range.moving.as_ref());
+        if moving.is_some_and(|moving| !matches!(moving.phase, Phase::Clearing { .. })) {
+            draft.index_written_rows(IndexedRange { space, bucket_name: record.name.clone() });
+        }
         let notifications = NotificationRecord::default();
         let change = CountersChange::default();
         Ok(Self { draft, space, record, rules: None, notifications, is_expiry: false, change })
@@ -68,6 +77,11 @@ impl<'d, 'a> BucketDraft<'d, 'a> {
     /// Writes the counters. Refused if the command adds bytes, and afterwards the bucket exceeds its quota or its user
     /// exceeds `quota_bytes` in this group.
     pub(crate) fn close(self, quota_bytes: Option<u64>) -> Decision<()> {
+        self.close_and_continue(quota_bytes).map(drop)
+    }
+
+    /// Like `close`, and returns the draft.
+    pub(crate) fn close_and_continue(self, quota_bytes: Option<u64>) -> Decision<&'d mut Draft<'a>> {
         let change = self.change;
         let owner_key = OwnerSpace(self.space.owner).owner();
         let mut owner: OwnerRecord = self.draft.get(&owner_key)?.unwrap_or_default();
@@ -78,7 +92,10 @@ impl<'d, 'a> BucketDraft<'d, 'a> {
         if change.bytes > 0 && is_over(owner.totals.bytes, quota_bytes) {
             return Err(Refusal::QuotaExceeded.into());
         }
-        if change.bytes > 0 && is_over(counters.bytes, self.record.quota_bytes) {
+        if change.bytes > 0
+            && self.record.quota_bytes.is_some()
+            && is_over(counters.bytes.saturating_add(self.other_ranges_bytes()?), self.record.quota_bytes)
+        {
             return Err(Refusal::QuotaExceeded.into());
         }
         if change.bytes != 0 {
@@ -87,7 +104,16 @@ impl<'d, 'a> BucketDraft<'d, 'a> {
         }
         self.draft.put(self.space.counters(), &counters);
         self.draft.put(owner_key, &owner);
-        Ok(())
+        Ok(self.draft)
+    }
+
+    /// Returns the bytes in the other key ranges of the bucket. Refused if the command does not state them, so that its
+    /// proposer looks them up.
+    fn other_ranges_bytes(&self) -> Result<u64, Refusal> {
+        match self.record.range.as_ref().filter(|range| !range.is_whole()) {
+            Some(range) => self.draft.other_ranges_bytes.ok_or(Refusal::OtherRange { home: range.home }),
+            None => Ok(0),
+        }
     }
 }
 

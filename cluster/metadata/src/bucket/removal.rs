@@ -34,8 +34,14 @@ pub(crate) fn drop_bucket(draft: &mut Draft<'_>, owner: OwnerKey, bucket: Bucket
         return Ok(Outcome::Done);
     }
     let mut bucket = BucketDraft::open(draft, owner, bucket)?;
+    if bucket.check_unlocked()? { drop_unchecked(bucket) } else { Ok(Outcome::Unfinished) }
+}
+
+/// Drops a bucket or a key range without looking for locked versions.
+pub(crate) fn drop_unchecked(mut bucket: BucketDraft<'_, '_>) -> Decision<Outcome> {
+    let space = bucket.space;
     let counters: Counters = bucket.draft.get(&space.counters())?.unwrap_or_default();
-    if !bucket.check_unlocked()? || !notification::apply::move_events_to_first_key(bucket.draft, space)? {
+    if !notification::apply::move_events_to_first_key(bucket.draft, space)? {
         return Ok(Outcome::Unfinished);
     }
     bucket.change = CountersChange {
@@ -45,8 +51,10 @@ pub(crate) fn drop_bucket(draft: &mut Draft<'_>, owner: OwnerKey, bucket: Bucket
         uploads: -signed(counters.uploads),
         bytes: -signed(counters.bytes),
     };
-    let name = OwnerSpace(owner).bucket_name(&bucket.record.name);
-    bucket.close(None)?;
+    let name = OwnerSpace(space.owner).bucket_name(&bucket.record.name);
+    let draft = bucket.close_and_continue(None)?;
+    // The lock check of a bucket may have been left unfinished before the bucket was divided.
+    draft.delete_if_present(space.lock_check())?;
     for key in [name, space.bucket(), space.counters(), space.policy(), space.lifecycle(), space.notifications()] {
         draft.delete(key);
     }

@@ -1,9 +1,10 @@
-//! The bytes of a command. `latest_ms` and `event_request` came after the first release, so a command that has them
-//! replaces the tag of its change by one of the tags here.
+//! The bytes of a command. `latest_ms`, `event_request` and `other_ranges_bytes` came after the first release, so a
+//! command that has them replaces the tag of its change by one of the tags here.
 //! Invariant: these tags differ from those of `Change`, and a command is written with the oldest tag that can express it.
 
 use crate::command::{Change, Command};
 use crate::field::{Decoder, Encoder, Field, Level, Result, Variants, are_disjoint};
+use crate::owner_change::OwnerChange;
 
 /// Followed by the owner, `latest_ms` and the change.
 const OWNER_WITH_LATEST: u8 = 4;
@@ -11,8 +12,11 @@ const OWNER_WITH_LATEST: u8 = 4;
 const OWNER_WITH_REQUEST: u8 = 5;
 /// Followed by `latest_ms` and the change.
 const SYSTEM_WITH_LATEST: u8 = 6;
+/// Followed by the owner, the optional `latest_ms` and `event_request`, `other_ranges_bytes` and the change.
+const OWNER_IN_RANGE: u8 = 7;
 
-const _: () = assert!(are_disjoint(Change::TAGS, &[OWNER_WITH_LATEST, OWNER_WITH_REQUEST, SYSTEM_WITH_LATEST]));
+const _: () =
+    assert!(are_disjoint(Change::TAGS, &[OWNER_WITH_LATEST, OWNER_WITH_REQUEST, SYSTEM_WITH_LATEST, OWNER_IN_RANGE]));
 
 impl Command {
     /// The format level from which the change of an owner can have `latest_ms`.
@@ -41,6 +45,14 @@ impl Field for Command {
         self.request.write(encoder);
         self.retry.write(encoder);
         self.time_ms.write(encoder);
+        if let (Change::Owner { owner, change }, Some(other_ranges_bytes)) = (&self.change, self.other_ranges_bytes) {
+            encoder.u8(OWNER_IN_RANGE);
+            owner.write(encoder);
+            self.latest_ms.write(encoder);
+            self.event_request.write(encoder);
+            other_ranges_bytes.write(encoder);
+            return change.write(encoder);
+        }
         match (&self.change, self.latest_ms, &self.event_request) {
             (Change::Owner { owner, change }, latest_ms, Some(event_request)) => {
                 encoder.u8(OWNER_WITH_REQUEST);
@@ -70,7 +82,15 @@ impl Field for Command {
         let time_ms = Field::read(decoder)?;
         let mut latest_ms = None;
         let mut event_request = None;
+        let mut other_ranges_bytes = None;
         let change = match decoder.u8()? {
+            OWNER_IN_RANGE => {
+                let owner = Field::read(decoder)?;
+                latest_ms = Field::read(decoder)?;
+                event_request = Field::read(decoder)?;
+                other_ranges_bytes = Some(Field::read(decoder)?);
+                Change::Owner { owner, change: Field::read(decoder)? }
+            }
             tag @ (OWNER_WITH_LATEST | OWNER_WITH_REQUEST) => {
                 let owner = Field::read(decoder)?;
                 latest_ms = Some(Field::read(decoder)?);
@@ -85,11 +105,12 @@ impl Field for Command {
             }
             tag => Change::read_fields(tag, decoder)?,
         };
-        Ok(Self { request, retry, time_ms, latest_ms, event_request, change })
+        Ok(Self { request, retry, time_ms, latest_ms, event_request, other_ranges_bytes, change })
     }
 
     fn needed_level(&self) -> Level {
         let level_of_tag = match (&self.change, self.latest_ms, &self.event_request) {
+            (Change::Owner { .. }, ..) if self.other_ranges_bytes.is_some() => OwnerChange::KEY_RANGES_LEVEL,
             (Change::Owner { .. }, _, Some(_)) => Self::EVENT_REQUEST_LEVEL,
             (Change::Owner { .. }, Some(_), None) => Self::OWNER_LATEST_LEVEL,
             (Change::System(_), Some(_), _) => Self::SYSTEM_LATEST_LEVEL,

@@ -1,10 +1,10 @@
 //! The tables of the groups that hold users' buckets and drives. `table` explains a row.
 //! Invariant: a number is never used for another kind of key, because disks keep the old records.
 
-use super::part::{Escaped, Inverted, Part, Referent};
+use super::part::{Escaped, Inverted, Part, Referent, StoredKey};
 use super::table::{self, Table, keys};
 use super::{BucketSpace, GroupSpace, OwnerSpace, TreeSpace};
-use crate::id::{EntryId, GrantId, LinkId, UploadId, UserId, VersionId};
+use crate::id::{EntryId, GrantId, LinkId, OwnerKey, UploadId, UserId, VersionId};
 use crate::object::alias::VersionAlias;
 use crate::replication::DestinationId;
 use crate::tree::twins::{OtherDriveId, SideEntry};
@@ -48,7 +48,8 @@ keys! {
         /// are still delivered after their owner is deleted.
         0x0B event = Event { target: Escaped, clock: u64 },
             /// The events that wait for the target, oldest first.
-            events(target: Escaped);
+            events(target: Escaped),
+            all_events();
             backup: Copied, regions: Local, split: Moves, delete: Kept, quota: Free, bytes: None, key: None;
         0x0C event_counts = EventCounts { target: String }, all_event_counts();
             backup: Copied, regions: Local, split: Moves, delete: Kept, quota: Free, bytes: None, key: None;
@@ -68,6 +69,21 @@ keys! {
         /// `ExternalTotals`, while the owner has external bodies.
         0x71 external_totals = ExternalTotals;
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+
+        // Key ranges (docs/internals/key-ranges.md).
+
+        /// `RangeHomeRecord`
+        0x73 range_home = RangeHome;
+            backup: Copied, regions: Local, split: Moves, delete: Kept, quota: Free, bytes: None, key: None;
+        /// `LinkRecord` of the messages to and from another key.
+        0x74 link = Link(OwnerKey), links();
+            backup: Copied, regions: Local, split: Moves, delete: Kept, quota: Free, bytes: None, key: None;
+        /// `MessageRecord`, until its receiver has acknowledged it.
+        0x75 message = Message { to: OwnerKey, number: u64 };
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: InTransit, bytes: Message, key: Sealed;
+        /// `AnswerRecord` of a forwarded write.
+        0x76 answer = Answer { forward: [u8; 16] }, answers();
+            backup: Omitted, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
     }
 
     BucketSpace => BucketKey {
@@ -107,7 +123,7 @@ keys! {
         0x23 latest_marker = LatestMarker { key: String };
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         /// The id of the version that has this alias.
-        0x24 alias = Alias { key: Escaped, alias: VersionAlias };
+        0x24 alias = Alias { key: Escaped, alias: VersionAlias }, aliases_of(key: Escaped);
             backup: Copied, regions: Sent, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         0x30 upload = Upload { key: Escaped, upload: UploadId },
             /// The uploads of one key, oldest first.
@@ -128,6 +144,14 @@ keys! {
             external_bodies_of(key: Escaped),
             external_parts(key: Escaped, version: VersionId);
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `NameLockRecord`
+        0x36 name_lock = NameLock { key: String };
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// A mark: the row with this stored key belongs to the object name (`bucket_range::name_index`).
+        0x37 name_index = NameIndex { key: Escaped, row: StoredKey },
+            name_index_entries(),
+            name_index_of(key: Escaped);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         else Replication(ReplicationKey);
         else Tree(TreeKey);
     }
@@ -140,10 +164,12 @@ keys! {
         /// changed.
         0x51 outbox_row = Outbox { destination: DestinationId, clock: u64 },
             /// The rows of a destination, oldest first.
-            outbox(destination: DestinationId);
+            outbox(destination: DestinationId),
+            all_outboxes();
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         0x52 dead_letter = DeadLetter { destination: DestinationId, clock: u64 },
-            dead_letters(destination: DestinationId);
+            dead_letters(destination: DestinationId),
+            all_dead_letters();
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         0x53 outbox_counts = Counts(DestinationId),
             /// The counts of all destinations.

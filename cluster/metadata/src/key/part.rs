@@ -1,6 +1,6 @@
 //! Encodes and parses the typed parts of keys.
-//! Invariant: the order of a part's bytes is the order of its values. `String` and `Referent` are read up to the end of
-//! the key, so they can only be its last part.
+//! Invariant: the order of a part's bytes is the order of its values. `String`, `StoredKey` and `Referent` are read up to
+//! the end of the key, so they can only be its last part.
 
 use std::marker::PhantomData;
 use std::mem;
@@ -140,6 +140,22 @@ impl Part for String {
 
     fn read(rest: &mut &[u8]) -> Option<Self> {
         Self::from_utf8(mem::take(rest).to_vec()).ok()
+    }
+}
+
+/// The whole key of another record, up to the end of this key.
+pub struct StoredKey;
+
+impl Part for StoredKey {
+    type Given<'a> = &'a [u8];
+    type Parsed = Vec<u8>;
+
+    fn write(stored: &[u8], key: &mut Vec<u8>) {
+        key.extend_from_slice(stored);
+    }
+
+    fn read(rest: &mut &[u8]) -> Option<Vec<u8>> {
+        Some(mem::take(rest).to_vec())
     }
 }
 

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use super::part::Escaped;
 use super::{BucketSpace, GroupSpace, OwnerSpace, SystemSpace, TreeSpace, space, start};
+use crate::bucket_range::NameRange;
 use crate::id::{ClusterId, EntryId, OwnerKey, UserId};
 use crate::view::KeyRange;
 
@@ -54,6 +55,30 @@ impl BucketSpace {
         without_end(self.uploads_of(prefix))
     }
 
+    /// Returns the rows of these object names, in each table that is stored by name and moves with its names.
+    pub fn named_rows(self, names: &NameRange) -> [KeyRange; 7] {
+        [
+            between(names, |name| self.object(name)),
+            between(names, |name| self.versions(name).from),
+            between(names, |name| self.null_version(name)),
+            between(names, |name| self.latest_marker(name)),
+            between(names, |name| without_end(self.aliases_of(name)).from),
+            between(names, |name| self.uploads(name).from),
+            between(names, |name| without_end(self.name_index_of(name)).from),
+        ]
+    }
+
+    pub fn name_locks(self, names: &NameRange) -> KeyRange {
+        between(names, |name| self.name_lock(name))
+    }
+
+    /// Returns the key that a row of another bucket has in this one.
+    pub fn same_row(self, key: &[u8]) -> Vec<u8> {
+        let mut same = self.start();
+        same.extend_from_slice(key.get(same.len()..).unwrap_or_default());
+        same
+    }
+
     /// All records of the bucket's replication.
     pub fn all_of_replication(self) -> KeyRange {
         KeyRange { from: self.replication(), to: KeyRange::from_prefix(self.marks()).to }
@@ -97,6 +122,12 @@ fn inclusive_range(numbers: RangeInclusive<u64>, key: impl Fn(UserId) -> Vec<u8>
     let mut to = key(UserId(*numbers.end()));
     to.push(0);
     KeyRange { from: key(UserId(*numbers.start())), to }
+}
+
+/// Returns the rows of the names in a table, given the position before the rows of a name.
+fn between(names: &NameRange, position: impl Fn(&str) -> Vec<u8>) -> KeyRange {
+    let to = names.to.as_deref().map_or_else(|| KeyRange::from_prefix(position("")).to, &position);
+    KeyRange { from: position(&names.from), to }
 }
 
 /// Widens the range of one escaped text to all texts that begin with it.

@@ -100,6 +100,12 @@ keys! {
         /// A mark: some node has to delete the remaining rows of the bucket.
         0x1D dropped_bucket = DroppedBucket { user: UserId, bucket: BucketId }, dropped_buckets();
             backup: Rebuilt, regions: Local, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `RangeMapRecord` of a bucket that is divided into key ranges.
+        0x49 range_map = RangeMap { user: UserId, home: BucketId }, range_maps();
+            backup: Rebuilt, regions: Local, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// A mark: some node has to check the user's keys for messages to deliver.
+        0x4A ranged_user = RangedUser(UserId), ranged_users();
+            backup: Rebuilt, regions: Local, split: Stays, delete: Kept, quota: Free, bytes: None, key: None;
         /// `TransferRecord`
         0xA8 transfer = Transfer { id: u64 }, transfers();
             backup: Omitted, regions: Local, split: Stays, delete: Kept, quota: Free, bytes: None, key: None;

@@ -72,6 +72,8 @@ pub enum Delete {
 pub enum Quota {
     /// The bytes that a record references count.
     Counted,
+    /// The bytes that a record references are on their way between two key ranges, and count in neither.
+    InTransit,
     /// A record reserves quota for bytes that are still to be written.
     Reserves,
     /// A record holds the sum of what other records count or reserve.
@@ -90,6 +92,8 @@ pub enum References {
     Entry,
     Trash,
     Revision,
+    /// A message between key ranges, which may reference many blobs.
+    Message,
 }
 
 /// What a change of the master key does with the records.
@@ -112,7 +116,10 @@ impl Table {
             assert!(matches!(self.split, Split::Moves), "records that reference bytes must move with their owner");
             assert!(matches!(self.delete, Delete::Deleted), "bytes must be freed with their owner");
         }
-        assert!(has_bytes == matches!(self.quota, Quota::Counted), "exactly the referenced bytes must count");
+        assert!(
+            has_bytes == matches!(self.quota, Quota::Counted | Quota::InTransit),
+            "exactly the referenced bytes must count"
+        );
         let is_system = matches!(self.split, Split::Stays);
         let is_about_accounts = matches!(self.regions, Regions::Account | Regions::Decides);
         assert!(is_system || !is_about_accounts, "only the system group tells regions of changed accounts");

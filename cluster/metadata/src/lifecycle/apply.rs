@@ -62,6 +62,9 @@ fn expire_version(
     key: &str,
     version: VersionId,
 ) -> Result<Result<ObjectDeleted, Refusal>> {
+    if let Err(other_range) = bucket.check_name(key)? {
+        return Ok(Err(other_range));
+    }
     let found = query::version_with_position(bucket.draft.view(), bucket.space, key, version, lifecycle.kept_max())?;
     let Some((record, position)) = found else {
         return Ok(Err(Refusal::NoSuchVersion));

@@ -94,7 +94,10 @@ pub(crate) fn delete_objects(
         if bucket.draft.is_full() {
             break;
         }
-        deleted.push(delete_object(&mut bucket, delete, bypass_governance)?);
+        deleted.push(match bucket.check_name(&delete.key)? {
+            Ok(()) => delete_object(&mut bucket, delete, bypass_governance)?,
+            Err(other_range) => Err(other_range),
+        });
     }
     bucket.close(None)?;
     Ok(Outcome::ObjectsDeleted(deleted))

@@ -30,7 +30,7 @@ impl Field for NewContent {
         self.bytes.write(encoder);
         match (self.content.clone(), self.synced_on.clone()) {
             (Content::Empty, _) => Carried::Empty,
-            (Content::Inline { blob }, _) => Carried::Inline { blob },
+            (Content::Inline { blob, .. }, _) => Carried::Inline { blob },
             (Content::Blob { blob, chunk_bytes, compression: None }, Some(synced_on)) => {
                 Carried::SyncedBlob { blob, chunk_bytes, synced_on }
             }
@@ -46,7 +46,7 @@ impl Field for NewContent {
         let bytes = Field::read(decoder)?;
         let (content, synced_on) = match Carried::read(decoder)? {
             Carried::Empty => (Content::Empty, None),
-            Carried::Inline { blob } => (Content::Inline { blob }, None),
+            Carried::Inline { blob } => (Content::Inline { blob, written_as: None }, None),
             Carried::Blob { blob, chunk_bytes, compression } => {
                 (Content::Blob { blob, chunk_bytes, compression }, None)
             }
@@ -83,7 +83,8 @@ impl NewContent {
     }
 
     pub fn inline(blob: BlobId, payload: Bytes) -> Self {
-        Self { bytes: payload.len() as u64, content: Content::Inline { blob }, inline: payload, ..Self::empty() }
+        let content = Content::Inline { blob, written_as: None };
+        Self { bytes: payload.len() as u64, content, inline: payload, ..Self::empty() }
     }
 
     pub fn blob(blob: BlobId, bytes: u64, chunk_bytes: u32, synced_on: Vec<NodeId>) -> Self {

@@ -2,11 +2,12 @@
 //! `reference` table (docs/internals/data-layout.md), blobs and manifests are counted from 1 on. Inline payloads are
 //! counted only from 2 on, since most have one reference for ever.
 //! Cost: releasing a manifest is linear in its parts.
-//! Invariant: a count is exactly the number of versions and parts whose records reference the bytes.
+//! Invariant: a count is exactly the number of versions and parts whose records reference the bytes, and of their loans.
 
 use onggi_types::format::Level;
 
 use crate::apply::{Decision, Draft};
+use crate::bucket_range::cargo::ReturnedLoan;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, UploadId};
 use crate::key::{BucketSpace, OwnerSpace, Referent};
@@ -18,20 +19,23 @@ use crate::upload::{ManifestRecord, PartRecord};
 
 /// Adds the first reference to new bytes. A majority of the group's voters must hold them.
 pub(crate) fn add_first_reference(draft: &mut Draft<'_>, owner: OwnerKey, new: &NewContent) -> Decision<()> {
+    if draft.is_content_stored {
+        return Ok(add_reference(draft, owner, &new.content)?);
+    }
     // Use the voters at this very log entry: the node that sent the bytes may not know the newest ones.
     if new.synced_on.as_ref().is_some_and(|nodes| !draft.voters.have_majority(|voter| nodes.contains(&voter))) {
         return Err(Refusal::TooFewCopies.into());
     }
     // Refuse bytes that were stored for another bucket of the user. The sweep would look for their reference under that
     // bucket's key, and free them.
-    if let Content::Inline { blob } | Content::Blob { blob, .. } = &new.content
+    if let Content::Inline { blob, .. } | Content::Blob { blob, .. } = &new.content
         && draft.level >= Level(3)
         && (1..=spread::KEYS_MAX).contains(&blob.owner().0.abs_diff(owner.0))
     {
         return Err(Refusal::NoSuchBucket.into());
     }
     match &new.content {
-        Content::Inline { blob } => {
+        Content::Inline { blob, .. } => {
             draft.put_inline(*blob, new.inline.clone());
             Ok(())
         }
@@ -51,14 +55,14 @@ pub(crate) fn add_first_reference(draft: &mut Draft<'_>, owner: OwnerKey, new: &
 pub(crate) fn add_reference(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content) -> Result<()> {
     let (referent, count_if_absent) = match content {
         Content::Empty => return Ok(()),
-        Content::Inline { blob } => (Referent::Blob(*blob), 1),
+        Content::Inline { blob, .. } => (Referent::Blob(*blob), 1),
         Content::Blob { blob, .. } => (Referent::Blob(*blob), 0),
         Content::Parts { upload, .. } => (Referent::Upload(*upload), 0),
         Content::External { .. } => return Err(Error::new(ErrorKind::Internal, "an external body cannot be shared")),
     };
     let key = OwnerSpace(owner).reference(&referent);
-    let count = draft.get::<ReferenceRecord>(&key)?.map_or(count_if_absent, |reference| reference.count);
-    draft.put(key, &ReferenceRecord { count: count + 1 });
+    let reference = draft.get(&key)?.unwrap_or(ReferenceRecord::own(count_if_absent));
+    draft.put(key, &ReferenceRecord { count: reference.count + 1, ..reference });
     Ok(())
 }
 
@@ -67,25 +71,18 @@ pub(crate) fn release(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content,
     match content {
         Content::Empty => {}
         Content::External { body } => external::apply::delete_row(draft, owner, body, plain_bytes)?,
-        Content::Inline { blob } => {
+        Content::Inline { blob, .. } => {
             let key = OwnerSpace(owner).reference(&Referent::Blob(*blob));
-            match draft.get::<ReferenceRecord>(&key)? {
+            match draft.get::<ReferenceRecord>(&key)?.map(|reference| reference.count) {
                 None => draft.delete_inline(*blob),
-                Some(ReferenceRecord { count: 0 | 1 }) => return Err(missing_count_error(&Referent::Blob(*blob))),
-                Some(ReferenceRecord { count: 2 }) => draft.delete(key),
-                Some(ReferenceRecord { count }) => draft.put(key, &ReferenceRecord { count: count - 1 }),
+                Some(0 | 1) => return Err(missing_count_error(&Referent::Blob(*blob))),
+                Some(2) => draft.delete(key),
+                Some(count) => draft.put(key, &ReferenceRecord::own(count - 1)),
             }
         }
-        Content::Blob { blob, compression, .. } => {
-            if decrement_count(draft, owner, &Referent::Blob(*blob))? {
-                draft.free_blob(*blob);
-                if let Some(compression) = *compression {
-                    saving::remove(draft, owner, compression, plain_bytes)?;
-                }
-            }
-        }
+        Content::Blob { .. } => release_blob(draft, owner, content, plain_bytes, false)?,
         Content::Parts { bucket, upload } => {
-            if decrement_count(draft, owner, &Referent::Upload(*upload))? {
+            if decrement_count(draft, owner, &Referent::Upload(*upload))?.is_some() {
                 release_manifest(draft, owner, *bucket, *upload)?;
             }
         }
@@ -93,18 +90,39 @@ pub(crate) fn release(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content,
     Ok(())
 }
 
-/// Decrements the reference count. Returns true if that was the last reference.
-fn decrement_count(draft: &mut Draft<'_>, owner: OwnerKey, referent: &Referent) -> Result<bool> {
+/// Removes a reference to a chunked blob. The last one returns a loan, or frees the chunks unless `is_kept` leaves them
+/// to the sweep.
+pub(crate) fn release_blob(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    content: &Content,
+    plain_bytes: u64,
+    is_kept: bool,
+) -> Result<()> {
+    let &Content::Blob { blob, compression, .. } = content else { return Ok(()) };
+    let Some(last) = decrement_count(draft, owner, &Referent::Blob(blob))? else { return Ok(()) };
+    if let Some(lender) = last.lender {
+        draft.returned_loans.push((lender, ReturnedLoan { content: content.clone(), bytes: plain_bytes, is_kept }));
+        return Ok(());
+    }
+    if !is_kept {
+        draft.free_blob(blob);
+    }
+    compression.map_or(Ok(()), |compression| saving::remove(draft, owner, compression, plain_bytes))
+}
+
+/// Decrements the reference count. Returns the deleted record if that was the last reference.
+fn decrement_count(draft: &mut Draft<'_>, owner: OwnerKey, referent: &Referent) -> Result<Option<ReferenceRecord>> {
     let key = OwnerSpace(owner).reference(referent);
     match draft.get::<ReferenceRecord>(&key)? {
-        None | Some(ReferenceRecord { count: 0 }) => Err(missing_count_error(referent)),
-        Some(ReferenceRecord { count: 1 }) => {
+        None | Some(ReferenceRecord { count: 0, .. }) => Err(missing_count_error(referent)),
+        Some(last @ ReferenceRecord { count: 1, .. }) => {
             draft.delete(key);
-            Ok(true)
+            Ok(Some(last))
         }
-        Some(ReferenceRecord { count }) => {
-            draft.put(key, &ReferenceRecord { count: count - 1 });
-            Ok(false)
+        Some(reference) => {
+            draft.put(key, &ReferenceRecord { count: reference.count - 1, ..reference });
+            Ok(None)
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::object::command::WriteCondition;
 use crate::object::lock::ObjectLock;
 use crate::object::versions::{NewVersionAttributes, written};
 use crate::object::{RenameRecord, VersionKind, VersionOptions, apply, external, references};
-use crate::outcome::{Outcome, Refusal};
+use crate::outcome::{ObjectWritten, Outcome, Refusal};
 use crate::view::{KeyRange, first_keys};
 
 /// How long a repeated rename is answered. SDKs give up within minutes.
@@ -77,26 +77,46 @@ pub(crate) fn rename_once(
     rename: &Rename<'_>,
 ) -> Decision<Outcome> {
     let space = BucketSpace::new(owner, bucket);
-    let token_key = space.rename(token);
-    let request_digest = rename.digest();
-    if let Some(previous) = draft.get::<RenameRecord>(&token_key)? {
-        return if previous.asked == request_digest {
-            Ok(Outcome::ObjectWritten(previous.written))
-        } else {
-            Err(Refusal::TokenReused.into())
-        };
+    if let Some(written) = repeated(draft, space, token, rename)? {
+        return Ok(Outcome::ObjectWritten(written));
     }
     let outcome = rename_object(draft, owner, bucket, rename)?;
     if let Outcome::ObjectWritten(written) = &outcome {
-        forget_old(draft, space, &token_key)?;
-        let record = RenameRecord { renamed_ms: draft.time_ms, asked: request_digest, written: written.clone() };
-        draft.put(token_key, &record);
+        remember(draft, space, token, (rename.digest(), rename.source), written)?;
     }
     Ok(outcome)
 }
 
+/// Returns the result of an earlier rename with this token. Refused if that had other parameters.
+pub(crate) fn repeated(
+    draft: &Draft<'_>,
+    space: BucketSpace,
+    token: &str,
+    rename: &Rename<'_>,
+) -> Decision<Option<ObjectWritten>> {
+    match draft.get::<RenameRecord>(&space.rename(token))? {
+        Some(previous) if previous.asked != rename.digest() => Err(Refusal::TokenReused.into()),
+        previous => Ok(previous.map(|previous| previous.written)),
+    }
+}
+
+/// Stores the result of a rename, with the digest of its request and its source.
+pub(crate) fn remember(
+    draft: &mut Draft<'_>,
+    space: BucketSpace,
+    token: &str,
+    (asked, source): ([u8; 16], &str),
+    written: &ObjectWritten,
+) -> Result<()> {
+    let token_key = space.rename(token);
+    forget_old(draft, space, &token_key)?;
+    let source = Some(source.to_owned());
+    draft.put(token_key, &RenameRecord { renamed_ms: draft.time_ms, asked, written: written.clone(), source });
+    Ok(())
+}
+
 impl Rename<'_> {
-    fn digest(&self) -> [u8; 16] {
+    pub(crate) fn digest(&self) -> [u8; 16] {
         let mut encoder = Encoder::new();
         encoder.str(self.source).str(self.target);
         self.source_condition.write(&mut encoder);

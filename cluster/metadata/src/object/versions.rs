@@ -148,7 +148,7 @@ impl BucketDraft<'_, '_> {
             self.draft.delete(self.space.alias(key, alias));
         }
         self.discard(&record)?;
-        self.remember_removed(&record)?;
+        self.remember_removed(key, &record)?;
         if was_latest {
             self.promote(key, record.version)?;
         }
@@ -252,7 +252,7 @@ impl BucketDraft<'_, '_> {
         }
     }
 
-    pub(super) fn count(&mut self, record: &VersionRecord, sign: i64) {
+    pub(crate) fn count(&mut self, record: &VersionRecord, sign: i64) {
         match &record.kind {
             VersionKind::Object(object) => {
                 self.change.versions += sign;

@@ -4,7 +4,7 @@
 //! Invariant: a row exists exactly while its version counts it, and is written in one batch with the change that it is
 //! about.
 
-mod marks;
+pub(crate) mod marks;
 pub(crate) mod outbox;
 pub(crate) mod put_replica;
 pub(crate) mod rows;

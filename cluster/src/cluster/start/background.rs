@@ -14,7 +14,7 @@ use crate::data::{Backfills, DataNode, FinishRecoding, GroupState, GroupStates, 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId, VolumeId};
 use crate::jobs::lifecycle::LifecycleJob;
-use crate::jobs::{dropped_buckets, trees};
+use crate::jobs::{dropped_buckets, key_ranges, trees};
 use crate::membership::{KindReport, LevelReport};
 use crate::metadata::command::Change;
 use crate::metadata::outcome::Outcome;
@@ -114,6 +114,7 @@ impl StartingCluster {
         jobs.spawn("group maintenance", groups.clone(), move |groups, stop| groups.maintain(purge_interval, stop));
         jobs.spawn("bucket janitor", metadata.clone(), bucket_steps::run_janitor);
         jobs.spawn_resumable("dropped buckets", metadata.clone(), dropped_buckets::run);
+        jobs.spawn_resumable("key ranges", metadata.clone(), key_ranges::run);
         jobs.spawn_resumable("lifecycle", lifecycle.clone(), LifecycleJob::run);
         let retention = options.trees;
         jobs.spawn("drive retention", metadata.clone(), move |metadata, stop| trees::run(metadata, retention, stop));

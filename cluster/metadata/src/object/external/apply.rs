@@ -39,7 +39,7 @@ pub(crate) fn import_versions(
         if bucket.draft.is_full() {
             break;
         }
-        results.push(match check(&bucket, version) {
+        results.push(match bucket.check_name(&version.key)?.and_then(|()| check(&bucket, version)) {
             Ok(()) => import_version(&mut bucket, version)?,
             Err(refusal) => Err(refusal),
         });
@@ -274,7 +274,7 @@ pub(crate) fn check_shareable(
     if is_external { Err(Refusal::ExternalBody.into()) } else { Ok(()) }
 }
 
-fn put_row(draft: &mut Draft<'_>, owner: OwnerKey, body: &ExternalBody, bytes: u64) -> Result<()> {
+pub(crate) fn put_row(draft: &mut Draft<'_>, owner: OwnerKey, body: &ExternalBody, bytes: u64) -> Result<()> {
     let row = ExternalBodyRecord { bytes, left_out: body.left_out.clone() };
     draft.put(body.id.row_key(owner), &row);
     let totals = query::totals(draft.view(), owner)?.plus(ExternalTotals::from(&row));

@@ -149,9 +149,19 @@ fn adopt(
 /// Begins a repair of the versions in `range`. A refill that is in progress begins again and covers both. Does nothing
 /// if no rule names the destination.
 fn begin_repair(bucket: &mut BucketDraft<'_, '_>, destination: &Destination, range: ClockRange) -> Result<()> {
-    let Some(number) = destination_ids(bucket, destination).first().copied() else {
-        return Ok(());
-    };
+    match destination_ids(bucket, destination).first() {
+        Some(number) => begin_repair_of(bucket, *number, range),
+        None => Ok(()),
+    }
+}
+
+/// Like `begin_repair`, given the ID under which the destination is refilled.
+pub(crate) fn begin_repair_of(
+    bucket: &mut BucketDraft<'_, '_>,
+    number: DestinationId,
+    range: ClockRange,
+) -> Result<()> {
+    bucket.share_refill(number, range.has_replicas(), Some(range));
     let resync_key = bucket.space.resync(number);
     let running: Option<ResyncRecord> = bucket.draft.get(&resync_key)?;
     let repair = match &running {

@@ -196,7 +196,7 @@ pub fn set_replica_tags(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplica
                 bucket.replace_in_place(&set.key, &version)?;
             }
         }
-        None => bucket.keep_tags(set.version, &set.tags)?,
+        None => bucket.keep_tags(&set.key, set.version, &set.tags)?,
     }
     Ok(Outcome::ReplicaStands)
 }

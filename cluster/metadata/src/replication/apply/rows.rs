@@ -15,6 +15,7 @@ use crate::object::{self, VersionRecord};
 use crate::outcome::{Outcome, Refusal};
 use crate::replication::apply::marks::repair_row;
 use crate::replication::apply::outbox::NewOutboxRow;
+use crate::replication::marks::ClockRange;
 use crate::replication::{
     Absence, AbsentVersionRecord, DeadLetterRecord, DestinationId, OutboxRecord, RefillOutbox, ReplicaTags,
     ReplicationRecord, ReplicationState, ResyncRecord, SettleOutbox, Settled, Settlement, query,
@@ -40,29 +41,29 @@ impl BucketDraft<'_, '_> {
     }
 
     /// Remembers a replica that was deleted for good, so that a repeated send does not restore it.
-    pub(crate) fn remember_removed(&mut self, removed: &VersionRecord) -> Result<()> {
+    pub(crate) fn remember_removed(&mut self, key: &str, removed: &VersionRecord) -> Result<()> {
         match removed.replication.state {
             ReplicationState::Replica { arrived_ms } if arrived_ms > self.forgotten_before() => {
-                self.remember(removed.version, Absence::Removed)
+                self.remember(key, removed.version, Absence::Removed)
             }
             _ => Ok(()),
         }
     }
 
     /// Keeps the tags of a version that has not arrived yet. Ignored if the version was deleted here.
-    pub(crate) fn keep_tags(&mut self, version: VersionId, tags: &ReplicaTags) -> Result<()> {
+    pub(crate) fn keep_tags(&mut self, key: &str, version: VersionId, tags: &ReplicaTags) -> Result<()> {
         match self.absence(version)? {
             Some(Absence::Removed) => Ok(()),
             Some(Absence::TagsFirst(known)) if known >= *tags => Ok(()),
-            Some(Absence::TagsFirst(_)) | None => self.remember(version, Absence::TagsFirst(tags.clone())),
+            Some(Absence::TagsFirst(_)) | None => self.remember(key, version, Absence::TagsFirst(tags.clone())),
         }
     }
 
-    fn remember(&mut self, version: VersionId, absence: Absence) -> Result<()> {
+    fn remember(&mut self, key: &str, version: VersionId, absence: Absence) -> Result<()> {
         for row_key in self.old_absences()? {
             self.draft.delete(row_key);
         }
-        let record = AbsentVersionRecord { since_ms: self.draft.time_ms, why: absence };
+        let record = AbsentVersionRecord { since_ms: self.draft.time_ms, why: absence, key: Some(key.to_owned()) };
         self.draft.put(self.space.absent_version(version), &record);
         Ok(())
     }
@@ -242,6 +243,7 @@ pub(crate) fn begin(
 ) -> Decision<Outcome> {
     let refill_id = bucket.rules.as_ref().and_then(|rules| rules.refill_id(destination));
     let destination = refill_id.ok_or(Refusal::NoSuchDestination)?;
+    bucket.share_refill(destination, with_replicas, None);
     // The versions of a repair that is replaced are still needed.
     let running: Option<ResyncRecord> = bucket.draft.get(&bucket.space.resync(destination))?;
     let repairs_replicas = running.is_some_and(|running| running.repair.is_some() && running.with_replicas);
@@ -262,23 +264,10 @@ fn step(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, versions: 
         ..ListVersions::default()
     };
     let page = object::query::list_versions(bucket.draft.view(), bucket.space.owner, bucket.space.bucket, &list)?;
-    // A repair restores what was sent before, even if its rule has been disabled since.
-    let repair = resync.repair.zip(bucket.rules.as_ref().map(ReplicationRecord::with_all_enabled));
+    let plan = RefillPlan::new(bucket, destination, resync.with_replicas, resync.repair);
     for mut listed in page.versions {
         resync.versions += 1;
-        let row = match &repair {
-            Some((range, rules)) if rules.sends_to(destination, &listed.key, &listed.record.kind) => {
-                repair_row(bucket, rules, &listed.key, &listed.record, *range)
-            }
-            None if is_wanted(bucket, destination, &listed.key, &listed.record, resync.with_replicas) => {
-                Some(NewOutboxRow::for_version(bucket.draft.next_clock()))
-            }
-            Some(_) | None => None,
-        };
-        if let Some(row) = row {
-            // The row is added under this number, whichever rule wants the version: once these rows are gone, the
-            // sender asks for more.
-            bucket.enqueue(&listed.key, &mut listed.record, &[destination], row)?;
+        if plan.enqueue(bucket, &listed.key, &mut listed.record)? {
             bucket.replace_in_place(&listed.key, &listed.record)?;
         }
     }
@@ -290,6 +279,49 @@ fn step(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, versions: 
         None => bucket.draft.delete(resync_key),
     }
     Ok(Outcome::Refilled { more })
+}
+
+/// Decides which versions a refill adds to the outbox.
+pub(crate) struct RefillPlan {
+    destination: DestinationId,
+    with_replicas: bool,
+    repair: Option<(ClockRange, ReplicationRecord)>,
+}
+
+impl RefillPlan {
+    pub(crate) fn new(
+        bucket: &BucketDraft<'_, '_>,
+        destination: DestinationId,
+        with_replicas: bool,
+        repair: Option<ClockRange>,
+    ) -> Self {
+        // A repair restores what was sent before, even if its rule has been disabled since.
+        let repair = repair.zip(bucket.rules.as_ref().map(ReplicationRecord::with_all_enabled));
+        Self { destination, with_replicas, repair }
+    }
+
+    /// Adds a row for the version if it is wanted. Returns whether the caller must write the changed record.
+    pub(crate) fn enqueue(
+        &self,
+        bucket: &mut BucketDraft<'_, '_>,
+        key: &str,
+        record: &mut VersionRecord,
+    ) -> Result<bool> {
+        let row = match &self.repair {
+            Some((range, rules)) if rules.sends_to(self.destination, key, &record.kind) => {
+                repair_row(bucket, rules, key, record, *range)
+            }
+            None if is_wanted(bucket, self.destination, key, record, self.with_replicas) => {
+                Some(NewOutboxRow::for_version(bucket.draft.next_clock()))
+            }
+            Some(_) | None => None,
+        };
+        let Some(row) = row else { return Ok(false) };
+        // The row is added under this number, whichever rule wants the version: once these rows are gone, the sender
+        // asks for more.
+        bucket.enqueue(key, record, &[self.destination], row)?;
+        Ok(true)
+    }
 }
 
 fn is_wanted(

@@ -36,7 +36,9 @@ pub fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplication) -
     for known in &record.destinations {
         refilling.extend(query::resync(view, space, known.id)?.map(|_| known.id));
     }
-    number_destinations(&mut record, |id| with_backlog.contains(&id) || refilling.contains(&id));
+    // Another key range may have a backlog under any ID.
+    let is_divided = bucket.record.range.is_some();
+    number_destinations(&mut record, |id| is_divided || with_backlog.contains(&id) || refilling.contains(&id));
     let to_fill = record.newly_filled(&before);
     bucket.draft.put(bucket.space.replication(), &record);
     bucket.rules = Some(record);

@@ -1,0 +1,100 @@
+//! Decides the changes of ranges, ends a range, and completes every command of an owner with what its ranges need.
+//! Cost: retiring a range is that of deleting an empty bucket. The other modules state their own.
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::draft::BucketDraft;
+use crate::bucket::{self, BucketRecord};
+use crate::bucket_range::name_index::{self, IndexedRange};
+use crate::bucket_range::scope::Scope;
+use crate::bucket_range::{BucketRange, RangeChange, RangeHomeRecord, forward, handover, message, query, settings};
+use crate::error::Result;
+use crate::id::{BucketId, OwnerKey};
+use crate::key::{BucketSpace, OwnerSpace};
+use crate::outcome::{Outcome, Refusal};
+
+pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &RangeChange) -> Decision<Outcome> {
+    let space = |bucket: &BucketId| BucketSpace::new(owner, *bucket);
+    match change {
+        RangeChange::StepMove { home, range_move } => handover::step(draft, owner, *home, range_move),
+        RangeChange::StopMove { home, source, epoch } => handover::stop(draft, space(source), *home, *epoch),
+        RangeChange::CheckSpace => Ok(Outcome::Done),
+        RangeChange::Deliver { from, first, messages } => message::deliver(draft, owner, *from, *first, messages),
+        RangeChange::Acknowledge { to, through } => message::acknowledge(draft, owner, *to, *through),
+        RangeChange::AdoptSettings { bucket, settings } => {
+            settings::adopt(draft, space(bucket), settings)?;
+            Ok(Outcome::Done)
+        }
+        RangeChange::ConfirmSettings { home, version } => settings::confirm(draft, space(home), *version),
+        RangeChange::Forward(forward) => forward::send(draft, owner, forward),
+        RangeChange::ForgetAnswers => {
+            let is_complete = draft.delete_batch(&forward::expired_answers(owner, draft.earliest_ms))?;
+            Ok(Outcome::Purged { more: !is_complete })
+        }
+        RangeChange::CloseBucket { home } => settings::close(draft, space(home)),
+        RangeChange::OpenBucket { home, version } => settings::open(draft, space(home), *version),
+        RangeChange::DropHome { home, version } => drop_home(draft, space(home), *version),
+        RangeChange::DropRange { home, bucket } => {
+            if end_range(draft, space(bucket), *home)?.is_none() {
+                return Ok(Outcome::Done);
+            }
+            bucket::removal::drop_unchecked(BucketDraft::open(draft, owner, *bucket)?)
+        }
+        RangeChange::RetireRange { home, bucket } => match end_range(draft, space(bucket), *home)? {
+            None => Ok(Outcome::Done),
+            Some(range) if range.names.is_some() || range.moving.is_some() => Err(Refusal::RangeBusy.into()),
+            Some(_) => bucket::apply::delete(draft, owner, *bucket),
+        },
+    }
+}
+
+fn drop_home(draft: &mut Draft<'_>, home: BucketSpace, version: u64) -> Decision<Outcome> {
+    let bucket = BucketDraft::open(draft, home.owner, home.bucket)?;
+    if bucket.record.range.as_ref().is_none_or(|range| !range.shared.is_closed || range.shared.version != version) {
+        return Err(Refusal::RangeBusy.into());
+    }
+    bucket::removal::drop_unchecked(bucket)
+}
+
+/// Keeps a range from being created later, and returns its state if it exists.
+fn end_range(draft: &mut Draft<'_>, space: BucketSpace, home: BucketId) -> Decision<Option<Box<BucketRange>>> {
+    if space.bucket == home || !space.bucket.is_spread() {
+        return Err(Refusal::InvalidMove.into());
+    }
+    draft.put(OwnerSpace(space.owner).range_home(), &RangeHomeRecord { home });
+    match draft.get::<BucketRecord>(&space.bucket())? {
+        None => Ok(None),
+        Some(record) => Ok(Some(record.range.filter(|range| range.home == home).ok_or(Refusal::InvalidMove)?)),
+    }
+}
+
+/// Refuses to delete or drop a range that is not the whole bucket.
+pub(crate) fn check_undivided(draft: &Draft<'_>, owner: OwnerKey, bucket: BucketId) -> Decision<()> {
+    let range = bucket::query::bucket_by_id(draft.view(), owner, bucket)?.and_then(|record| record.range);
+    if range.is_some_and(|range| !range.is_whole()) { Err(Refusal::BucketDivided.into()) } else { Ok(()) }
+}
+
+/// Completes a command of an owner that was not refused.
+pub(crate) fn complete_command(draft: &mut Draft<'_>, owner: OwnerKey) -> Decision<()> {
+    if let Scope::Settings { bucket } = draft.scope {
+        settings::raise_version(draft, BucketSpace::new(owner, bucket))?;
+    }
+    message::send_returned_loans(draft, owner)?;
+    Ok(name_index::add_written_rows(draft)?)
+}
+
+impl BucketDraft<'_, '_> {
+    /// Refuses one item of a command if its name is not held here.
+    pub(crate) fn check_name(&self, name: &str) -> Result<Result<(), Refusal>> {
+        let holds = query::holds(self.draft.view(), self.space.owner, &self.record, name)?;
+        Ok(if holds { Ok(()) } else { Err(Refusal::OtherRange { home: self.record.home_id() }) })
+    }
+
+    pub(crate) fn indexed_range(&self) -> IndexedRange {
+        IndexedRange { space: self.space, bucket_name: self.record.name.clone() }
+    }
+
+    pub(super) fn put_range(&mut self, range: BucketRange) {
+        self.record.range = Some(Box::new(range));
+        self.draft.put(self.space.bucket(), &self.record);
+    }
+}

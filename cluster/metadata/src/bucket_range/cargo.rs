@@ -1,0 +1,240 @@
+//! Takes a reference to stored bytes from one owner key to another. Chunked blobs stay where they are and are lent.
+//! Inline payloads and manifests are copied.
+//! Cost: linear in the parts.
+//! Invariant: a piece with a chunked blob counts as one reference at its lender, until the loan is returned.
+
+use bytes::Bytes;
+use md5::{Digest, Md5};
+
+use crate::apply::{Decision, Draft};
+use crate::error::{Error, ErrorKind, Result};
+use crate::field::Field;
+use crate::id::{BlobId, OwnerKey, UploadId};
+use crate::key::{self, BucketSpace, OwnerSpace, Referent};
+use crate::object::command::NewContent;
+use crate::object::{Content, ReferenceRecord, external, references};
+use crate::outcome::Refusal;
+use crate::upload::{self, ManifestRecord, PartRecord};
+
+/// The bytes of a version or of an upload, on their way to another key.
+#[derive(Clone, Debug, Default, PartialEq, Field)]
+pub enum Cargo {
+    #[default]
+    #[tag(0)]
+    None,
+    #[tag(1)]
+    Whole(Piece),
+    /// The content in each record is empty, because its piece replaces it.
+    #[tag(2)]
+    Parts(Vec<(PartRecord, Piece)>),
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct Piece {
+    content: Content,
+    /// The plain size.
+    bytes: u64,
+    /// The payload of an inline content, unless it was missing.
+    payload: Option<Bytes>,
+    /// The key that counts the reference to a chunked blob.
+    lender: OwnerKey,
+}
+
+/// A reference to a chunked blob that its borrower does not need any more.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct ReturnedLoan {
+    pub content: Content,
+    pub bytes: u64,
+    /// Whether the chunks are left to the sweep even if this is the last reference, because their writer may try again.
+    pub is_kept: bool,
+}
+
+impl Cargo {
+    pub(super) fn contents_mut(&mut self) -> Vec<(&mut Content, u64)> {
+        match self {
+            Self::None => Vec::new(),
+            Self::Whole(piece) => vec![(&mut piece.content, piece.bytes)],
+            Self::Parts(parts) => parts.iter_mut().map(|(_, piece)| (&mut piece.content, piece.bytes)).collect(),
+        }
+    }
+
+    /// Returns the rows that it stands for, and about how many bytes it adds to a message.
+    pub(super) fn size(&self) -> (usize, usize) {
+        /// More than a piece takes with the record of a part, unless it has a payload or an external body.
+        const PIECE_BYTES: usize = 192;
+        let bytes = |piece: &Piece| {
+            let external = piece.content.external().map_or(0, |body| {
+                body.id.key.len() + body.locator.len() + body.left_out.as_ref().map_or(0, String::len)
+            });
+            PIECE_BYTES + external + piece.payload.as_ref().map_or(0, Bytes::len)
+        };
+        match self {
+            Self::None => (0, 0),
+            Self::Whole(piece) => (0, bytes(piece)),
+            Self::Parts(parts) => (parts.len(), parts.iter().map(|(_, piece)| bytes(piece)).sum()),
+        }
+    }
+}
+
+/// Turns one reference to the content into cargo. Refused with `RangeBusy` if an external body still waits.
+pub(super) fn load(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content, bytes: u64) -> Decision<Cargo> {
+    let &Content::Parts { bucket, upload } = content else {
+        return Ok(Cargo::Whole(load_piece(draft, owner, content.clone(), bytes)?));
+    };
+    let space = BucketSpace::new(owner, bucket);
+    let reference_key = OwnerSpace(owner).reference(&Referent::Upload(upload));
+    let count = draft.get::<ReferenceRecord>(&reference_key)?.map_or(0, |reference| reference.count);
+    if count <= 1 {
+        draft.delete(reference_key);
+        draft.delete(space.manifest(upload));
+        return load_parts(draft, space, upload);
+    }
+    draft.put(reference_key, &ReferenceRecord::own(count - 1));
+    let mut loaded = Vec::new();
+    for part in upload::query::parts(draft.view(), owner, bucket, upload, 0, usize::MAX)? {
+        references::add_reference(draft, owner, &part.content)?;
+        loaded.push(load_part(draft, owner, part)?);
+    }
+    Ok(Cargo::Parts(loaded))
+}
+
+/// Deletes the rows of all parts of an upload, and turns them into cargo.
+pub(super) fn load_parts(draft: &mut Draft<'_>, space: BucketSpace, upload: UploadId) -> Decision<Cargo> {
+    let mut loaded = Vec::new();
+    for part in upload::query::parts(draft.view(), space.owner, space.bucket, upload, 0, usize::MAX)? {
+        draft.delete(space.part(upload, part.number));
+        loaded.push(load_part(draft, space.owner, part)?);
+    }
+    Ok(Cargo::Parts(loaded))
+}
+
+/// Turns bytes that were written for this key, and have no reference yet, into cargo.
+pub(super) fn load_new(draft: &mut Draft<'_>, owner: OwnerKey, new: &NewContent) -> Decision<Cargo> {
+    let mut piece = Piece { content: new.content.clone(), bytes: new.bytes, payload: None, lender: owner };
+    match &new.content {
+        Content::Empty => {}
+        Content::Inline { .. } => piece.payload = Some(new.inline.clone()),
+        // An earlier attempt of the same write may not have returned its loan yet.
+        Content::Blob { blob, .. } if upload::query::blob_is_referenced(draft.view(), *blob)? => {
+            references::add_reference(draft, owner, &new.content)?;
+        }
+        Content::Blob { .. } => references::add_first_reference(draft, owner, new)?,
+        Content::Parts { .. } | Content::External { .. } => return Err(Refusal::InvalidMove.into()),
+    }
+    Ok(Cargo::Whole(piece))
+}
+
+fn load_part(draft: &mut Draft<'_>, owner: OwnerKey, mut part: PartRecord) -> Decision<(PartRecord, Piece)> {
+    let piece = load_piece(draft, owner, std::mem::replace(&mut part.content, Content::Empty), part.bytes)?;
+    Ok((part, piece))
+}
+
+fn load_piece(draft: &mut Draft<'_>, owner: OwnerKey, content: Content, bytes: u64) -> Decision<Piece> {
+    let mut payload = None;
+    let mut lender = owner;
+    match &content {
+        Content::Empty => {}
+        Content::Inline { blob, .. } => {
+            payload = draft.view().get(&key::inline_payload(*blob))?;
+            references::release(draft, owner, &content, bytes)?;
+        }
+        Content::Blob { blob, .. } => {
+            let reference_key = OwnerSpace(owner).reference(&Referent::Blob(*blob));
+            if let Some(ReferenceRecord { count: 1, lender: Some(first_lender) }) = draft.get(&reference_key)? {
+                draft.delete(reference_key);
+                lender = first_lender;
+            }
+        }
+        // The takeover ends when no key has a waiting body, and would overlook one in a message.
+        Content::External { body } if body.left_out.is_none() => return Err(Refusal::RangeBusy.into()),
+        Content::External { .. } => references::release(draft, owner, &content, bytes)?,
+        Content::Parts { .. } => return Err(Error::new(ErrorKind::Corrupt, "a part consists of parts").into()),
+    }
+    Ok(Piece { content, bytes, payload, lender })
+}
+
+/// Stores the cargo of a version, and returns its content here, which has one reference.
+pub(super) fn unload(draft: &mut Draft<'_>, space: BucketSpace, cargo: Cargo) -> Result<Content> {
+    let parts = match cargo {
+        Cargo::None => return Ok(Content::Empty),
+        Cargo::Whole(piece) => return unload_piece(draft, space, piece),
+        Cargo::Parts(parts) => parts,
+    };
+    // The key may have the same manifest already, in this bucket or in another one, so the copy gets a new id.
+    let upload = UploadId(
+        Md5::new().chain_update(draft.request.0).chain_update(draft.next_clock().to_be_bytes()).finalize().into(),
+    );
+    let manifest = ManifestRecord { parts: parts.iter().map(|(part, _)| (part.number, part.bytes)).collect() };
+    draft.put(space.manifest(upload), &manifest);
+    unload_parts(draft, space, upload, parts)?;
+    let content = Content::Parts { bucket: space.bucket, upload };
+    references::add_reference(draft, space.owner, &content)?;
+    Ok(content)
+}
+
+pub(super) fn unload_parts(
+    draft: &mut Draft<'_>,
+    space: BucketSpace,
+    upload: UploadId,
+    parts: Vec<(PartRecord, Piece)>,
+) -> Result<()> {
+    for (part, piece) in parts {
+        let content = unload_piece(draft, space, piece)?;
+        draft.put(space.part(upload, part.number), &PartRecord { content, ..part });
+    }
+    Ok(())
+}
+
+/// Returns the loans of cargo that has no place here.
+pub(super) fn discard(draft: &mut Draft<'_>, space: BucketSpace, cargo: Cargo) -> Result<()> {
+    let bytes = if let Cargo::Whole(piece) = &cargo { piece.bytes } else { 0 };
+    let content = unload(draft, space, cargo)?;
+    references::release(draft, space.owner, &content, bytes)
+}
+
+fn unload_piece(draft: &mut Draft<'_>, space: BucketSpace, piece: Piece) -> Result<Content> {
+    let Piece { mut content, bytes, payload, lender } = piece;
+    match &mut content {
+        Content::Empty | Content::Parts { .. } => {}
+        Content::Inline { blob, written_as } => {
+            let new = BlobId::new(space.owner, draft.time_ms, draft.next_clock());
+            if blob.is_encrypted() {
+                written_as.get_or_insert(*blob);
+                *blob = new.encrypted();
+            } else {
+                *blob = new;
+            }
+            if let Some(payload) = payload {
+                draft.put_inline(*blob, payload);
+            }
+        }
+        // The loan has come back to its lender, which still counts it.
+        Content::Blob { .. } if lender == space.owner => {}
+        Content::Blob { blob, .. } => {
+            let reference_key = OwnerSpace(space.owner).reference(&Referent::Blob(*blob));
+            match draft.get::<ReferenceRecord>(&reference_key)? {
+                None => draft.put(reference_key, &ReferenceRecord { count: 1, lender: Some(lender) }),
+                Some(existing) => {
+                    draft.put(reference_key, &ReferenceRecord { count: existing.count + 1, ..existing });
+                    let loan = ReturnedLoan { content: content.clone(), bytes, is_kept: false };
+                    draft.returned_loans.push((lender, loan));
+                }
+            }
+        }
+        Content::External { body } => {
+            body.id.bucket = space.bucket;
+            external::apply::put_row(draft, space.owner, body, bytes)?;
+        }
+    }
+    Ok(content)
+}
+
+/// Removes the reference of a loan at its lender.
+pub(super) fn take_back(draft: &mut Draft<'_>, owner: OwnerKey, loan: &ReturnedLoan) -> Result<()> {
+    let Content::Blob { blob, .. } = &loan.content else { return Ok(()) };
+    // A recovery without a majority may have lost the count, and an error would stop the group.
+    if !draft.exists(&OwnerSpace(owner).reference(&Referent::Blob(*blob)))? {
+        return Ok(());
+    }
+    references::release_blob(draft, owner, &loan.content, loan.bytes, loan.is_kept)
+}

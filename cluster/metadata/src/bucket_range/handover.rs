@@ -1,0 +1,279 @@
+//! The steps of a move at its source: it indexes, chooses the names of each parcel and gives them up, and cleans up.
+//! Cost: one step reads and writes a few times the rows of a parcel.
+//! Invariant: at most one parcel of a move is on its way, and the source of a split keeps some names.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::draft::BucketDraft;
+use crate::bucket_range::message::{self, Message};
+use crate::bucket_range::parcel::{self, MovedRow, Parcel, Size};
+use crate::bucket_range::{
+    BucketRange, Edge, Goal, Moving, NameRange, Phase, RangeMove, Refill, SettingsCopy, SharedState, query,
+};
+use crate::error::Result;
+use crate::id::{BucketId, OwnerKey};
+use crate::key::{self, BucketKey, BucketSpace, Key};
+use crate::outcome::{Outcome, Refusal};
+use crate::replication;
+
+/// The usual limit of a parcel. Other commands of both groups wait while it is applied.
+const PARCEL_MAX: Size = Size { rows: 2_000, bytes: 1 << 20 };
+/// The limit of a parcel with a single name. It has room for two objects of 10,000 parts, and fits into a peer's frame.
+const SINGLE_NAME_MAX: Size = Size { rows: 25_000, bytes: 6 << 20 };
+
+const NAMES_FIRST: u32 = 256;
+const NAMES_MAX: u32 = 2_000;
+
+pub(super) fn step(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    home: BucketId,
+    range_move: &RangeMove,
+) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, range_move.source)?;
+    let mut range = range_for_move(&bucket, home, range_move.epoch);
+    let (Some(mut moving), true) = (range.moving.take(), range.epoch == range_move.epoch) else {
+        return Ok(Outcome::MoveStepped { more: false });
+    };
+    let indexed = bucket.indexed_range();
+    if let Phase::Indexing { from } = &moving.phase {
+        moving.phase = indexed.fill(bucket.draft, from)?.map_or(Phase::Sending, |from| Phase::Indexing { from });
+    }
+    if moving.phase == Phase::Sending && !send_parcel(&mut bucket, &mut range, &mut moving, range_move)? {
+        moving.phase = Phase::Clearing { from: Bytes::new() };
+    }
+    range.moving = match &moving.phase {
+        Phase::Clearing { from } => {
+            indexed.clear(bucket.draft, from)?.map(|from| Moving { phase: Phase::Clearing { from }, ..moving })
+        }
+        Phase::Indexing { .. } | Phase::Sending => Some(moving),
+    };
+    let more = range.moving.is_some();
+    bucket.put_range(range);
+    Ok(Outcome::MoveStepped { more })
+}
+
+pub(super) fn stop(draft: &mut Draft<'_>, space: BucketSpace, home: BucketId, epoch: u64) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, space.owner, space.bucket)?;
+    let mut range = range_for_move(&bucket, home, epoch);
+    if let Some(moving) = &mut range.moving
+        && range.epoch == epoch
+        && !matches!(moving.phase, Phase::Clearing { .. })
+    {
+        moving.phase = Phase::Clearing { from: Bytes::new() };
+        bucket.put_range(range);
+    }
+    Ok(Outcome::Done)
+}
+
+/// Returns the state of the range, in which the move has begun if its epoch is new.
+fn range_for_move(bucket: &BucketDraft<'_, '_>, home: BucketId, epoch: u64) -> BucketRange {
+    let mut range = bucket.record.range.as_deref().cloned().unwrap_or_else(|| BucketRange {
+        home,
+        names: Some(NameRange::ALL),
+        epoch: 0,
+        moving: None,
+        locked_names: 0,
+        shared: SharedState { version: 1, ..SharedState::default() },
+        confirmed_version: 1,
+    });
+    if epoch > range.epoch {
+        range.epoch = epoch;
+        range.moving = Some(Moving {
+            phase: Phase::Indexing { from: Bytes::new() },
+            moved_entries: 0,
+            names_per_parcel: NAMES_FIRST,
+            last_message: 0,
+            sent_version: 0,
+        });
+    }
+    range
+}
+
+/// Gives up the next names. Returns `false` if no further parcel follows.
+fn send_parcel(
+    bucket: &mut BucketDraft<'_, '_>,
+    range: &mut BucketRange,
+    moving: &mut Moving,
+    range_move: &RangeMove,
+) -> Decision<bool> {
+    let space = bucket.space;
+    let target = space.sibling(range_move.target);
+    let link = query::link(bucket.draft.view(), space.owner, target.owner)?;
+    if range.shared.is_closed || link.acknowledged < moving.last_message {
+        return Err(Refusal::RangeBusy.into());
+    }
+    let Some(held) = range.names.clone() else { return Ok(false) };
+    let Some(packed) = pack_edge(bucket, &held, moving, range_move)? else { return Ok(false) };
+    range.names = match (range_move.edge, &packed.names.to) {
+        (Edge::Upper, _) => held.split_at(&packed.names.from).0,
+        (Edge::Lower, Some(to)) => held.split_at(to).1,
+        (Edge::Lower, None) => None,
+    };
+    moving.moved_entries += packed.entries;
+    if moving.sent_version != range.shared.version {
+        // The copy must have the state of the range, which a bucket gets with its first move.
+        bucket.put_range(range.clone());
+        if let Some(settings) = SettingsCopy::read(bucket.draft.view(), space)? {
+            let message = Message::Settings { bucket: target.bucket, settings };
+            message::send(bucket.draft, space.owner, target.owner, message)?;
+        }
+        moving.sent_version = range.shared.version;
+    }
+    let parcel = Parcel {
+        target: target.bucket,
+        settings_version: range.shared.version,
+        refills: running_refills(bucket, &packed.names)?,
+        names: packed.names,
+        rows: packed.rows,
+    };
+    moving.last_message = message::send(bucket.draft, space.owner, target.owner, Message::Parcel(parcel))?;
+    Ok(match &range_move.goal {
+        Goal::Entries(entries) => moving.moved_entries < *entries,
+        goal => range.names.as_ref().is_some_and(|names| window(names, range_move.edge, goal).is_some()),
+    })
+}
+
+/// Returns the names that the move may still take.
+fn window(held: &NameRange, edge: Edge, goal: &Goal) -> Option<NameRange> {
+    match (goal, edge) {
+        (Goal::Boundary(boundary), Edge::Lower) => held.split_at(boundary).0,
+        (Goal::Boundary(boundary), Edge::Upper) => held.split_at(boundary).1,
+        (Goal::Entries(_) | Goal::All, _) => Some(held.clone()),
+    }
+}
+
+struct Packed {
+    names: NameRange,
+    rows: Vec<MovedRow>,
+    /// Versions, delete markers and uploads.
+    entries: u64,
+}
+
+/// Packs as many names at the edge as fit into a parcel. Returns `None` if not even one name can move.
+fn pack_edge(
+    bucket: &mut BucketDraft<'_, '_>,
+    held: &NameRange,
+    moving: &mut Moving,
+    range_move: &RangeMove,
+) -> Decision<Option<Packed>> {
+    let RangeMove { edge, goal, .. } = range_move;
+    let Some(window) = window(held, *edge, goal) else { return Ok(None) };
+    let mut count = moving.names_per_parcel as usize;
+    if let Goal::Entries(entries) = goal {
+        count = count.min(usize::try_from(entries.saturating_sub(moving.moved_entries)).unwrap_or(usize::MAX));
+    }
+    let (candidates, are_all) = names_at_edge(bucket, &window, *edge, count)?;
+    let mut takes_window = are_all && !matches!(goal, Goal::Entries(_));
+    count = candidates.len();
+    loop {
+        let names = match (candidates[..count].last(), edge) {
+            _ if takes_window => Some(window.clone()),
+            (None, _) => None,
+            (Some(last), Edge::Upper) => window.split_at(last).1,
+            (Some(last), Edge::Lower) => window.split_at(&format!("{last}\0")).0,
+        };
+        let Some(names) = names else { return Ok(None) };
+        if names != *held || *goal == Goal::All {
+            let limit = if count > 1 { PARCEL_MAX } else { SINGLE_NAME_MAX };
+            if let Some((packed, size)) = try_to_pack(bucket, names, limit)? {
+                let has_room = Size { rows: 2 * size.rows, bytes: 2 * size.bytes }.fits(PARCEL_MAX);
+                let next = if has_room { 2 * count } else { count };
+                moving.names_per_parcel = u32::try_from(next).unwrap_or(NAMES_MAX).clamp(1, NAMES_MAX);
+                return Ok(Some(packed));
+            }
+        }
+        takes_window = false;
+        count /= 2;
+    }
+}
+
+/// Returns `None`, and changes nothing, if the rows exceed the limit.
+fn try_to_pack(bucket: &mut BucketDraft<'_, '_>, names: NameRange, limit: Size) -> Decision<Option<(Packed, Size)>> {
+    let space = bucket.space;
+    // The result of a rename is sent to the range that has its lock.
+    if query::has_lock(bucket.draft.view(), space.owner, &bucket.record, &names)? {
+        return Err(Refusal::RangeBusy.into());
+    }
+    let scope = bucket.draft.scope;
+    let attempt = bucket.draft.attempt(scope, |draft| {
+        let mut bucket = BucketDraft::open_objects(draft, space.owner, space.bucket)?;
+        let (rows, size) = parcel::pack(&mut bucket, &names, limit)?;
+        let change = bucket.change;
+        bucket.close(None)?;
+        Ok((rows, size, (change.versions + change.delete_markers + change.uploads).unsigned_abs()))
+    });
+    match attempt? {
+        Ok((rows, size, entries)) => Ok(Some((Packed { names, rows, entries }, size))),
+        Err(Refusal::TooManyEntries { .. }) => Ok(None),
+        Err(refusal) => Err(refusal.into()),
+    }
+}
+
+/// Returns up to `count` names that have rows, from the edge inwards, and whether the window has no others. Only the first
+/// is sure to have no other name before it.
+fn names_at_edge(
+    bucket: &BucketDraft<'_, '_>,
+    window: &NameRange,
+    edge: Edge,
+    count: usize,
+) -> Result<(Vec<String>, bool)> {
+    let view = bucket.draft.view();
+    let mut names = BTreeSet::new();
+    let mut are_all = true;
+    for table in bucket.space.named_rows(window) {
+        let mut keys = Vec::new();
+        let mut visit = |key: &[u8], _: &[u8]| {
+            keys.push(key::parse(key));
+            if keys.len() > count { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        match edge {
+            Edge::Lower => view.scan(table.bounds(), &mut visit)?,
+            Edge::Upper => view.scan_reverse(table.bounds(), &mut visit)?,
+        }
+        are_all &= keys.len() <= count;
+        for key in keys {
+            names.insert(name_in(key?)?);
+        }
+    }
+    are_all &= names.len() <= count;
+    let names = match edge {
+        Edge::Lower => names.into_iter().take(count).collect(),
+        Edge::Upper => names.into_iter().rev().take(count).collect(),
+    };
+    Ok((names, are_all))
+}
+
+fn name_in(key: Key) -> Result<String> {
+    match key {
+        Key::Bucket(
+            _,
+            BucketKey::Object { key }
+            | BucketKey::Version { key, .. }
+            | BucketKey::NullVersion { key }
+            | BucketKey::LatestMarker { key }
+            | BucketKey::Alias { key, .. }
+            | BucketKey::Upload { key, .. }
+            | BucketKey::NameIndex { key, .. },
+        ) => Ok(key),
+        other => Err(key::out_of_place(&other)),
+    }
+}
+
+/// Returns the resyncs of the range that have not passed the names.
+fn running_refills(bucket: &BucketDraft<'_, '_>, names: &NameRange) -> Result<Vec<Refill>> {
+    let mut refills = Vec::new();
+    for known in bucket.rules.iter().flat_map(|rules| &rules.destinations) {
+        let Some(resync) = replication::query::resync(bucket.draft.view(), bucket.space, known.id)? else { continue };
+        let has_passed = resync.after.as_ref().zip(names.to.as_ref()).is_some_and(|((after, _), to)| after >= to);
+        if !has_passed {
+            let (with_replicas, repair) = (resync.with_replicas, resync.repair);
+            refills.push(Refill { version: 0, destination: known.id, with_replicas, repair });
+        }
+    }
+    Ok(refills)
+}

@@ -1,0 +1,152 @@
+//! Messages between the owner keys of one user: how they are queued, applied and acknowledged.
+//! Cost: linear in the messages of the command, and in their rows. A delivery ends when the draft is full.
+//! Invariant: the messages from one key to another take effect in order, and each exactly once.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::apply::{Decision, Draft};
+use crate::bucket_range::cargo::{self, ReturnedLoan};
+use crate::bucket_range::forward::{self, ForwardedWrite, RenameResult};
+use crate::bucket_range::parcel::{self, Parcel};
+use crate::bucket_range::{SettingsCopy, query, settings};
+use crate::error::Result;
+use crate::field::{Field, Record};
+use crate::id::{BucketId, OwnerKey};
+use crate::key::{BucketSpace, OwnerSpace};
+use crate::object::Content;
+use crate::outcome::{Outcome, Refusal};
+
+/// The most messages that one acknowledgement deletes.
+const ACKNOWLEDGED_MAX: u64 = 2_000;
+
+/// The numbers of the last messages between a key and one other key. Messages are numbered from 1. The record is never
+/// deleted, because a delivery may be repeated at any later time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("link record")]
+pub struct LinkRecord {
+    pub sent: u64,
+    pub acknowledged: u64,
+    pub received: u64,
+}
+
+impl LinkRecord {
+    pub fn has_waiting(self) -> bool {
+        self.acknowledged < self.sent
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("message record")]
+pub struct MessageRecord {
+    /// The sender's clock.
+    pub clock: u64,
+    pub message: Message,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum Message {
+    #[tag(1)]
+    Settings { bucket: BucketId, settings: SettingsCopy },
+    #[tag(2)]
+    Parcel(Parcel),
+    #[tag(3)]
+    Loans(Vec<ReturnedLoan>),
+    #[tag(4)]
+    Write(Box<ForwardedWrite>),
+    #[tag(5)]
+    Renamed(RenameResult),
+}
+
+impl MessageRecord {
+    /// Returns the chunked blobs that the message references, each with its plain size. Inline payloads are part of the
+    /// message itself.
+    pub fn blobs_mut(&mut self) -> Vec<(&mut Content, u64)> {
+        let mut contents: Vec<(&mut Content, u64)> = match &mut self.message {
+            Message::Settings { .. } | Message::Renamed(_) => Vec::new(),
+            Message::Parcel(parcel) => parcel.rows.iter_mut().flat_map(|row| row.cargo.contents_mut()).collect(),
+            Message::Loans(loans) => loans.iter_mut().map(|loan| (&mut loan.content, loan.bytes)).collect(),
+            Message::Write(write) => write.cargo.contents_mut(),
+        };
+        contents.retain(|(content, _)| matches!(content, Content::Blob { .. }));
+        contents
+    }
+}
+
+/// Queues a message, and returns its number.
+pub(super) fn send(draft: &mut Draft<'_>, from: OwnerKey, to: OwnerKey, message: Message) -> Result<u64> {
+    let mut link = query::link(draft.view(), from, to)?;
+    link.sent += 1;
+    let record = MessageRecord { clock: draft.next_clock(), message };
+    draft.put(OwnerSpace(from).message(to, link.sent), &record);
+    draft.put(OwnerSpace(from).link(to), &link);
+    Ok(link.sent)
+}
+
+/// Queues one message for each lender of the loans that the command has returned.
+pub(super) fn send_returned_loans(draft: &mut Draft<'_>, owner: OwnerKey) -> Result<()> {
+    let mut by_lender = BTreeMap::<OwnerKey, Vec<ReturnedLoan>>::new();
+    for (lender, loan) in std::mem::take(&mut draft.returned_loans) {
+        by_lender.entry(lender).or_default().push(loan);
+    }
+    for (lender, loans) in by_lender {
+        send(draft, owner, lender, Message::Loans(loans))?;
+    }
+    Ok(())
+}
+
+pub(super) fn deliver(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    from: OwnerKey,
+    first: u64,
+    messages: &[Bytes],
+) -> Decision<Outcome> {
+    let mut received = query::link(draft.view(), owner, from)?.received;
+    // A number is skipped only if a recovery without a majority has lost messages here. Waiting would not help then.
+    for (number, message) in (first..).zip(messages) {
+        if number <= received {
+            continue;
+        }
+        if draft.is_full() {
+            break;
+        }
+        // An error would stop the group.
+        let record = MessageRecord::from_bytes(message).map_err(|_| Refusal::InvalidMove)?;
+        draft.observe_clock(record.clock);
+        receive(draft, owner, from, record.message)?;
+        received = number;
+    }
+    // Read again, because a message may have been answered.
+    let link = LinkRecord { received, ..query::link(draft.view(), owner, from)? };
+    draft.put(OwnerSpace(owner).link(from), &link);
+    Ok(Outcome::Delivered { through: received })
+}
+
+/// Applies a message. It must not be refused, because it would then hold up all later ones.
+fn receive(draft: &mut Draft<'_>, owner: OwnerKey, from: OwnerKey, message: Message) -> Decision<()> {
+    match message {
+        Message::Settings { bucket, settings } => settings::adopt(draft, BucketSpace::new(owner, bucket), &settings),
+        Message::Parcel(parcel) => parcel::unpack(draft, owner, parcel),
+        Message::Loans(loans) => Ok(loans.iter().try_for_each(|loan| cargo::take_back(draft, owner, loan))?),
+        Message::Write(write) => forward::receive(draft, owner, from, *write),
+        Message::Renamed(result) => forward::finish_rename(draft, owner, &result),
+    }
+}
+
+pub(super) fn acknowledge(draft: &mut Draft<'_>, owner: OwnerKey, to: OwnerKey, through: u64) -> Decision<Outcome> {
+    let mut link = query::link(draft.view(), owner, to)?;
+    let last = through.min(link.sent).min(link.acknowledged + ACKNOWLEDGED_MAX);
+    for number in link.acknowledged + 1..=last {
+        draft.delete(OwnerSpace(owner).message(to, number));
+    }
+    link.acknowledged = link.acknowledged.max(last);
+    if through > link.sent && !link.has_waiting() {
+        // A recovery without a majority has lost messages here. The receiver would skip new ones with their numbers.
+        link.sent = through;
+        link.acknowledged = through;
+    }
+    draft.put(OwnerSpace(owner).link(to), &link);
+    Ok(Outcome::Done)
+}

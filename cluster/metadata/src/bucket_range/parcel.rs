@@ -1,0 +1,244 @@
+//! Packs all rows of some object names into a parcel at one range, and unpacks it at another.
+//! Cost: linear in the rows of the parcel.
+//! Invariant: the counters, references and queues of both ranges stay exact.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use onggi_types::format::Record;
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::draft::{BucketDraft, signed};
+use crate::bucket_range::cargo::{self, Cargo};
+use crate::bucket_range::{NameRange, Refill};
+use crate::error::Result;
+use crate::field::Field;
+use crate::id::{BucketId, OwnerKey};
+use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, ReplicationKey};
+use crate::notification::EventCounts;
+use crate::object::{VersionKind, VersionRecord};
+use crate::outcome::Refusal;
+use crate::replication::OutboxRecord;
+use crate::replication::apply::rows::RefillPlan;
+use crate::view::KeyRange;
+
+/// Object names with all their rows, on their way to the range `target`.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct Parcel {
+    pub target: BucketId,
+    pub names: NameRange,
+    /// The version of the source's settings. The names have missed the resyncs of later versions.
+    pub settings_version: u64,
+    /// The resyncs of the source that had not passed these names.
+    pub refills: Vec<Refill>,
+    pub rows: Vec<MovedRow>,
+}
+
+/// A row as the source had stored it. Its content is replaced by that of the cargo.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct MovedRow {
+    pub key: Bytes,
+    pub value: Bytes,
+    pub cargo: Cargo,
+}
+
+/// The rows and bytes that a parcel has, or may have.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Size {
+    pub(super) rows: usize,
+    pub(super) bytes: usize,
+}
+
+impl Size {
+    fn add(&mut self, rows: usize, bytes: usize) {
+        self.rows += rows;
+        self.bytes += bytes;
+    }
+
+    pub(super) fn fits(self, limit: Self) -> bool {
+        self.rows <= limit.rows && self.bytes <= limit.bytes
+    }
+
+    fn check(self, limit: Self) -> Result<(), Refusal> {
+        if self.fits(limit) { Ok(()) } else { Err(Refusal::TooManyEntries { limit: limit.rows as u64 }) }
+    }
+}
+
+/// Removes the rows of the names from the range, and returns them. Refused with `TooManyEntries` if they exceed `limit`.
+pub(super) fn pack(
+    bucket: &mut BucketDraft<'_, '_>,
+    names: &NameRange,
+    limit: Size,
+) -> Decision<(Vec<MovedRow>, Size)> {
+    let mut size = Size::default();
+    let mut packed = Vec::new();
+    for table in bucket.space.named_rows(names) {
+        for (mut key, mut value) in read_rows(bucket.draft, &table, &mut size, limit)? {
+            bucket.draft.delete(key.clone());
+            if let Key::Bucket(_, BucketKey::NameIndex { key: name, row }) = key::parse(&key)? {
+                let Some(indexed) = bucket.draft.view().get(&row)? else { continue };
+                if bucket.indexed_range().name_of(&row, &indexed)? != Some(name) {
+                    continue;
+                }
+                bucket.draft.delete(row.clone());
+                size.add(0, indexed.len());
+                (key, value) = (row, indexed);
+            }
+            let cargo = take_out(bucket, &key, &value)?;
+            let (rows, bytes) = cargo.size();
+            size.add(rows, bytes);
+            size.check(limit)?;
+            packed.push(MovedRow { key: key.into(), value, cargo });
+        }
+    }
+    Ok((packed, size))
+}
+
+fn read_rows(draft: &Draft<'_>, table: &KeyRange, size: &mut Size, limit: Size) -> Decision<Vec<(Vec<u8>, Bytes)>> {
+    let mut rows = Vec::new();
+    draft.view().scan(table.bounds(), &mut |key, value| {
+        rows.push((key.to_vec(), Bytes::copy_from_slice(value)));
+        size.add(1, key.len() + value.len());
+        if size.fits(limit) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    size.check(limit)?;
+    Ok(rows)
+}
+
+/// Takes a deleted row out of the counters, and returns the bytes that it referenced.
+fn take_out(bucket: &mut BucketDraft<'_, '_>, row_key: &[u8], value: &[u8]) -> Decision<Cargo> {
+    let space = bucket.space;
+    let key = key::parse(row_key)?;
+    count_queued(bucket, &key, value, -1)?;
+    let Key::Bucket(_, table) = key else { return Ok(Cargo::None) };
+    match table {
+        BucketKey::Object { .. } | BucketKey::Version { .. } => {
+            let version = VersionRecord::from_bytes(value).map_err(crate::error::Error::from)?;
+            bucket.count(&version, -1);
+            bucket.change.objects -= i64::from(matches!(table, BucketKey::Object { .. }));
+            match &version.kind {
+                VersionKind::Object(object) => cargo::load(bucket.draft, space.owner, &object.content, object.bytes),
+                VersionKind::DeleteMarker => Ok(Cargo::None),
+            }
+        }
+        BucketKey::Upload { upload, .. } => {
+            let cargo = cargo::load_parts(bucket.draft, space, upload)?;
+            count_upload(bucket, &cargo, -1);
+            Ok(cargo)
+        }
+        _ => Ok(Cargo::None),
+    }
+}
+
+fn count_upload(bucket: &mut BucketDraft<'_, '_>, cargo: &Cargo, sign: i64) {
+    bucket.change.uploads += sign;
+    if let Cargo::Parts(parts) = cargo {
+        bucket.change.bytes += sign * parts.iter().map(|(part, _)| signed(part.bytes)).sum::<i64>();
+    }
+}
+
+/// Adds an event, an outbox row or a dead letter to the counts of its queue, or subtracts it. Other rows are ignored.
+fn count_queued(bucket: &mut BucketDraft<'_, '_>, key: &Key, value: &[u8], sign: i64) -> Result<()> {
+    match key {
+        Key::Owner(_, OwnerTableKey::Event { target, .. }) => {
+            let counts_key = OwnerSpace(bucket.space.owner).event_counts(target);
+            let mut counts: EventCounts = bucket.draft.get(&counts_key)?.unwrap_or_default();
+            counts.waiting = counts.waiting.saturating_add_signed(sign);
+            if counts.waiting == 0 {
+                counts.problem.clear();
+            }
+            if counts == EventCounts::default() {
+                bucket.draft.delete(counts_key);
+            } else {
+                bucket.draft.put(counts_key, &counts);
+            }
+            Ok(())
+        }
+        Key::Bucket(_, BucketKey::Replication(ReplicationKey::Outbox { destination, .. })) => {
+            let bytes = signed(OutboxRecord::from_bytes(value)?.bytes);
+            bucket.update_outbox_counts(*destination, |counts| {
+                counts.rows = counts.rows.saturating_add_signed(sign);
+                counts.bytes = counts.bytes.saturating_add_signed(sign * bytes);
+            })
+        }
+        Key::Bucket(_, BucketKey::Replication(ReplicationKey::DeadLetter { destination, .. })) => bucket
+            .update_outbox_counts(*destination, |counts| {
+                counts.dead_letters = counts.dead_letters.saturating_add_signed(sign);
+            }),
+        _ => Ok(()),
+    }
+}
+
+/// Stores the rows of a parcel, and takes over its names. If the bucket was dropped, it only returns the loans.
+pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> Decision<()> {
+    let space = BucketSpace::new(owner, parcel.target);
+    if !draft.exists(&space.bucket())? {
+        return Ok(parcel.rows.into_iter().try_for_each(|row| cargo::discard(draft, space, row.cargo))?);
+    }
+    let mut bucket = BucketDraft::open_objects(draft, owner, parcel.target)?;
+    let mut refills = parcel.refills;
+    if let Some(range) = &mut bucket.record.range {
+        range.names = Some(range.names.as_ref().map_or(parcel.names.clone(), |names| names.joined(&parcel.names)));
+        refills.extend(range.shared.refills.iter().filter(|refill| refill.version > parcel.settings_version));
+    }
+    bucket.draft.put(space.bucket(), &bucket.record);
+    let plan = |refill: &Refill| RefillPlan::new(&bucket, refill.destination, refill.with_replicas, refill.repair);
+    let plans: Vec<RefillPlan> = refills.iter().map(plan).collect();
+    for row in parcel.rows {
+        put_row(&mut bucket, row, &plans)?;
+    }
+    // The bucket had these bytes before, so its quota does not stop them. This copy of the record is not written.
+    bucket.record.quota_bytes = None;
+    bucket.close(None)
+}
+
+fn put_row(bucket: &mut BucketDraft<'_, '_>, row: MovedRow, plans: &[RefillPlan]) -> Result<()> {
+    let space = bucket.space;
+    let key = key::parse(&row.key)?;
+    count_queued(bucket, &key, &row.value, 1)?;
+    // Queued rows get new clocks, because another group's may be taken here. Those of one name arrive in order.
+    let row_key = match key {
+        Key::Owner(_, OwnerTableKey::Event { target, .. }) => {
+            OwnerSpace(space.owner).event(&target, bucket.draft.next_clock())
+        }
+        Key::Bucket(_, BucketKey::Replication(ReplicationKey::Outbox { destination, .. })) => {
+            space.outbox_row(destination, bucket.draft.next_clock())
+        }
+        Key::Bucket(_, BucketKey::Replication(ReplicationKey::DeadLetter { destination, .. })) => {
+            space.dead_letter(destination, bucket.draft.next_clock())
+        }
+        Key::Bucket(_, BucketKey::Object { key }) => {
+            bucket.change.objects += 1;
+            return put_version(bucket, &key, row, plans);
+        }
+        Key::Bucket(_, BucketKey::Version { key, .. }) => return put_version(bucket, &key, row, plans),
+        // The upload of a replica has the id of its version. A slow sender may have begun it again after it had become
+        // that version here, and its parts would replace those of the version.
+        Key::Bucket(_, BucketKey::Upload { upload, .. }) if bucket.draft.exists(&space.manifest(upload))? => {
+            return cargo::discard(bucket.draft, space, row.cargo);
+        }
+        Key::Bucket(_, BucketKey::Upload { upload, .. }) => {
+            count_upload(bucket, &row.cargo, 1);
+            if let Cargo::Parts(parts) = row.cargo {
+                cargo::unload_parts(bucket.draft, space, upload, parts)?;
+            }
+            space.same_row(&row.key)
+        }
+        Key::Bucket(..) => space.same_row(&row.key),
+        other => return Err(key::out_of_place(&other)),
+    };
+    bucket.draft.put_stored(row_key, row.value);
+    Ok(())
+}
+
+fn put_version(bucket: &mut BucketDraft<'_, '_>, name: &str, row: MovedRow, plans: &[RefillPlan]) -> Result<()> {
+    let mut version = VersionRecord::from_bytes(&row.value)?;
+    if let VersionKind::Object(object) = &mut version.kind {
+        object.content = cargo::unload(bucket.draft, bucket.space, row.cargo)?;
+    }
+    for plan in plans {
+        plan.enqueue(bucket, name, &mut version)?;
+    }
+    bucket.count(&version, 1);
+    bucket.put_version(bucket.space.same_row(&row.key), &version)
+}

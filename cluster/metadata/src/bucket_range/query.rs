@@ -1,0 +1,123 @@
+//! Queries about the ranges of a bucket, and about their messages.
+//! Cost: lists without a limit are linear in what they return.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use onggi_types::format::Record;
+
+use crate::bucket::BucketRecord;
+use crate::bucket_range::map::RangeMapRecord;
+use crate::bucket_range::message::LinkRecord;
+use crate::bucket_range::{AnswerRecord, NameRange, RangeHomeRecord, forward};
+use crate::error::Result;
+use crate::id::{BucketId, OwnerKey, RequestId, UserId};
+use crate::key::{self, BucketSpace, Key, OwnerSpace, OwnerTableKey, SystemKey, SystemSpace};
+use crate::outcome::Outcome;
+use crate::replication::query::rows;
+use crate::view::{MetadataView, first_keys, record};
+
+/// The most messages, and about the most bytes, that are delivered in one command.
+const DELIVERY_MESSAGES_MAX: usize = 256;
+const DELIVERY_BYTES: usize = 1 << 20;
+
+/// Returns whether the bucket or range with this record may be asked about the name now.
+pub fn holds(view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord, name: &str) -> Result<bool> {
+    let Some(range) = &bucket.range else { return Ok(true) };
+    if range.shared.is_closed || !range.names.as_ref().is_some_and(|names| names.contains(name)) {
+        return Ok(false);
+    }
+    Ok(range.locked_names == 0 || view.get(&BucketSpace::new(owner, bucket.id).name_lock(name))?.is_none())
+}
+
+/// Returns whether a rename has locked any of the names.
+pub fn has_lock(view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord, names: &NameRange) -> Result<bool> {
+    if bucket.range.as_ref().is_none_or(|range| range.locked_names == 0) {
+        return Ok(false);
+    }
+    Ok(!first_keys(view, &BucketSpace::new(owner, bucket.id).name_locks(names), 1)?.is_empty())
+}
+
+/// Returns the home of the range that this key has or had. The key of a home has no such record.
+pub fn home_of(view: &dyn MetadataView, owner: OwnerKey) -> Result<Option<BucketId>> {
+    Ok(record::<RangeHomeRecord>(view, &OwnerSpace(owner).range_home())?.map(|record| record.home))
+}
+
+/// Returns the home of a bucket, of a range, or of a range that has ended. Returns `None` if the key has none of them.
+pub fn home_or_own_id(view: &dyn MetadataView, space: BucketSpace) -> Result<Option<BucketId>> {
+    match record::<BucketRecord>(view, &space.bucket())? {
+        Some(bucket) => Ok(Some(bucket.home_id())),
+        None if space.bucket.is_spread() => home_of(view, space.owner),
+        None => Ok(None),
+    }
+}
+
+/// Returns the links of a key to all keys that it has exchanged messages with.
+pub fn links(view: &dyn MetadataView, owner: OwnerKey) -> Result<Vec<(OwnerKey, LinkRecord)>> {
+    rows(view, &OwnerSpace(owner).links(), usize::MAX, |key, value| match key {
+        Key::Owner(_, OwnerTableKey::Link(peer)) => Ok((peer, LinkRecord::from_bytes(value)?)),
+        other => Err(key::out_of_place(&other)),
+    })
+}
+
+pub fn link(view: &dyn MetadataView, owner: OwnerKey, peer: OwnerKey) -> Result<LinkRecord> {
+    Ok(record(view, &OwnerSpace(owner).link(peer))?.unwrap_or_default())
+}
+
+/// Returns the link from one key to another, and the oldest messages that wait on it, for one `Deliver`.
+pub fn waiting_messages(view: &dyn MetadataView, from: OwnerKey, to: OwnerKey) -> Result<(LinkRecord, Vec<Bytes>)> {
+    let link = link(view, from, to)?;
+    let mut messages = Vec::new();
+    let mut bytes = 0;
+    // Point reads, because a remote scan would fetch messages that do not fit any more.
+    for number in (link.acknowledged + 1..=link.sent).take(DELIVERY_MESSAGES_MAX) {
+        let Some(message) = view.get(&OwnerSpace(from).message(to, number))? else { break };
+        bytes += message.len();
+        messages.push(message);
+        if bytes >= DELIVERY_BYTES {
+            break;
+        }
+    }
+    Ok((link, messages))
+}
+
+/// Returns the outcome of a write that was forwarded to this key, once it is delivered.
+pub fn answer(view: &dyn MetadataView, owner: OwnerKey, forward: RequestId) -> Result<Option<Outcome>> {
+    Ok(record::<AnswerRecord>(view, &OwnerSpace(owner).answer(&forward.0))?.map(|answer| answer.outcome))
+}
+
+pub fn has_expired_answers(view: &dyn MetadataView, owner: OwnerKey, now_ms: u64) -> Result<bool> {
+    let mut found = false;
+    view.scan(forward::expired_answers(owner, now_ms).bounds(), &mut |_, _| {
+        found = true;
+        ControlFlow::Break(())
+    })?;
+    Ok(found)
+}
+
+// Queries of the system group.
+
+/// Returns the map of a bucket, or `None` if it was never divided.
+pub fn map(view: &dyn MetadataView, user: UserId, home: BucketId) -> Result<Option<RangeMapRecord>> {
+    record(view, &SystemSpace.range_map(user, home))
+}
+
+pub fn maps(view: &dyn MetadataView) -> Result<Vec<(UserId, BucketId, RangeMapRecord)>> {
+    rows(view, &SystemSpace.range_maps(), usize::MAX, |key, value| match key {
+        Key::System(SystemKey::RangeMap { user, home }) => Ok((user, home, RangeMapRecord::from_bytes(value)?)),
+        other => Err(key::out_of_place(&other)),
+    })
+}
+
+/// Returns the ids of all ranges of a bucket, or the bucket's own id if it was never divided.
+pub fn range_ids(view: &dyn MetadataView, user: UserId, home: BucketId) -> Result<Vec<BucketId>> {
+    Ok(map(view, user, home)?.map_or_else(|| vec![home], |map| map.ids()))
+}
+
+/// Returns the users who have or had a divided bucket.
+pub fn ranged_users(view: &dyn MetadataView) -> Result<Vec<UserId>> {
+    rows(view, &SystemSpace.ranged_users(), usize::MAX, |key, _| match key {
+        Key::System(SystemKey::RangedUser(user)) => Ok(user),
+        other => Err(key::out_of_place(&other)),
+    })
+}

@@ -1,0 +1,322 @@
+//! Reads in a bucket that may be divided into key ranges (docs/internals/key-ranges.md): finds the range that holds a
+//! name, or reads all ranges. The submodules route commits, join listings, and drive moves and messages.
+//!
+//! Invariant: a map only says where to ask. A query runs in the same state in which its range holds the name.
+
+mod commit;
+mod courier;
+mod listing;
+mod map_cache;
+mod moves;
+mod quota;
+mod removal;
+mod settings;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::{StreamExt, TryStreamExt, stream};
+
+use crate::client::proposer::Attempts;
+use crate::client::reader::{self, Answer};
+use crate::client::{MetadataClient, Route};
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::{BucketId, OwnerKey};
+use crate::metadata::bucket::{self, BucketRecord};
+use crate::metadata::bucket_range::map::RangeMapRecord;
+use crate::metadata::bucket_range::{NameRange, RangeChange, query};
+use crate::metadata::command::Change;
+use crate::metadata::key::BucketSpace;
+use crate::metadata::outcome::Outcome;
+use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::view::MetadataView;
+
+pub(super) use map_cache::MapCache;
+pub(super) use quota::QuotaReadings;
+
+use map_cache::KnownMap;
+
+/// The most ranges that are read or written at once for one request.
+const RANGES_AT_ONCE: usize = 16;
+/// How often a request follows a new hint before it begins to pause.
+const HINTS_MAX: u32 = 3;
+/// How often, and with which pause, all ranges are read again because names were on their way.
+const WHOLE_READS_MAX: u32 = 8;
+const WHOLE_READ_PAUSE: Duration = Duration::from_millis(15);
+
+/// Names a bucket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BucketRef {
+    /// The bucket, or any range that it has or had.
+    Id(BucketSpace),
+    /// The bucket's name, and the key under which it was created.
+    Name { owner: OwnerKey, name: String },
+}
+
+impl From<BucketSpace> for BucketRef {
+    fn from(space: BucketSpace) -> Self {
+        Self::Id(space)
+    }
+}
+
+/// The result of a query in one range, or in a bucket that is not divided. Commands about what was found go to `owner`
+/// and `bucket.id`.
+#[derive(Clone, Debug)]
+pub struct InRange<T> {
+    pub owner: OwnerKey,
+    pub bucket: BucketRecord,
+    pub found: T,
+}
+
+impl<T> InRange<T> {
+    pub fn space(&self) -> BucketSpace {
+        BucketSpace::new(self.owner, self.bucket.id)
+    }
+
+    pub fn home(&self) -> BucketSpace {
+        self.space().sibling(self.bucket.home_id())
+    }
+
+    /// Returns the names that the range held, or `None` if it held none.
+    pub fn names(&self) -> Option<NameRange> {
+        self.bucket.range.as_ref().map_or(Some(NameRange::ALL), |range| range.names.clone())
+    }
+}
+
+/// The results of a query in all ranges of a bucket.
+#[derive(Clone, Debug)]
+pub struct AllRanges<T> {
+    /// The home comes first.
+    pub ranges: Vec<InRange<T>>,
+    /// Whether the ranges held each name exactly once. If not, a few names were missed, or seen twice, as they moved.
+    pub is_whole: bool,
+}
+
+type RangeQuery = Box<dyn Fn(&dyn MetadataView, OwnerKey, BucketRecord) -> Result<Answer> + Send + Sync>;
+
+/// A query for the range that holds a name.
+struct NameRead {
+    bucket: BucketRef,
+    name: String,
+    query: RangeQuery,
+}
+
+enum Probe {
+    Found(Answer),
+    OtherRange { home: BucketSpace },
+    NoSuchBucket,
+}
+
+impl NameRead {
+    /// Runs the query if `range` holds the name. `None` stands for the bucket as the caller has named it.
+    fn probe(&self, view: &dyn MetadataView, range: Option<BucketSpace>) -> Result<Probe> {
+        let (owner, record) = match (range, &self.bucket) {
+            (None, BucketRef::Name { owner, name }) => (*owner, bucket::query::bucket(view, *owner, name)?),
+            (Some(space), _) | (None, &BucketRef::Id(space)) => {
+                let record = bucket::query::bucket_by_id(view, space.owner, space.bucket)?;
+                if record.is_none()
+                    && let Some(home) = query::home_or_own_id(view, space)?
+                {
+                    return Ok(Probe::OtherRange { home: space.sibling(home) });
+                }
+                (space.owner, record)
+            }
+        };
+        let Some(record) = record else { return Ok(Probe::NoSuchBucket) };
+        if query::holds(view, owner, &record, &self.name)? {
+            return (self.query)(view, owner, record).map(Probe::Found);
+        }
+        Ok(Probe::OtherRange { home: BucketSpace::new(owner, record.id).sibling(record.home_id()) })
+    }
+}
+
+impl MetadataClient {
+    /// Runs `query` in the range that holds the object name, and waits while the name is on its way or being renamed.
+    /// The query gets the key and the record of that range. Returns `None` if there is no such bucket.
+    pub async fn read_name<T, Q>(&self, bucket: BucketRef, name: String, query: Q) -> Result<Option<Box<InRange<T>>>>
+    where
+        T: Send + 'static,
+        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> Result<T> + Send + Sync + 'static,
+    {
+        let query: RangeQuery = Box::new(move |view, owner, bucket| {
+            let found = query(view, owner, &bucket)?;
+            Ok(Box::new(InRange { owner, bucket, found }))
+        });
+        let answer = self.find_range(Arc::new(NameRead { bucket, name, query })).await?;
+        Ok(answer.map(reader::downcast))
+    }
+
+    #[inline(never)]
+    fn find_range(&self, read: Arc<NameRead>) -> BoxFuture<'_, Result<Option<Answer>>> {
+        Box::pin(async move {
+            let known = self.inner.range_maps.find(&read.bucket);
+            let mut home = None;
+            if known.is_none() {
+                match self.probe(&read, None).await? {
+                    Probe::Found(answer) => return Ok(Some(answer)),
+                    Probe::NoSuchBucket => return Ok(None),
+                    Probe::OtherRange { home: named } => home = Some(named),
+                }
+            }
+            let found = Box::pin(self.search_ranges(&read, known, home)).await;
+            if !matches!(found, Ok(Some(_))) {
+                self.inner.range_maps.forget(&read.bucket);
+            }
+            found
+        })
+    }
+
+    /// Asks the ranges of a divided bucket until one holds the name. Either its map or its home is known.
+    async fn search_ranges(
+        &self,
+        read: &Arc<NameRead>,
+        mut known: Option<Arc<KnownMap>>,
+        mut home: Option<BucketSpace>,
+    ) -> Result<Option<Answer>> {
+        let mut attempts = Attempts::new();
+        let mut hints = 0;
+        loop {
+            if let Some(known) = &known {
+                for candidate in known.map.candidates(&read.name) {
+                    if let Probe::Found(answer) = self.probe(read, Some(known.home.sibling(candidate))).await? {
+                        return Ok(Some(answer));
+                    }
+                }
+                home = home.or(Some(known.home));
+            }
+            let current = match home {
+                Some(home) => self.load_map(home, &read.bucket).await?,
+                None => None,
+            };
+            let version = |known: &Arc<KnownMap>| (known.home, known.map.epoch);
+            let is_new = current.is_some() && current.as_ref().map(version) != known.as_ref().map(version);
+            known = current;
+            if !is_new {
+                // The name is on its way, or the bucket is gone. A bucket's name may belong to a new bucket by now.
+                match self.probe(read, home.filter(|_| matches!(read.bucket, BucketRef::Id(_)))).await? {
+                    Probe::Found(answer) => return Ok(Some(answer)),
+                    Probe::NoSuchBucket => return Ok(None),
+                    Probe::OtherRange { home: named } => home = Some(named),
+                }
+            }
+            hints += 1;
+            if (!is_new || hints > HINTS_MAX) && !attempts.next(true).await {
+                return Err(busy_error());
+            }
+        }
+    }
+
+    async fn probe(&self, read: &Arc<NameRead>, range: Option<BucketSpace>) -> Result<Probe> {
+        let owner = match (range, &read.bucket) {
+            (Some(BucketSpace { owner, .. }), _)
+            | (None, &(BucketRef::Id(BucketSpace { owner, .. }) | BucketRef::Name { owner, .. })) => owner,
+        };
+        let read = read.clone();
+        self.read(Route::Owner(owner), move |view| read.probe(view, range)).await
+    }
+
+    async fn load_map(&self, home: BucketSpace, bucket: &BucketRef) -> Result<Option<Arc<KnownMap>>> {
+        Ok(self.range_map(home).await?.map(|map| self.inner.range_maps.insert(home, bucket, map)))
+    }
+
+    /// Returns the current map of a bucket, or `None` if it was never divided.
+    pub async fn range_map(&self, home: BucketSpace) -> Result<Option<RangeMapRecord>> {
+        self.read(Route::System, move |view| query::map(view, home.user(), home.bucket)).await
+    }
+
+    /// Runs `query` in every range of a bucket, given the bucket or any of its ranges. The ranges are not read at one
+    /// instant. Returns `None` if there is no such bucket.
+    pub async fn read_ranges<T, Q>(&self, bucket: BucketSpace, query: Q) -> Result<Option<AllRanges<T>>>
+    where
+        T: Send + 'static,
+        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> Result<T> + Send + Sync + 'static,
+    {
+        let query: RangeQuery = Box::new(move |view, owner, bucket| {
+            let found: Answer = Box::new(query(view, owner, &bucket)?);
+            Ok(Box::new(InRange { owner, bucket, found }))
+        });
+        let Some(AllRanges { ranges, is_whole }) = self.read_all_ranges(bucket, Arc::new(query)).await? else {
+            return Ok(None);
+        };
+        let typed = |InRange { owner, bucket, found }| InRange { owner, bucket, found: *reader::downcast(found) };
+        Ok(Some(AllRanges { ranges: ranges.into_iter().map(typed).collect(), is_whole }))
+    }
+
+    #[inline(never)]
+    fn read_all_ranges(
+        &self,
+        bucket: BucketSpace,
+        query: Arc<RangeQuery>,
+    ) -> BoxFuture<'_, Result<Option<AllRanges<Answer>>>> {
+        Box::pin(async move {
+            let mut home = bucket;
+            let mut reads = 0;
+            loop {
+                let first = match self.read_range(home, query.clone(), true).await? {
+                    Probe::Found(answer) => *reader::downcast::<InRange<Answer>>(answer),
+                    Probe::NoSuchBucket => return Ok(None),
+                    Probe::OtherRange { home: named } => {
+                        home = named;
+                        continue;
+                    }
+                };
+                let mut ranges = vec![first];
+                if ranges[0].names() != Some(NameRange::ALL) {
+                    let ids = self.range_map(home).await?.map(|map| map.ids()).unwrap_or_default();
+                    ranges.extend(self.read_other_ranges(home, ids, &query).await?);
+                }
+                let names: Vec<NameRange> = ranges.iter().filter_map(InRange::names).collect();
+                let is_whole = NameRange::cover_all(&names);
+                reads += 1;
+                if is_whole || reads == WHOLE_READS_MAX {
+                    return Ok(Some(AllRanges { ranges, is_whole }));
+                }
+                tokio::time::sleep(WHOLE_READ_PAUSE).await;
+            }
+        })
+    }
+
+    async fn read_other_ranges(
+        &self,
+        home: BucketSpace,
+        mut ids: Vec<BucketId>,
+        query: &Arc<RangeQuery>,
+    ) -> Result<Vec<InRange<Answer>>> {
+        ids.retain(|id| *id != home.bucket);
+        let reads: Vec<_> = ids.into_iter().map(|id| self.read_range(home.sibling(id), query.clone(), false)).collect();
+        let probes: Vec<Probe> = stream::iter(reads).buffered(RANGES_AT_ONCE).try_collect().await?;
+        let found = |probe| if let Probe::Found(answer) = probe { Some(*reader::downcast(answer)) } else { None };
+        Ok(probes.into_iter().filter_map(found).collect())
+    }
+
+    /// Runs the query in one range, if that exists and, with `needs_home`, is the home.
+    async fn read_range(&self, space: BucketSpace, query: Arc<RangeQuery>, needs_home: bool) -> Result<Probe> {
+        let read = move |view: &dyn MetadataView| match bucket::query::bucket_by_id(view, space.owner, space.bucket)? {
+            Some(record) if record.is_home() || !needs_home => query(view, space.owner, record).map(Probe::Found),
+            _ => Ok(match query::home_or_own_id(view, space)? {
+                Some(home) => Probe::OtherRange { home: space.sibling(home) },
+                None => Probe::NoSuchBucket,
+            }),
+        };
+        self.read(Route::Owner(space.owner), read).await
+    }
+
+    /// Returns the record of a bucket or of one of its ranges.
+    pub async fn bucket_record(&self, space: BucketSpace) -> Result<Option<BucketRecord>> {
+        self.read(Route::Owner(space.owner), move |view| bucket::query::bucket_by_id(view, space.owner, space.bucket))
+            .await
+    }
+
+    pub(crate) fn commit_range(&self, owner: OwnerKey, change: RangeChange) -> BoxFuture<'_, Result<Outcome>> {
+        Box::pin(self.commit_unrouted(Change::Owner { owner, change: OwnerChange::ChangeRange(change) }))
+    }
+}
+
+fn busy_error() -> Error {
+    Error::new(ErrorKind::Unavailable, "the name is being moved to another key range or renamed, or its bucket deleted")
+}
+
+fn unexpected(outcome: &Outcome) -> Error {
+    Error::new(ErrorKind::Internal, format!("unexpected outcome in a key range: {outcome:?}"))
+}

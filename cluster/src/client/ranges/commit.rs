@@ -1,0 +1,350 @@
+//! Brings the change of an owner to the key range that decides it. A change may be addressed to any range of its bucket.
+//! It goes there first, so that a bucket that is not divided costs nothing more.
+//!
+//! Invariant: a change is sent again only after a refusal, which has changed nothing.
+
+use futures::future::BoxFuture;
+
+use crate::client::proposer::Attempts;
+use crate::client::ranges::{InRange, busy_error, unexpected};
+use crate::client::{Envelope, MetadataClient, Route};
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::OwnerKey;
+use crate::metadata::bucket_range::scope::Scope;
+use crate::metadata::bucket_range::{Forward, RangeChange, query};
+use crate::metadata::command::Change;
+use crate::metadata::key::BucketSpace;
+use crate::metadata::notification::EventRequest;
+use crate::metadata::object::Content;
+use crate::metadata::outcome::{Outcome, Refusal};
+use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::replication::ReplicaContent;
+
+impl MetadataClient {
+    pub(in crate::client) async fn commit_routed(
+        &self,
+        request: Option<&EventRequest>,
+        owner: OwnerKey,
+        mut change: OwnerChange,
+    ) -> Result<Outcome> {
+        let Some(bucket) = change.scope().bucket() else {
+            return Ok(self.commit_at(Envelope::new(request), owner, change).await?.0);
+        };
+        let space = BucketSpace::new(owner, bucket);
+        if copied_from(space, &change).is_some_and(|source| source != owner) {
+            return self.commit_in_divided(request, space, change).await;
+        }
+        let mut envelope = Envelope::new(request);
+        if self.inner.quota_readings.has_quota(space) {
+            envelope.other_ranges_bytes = self.other_ranges_bytes(space, added_bytes(&mut change)).await?;
+        }
+        let (outcome, change) = self.commit_at(envelope, owner, change).await?;
+        match (outcome, change.scope()) {
+            (Outcome::Refused(Refusal::OtherRange { home }), _) => {
+                self.commit_in_divided(request, space.sibling(home), change).await
+            }
+            (outcome, Scope::Items { .. }) if ItemResults::has_other_range(&outcome) => {
+                Box::pin(self.commit_items(request, space, change, Some(outcome))).await
+            }
+            (outcome @ Outcome::Refused(_), _) => Ok(outcome),
+            (outcome, Scope::Settings { .. }) => Box::pin(self.share_changed_settings(space)).await.map(|()| outcome),
+            (outcome, _) => Ok(outcome),
+        }
+    }
+
+    /// Looks up the range that decides the change, until one has decided it.
+    #[inline(never)]
+    fn commit_in_divided<'a>(
+        &'a self,
+        request: Option<&'a EventRequest>,
+        bucket: BucketSpace,
+        change: OwnerChange,
+    ) -> BoxFuture<'a, Result<Outcome>> {
+        Box::pin(async move {
+            let mut attempts = Attempts::new();
+            loop {
+                let outcome = match change.scope() {
+                    Scope::Items { .. } => return self.commit_items(request, bucket, change, None).await,
+                    Scope::Name { name, .. } | Scope::Rename { target: name, .. } => {
+                        match self.locate(bucket, name).await? {
+                            Some(target) => self.commit_for_range(request, &target, change.clone()).await?,
+                            None => Outcome::Refused(Refusal::NoSuchBucket),
+                        }
+                    }
+                    Scope::Settings { .. } | Scope::Addressee => self.commit_at_home(bucket, change.clone()).await?,
+                };
+                if !matches!(outcome, Outcome::Refused(Refusal::OtherRange { .. } | Refusal::RangeBusy)) {
+                    return Ok(outcome);
+                }
+                if !attempts.next(true).await {
+                    return Err(busy_error());
+                }
+                // Two opposite renames would otherwise refuse each other at every attempt.
+                tokio::time::sleep(self.jitter()).await;
+            }
+        })
+    }
+
+    fn jitter(&self) -> std::time::Duration {
+        let mut random = [0];
+        self.inner.random.fill(&mut random);
+        std::time::Duration::from_millis(u64::from(random[0] % 32))
+    }
+
+    async fn locate(&self, bucket: BucketSpace, name: &str) -> Result<Option<Box<InRange<()>>>> {
+        self.read_name(bucket.into(), name.to_owned(), |_, _, _| Ok(())).await
+    }
+
+    async fn commit_at_home(&self, home: BucketSpace, mut change: OwnerChange) -> Result<Outcome> {
+        change.readdress(home.bucket);
+        let (outcome, _) = self.commit_at(Envelope::default(), home.owner, change).await?;
+        if !matches!(outcome, Outcome::Refused(_)) {
+            self.share_changed_settings(home).await?;
+        }
+        Ok(outcome)
+    }
+
+    /// Commits a change of a name in the range `target`, or forwards it there if its bytes belong to another key.
+    async fn commit_for_range(
+        &self,
+        request: Option<&EventRequest>,
+        target: &InRange<()>,
+        mut change: OwnerChange,
+    ) -> Result<Outcome> {
+        let space = target.space();
+        let mut envelope = Envelope::new(request);
+        if target.bucket.quota_bytes.is_some() {
+            envelope.other_ranges_bytes = self.other_ranges_bytes(space, added_bytes(&mut change)).await?;
+        }
+        change.readdress(space.bucket);
+        let holder = match &mut change {
+            OwnerChange::RenameObject { bucket, source, .. } => {
+                let Some(source) = self.locate(target.home(), source).await? else {
+                    return Ok(Outcome::Refused(Refusal::NoSuchBucket));
+                };
+                *bucket = source.bucket.id;
+                source.owner
+            }
+            OwnerChange::CopyObject { copy, .. } => {
+                let Some(source) = self.locate(space.sibling(copy.source_bucket), &copy.source_key).await? else {
+                    return Ok(Outcome::Refused(Refusal::CopySourceGone));
+                };
+                copy.source_bucket = source.bucket.id;
+                source.owner
+            }
+            // The source of such a replica is looked up under the target's key, so its sender has to begin again.
+            OwnerChange::PutReplica(put) if matches!(put.content, ReplicaContent::SameAs { bucket } if space.sibling(bucket).owner != space.owner) =>
+            {
+                return Err(busy_error());
+            }
+            change => match change.new_content_mut().map(|new| &new.content) {
+                Some(Content::Inline { blob, .. } | Content::Blob { blob, .. }) => blob.owner(),
+                _ => space.owner,
+            },
+        };
+        if holder == space.owner {
+            Ok(self.commit_at(envelope, holder, change).await?.0)
+        } else {
+            self.forward(envelope, holder, space, change).await
+        }
+    }
+
+    /// Sends a write from the key that has its bytes to `target`, and fetches the answer.
+    async fn forward(
+        &self,
+        envelope: Envelope<'_>,
+        holder: OwnerKey,
+        target: BucketSpace,
+        mut change: OwnerChange,
+    ) -> Result<Outcome> {
+        // A range that has lost its majority would leave the source of a rename locked.
+        if !self.inner.proposer.reaches_owner(target.owner) {
+            return Err(Error::new(ErrorKind::Unavailable, "the key range of the name has no majority"));
+        }
+        self.share_quota(target.owner, &mut change).await;
+        let id = self.new_request_id(self.now_ms());
+        let forward = OwnerChange::ChangeRange(RangeChange::Forward(Forward::new(id, target, &change)));
+        match self.commit_at(envelope, holder, forward).await?.0 {
+            Outcome::Done => {}
+            decided => return Ok(decided),
+        }
+        let fetch = async {
+            self.deliver_messages(holder, target.owner).await?;
+            let answer = self.read(Route::Owner(target.owner), move |view| query::answer(view, target.owner, id));
+            answer.await?.ok_or_else(|| Error::new(ErrorKind::Internal, "its answer is missing"))
+        };
+        let outcome =
+            fetch.await.map_err(|error| Error::caused_by(ErrorKind::OutcomeUnknown, "forward a write", error))?;
+        if matches!(change, OwnerChange::RenameObject { .. })
+            && let Err(error) = self.deliver_messages(target.owner, holder).await
+        {
+            tracing::debug!(%error, "the source of a rename stays locked until its result is delivered");
+        }
+        Ok(outcome)
+    }
+
+    /// Commits each item of a command in the range of its name. `first` is the outcome of the range that was asked first.
+    async fn commit_items(
+        &self,
+        request: Option<&EventRequest>,
+        bucket: BucketSpace,
+        change: OwnerChange,
+        first: Option<Outcome>,
+    ) -> Result<Outcome> {
+        let mut results = ItemResults::new(&change, first, bucket);
+        let mut attempts = Attempts::new();
+        let mut has_changed = results.has_any();
+        let with_changes = |error: Error, has_changed: bool| {
+            if has_changed {
+                Error::caused_by(ErrorKind::OutcomeUnknown, "some items were decided", error)
+            } else {
+                error
+            }
+        };
+        while let Some(&next) = results.open().first() {
+            let located = self.locate(bucket, item_name(&change, next)).await;
+            let Some(range) = located.map_err(|error| with_changes(error, has_changed))? else {
+                return Ok(Outcome::Refused(Refusal::NoSuchBucket));
+            };
+            let names = range.names();
+            let mut positions = results.open();
+            positions.retain(|at| names.as_ref().is_some_and(|names| names.contains(item_name(&change, *at))));
+            let mut part = with_items(&change, &positions);
+            part.readdress(range.bucket.id);
+            let committed = self.commit_at(Envelope::new(request), range.owner, part).await;
+            let open_before = results.open().len();
+            match committed.map_err(|error| with_changes(error, has_changed))?.0 {
+                Outcome::Refused(Refusal::OtherRange { .. }) => {}
+                refused @ Outcome::Refused(_) => return Ok(refused),
+                outcome => results.fill(&positions, outcome)?,
+            }
+            if results.open().len() < open_before {
+                has_changed = true;
+                attempts = Attempts::new();
+            } else if !attempts.next(true).await {
+                return Err(with_changes(busy_error(), has_changed));
+            }
+        }
+        Ok(results.into_outcome())
+    }
+
+    /// Commits the change under exactly this key, and returns it with the outcome.
+    async fn commit_at(
+        &self,
+        envelope: Envelope<'_>,
+        owner: OwnerKey,
+        mut change: OwnerChange,
+    ) -> Result<(Outcome, OwnerChange)> {
+        let whole_quota = self.share_quota(owner, &mut change).await;
+        let (outcome, change) = self.commit_until_finished(envelope, Change::Owner { owner, change }).await?;
+        let Change::Owner { mut change, .. } = change else { return Err(unexpected(&outcome)) };
+        if let Some(((_, quota_bytes), whole_quota)) = change.quota_mut().zip(whole_quota) {
+            *quota_bytes = whole_quota;
+        }
+        Ok((outcome, change))
+    }
+
+    /// Lowers the user's quota in a change to what the group of `owner` may have. Returns the whole quota.
+    async fn share_quota(&self, owner: OwnerKey, change: &mut OwnerChange) -> Option<u64> {
+        let (bucket, quota_bytes) = change.quota_mut()?;
+        let whole = *quota_bytes;
+        *quota_bytes = whole.saturating_sub(self.bytes_in_other_groups(bucket.user_key(owner), owner, whole).await);
+        Some(whole)
+    }
+}
+
+/// Returns the key of the source of a copy.
+fn copied_from(target: BucketSpace, change: &OwnerChange) -> Option<OwnerKey> {
+    let OwnerChange::CopyObject { copy, .. } = change else { return None };
+    Some(target.sibling(copy.source_bucket).owner)
+}
+
+/// Returns the most bytes that a change adds to its bucket, or `None` if only its range knows that.
+fn added_bytes(change: &mut OwnerChange) -> Option<u64> {
+    match change {
+        OwnerChange::CopyObject { .. } | OwnerChange::RenameObject { .. } => None,
+        OwnerChange::PutReplica(put) => Some(put.replica.object.as_ref().map_or(0, |object| object.bytes)),
+        change => Some(change.new_content_mut().map_or(0, |new| new.bytes)),
+    }
+}
+
+fn item_name(change: &OwnerChange, position: usize) -> &str {
+    match change {
+        OwnerChange::DeleteObjects { deletes, .. } => &deletes[position].key,
+        OwnerChange::ImportVersions { versions, .. } => &versions[position].key,
+        _ => "",
+    }
+}
+
+/// Returns the command with only the items at these positions.
+fn with_items(change: &OwnerChange, positions: &[usize]) -> OwnerChange {
+    fn pick<T: Clone>(items: &[T], positions: &[usize]) -> Vec<T> {
+        positions.iter().map(|position| items[*position].clone()).collect()
+    }
+    match change {
+        OwnerChange::DeleteObjects { bucket, deletes, bypass_governance } => OwnerChange::DeleteObjects {
+            bucket: *bucket,
+            deletes: pick(deletes, positions),
+            bypass_governance: *bypass_governance,
+        },
+        OwnerChange::ImportVersions { bucket, versions } => {
+            OwnerChange::ImportVersions { bucket: *bucket, versions: pick(versions, positions) }
+        }
+        other => other.clone(),
+    }
+}
+
+/// The outcome of a command with items, in which `OtherRange` stands for an item that is still open.
+struct ItemResults(Outcome);
+
+impl ItemResults {
+    fn new(change: &OwnerChange, first: Option<Outcome>, bucket: BucketSpace) -> Self {
+        let open = Refusal::OtherRange { home: bucket.bucket };
+        Self(first.unwrap_or_else(|| match change {
+            OwnerChange::DeleteObjects { deletes, .. } => Outcome::ObjectsDeleted(vec![Err(open); deletes.len()]),
+            OwnerChange::ImportVersions { versions, .. } => Outcome::VersionsImported(vec![Err(open); versions.len()]),
+            _ => Outcome::Done,
+        }))
+    }
+
+    fn has_other_range(outcome: &Outcome) -> bool {
+        are_open(outcome).any(|is_open| is_open)
+    }
+
+    fn has_any(&self) -> bool {
+        are_open(&self.0).any(|is_open| !is_open)
+    }
+
+    fn open(&self) -> Vec<usize> {
+        are_open(&self.0).enumerate().filter(|(_, is_open)| *is_open).map(|(position, _)| position).collect()
+    }
+
+    /// Enters the results of a command that had the items at these positions.
+    fn fill(&mut self, positions: &[usize], part: Outcome) -> Result<()> {
+        fn enter<T>(results: &mut [T], positions: &[usize], part: Vec<T>) {
+            positions.iter().zip(part).for_each(|(position, result)| results[*position] = result);
+        }
+        match (&mut self.0, part) {
+            (Outcome::ObjectsDeleted(results), Outcome::ObjectsDeleted(part)) => enter(results, positions, part),
+            (Outcome::VersionsImported(results), Outcome::VersionsImported(part)) => enter(results, positions, part),
+            (_, other) => return Err(unexpected(&other)),
+        }
+        Ok(())
+    }
+
+    fn into_outcome(self) -> Outcome {
+        self.0
+    }
+}
+
+/// Tells for each result of a command with items whether another range has to decide it.
+fn are_open(outcome: &Outcome) -> impl Iterator<Item = bool> {
+    let (deleted, imported): (&[_], &[_]) = match outcome {
+        Outcome::ObjectsDeleted(results) => (results, &[]),
+        Outcome::VersionsImported(results) => (&[], results),
+        _ => (&[], &[]),
+    };
+    let refusals =
+        deleted.iter().map(|each| each.as_ref().err()).chain(imported.iter().map(|each| each.as_ref().err()));
+    refusals.map(|refusal| matches!(refusal, Some(Refusal::OtherRange { .. })))
+}

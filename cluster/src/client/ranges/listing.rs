@@ -1,0 +1,108 @@
+//! Reads a page of a listing from the key ranges that it spans. `bucket_range::listing` joins their answers.
+//!
+//! Invariant: a page has every name that was acknowledged before it, and never shows half of a rename.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::client::MetadataClient;
+use crate::client::proposer::Attempts;
+use crate::client::ranges::{BucketRef, InRange, busy_error};
+use crate::error::Result;
+use crate::id::OwnerKey;
+use crate::metadata::bucket::BucketRecord;
+use crate::metadata::bucket_range::listing::{JoinedPage, Listing, covered_names};
+use crate::metadata::bucket_range::message::LinkRecord;
+use crate::metadata::bucket_range::query;
+use crate::metadata::view::MetadataView;
+
+/// After this many conflicts with renames, each further one halves the page.
+const CONFLICTS_MAX: u32 = 3;
+
+type ListQuery<L> =
+    Arc<dyn Fn(&dyn MetadataView, OwnerKey, &BucketRecord, &L) -> Result<<L as Listing>::Page> + Send + Sync>;
+
+/// The answer of one range.
+struct Part<P> {
+    page: P,
+    has_lock: bool,
+    links: Vec<(OwnerKey, LinkRecord)>,
+}
+
+enum Attempt<P> {
+    Page(Option<P>),
+    Conflict,
+}
+
+impl MetadataClient {
+    /// Returns a page of a bucket, or `None` if there is no such bucket. `query` answers a request from one range, or
+    /// from a bucket that is not divided.
+    pub async fn list_ranges<L, Q>(&self, bucket: BucketRef, mut list: L, query: Q) -> Result<Option<L::Page>>
+    where
+        L: Listing,
+        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord, &L) -> Result<L::Page> + Send + Sync + 'static,
+    {
+        let query: ListQuery<L> = Arc::new(query);
+        let mut attempts = Attempts::new();
+        loop {
+            if let Attempt::Page(page) = Box::pin(self.read_page(&bucket, &list, &query)).await? {
+                return Ok(page);
+            }
+            if attempts.number() >= CONFLICTS_MAX {
+                list.set_limit(list.limit().div_ceil(2));
+            }
+            if !attempts.next(true).await {
+                return Err(busy_error());
+            }
+        }
+    }
+
+    async fn read_page<L: Listing>(
+        &self,
+        bucket: &BucketRef,
+        list: &L,
+        query: &ListQuery<L>,
+    ) -> Result<Attempt<L::Page>> {
+        let mut joined = JoinedPage::new(list.clone());
+        // For each range that was read: its links at that time.
+        let mut earlier: BTreeMap<OwnerKey, Vec<(OwnerKey, LinkRecord)>> = BTreeMap::new();
+        while let Some((position, rest)) = joined.next_read() {
+            let read = read_part(position.to_owned(), rest.clone(), query.clone());
+            let Some(in_range) = self.read_name(bucket.clone(), position.to_owned(), read).await? else {
+                return Ok(Attempt::Page(None));
+            };
+            let end = in_range.names().and_then(|names| names.to);
+            let InRange { owner, bucket: record, found: part } = *in_range;
+            if record.range.is_none() && earlier.is_empty() {
+                return Ok(Attempt::Page(Some(part.page)));
+            }
+            let is_ahead = |(peer, link): &(OwnerKey, LinkRecord)| {
+                let sent = |links: &Vec<(OwnerKey, LinkRecord)>| {
+                    links.iter().find(|(to, _)| *to == owner).map_or(0, |(_, link)| link.sent)
+                };
+                earlier.get(peer).is_some_and(|links| link.received > sent(links))
+            };
+            if part.has_lock || part.links.iter().any(is_ahead) {
+                return Ok(Attempt::Conflict);
+            }
+            earlier.entry(owner).or_insert(part.links);
+            joined.add(part.page, end.as_deref());
+        }
+        Ok(Attempt::Page(Some(joined.into_page())))
+    }
+}
+
+fn read_part<L: Listing>(
+    position: String,
+    list: L,
+    query: ListQuery<L>,
+) -> impl Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> Result<Part<L::Page>> + Send + Sync + 'static {
+    move |view, owner, bucket| {
+        let page = query(view, owner, bucket, &list)?;
+        if bucket.range.is_none() {
+            return Ok(Part { page, has_lock: false, links: Vec::new() });
+        }
+        let has_lock = query::has_lock(view, owner, bucket, &covered_names(&list, &position, &page))?;
+        Ok(Part { page, has_lock, links: query::links(view, owner)? })
+    }
+}

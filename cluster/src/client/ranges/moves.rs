@@ -1,0 +1,124 @@
+//! Takes a split or a merge of key ranges through its steps. It keeps no state, so any node can continue a move, also
+//! while another one still drives it.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::client::ranges::unexpected;
+use crate::client::{MetadataClient, Route};
+use crate::error::{Error, ErrorKind, Result};
+use crate::metadata::bucket::{self, Versioning};
+use crate::metadata::bucket_range::map::MapChange;
+use crate::metadata::bucket_range::{Edge, Goal, RangeChange, RangeMove};
+use crate::metadata::command::Change;
+use crate::metadata::key::BucketSpace;
+use crate::metadata::outcome::{Outcome, Refusal};
+use crate::metadata::system_change::SystemChange;
+use crate::metadata::view::MetadataView;
+
+/// How long a move waits for its target, a rename or an external body before it ends. Its index grows meanwhile.
+const STALLED_MAX: Duration = Duration::from_secs(60);
+const STALLED_PAUSE_MIN: Duration = Duration::from_millis(20);
+const STALLED_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+impl MetadataClient {
+    /// Begins a split of `source` or, with `Goal::All`, a merge. The leader of its group then carries it out.
+    pub async fn begin_move(&self, source: BucketSpace, edge: Edge, goal: Goal) -> Result<Result<RangeMove, Refusal>> {
+        let Some(record) = self.bucket_record(source).await? else { return Ok(Err(Refusal::NoSuchBucket)) };
+        if record.versioning == Versioning::Revisions {
+            return Ok(Err(Refusal::WrongBucketKind));
+        }
+        let begin = MapChange::BeginMove { source: source.bucket, edge, goal };
+        match self.change_map(source.sibling(record.home_id()), begin).await? {
+            Outcome::MoveBegun(range_move) => Ok(Ok(range_move)),
+            Outcome::Refused(refusal) => Ok(Err(refusal)),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Carries out a move until it is finished. It can be cancelled at any point. If the bucket is dropped, it leaves the
+    /// move to `remove_ranges`.
+    pub async fn run_move(&self, home: BucketSpace, range_move: &RangeMove) -> Result<()> {
+        let source = home.sibling(range_move.source);
+        let target = home.sibling(range_move.target);
+        let mut stalled_since = None;
+        let mut is_stopped = false;
+        loop {
+            let stall = match self.step_move(home, range_move, is_stopped).await {
+                Ok(Outcome::MoveStepped { more: true }) => {
+                    stalled_since = None;
+                    continue;
+                }
+                Ok(Outcome::MoveStepped { more: false } | Outcome::Refused(Refusal::NoSuchBucket)) => break,
+                Ok(Outcome::Refused(refusal)) => Error::new(ErrorKind::Unavailable, refusal.to_string()),
+                Ok(other) => unexpected(&other),
+                Err(error) => error,
+            };
+            let stalled = stalled_since.get_or_insert_with(Instant::now).elapsed();
+            if is_stopped {
+                return Err(stall);
+            } else if stalled < STALLED_MAX {
+                tokio::time::sleep(stalled.clamp(STALLED_PAUSE_MIN, STALLED_PAUSE_MAX)).await;
+            } else {
+                tracing::warn!(error = %stall, user = home.user().0, bucket = home.bucket.0, "a split or merge of key ranges ends early");
+                self.stop_move(home, range_move).await?;
+                is_stopped = true;
+            }
+        }
+        self.deliver_messages(source.owner, target.owner).await?;
+        self.finish_move(home, range_move).await
+    }
+
+    /// Lets a move send no further names. It still has to be run to its end.
+    pub async fn stop_move(&self, home: BucketSpace, range_move: &RangeMove) -> Result<()> {
+        let stop = RangeChange::StopMove { home: home.bucket, source: range_move.source, epoch: range_move.epoch };
+        self.commit_range(home.sibling(range_move.source).owner, stop).await.map(drop)
+    }
+
+    async fn step_move(&self, home: BucketSpace, range_move: &RangeMove, is_stopped: bool) -> Result<Outcome> {
+        let source = home.sibling(range_move.source).owner;
+        let target = home.sibling(range_move.target).owner;
+        if !is_stopped {
+            self.deliver_messages(source, target).await?;
+            // Once names are given up, the target has to take them, and nobody reaches them until it has.
+            self.commit_range(target, RangeChange::CheckSpace).await?;
+        }
+        self.commit_range(source, RangeChange::StepMove { home: home.bucket, range_move: range_move.clone() }).await
+    }
+
+    /// Deletes the range that the move has left without names, if any, and records the new boundary.
+    async fn finish_move(&self, home: BucketSpace, range_move: &RangeMove) -> Result<()> {
+        let source = home.sibling(range_move.source);
+        let read = move |view: &dyn MetadataView| {
+            let record = bucket::query::bucket_by_id(view, source.owner, source.bucket)?;
+            Ok((record.and_then(|record| record.range), view.get(&source.dropped())?.is_some()))
+        };
+        let is_merge = range_move.goal == Goal::All;
+        let kept = match self.read(Route::Owner(source.owner), read).await? {
+            (Some(range), _) if range.epoch == range_move.epoch => range.names,
+            (None, false) if is_merge => None,
+            // A later move has begun, or the bucket is gone.
+            _ => return Ok(()),
+        };
+        let emptied = if is_merge { range_move.source } else { range_move.target };
+        let retire = RangeChange::RetireRange { home: home.bucket, bucket: emptied };
+        loop {
+            match self.commit_range(home.sibling(emptied).owner, retire.clone()).await? {
+                Outcome::Purged { .. } => {}
+                // It is busy if it has names.
+                Outcome::Done | Outcome::Refused(Refusal::RangeBusy) => break,
+                other => return Err(unexpected(&other)),
+            }
+        }
+        match self.change_map(home, MapChange::FinishMove { epoch: range_move.epoch, kept }).await? {
+            Outcome::Done => Ok(()),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    pub(super) async fn change_map(&self, home: BucketSpace, change: MapChange) -> Result<Outcome> {
+        let change = SystemChange::ChangeRangeMap { user: home.user(), home: home.bucket, change };
+        self.commit_unrouted(Change::System(change)).await
+    }
+}

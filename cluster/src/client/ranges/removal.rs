@@ -1,0 +1,119 @@
+//! Deletes and drops a bucket that is divided into key ranges. `bucket_steps` releases its name afterwards.
+//!
+//! Invariant: no range serves a request once the home is gone, and the map outlasts all ranges.
+
+use crate::client::proposer::Attempts;
+use crate::client::ranges::{busy_error, unexpected};
+use crate::client::{MetadataClient, Route};
+use crate::error::Result;
+use crate::metadata::bucket::{self, Counters};
+use crate::metadata::bucket_range::map::{MapChange, RANGES_MAX};
+use crate::metadata::bucket_range::{Edge, Goal, RangeChange};
+use crate::metadata::command::Change;
+use crate::metadata::key::BucketSpace;
+use crate::metadata::outcome::{Outcome, Refusal};
+use crate::metadata::system_change::SystemChange;
+use crate::metadata::view::MetadataView;
+
+fn has_versions(counters: &Counters) -> bool {
+    counters.versions > 0 || counters.delete_markers > 0
+}
+
+impl MetadataClient {
+    /// Merges all ranges into the home, so that the bucket can be deleted. Refused if a range has a version.
+    pub(in crate::client) async fn merge_empty_ranges(&self, home: BucketSpace) -> Result<Result<(), Refusal>> {
+        let counters = self.read_ranges(home, |view, owner, bucket| bucket::query::counters(view, owner, bucket.id));
+        let Some(counters) = counters.await? else { return Ok(Err(Refusal::NoSuchBucket)) };
+        if counters.ranges.iter().any(|range| has_versions(&range.found)) {
+            return Ok(Err(Refusal::BucketNotEmpty));
+        }
+        let mut attempts = Attempts::new();
+        for _ in 0..2 * RANGES_MAX {
+            let Some(map) = self.range_map(home).await? else { return Ok(Ok(())) };
+            for range_move in &map.moves {
+                if range_move.goal != Goal::All {
+                    self.stop_move(home, range_move).await?;
+                }
+                self.run_move(home, range_move).await?;
+            }
+            let position = map.position(home.bucket).unwrap_or(0);
+            let above = map.neighbour(position, Edge::Upper).map(|source| (source, Edge::Lower));
+            let below = map.neighbour(position, Edge::Lower).map(|source| (source, Edge::Upper));
+            let (source, edge) = match above.or(below) {
+                _ if self.bucket_record(home).await?.is_none() => return Ok(Err(Refusal::NoSuchBucket)),
+                _ if !map.moves.is_empty() => continue,
+                Some((source, edge)) => (home.sibling(source), edge),
+                None => return Ok(Ok(())),
+            };
+            let read = move |view: &dyn MetadataView| bucket::query::counters(view, source.owner, source.bucket);
+            if has_versions(&self.read(Route::Owner(source.owner), read).await?) {
+                return Ok(Err(Refusal::BucketNotEmpty));
+            }
+            match self.begin_move(source, edge, Goal::All).await? {
+                Ok(range_move) => self.run_move(home, &range_move).await?,
+                Err(_) if attempts.next(true).await => {}
+                Err(_) => break,
+            }
+        }
+        Err(busy_error())
+    }
+
+    /// Drops the bucket with its contents. Returns `Done` or the refusal. The caller has marked the home as dropped.
+    pub(in crate::client) async fn drop_divided(&self, home: BucketSpace) -> Result<Outcome> {
+        // Checking first keeps a bucket that cannot be dropped open.
+        if self.has_locked_version(home).await? {
+            return Ok(Outcome::Refused(Refusal::VersionLocked));
+        }
+        self.commit_range(home.owner, RangeChange::CloseBucket { home: home.bucket }).await?;
+        self.finish_drop(home).await
+    }
+
+    /// Drops a bucket that is closed, or opens it again if it has a locked version.
+    pub(crate) async fn finish_drop(&self, home: BucketSpace) -> Result<Outcome> {
+        let Some(record) = self.bucket_record(home).await? else { return Ok(Outcome::Done) };
+        let version = record.range.filter(|range| range.shared.is_closed).ok_or_else(busy_error)?.shared.version;
+        self.share_settings(home).await?;
+        // No range gives up names from here on, so after these parcels all versions are in some range.
+        for range_move in self.range_map(home).await?.map(|map| map.moves).unwrap_or_default() {
+            self.deliver_messages(home.sibling(range_move.source).owner, home.sibling(range_move.target).owner).await?;
+        }
+        if self.has_locked_version(home).await? {
+            self.commit_range(home.owner, RangeChange::OpenBucket { home: home.bucket, version }).await?;
+            self.share_settings(home).await?;
+            return Ok(Outcome::Refused(Refusal::VersionLocked));
+        }
+        match self.commit_range(home.owner, RangeChange::DropHome { home: home.bucket, version }).await? {
+            Outcome::Done | Outcome::Refused(Refusal::NoSuchBucket) => {}
+            Outcome::Refused(Refusal::RangeBusy) => return Err(busy_error()),
+            other => return Err(unexpected(&other)),
+        }
+        if let Err(error) = self.remove_ranges(home).await {
+            tracing::warn!(%error, "the key ranges of a dropped bucket are removed later");
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Returns whether any range of the bucket has a version under retention or a legal hold.
+    pub async fn has_locked_version(&self, bucket: BucketSpace) -> Result<bool> {
+        let now_ms = self.now_ms();
+        let level = self.level();
+        let check = self.read_ranges(bucket, move |view, owner, record| {
+            Ok(bucket::query::drop_refusal(view, owner, record, now_ms, level)?.is_some())
+        });
+        Ok(check.await?.is_some_and(|all| all.ranges.iter().any(|range| range.found)))
+    }
+
+    /// Drops the other ranges of a bucket whose home is gone, and then its map.
+    pub(crate) async fn remove_ranges(&self, home: BucketSpace) -> Result<()> {
+        let Some(map) = self.range_map(home).await? else { return Ok(()) };
+        for bucket in map.ids().into_iter().filter(|id| *id != home.bucket) {
+            let drop = RangeChange::DropRange { home: home.bucket, bucket };
+            match self.commit_range(home.sibling(bucket).owner, drop).await? {
+                Outcome::Done => {}
+                other => return Err(unexpected(&other)),
+            }
+            self.commit_unrouted(Change::System(SystemChange::MarkDropped { user: home.user(), bucket })).await?;
+        }
+        self.change_map(home, MapChange::RemoveMap { epoch: map.epoch }).await.map(drop)
+    }
+}
