@@ -368,6 +368,8 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::ChecksumAlgorithmMismatch
         | Refusal::InvalidGroup
         | Refusal::InvalidVolume
+        | Refusal::InvalidMove
+        | Refusal::TooManyRanges { .. }
         | Refusal::InvalidBoundary
         | Refusal::TooManyEntries { .. }
         | Refusal::PathTooDeep
