@@ -38,6 +38,12 @@ pub struct ClusterOptions {
     pub group_operations_max: u64,
     /// How long the load must last before a group is split. An upload or a backup that ends sooner causes no split.
     pub split_after: Duration,
+    /// A key range of a bucket with more object versions, delete markers and uploads than this is split in two. Half
+    /// of `group_entries_max` lets every group that is too large be split between ranges. 0 turns automatic splits and
+    /// merges of ranges off.
+    pub range_entries_max: u64,
+    /// How often the leader of a group checks whether its key ranges should be split or merged.
+    pub range_check_interval: Duration,
     pub spread_buckets: SpreadBuckets,
     /// Bodies up to this size are part of the command, which needs one sync and no chunk.
     pub inline_bytes_max: u32,
@@ -94,6 +100,8 @@ impl Default for ClusterOptions {
             group_entries_max: 10_000_000,
             group_operations_max: 300_000,
             split_after: Duration::from_secs(10 * 60),
+            range_entries_max: 5_000_000,
+            range_check_interval: Duration::from_secs(10),
             spread_buckets: SpreadBuckets::Auto,
             inline_bytes_max: 32 * 1024,
             chunk_bytes: 4 * 1024 * 1024,

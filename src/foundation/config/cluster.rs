@@ -52,6 +52,12 @@ section! {
         group_operations_max: NonZeroU32 = NonZeroU32::MIN.saturating_add(299_999);
         /// How long a group must exceed `group_operations_max` before it is split.
         split_after: Duration = Duration::from_secs(10 * 60);
+        /// Maximum number of object versions, delete markers and uploads in one key range of a bucket. A larger range
+        /// is split in two. With several disks, a bucket is also split earlier, until all disks share it. 0 turns
+        /// automatic splits and merges of ranges off.
+        range_entries_max: u64 = 5_000_000;
+        /// How often key ranges are checked for whether they should be split or merged.
+        range_check_interval: Duration = Duration::from_secs(10);
         /// Whether a new bucket can later move to another group than its user: `always`, `never`, or `auto` for clusters
         /// with several disks. Copies between such buckets rewrite the data.
         spread_buckets: SpreadBuckets = SpreadBuckets::Auto;
@@ -75,6 +81,9 @@ section! {
         }
         if cluster.split_after < Duration::from_secs(1) {
             problems.push("`cluster.split_after` must be at least 1s".into());
+        }
+        if cluster.range_check_interval < Duration::from_millis(10) {
+            problems.push("`cluster.range_check_interval` must be at least 10ms".into());
         }
         if cluster.peer_listen.ip().is_unspecified() && cluster.peer_advertise.is_none() {
             problems.push(format!(

@@ -92,6 +92,16 @@ impl Setting for NonZeroU32 {
     }
 }
 
+impl Setting for u64 {
+    fn parse(text: &str) -> Result<Self, String> {
+        text.parse().map_err(|_| "expected a whole number".into())
+    }
+
+    fn text(&self) -> String {
+        self.to_string()
+    }
+}
+
 impl Setting for Code {
     fn parse(text: &str) -> Result<Self, String> {
         let text = text.replace(' ', "").to_ascii_lowercase();

@@ -131,6 +131,8 @@ pub fn cluster(config: &Config, identity: &NodeIdentity, host: ThisHost, data_ke
         group_entries_max: config.cluster.group_entries_max.get().into(),
         group_operations_max: config.cluster.group_operations_max.get().into(),
         split_after: config.cluster.split_after,
+        range_entries_max: config.cluster.range_entries_max,
+        range_check_interval: config.cluster.range_check_interval,
         spread_buckets: config.cluster.spread_buckets,
         inline_bytes_max: bytes(config.storage.inline_bytes_max),
         chunk_bytes: bytes(config.storage.chunk_bytes),
