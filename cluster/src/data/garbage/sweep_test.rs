@@ -143,7 +143,7 @@ impl Bench {
     fn add_reference(&self, blob: BlobId) {
         let key = OwnerSpace(blob.owner()).reference(&Referent::Blob(blob));
         let mut batch = self.engine.metadata_store().batch();
-        batch.put(&key, &ReferenceRecord { count: 1 }.to_bytes());
+        batch.put(&key, &ReferenceRecord::own(1).to_bytes());
         self.engine.metadata_store().apply(batch).expect("writes");
     }
 

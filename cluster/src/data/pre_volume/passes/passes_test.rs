@@ -83,13 +83,16 @@ fn a_walk_sees_versions_and_parts_of_its_owners_and_nothing_else() {
         view.put(space.object("latest"), version(content_of(&referenced(1)), 25).to_bytes());
         view.put(space.version("older", VersionId([2; 16])), version(content_of(&referenced(2)), 25).to_bytes());
         view.put(space.part(upload, 1), part(&referenced(3)).to_bytes());
-        view.put(space.object("small"), version(Content::Inline { blob: referenced(4).blob }, 5).to_bytes());
+        view.put(
+            space.object("small"),
+            version(Content::Inline { blob: referenced(4).blob, written_as: None }, 5).to_bytes(),
+        );
         view.put(space.object("parts"), version(Content::Parts { bucket: BucketId(1), upload }, 25).to_bytes());
         view.put(space.object("empty"), version(Content::Empty, 0).to_bytes());
         let marker = VersionRecord { kind: VersionKind::DeleteMarker, ..version(Content::Empty, 0) };
         view.put(space.version("gone", VersionId([3; 16])), marker.to_bytes());
         let reference = OwnerSpace(owner).reference(&Referent::Blob(referenced(1).blob));
-        view.put(reference, ReferenceRecord { count: 1 }.to_bytes());
+        view.put(reference, ReferenceRecord::own(1).to_bytes());
     }
     let (_, found) = walked(view, &[(OwnerKey(4), OwnerKey(5)), (OwnerKey(7), OwnerKey(7))]);
     let expected: Vec<BlobLayout> = [4, 5, 7]

@@ -495,7 +495,7 @@ async fn small_objects_come_from_whoever_has_applied_them() {
     for id in 1..=4 {
         assert_eq!(read_all(nodes.node(id), &content).await, Ok(Bytes::from_static(b"small")), "node {id}");
     }
-    let gone = NewContent { content: Content::Inline { blob: BlobId::new(OWNER, 1, 1) }, ..content };
+    let gone = NewContent { content: Content::Inline { blob: BlobId::new(OWNER, 1, 1), written_as: None }, ..content };
     assert_eq!(read_all(nodes.node(4), &gone).await, Err(ErrorKind::NotFound));
 }
 
