@@ -9,6 +9,7 @@ mod cluster;
 mod encryption_key;
 mod group;
 mod key;
+mod key_range;
 mod korean;
 mod ldap;
 mod limit;

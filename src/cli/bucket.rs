@@ -3,8 +3,8 @@
 use anyhow::Result;
 use clap::Subcommand;
 
-use crate::cli::limit;
 use crate::cli::user::{Quota, parse_quota};
+use crate::cli::{key_range, limit};
 use onggi_admin::message::{Bucket, BucketETag, Buckets, CreateBucket, RateLimitKind, SetBucketETag, UpdateBucket};
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::output;
@@ -50,6 +50,22 @@ pub enum BucketCommand {
         #[command(flatten)]
         rates: limit::Rates,
     },
+    /// List the key ranges of a bucket, with their size, their group, and the splits and merges in progress
+    Ranges { name: String },
+    /// Split a key range of a bucket while it is in use, and wait until that is done
+    Split {
+        name: String,
+        /// First object name of the new range [default: the middle of the largest range]
+        #[arg(long, value_name = "KEY")]
+        at: Option<String>,
+    },
+    /// Merge two neighbouring key ranges of a bucket while it is in use, and wait until that is done
+    Merge {
+        name: String,
+        /// Boundary to remove, as `bucket ranges` shows it
+        #[arg(long, value_name = "KEY")]
+        at: String,
+    },
     /// Delete a bucket. The bucket must be empty, unless you add --with-objects
     Delete {
         name: String,
@@ -83,6 +99,9 @@ pub async fn run(client: &AdminClient, command: BucketCommand, json: bool) -> Re
             print_buckets(vec![client.post(&path, &SetBucketETag { etag }).await?], json)
         }
         BucketCommand::Limit { name, rates } => limit::set(client, RateLimitKind::Bucket, name, rates, json).await,
+        BucketCommand::Ranges { name } => key_range::list(client, &name, json).await,
+        BucketCommand::Split { name, at } => key_range::split(client, &name, at, json).await,
+        BucketCommand::Merge { name, at } => key_range::merge(client, &name, at, json).await,
         BucketCommand::Delete { name, with_objects } => {
             let query = if with_objects { "?with_objects=true" } else { "" };
             client.delete(&format!("/buckets/{}{query}", segment(&name))).await?;

@@ -94,10 +94,21 @@ fn row(group: &OwnersGroup) -> Vec<String> {
         known(group.objects),
         group.bytes.map_or("?".to_owned(), output::bytes),
         known(group.operations),
-        match group.spread_buckets.as_slice() {
+        match spread_buckets(group).as_slice() {
             [] => "-".to_owned(),
             [first, _, _, .., last] => format!("{first} … {last}"),
             few => few.join(","),
         },
     ]
+}
+
+/// Returns the spread buckets of a group, and then the divided ones with the number of their ranges in the group.
+fn spread_buckets(group: &OwnersGroup) -> Vec<String> {
+    let mut names = group.spread_buckets.clone();
+    names.retain(|name| group.key_ranges.iter().all(|held| held.bucket.as_ref() != Some(name)));
+    for held in &group.key_ranges {
+        let name = held.bucket.as_deref().unwrap_or("?");
+        names.push(format!("{name} ({} of {} ranges)", held.ranges, held.all_ranges));
+    }
+    names
 }

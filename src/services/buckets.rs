@@ -2,6 +2,7 @@
 //! cluster's metadata client creates and deletes a bucket together with its name.
 
 pub mod access_logs;
+pub mod key_ranges;
 pub mod lifecycle;
 pub mod live_events;
 pub mod notifications;

@@ -48,6 +48,7 @@ use accounts::single_sign_on::{SingleSignOn, SingleSignOnOptions};
 use accounts::teams::TeamService;
 use buckets::BucketService;
 use buckets::access_logs::AccessLogService;
+use buckets::key_ranges::KeyRangeService;
 use buckets::lifecycle::LifecycleService;
 use buckets::live_events::LiveEvents;
 use buckets::notifications::NotificationService;
@@ -90,6 +91,7 @@ pub struct Services {
     pub object_locks: ObjectLockService,
     pub multipart: MultipartService,
     pub buckets: BucketService,
+    pub key_ranges: KeyRangeService,
     pub policies: PolicyService,
     pub outboxes: OutboxService,
     pub replication: ReplicationService,
@@ -147,6 +149,7 @@ impl Services {
         let keys = KeyRing::new(metadata.clone(), Arc::new(SecretBox::new(master_key)), options.key_service);
         let backups = Backups::new(metadata.clone(), data.clone());
         let losses = Losses::new(metadata.clone(), data.clone());
+        let key_ranges = KeyRangeService::new(metadata.clone());
         let metadata = MetadataAccess::new(metadata).with_dialect(options.dialect);
         let encryption = EncryptionService::new(metadata.clone(), keys);
         let live_events = options.live_events;
@@ -188,6 +191,7 @@ impl Services {
             object_locks: ObjectLockService::new(metadata.clone(), objects.clone()),
             objects,
             buckets,
+            key_ranges,
             policies,
             outboxes: OutboxService::new(metadata.clone()),
             replication: ReplicationService::new(metadata.clone()),

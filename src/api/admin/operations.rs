@@ -9,6 +9,7 @@ mod encryption_keys;
 mod groups;
 mod history;
 mod hosts;
+mod key_ranges;
 mod keys;
 mod ldap;
 mod lost;
@@ -48,6 +49,7 @@ pub fn subjects() -> Vec<Subject> {
         teams::subject(),
         spaces::subject(),
         buckets::subject(),
+        key_ranges::subject(),
         rate_limits::subject(),
         notification_targets::subject(),
         setup::subject(),

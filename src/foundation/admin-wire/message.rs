@@ -10,6 +10,7 @@ mod cluster;
 mod etag;
 pub mod history;
 pub mod hosts;
+mod key_range;
 pub mod ldap;
 pub mod lost;
 pub mod mail;
@@ -35,6 +36,7 @@ pub use cluster::{
 };
 pub use cluster::{GroupSplit, Inventory, InventoryDisk, OwnersGroup, OwnersGroups, SplitBy, SplitGroup};
 pub use etag::{BucketETag, SetBucketETag};
+pub use key_range::{GroupKeyRanges, KeyRange, KeyRangeMove, KeyRanges, MergeKeyRanges, SplitKeyRange};
 pub use rate_limit::{RateLimit, RateLimitKind, RateLimits, SetRateLimit};
 pub use region::{
     AccountProblems, Accounts, AccountsDirection, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region,

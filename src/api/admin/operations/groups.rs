@@ -11,8 +11,9 @@ use onggi_web_middleware::routes;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
-use crate::message::{GroupSplit, OwnersGroup, OwnersGroups, SplitBy, SplitGroup};
+use crate::message::{GroupKeyRanges, GroupSplit, OwnersGroup, OwnersGroups, SplitBy, SplitGroup};
 use crate::operations::{Subject, wire};
+use onggi_services::buckets::key_ranges::DividedBucket;
 use onggi_services::{BucketName, Error};
 
 const BUCKETS_SHOWN_MAX: usize = 100;
@@ -29,20 +30,27 @@ pub fn subject() -> Subject {
 #[utoipa::path(get, path = "/groups", responses((status = 200, body = OwnersGroups)))]
 pub async fn list_groups(State(api): State<AdminApi>) -> Result<Json<OwnersGroups>> {
     let reports = load_reporter(&api)?.reports().await;
-    // An error is ignored here, because operators need the list of groups most when something is wrong with this node.
+    // Errors are ignored here, because operators need the list of groups most when something is wrong with this node.
     let spread = api.services.buckets.spread_buckets().await.unwrap_or_default();
-    Ok(Json(OwnersGroups { groups: reports.into_iter().map(|report| group(report, &spread)).collect() }))
+    let divided = api.services.key_ranges.divided_buckets().await.unwrap_or_default();
+    Ok(Json(OwnersGroups { groups: reports.into_iter().map(|report| group(report, &spread, &divided)).collect() }))
 }
 
 pub(crate) fn load_reporter(api: &AdminApi) -> Result<LoadReporter> {
     api.system.load_reporter().ok_or_else(|| AdminError::unavailable("no disk of this process is in service"))
 }
 
-fn group(report: GroupReport, spread: &BTreeMap<OwnerKey, String>) -> OwnersGroup {
+fn group(report: GroupReport, spread: &BTreeMap<OwnerKey, String>, divided: &[DividedBucket]) -> OwnersGroup {
     let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
     let key = |owner: OwnerKey| format!("{:016x}", owner.0);
     let survey: Option<&Survey> = report.survey.as_ref();
-    let buckets = spread.range(report.range.first..=report.range.last).take(BUCKETS_SHOWN_MAX);
+    let keys = report.range.first..=report.range.last;
+    let buckets = spread.range(keys.clone()).take(BUCKETS_SHOWN_MAX);
+    let key_ranges = divided.iter().map(|bucket| GroupKeyRanges {
+        bucket: bucket.name.clone(),
+        ranges: bucket.keys.iter().filter(|owner| keys.contains(*owner)).count() as u64,
+        all_ranges: bucket.keys.len() as u64,
+    });
     OwnersGroup {
         id: report.group.0,
         first: key(report.range.first),
@@ -57,6 +65,7 @@ fn group(report: GroupReport, spread: &BTreeMap<OwnerKey, String>) -> OwnersGrou
         operations: report.work.map(|work| work.operations),
         splitting_off: report.child.map(|child| child.0),
         spread_buckets: buckets.map(|(_, name)| name.clone()).collect(),
+        key_ranges: key_ranges.filter(|held| held.ranges > 0).take(BUCKETS_SHOWN_MAX).collect(),
     }
 }
 
@@ -74,8 +83,8 @@ pub async fn split_group(State(api): State<AdminApi>, Path(id): Path<String>, bo
             let Some(key) = api.services.buckets.spread_key(&BucketName::parse(&name)?).await? else {
                 return Err(AdminError::invalid(format!(
                     "bucket {name} is not spread, so no split separates it from its user: split at the user with \
-                     `--at`, or copy the bucket into a new one, which is spread if the cluster has several disks or \
-                     `cluster.spread_buckets` is `always`"
+                     `--at`, divide the bucket with `onggi admin bucket split`, or copy the bucket into a new one, \
+                     which is spread if the cluster has several disks or `cluster.spread_buckets` is `always`"
                 )));
             };
             SplitPoint::Owner(key)

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::audit::{Showable, audited};
+use crate::message::GroupKeyRanges;
 
 /// A request for a join token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -287,10 +288,15 @@ pub struct OwnersGroup {
     /// The ID of the new group, if a split is in progress.
     #[schema(required)]
     pub splitting_off: Option<u32>,
-    /// The first 100 buckets in the group that have an owner key of their own, in the order of their owner keys.
+    /// The first 100 buckets in the group that have an owner key of their own, in the order of their owner keys. Of
+    /// a divided bucket, this is only the key of its home range.
     #[serde(default)]
     #[schema(required)]
     pub spread_buckets: Vec<String>,
+    /// The first 100 divided buckets of which the group holds any key ranges.
+    #[serde(default)]
+    #[schema(required)]
+    pub key_ranges: Vec<GroupKeyRanges>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
