@@ -11,6 +11,8 @@ use onggi_types::format::Level;
 
 use crate::account::iam::IamChange;
 use crate::apply::{Applier, Write};
+use crate::bucket_range::RangeChange;
+use crate::bucket_range::map::MapChange;
 use crate::command::{Change, Command, GroupChange};
 use crate::error::Result;
 use crate::field::{Sample, Variants};
@@ -26,6 +28,7 @@ use crate::view::{MetadataView, Visit};
 mod mail;
 mod objects;
 mod queries;
+mod ranges;
 mod system;
 mod transfers;
 mod trees;
@@ -148,10 +151,12 @@ fn kinds_of(change: &Change) -> Vec<(&'static str, u8, String)> {
     }
     match change {
         Change::System(outer @ SystemChange::ChangeIamUser { change, .. }) => vec![kind(outer), kind(change)],
+        Change::System(outer @ SystemChange::ChangeRangeMap { change, .. }) => vec![kind(outer), kind(change)],
         Change::System(change) => vec![kind(change)],
         Change::Group { change, .. } => vec![kind(change)],
         Change::Owner { change: outer, .. } => match outer {
             OwnerChange::Tree { origin, change, .. } => vec![kind(outer), kind(origin), kind(change)],
+            OwnerChange::ChangeRange(change) => vec![kind(outer), kind(change)],
             _ => vec![kind(outer)],
         },
     }
@@ -264,7 +269,9 @@ fn measure_all(size: usize) -> Bed {
     mail::fill(&mut bed);
     trees::fill(&mut bed);
     objects::fill(&mut bed);
+    ranges::fill(&mut bed);
     queries::measure(&mut bed);
+    ranges::measure(&mut bed);
     transfers::measure(&mut bed);
     trees::measure(&mut bed);
     objects::measure(&mut bed);
@@ -282,6 +289,8 @@ fn costs_grow_no_faster_than_stated() {
         small.unmeasured::<IamChange>(),
         small.unmeasured::<GroupChange>(),
         small.unmeasured::<OwnerChange>(),
+        small.unmeasured::<RangeChange>(),
+        small.unmeasured::<MapChange>(),
         small.unmeasured::<PathOrigin>(),
         small.unmeasured::<TreeChange>(),
     ]

@@ -201,12 +201,12 @@ fn records() -> Vec<Sample> {
         .map(|algorithm| Sample::from_record(&format!("upload: {algorithm:?}"), &bound(algorithm)));
     let samples = vec![
         Sample::from_record("version: empty", &object(Content::Empty)),
-        Sample::from_record("version: inline", &object(Content::Inline { blob: blob() })),
+        Sample::from_record("version: inline", &object(Content::Inline { blob: blob(), written_as: None })),
         Sample::from_record("version: blob", &object(chunked)),
         Sample::from_record("version: parts", &object(parts)),
         Sample::from_record("version: delete marker", &marker),
         Sample::from_record("version id", &version_id()),
-        Sample::from_record("reference", &ReferenceRecord { count: 200 }),
+        Sample::from_record("reference", &ReferenceRecord::own(200)),
         Sample::from_record("owner", &OwnerRecord { last_bucket: 3, totals: counters, changed_day: None }),
         Sample::from_record("bucket: never", &bucket(Versioning::Never)),
         Sample::from_record("bucket: enabled", &bucket(Versioning::Enabled)),

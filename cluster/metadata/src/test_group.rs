@@ -2,6 +2,7 @@
 //! and the locations of versions match the records.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 use onggi_types::format::{Level, Record};
@@ -11,6 +12,7 @@ use crate::bucket::{ClearBucket, Counters, OwnerRecord};
 use crate::command::effects::{Quota, Regions};
 use crate::command::{Change, Command};
 use crate::contents;
+use crate::error::Result;
 use crate::id::{BlobId, BucketId, GroupId, NodeId, OwnerKey, RequestId, UploadId, UserId, VersionId};
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerTableKey, Referent, ReplicationKey};
 use crate::membership::groups::VoterSets;
@@ -23,7 +25,7 @@ use crate::region::accounts::concerns_accounts;
 use crate::system_change::SystemChange;
 use crate::tree::tree_check::TreeRecords;
 use crate::upload::{ManifestRecord, PartRecord, UploadRecord};
-use crate::view::{MemoryView, MetadataView, Overlay, record};
+use crate::view::{MemoryView, MetadataView, Overlay, Visit, record};
 
 pub(super) const GROUP: GroupId = GroupId(1);
 
@@ -92,7 +94,12 @@ impl TestGroup {
         let mut outcomes = Vec::new();
         for command in batch {
             let command = Command::decode(&command.encode()).unwrap();
-            let applied = self.applier.apply(&overlay, &voters(), self.level, &command).unwrap();
+            let applied = if command.change.reads_payloads() {
+                let view = WithPayloads { records: &overlay, inline: &self.inline };
+                self.applier.apply(&view, &voters(), self.level, &command).unwrap()
+            } else {
+                self.applier.apply(&overlay, &voters(), self.level, &command).unwrap()
+            };
             check_effects(&overlay, &command.change, &applied.writes);
             for write in applied.writes {
                 match write {
@@ -184,6 +191,29 @@ impl TestGroup {
         let expected: BTreeMap<Referent, u64> =
             of_blobs.chain(of_inline.filter(|(_, count)| *count > 1)).chain(of_uploads).collect();
         assert_eq!(found.references, expected, "reference counts, and references in the records");
+    }
+}
+
+/// Records together with the inline payloads, as the state machine shows them to a command that reads payloads.
+pub(super) struct WithPayloads<'a> {
+    pub(super) records: &'a dyn MetadataView,
+    pub(super) inline: &'a BTreeMap<BlobId, Bytes>,
+}
+
+impl MetadataView for WithPayloads<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        match key::payload_of(key) {
+            Some(blob) => Ok(self.inline.get(&blob).cloned()),
+            None => self.records.get(key),
+        }
+    }
+
+    fn scan(&self, range: Range<&[u8]>, visit: Visit<'_>) -> Result<()> {
+        self.records.scan(range, visit)
+    }
+
+    fn scan_reverse(&self, range: Range<&[u8]>, visit: Visit<'_>) -> Result<()> {
+        self.records.scan_reverse(range, visit)
     }
 }
 
@@ -317,6 +347,8 @@ impl Found {
             | BucketKey::CompletedUpload { .. }
             | BucketKey::Rename { .. }
             | BucketKey::ExternalBody { .. }
+            | BucketKey::NameLock { .. }
+            | BucketKey::NameIndex { .. }
             | BucketKey::Replication(_) => {}
         }
     }
@@ -351,7 +383,7 @@ impl Found {
     fn name(&mut self, content: &Content) {
         match content {
             Content::Empty | Content::External { .. } => {}
-            Content::Inline { blob } => *self.inline.entry(*blob).or_default() += 1,
+            Content::Inline { blob, .. } => *self.inline.entry(*blob).or_default() += 1,
             Content::Blob { blob, .. } => *self.blobs.entry(*blob).or_default() += 1,
             Content::Parts { upload, .. } => *self.uploads.entry(Referent::Upload(*upload)).or_default() += 1,
         }

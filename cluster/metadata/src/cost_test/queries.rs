@@ -7,6 +7,7 @@ use super::trees::{SESSION, at, entry, path};
 use super::*;
 use crate::account::iam::{self, ListIdentities, Term};
 use crate::account::{self, UserRecord, person, team};
+use crate::bucket_range::{self, NameRange, SettingsCopy};
 use crate::expiry::LatestTime;
 use crate::id::{EntryId, GrantId, LinkId, NodeId, TokenId, VolumeId};
 use crate::key::{BucketSpace, SystemSpace};
@@ -41,6 +42,7 @@ pub(super) fn measure(bed: &mut Bed) {
     measure_cluster(bed);
     measure_mail(bed);
     measure_buckets(bed);
+    measure_ranges(bed);
     measure_trees(bed);
 }
 
@@ -252,6 +254,29 @@ fn measure_buckets(bed: &mut Bed) {
     measure! { bed, view, LINEAR:
         bucket::query::drop_refusal(view, owner, &locked, now_ms, Level::NEWEST);
         usage::history(view, owner, now_ms, usage::DAYS);
+    }
+}
+
+fn measure_ranges(bed: &mut Bed) {
+    let home = ranges::home();
+    let peer = ranges::upper().owner;
+    let record = bucket::query::bucket_by_id(&bed.disk, home.owner, home.bucket).unwrap().unwrap();
+    let now_ms = bed.time_ms;
+    measure! { bed, view, FLAT:
+        bucket_range::query::holds(view, home.owner, &record, "key/001");
+        bucket_range::query::has_lock(view, home.owner, &record, &NameRange::ALL);
+        bucket_range::query::home_of(view, peer);
+        bucket_range::query::home_or_own_id(view, home);
+        bucket_range::query::links(view, home.owner);
+        bucket_range::query::link(view, home.owner, peer);
+        bucket_range::query::waiting_messages(view, home.owner, peer);
+        bucket_range::query::answer(view, peer, any());
+        bucket_range::query::has_expired_answers(view, peer, now_ms);
+        bucket_range::query::map(view, UserId::ROOT, home.bucket);
+        bucket_range::query::maps(view);
+        bucket_range::query::range_ids(view, UserId::ROOT, home.bucket);
+        bucket_range::query::ranged_users(view);
+        SettingsCopy::read(view, home);
     }
 }
 

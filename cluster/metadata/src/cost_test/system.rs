@@ -205,7 +205,7 @@ fn buckets(bed: &mut Bed) {
         object_lock: false,
         spreads: true,
     });
-    let spread = BucketId::spread(1);
+    let spread = crate::bucket::query::bucket_name(&bed.disk, &name()).unwrap().unwrap().spread.unwrap();
     let create = OwnerChange::CreateBucket { spread: Some(spread), name: name(), location: any(), object_lock: false };
     for change in [create, OwnerChange::DeleteBucket { bucket: spread }, OwnerChange::ForgetUsage] {
         bed.measure(FLAT, Change::Owner { owner: user.key_of(spread), change });

@@ -166,6 +166,23 @@ fn commands_keep_their_bytes_at_each_level() {
 }
 
 #[test]
+fn a_command_with_the_bytes_of_other_ranges_has_a_tag_of_its_own() {
+    let plain = Command::new(any(), 9, Change::Owner { owner: any(), change: OwnerChange::ForgetUsage });
+    let head = [&[0xAA; 16][..], &[0, 9, 7], &5_u64.to_be_bytes()].concat();
+    let command = Command { other_ranges_bytes: Some(3), ..plain };
+    check(&[&head[..], &[0, 0, 3, 121]].concat(), 4, command.clone());
+    check(&[&head[..], &[1, 10, 0, 3, 121]].concat(), 4, Command { latest_ms: Some(10), ..command });
+}
+
+#[test]
+fn only_a_payload_that_has_moved_has_a_new_tag() {
+    let blob = super::blob();
+    let id = &blob.as_bytes()[..];
+    check(&[&[1][..], id].concat(), 1, Content::Inline { blob, written_as: None });
+    check(&[&[6][..], id, id].concat(), 4, Content::Inline { blob, written_as: Some(blob) });
+}
+
+#[test]
 fn a_command_needs_the_highest_level_of_the_values_in_it() {
     let level = |change| Command::new(any(), any(), Change::Owner { owner: any(), change }).needed_level().0;
     let set = |setting| OwnerChange::SetBucketSetting { bucket: any(), setting };

@@ -120,6 +120,9 @@ impl Sample for Command {
         let of_owner = samples.iter().find(is_owner).map(dated).unwrap();
         let requested = Command { event_request: EventRequest::samples().into_iter().next(), ..of_owner.clone() };
         let of_system = dated(&samples[0]);
+        let in_range = |command: &Command| Command { other_ranges_bytes: Some(1 << 33), ..command.clone() };
+        let undated = Command { latest_ms: None, ..of_owner.clone() };
+        samples.extend([in_range(&undated), in_range(&of_owner), in_range(&requested)]);
         samples.extend([of_owner, requested, of_system]);
         samples
     }

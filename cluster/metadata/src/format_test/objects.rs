@@ -25,7 +25,7 @@ pub(super) fn samples() -> Vec<Sample> {
         checksum: Some(checksum()),
         bytes: 300,
     };
-    let rename = RenameRecord { renamed_ms: 1_790_000_000_000, asked: [0xCC; 16], written };
+    let rename = RenameRecord { renamed_ms: 1_790_000_000_000, asked: [0xCC; 16], written, source: None };
     let changes = [
         OwnerChange::RenameObject {
             token: Some("token".to_owned()),

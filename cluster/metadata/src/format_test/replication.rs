@@ -54,9 +54,12 @@ pub(super) fn samples() -> Vec<Sample> {
         Sample::from_record("outbox counts", &counts),
         Sample::from_record(
             "absent version: removed",
-            &AbsentVersionRecord { since_ms: TIME_MS, why: Absence::Removed },
+            &AbsentVersionRecord { since_ms: TIME_MS, why: Absence::Removed, key: None },
         ),
-        Sample::from_record("absent version: tags first", &AbsentVersionRecord { since_ms: TIME_MS, why: tags_first }),
+        Sample::from_record(
+            "absent version: tags first",
+            &AbsentVersionRecord { since_ms: TIME_MS, why: tags_first, key: None },
+        ),
         Sample::from_record(
             "resync",
             &ResyncRecord { begun_ms: TIME_MS, with_replicas: true, after, versions: 300, repair: None },

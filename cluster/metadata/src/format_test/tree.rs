@@ -38,7 +38,7 @@ fn revision() -> RevisionRecord {
     RevisionRecord {
         rev: 300,
         bytes: 4,
-        content: Content::Inline { blob: blob() },
+        content: Content::Inline { blob: blob(), written_as: None },
         etag: etag(),
         checksum: Some(checksum()),
         content_hash: Some([0xCC; 32]),

@@ -60,6 +60,10 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (OwnerSpace(owner).deleted_usage(), table(OwnerTableKey::DeletedUsage)),
         (OwnerSpace(owner).saving(), table(OwnerTableKey::Saving)),
         (OwnerSpace(owner).external_totals(), table(OwnerTableKey::ExternalTotals)),
+        (OwnerSpace(owner).range_home(), table(OwnerTableKey::RangeHome)),
+        (OwnerSpace(owner).link(OwnerKey(9)), table(OwnerTableKey::Link(OwnerKey(9)))),
+        (OwnerSpace(owner).message(OwnerKey(9), 300), table(OwnerTableKey::Message { to: OwnerKey(9), number: 300 })),
+        (OwnerSpace(owner).answer(&[3; 16]), table(OwnerTableKey::Answer { forward: [3; 16] })),
         (bucket().bucket(), of_bucket(BucketKey::Bucket)),
         (bucket().counters(), of_bucket(BucketKey::Counters)),
         (bucket().policy(), of_bucket(BucketKey::Policy)),
@@ -81,6 +85,8 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
             bucket().external_body(&key, version, 3),
             of_bucket(BucketKey::ExternalBody { key: key.clone(), version, part: 3 }),
         ),
+        (bucket().name_lock(&key), of_bucket(BucketKey::NameLock { key: key.clone() })),
+        (bucket().name_index(&key, &[2, 0]), of_bucket(BucketKey::NameIndex { key: key.clone(), row: vec![2, 0] })),
         (bucket().replication(), of_replication(ReplicationKey::Rules)),
         (bucket().outbox_row(there, 300), of_replication(ReplicationKey::Outbox { destination: there, clock: 300 })),
         (
@@ -232,6 +238,11 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (SystemSpace.subject("s"), Key::System(SystemKey::Subject { subject: text("s") })),
         (SystemSpace.levels(), Key::System(SystemKey::Levels)),
         (SystemSpace.spread_keys(UserId(2)), Key::System(SystemKey::SpreadKeys(UserId(2)))),
+        (
+            SystemSpace.range_map(UserId(2), BucketId(9)),
+            Key::System(SystemKey::RangeMap { user: UserId(2), home: BucketId(9) }),
+        ),
+        (SystemSpace.ranged_user(UserId(2)), Key::System(SystemKey::RangedUser(UserId(2)))),
     ]
 }
 

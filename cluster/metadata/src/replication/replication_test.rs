@@ -550,7 +550,7 @@ fn each_destination_has_its_own_status_and_replicas_are_not_forwarded() {
 fn a_bucket_can_be_deleted_however_many_replication_records_it_has() {
     let mut group = Regions::new(2).groups.remove(0);
     let space = BucketSpace::new(owner(), BUCKET);
-    let removed = AbsentVersionRecord { since_ms: group.time_ms, why: Absence::Removed }.to_bytes();
+    let removed = AbsentVersionRecord { since_ms: group.time_ms, why: Absence::Removed, key: None }.to_bytes();
     for clock in 0..100_001 {
         group.records.put(space.absent_version(VersionId::new(clock, 1)), removed.clone());
     }
