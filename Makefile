@@ -120,6 +120,7 @@ test-clients:
 	@.ci/setup test
 	$(if $(IS_BUILT),,.ci/cargo build --workspace --tests --locked)
 	ONGGI_BIN=$(CARGO_TARGET_DIR)/debug/onggi PYTHONDONTWRITEBYTECODE=1 python3 tests/clients/run.py
+	ONGGI_BIN=$(CARGO_TARGET_DIR)/debug/onggi PYTHONDONTWRITEBYTECODE=1 python3 tests/clients/run.py --key-ranges
 
 simulate:
 	@.ci/setup

@@ -5,15 +5,15 @@ Does not own: the balancers (balancer.py), the requests.
 """
 
 import json
-import os
 import secrets
 import signal
 import subprocess
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from balancer import HAProxy, Nginx
-from server import free_ports, is_complaint
+from server import free_ports, is_complaint, server_environment
 
 START_SECONDS_MAX = 120
 # Joining, electing and moving groups takes seconds, but longer on a busy machine.
@@ -81,9 +81,12 @@ class Member:
         return self.process is not None and self.process.poll() is None
 
     def admin(self, *arguments: str) -> dict:
+        return json.loads(self.admin_text(*arguments, "--json"))
+
+    def admin_text(self, *arguments: str) -> str:
         command = [
             str(self.binary), "admin", "--endpoint", f"https://127.0.0.1:{self.web_port}", "--data-dir", str(self.data_dir),
-            *arguments, "--json",
+            *arguments,
         ]
         try:
             done = subprocess.run(command, env=self._environment(), capture_output=True, text=True, timeout=MOVE_SECONDS_MAX, check=False)
@@ -91,7 +94,7 @@ class Member:
             where = "" if "status" in arguments else f"\n{self.admin('cluster', 'status')}"
             raise AssertionError(f"{arguments} takes more than {expired.timeout} s{where}\n{self.log_tail()}") from None
         assert done.returncode == 0, f"{arguments}: {done.stderr}"
-        return json.loads(done.stdout)
+        return done.stdout
 
     def log_tail(self) -> str:
         return "\n".join(self.log.read_text(errors="replace").splitlines()[-40:])
@@ -100,8 +103,7 @@ class Member:
         return [line for line in self.log.read_text(errors="replace").splitlines() if is_complaint(line)]
 
     def _environment(self) -> dict[str, str]:
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("ONGGI_")}
-        environment |= {name: value for name, value in os.environ.items() if name == "ONGGI_CLUSTER_SPREAD_BUCKETS"}
+        environment = server_environment()
         # The directories of a test stand for disks.
         environment["ONGGI_STORAGE_DETECT_DEVICES"] = "false"
         return environment | {"ONGGI_ROOT_ACCESS_KEY": self.keys[0], "ONGGI_ROOT_SECRET_KEY": self.keys[1]}
@@ -110,8 +112,8 @@ class Member:
 class Cluster:
     """Three members with a replica of every group on each, and one balancer of each kind."""
 
-    def __init__(self, binary: Path, folder: Path):
-        self.binary, self.folder = binary, folder
+    def __init__(self, binary: Path, folder: Path, settings: Sequence[str] = ()):
+        self.binary, self.folder, self.settings = binary, folder, settings
         self.keys = "client-tests", secrets.token_hex(20)
         self.members = []
         self.balancers = {}
@@ -127,6 +129,7 @@ class Cluster:
 
     def add_member(self) -> Member:
         member = Member(self.binary, self.folder / f"n{len(self.members) + 1}", self.keys)
+        member.settings += self.settings
         member.start(self.members[0].admin("token", "create") if self.members else None)
         self.members.append(member)
         return member

@@ -1,6 +1,7 @@
 """Fixtures of all suites: an endpoint over plain HTTP and one over TLS, a bucket for each test, client processes."""
 
 import itertools
+import json
 import os
 import re
 import ssl
@@ -11,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from drive_user import sign_up
+from drive_user import administer, sign_up
 from endpoint import Endpoint
 from ldap_servers import Slapd
 from minio_hosts import Hosts
@@ -26,7 +27,7 @@ GIVEN_ENDPOINT = os.environ.get("ONGGI_CLIENTS_ENDPOINT")
 
 # Files that take minutes. They start first, because two processes share the files, and neither should have a long one
 # left at the end.
-LONG = ("test_load_balancer.py", "test_drive_maestral.py")
+LONG = ("test_load_balancer.py", "test_key_ranges.py", "test_drive_maestral.py")
 
 
 @pytest.hookimpl(trylast=True)
@@ -42,10 +43,19 @@ def server_fixture(name, tls):
         server = Server.start(Path(os.environ["ONGGI_BIN"]), tmp_path_factory.mktemp(name), tls)
         try:
             yield server
+            list_divided_buckets(server)
         finally:
             server.stop()
 
     return run_server
+
+
+def list_divided_buckets(server):
+    """Adds the buckets that have several key ranges to the list that `run.py --key-ranges` checks."""
+    if path := os.environ.get("ONGGI_TEST_DIVIDED_BUCKETS"):
+        groups = json.loads(administer(Path(os.environ["ONGGI_BIN"]), server, "--json", "group", "list"))["groups"]
+        with open(path, "a") as lines:
+            lines.writelines({f"{held['bucket']}\n" for group in groups for held in group["key_ranges"]})
 
 
 http_server = server_fixture("http_server", tls=False)

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Self
 
 from endpoint import Endpoint
-from server import Server, free_ports
+from server import Server, free_ports, key_range_settings
 
 USER, PASSWORD = "minio", "a password"
 
@@ -30,7 +30,8 @@ class MinioStart:
         if not program.exists():
             program.symlink_to(Path(os.environ["ONGGI_BIN"]).resolve())
         addresses = ["--address", f"127.0.0.1:{self.port}", "--console-address", f"127.0.0.1:{self.console_port}"]
-        command, environment = [program, "server", *self.arguments, *addresses], {"HOME": str(self.folder)} | self.variables
+        command = [program, "server", *self.arguments, *addresses]
+        environment = {"HOME": str(self.folder)} | key_range_settings() | self.variables
 
         def launch() -> subprocess.Popen:
             with log.open("ab") as output:

@@ -5,6 +5,7 @@
     ONGGI_BIN=target/debug/onggi tests/clients/run.py -k restic  the tests that pytest's -k selects
     ONGGI_BIN=target/debug/onggi tests/clients/run.py -n 0       in one process instead of two, for pytest's --pdb
     tests/clients/run.py --endpoint URL [--ca FILE]              a running server
+    ONGGI_BIN=target/debug/onggi tests/clients/run.py --key-ranges  the suites of S3, with a key range for every few keys
 
 With --endpoint, the keys are those in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 The clients are installed into ${XDG_CACHE_HOME:-~/.cache}/onggi-clients; nothing is written to the tree.
@@ -25,6 +26,12 @@ sys.path.insert(0, str(HERE))
 
 from install import Clients, InstallError, default_root, install
 
+# The suites of `--key-ranges`: those that store and list objects, and are short. ONGGI_TEST_KEY_RANGES=1 runs any other so.
+S3_SUITES = [
+    "acls", "aws_cli", "boto3_objects", "boto3_presigned", "boto3_settings", "encryption", "iam_limits", "javascript", "lifecycle",
+    "minio_py", "object_store", "policies", "rclone", "replication", "restic", "s3cmd",
+]
+
 
 def main() -> int:
     arguments, pytest_arguments = parse_arguments()
@@ -41,13 +48,23 @@ def main() -> int:
     show_versions(clients)
     with tempfile.TemporaryDirectory(prefix="onggi-clients-") as scratch:
         results = Path(scratch) / "results.xml"
+        divided = Path(scratch) / "divided.txt"
+        suites = [str(HERE)]
+        if arguments.key_ranges:
+            divided.touch()
+            environment |= {"ONGGI_TEST_KEY_RANGES": "1", "ONGGI_TEST_DIVIDED_BUCKETS": str(divided)}
+            suites = [str(HERE / f"test_{suite}.py") for suite in S3_SUITES]
         command = [
             str(clients.python), "-m", "pytest", "-c", str(HERE / "pytest.ini"), "--rootdir", str(HERE),
-            "--basetemp", str(Path(scratch) / "pytest"), "--junitxml", str(results), *pytest_arguments, str(HERE),
+            "--basetemp", str(Path(scratch) / "pytest"), "--junitxml", str(results), *pytest_arguments, *suites,
         ]
         status = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, check=False).returncode
         passed, failed = count(results)
         list_skipped(results)
+        if arguments.key_ranges:
+            buckets = len(divided.read_text().splitlines())
+            print(f"clients: {buckets} buckets were divided into key ranges{'' if buckets else ', so nothing was tested'}")
+            failed += buckets == 0
     if status != 0 and failed == 0:
         # Pytest itself failed: a suite could not be imported, or no test was selected.
         failed = 1
@@ -58,6 +75,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[str]]:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--endpoint", help="test this running server instead of starting one")
     parser.add_argument("--ca", help="the certificate authority of that server")
+    parser.add_argument("--key-ranges", action="store_true", help="run the suites of S3 on divided buckets; fail if none is divided")
     parser.add_argument("--refresh", action="store_true", help="install every client anew")
     parser.add_argument("--install-only", action="store_true", help="install the clients and stop")
     return parser.parse_known_args()

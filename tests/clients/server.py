@@ -56,9 +56,7 @@ class Server:
             command.append("--tls")
         for setting in settings:
             command += ["--set", setting]
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("ONGGI_")}
-        environment |= {name: value for name, value in os.environ.items() if name == "ONGGI_CLUSTER_SPREAD_BUCKETS"}
-        environment |= {
+        environment = server_environment() | {
             "ONGGI_ROOT_ACCESS_KEY": access_key,
             "ONGGI_ROOT_SECRET_KEY": secret_key,
             "ONGGI_S3_DOMAINS": VIRTUAL_HOST_DOMAIN,
@@ -131,6 +129,20 @@ class Server:
                 connection.close()
             time.sleep(0.1)
         raise RuntimeError(f"the server did not serve within {START_SECONDS_MAX} s:\n{self.log_tail()}")
+
+
+def server_environment() -> dict[str, str]:
+    """Returns this process's environment without its settings of Onggi, except those that apply to all tests."""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("ONGGI_")}
+    environment |= {name: value for name, value in os.environ.items() if name == "ONGGI_CLUSTER_SPREAD_BUCKETS"}
+    return environment | key_range_settings()
+
+
+def key_range_settings() -> dict[str, str]:
+    """With ONGGI_TEST_KEY_RANGES=1, returns the variables that give buckets a key range for every few keys."""
+    if os.environ.get("ONGGI_TEST_KEY_RANGES") != "1":
+        return {}
+    return {"ONGGI_CLUSTER_RANGE_ENTRIES_MAX": "4", "ONGGI_CLUSTER_RANGE_CHECK_INTERVAL": "100ms"}
 
 
 def ca_file(binary: Path, data_dir: Path) -> Path:

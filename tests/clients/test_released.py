@@ -12,6 +12,7 @@ import shutil
 import tarfile
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,8 +20,9 @@ import pytest
 
 from cluster import MOVE_SECONDS_MAX, Member
 from endpoint import Endpoint
-from released import ROOT_KEY, look, look_everywhere, machine_in
+from released import ROOT_KEY, client, look, look_everywhere, machine_in
 from server import Server
+from test_replication import wait_until
 
 RELEASES = Path(__file__).resolve().parent.parent / "released"
 
@@ -97,6 +99,49 @@ def test_shards_keys_and_shares_of_a_release_open_and_are_brought_up_to_survive_
         shutil.rmtree(lost)
     machine.start()
     assert look_everywhere(machine, recorded["keys"]) == recorded["found"]
+
+
+def test_buckets_of_the_first_release_are_divided_and_merged(members, tmp_path):
+    found = unpack(RELEASES / "0d1ef5e", tmp_path)
+    machine = Member(Path(os.environ["ONGGI_BIN"]), tmp_path, tuple(ROOT_KEY.values()))
+    members.append(machine)
+    divide_and_merge(machine, machine.keys, ["locked", "plain", "versions"], lambda: look(client(machine, machine.keys)), found)
+
+
+@pytest.mark.parametrize("folder", sorted(RELEASES.glob("*/shards")), ids=lambda path: path.parent.name)
+def test_buckets_with_shards_and_keys_of_a_release_are_divided_and_merged(folder, members, tmp_path):
+    recorded = unpack(folder, tmp_path)
+    keys = recorded["keys"]
+    machine = machine_in(Path(os.environ["ONGGI_BIN"]), tmp_path)
+    members.append(machine)
+    divide_and_merge(machine, keys["ann"], ["jars", "site"], lambda: look_everywhere(machine, keys), recorded["found"])
+
+
+def divide_and_merge(machine, key, buckets, look_at_all, found):
+    """Gives each name a range of its own, and then merges all ranges again. Clients must see no difference."""
+    machine.settings.append("cluster.range_entries_max=0")
+    machine.start()
+    s3, boundaries = client(machine, key), []
+    for bucket in buckets:
+        listed = s3.list_object_versions(Bucket=bucket) | s3.list_multipart_uploads(Bucket=bucket)
+        names = {entry["Key"] for kind in ("Versions", "Uploads") for entry in listed.get(kind, [])}
+        boundaries += [(bucket, "--at", name) for name in sorted(names)]
+
+    def try_first_split():
+        with suppress(AssertionError):
+            return machine.admin("bucket", "split", *boundaries[0])
+
+    wait_until("the store has the format level of key ranges, and is split", try_first_split)
+    for boundary in boundaries[1:]:
+        machine.admin("bucket", "split", *boundary)
+    assert look_at_all() == found
+    machine.kill()
+    machine.start()
+    assert look_at_all() == found
+    for boundary in boundaries:
+        machine.admin("bucket", "merge", *boundary)
+    assert look_at_all() == found
+    assert machine.complaints() == []
 
 
 def unpack(folder, target):

@@ -23,6 +23,10 @@ const WAIT_MAX: Duration = Duration::from_secs(120);
 pub const ACCESS_KEY: &str = "test-root";
 pub const SECRET_KEY: &str = "test-root-secret";
 
+/// The settings of servers under `has_small_key_ranges`.
+pub const SMALL_RANGE_ENTRIES_MAX: u64 = 4;
+pub const SMALL_RANGE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
 pub struct Node {
     child: Child,
     pub s3: String,
@@ -43,9 +47,18 @@ pub fn onggi() -> Command {
             command.env_remove(name);
         }
     }
+    if has_small_key_ranges() {
+        command.env("ONGGI_CLUSTER_RANGE_ENTRIES_MAX", SMALL_RANGE_ENTRIES_MAX.to_string());
+        command.env("ONGGI_CLUSTER_RANGE_CHECK_INTERVAL", format!("{}ms", SMALL_RANGE_CHECK_INTERVAL.as_millis()));
+    }
     // Do not read an `onggi.toml` of the source tree.
     command.current_dir(std::env::temp_dir()).stdin(Stdio::null());
     command
+}
+
+/// Returns whether `ONGGI_TEST_KEY_RANGES=1` asks that every server has a key range for every few keys.
+pub fn has_small_key_ranges() -> bool {
+    std::env::var("ONGGI_TEST_KEY_RANGES").is_ok_and(|value| value == "1")
 }
 
 /// Cargo names the binary in a variable when it runs an integration test. A test that is started without Cargo finds

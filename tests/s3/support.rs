@@ -20,6 +20,7 @@ use onggi_cluster::data::CompressionMode;
 use onggi_cluster::membership::Membership;
 use onggi_cluster::metadata::secret_box::MasterKey;
 use onggi_cluster::{Cluster, ClusterOptions, DataKey, EncryptionOptions, SpreadBuckets};
+use onggi_harness::node::{SMALL_RANGE_CHECK_INTERVAL, SMALL_RANGE_ENTRIES_MAX, has_small_key_ranges};
 use onggi_s3::{RequestInfo, S3Api, S3Options};
 use onggi_services::accounts::identity::NewUser;
 use onggi_services::{KeyPair, Services};
@@ -113,7 +114,11 @@ pub async fn start_with(compression: CompressionMode) -> Server {
         Ok("always") => SpreadBuckets::Always,
         _ => SpreadBuckets::Auto,
     };
-    let options = ClusterOptions { encryption, spread_buckets, compression, ..ClusterOptions::default() };
+    let mut options = ClusterOptions { encryption, spread_buckets, compression, ..ClusterOptions::default() };
+    if has_small_key_ranges() {
+        options.range_entries_max = SMALL_RANGE_ENTRIES_MAX;
+        options.range_check_interval = SMALL_RANGE_CHECK_INTERVAL;
+    }
     let engine = EngineOptions::new(directory.path().to_owned());
     let engine = StorageEngine::open(engine, Environment::real()).await.unwrap();
     let cluster = Cluster::start(options, engine).await.unwrap();
