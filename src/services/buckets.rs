@@ -142,13 +142,13 @@ impl BucketService {
         Ok(existing.owner)
     }
 
-    /// Returns the key of a bucket of any user, or `None` if the bucket is not spread. For operators.
+    /// Returns the key of the home of any user's bucket, or `None` if the bucket is not spread. For operators.
     pub async fn spread_key(&self, name: &BucketName) -> Result<Option<OwnerKey>> {
         let named = self.metadata.bucket_name(name).await?.ok_or(Error::Refused(Refusal::NoSuchBucket))?;
         Ok(named.spread.is_some().then(|| named.key()))
     }
 
-    /// Returns the names of all spread buckets by their keys, as far as this node knows them. For operators.
+    /// Returns the names of all spread buckets by the keys of their homes, as far as this node knows them. For operators.
     pub async fn spread_buckets(&self) -> Result<BTreeMap<OwnerKey, String>> {
         let read = self.metadata.read_system_local_copy(|view| bucket::query::bucket_names(view, None, usize::MAX));
         let names = read.await?.into_iter().filter(|(_, named)| named.spread.is_some());
@@ -159,16 +159,21 @@ impl BucketService {
         Ok(self.get_with_owner(principal, name).await?.1)
     }
 
-    /// Returns the CORS settings for a preflight request, which has no principal.
-    pub async fn cors_for_preflight(&self, name: &BucketName) -> Result<Bytes> {
-        let owner = self.owner(name).await?;
-        Ok(self.metadata.read_bucket_of(owner, name, |_, _, _| Ok(())).await?.bucket.cors)
+    /// Fails unless the principal has this bucket. `key` is the object that the request is about, if any.
+    pub async fn require_own(&self, principal: &Principal, name: &BucketName, key: Option<&str>) -> Result<()> {
+        self.metadata.read_range(principal, name, key, |_, _, _| Ok(())).await.map(drop)
     }
 
-    /// Returns the settings of a website for requests without a principal.
-    pub async fn website(&self, name: &BucketName) -> Result<Bytes> {
+    /// Returns the CORS settings for a preflight request, which has no principal. They are read in the range of `key`.
+    pub async fn cors_for_preflight(&self, name: &BucketName, key: Option<&str>) -> Result<Bytes> {
         let owner = self.owner(name).await?;
-        Ok(self.metadata.read_bucket_of(owner, name, |_, _, _| Ok(())).await?.bucket.website)
+        Ok(self.metadata.read_range_of(owner, name, key, |_, _, _| Ok(())).await?.bucket.cors)
+    }
+
+    /// Returns the settings of a website for requests without a principal. They are read in the range of `key`.
+    pub async fn website(&self, name: &BucketName, key: &str) -> Result<Bytes> {
+        let owner = self.owner(name).await?;
+        Ok(self.metadata.read_range_of(owner, name, Some(key), |_, _, _| Ok(())).await?.bucket.website)
     }
 
     /// Returns the caller's own buckets whose name begins with `prefix` and is greater than `after`.
@@ -200,10 +205,11 @@ impl BucketService {
             });
             let page = page.await?;
             let is_last = page.len() < SUMMARIES_PAGE;
-            summaries.extend(page.into_iter().map(|(bucket, (counters, access))| {
+            for (bucket, (at_home, access)) in page {
+                let counters = self.metadata.bucket_counters(principal.user, &bucket, at_home).await?;
                 let is_public = authorization::is_public(principal.user, &bucket, access);
-                BucketSummary { bucket, counters, is_public }
-            }));
+                summaries.push(BucketSummary { bucket, counters, is_public });
+            }
             if is_last {
                 return Ok(summaries);
             }
@@ -219,12 +225,13 @@ impl BucketService {
         Ok(History::sum(read.await?))
     }
 
+    /// Returns the sum of the counters of all key ranges.
     pub async fn counters(&self, principal: &Principal, name: &BucketName) -> Result<Counters> {
         let in_bucket = self
             .metadata
             .read_bucket(principal, name, |view, owner, bucket| bucket::query::counters(view, owner, bucket.id))
             .await?;
-        Ok(in_bucket.found)
+        self.metadata.bucket_counters(principal.user, &in_bucket.bucket, in_bucket.found).await
     }
 
     /// Changes one setting. Only a policy is checked here; the API checks the others.

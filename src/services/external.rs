@@ -16,10 +16,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use onggi_cluster::DataClient;
 use onggi_cluster::data::ExternalSourceHandle;
-use onggi_cluster::id::UserId;
+use onggi_cluster::id::{OwnerKey, UserId};
 use onggi_cluster::key_ring::KeyRing;
-use onggi_cluster::metadata::bucket;
-use onggi_cluster::metadata::object::external::query;
+use onggi_cluster::metadata::object::external::query::{self, FoundBody};
+use onggi_cluster::metadata::{bucket, bucket_range};
 
 use crate::error::Result;
 use crate::metadata_access::MetadataAccess;
@@ -55,7 +55,7 @@ impl ExternalService {
         self.data.external_source()
     }
 
-    /// Finds the bucket of this name, whoever owns it. The result never comes to mean another bucket.
+    /// Finds the home of the bucket of this name, whoever owns it. The result never comes to mean another bucket.
     pub async fn bucket(&self, name: &str) -> Result<Option<BucketSpace>> {
         let lookup_name = name.to_owned();
         let owner = self.metadata.read_system(move |view| match bucket::query::bucket_name(view, &lookup_name)? {
@@ -68,28 +68,72 @@ impl ExternalService {
         Ok(found.map(|record| BucketSpace::new(owner, record.id)))
     }
 
-    /// Returns the next external bodies of a bucket in the order of their keys, including those that are left out.
+    /// Returns up to `limit` of the next external bodies of a bucket in the order of their keys, including those that are
+    /// left out. A page ends with its key range, so only an empty page is the last.
     pub async fn page(&self, bucket: BucketSpace, after: Option<BodyId>, limit: usize) -> Result<Vec<ListedBody>> {
-        self.metadata.read_owner(bucket.owner, move |view| query::page(view, bucket, after.as_ref(), limit)).await
+        let mut position = after.as_ref().map(|after| after.key.clone()).unwrap_or_default();
+        loop {
+            let after = after.clone();
+            let read = self.metadata.read_name(bucket.into(), &position, move |view, owner, range| {
+                let after = after.clone().map(|after| BodyId { bucket: range.id, ..after });
+                query::page(view, BucketSpace::new(owner, range.id), after.as_ref(), limit)
+            });
+            let Some(in_range) = read.await? else { return Ok(Vec::new()) };
+            match in_range.names().and_then(|names| names.to) {
+                Some(end) if in_range.found.is_empty() => position = end,
+                _ => return Ok(in_range.found),
+            }
+        }
     }
 
     /// Returns whether any version of the key still needs the source, because a body waits or is left out.
     pub async fn has_bodies(&self, bucket: BucketSpace, key: &str) -> Result<bool> {
-        let key = key.to_owned();
-        self.metadata.read_owner(bucket.owner, move |view| query::has_bodies(view, bucket, &key)).await
+        let wanted = key.to_owned();
+        let read = self.metadata.read_name(bucket.into(), key, move |view, owner, range| {
+            query::has_bodies(view, BucketSpace::new(owner, range.id), &wanted)
+        });
+        Ok(read.await?.is_some_and(|in_range| in_range.found))
     }
 
     /// Returns the locators of those versions, or `None` if there are more than `limit`.
     pub async fn locators(&self, bucket: BucketSpace, key: &str, limit: usize) -> Result<Option<Vec<Bytes>>> {
-        let key = key.to_owned();
-        self.metadata.read_owner(bucket.owner, move |view| query::locators(view, bucket, &key, limit)).await
+        let wanted = key.to_owned();
+        let read = self.metadata.read_name(bucket.into(), key, move |view, owner, range| {
+            query::locators(view, BucketSpace::new(owner, range.id), &wanted, limit)
+        });
+        Ok(read.await?.map_or(Some(Vec::new()), |in_range| in_range.found))
     }
 
-    /// Returns the totals of all buckets of a user. A deleted bucket counts until its records are cleared.
+    /// Returns the totals of all buckets of a user. A deleted bucket counts until its records are cleared. A body that is
+    /// left out may be miscounted while it moves between key ranges, but the totals are zero only if no body is left.
     pub async fn totals(&self, user: UserId) -> Result<ExternalTotals> {
-        let totals = self.metadata.read_keys(user, query::totals).await?;
-        Ok(totals.into_iter().fold(ExternalTotals::default(), ExternalTotals::plus))
+        let by_key = self.metadata.read_keys(user, query::totals).await?;
+        let mut totals = by_key.into_iter().fold(ExternalTotals::default(), ExternalTotals::plus);
+        if totals == ExternalTotals::default() {
+            // Unlike a walk over owner keys, a walk over names cannot miss a body that moves.
+            for (owner, home, _) in self.metadata.read_system(bucket_range::query::maps).await? {
+                if owner == user && !self.page(BucketSpace::of_user(user, home), None, 1).await?.is_empty() {
+                    totals.left_out += 1;
+                }
+            }
+        }
+        Ok(totals)
     }
+}
+
+/// Returns what a version or a part has at present, with the key of the range that holds it. That may no longer be the
+/// range in `id`.
+pub(crate) async fn find_body(
+    metadata: &MetadataAccess,
+    bucket: BucketSpace,
+    id: &BodyId,
+) -> Result<Option<(OwnerKey, FoundBody)>> {
+    let wanted = id.clone();
+    let read = metadata.read_name(bucket.into(), &id.key, move |view, owner, range| {
+        let found = query::body(view, owner, &BodyId { bucket: range.id, ..wanted.clone() })?;
+        Ok(found.map(|found| (owner, found)))
+    });
+    Ok(read.await?.and_then(|in_range| in_range.found))
 }
 
 #[cfg(test)]

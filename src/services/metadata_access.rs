@@ -1,15 +1,18 @@
 //! The services' access to the metadata client. It resolves a bucket and authorizes the principal in one step, reads
 //! consistent snapshots, and commits changes.
 //!
-//! Invariant: no service reaches an owner's records without passing `authorize` here. A commit to those records takes
-//! the `CredentialCheck` of whoever asked for it.
+//! Invariant: no service reaches an owner's records without passing `authorize` in `bucket_reads`. A commit to those
+//! records takes the `CredentialCheck` of whoever asked for it.
+
+mod bucket_reads;
+pub(crate) mod early_checks;
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use onggi_cluster::client::bucket_steps::NewBucket;
+use onggi_cluster::client::ranges::InRange;
 use onggi_cluster::client::user_keys::ListBuckets;
 use onggi_cluster::client::user_removal::UserRemovalOutcome;
 use onggi_cluster::id::{GroupId, OwnerKey, UserId};
@@ -21,8 +24,7 @@ use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::field::Field;
 use onggi_cluster::metadata::limits::{check_text, check_texts};
 use onggi_cluster::metadata::notification::EventRequest;
-use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
-use onggi_cluster::metadata::object::{self, VersionKind, VersionOptions};
+use onggi_cluster::metadata::object::VersionOptions;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
@@ -30,13 +32,11 @@ use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::{BlobWriter, DataClient, DataKey, HeldView, MetadataClient, Route};
 use onggi_types::format::Level;
 
-use crate::access::authorization::authorize;
 use crate::access::credential_check::CredentialCheck;
 use crate::access::principal::Principal;
 use crate::dialect::DialectState;
 use crate::error::{Error, Result};
 use crate::name::BucketName;
-use crate::objects::bucket_view;
 use crate::short_cache::ShortCache;
 use onggi_admission::ticket;
 use onggi_observability::access;
@@ -45,26 +45,19 @@ use onggi_observability::access;
 /// encrypted.
 const HASHING_BYTES: u64 = 3 << 20;
 
-/// Receiving a body up to this size costs less than reading how much its user stores under other owner keys.
-const SMALL_BODY_BYTES: u64 = 64 << 10;
-
 #[derive(Clone)]
 pub(super) struct MetadataAccess {
     client: MetadataClient,
-    /// A cache of each bucket's user and owner key. A stale entry cannot lead to another bucket, because owner keys are
-    /// never reused.
+    /// A cache of each bucket's user and the owner key of its home. A stale entry cannot lead to another bucket, because
+    /// owner keys are never reused.
     owner_key_cache: Arc<ShortCache<String, (UserId, OwnerKey)>>,
     /// A cache of each user's teams. It is kept here so that all `TeamService` values of a node share it.
     pub teams: Arc<ShortCache<UserId, Vec<UserId>>>,
     pub dialect_state: Arc<DialectState>,
 }
 
-/// A consistent snapshot of a bucket that the principal may use, with the result of a query.
-pub(super) struct InBucket<T> {
-    pub owner: OwnerKey,
-    pub bucket: BucketRecord,
-    pub found: T,
-}
+/// A consistent snapshot of a bucket that the principal may use, or of one of its key ranges, with the result of a query.
+pub(super) type InBucket<T> = InRange<T>;
 
 impl MetadataAccess {
     pub fn new(client: MetadataClient) -> Self {
@@ -155,101 +148,6 @@ impl MetadataAccess {
         Ok(options)
     }
 
-    /// Reads in the bucket `name`, if it exists and the principal may use it. If the principal has no such
-    /// bucket, the owner of the name is looked up to choose the error.
-    pub async fn read_bucket<T, Q>(&self, principal: &Principal, name: &BucketName, query: Q) -> Result<InBucket<T>>
-    where
-        T: Send + 'static,
-        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + Sync + 'static,
-    {
-        authorize(principal, principal.user)?;
-        Ok(*self.read_bucket_for_object(principal, name, query).await?)
-    }
-
-    /// Like `read_bucket`, but also accepts a principal whose access depends on an object's ACL. The caller must check
-    /// that ACL.
-    pub async fn read_bucket_for_object<T, Q>(
-        &self,
-        principal: &Principal,
-        name: &BucketName,
-        query: Q,
-    ) -> Result<Box<InBucket<T>>>
-    where
-        T: Send + 'static,
-        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + Sync + 'static,
-    {
-        match self.read_bucket_of(principal.user, name, query).await {
-            Err(Error::Refused(Refusal::NoSuchBucket)) => {
-                Err(Box::pin(self.missing_bucket_error(principal, name)).await)
-            }
-            read => read,
-        }
-    }
-
-    async fn missing_bucket_error(&self, principal: &Principal, name: &BucketName) -> Error {
-        let denied = match self.bucket_name(name).await {
-            Ok(Some(existing)) => authorize(principal, existing.owner),
-            Ok(None) => Ok(()),
-            Err(error) => Err(error),
-        };
-        denied.err().unwrap_or(Error::Refused(Refusal::NoSuchBucket))
-    }
-
-    /// Reads in a bucket of `user` without authorizing a principal. CORS preflights, for example, have none. The
-    /// result is boxed, because it is large and each future on its way would copy it.
-    pub async fn read_bucket_of<T, Q>(&self, user: UserId, name: &BucketName, query: Q) -> Result<Box<InBucket<T>>>
-    where
-        T: Send + 'static,
-        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + Sync + 'static,
-    {
-        let name_and_query = Arc::new((name.as_str().to_owned(), query));
-        let cached_key = self.owner_key_cache.get(name.as_str(), Instant::now());
-        let mut cached_key = cached_key.filter(|(owner, _)| *owner == user).map(|(_, key)| key);
-        loop {
-            let (owner, is_current) = match cached_key.take() {
-                Some(owner) => (owner, false),
-                None => (self.key_of_name(user, name).await?, true),
-            };
-            let name_and_query = name_and_query.clone();
-            let in_bucket = self
-                .read_owner(owner, move |view| {
-                    let (name, query) = &*name_and_query;
-                    let Some(bucket) = bucket::query::bucket(view, owner, name)? else {
-                        return Ok(None);
-                    };
-                    let found = query(view, owner, &bucket)?;
-                    Ok(Some(Box::new(InBucket { owner, bucket, found })))
-                })
-                .await?;
-            if in_bucket.is_some() || is_current {
-                return in_bucket.ok_or(Error::Refused(Refusal::NoSuchBucket));
-            }
-        }
-    }
-
-    /// Returns the owner key under which the user has the bucket, if there is such a bucket.
-    fn key_of_name(&self, user: UserId, name: &BucketName) -> BoxFuture<'_, Result<OwnerKey>> {
-        let is_drive = name.is_drive();
-        let name = name.as_str().to_owned();
-        Box::pin(async move {
-            let now = Instant::now();
-            let bucket_name = name.clone();
-            let key = if is_drive {
-                user.owner_key()
-            } else {
-                self.read_system(move |view| bucket::query::key_of_name(view, user, &bucket_name)).await?
-            };
-            self.cache_owner_key(now, name, user, key);
-            Ok(key)
-        })
-    }
-
-    /// Caches a bucket's owner key, so that the next requests need not read its name. `read_at` is when the read of the
-    /// name began.
-    pub fn cache_owner_key(&self, read_at: Instant, name: String, user: UserId, key: OwnerKey) {
-        self.owner_key_cache.put(read_at, name, (user, key));
-    }
-
     /// Returns buckets of a user by name, each with what `query` finds in it.
     pub async fn read_buckets<T, Q>(&self, user: UserId, list: ListBuckets, query: Q) -> Result<Vec<(BucketRecord, T)>>
     where
@@ -270,41 +168,11 @@ impl MetadataAccess {
         Ok(self.client.read_keys(user, query).await?)
     }
 
-    /// Returns the bytes that the principal's user stores under all owner keys except that of `bucket`, or that of the
-    /// drive if it is `None`.
-    pub fn bytes_under_other_keys<'a>(
-        &'a self,
-        principal: &'a Principal,
-        bucket: Option<&'a BucketName>,
-    ) -> BoxFuture<'a, Result<u64>> {
-        Box::pin(async move {
-            let owner = match bucket {
-                Some(name) => self.key_of_name(principal.user, name).await?,
-                None => principal.user.owner_key(),
-            };
-            Ok(self
-                .client
-                .bytes_under_other_keys(principal.user.owner_key(), owner, principal.quota_bytes.unwrap_or(0))
-                .await?)
-        })
-    }
-
-    /// Prepares the early quota check of a body for a bucket, or for the drive if `bucket` is `None`.
-    pub async fn incoming_body(
-        &self,
-        principal: &Principal,
-        bucket: Option<&BucketName>,
-        bytes: Option<u64>,
-    ) -> EarlyQuotaCheck {
-        let mut quota_bytes = principal.quota_bytes;
-        if let Some(quota_bytes) = &mut quota_bytes
-            && bytes.is_some_and(|bytes| bytes > SMALL_BODY_BYTES)
-        {
-            // A split may make this read fail. The error is ignored, because the early check only saves work.
-            *quota_bytes =
-                quota_bytes.saturating_sub(self.bytes_under_other_keys(principal, bucket).await.unwrap_or(0));
-        }
-        EarlyQuotaCheck { bytes, quota_bytes }
+    /// Returns the bytes that the principal's user stores under all owner keys except `owner`.
+    pub fn bytes_under_other_keys(&self, principal: &Principal, owner: OwnerKey) -> BoxFuture<'_, Result<u64>> {
+        let user_key = principal.user.owner_key();
+        let quota_bytes = principal.quota_bytes.unwrap_or(0);
+        Box::pin(async move { Ok(self.client.bytes_under_other_keys(user_key, owner, quota_bytes).await?) })
     }
 
     /// Returns the record of a name, unless the name is only reserved for a bucket that does not exist yet.
@@ -456,68 +324,4 @@ fn refusal_to_error(outcome: Outcome) -> Result<Outcome> {
         Outcome::DeviceHeld => Err(Error::Refused(Refusal::DeviceHeld)),
         outcome => Ok(outcome),
     }
-}
-
-// Early quota check: refuses a body that cannot fit, before its data is sent. `apply` makes the final decision by the
-// same rule when it commits.
-
-/// A body that is about to arrive.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct EarlyQuotaCheck {
-    /// `None` for a chunked body without a declared length, which only `apply` can check.
-    bytes: Option<u64>,
-    /// The bytes that the user may store under the bucket's owner key. The bucket's own quota applies as well.
-    quota_bytes: Option<u64>,
-}
-
-impl EarlyQuotaCheck {
-    /// Refuses a body that would exceed a quota. `bucket` is `None` for a drive, which has no quota of its own.
-    /// `replaced_bytes` is the size of the version or part that the body replaces, which will no longer be counted.
-    pub fn check_early(
-        self,
-        view: &dyn MetadataView,
-        owner: OwnerKey,
-        bucket: Option<&BucketRecord>,
-        replaced_bytes: impl FnOnce() -> onggi_cluster::Result<u64>,
-    ) -> onggi_cluster::Result<Result<(), Refusal>> {
-        let Some(bytes) = self.bytes else { return Ok(Ok(())) };
-        // Pairs of bytes in use and their quota.
-        let mut limits = Vec::new();
-        if let Some(quota_bytes) = self.quota_bytes {
-            limits.push((bucket::query::owner_totals(view, owner)?.bytes, quota_bytes));
-        }
-        if let Some((bucket, quota_bytes)) = bucket.and_then(|bucket| Some((bucket, bucket.quota_bytes?))) {
-            limits.push((bucket::query::counters(view, owner, bucket.id)?.bytes, quota_bytes));
-        }
-        limits.retain(|(counted, quota_bytes)| counted.saturating_add(bytes) > *quota_bytes);
-        if limits.is_empty() {
-            return Ok(Ok(()));
-        }
-        let replaced = replaced_bytes()?;
-        let is_over = limits
-            .iter()
-            .any(|(counted, quota_bytes)| counted.saturating_sub(replaced).saturating_add(bytes) > *quota_bytes);
-        Ok(if bytes > replaced && is_over { Err(Refusal::QuotaExceeded) } else { Ok(()) })
-    }
-}
-
-// Early check of write conditions: refuses a write that cannot succeed, before its data is sent. `apply` makes the
-// final decision with the same function when it commits.
-
-pub(crate) fn check_early(
-    view: &dyn MetadataView,
-    owner: OwnerKey,
-    bucket: &BucketRecord,
-    key: &str,
-    write_condition: &WriteCondition,
-) -> onggi_cluster::Result<Result<(), Refusal>> {
-    if *write_condition == WriteCondition::None {
-        return Ok(Ok(()));
-    }
-    let latest = bucket_view::version(view, owner, bucket, key, VersionSelector::Latest)?;
-    let current = latest.as_ref().and_then(|(version, _)| match &version.kind {
-        VersionKind::Object(object) => Some(&object.etag),
-        VersionKind::DeleteMarker => None,
-    });
-    Ok(object::apply::check_condition(write_condition, current))
 }

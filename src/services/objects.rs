@@ -53,7 +53,7 @@ use crate::buckets::lifecycle::{Expiry, expiry_after_write};
 use crate::buckets::live_events::LiveEvents;
 use crate::drive::drive_bucket::DriveBucket;
 use crate::external::{BucketSpace, ExternalService};
-use crate::metadata_access;
+use crate::metadata_access::early_checks::{self, EarlyQuotaCheck};
 use crate::objects::body::{Body, BodyClaims, ChecksumClaim};
 use crate::objects::encryption::{CustomerKey, Encryption, EncryptionService, TargetBucket};
 use crate::objects::found::ContentReader;
@@ -211,9 +211,9 @@ impl ObjectService {
         Ok(Written { expiry: expiry(&written), object: written, encryption, alias: origin.and_then(Origin::alias) })
     }
 
-    /// Returns the bucket to write to, and its lifecycle rules. Fails early if the condition does not hold or the body
+    /// Returns the key range to write to, and the lifecycle rules. Fails early if the condition does not hold or the body
     /// exceeds the quota. The final decision is made by `apply`.
-    async fn admit(
+    pub(crate) async fn admit(
         &self,
         principal: &Principal,
         target: &ObjectTarget,
@@ -221,23 +221,25 @@ impl ObjectService {
         bytes: Option<u64>,
     ) -> Result<InBucket<Option<LifecycleRecord>>> {
         self.metadata.require_level(condition.needed_level()).await?;
-        let incoming = self.metadata.incoming_body(principal, Some(&target.bucket), bytes).await;
+        let incoming = EarlyQuotaCheck::new(principal, bytes);
         let key = target.key.as_str().to_owned();
         let condition = condition.clone();
         let admitted = self
             .metadata
-            .read_bucket(principal, &target.bucket, move |view, owner, bucket| {
-                let condition_result = metadata_access::check_early(view, owner, bucket, &key, &condition)?;
+            .read_object(principal, target, move |view, owner, bucket| {
+                let condition_result = early_checks::check_condition(view, owner, bucket, &key, &condition)?;
                 let quota_result =
-                    incoming.check_early(view, owner, Some(bucket), || replaced_bytes(view, owner, bucket, &key))?;
+                    incoming.check(view, owner, Some(bucket), || replaced_bytes(view, owner, bucket, &key))?;
                 Ok(match condition_result.and(quota_result) {
-                    Ok(()) => Ok(lifecycle::query::lifecycle_of(view, owner, bucket)?),
+                    Ok(headroom) => Ok((lifecycle::query::lifecycle_of(view, owner, bucket)?, headroom)),
                     Err(refusal) => Err(refusal),
                 })
             })
             .await?;
-        let found = admitted.found.map_err(Error::Refused)?;
-        Ok(InBucket { owner: admitted.owner, bucket: admitted.bucket, found })
+        let InBucket { owner, bucket, found } = admitted;
+        let (rules, headroom) = found.map_err(Error::Refused)?;
+        self.metadata.check_headroom(principal, headroom).await?;
+        Ok(InBucket { owner, bucket, found: rules })
     }
 
     /// Returns the requested version of a key, if it is an object, and if its ACL gives what the principal needs.
@@ -250,7 +252,7 @@ impl ObjectService {
         let key = target.key.as_str().to_owned();
         let in_bucket = self
             .metadata
-            .read_bucket_for_object(principal, &target.bucket, move |view, owner, bucket| {
+            .read_range_for_acl(principal, &target.bucket, Some(target.key.as_str()), move |view, owner, bucket| {
                 let Some((version, is_latest)) = bucket_view::version(view, owner, bucket, &key, selector)? else {
                     return Ok(None);
                 };
@@ -334,7 +336,7 @@ impl ObjectService {
         })
     }
 
-    /// Reads the data of a version. Returns `Vanished` if the version was replaced since it was found.
+    /// Reads the data of a version. Returns `Vanished` if the version was replaced or moved since it was found.
     pub async fn read(&self, found: &FoundObject, range: Range<u64>) -> Result<ObjectBytes> {
         if let Some(reason) = found.object.content.left_out() {
             return Err(Error::LeftOut(reason.to_owned()));
@@ -347,16 +349,20 @@ impl ObjectService {
         self.content.read_with(own_key, &found.stored(), range).await
     }
 
-    /// Returns the parts of a completed multipart upload with numbers greater than `after`.
+    /// Returns the parts of a completed multipart upload with numbers greater than `after`. Returns `Vanished` if
+    /// the version was replaced or moved since it was found.
     pub async fn parts(&self, found: &FoundObject, after: u16, limit: usize) -> Result<Vec<PartRecord>> {
         let Content::Parts { bucket, upload } = found.object.content else {
             return Ok(Vec::new());
         };
         let owner = found.owner;
-        let parts = self
-            .metadata
-            .read_owner(owner, move |view| upload::query::parts(view, owner, bucket, upload, after, limit));
-        Ok(sealed::with_part_checksums(parts.await?, found.unsealed.as_deref()))
+        let read = self.metadata.read_owner(owner, move |view| {
+            let parts = upload::query::parts(view, owner, bucket, upload, after, limit)?;
+            let exists = !parts.is_empty() || upload::query::manifest(view, owner, bucket, upload)?.is_some();
+            Ok(exists.then_some(parts))
+        });
+        let parts = read.await?.ok_or(Error::Vanished)?;
+        Ok(sealed::with_part_checksums(parts, found.unsealed.as_deref()))
     }
 
     pub async fn delete(
@@ -371,13 +377,13 @@ impl ObjectService {
     }
 
     pub async fn import_marker(&self, principal: &Principal, target: ObjectTarget, origin: Origin) -> Result<()> {
-        let in_bucket = self.metadata.read_bucket(principal, &target.bucket, |_, _, _| Ok(())).await?;
+        let in_bucket = self.metadata.read_object(principal, &target, |_, _, _| Ok(())).await?;
         let change = OwnerChange::ImportMarker { bucket: in_bucket.bucket.id, key: target.key.into_string(), origin };
         self.metadata.commit(&principal.credential_check, in_bucket.owner, change).await.map(drop)
     }
 
-    /// Deletes all keys in one log entry. Each key has its own result, in order. `bypass_governance` ignores retention
-    /// in governance mode.
+    /// Deletes the keys with one log entry in each of their key ranges. Each key has its own result, in order.
+    /// `bypass_governance` ignores retention in governance mode.
     pub async fn delete_many(
         &self,
         principal: &Principal,
@@ -385,11 +391,7 @@ impl ObjectService {
         deletions: Vec<Deletion>,
         bypass_governance: bool,
     ) -> Result<Vec<Result<ObjectDeleted, Refusal>>> {
-        let keys = already_deleted::candidates(self.metadata.dialect(), &deletions);
-        let read = move |view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord| {
-            already_deleted::find(view, owner, bucket, &keys)
-        };
-        let in_bucket = self.metadata.read_bucket(principal, bucket, read).await?;
+        let in_bucket = already_deleted::find(&self.metadata, principal, bucket, &deletions).await?;
         if bucket_view::is_drive(&in_bucket.bucket) {
             return Box::pin(self.drive_bucket(principal, in_bucket.owner, &in_bucket.bucket).delete_many(deletions))
                 .await;
@@ -500,7 +502,8 @@ impl ObjectService {
             OwnerChange::RenameObject { bucket, source, .. } => (*bucket, source, VersionSelector::Latest),
             _ => return Err(Error::Refused(Refusal::ExternalBody)),
         };
-        Box::pin(self.external.copy_version(BucketSpace::new(target_bucket.0, bucket), key, selector)).await?;
+        let source = BucketSpace::new(target_bucket.0, target_bucket.1.id).sibling(bucket);
+        Box::pin(self.external.copy_version(source, key, selector)).await?;
         self.write(principal, target_bucket, change).await
     }
 

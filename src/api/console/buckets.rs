@@ -198,13 +198,13 @@ impl PageUser {
         let request = admitted.map_err(with_rate_limit)?;
         // S3 leaves this check to the operation, but some handlers answer without running one.
         if request.restricted.is_none() {
-            self.require_own(api, request.bucket()?).await?;
+            api.services().buckets.require_own(&self.principal, request.bucket()?, request.target.key()).await?;
         }
         Ok(request)
     }
 
     async fn require_own(&self, api: &BucketApi, bucket: &BucketName) -> Result<()> {
-        Ok(api.services().buckets.get(&self.principal, bucket).await.map(drop)?)
+        Ok(api.services().buckets.require_own(&self.principal, bucket, None).await?)
     }
 
     /// Returns whether S3 would allow the user the operation in its plain form, without the optional headers that a

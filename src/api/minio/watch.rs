@@ -214,7 +214,8 @@ impl Watcher {
         let buckets: BTreeSet<String> = events.iter().map(|event| event.bucket.clone()).collect();
         let access = Access::new(Action::ListenBucketNotification, AccessTarget::BUCKET);
         for bucket in buckets {
-            let admission = self.services.policies.admit(self.sender.clone(), &BucketName::parse(&bucket)?).await?;
+            let admission =
+                self.services.policies.admit(self.sender.clone(), &BucketName::parse(&bucket)?, None).await?;
             if authorize::refuse_denied(admission.restricted.as_ref(), &access).is_err() {
                 events.retain(|event| event.bucket != bucket);
             }
@@ -226,7 +227,7 @@ impl Watcher {
 /// Returns the principal in whose name the watch runs, which is the owner of the watched buckets.
 async fn authorize_watch(services: &Services, sender: RequestSender, bucket: Option<&BucketName>) -> Result<Principal> {
     let (admission, action) = match bucket {
-        Some(bucket) => (services.policies.admit(sender, bucket).await?, Action::ListenBucketNotification),
+        Some(bucket) => (services.policies.admit(sender, bucket, None).await?, Action::ListenBucketNotification),
         None => (sender.admit_as_self("")?, Action::ListenNotification),
     };
     authorize::require(admission.restricted.as_ref(), &Access::new(action, AccessTarget::BUCKET))?;

@@ -292,11 +292,11 @@ impl S3Api {
         let bucket = BucketName::parse(bucket)?;
         let key = router::query::decode(uri.path().strip_prefix('/').unwrap_or(""))?;
         let site = SiteRequest { method, host: host_of(uri, headers), uri, tls: info.tls, key: &key };
-        let target = Target::Bucket { bucket: bucket.clone() };
+        let target = Target::Object { bucket: bucket.clone(), key: key.clone() };
         if method == Method::OPTIONS {
             return cors::answer_preflight(&self.services, &self.options, &target, headers).await;
         }
-        let configuration = self.services.buckets.website(&bucket).await?;
+        let configuration = self.services.buckets.website(&bucket, &key).await?;
         let read = |method: Method, key: String, read_mode: WebsiteReadMode| {
             self.read_anonymously(&bucket, method, key, read_mode, headers, info).boxed()
         };

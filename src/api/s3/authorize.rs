@@ -48,7 +48,7 @@ pub async fn admit(
     if route.operation.row().policy.is_empty() {
         return admit_without_bucket_policy(sender, route, headers);
     }
-    let mut admission = services.policies.admit(sender, route.target.bucket()?).await?;
+    let mut admission = services.policies.admit(sender, route.target.bucket()?, route.target.key()).await?;
     logging::note(&admission, route);
     if let Some(restricted) = &mut admission.restricted {
         Box::pin(admit_restricted(services, &mut admission.principal, restricted, route, headers)).await?;

@@ -170,6 +170,8 @@ fn from_refusal(refusal: Refusal) -> S3Error {
         Refusal::ChecksumAlgorithmMismatch
         | Refusal::PathTooDeep
         | Refusal::PathTooLong
+        | Refusal::InvalidMove
+        | Refusal::TooManyRanges { .. }
         | Refusal::TooManyEntries { .. } => S3Error::invalid_request(refusal.to_string()),
         // Not every operation supports the buckets of drives.
         Refusal::WrongBucketKind => S3Error::not_implemented("This operation on the bucket of a drive"),
@@ -303,7 +305,19 @@ fn retry_later(code: ErrorCode) -> S3Error {
 #[cfg(test)]
 mod tests {
     use crate::error::S3Error;
-    use onggi_services::BucketName;
+    use http::header::RETRY_AFTER;
+    use onggi_cluster::id::BucketId;
+    use onggi_cluster::metadata::outcome::Refusal;
+    use onggi_services::{BucketName, Error};
+
+    #[test]
+    fn a_key_range_that_cannot_decide_asks_the_client_to_try_again() {
+        for refusal in [Refusal::OtherRange { home: BucketId(1) }, Refusal::RangeBusy, Refusal::BucketDivided] {
+            let error = S3Error::from(Error::Refused(refusal));
+            assert_eq!(error.code.status().as_u16(), 503);
+            assert!(error.headers.iter().any(|(name, _)| *name == RETRY_AFTER));
+        }
+    }
 
     #[test]
     fn an_invalid_bucket_name_is_refused_with_the_rule() {

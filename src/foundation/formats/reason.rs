@@ -305,6 +305,11 @@ reasons! {
     "upload_link_to_file" => UploadLinkToFile,
     "link_forbids_uploads" => LinkForbidsUploads,
 
+    // Key ranges of buckets.
+    "range_busy" => RangeBusy,
+    "invalid_range_move" => InvalidRangeMove,
+    "too_many_ranges" => TooManyRanges { max: u64 },
+
     // Transfers of folders.
     "transfer_whole_drive" => TransferWholeDrive,
     "transfer_to_owner" => TransferToOwner,

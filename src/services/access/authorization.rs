@@ -8,26 +8,26 @@
 //! the object's ACL can admit the caller, both are read together. An ACL is in the same log entry as its object, so
 //! nobody sees one without the other. A slow write is authorized again before its commit (`CredentialCheck`).
 
+mod restricted;
+
+pub use restricted::RestrictedCaller;
+
 use std::sync::Arc;
 use std::time::Instant;
 
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account;
 use onggi_cluster::metadata::bucket::{self, BucketPolicyRecord, BucketRecord, DefaultKey, Ownership};
-use onggi_cluster::metadata::named_key::DEFAULT_KEY;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::Author;
 use onggi_types::format::Level;
 
-use crate::Services;
+use crate::access::BucketAccess;
 use crate::access::credential_check::CredentialCheck;
 use crate::access::key_limits::KeyLimits;
 use crate::access::policy::pins::{self, PinnedPolicy};
-use crate::access::policy::{
-    Access, AccessTarget, Action, Budget, Facts, Policy, PolicyFault, RequestOrigin, Requester, minio,
-};
+use crate::access::policy::{Budget, Facts, Policy, PolicyFault, RequestOrigin, Requester, minio};
 use crate::access::principal::Principal;
-use crate::access::{BucketAccess, ObjectGrant, Verdict};
 use crate::accounts::teams::TeamService;
 use crate::buckets::access_logs::LoggedBucket;
 use crate::deferred::Deferred;
@@ -70,24 +70,6 @@ pub struct Admission {
     pub log: Option<Arc<LoggedBucket>>,
 }
 
-/// A caller whose accesses are decided one by one: another account, an anonymous caller, a limited key, or an owner
-/// whom the policy may deny something.
-#[derive(Debug)]
-pub struct RestrictedCaller {
-    pub sender: RequestSender,
-    pub access: Arc<BucketAccess>,
-    /// Empty for operations without a bucket.
-    pub bucket: String,
-    /// The accesses by which the operation was admitted.
-    pub admitted: Vec<Access>,
-    /// The condition key values of the request and of its principal.
-    facts: Facts,
-    /// The principal's teams. They are looked up only if the bucket's policy names a team.
-    teams: Vec<UserId>,
-    budget: Budget,
-    admitted_at: Instant,
-}
-
 impl PolicyService {
     pub(crate) fn new(metadata: MetadataAccess) -> Self {
         Self { metadata, bucket_owners: Arc::default(), owner_access_cache: Arc::default() }
@@ -119,11 +101,17 @@ impl PolicyService {
         parse(&self.access(principal, bucket).await?, bucket)
     }
 
-    /// Returns all settings that decide access to the bucket. `bucket_owner` is the bucket's owner.
-    pub async fn bucket_access(&self, bucket_owner: &Principal, bucket: &BucketName) -> Result<BucketAccess> {
+    /// Returns all settings that decide access to the bucket. `bucket_owner` is the bucket's owner. `key` is the
+    /// object that the request is about, if any. The settings are read in its key range, so that the load spreads.
+    pub async fn bucket_access(
+        &self,
+        bucket_owner: &Principal,
+        bucket: &BucketName,
+        key: Option<&str>,
+    ) -> Result<BucketAccess> {
         let in_bucket = self
             .metadata
-            .read_bucket_for_object(bucket_owner, bucket, |view, owner, bucket| {
+            .read_range_for_acl(bucket_owner, bucket, key, |view, owner, bucket| {
                 bucket::query::bucket_policy(view, owner, bucket.id)
             })
             .await?;
@@ -204,13 +192,14 @@ impl PolicyService {
 
     /// Decides in whose name a request is executed. Users act in their own name in their own buckets and in buckets
     /// that do not exist. Elsewhere they are restricted callers, who may do what `RestrictedCaller::verdict` allows.
-    pub async fn admit(&self, sender: RequestSender, bucket: &BucketName) -> Result<Admission> {
+    /// `key` is the same as for `bucket_access`.
+    pub async fn admit(&self, sender: RequestSender, bucket: &BucketName, key: Option<&str>) -> Result<Admission> {
         let bucket_owner = self.bucket_owner(bucket).await?;
         let is_own = |bucket_owner: &Arc<Principal>| {
             sender.principal.as_ref().is_some_and(|asks| asks.user == bucket_owner.user)
         };
         if let Some(bucket_owner) = bucket_owner.as_ref().filter(|bucket_owner| is_own(bucket_owner)) {
-            let access = self.access_of_owner(bucket_owner, bucket).await?;
+            let access = self.access_of_owner(bucket_owner, bucket, key).await?;
             let log = access.as_ref().and_then(|access| access.log.clone());
             let admission = match access.filter(|access| sender.is_limited() || access.restricts_owner()) {
                 Some(access) => {
@@ -222,17 +211,18 @@ impl PolicyService {
             return Ok(Admission { log, ..admission? });
         }
         // Boxed, because this future is large and would enlarge that of every request.
-        Box::pin(self.admit_non_owner(sender, bucket, bucket_owner)).await
+        Box::pin(self.admit_non_owner(sender, bucket, key, bucket_owner)).await
     }
 
     async fn admit_non_owner(
         &self,
         sender: RequestSender,
         bucket: &BucketName,
+        key: Option<&str>,
         bucket_owner: Option<Arc<Principal>>,
     ) -> Result<Admission> {
         let access = match &bucket_owner {
-            Some(bucket_owner) => match Box::pin(self.bucket_access(bucket_owner, bucket)).await {
+            Some(bucket_owner) => match Box::pin(self.bucket_access(bucket_owner, bucket, key)).await {
                 // A policy that an older release accepted but this one does not enforce admits nobody.
                 Err(Error::Refused(Refusal::NoSuchBucket) | Error::AccessDenied | Error::Policy(_)) => None,
                 access => Some(access?),
@@ -279,12 +269,17 @@ impl PolicyService {
     }
 
     /// Returns the settings of the bucket for a request of its owner.
-    async fn access_of_owner(&self, owner: &Principal, bucket: &BucketName) -> Result<Option<Arc<BucketAccess>>> {
+    async fn access_of_owner(
+        &self,
+        owner: &Principal,
+        bucket: &BucketName,
+        key: Option<&str>,
+    ) -> Result<Option<Arc<BucketAccess>>> {
         let now = Instant::now();
         if let Some(cached) = self.owner_access_cache.get(bucket.as_str(), now) {
             return Ok(Some(cached));
         }
-        let access = match Box::pin(self.bucket_access(owner, bucket)).await {
+        let access = match Box::pin(self.bucket_access(owner, bucket, key)).await {
             Ok(access) => Arc::new(access),
             // Policies that this release does not understand are older than those that restrict owners.
             Err(Error::Refused(Refusal::NoSuchBucket) | Error::AccessDenied | Error::Policy(_)) => return Ok(None),
@@ -426,157 +421,6 @@ impl RequestSender {
             account_name: account_name.map(|principal| principal.name.as_str()),
             budget: Some(budget),
         }
-    }
-}
-
-impl RestrictedCaller {
-    fn new(sender: RequestSender, access: Arc<BucketAccess>, teams: Vec<UserId>, bucket: &str) -> Self {
-        Self {
-            facts: sender.all_facts(),
-            teams,
-            budget: Budget::default(),
-            sender,
-            access,
-            bucket: bucket.to_owned(),
-            admitted: Vec::new(),
-            admitted_at: Instant::now(),
-        }
-    }
-
-    /// Adds a check to `bucket_owner`, the principal of the admission, so that it can commit only while the accesses in
-    /// `decided` are still allowed. `needed` is the permission that the object's ACL granted.
-    pub fn recheck_before_commit(
-        &self,
-        services: &Services,
-        bucket_owner: &mut Principal,
-        decided: Vec<Access>,
-        needed: Option<ObjectGrant>,
-    ) {
-        let policies = services.policies.clone();
-        let identity = services.identity.clone();
-        let admitted = Arc::new((policies, identity, self.sender.clone(), self.bucket.clone(), decided));
-        let owner = self.access.owner();
-        bucket_owner.credential_check.recheck_before_commit_since(self.admitted_at, move || {
-            let admitted = admitted.clone();
-            async move {
-                let (policies, identity, sender, bucket, decided) = &*admitted;
-                let mut sender = sender.clone();
-                if let Some(principal) =
-                    sender.principal.as_mut().filter(|principal| principal.signed_in_user().is_none())
-                {
-                    let token = principal.limits.as_ref().and_then(|limits| limits.session_token.clone());
-                    *principal = identity.current_principal(&principal.access_key, token.as_ref()).await?;
-                }
-                let Admission { principal, restricted, .. } =
-                    policies.admit(sender, &BucketName::parse(bucket)?).await?;
-                let is_still_allowed = |restricted: Self| {
-                    decided.iter().all(|access| match restricted.verdict(access) {
-                        Verdict::IfObjectAllows(grant) => Some(grant) == needed,
-                        verdict => verdict == Verdict::Allowed,
-                    })
-                };
-                if principal.user == owner && restricted.is_none_or(is_still_allowed) {
-                    Ok(())
-                } else {
-                    Err(Error::AccessDenied)
-                }
-            }
-        });
-    }
-
-    /// Decides one access. Every API that reaches a bucket calls this function.
-    pub fn verdict(&self, access: &Access) -> Verdict {
-        // Only a key with all rights may change a policy that denies it.
-        let is_denied = self.sender.is_limited() && self.access.denies(self.requester(), access);
-        if !is_denied && self.key_allows_in_bucket(access) {
-            self.access.decide(self.requester(), access)
-        } else {
-            Verdict::Refused
-        }
-    }
-
-    /// Returns whether the access key's limits allow the access, regardless of its user's rights.
-    pub fn key_allows(&self, bucket: &str, access: &Access) -> bool {
-        self.sender.limits().is_none_or(|limits| limits.allow(self.requester_in_own_account(bucket), access))
-    }
-
-    /// Returns whether the access key's limits allow the access in this bucket. Within one account, an Allow in either
-    /// the identity's policy or the bucket's policy suffices.
-    fn key_allows_in_bucket(&self, access: &Access) -> bool {
-        let limits_allow = |limits: &KeyLimits| {
-            limits.allow_given_resource_policy(self.requester_in_own_account(&self.bucket), access)
-        };
-        self.key_allows(&self.bucket, access)
-            || (self.access.allows_own_identity(self.requester(), access)
-                && self.sender.limits().is_some_and(limits_allow))
-    }
-
-    /// Returns the sender as the policies of its own account see it.
-    fn requester_in_own_account<'a>(&'a self, bucket: &'a str) -> Requester<'a> {
-        Requester { bucket, account_name: None, ..self.requester() }
-    }
-
-    /// Returns whether the sender may read or write under a named key, where the bucket admits them. As on AWS, the default
-    /// key needs no permission, and anonymous requests get none, except by a policy of MinIO's.
-    pub fn may_use_key(&self, action: Action, name: &str) -> bool {
-        let access = Access::new(action, AccessTarget::NamedKey(name.to_owned()));
-        (self.user().is_some() || self.access.opens_reserved_actions())
-            && (name == DEFAULT_KEY || self.key_allows(&self.bucket, &access))
-    }
-
-    /// Returns whether a policy of MinIO's decides about the caller in this bucket.
-    pub fn follows_minio(&self) -> bool {
-        match self.user() {
-            None => self.access.has_minio_policy(),
-            Some(_) => self.is_owner() && self.sender.limits().is_some_and(KeyLimits::has_minio_policy),
-        }
-    }
-
-    /// Returns whether the decision depends on the tags that an object has.
-    pub fn needs_object_tags(&self) -> bool {
-        self.access.needs_object_tags() || self.sender.limits().is_some_and(KeyLimits::needs_object_tags)
-    }
-
-    /// Returns whether the sender may give others access to the object that they write.
-    pub fn may_set_acl_on_write(&self, write: &Access) -> bool {
-        self.key_allows_in_bucket(&write.with_action(Action::PutObjectAcl))
-            && self.access.may_set_acl_on_write(self.requester(), write)
-    }
-
-    /// Returns whether a Deny applies, of the bucket or of the access key.
-    pub fn has_deny(&self, access: &Access) -> bool {
-        let key_denies = |limits: &KeyLimits| limits.deny(self.requester_in_own_account(&self.bucket), access);
-        self.sender.limits().is_some_and(key_denies) || self.access.denies(self.requester(), access)
-    }
-
-    /// Returns whether a Deny applies, or the access key does not allow the access.
-    pub fn is_denied(&self, access: &Access) -> bool {
-        !self.key_allows_in_bucket(access) || self.access.denies(self.requester(), access)
-    }
-
-    /// Checks a request before its target is known. `verdict` decides later.
-    pub fn may_be_allowed(&self, actions: &[Action]) -> bool {
-        self.access.may_allow(self.user(), &self.teams, actions)
-    }
-
-    fn requester(&self) -> Requester<'_> {
-        let requester = self.sender.requester(&self.facts, &self.budget, self.access.owner(), &self.bucket);
-        Requester { teams: &self.teams, ..requester }
-    }
-
-    /// Returns whether the request has used up its budget for policy evaluation. Every further access is then refused.
-    pub fn has_spent_budget(&self) -> bool {
-        self.budget.is_spent()
-    }
-
-    /// Returns whether the sender owns the bucket.
-    pub fn is_owner(&self) -> bool {
-        self.user() == Some(self.access.owner())
-    }
-
-    /// Returns the sender's user, or `None` if the request is anonymous.
-    pub fn user(&self) -> Option<UserId> {
-        self.sender.principal.as_ref().map(|principal| principal.user)
     }
 }
 

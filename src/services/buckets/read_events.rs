@@ -98,15 +98,12 @@ impl ReadEventService {
 
     async fn enqueue(&self, name: &'static str, principal: &Principal, found: &FoundObject) -> Result<()> {
         let user = principal.user;
-        let owner = found.owner;
-        let bucket = found.bucket.id;
+        let bucket = found.bucket.home_id();
         let now = Instant::now();
         let record = match self.rules.get(&(user, bucket), now) {
             Some(cached) => cached,
             None => {
-                let read = self
-                    .metadata
-                    .read_owner(owner, move |view| notification::query::notifications(view, owner, bucket));
+                let read = self.metadata.read_setting(found.owner, &found.bucket, notification::query::notifications);
                 let record = Arc::new(read.await?);
                 self.rules.put(now, (user, bucket), record.clone());
                 record

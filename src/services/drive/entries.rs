@@ -169,12 +169,14 @@ impl DriveService {
             .await?;
         let root: Totals = root.unwrap_or_default();
         let trash: Totals = trash.unwrap_or_default();
+        let elsewhere =
+            self.metadata.bytes_under_other_keys(&actor.principal, actor.principal.user.owner_key()).await?;
         Ok(Usage {
             bucket: bucket.unwrap_or_default(),
             live: root.bytes,
             versions: root.revision_bytes,
             trash: trash.bytes + trash.revision_bytes,
-            total: total + self.metadata.bytes_under_other_keys(&actor.principal, None).await?,
+            total: total + elsewhere,
         })
     }
 }

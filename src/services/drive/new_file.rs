@@ -15,6 +15,7 @@ use crate::drive::name::MEDIA_TYPE;
 use crate::drive::session::Pieces;
 use crate::drive::{DriveService, expect_entry_changed};
 use crate::error::{Digest, Error, Result};
+use crate::metadata_access::early_checks::EarlyQuotaCheck;
 use crate::objects::body::BodyHash;
 
 /// Destination of a file, and how it is written.
@@ -138,15 +139,12 @@ impl DriveService {
     /// Checks the quota before the file is sent. `bytes` is `None` if the size is unknown.
     pub async fn check_space(&self, actor: &Actor, bytes: Option<u64>) -> Result<()> {
         let owner = actor.principal.owner_key();
-        let incoming = self.metadata.incoming_body(&actor.principal, None, bytes).await;
+        let incoming = EarlyQuotaCheck::new(&actor.principal, bytes);
         let fits = self.read_within(actor, move |view, scope| {
-            if scope.can_edit() {
-                incoming.check_early(view, owner, None, || Ok(0))
-            } else {
-                Ok(Err(Refusal::RoleForbids))
-            }
+            if scope.can_edit() { incoming.check(view, owner, None, || Ok(0)) } else { Ok(Err(Refusal::RoleForbids)) }
         });
-        fits.await?.map_err(Error::Refused)
+        let headroom = fits.await?.map_err(Error::Refused)?;
+        self.metadata.check_headroom(&actor.principal, headroom).await
     }
 
     /// Stores a file from a stream. It does not poll `pieces` before it has found the tree and checked the quota.

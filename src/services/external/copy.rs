@@ -22,7 +22,7 @@ use onggi_cluster::{ContentStream, DataKey, ErrorKind as ClusterErrorKind};
 
 use crate::CredentialCheck;
 use crate::error::{BoxError, Error, ErrorKind, Result};
-use crate::external::ExternalService;
+use crate::external::{ExternalService, find_body};
 use crate::objects::body::{self, Body, BodyClaims, BodyPiece, ReceivedBody};
 
 const NO_OBSERVER: &str = "this machine is not ready to record a copy whose ETag differs";
@@ -30,7 +30,8 @@ const NO_OBSERVER: &str = "this machine is not ready to record a copy whose ETag
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CopyResult {
     Copied,
-    /// The version was deleted or replaced, or somebody else has copied the body.
+    /// The version was deleted or replaced, or somebody else has copied the body. A body that is left out may also have
+    /// moved to another key range meanwhile.
     Gone,
     /// The body is marked as left out, for this reason.
     LeftOut(String),
@@ -42,7 +43,7 @@ pub enum CopyResult {
 impl ExternalService {
     /// Copies one body in, even if it was left out. After an error the body is as it was, or copied.
     pub async fn copy(&self, bucket: BucketSpace, id: &BodyId) -> Result<CopyResult> {
-        match Box::pin(self.copy_body(bucket.owner, id, ReadPurpose::Copy)).await {
+        match Box::pin(self.copy_body(bucket, id, ReadPurpose::Copy)).await {
             Err(error) if error.kind() == ErrorKind::Full => Ok(CopyResult::StoreFull),
             result => result,
         }
@@ -50,23 +51,19 @@ impl ExternalService {
 
     /// Copies all external bodies of a version in, so that another version can share its bytes.
     pub(crate) async fn copy_version(&self, bucket: BucketSpace, key: &str, selector: VersionSelector) -> Result<()> {
-        let key = key.to_owned();
-        let read = move |view: &dyn MetadataView| match object::query::version(
-            view,
-            bucket.owner,
-            bucket.bucket,
-            &key,
-            selector,
-        )? {
-            Some((record, _)) => query::of_version(view, bucket, &key, record.version, usize::MAX),
-            None => Ok(Vec::new()),
-        };
-        let bodies = self.metadata.read_owner(bucket.owner, read).await?;
+        let wanted = key.to_owned();
+        let read = self.metadata.read_name(bucket.into(), key, move |view, owner, range| {
+            let Some((record, _)) = object::query::version(view, owner, range.id, &wanted, selector)? else {
+                return Ok(Vec::new());
+            };
+            query::of_version(view, BucketSpace::new(owner, range.id), &wanted, record.version, usize::MAX)
+        });
+        let bodies = read.await?.map(|in_range| in_range.found).unwrap_or_default();
         if let Some(reason) = bodies.iter().find_map(|listed| listed.left_out.clone()) {
             return Err(Error::LeftOut(reason));
         }
         for listed in bodies {
-            match self.copy_body(bucket.owner, &listed.id, ReadPurpose::Serve).await? {
+            match self.copy_body(bucket, &listed.id, ReadPurpose::Serve).await? {
                 CopyResult::LeftOut(reason) => return Err(Error::LeftOut(reason)),
                 CopyResult::SourceUnavailable(reason) => {
                     return Err(Error::Cluster(ExternalFault::Unavailable(reason).into()));
@@ -77,10 +74,9 @@ impl ExternalService {
         Ok(())
     }
 
-    async fn copy_body(&self, owner: OwnerKey, id: &BodyId, purpose: ReadPurpose) -> Result<CopyResult> {
-        let id = id.clone();
-        let found = self.metadata.read_owner(owner, move |view| query::body(view, owner, &id)).await?;
-        let Some(FoundBody { version, etag, content: Content::External { body }, bytes, .. }) = found else {
+    async fn copy_body(&self, bucket: BucketSpace, id: &BodyId, purpose: ReadPurpose) -> Result<CopyResult> {
+        let found = find_body(&self.metadata, bucket.sibling(id.bucket), id).await?;
+        let Some((owner, FoundBody { version, etag, content: Content::External { body }, bytes, .. })) = found else {
             return Ok(CopyResult::Gone);
         };
         // Such a body only stands for a version of which too little is known. Its copy would be an empty object.

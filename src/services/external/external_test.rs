@@ -1,5 +1,6 @@
 //! Tests of external bodies on one node, with a source in memory.
 
+mod key_ranges;
 mod sealed;
 
 use std::ops::Range;
@@ -58,7 +59,7 @@ impl ExternalSource for Source {
 }
 
 struct Store {
-    _cluster: Cluster,
+    cluster: Cluster,
     services: Services,
     principal: Principal,
     bucket: BucketSpace,
@@ -121,7 +122,7 @@ impl Store {
         let version = NewVersion { key: key.to_owned(), origin, object: Some(object) };
         let results = services.external.import(bucket, vec![version.clone(), version]).await.unwrap();
         assert!(matches!(results[..], [ImportResult::Imported, ImportResult::Exists]), "{results:?}");
-        Self { _cluster: cluster, services, principal, bucket, source }
+        Self { cluster, services, principal, bucket, source }
     }
 
     fn fail(&self, fault: Option<ExternalFault>) {

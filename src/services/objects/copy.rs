@@ -41,8 +41,9 @@ pub struct CopyOptions {
 }
 
 impl ObjectService {
-    /// Copies an object. Under the same owner key, no data is copied if the encryption stays the same, because both
-    /// versions refer to the same blobs. Returns `Vanished` if the source was replaced since it was found.
+    /// Copies an object. If the homes of both buckets have the same owner key and the encryption stays the same, no data
+    /// is copied, because both versions refer to the same blobs. Returns `Vanished` if the source was replaced or moved
+    /// since it was found.
     pub async fn copy(
         &self,
         principal: &Principal,
@@ -58,7 +59,7 @@ impl ObjectService {
         let admitted = self.admit(principal, &target, &options.condition, Some(source.object.bytes)).await?;
         let is_drive = bucket_view::is_drive(&admitted.bucket) || bucket_view::is_drive(&source.bucket);
         let keeps_key = source.is_owned_by(principal) && !is_drive;
-        let may_share = admitted.owner == source.owner && !is_drive;
+        let may_share = admitted.home().owner == source.home().owner && !is_drive;
         let requested = std::mem::take(&mut options.encryption).or_bucket_default(&admitted.bucket);
         // Without the client's key, as when the web page restores a version, the bytes can only be shared as they are.
         let customer_key =
@@ -72,7 +73,7 @@ impl ObjectService {
         // Copying an object onto itself re-encrypts it, which is how it moves off a master key that was replaced.
         let needs_reencryption = encryption == Encryption::Cluster
             && !customer_key.is_needed()
-            && (admitted.bucket.id, &target.key) == (source.bucket.id, &source.key)
+            && (admitted.home(), &target.key) == (source.home(), &source.key)
             && self.data.has_earlier_keys();
         if !shares_data || needs_reencryption {
             let options = CopyOptions { encryption, ..options };

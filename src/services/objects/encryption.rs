@@ -242,8 +242,8 @@ impl EncryptionService {
     }
 
     async fn is_replicated(&self, owner: OwnerKey, bucket: &BucketRecord) -> Result<bool> {
-        let bucket = bucket.id;
-        let rules = self.metadata.read_owner(owner, move |view| replication::query::replication(view, owner, bucket));
+        // Boxed, because this future would enlarge that of every write.
+        let rules = Box::pin(self.metadata.read_setting(owner, bucket, replication::query::replication));
         Ok(rules.await?.is_some_and(|rules| !rules.rules.is_empty()))
     }
 

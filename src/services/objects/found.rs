@@ -9,11 +9,12 @@ use futures::stream::BoxStream;
 use onggi_cluster::id::{OwnerKey, VersionId};
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::BucketRecord;
+use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::named_key::SealedKey;
 use onggi_cluster::metadata::object::alias::{self, VersionAlias};
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::lock::ObjectLock;
-use onggi_cluster::metadata::object::{Content, CustomerKeyRecord, ObjectRecord, StorageClass, external};
+use onggi_cluster::metadata::object::{Content, CustomerKeyRecord, ObjectRecord, StorageClass};
 use onggi_cluster::metadata::replication::ReplicationState;
 use onggi_cluster::metadata::upload::{self, ManifestRecord, PartRecord};
 use onggi_cluster::{ContentStream, DataClient, DataKey, ErrorKind as ClusterErrorKind};
@@ -22,21 +23,23 @@ use onggi_minio_data::Unsealed;
 use crate::access::principal::Principal;
 use crate::buckets::lifecycle::Expiry;
 use crate::error::{BoxError, Error, Result};
+use crate::external;
 use crate::metadata_access::MetadataAccess;
 use crate::name::ObjectKey;
 use crate::objects::body::{Body, BodyClaims, BodyPiece};
 use crate::objects::encryption::{CustomerKey, CustomerKeyFault, Encryption};
 use crate::objects::sealed;
 
-/// The most attempts to resolve an object that is replaced between being found and being opened or copied
-/// (`Error::Vanished`). After that, the caller is asked to try again. Each failed attempt means that another write
-/// succeeded.
+/// The most attempts to resolve an object that is replaced, or moved to another key range, between being found and
+/// being opened or copied (`Error::Vanished`). After that, the caller is asked to try again. Each failed attempt means
+/// that another write or a move succeeded.
 pub const RESOLVE_ATTEMPTS_MAX: usize = 8;
 
 /// An object that a principal may read.
 #[derive(Clone, Debug)]
 pub struct FoundObject {
     pub(crate) owner: OwnerKey,
+    /// The record of the key range that held the object. `BucketRecord::home_id` identifies the bucket.
     pub bucket: BucketRecord,
     pub key: ObjectKey,
     pub version: VersionId,
@@ -73,6 +76,10 @@ impl FoundObject {
     /// Returns a selector that finds this very version again.
     pub fn selector(&self) -> VersionSelector {
         self.alias.map_or(VersionSelector::Id(self.version), VersionSelector::Alias)
+    }
+
+    pub(crate) fn home(&self) -> BucketSpace {
+        BucketSpace::new(self.owner, self.bucket.id).sibling(self.bucket.home_id())
     }
 
     /// Returns whether the object is in a bucket of this user.
@@ -328,9 +335,9 @@ impl ExternalRead {
     /// Fails with `error` unless the body was copied in meanwhile.
     async fn continue_from_copy(&mut self, error: onggi_cluster::Error) -> onggi_cluster::Result<()> {
         let Some(id) = self.segment.content.external().map(|body| body.id.clone()) else { return Err(error) };
-        let owner = self.owner;
-        let found = self.reader.metadata.read_owner(owner, move |view| external::query::body(view, owner, &id)).await;
-        match found.map_err(|error| onggi_cluster::Error::from_source(ClusterErrorKind::Unavailable, error))? {
+        let found = external::find_body(&self.reader.metadata, BucketSpace::new(self.owner, id.bucket), &id).await;
+        let found = found.map_err(|error| onggi_cluster::Error::from_source(ClusterErrorKind::Unavailable, error))?;
+        match found.map(|(_, found)| found) {
             Some(found) if found.content.external().is_some() => Err(error),
             Some(found) if found.bytes == self.segment.bytes => {
                 self.segment.content = found.content;

@@ -24,7 +24,7 @@ impl ObjectService {
         reason: String,
     ) -> Result<()> {
         self.metadata.require_level(OwnerChange::EXTERNAL_BODIES_LEVEL).await?;
-        let in_bucket = self.metadata.read_bucket(principal, &target.bucket, |_, _, _| Ok(())).await?;
+        let in_bucket = self.metadata.read_object(principal, &target, |_, _, _| Ok(())).await?;
         let content = ExternalContent {
             bytes: 0,
             locator: Bytes::new(),

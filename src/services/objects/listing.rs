@@ -1,10 +1,13 @@
-//! The listing service returns pages of keys, versions and uploads, each a consistent snapshot of the bucket. It checks
-//! who may list. The cluster's queries decide the order, the common prefixes, and where a page ends.
+//! The listing service returns pages of keys, versions and uploads. It checks who may list. The cluster's queries
+//! decide the order, the common prefixes, and where a page ends, and its client joins the pages of key ranges.
 
-use onggi_cluster::id::VersionId;
+use onggi_cluster::client::ranges::BucketRef;
+use onggi_cluster::id::{OwnerKey, VersionId};
+use onggi_cluster::metadata::bucket::BucketRecord;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::query::{ListObjects, ListVersions, ObjectPage, VersionPage, VersionsAfter};
 use onggi_cluster::metadata::upload::query::{ListUploads, UploadPage};
+use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::metadata::{bucket, upload};
 
 use super::bucket_view;
@@ -25,13 +28,7 @@ impl ListingService {
 
     /// Lists the latest versions that are objects.
     pub async fn objects(&self, principal: &Principal, bucket: &BucketName, list: ListObjects) -> Result<ObjectPage> {
-        let in_bucket = self
-            .metadata
-            .read_bucket(principal, bucket, move |view, owner, bucket| {
-                bucket_view::list_objects(view, owner, bucket, &list)
-            })
-            .await?;
-        Ok(in_bucket.found)
+        self.metadata.list_bucket(principal, bucket, list, bucket_view::list_objects).await
     }
 
     /// Lists all versions and delete markers, newest first within a key. `after` is a key, or a key and one of its
@@ -43,27 +40,22 @@ impl ListingService {
         list: ListVersions,
         after: Option<(String, VersionSelector)>,
     ) -> Result<VersionPage> {
-        let in_bucket = self
-            .metadata
-            .read_bucket(principal, bucket, move |view, owner, bucket| {
-                let version = match &after {
-                    None | Some((_, VersionSelector::Latest)) => None,
-                    Some((_, VersionSelector::Id(id))) => Some(*id),
-                    Some((key, VersionSelector::Null)) => {
-                        let null = bucket_view::version(view, owner, bucket, key, VersionSelector::Null)?;
-                        null.map(|(record, _)| record.version)
-                    }
-                    // The position of a deleted alias is unknown. It is better to repeat versions than to skip some.
-                    Some((key, alias @ VersionSelector::Alias(_))) => {
-                        let found = bucket_view::version(view, owner, bucket, key, *alias)?;
-                        Some(found.map_or(VersionId([0xff; 16]), |(record, _)| record.version))
-                    }
-                };
-                let after = after.as_ref().map(|(key, _)| VersionsAfter { key: key.clone(), version });
-                bucket_view::list_versions(view, owner, bucket, &ListVersions { after, ..list.clone() })
-            })
-            .await?;
-        Ok(in_bucket.found)
+        let start = after.as_ref().map(|(key, selector)| {
+            let version = if let VersionSelector::Id(id) = selector { Some(*id) } else { None };
+            VersionsAfter { key: key.clone(), version }
+        });
+        let query = move |view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord, list: &ListVersions| {
+            let mut list = list.clone();
+            // Only the range that holds the key knows the position of its null version or of an alias.
+            if let (Some(start), Some((key, selector))) = (&mut list.after, &after)
+                && start.key == *key
+                && start.version.is_none()
+            {
+                start.version = position_of(view, owner, bucket, key, *selector)?;
+            }
+            bucket_view::list_versions(view, owner, bucket, &list)
+        };
+        self.metadata.list_bucket(principal, bucket, ListVersions { after: start, ..list }, query).await
     }
 
     /// Returns whether exactly this key has a version. It authorizes nobody, because the answer decides
@@ -78,24 +70,41 @@ impl ListingService {
             })
             .await?;
         let Some(owner) = owner else { return Ok(false) };
-        let name = bucket.as_str().to_owned();
-        let key = key.to_owned();
-        self.metadata
-            .read_owner(owner, move |view| {
-                let Some(bucket) = bucket::query::bucket(view, owner, &name)? else { return Ok(false) };
-                Ok(bucket_view::version(view, owner, &bucket, &key, VersionSelector::Latest)?.is_some())
-            })
-            .await
+        let bucket = BucketRef::Name { owner, name: bucket.as_str().to_owned() };
+        let wanted = key.to_owned();
+        let read = self.metadata.read_name(bucket, key, move |view, owner, bucket| {
+            Ok(bucket_view::version(view, owner, bucket, &wanted, VersionSelector::Latest)?.is_some())
+        });
+        Ok(read.await?.is_some_and(|in_range| in_range.found))
     }
 
     /// Lists multipart uploads in progress, by key and then by age.
     pub async fn uploads(&self, principal: &Principal, bucket: &BucketName, list: ListUploads) -> Result<UploadPage> {
-        let in_bucket = self
-            .metadata
-            .read_bucket(principal, bucket, move |view, owner, bucket| {
-                upload::query::list_uploads(view, owner, bucket.id, &list)
-            })
-            .await?;
-        Ok(in_bucket.found)
+        let query = |view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord, list: &ListUploads| {
+            upload::query::list_uploads(view, owner, bucket.id, list)
+        };
+        self.metadata.list_bucket(principal, bucket, list, query).await
     }
+}
+
+/// Returns the version of a key after which a listing continues, or `None` if it continues after the whole key.
+fn position_of(
+    view: &dyn MetadataView,
+    owner: OwnerKey,
+    bucket: &BucketRecord,
+    key: &str,
+    selector: VersionSelector,
+) -> onggi_cluster::Result<Option<VersionId>> {
+    Ok(match selector {
+        VersionSelector::Latest => None,
+        VersionSelector::Id(id) => Some(id),
+        VersionSelector::Null => {
+            bucket_view::version(view, owner, bucket, key, selector)?.map(|(record, _)| record.version)
+        }
+        // The position of a deleted alias is unknown. It is better to repeat versions than to skip some.
+        VersionSelector::Alias(_) => {
+            let found = bucket_view::version(view, owner, bucket, key, selector)?;
+            Some(found.map_or(VersionId([0xff; 16]), |(record, _)| record.version))
+        }
+    })
 }

@@ -5,10 +5,11 @@ use std::ops::Range;
 
 use onggi_admission::ticket;
 use onggi_cluster::DataClient;
-use onggi_cluster::id::{BucketId, OwnerKey, UploadId, UserId};
+use onggi_cluster::id::{OwnerKey, UploadId, UserId};
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::BucketRecord;
 use onggi_cluster::metadata::field::Field;
+use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::lifecycle::{self, LifecycleRecord};
 use onggi_cluster::metadata::notification::EventKind;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
@@ -29,7 +30,8 @@ use crate::buckets::lifecycle::{Expiry, expiry_after_write};
 use crate::drive::drive_bucket::DriveBucket;
 use crate::error::{Error, Result};
 use crate::fresh;
-use crate::metadata_access::{EarlyQuotaCheck, InBucket, MetadataAccess};
+use crate::metadata_access::early_checks::{EarlyQuotaCheck, Headroom};
+use crate::metadata_access::{InBucket, MetadataAccess};
 use crate::name::ObjectTarget;
 use crate::objects::body;
 use crate::objects::found::FoundObject;
@@ -125,9 +127,7 @@ impl MultipartService {
     ) -> Result<CreatedUpload> {
         let in_bucket = self
             .metadata
-            .read_bucket(principal, &target.bucket, |view, owner, bucket| {
-                lifecycle::query::lifecycle_of(view, owner, bucket)
-            })
+            .read_object(principal, &target, |view, owner, bucket| lifecycle::query::lifecycle_of(view, owner, bucket))
             .await?;
         if bucket_view::is_drive(&in_bucket.bucket) {
             // Refuse an invalid key before the data is sent.
@@ -195,7 +195,7 @@ impl MultipartService {
         customer_key: Option<&CustomerKey>,
         body: Body,
     ) -> Result<StoredPart> {
-        let incoming = self.metadata.incoming_body(principal, Some(&target.target.bucket), body.bytes).await;
+        let incoming = EarlyQuotaCheck::new(principal, body.bytes);
         let open = self.open(principal, target, Some((number, incoming))).await?;
         CustomerKey::check(customer_key, &open.upload.options.customer_key)?;
         let upload_algorithm = open.upload.checksum.map(|(algorithm, _)| algorithm);
@@ -256,7 +256,7 @@ impl MultipartService {
         let key = target.key.as_str().to_owned();
         let in_bucket = self
             .metadata
-            .read_bucket(principal, &target.bucket, move |view, owner, bucket| {
+            .read_object(principal, &target, move |view, owner, bucket| {
                 let upload = upload::query::upload(view, owner, bucket.id, &key, id)?;
                 Ok((lifecycle::query::lifecycle_of(view, owner, bucket)?, upload))
             })
@@ -294,7 +294,8 @@ impl MultipartService {
         };
         // A repeated request finds no upload.
         let Some(upload) = upload else {
-            return Box::pin(self.repeated_completion(principal, &target, (owner, bucket.id), rules, object)).await;
+            let range = BucketSpace::new(owner, bucket.id);
+            return Box::pin(self.repeated_completion(principal, &target, range, rules, object)).await;
         };
         if upload.options.origin.is_none() {
             let live_events = &self.objects.live_events;
@@ -312,16 +313,18 @@ impl MultipartService {
         &self,
         principal: &Principal,
         target: &ObjectTarget,
-        (owner, bucket): (OwnerKey, BucketId),
+        range: BucketSpace,
         rules: Option<LifecycleRecord>,
         object: ObjectWritten,
     ) -> Result<Written> {
         let key = target.key.as_str().to_owned();
         let version = object.version;
-        let read_alias =
-            self.metadata.read_owner(owner, move |view| bucket_view::alias_of(view, owner, bucket, &key, version));
+        let read_alias = self.metadata.read_name(range.into(), target.key.as_str(), move |view, owner, bucket| {
+            bucket_view::alias_of(view, owner, bucket.id, &key, version)
+        });
+        let alias = read_alias.await?.and_then(|in_range| in_range.found);
         // An imported version is found only by its alias.
-        let selector = read_alias.await?.map_or(VersionSelector::Id(version), VersionSelector::Alias);
+        let selector = alias.map_or(VersionSelector::Id(version), VersionSelector::Alias);
         let found = match self.objects.find(principal, target, selector).await {
             Ok(found) => found,
             Err(Error::Refused(_)) => {
@@ -356,7 +359,7 @@ impl MultipartService {
         let upload = target.upload;
         let in_bucket = self
             .metadata
-            .read_bucket(principal, &target.target.bucket, move |view, owner, bucket| {
+            .read_object(principal, &target.target, move |view, owner, bucket| {
                 upload::query::upload(view, owner, bucket.id, &key, upload)
             })
             .await?;
@@ -375,7 +378,7 @@ impl MultipartService {
         let upload = target.upload;
         let in_bucket = self
             .metadata
-            .read_bucket(principal, &target.target.bucket, move |view, owner, bucket| {
+            .read_object(principal, &target.target, move |view, owner, bucket| {
                 let Some(record) = upload::query::upload(view, owner, bucket.id, &key, upload)? else {
                     return Ok(None);
                 };
@@ -403,21 +406,22 @@ impl MultipartService {
         let upload = target.upload;
         let in_bucket = self
             .metadata
-            .read_bucket(principal, &target.target.bucket, move |view, owner, bucket| {
+            .read_object(principal, &target.target, move |view, owner, bucket| {
                 let Some(record) = upload::query::upload(view, owner, bucket.id, &key, upload)? else {
                     return Ok(Err(Refusal::NoSuchUpload));
                 };
                 let Some((number, incoming)) = new_part else {
-                    return Ok(Ok(record));
+                    return Ok(Ok((record, Headroom::default())));
                 };
                 let replaced = || {
                     let part = upload::query::part(view, owner, bucket.id, upload, number)?;
                     Ok(part.map_or(0, |part| part.bytes))
                 };
-                Ok(incoming.check_early(view, owner, Some(bucket), replaced)?.map(|()| record))
+                Ok(incoming.check(view, owner, Some(bucket), replaced)?.map(|headroom| (record, headroom)))
             })
             .await?;
-        let upload = in_bucket.found.map_err(Error::Refused)?;
+        let (upload, headroom) = in_bucket.found.map_err(Error::Refused)?;
+        self.metadata.check_headroom(principal, headroom).await?;
         Ok(OpenUpload { owner: in_bucket.owner, bucket: in_bucket.bucket, upload })
     }
 }

@@ -38,7 +38,8 @@ impl ObjectService {
         let read = move |view: &dyn MetadataView, owner, bucket: &BucketRecord| {
             key_to_be_locked(view, owner, bucket, &source_key)
         };
-        let in_bucket = self.metadata.read_bucket(principal, &target.bucket, read).await?;
+        let in_bucket =
+            self.metadata.read_range(principal, &target.bucket, Some(options.source.as_str()), read).await?;
         if let Some(sealed_key) = &in_bucket.found {
             self.encryption.keys.claim(sealed_key).await?;
         }
@@ -57,7 +58,8 @@ impl ObjectService {
             OwnerChange::RenameObject { token, bucket, source, target, source_condition, target_condition, random };
         let written = self.write_sharing(principal, (in_bucket.owner, &in_bucket.bucket), rename).await?;
         if written.versioned {
-            Box::pin(self.encryption.keys.confirm_version(in_bucket.owner, bucket, &target_key, written.version))
+            let home = in_bucket.home();
+            Box::pin(self.encryption.keys.confirm_version(home.owner, home.bucket, &target_key, written.version))
                 .await?;
         }
         let target_bucket = (principal, &in_bucket.bucket);

@@ -430,7 +430,7 @@ async fn restore_version(api: &BucketApi, user: &PageUser, object: ObjectTarget,
     let mut writing = user.admit(api, Operation::CopyObject, s3_target(&object), &[]).await?;
     let version = versioning::parse_id(Some(version))?;
     let objects = &api.services().objects;
-    let admission = api.services().policies.admit(reading.sender(), &object.bucket).await?;
+    let admission = api.services().policies.admit(reading.sender(), &object.bucket, Some(object.key.as_str())).await?;
     logging::note_source(&admission, &object, version, false);
     let named = CopySource { bucket: object.bucket.clone(), key: object.key.to_string(), version };
     for _ in 0..RESOLVE_ATTEMPTS_MAX {

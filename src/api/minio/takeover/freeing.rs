@@ -336,7 +336,7 @@ impl Takeover {
     ) -> Result<(u64, Option<anyhow::Error>)> {
         let permit = self.freeing.lock().permit.clone();
         let Some(permit) = permit.filter(|_| !keys.is_empty()) else { return Ok((0, None)) };
-        // External bodies never move. If the name is gone or means a newer bucket, they were deleted with their bucket.
+        // External bodies stay in their bucket. If the name is gone or means a newer bucket, they were deleted with it.
         let space = services.external.bucket(bucket).await?;
         let mut questions = Vec::new();
         for key in &keys {

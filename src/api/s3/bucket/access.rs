@@ -121,7 +121,7 @@ pub async fn put_bucket_ownership_controls(services: &Services, request: Request
     let bucket = request.bucket()?.clone();
     let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let ownership = parse_ownership_controls(&document)?;
-    let access = services.policies.bucket_access(&request.principal, &bucket).await?;
+    let access = services.policies.bucket_access(&request.principal, &bucket, None).await?;
     if ownership == Ownership::BucketOwnerEnforced
         && access.effective_bucket_acl().grants_to_others_than(&[access.owner()])
     {

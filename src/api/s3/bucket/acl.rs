@@ -11,7 +11,7 @@ use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::{Access, Action, Facts};
 use onggi_services::access::{BucketAccess, CannedAcl, RequestedAcl};
-use onggi_services::{BucketName, Principal, Services};
+use onggi_services::{ObjectTarget, Principal, Services};
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::headers::first_value;
@@ -245,7 +245,7 @@ pub async fn for_new_bucket(
 pub async fn for_own_object(
     services: &Services,
     principal: &Principal,
-    bucket: &BucketName,
+    target: &ObjectTarget,
     headers: &HeaderMap,
 ) -> Result<Option<Acl>> {
     if services.dialect().has_minio_rights() {
@@ -255,7 +255,8 @@ pub async fn for_own_object(
         // The request grants nothing beyond the default, so the settings of the bucket do not matter.
         return Ok(None);
     }
-    let access = Box::pin(services.policies.bucket_access(principal, bucket)).await?;
+    let access =
+        Box::pin(services.policies.bucket_access(principal, &target.bucket, Some(target.key.as_str()))).await?;
     Box::pin(for_new_object(services, &access, None, from_headers(headers, &access)?)).await
 }
 
@@ -363,7 +364,9 @@ async fn requested_acl(
 async fn load_bucket_access<'a>(services: &Services, request: &'a Request) -> Result<Cow<'a, BucketAccess>> {
     Ok(match &request.restricted {
         Some(restricted) => Cow::Borrowed(&*restricted.access),
-        None => Cow::Owned(services.policies.bucket_access(&request.principal, request.bucket()?).await?),
+        None => Cow::Owned(
+            services.policies.bucket_access(&request.principal, request.bucket()?, request.target.key()).await?,
+        ),
     })
 }
 

@@ -277,7 +277,7 @@ pub async fn response_headers(
 
 async fn rules(services: &Services, options: &S3Options, target: &Target) -> Result<Vec<CorsRule>> {
     let Ok(bucket) = target.bucket() else { return Ok(default_rules(services, options)) };
-    match services.buckets.cors_for_preflight(bucket).await.map_err(Into::into) {
+    match services.buckets.cors_for_preflight(bucket, target.key()).await.map_err(Into::into) {
         Ok(stored) if stored.is_empty() => Ok(default_rules(services, options)),
         Ok(stored) => parse_configuration(&stored),
         Err(error) if is_missing(&error) => Ok(default_rules(services, options)),

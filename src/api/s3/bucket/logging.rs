@@ -107,7 +107,7 @@ async fn check_target(services: &Services, sender: RequestSender, owner: &Princi
     let invalid = |reason: &'static str| S3Error::with_message(ErrorCode::InvalidTargetBucketForLogging, reason);
     let missing = || invalid("The target bucket for logging does not exist");
     let name = BucketName::parse(&target.bucket).map_err(|_| missing())?;
-    let Admission { principal, restricted, .. } = services.policies.admit(sender, &name).await?;
+    let Admission { principal, restricted, .. } = services.policies.admit(sender, &name, None).await?;
     authorize::require(
         restricted.as_ref(),
         &Access::new(Action::PutObject, AccessTarget::Prefix(target.prefix.clone())),

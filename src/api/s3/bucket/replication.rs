@@ -369,7 +369,7 @@ async fn check_destination(services: &Services, sender: RequestSender, rule: &Re
     // The services report an invalid bucket name.
     let Ok(name) = BucketName::parse(&rule.destination.bucket) else { return Ok(()) };
     let admission = if rule.destination.region.is_empty() {
-        services.policies.admit(sender, &name).await?
+        services.policies.admit(sender, &name, None).await?
     } else {
         sender.admit_as_self(name.as_str())?
     };

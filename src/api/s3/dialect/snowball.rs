@@ -127,7 +127,7 @@ async fn store(services: &Services, request: &Request, entry: &Entry, body: Body
         ..PutOptions::default()
     };
     let actor = (&mut principal, restricted.as_ref());
-    options.acl = NewObject::for_put(&options).admit(services, actor, bucket, &request.headers).await?;
+    options.acl = NewObject::for_put(&options).admit(services, actor, &target, &request.headers).await?;
     services.objects.put(&principal, target, options, body).await?;
     Ok(())
 }

@@ -8,7 +8,7 @@ use onggi_cluster::metadata::object::{Checksum, ChecksumType, ETag, StorageClass
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_formats::http::{etag, timestamp};
 use onggi_services::access::policy::Action;
-use onggi_services::{FoundObject, Services};
+use onggi_services::{Error, FoundObject, RESOLVE_ATTEMPTS_MAX, Services};
 
 use crate::bucket::encryption;
 use crate::checksum::type_name;
@@ -17,6 +17,7 @@ use crate::headers::storage_class_name;
 use crate::listing::parts_max;
 use crate::reply::{self, Reply, write_version};
 use crate::request::Request;
+use crate::service_error::OperationError;
 use crate::xml::write_checksum;
 
 /// The attributes in `x-amz-object-attributes`.
@@ -130,12 +131,26 @@ impl AttributeParts {
 
 pub async fn get_object_attributes(services: &Services, request: Request) -> Result<Reply> {
     let requested = WantedAttributes::parse(&request.headers)?;
-    let customer_key = encryption::customer_key(&request.headers, request.origin)?;
-    let mut found = services.objects.find(&request.principal, &request.object()?, request.version()?).await?;
-    found.unlock(customer_key)?;
-    encryption::require_key(request.restricted.as_ref(), Action::Decrypt, found.encryption().named_key())?;
-    let parts = if requested.parts { part_page(services, &request, &found).await? } else { None };
+    for _ in 0..RESOLVE_ATTEMPTS_MAX {
+        let customer_key = encryption::customer_key(&request.headers, request.origin)?;
+        let mut found = services.objects.find(&request.principal, &request.object()?, request.version()?).await?;
+        found.unlock(customer_key)?;
+        encryption::require_key(request.restricted.as_ref(), Action::Decrypt, found.encryption().named_key())?;
+        let parts = if requested.parts { part_page(services, &request, &found).await } else { Ok(None) };
+        match parts {
+            Err(OperationError::Service(Error::Vanished)) => {}
+            parts => return Ok(attributes_reply(&request, requested, &found, parts?)),
+        }
+    }
+    Err(Error::Vanished.into())
+}
 
+fn attributes_reply(
+    request: &Request,
+    requested: WantedAttributes,
+    found: &FoundObject,
+    parts: Option<AttributeParts>,
+) -> Reply {
     let document = ObjectAttributes {
         requested,
         etag: &found.object.etag,
@@ -149,12 +164,16 @@ pub async fn get_object_attributes(services: &Services, request: Request) -> Res
     reply::insert(reply.headers_mut(), LAST_MODIFIED, timestamp::http_date(found.modified_ms));
     let versioned = found.bucket.versioning != Versioning::Never;
     write_version(reply.headers_mut(), versioned, found.id_text());
-    Ok(reply)
+    reply
 }
 
 /// Returns a page of parts. AWS has none for an object of a single PUT, and lists only parts with checksums. MinIO
 /// lists all parts, and an object of a single PUT as its own part 1.
-async fn part_page(services: &Services, request: &Request, found: &FoundObject) -> Result<Option<AttributeParts>> {
+async fn part_page(
+    services: &Services,
+    request: &Request,
+    found: &FoundObject,
+) -> Result<Option<AttributeParts>, OperationError> {
     let is_minio = request.dialect.is_minio();
     let has_parts = found.part_count().is_some();
     if !has_parts && !is_minio {

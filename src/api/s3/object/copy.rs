@@ -201,7 +201,7 @@ pub async fn admit_copy(
     let tags = tags.as_ref().unwrap_or(&source.object.tags);
     let new =
         NewObject { tags, lock: *lock, condition: Some(condition), encryption, redirect: redirect.as_deref(), facts };
-    let acl = new.admit(services, (&mut *principal, restricted), &target.bucket, headers).await?;
+    let acl = new.admit(services, (&mut *principal, restricted), target, headers).await?;
     let keeps_key = *encryption == Encryption::None
         && source.is_owned_by(principal)
         && !target.bucket.is_drive()
@@ -242,7 +242,7 @@ async fn find_source(
     with_tags: bool,
 ) -> Result<FoundObject> {
     let target = ObjectTarget { bucket: source.bucket.clone(), key: ObjectKey::parse(source.key.as_str())? };
-    let admission = services.policies.admit(request.sender(), &target.bucket).await?;
+    let admission = services.policies.admit(request.sender(), &target.bucket, Some(target.key.as_str())).await?;
     logging::note_source(&admission, &target, source.version, request.query.has("uploadId"));
     let Admission { mut principal, restricted, .. } = admission;
     let mut read = authorize::version_access(authorize::READ, &target.key, source.version);

@@ -176,8 +176,8 @@ pub async fn delete_objects(services: &Services, mut request: Request) -> Result
     Ok(reply::xml(to_xml(&replies, delete.quiet)))
 }
 
-/// Runs DeleteObjects without reading or writing its documents. All keys are deleted in a single log entry. Each entry
-/// has its own result, and a missing key counts as deleted.
+/// Runs DeleteObjects without reading or writing its documents. Each entry has its own result, and a missing key
+/// counts as deleted.
 pub async fn delete_entries(
     services: &Services,
     (principal, restricted): (&mut Principal, Option<&RestrictedCaller>),

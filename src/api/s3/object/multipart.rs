@@ -204,7 +204,7 @@ pub async fn begin_upload(services: &Services, request: &mut Request) -> Result<
     };
     let new = NewObject::for_upload(&options);
     let actor = (&mut request.principal, request.restricted.as_ref());
-    options.acl = new.admit(services, actor, &target.bucket, &request.headers).await?;
+    options.acl = new.admit(services, actor, &target, &request.headers).await?;
     Ok(services.multipart.create(&request.principal, target, options).await?)
 }
 

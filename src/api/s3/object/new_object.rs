@@ -15,7 +15,7 @@ use onggi_services::access::policy::{Action, Facts};
 use onggi_services::objects::PutOptions;
 use onggi_services::objects::encryption::Encryption;
 use onggi_services::objects::multipart::CreateOptions;
-use onggi_services::{BucketName, Principal, Services};
+use onggi_services::{ObjectTarget, Principal, Services};
 
 /// What a write stores besides the data. The object's key is the key for which the request was admitted.
 pub struct NewObject<'a> {
@@ -49,11 +49,11 @@ impl<'a> NewObject<'a> {
         self,
         services: &Services,
         (principal, restricted): (&mut Principal, Option<&RestrictedCaller>),
-        bucket: &BucketName,
+        target: &ObjectTarget,
         headers: &HeaderMap,
     ) -> Result<Option<Acl>> {
         match restricted {
-            None => acl::for_own_object(services, principal, bucket, headers).await,
+            None => acl::for_own_object(services, principal, target, headers).await,
             // Boxed, because this future is large and would enlarge that of every write.
             Some(restricted) => Box::pin(self.admit_restricted(services, principal, restricted, headers)).await,
         }

@@ -111,7 +111,7 @@ pub async fn post_object(
     let Admission { mut principal, restricted, .. } =
         authorize_and_count(services, sender, &route, &headers, request.request_id).await?;
     let actor = (&mut principal, restricted.as_ref());
-    options.acl = NewObject::for_put(&options).admit(services, actor, &target.bucket, &headers).await?;
+    options.acl = NewObject::for_put(&options).admit(services, actor, &target, &headers).await?;
     let body = upload(file, file_bytes, &headers)?;
     let written = services.objects.put(&principal, target.clone(), options, body).await?;
     let mut reply = success(&form, request.bucket_url, &target, &written.object)?;

@@ -129,7 +129,7 @@ impl ObjectRead {
     }
 
     /// Writes all headers of the response.
-    pub async fn write_headers(&self, services: &Services, request: &Request, reply: &mut HeaderMap) -> Result<()> {
+    fn write_headers(&self, request: &Request, checksum: Option<&Checksum>, reply: &mut HeaderMap) -> Result<()> {
         let object = &self.found.object;
         reply.reserve(USUAL_HEADERS);
         write_version_headers(reply, &self.found);
@@ -150,10 +150,7 @@ impl ObjectRead {
         if let (Some(_), Some(count)) = (self.part, self.found.part_count()) {
             reply::insert(reply, PARTS_COUNT, count.to_string());
         }
-        if request.header("x-amz-checksum-mode").is_some_and(|mode| mode.eq_ignore_ascii_case("ENABLED")) {
-            let checksum = self.checksum(services).await?;
-            write_checksum(reply, checksum.as_ref(), &object.etag);
-        }
+        write_checksum(reply, checksum, &object.etag);
         Ok(())
     }
 
@@ -195,9 +192,12 @@ impl ObjectRead {
         Ok(())
     }
 
-    /// Returns the checksum of the returned data: that of the whole object or of a part. Other ranges have none,
-    /// because clients would compare it with the received data.
-    async fn checksum(&self, services: &Services) -> Result<Option<Checksum>> {
+    /// Returns the checksum of the returned data, if the request asks for it: that of the whole object or of a part. Other
+    /// ranges have none, because clients would compare it with the received data.
+    async fn checksum(&self, services: &Services, request: &Request) -> onggi_services::Result<Option<Checksum>> {
+        if !request.header("x-amz-checksum-mode").is_some_and(|mode| mode.eq_ignore_ascii_case("ENABLED")) {
+            return Ok(None);
+        }
         let stored = &self.found.object.checksum;
         match self.part.and_then(|part| self.found.uploaded_number(part)) {
             Some(uploaded) => {
@@ -216,13 +216,17 @@ pub async fn get_object(services: &Services, request: Request) -> Result<Reply> 
             ReadOutcome::NotModified(reply) => return Ok(reply),
             ReadOutcome::Read(read) => read,
         };
+        let checksum = match read.checksum(services, &request).await {
+            Err(Error::Vanished) => continue,
+            checksum => checksum?,
+        };
         let bytes = read.range.end - read.range.start;
         let opened = match services.objects.read(&read.found, read.range.clone()).await {
             Err(Error::Vanished) => continue,
             opened => opened?,
         };
         let mut reply = reply::with_body(read.status(), ReplyBody::object(opened, bytes));
-        read.write_headers(services, &request, reply.headers_mut()).await?;
+        read.write_headers(&request, checksum.as_ref(), reply.headers_mut())?;
         services.read_events.report(OBJECT_GET, &request.principal, &read.found).await;
         return Ok(reply);
     }
@@ -230,15 +234,21 @@ pub async fn get_object(services: &Services, request: Request) -> Result<Reply> 
 }
 
 pub async fn head_object(services: &Services, request: Request) -> Result<Reply> {
-    match decide(services, &request).await? {
-        ReadOutcome::NotModified(reply) => Ok(reply),
-        ReadOutcome::Read(read) => {
-            let mut reply = reply::empty(read.status());
-            read.write_headers(services, &request, reply.headers_mut()).await?;
-            services.read_events.report(OBJECT_HEAD, &request.principal, &read.found).await;
-            Ok(reply)
-        }
+    for _ in 0..RESOLVE_ATTEMPTS_MAX {
+        let read = match decide(services, &request).await? {
+            ReadOutcome::NotModified(reply) => return Ok(reply),
+            ReadOutcome::Read(read) => read,
+        };
+        let checksum = match read.checksum(services, &request).await {
+            Err(Error::Vanished) => continue,
+            checksum => checksum?,
+        };
+        let mut reply = reply::empty(read.status());
+        read.write_headers(&request, checksum.as_ref(), reply.headers_mut())?;
+        services.read_events.report(OBJECT_HEAD, &request.principal, &read.found).await;
+        return Ok(reply);
     }
+    Err(Error::Vanished.into())
 }
 
 #[cfg(test)]

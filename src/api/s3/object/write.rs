@@ -42,7 +42,7 @@ async fn put_placeholder(services: &Services, mut request: Request, origin: Orig
     let target = request.object()?;
     let options = PutOptions::default();
     let actor = (&mut request.principal, request.restricted.as_ref());
-    NewObject::for_put(&options).admit(services, actor, &target.bucket, &request.headers).await?;
+    NewObject::for_put(&options).admit(services, actor, &target, &request.headers).await?;
     services.objects.import_placeholder(&request.principal, target, origin, reason).await?;
     Ok(reply::empty(StatusCode::OK))
 }
@@ -63,7 +63,7 @@ pub async fn store_object(services: &Services, mut request: Request) -> Result<W
         needs_md5: compares_etag(&request.headers),
     };
     let actor = (&mut request.principal, request.restricted.as_ref());
-    options.acl = NewObject::for_put(&options).admit(services, actor, &target.bucket, &request.headers).await?;
+    options.acl = NewObject::for_put(&options).admit(services, actor, &target, &request.headers).await?;
     let body = request.body.into_upload(&request.headers)?;
     Ok(services.objects.put(&request.principal, target, options, body).await?)
 }

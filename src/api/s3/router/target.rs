@@ -46,6 +46,13 @@ impl Target {
         }
     }
 
+    pub fn key(&self) -> Option<&str> {
+        match self {
+            Target::Object { key, .. } => Some(key),
+            Target::Service | Target::Bucket { .. } => None,
+        }
+    }
+
     pub fn object(&self) -> Result<(&BucketName, &str)> {
         match self {
             Target::Object { bucket, key } => Ok((bucket, key)),
