@@ -31,6 +31,7 @@ use crate::id::{BucketId, OwnerKey, VersionId};
 use crate::key_ring::{KeyFault, KeyRing};
 use crate::metadata::command::Change;
 use crate::metadata::field::Field;
+use crate::metadata::key::BucketSpace;
 use crate::metadata::named_key::{self, KeyChange, NamedKeyRecord, SealedKey};
 use crate::metadata::object::command::VersionSelector;
 use crate::metadata::object::query::{ListVersions, ListedVersion};
@@ -108,12 +109,16 @@ impl KeyRing {
         key: &str,
         version: VersionId,
     ) -> Result<(), KeyFault> {
-        let key = key.to_owned();
-        let read = move |view: &dyn MetadataView| {
-            object::query::version(view, owner, bucket, &key, VersionSelector::Id(version))
-        };
-        let found = self.metadata.read(Route::Owner(owner), read).await.map_err(|error| unconfirmed(error.into()))?;
-        let Some((record, _)) = found else { return Ok(()) };
+        let name = key.to_owned();
+        let read = self.metadata.read_name(
+            BucketSpace::new(owner, bucket).into(),
+            key.to_owned(),
+            move |view, owner, range| {
+                object::query::version(view, owner, range.id, &name, VersionSelector::Id(version))
+            },
+        );
+        let in_range = read.await.map_err(|error| unconfirmed(error.into()))?;
+        let Some((record, _)) = in_range.and_then(|in_range| in_range.found) else { return Ok(()) };
         match record.options.sealed_key {
             Some(sealed) if record.lock.is_in_force(self.metadata.now_ms()) => {
                 self.claim(&sealed).await.map_err(unconfirmed)
