@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::client::proposer::Attempts;
 use crate::client::ranges::unexpected;
 use crate::client::{MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
+use crate::id::OwnerKey;
 use crate::metadata::bucket::{self, Versioning};
 use crate::metadata::bucket_range::map::MapChange;
 use crate::metadata::bucket_range::{Edge, Goal, RangeChange, RangeMove};
@@ -16,6 +18,7 @@ use crate::metadata::key::BucketSpace;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::view::MetadataView;
+use crate::metadata::volume::Holds;
 
 /// How long a move waits for its target, a rename or an external body before it ends. Its index grows meanwhile.
 const STALLED_MAX: Duration = Duration::from_secs(60);
@@ -29,12 +32,27 @@ impl MetadataClient {
         if record.versioning == Versioning::Revisions {
             return Ok(Err(Refusal::WrongBucketKind));
         }
+        // Until a group is migrated, its replicas find the blobs of release 0.1.0 through its own versions, so a new
+        // replica would not fetch a lent blob. Spread buckets are younger than volumes.
+        let mut attempts = Attempts::new();
+        while !source.bucket.is_spread() && !self.is_migrated(source.owner) {
+            if !attempts.next(true).await {
+                return Ok(Err(Refusal::RangeBusy));
+            }
+        }
         let begin = MapChange::BeginMove { source: source.bucket, edge, goal };
         match self.change_map(source.sibling(record.home_id()), begin).await? {
             Outcome::MoveBegun(range_move) => Ok(Ok(range_move)),
             Outcome::Refused(refusal) => Ok(Err(refusal)),
             other => Err(unexpected(&other)),
         }
+    }
+
+    /// Returns whether all chunked blobs of a key are in volumes.
+    fn is_migrated(&self, owner: OwnerKey) -> bool {
+        let placement = self.inner.proposer.placement();
+        let covers_owner = |holds: &Holds| matches!(holds, Holds::Old { owners, .. } if owners.contains(owner));
+        placement.volumes.values().any(|volume| covers_owner(&volume.holds))
     }
 
     /// Carries out a move until it is finished. It can be cancelled at any point. If the bucket is dropped, it leaves the
