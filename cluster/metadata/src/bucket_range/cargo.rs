@@ -7,6 +7,8 @@ use bytes::Bytes;
 use md5::{Digest, Md5};
 
 use crate::apply::{Decision, Draft};
+use crate::bucket_range::handover::SINGLE_NAME_MAX;
+use crate::bucket_range::parcel::Size;
 use crate::error::{Error, ErrorKind, Result};
 use crate::field::Field;
 use crate::id::{BlobId, OwnerKey, UploadId};
@@ -98,10 +100,15 @@ pub(super) fn load(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content, by
     Ok(Cargo::Parts(loaded))
 }
 
-/// Deletes the rows of all parts of an upload, and turns them into cargo.
+/// Deletes the rows of all parts of an upload, and turns them into cargo. Refused with `TooManyEntries`, before any
+/// payload is read, if they fit into no parcel.
 pub(super) fn load_parts(draft: &mut Draft<'_>, space: BucketSpace, upload: UploadId) -> Decision<Cargo> {
+    let parts = upload::query::parts(draft.view(), space.owner, space.bucket, upload, 0, usize::MAX)?;
+    let inline = parts.iter().filter(|part| matches!(part.content, Content::Inline { .. }));
+    let size = Size { rows: parts.len(), bytes: inline.map(|part| part.bytes as usize).sum() };
+    size.check(SINGLE_NAME_MAX)?;
     let mut loaded = Vec::new();
-    for part in upload::query::parts(draft.view(), space.owner, space.bucket, upload, 0, usize::MAX)? {
+    for part in parts {
         draft.delete(space.part(upload, part.number));
         loaded.push(load_part(draft, space.owner, part)?);
     }

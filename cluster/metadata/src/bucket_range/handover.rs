@@ -23,7 +23,7 @@ use crate::replication;
 /// The usual limit of a parcel. Other commands of both groups wait while it is applied.
 const PARCEL_MAX: Size = Size { rows: 2_000, bytes: 1 << 20 };
 /// The limit of a parcel with a single name. It has room for two objects of 10,000 parts, and fits into a peer's frame.
-const SINGLE_NAME_MAX: Size = Size { rows: 25_000, bytes: 6 << 20 };
+pub(super) const SINGLE_NAME_MAX: Size = Size { rows: 25_000, bytes: 6 << 20 };
 
 const NAMES_FIRST: u32 = 256;
 const NAMES_MAX: u32 = 2_000;

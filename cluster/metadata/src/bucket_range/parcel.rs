@@ -59,7 +59,7 @@ impl Size {
         self.rows <= limit.rows && self.bytes <= limit.bytes
     }
 
-    fn check(self, limit: Self) -> Result<(), Refusal> {
+    pub(super) fn check(self, limit: Self) -> Result<(), Refusal> {
         if self.fits(limit) { Ok(()) } else { Err(Refusal::TooManyEntries { limit: limit.rows as u64 }) }
     }
 }

@@ -5,7 +5,7 @@
 use crate::client::proposer::Attempts;
 use crate::client::ranges::{busy_error, unexpected};
 use crate::client::{MetadataClient, Route};
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::bucket::{self, Counters};
 use crate::metadata::bucket_range::map::{MapChange, RANGES_MAX};
 use crate::metadata::bucket_range::{Edge, Goal, RangeChange};
@@ -49,10 +49,16 @@ impl MetadataClient {
             if has_versions(&self.read(Route::Owner(source.owner), read).await?) {
                 return Ok(Err(Refusal::BucketNotEmpty));
             }
-            match self.begin_move(source, edge, Goal::All).await? {
-                Ok(range_move) => self.run_move(home, &range_move).await?,
-                Err(_) if attempts.next(true).await => {}
-                Err(_) => break,
+            if let Ok(range_move) = self.begin_move(source, edge, Goal::All).await? {
+                self.run_move(home, &range_move).await?;
+                // A merge ends early at a name with too many events or parts, and would do so again.
+                if self.bucket_record(source).await?.is_none() {
+                    attempts = Attempts::new();
+                    continue;
+                }
+            }
+            if !attempts.next(true).await {
+                break;
             }
         }
         Err(busy_error())
@@ -65,7 +71,8 @@ impl MetadataClient {
             return Ok(Outcome::Refused(Refusal::VersionLocked));
         }
         self.commit_range(home.owner, RangeChange::CloseBucket { home: home.bucket }).await?;
-        self.finish_drop(home).await
+        let context = "the bucket is closed, and is dropped later unless it has a locked version";
+        self.finish_drop(home).await.map_err(|error| Error::caused_by(ErrorKind::OutcomeUnknown, context, error))
     }
 
     /// Drops a bucket that is closed, or opens it again if it has a locked version.

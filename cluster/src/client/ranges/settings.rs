@@ -13,16 +13,12 @@ use crate::metadata::bucket;
 use crate::metadata::bucket_range::{RangeChange, SettingsCopy};
 use crate::metadata::key::BucketSpace;
 use crate::metadata::outcome::Outcome;
-use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::view::MetadataView;
 
 impl MetadataClient {
     /// Completes a change of the settings that the home has committed.
     pub(super) async fn share_changed_settings(&self, home: BucketSpace) -> Result<()> {
-        // The commit has waited for the level of a node that has just started.
-        if self.level() < OwnerChange::KEY_RANGES_LEVEL {
-            return Ok(());
-        }
+        // The bucket may be divided even if this node has not learned of format level 4 yet.
         let context = "the change is made, but has not reached every key range of the bucket yet";
         self.share_settings(home).await.map_err(|error| Error::caused_by(ErrorKind::OutcomeUnknown, context, error))
     }
