@@ -5,15 +5,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::client::MetadataClient;
 use crate::client::proposer::Attempts;
+use crate::client::ranges::map_cache::KnownMap;
 use crate::client::ranges::{BucketRef, InRange, busy_error};
+use crate::client::{MetadataClient, Route};
 use crate::error::Result;
 use crate::id::OwnerKey;
 use crate::metadata::bucket::BucketRecord;
 use crate::metadata::bucket_range::listing::{JoinedPage, Listing, covered_names};
 use crate::metadata::bucket_range::message::LinkRecord;
 use crate::metadata::bucket_range::query;
+use crate::metadata::key::BucketSpace;
 use crate::metadata::view::MetadataView;
 
 /// After this many conflicts with renames, each further one halves the page.
@@ -22,11 +24,13 @@ const CONFLICTS_MAX: u32 = 3;
 type ListQuery<L> =
     Arc<dyn Fn(&dyn MetadataView, OwnerKey, &BucketRecord, &L) -> Result<<L as Listing>::Page> + Send + Sync>;
 
+type Links = Vec<(OwnerKey, LinkRecord)>;
+
 /// The answer of one range.
 struct Part<P> {
     page: P,
     has_lock: bool,
-    links: Vec<(OwnerKey, LinkRecord)>,
+    links: Links,
 }
 
 enum Attempt<P> {
@@ -65,31 +69,75 @@ impl MetadataClient {
     ) -> Result<Attempt<L::Page>> {
         let mut joined = JoinedPage::new(list.clone());
         // For each range that was read: its links at that time.
-        let mut earlier: BTreeMap<OwnerKey, Vec<(OwnerKey, LinkRecord)>> = BTreeMap::new();
+        let mut earlier: BTreeMap<OwnerKey, Links> = BTreeMap::new();
+        let known = self.inner.range_maps.find(bucket);
+        let mut home = None;
         while let Some((position, rest)) = joined.next_read() {
             let read = read_part(position.to_owned(), rest.clone(), query.clone());
             let Some(in_range) = self.read_name(bucket.clone(), position.to_owned(), read).await? else {
                 return Ok(Attempt::Page(None));
             };
             let end = in_range.names().and_then(|names| names.to);
+            home = Some(in_range.home());
             let InRange { owner, bucket: record, found: part } = *in_range;
             if record.range.is_none() && earlier.is_empty() {
                 return Ok(Attempt::Page(Some(part.page)));
             }
             let is_ahead = |(peer, link): &(OwnerKey, LinkRecord)| {
-                let sent = |links: &Vec<(OwnerKey, LinkRecord)>| {
-                    links.iter().find(|(to, _)| *to == owner).map_or(0, |(_, link)| link.sent)
-                };
-                earlier.get(peer).is_some_and(|links| link.received > sent(links))
+                earlier.get(peer).is_some_and(|links| link.received > link_to(links, owner).sent)
             };
-            if part.has_lock || part.links.iter().any(is_ahead) {
+            // A range is read twice if it has gained names, and a rename within it needs no message.
+            if part.has_lock || earlier.contains_key(&owner) || part.links.iter().any(is_ahead) {
                 return Ok(Attempt::Conflict);
             }
-            earlier.entry(owner).or_insert(part.links);
+            earlier.insert(owner, part.links);
             joined.add(part.page, end.as_deref());
+        }
+        if earlier.len() > 1
+            && let Some(home) = home
+            && self.may_have_moved_since(known, home, bucket).await
+            && self.may_have_sent_indirectly(&earlier).await?
+        {
+            return Ok(Attempt::Conflict);
         }
         Ok(Attempt::Page(Some(joined.into_page())))
     }
+
+    /// Returns `false` if no parcel was sent since `known` was the current map.
+    async fn may_have_moved_since(&self, known: Option<Arc<KnownMap>>, home: BucketSpace, bucket: &BucketRef) -> bool {
+        match (known, self.load_map(home, bucket).await) {
+            (Some(known), Ok(Some(current))) => {
+                known.home != home || known.map.epoch != current.map.epoch || !current.map.moves.is_empty()
+            }
+            _ => true,
+        }
+    }
+
+    /// Returns whether a message that a range has sent since it was read may have had an effect on another range of
+    /// the page, by way of a range outside it. That happens if the target of a rename moves on.
+    async fn may_have_sent_indirectly(&self, page_ranges: &BTreeMap<OwnerKey, Links>) -> Result<bool> {
+        for (&owner, before) in page_ranges {
+            for (peer, link) in self.current_links(owner).await? {
+                let sent_before = link_to(before, peer).sent;
+                if link.sent == sent_before || page_ranges.contains_key(&peer) {
+                    continue;
+                }
+                let onward = self.current_links(peer).await?;
+                if link_to(&onward, owner).received > sent_before && onward.iter().any(|(_, link)| link.sent > 0) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    async fn current_links(&self, owner: OwnerKey) -> Result<Links> {
+        self.read(Route::Owner(owner), move |view| query::links(view, owner)).await
+    }
+}
+
+fn link_to(links: &[(OwnerKey, LinkRecord)], peer: OwnerKey) -> LinkRecord {
+    links.iter().find(|(to, _)| *to == peer).map(|(_, link)| *link).unwrap_or_default()
 }
 
 fn read_part<L: Listing>(
