@@ -161,8 +161,6 @@ pub struct Moving {
     pub names_per_parcel: u32,
     /// The number of the last message to the target.
     pub last_message: u64,
-    /// The version of the settings that the target was last sent.
-    pub sent_version: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
@@ -225,6 +223,10 @@ pub enum RangeChange {
     /// Deletes a range that has no names, and is refused with `RangeBusy` otherwise. After `Purged`, it is repeated.
     #[tag(14)]
     RetireRange { home: BucketId, bucket: BucketId },
+    /// Unlocks the source of a rename and keeps its object, if this forward still locks it. It is proposed only when no
+    /// message about the rename is left.
+    #[tag(15)]
+    ReleaseLock { bucket: BucketId, key: String, forward: RequestId },
 }
 
 /// The source of a rename whose target is in another range.

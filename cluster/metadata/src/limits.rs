@@ -287,6 +287,7 @@ static TABLE: &[Row] = &[
             "CopyObject.key",
             "RenameObject.source",
             "RenameObject.target",
+            "ReleaseLock.key",
             "DeleteObject.key",
             "SetObjectTags.key",
             "SetRetention.key",

@@ -32,6 +32,7 @@ enum Task {
     Move { home: BucketSpace, epoch: u64 },
     Home(BucketSpace),
     Deliver { from: OwnerKey, to: OwnerKey },
+    FinishRename(BucketSpace),
     ForgetAnswers(OwnerKey),
 }
 
@@ -49,6 +50,18 @@ impl Divided {
     fn read(view: &dyn MetadataView) -> Result<Self> {
         let keys = query::ranged_users(view)?.into_iter().map(|user| spread::keys_of(view, user));
         Ok(Self { maps: query::maps(view)?, keys: keys.collect::<Result<_>>()? })
+    }
+
+    /// Returns the ranges under some keys of one user.
+    fn ranges_in(&self, keys: RangeRecord) -> Vec<BucketSpace> {
+        let mut ranges = Vec::new();
+        for (user, _, map) in &self.maps {
+            if spread::window(user.owner_key()).contains(keys.first) {
+                ranges.extend(map.ranges.iter().map(|range| BucketSpace::of_user(*user, range.id)));
+            }
+        }
+        ranges.retain(|range| keys.contains(range.owner));
+        ranges
     }
 }
 
@@ -146,11 +159,14 @@ impl MetadataClient {
         let now_ms = self.now_ms();
         let parts = divided.keys.iter().flat_map(|keys| self.parts(*keys));
         for part in parts.filter(|part| self.leads(part.first)).collect::<Vec<_>>() {
-            match self.read(Route::Owner(part.first), move |view| waiting_in(view, part, now_ms)).await {
+            let ranges = divided.ranges_in(part);
+            match self.read(Route::Owner(part.first), move |view| waiting_in(view, part, &ranges, now_ms)).await {
                 Ok(waiting) => found.extend(waiting),
                 Err(error) => tracing::debug!(%error, "could not read which messages are waiting"),
             }
         }
+        // The messages to one unreachable group would otherwise occupy all tasks.
+        found.retain(|(task, _)| !matches!(task, Task::Deliver { to, .. } if !self.can_deliver_to(*to)));
         found
     }
 
@@ -159,6 +175,7 @@ impl MetadataClient {
             (Task::Move { home, .. }, Some(range_move)) => self.run_move(home, &range_move).await,
             (Task::Move { .. }, None) => Ok(()),
             (Task::Deliver { from, to }, _) => self.deliver_messages(from, to).await,
+            (Task::FinishRename(range), _) => self.finish_first_rename(range).await,
             (Task::ForgetAnswers(owner), _) => self.commit_range(owner, RangeChange::ForgetAnswers).await.map(drop),
             (Task::Home(home), _) => match self.bucket_record(home).await? {
                 None => self.remove_ranges(home).await,
@@ -172,9 +189,15 @@ impl MetadataClient {
     }
 }
 
-/// Returns the messages that wait under these keys, and the keys that have expired answers.
-fn waiting_in(view: &dyn MetadataView, keys: RangeRecord, now_ms: u64) -> Result<Vec<Waiting>> {
+/// Returns the messages that wait under these keys, the keys that have expired answers, and the ranges with a lock.
+fn waiting_in(view: &dyn MetadataView, keys: RangeRecord, ranges: &[BucketSpace], now_ms: u64) -> Result<Vec<Waiting>> {
     let mut waiting = Vec::new();
+    for range in ranges {
+        if let Some((_, forward)) = query::first_lock(view, *range)? {
+            // The low bits of the id are random.
+            waiting.push((Task::FinishRename(*range), u128::from_be_bytes(forward.0) as u64));
+        }
+    }
     for from in spread::keys_in(view, keys)? {
         let links = query::links(view, from)?;
         if !links.is_empty() && query::has_expired_answers(view, from, now_ms)? {

@@ -26,6 +26,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &RangeChang
         }
         RangeChange::ConfirmSettings { home, version } => settings::confirm(draft, space(home), *version),
         RangeChange::Forward(forward) => forward::send(draft, owner, forward),
+        RangeChange::ReleaseLock { bucket, key, forward } => forward::release_lock(draft, space(bucket), key, *forward),
         RangeChange::ForgetAnswers => {
             let is_complete = draft.delete_batch(&forward::expired_answers(owner, draft.earliest_ms))?;
             Ok(Outcome::Purged { more: !is_complete })

@@ -291,6 +291,13 @@ pub(super) fn finish_rename(draft: &mut Draft<'_>, owner: OwnerKey, result: &Ren
     Ok(finished??)
 }
 
+/// Ends a rename whose messages were lost, as if its target had been refused.
+pub(super) fn release_lock(draft: &mut Draft<'_>, space: BucketSpace, name: &str, id: RequestId) -> Decision<Outcome> {
+    let result = RenameResult { id, bucket: space.bucket, source: name.to_owned(), written: None };
+    finish_rename(draft, space.owner, &result)?;
+    Ok(Outcome::Done)
+}
+
 /// Returns the keys of the answers that nobody asks for any more. The id of a forward begins with its time.
 pub(super) fn expired_answers(owner: OwnerKey, now_ms: u64) -> KeyRange {
     let mut first_kept = [0; 16];

@@ -88,7 +88,6 @@ fn range_for_move(bucket: &BucketDraft<'_, '_>, home: BucketId, epoch: u64) -> B
             moved_entries: 0,
             names_per_parcel: NAMES_FIRST,
             last_message: 0,
-            sent_version: 0,
         });
     }
     range
@@ -115,14 +114,12 @@ fn send_parcel(
         (Edge::Lower, None) => None,
     };
     moving.moved_entries += packed.entries;
-    if moving.sent_version != range.shared.version {
-        // The copy must have the state of the range, which a bucket gets with its first move.
-        bucket.put_range(range.clone());
-        if let Some(settings) = SettingsCopy::read(bucket.draft.view(), space)? {
-            let message = Message::Settings { bucket: target.bucket, settings };
-            message::send(bucket.draft, space.owner, target.owner, message)?;
-        }
-        moving.sent_version = range.shared.version;
+    // The copy must have the state of the range, which a bucket gets with its first move.
+    bucket.put_range(range.clone());
+    // Every parcel follows the settings, because a target that a recovery has lost would discard all further parcels.
+    if let Some(settings) = SettingsCopy::read(bucket.draft.view(), space)? {
+        let message = Message::Settings { bucket: target.bucket, settings };
+        message::send(bucket.draft, space.owner, target.owner, message)?;
     }
     let parcel = Parcel {
         target: target.bucket,
@@ -248,7 +245,7 @@ fn names_at_edge(
     Ok((names, are_all))
 }
 
-fn name_in(key: Key) -> Result<String> {
+pub(super) fn name_in(key: Key) -> Result<String> {
     match key {
         Key::Bucket(
             _,

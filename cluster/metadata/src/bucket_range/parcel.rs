@@ -10,7 +10,8 @@ use onggi_types::format::Record;
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::{BucketDraft, signed};
 use crate::bucket_range::cargo::{self, Cargo};
-use crate::bucket_range::{NameRange, Refill};
+use crate::bucket_range::name_index::IndexedRange;
+use crate::bucket_range::{NameRange, Refill, handover};
 use crate::error::Result;
 use crate::field::Field;
 use crate::id::{BucketId, OwnerKey};
@@ -177,7 +178,10 @@ pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> 
     }
     let mut bucket = BucketDraft::open_objects(draft, owner, parcel.target)?;
     let mut refills = parcel.refills;
+    let mut overlapping = None;
     if let Some(range) = &mut bucket.record.range {
+        let overlaps = |held: &NameRange| held.contains(&parcel.names.from) || parcel.names.contains(&held.from);
+        overlapping = range.names.clone().filter(overlaps);
         range.names = Some(range.names.as_ref().map_or(parcel.names.clone(), |names| names.joined(&parcel.names)));
         refills.extend(range.shared.refills.iter().filter(|refill| refill.version > parcel.settings_version));
     }
@@ -185,11 +189,29 @@ pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> 
     let plan = |refill: &Refill| RefillPlan::new(&bucket, refill.destination, refill.with_replicas, refill.repair);
     let plans: Vec<RefillPlan> = refills.iter().map(plan).collect();
     for row in parcel.rows {
+        // After a recovery without a majority, a source may send a name again. The loans in its cargo are not returned,
+        // because they may be those of the rows here.
+        if let Some(held) = &overlapping
+            && name_of(&row)?.is_some_and(|name| held.contains(&name))
+        {
+            continue;
+        }
         put_row(&mut bucket, row, &plans)?;
     }
     // The bucket had these bytes before, so its quota does not stop them. This copy of the record is not written.
     bucket.record.quota_bytes = None;
     bucket.close(None)
+}
+
+/// Returns the object name of a row, or `None` for an event.
+fn name_of(row: &MovedRow) -> Result<Option<String>> {
+    let key = key::parse(&row.key)?;
+    let Key::Bucket(space, _) = &key else { return Ok(None) };
+    let source = IndexedRange { space: *space, bucket_name: String::new() };
+    match source.name_of(&row.key, &row.value)? {
+        Some(name) => Ok(Some(name)),
+        None => Ok(handover::name_in(key).ok()),
+    }
 }
 
 fn put_row(bucket: &mut BucketDraft<'_, '_>, row: MovedRow, plans: &[RefillPlan]) -> Result<()> {

@@ -9,10 +9,10 @@ use onggi_types::format::Record;
 use crate::bucket::BucketRecord;
 use crate::bucket_range::map::RangeMapRecord;
 use crate::bucket_range::message::LinkRecord;
-use crate::bucket_range::{AnswerRecord, NameRange, RangeHomeRecord, forward};
+use crate::bucket_range::{AnswerRecord, NameLockRecord, NameRange, RangeHomeRecord, forward};
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, RequestId, UserId};
-use crate::key::{self, BucketSpace, Key, OwnerSpace, OwnerTableKey, SystemKey, SystemSpace};
+use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, SystemKey, SystemSpace};
 use crate::outcome::Outcome;
 use crate::replication::query::rows;
 use crate::view::{MetadataView, first_keys, record};
@@ -36,6 +36,19 @@ pub fn has_lock(view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord,
         return Ok(false);
     }
     Ok(!first_keys(view, &BucketSpace::new(owner, bucket.id).name_locks(names), 1)?.is_empty())
+}
+
+/// Returns the first locked name of a range, and the forward of its rename.
+pub fn first_lock(view: &dyn MetadataView, space: BucketSpace) -> Result<Option<(String, RequestId)>> {
+    let range = record::<BucketRecord>(view, &space.bucket())?.and_then(|bucket| bucket.range);
+    if range.is_none_or(|range| range.locked_names == 0) {
+        return Ok(None);
+    }
+    let mut locks = rows(view, &space.name_locks(&NameRange::ALL), 1, |key, value| match key {
+        Key::Bucket(_, BucketKey::NameLock { key: name }) => Ok((name, NameLockRecord::from_bytes(value)?.forward)),
+        other => Err(key::out_of_place(&other)),
+    })?;
+    Ok(locks.pop())
 }
 
 /// Returns the home of the range that this key has or had. The key of a home has no such record.

@@ -265,6 +265,7 @@ fn measure_ranges(bed: &mut Bed) {
     measure! { bed, view, FLAT:
         bucket_range::query::holds(view, home.owner, &record, "key/001");
         bucket_range::query::has_lock(view, home.owner, &record, &NameRange::ALL);
+        bucket_range::query::first_lock(view, home);
         bucket_range::query::home_of(view, peer);
         bucket_range::query::home_or_own_id(view, home);
         bucket_range::query::links(view, home.owner);

@@ -106,6 +106,7 @@ fn rename(bed: &mut Bed, source: &str, target: &str) {
 pub(super) fn measure(bed: &mut Bed) {
     bed.flat(put(home(), "new"));
     rename(bed, "new", "upper/new");
+    bed.flat((home(), RangeChange::ReleaseLock { bucket: home().bucket, key: any(), forward: any() }));
     bed.time_ms += HOUR_MS;
     bed.linear((upper(), RangeChange::ForgetAnswers));
     moves(bed);

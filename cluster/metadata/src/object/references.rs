@@ -8,6 +8,7 @@ use onggi_types::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket_range::cargo::ReturnedLoan;
+use crate::bucket_range::query::links;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, UploadId};
 use crate::key::{BucketSpace, OwnerSpace, Referent};
@@ -115,6 +116,9 @@ pub(crate) fn release_blob(
 fn decrement_count(draft: &mut Draft<'_>, owner: OwnerKey, referent: &Referent) -> Result<Option<ReferenceRecord>> {
     let key = OwnerSpace(owner).reference(referent);
     match draft.get::<ReferenceRecord>(&key)? {
+        // If a recovery without a majority has lost a loan here, its return has taken the count of another record. An
+        // error would stop the group.
+        None if matches!(referent, Referent::Blob(_)) && !links(draft.view(), owner)?.is_empty() => Ok(None),
         None | Some(ReferenceRecord { count: 0, .. }) => Err(missing_count_error(referent)),
         Some(last @ ReferenceRecord { count: 1, .. }) => {
             draft.delete(key);

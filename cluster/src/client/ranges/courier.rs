@@ -1,11 +1,14 @@
 //! Delivers the messages from one owner key to another. Any node may do that at any time, also several at once.
+//! It also repairs the links and locks whose messages a recovery without a majority has lost.
 
 use crate::client::ranges::unexpected;
 use crate::client::{MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::OwnerKey;
 use crate::metadata::bucket_range::{RangeChange, query};
+use crate::metadata::key::BucketSpace;
 use crate::metadata::outcome::{Outcome, Refusal};
+use crate::metadata::view::MetadataView;
 
 impl MetadataClient {
     /// Delivers and acknowledges all messages that were waiting at the call.
@@ -33,5 +36,38 @@ impl MetadataClient {
                 return Ok(());
             }
         }
+    }
+
+    /// Returns whether a majority of the receiver's group is reachable.
+    pub(crate) fn can_deliver_to(&self, to: OwnerKey) -> bool {
+        self.inner.proposer.reaches_owner(to)
+    }
+
+    /// Makes the sender continue after the last number that the receiver has seen, which would skip lower ones.
+    pub(super) async fn skip_lost_numbers(&self, from: OwnerKey, to: OwnerKey) -> Result<()> {
+        let through = self.read(Route::Owner(to), move |view| query::link(view, to, from)).await?.received;
+        let sent = self.read(Route::Owner(from), move |view| query::link(view, from, to)).await?.sent;
+        if through <= sent {
+            return Ok(());
+        }
+        match self.commit_range(from, RangeChange::Acknowledge { to, through }).await? {
+            Outcome::Done => Ok(()),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Ends the rename that locks the first locked name of a range.
+    pub(crate) async fn finish_first_rename(&self, range: BucketSpace) -> Result<()> {
+        let owner = range.owner;
+        let read = move |view: &dyn MetadataView| Ok((query::first_lock(view, range)?, query::links(view, owner)?));
+        let (lock, links) = self.read(Route::Owner(owner), read).await?;
+        let Some((key, forward)) = lock else { return Ok(()) };
+        // The write was queued with the lock, and its result is queued with its decision. So the lock outlasts these
+        // deliveries only if one of the two was lost.
+        for (peer, _) in links {
+            self.deliver_messages(owner, peer).await?;
+            self.deliver_messages(peer, owner).await?;
+        }
+        self.commit_range(owner, RangeChange::ReleaseLock { bucket: range.bucket, key, forward }).await.map(drop)
     }
 }

@@ -99,6 +99,7 @@ impl MetadataClient {
         let target = home.sibling(range_move.target).owner;
         if !is_stopped {
             self.deliver_messages(source, target).await?;
+            self.skip_lost_numbers(source, target).await?;
             // Once names are given up, the target has to take them, and nobody reaches them until it has.
             self.commit_range(target, RangeChange::CheckSpace).await?;
         }
