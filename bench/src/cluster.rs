@@ -5,10 +5,10 @@
 //! (`s3`).
 
 pub mod large_bucket;
-mod nodes;
+pub mod nodes;
 pub mod one_owner;
 mod probes;
-mod writers;
+pub mod writers;
 
 use std::path::PathBuf;
 use std::time::Duration;

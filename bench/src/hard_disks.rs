@@ -4,7 +4,7 @@
 //! servers (`disks::server`), the table (`report`), the trials of SSDs (`ssds`).
 
 mod device;
-mod disk_set;
+pub mod disk_set;
 mod fuse;
 mod report;
 mod ssds;
@@ -131,6 +131,11 @@ pub async fn run(options: &HardDisksOptions) -> anyhow::Result<Results> {
         !options.ssd_trials || options.disks >= DISKS_MIN && options.fast > 0,
         "--ssd-trials needs --fast, and at least {DISKS_MIN} --disks"
     );
+    until_signal(measure(options)).await
+}
+
+/// Runs a measurement on model disks, unless a signal ends it first.
+pub async fn until_signal<T>(measurement: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     ensure!(rustix::process::geteuid().is_root(), "model disks are mounted loop devices: run this command as root");
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -141,7 +146,7 @@ pub async fn run(options: &HardDisksOptions) -> anyhow::Result<Results> {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
         _ = hangup.recv() => {}
-        results = measure(options) => return results,
+        results = measurement => return results,
     }
     bail!("stopped by a signal")
 }

@@ -12,6 +12,7 @@ mod drive;
 mod endpoint;
 mod figures;
 mod hard_disks;
+mod key_ranges;
 mod placement;
 mod process;
 mod prometheus;
@@ -57,6 +58,9 @@ enum Command {
     LargeBucket(cluster::large_bucket::LargeBucketOptions),
     /// Measure how evenly the buckets of one owner use six nodes, before and after their group is split.
     OneOwner(cluster::one_owner::OneOwnerOptions),
+    /// Measure one bucket that is divided into key ranges: its balance over machines or hard disks, and a split.
+    #[command(subcommand)]
+    KeyRanges(key_ranges::KeyRangesCommand),
     /// Plan simulated clusters of up to 1,000 nodes and compute their balance, the copies of each change, and the
     /// probability of data loss.
     Placement(placement::PlacementOptions),
@@ -74,6 +78,7 @@ fn main() -> anyhow::Result<()> {
             runtime()?.block_on(cluster::large_bucket::run(&options))?.print(arguments.json)
         }
         Command::OneOwner(options) => runtime()?.block_on(cluster::one_owner::run(&options))?.print(arguments.json),
+        Command::KeyRanges(command) => runtime()?.block_on(key_ranges::run(&command))?.print(arguments.json),
         Command::Placement(options) => placement::run(&options)?.print(arguments.json),
         Command::Compare(options) => runtime()?.block_on(compare::run(&options))?.print(arguments.json),
         Command::Disks(options) => runtime()?.block_on(disks::run(&options))?.print(arguments.json),

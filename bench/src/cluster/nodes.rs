@@ -196,6 +196,11 @@ impl Nodes {
         bytes_below(self.data_dir(node))
     }
 
+    /// Returns the size of the node's database, which has the records, the small objects and the logs of its groups.
+    pub fn metadata_bytes(&self, node: usize) -> u64 {
+        bytes_below(&self.data_dir(node).join("rocks"))
+    }
+
     pub fn counters(&self, node: usize) -> anyhow::Result<ProcessCounters> {
         ProcessCounters::read(self.pid(node)?)
     }

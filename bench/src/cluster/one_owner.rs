@@ -114,26 +114,27 @@ async fn measure(
     let on_disk: Vec<f64> = (0..nodes.count()).map(|node| nodes.disk_bytes(node) as f64 / MIB).collect();
     report_per_node(figures, "on disk", &on_disk, "MiB");
     // Logs and garbage are a large part of a short run's files.
-    let live: Vec<f64> = (0..nodes.count()).map(|node| object_bytes(&groups, node) / MIB).collect();
+    let live: Vec<f64> = (0..nodes.count()).map(|node| sum_over_replicas(&groups, node, "bytes") / MIB).collect();
     report_per_node(figures, "objects in its groups", &live, "MiB");
     Ok(written)
 }
 
-fn cpu_seconds(nodes: &Nodes) -> anyhow::Result<Vec<f64>> {
+pub fn cpu_seconds(nodes: &Nodes) -> anyhow::Result<Vec<f64>> {
     (0..nodes.count()).map(|node| nodes.counters(node).map(|counters| counters.cpu_seconds)).collect()
 }
 
-fn object_bytes(groups: &[Value], node: usize) -> f64 {
-    let mut bytes = 0.0;
+/// Adds up a field of the groups that have a replica on the node.
+pub fn sum_over_replicas(groups: &[Value], node: usize, field: &str) -> f64 {
+    let mut sum = 0.0;
     for group in groups {
         if group["voters"].as_array().is_some_and(|voters| voters.iter().any(|voter| *voter == node + 1)) {
-            bytes += group["bytes"].as_f64().unwrap_or(0.0);
+            sum += group[field].as_f64().unwrap_or(0.0);
         }
     }
-    bytes
+    sum
 }
 
-fn report_per_node(figures: &mut Figures, label: &str, values: &[f64], unit: &'static str) {
+pub fn report_per_node(figures: &mut Figures, label: &str, values: &[f64], unit: &'static str) {
     for (node, value) in values.iter().enumerate() {
         figures.add_and_print(format!("  node {}: {label}", node + 1), *value, unit);
     }

@@ -9,6 +9,7 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use futures::future::join_all;
 use http::Method;
+use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -118,18 +119,31 @@ impl Written {
     /// Fails unless every object that was acknowledged can be read with its bytes.
     pub async fn check(&self, endpoints: &[Endpoint]) -> anyhow::Result<()> {
         let shares = self.stats.numbers.chunks(self.objects().div_ceil(READERS).max(1));
-        let readers = shares.zip(endpoints.iter().cycle()).map(|(share, endpoint)| self.read_all(share, endpoint));
-        join_all(readers).await.into_iter().collect()
+        let readers = shares.zip(endpoints.iter().cycle()).map(|(share, endpoint)| self.read(share, endpoint, None));
+        join_all(readers).await.into_iter().try_for_each(|read| read.map(drop))
     }
 
-    async fn read_all(&self, numbers: &[u64], endpoint: &Endpoint) -> anyhow::Result<()> {
+    /// Reads each object once in random order, or as many as the time allows. Returns their number.
+    pub async fn read_shuffled(&self, endpoint: &Endpoint, clients: usize, time: Duration) -> anyhow::Result<usize> {
+        let mut numbers = self.stats.numbers.clone();
+        numbers.shuffle(&mut SmallRng::seed_from_u64(rand::random()));
+        let deadline = Some(Instant::now() + time);
+        let shares = numbers.chunks(numbers.len().div_ceil(clients).max(1));
+        join_all(shares.map(|share| self.read(share, endpoint, deadline))).await.into_iter().sum()
+    }
+
+    /// Returns the number of objects that were read.
+    async fn read(&self, numbers: &[u64], endpoint: &Endpoint, deadline: Option<Instant>) -> anyhow::Result<usize> {
         let mut connection = Connection::new(endpoint);
         let mut stats = WriterStats::default();
         for number in numbers {
+            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                break;
+            }
             let path = (self.paths)(*number);
             connection.read(&path, *number, &mut stats).await.context("an acknowledged object is lost")?;
         }
-        Ok(())
+        Ok(stats.waits.len())
     }
 }
 

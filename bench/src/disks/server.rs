@@ -391,7 +391,7 @@ impl Monitor {
         self.admin(&["status"]).await
     }
 
-    async fn admin(&self, arguments: &[&str]) -> anyhow::Result<Value> {
+    pub async fn admin(&self, arguments: &[&str]) -> anyhow::Result<Value> {
         let mut command = Command::new(&self.binary);
         // The first disk is never the lost one.
         let data_dir = self.data_dirs.first().context("the server has no disk")?;

@@ -44,6 +44,10 @@ impl DiskSet {
         })
     }
 
+    pub fn seeks_of_each(&mut self) -> anyhow::Result<Vec<u64>> {
+        self.0.iter_mut().map(|disk| disk.send_command(COUNT).map(|counts| counts.seeks)).collect()
+    }
+
     /// Lets a disk answer nothing until the result is dropped. The first disk has the number 1.
     pub fn hang(&mut self, number: u8) -> anyhow::Result<Hang<'_>> {
         let disk = usize::from(number).checked_sub(1).and_then(|index| self.0.get_mut(index));
