@@ -150,6 +150,7 @@ impl Services {
         let backups = Backups::new(metadata.clone(), data.clone());
         let losses = Losses::new(metadata.clone(), data.clone());
         let key_ranges = KeyRangeService::new(metadata.clone());
+        let client = metadata.clone();
         let metadata = MetadataAccess::new(metadata).with_dialect(options.dialect);
         let encryption = EncryptionService::new(metadata.clone(), keys);
         let live_events = options.live_events;
@@ -193,7 +194,7 @@ impl Services {
             buckets,
             key_ranges,
             policies,
-            outboxes: OutboxService::new(metadata.clone()),
+            outboxes: OutboxService::new(metadata.clone(), client),
             replication: ReplicationService::new(metadata.clone()),
             lifecycle: LifecycleService::new(metadata.clone(), options.lifecycle_day),
             notifications: NotificationService::new(metadata.clone(), master_key, read_events.clone()),

@@ -178,6 +178,19 @@ pub struct OutboxCounts {
     pub rows_max: u64,
 }
 
+impl OutboxCounts {
+    /// Adds the counts of another key range of the bucket.
+    pub fn include(&mut self, other: Self) {
+        self.rows += other.rows;
+        self.bytes += other.bytes;
+        self.dead_letters += other.dead_letters;
+        self.rows_max += other.rows_max;
+        if self.refusal.is_empty() {
+            self.refusal = other.refusal;
+        }
+    }
+}
+
 /// The replication state of a version that does not exist here.
 #[derive(Clone, Debug, PartialEq, Eq, Record)]
 #[record("absent version record")]

@@ -8,11 +8,13 @@ use std::sync::Arc;
 
 use onggi_cluster::Result;
 use onggi_cluster::client::{MetadataClient, Route};
+use onggi_metadata::bucket::BucketRecord;
 use onggi_metadata::id::{BucketId, OwnerKey, VersionId};
+use onggi_metadata::key::BucketSpace;
 use onggi_metadata::object::alias::VersionAlias;
 use onggi_metadata::object::query::{ListVersions, ListedVersion, VersionPage, VersionsAfter};
 use onggi_metadata::object::{self, VersionKind};
-use onggi_metadata::replication::{self, Destination, DestinationId};
+use onggi_metadata::replication::{self, Destination, DestinationId, ReplicationRecord};
 use onggi_metadata::view::MetadataView;
 use onggi_types::format::Record;
 
@@ -74,16 +76,14 @@ impl RegionComparison {
     pub async fn page(&self, compared: &Compared, after: Option<NamedVersion>) -> Result<ComparisonPage> {
         let owner = compared.owner;
         let bucket = compared.bucket;
-        let destination_id = compared.destination.0;
-        let from = after.clone();
-        let read = move |view: &dyn MetadataView| local_versions(view, owner, bucket, destination_id, from.clone());
-        match self.metadata.read(Route::Owner(owner), read).await? {
-            Some((local, aliases)) => {
-                let page = compare(local, self.remote_versions(compared, after).await?);
-                Ok(ComparisonPage { aliases, ..page })
-            }
-            None => Ok(ComparisonPage::default()),
-        }
+        let read = move |view: &dyn MetadataView| replication::query::replication(view, owner, bucket);
+        let Some(rules) = self.metadata.read(Route::Owner(owner), read).await? else {
+            return Ok(ComparisonPage::default());
+        };
+        let listed = list(&self.metadata, BucketSpace::new(owner, bucket), after.clone()).await?;
+        let (local, aliases) = local_versions(listed, &rules, compared.destination.0);
+        let page = compare(local, self.remote_versions(compared, after).await?);
+        Ok(ComparisonPage { aliases, ..page })
     }
 
     async fn remote_versions(&self, compared: &Compared, after: Option<NamedVersion>) -> Result<ComparedVersions> {
@@ -93,8 +93,7 @@ impl RegionComparison {
             let Some((owner, bucket)) = self.metadata.find_bucket(user, &destination.bucket).await? else {
                 return Ok(ComparedVersions { versions: Vec::new(), more: false });
             };
-            let read = move |view: &dyn MetadataView| destination_versions(view, owner, bucket.id, after.clone());
-            return self.metadata.read(Route::Owner(owner), read).await;
+            return destination_versions(&self.metadata, BucketSpace::new(owner, bucket.id), after).await;
         }
         let target = Target { owner: compared.owner_name.clone(), bucket: destination.bucket.clone() };
         let head = CompareVersions { target, after }.to_bytes();
@@ -103,18 +102,12 @@ impl RegionComparison {
     }
 }
 
-/// Returns a page of the source bucket's versions and their aliases, or `None` if the bucket has no replication rules.
+/// Returns the versions in a page of the source bucket, and their aliases.
 fn local_versions(
-    view: &dyn MetadataView,
-    owner: OwnerKey,
-    bucket: BucketId,
+    page: VersionPage,
+    rules: &ReplicationRecord,
     destination_id: DestinationId,
-    after: Option<NamedVersion>,
-) -> Result<Option<(LocalVersions, Aliases)>> {
-    let Some(rules) = replication::query::replication(view, owner, bucket)? else {
-        return Ok(None);
-    };
-    let page = list(view, owner, bucket, after)?;
+) -> (LocalVersions, Aliases) {
     let with_is_wanted = |listed: ListedVersion| {
         let is_sent = !listed.record.options.customer_key.is_needed();
         let is_wanted = is_sent && rules.sends_to(destination_id, &listed.key, &listed.record.kind);
@@ -124,31 +117,30 @@ fn local_versions(
         |listed: &ListedVersion| Some(((listed.key.clone(), listed.record.version), listed.record.options.alias()?));
     let aliases: Aliases = page.versions.iter().filter_map(alias).collect();
     let versions = page.versions.into_iter().map(with_is_wanted).collect();
-    Ok(Some((LocalVersions { has_more: page.next.is_some(), versions }, aliases)))
+    (LocalVersions { has_more: page.next.is_some(), versions }, aliases)
 }
 
 /// Returns a page of the versions in a destination bucket, for the comparison with the source.
-pub(crate) fn destination_versions(
-    view: &dyn MetadataView,
-    owner: OwnerKey,
-    bucket: BucketId,
+pub(crate) async fn destination_versions(
+    metadata: &MetadataClient,
+    bucket: BucketSpace,
     after: Option<NamedVersion>,
 ) -> Result<ComparedVersions> {
-    let page = list(view, owner, bucket, after)?;
+    let page = list(metadata, bucket, after).await?;
     Ok(ComparedVersions {
         more: page.next.is_some(),
         versions: page.versions.into_iter().map(to_known_version).collect(),
     })
 }
 
-fn list(
-    view: &dyn MetadataView,
-    owner: OwnerKey,
-    bucket: BucketId,
-    after: Option<NamedVersion>,
-) -> Result<VersionPage> {
+/// Returns a page of versions from the key ranges of a bucket. A bucket that was just deleted has none.
+async fn list(metadata: &MetadataClient, bucket: BucketSpace, after: Option<NamedVersion>) -> Result<VersionPage> {
     let after = after.map(|(key, version)| VersionsAfter { key, version: Some(version) });
-    object::query::list_versions(view, owner, bucket, &ListVersions { after, limit: PAGE, ..ListVersions::default() })
+    let list = ListVersions { after, limit: PAGE, ..ListVersions::default() };
+    let read = |view: &dyn MetadataView, owner: OwnerKey, range: &BucketRecord, list: &ListVersions| {
+        object::query::list_versions(view, owner, range.id, list)
+    };
+    Ok(metadata.list_ranges(bucket.into(), list, read).await?.unwrap_or_default())
 }
 
 fn to_known_version(listed: ListedVersion) -> KnownVersion {

@@ -11,6 +11,7 @@ mod marks;
 mod message;
 mod mirror;
 mod policy;
+mod ranges;
 mod receiver;
 mod sender;
 mod tls;

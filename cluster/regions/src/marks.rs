@@ -9,7 +9,7 @@ use onggi_metadata::key::BucketSpace;
 use onggi_metadata::object::{self, command::VersionSelector};
 use onggi_metadata::outcome::Outcome;
 use onggi_metadata::owner_change::OwnerChange;
-use onggi_metadata::replication::marks::{MarkChange, MarkSource};
+use onggi_metadata::replication::marks::{Mark, MarkChange, MarkSource};
 use onggi_metadata::replication::{self, AbsentVersionRecord, Destination};
 use onggi_metadata::view::{MetadataView, record};
 use onggi_metadata::{account, membership};
@@ -19,6 +19,7 @@ use crate::comparison::NamedVersion;
 use crate::fault::RegionFault;
 use crate::link::{RegionCall, RegionLink, RegionMethod};
 use crate::message::marks::{BucketPair, LeaveMark, MarkLeft, MarksRead, ReadMarks, ReverseMarks, TargetMarks};
+use crate::ranges::check_versions;
 
 /// Maximum number of pairs in one `ReadMarks`.
 pub const PAIRS_MAX: usize = 256;
@@ -59,12 +60,18 @@ pub async fn read_marks(
     Ok(answer.marks)
 }
 
-pub async fn commit_marks(metadata: &MetadataClient, space: BucketSpace, change: MarkChange) -> Result<()> {
-    let change = OwnerChange::ChangeMarks { bucket: space.bucket, change };
-    match metadata.commit(Change::Owner { owner: space.owner, change }).await? {
-        Outcome::Refused(refusal) => Err(Error::new(ErrorKind::Conflict, format!("cannot record a mark: {refusal}"))),
-        _ => Ok(()),
+/// Changes the marks at the home of a bucket. A repair that this begins is passed on to the other key ranges.
+pub async fn commit_marks(metadata: &MetadataClient, home: BucketSpace, change: MarkChange) -> Result<()> {
+    let may_repair =
+        matches!(change, MarkChange::AdoptMark { .. } | MarkChange::ReceiveMark { lost_since: Some(_), .. });
+    let change = OwnerChange::ChangeMarks { bucket: home.bucket, change };
+    if let Outcome::Refused(refusal) = metadata.commit(Change::Owner { owner: home.owner, change }).await? {
+        return Err(Error::new(ErrorKind::Conflict, format!("cannot record a mark: {refusal}")));
     }
+    if may_repair && let Err(error) = metadata.share_settings(home).await {
+        tracing::debug!(%error, "the leader of the bucket's home passes the repair on to the other key ranges");
+    }
+    Ok(())
 }
 
 /// Serves the calls with which other regions read and leave marks. Cheap to clone.
@@ -114,22 +121,20 @@ impl MarkReceiver {
             return Err(Error::new(ErrorKind::NotFound, problem));
         };
         let source = mark_source(region, &pair);
-        let marks = self.metadata.read(Route::Owner(space.owner), move |view| replication::query::marks(view, space));
-        let found = marks.await?.received_from(&source);
-        if found.sequence != expected {
-            return Ok(MarkLeft::Differs { found });
+        let before = self.received(space, &source).await?;
+        let mut after = before;
+        if before.sequence == expected && mark.sequence != expected {
+            let change = MarkChange::ReceiveMark { source: source.clone(), expected, mark, lost_since };
+            commit_marks(&self.metadata, space, change).await?;
+            after = self.received(space, &source).await?;
         }
-        let change = MarkChange::ReceiveMark { source: source.clone(), expected, mark, lost_since };
-        commit_marks(&self.metadata, space, change).await?;
-        let read = move |view: &dyn MetadataView| {
-            let found = replication::query::marks(view, space)?.received_from(&source);
-            if found != mark {
-                return Ok(MarkLeft::Differs { found });
-            }
-            let arrived = delivered.iter().map(|(version, tags_clock)| has_arrived(view, space, version, *tags_clock));
-            Ok(MarkLeft::Stored { arrived: arrived.collect::<Result<_>>()? })
-        };
-        self.metadata.read(Route::Owner(space.owner), read).await
+        let arrived = check_versions(&self.metadata, space, delivered, has_arrived).await?;
+        Ok(MarkLeft { before, after, arrived })
+    }
+
+    async fn received(&self, space: BucketSpace, source: &MarkSource) -> Result<Mark> {
+        let marks = self.metadata.read(Route::Owner(space.owner), move |view| replication::query::marks(view, space));
+        Ok(marks.await?.received_from(source))
     }
 
     async fn check_request(&self, count: usize, count_max: usize) -> Result<()> {
@@ -139,7 +144,7 @@ impl MarkReceiver {
         require_level(&self.metadata, OwnerChange::MARKS_LEVEL).await
     }
 
-    /// Finds the target bucket of a pair. A bucket keeps its marks while its owner is disabled or its versioning is
+    /// Finds the home of the target of a pair. A bucket keeps its marks while its owner is disabled or its versioning is
     /// suspended.
     async fn find_target(&self, pair: &BucketPair) -> Result<Option<BucketSpace>> {
         let name = pair.target.owner.clone();

@@ -107,7 +107,7 @@ impl RegionComparison {
     pub async fn verify_policies(&self) -> Result<PolicyProblems> {
         let list = self.metadata.read(Route::System, |view| BucketList::read(view, |_| true)).await?;
         let mut checks = Vec::new();
-        for &(user, bucket) in &list.buckets {
+        for &(user, bucket) in &list.homes {
             let Some(owner) = list.owners.get(&user).filter(|owner| !owner.mirror_regions.is_empty()) else { continue };
             let read = move |view: &dyn MetadataView| settings_and_destinations(view, user, bucket);
             let (settings, destinations) = self.metadata.read(Route::Owner(user.key_of(bucket)), read).await?;

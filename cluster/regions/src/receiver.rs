@@ -15,9 +15,10 @@ use onggi_cluster::key_ring::{KeyChoice, KeyRing};
 use onggi_cluster::metadata::field::Field;
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::account;
-use onggi_metadata::bucket::Versioning;
+use onggi_metadata::bucket::{BucketRecord, Versioning};
 use onggi_metadata::command::Change;
 use onggi_metadata::id::{BucketId, OwnerKey, UploadId, UserId, VersionId};
+use onggi_metadata::key::BucketSpace;
 use onggi_metadata::named_key::SealedKey;
 use onggi_metadata::object::command::VersionSelector;
 use onggi_metadata::object::lock::ObjectLock;
@@ -39,6 +40,7 @@ use crate::message::{
     PieceStored, PutPiece, PutUsers, PutVersions, SentVersion, Target, VersionOffered, VersionsFound, VersionsPut,
 };
 use crate::mirror::{MirrorReceiver, TranslatePolicy};
+use crate::ranges::{check_versions, deleted_bucket, is_divided};
 
 /// Small versions of one call that are written concurrently. They share syncs of the log.
 const WRITTEN_AT_ONCE_MAX: usize = 64;
@@ -74,14 +76,22 @@ pub(crate) enum ReplicaEncryption {
     Named(KeyChoice),
 }
 
-/// A bucket here that accepts versions of the other region.
+/// A bucket here that accepts versions of the other region, or one of its key ranges.
+#[derive(Clone)]
 struct ReplicaTargetBucket {
     user: UserId,
     /// The named key for new versions.
     key: Option<KeyChoice>,
     owner: OwnerKey,
     bucket: BucketId,
+    is_divided: bool,
     quota_bytes: Option<u64>,
+}
+
+impl ReplicaTargetBucket {
+    fn space(&self) -> BucketSpace {
+        BucketSpace::new(self.owner, self.bucket)
+    }
 }
 
 impl RegionCallHandler for RegionReceiver {
@@ -207,7 +217,25 @@ impl VersionReceiver {
             ReplicaEncryption::Named(choice) => Some(choice.clone()),
             ReplicaEncryption::Plain | ReplicaEncryption::Cluster => None,
         };
-        Ok(ReplicaTargetBucket { user: user.id, key, owner, bucket: bucket.id, quota_bytes: user.quota_bytes })
+        Ok(ReplicaTargetBucket {
+            user: user.id,
+            key,
+            owner,
+            bucket: bucket.id,
+            is_divided: is_divided(&bucket),
+            quota_bytes: user.quota_bytes,
+        })
+    }
+
+    /// Returns the key range that holds the name, so that new bytes belong to its key. If the name moves on, a commit
+    /// follows it.
+    async fn range_of(&self, target_bucket: &ReplicaTargetBucket, key: &str) -> Result<ReplicaTargetBucket> {
+        if !target_bucket.is_divided {
+            return Ok(target_bucket.clone());
+        }
+        let range = self.metadata.read_name(target_bucket.space().into(), key.to_owned(), |_, _, _| Ok(())).await?;
+        let range = range.ok_or_else(deleted_bucket)?;
+        Ok(ReplicaTargetBucket { owner: range.owner, bucket: range.bucket.id, ..target_bucket.clone() })
     }
 
     async fn put_versions(&self, put: PutVersions) -> Result<VersionsPut> {
@@ -217,25 +245,22 @@ impl VersionReceiver {
     }
 
     async fn compare(&self, compare: CompareVersions) -> Result<ComparedVersions> {
-        let ReplicaTargetBucket { owner, bucket, .. } = self.resolve_target(&compare.target).await?;
-        let read = move |view: &dyn MetadataView| destination_versions(view, owner, bucket, compare.after.clone());
-        self.metadata.read(Route::Owner(owner), read).await
+        let bucket = self.resolve_target(&compare.target).await?.space();
+        destination_versions(&self.metadata, bucket, compare.after).await
     }
 
     async fn find(&self, find: FindVersions) -> Result<VersionsFound> {
-        let ReplicaTargetBucket { owner, bucket, .. } = self.resolve_target(&find.target).await?;
-        let read = move |view: &dyn MetadataView| {
-            let exists = |((key, version), tags_clock): &(NamedVersion, u64)| {
-                let found = object::query::version(view, owner, bucket, key, VersionSelector::Id(*version))?;
-                Ok(found.is_some_and(|(version, _)| version.replication.tags_clock >= *tags_clock))
-            };
-            find.versions.iter().map(exists).collect()
-        };
-        Ok(VersionsFound { stand: self.metadata.read(Route::Owner(owner), read).await? })
+        let bucket = self.resolve_target(&find.target).await?.space();
+        Ok(VersionsFound { stand: check_versions(&self.metadata, bucket, find.versions, exists).await? })
     }
 
     /// Stores one version. Returns the reason if this version is refused while others may still be accepted.
     async fn put_version(&self, target_bucket: &ReplicaTargetBucket, version: SentVersion) -> Result<Option<String>> {
+        let key = match &version {
+            SentVersion::Whole { replica, .. } | SentVersion::Opaque { replica, .. } => &replica.key,
+            SentVersion::Tags { key, .. } | SentVersion::Alias { key, .. } => key,
+        };
+        let target_bucket = &self.range_of(target_bucket, key).await?;
         let (replica, payload, sent_md5) = match version {
             SentVersion::Whole { replica, payload } => (replica, payload, None),
             SentVersion::Opaque { replica, payload, md5 } => (replica, payload, Some(md5)),
@@ -297,7 +322,7 @@ impl VersionReceiver {
     }
 
     async fn offer_version(&self, offer: OfferVersion) -> Result<VersionOffered> {
-        let target_bucket = &self.resolve_target(&offer.target).await?;
+        let target_bucket = &self.range_of(&self.resolve_target(&offer.target).await?, &offer.replica.key).await?;
         // This command has no content: if the version exists, its tags may be updated, and if it does not, nothing
         // happens.
         let put = PutReplica {
@@ -315,7 +340,6 @@ impl VersionReceiver {
 
     /// Returns the pieces of a version that have arrived. They are parts of an upload with the version's ID.
     async fn pieces(&self, target_bucket: &ReplicaTargetBucket, replica: Replica) -> Result<VersionOffered> {
-        let owner = target_bucket.owner;
         let bucket = target_bucket.bucket;
         let upload = upload_id_for(replica.version);
         let key = replica.key;
@@ -330,21 +354,24 @@ impl VersionReceiver {
             initiator: None,
             bucket,
             upload,
-            key,
+            key: key.clone(),
             headers,
             tags,
             checksum: None,
             lock,
         };
         self.commit_change(target_bucket, create).await?;
-        let read = move |view: &dyn MetadataView| upload::query::parts(view, owner, bucket, upload, 0, PIECES_MAX);
-        let parts = self.metadata.read(Route::Owner(owner), read).await?;
+        let read = move |view: &dyn MetadataView, owner: OwnerKey, range: &BucketRecord| {
+            upload::query::parts(view, owner, range.id, upload, 0, PIECES_MAX)
+        };
+        let range = self.metadata.read_name(target_bucket.space().into(), key, read).await?;
+        let parts = range.ok_or_else(deleted_bucket)?.found;
         let pieces = parts.iter().map(|part| (part.number, (part.bytes, part.md5))).collect();
         Ok(VersionOffered::Wanted { pieces })
     }
 
     async fn put_piece(&self, put: PutPiece, mut body: ContentStream) -> Result<PieceStored> {
-        let target_bucket = &self.resolve_target(&put.target).await?;
+        let target_bucket = &self.range_of(&self.resolve_target(&put.target).await?, &put.key).await?;
         let upload = upload_id_for(put.version);
         let sealed_key = self.sealed_key_of(target_bucket, put.key.clone(), upload).await?;
         let key = match &sealed_key {
@@ -376,14 +403,17 @@ impl VersionReceiver {
         key: String,
         upload: UploadId,
     ) -> Result<Option<SealedKey>> {
-        let ReplicaTargetBucket { owner, bucket, .. } = *target_bucket;
-        let read = move |view: &dyn MetadataView| upload::query::upload(view, owner, bucket, &key, upload);
-        let record = self.metadata.read(Route::Owner(owner), read).await?;
+        let name = key.clone();
+        let read = move |view: &dyn MetadataView, owner: OwnerKey, range: &BucketRecord| {
+            upload::query::upload(view, owner, range.id, &key, upload)
+        };
+        let range = self.metadata.read_name(target_bucket.space().into(), name, read).await?;
+        let record = range.ok_or_else(deleted_bucket)?.found;
         Ok(record.and_then(|record| record.options.sealed_key))
     }
 
     async fn finish_version(&self, finish: FinishVersion) -> Result<()> {
-        let target_bucket = &self.resolve_target(&finish.target).await?;
+        let target_bucket = &self.range_of(&self.resolve_target(&finish.target).await?, &finish.replica.key).await?;
         let upload = upload_id_for(finish.replica.version);
         let content = ReplicaContent::Upload { upload, parts: finish.pieces };
         let sealed_key = self.sealed_key_of(target_bucket, finish.replica.key.clone(), upload).await?;
@@ -415,6 +445,12 @@ impl VersionReceiver {
             outcome => Ok(outcome),
         }
     }
+}
+
+/// Returns whether the version exists with tags that are not older.
+fn exists(view: &dyn MetadataView, space: BucketSpace, (key, version): &NamedVersion, tags_clock: u64) -> Result<bool> {
+    let found = object::query::version(view, space.owner, space.bucket, key, VersionSelector::Id(*version))?;
+    Ok(found.is_some_and(|(version, _)| version.replication.tags_clock >= tags_clock))
 }
 
 /// Returns the ID of the upload for a version that is sent in pieces. It is the same as the version's.

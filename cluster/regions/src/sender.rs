@@ -1,4 +1,4 @@
-//! Sends the outboxes of all buckets whose owner's group this node leads. This file decides which buckets are checked,
+//! Sends the outboxes of all buckets and key ranges whose group this node leads. This file decides which are checked,
 //! `bucket_state` to which destinations rows are sent, `rows` in which order, and `delivery` what is sent of a version.
 //! Invariant: if two nodes believe that they lead a group, both do the same work, and it takes effect once.
 //!
@@ -19,7 +19,6 @@ mod recipient;
 mod rows;
 mod tasks;
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,7 +66,7 @@ pub struct RegionSender {
     bucket_list: Arc<Mutex<Arc<BucketList>>>,
 }
 
-/// Identifies a bucket. Bucket numbers are only unique for one user.
+/// Identifies a bucket, or a key range, which has an outbox of its own. Bucket numbers are only unique for one user.
 type Bucket = (UserId, BucketId);
 /// One destination of a bucket.
 type BucketDestination = (Bucket, DestinationId);
@@ -90,7 +89,7 @@ impl RegionSender {
         }
     }
 
-    /// Returns what the destinations lack, for the buckets that this node is responsible for.
+    /// Returns what the destinations lack, summed over the key ranges of each bucket that this node is responsible for.
     pub fn lags(&self) -> Vec<Lag> {
         self.lags.all()
     }
@@ -103,7 +102,7 @@ impl RegionSender {
                 biased;
                 () = stop.cancelled() => break,
                 _ = interval.tick() => match self.refresh_bucket_list().await {
-                    Ok(bucket_list) => self.check_buckets(&bucket_list.buckets),
+                    Ok(bucket_list) => self.check_buckets(&bucket_list),
                     Err(error) => tracing::debug!(%error, "cannot list the replicated buckets"),
                 },
             }
@@ -114,9 +113,11 @@ impl RegionSender {
     }
 
     /// Checks these buckets, and stops all work for other ones, which other nodes are responsible for.
-    fn check_buckets(&self, buckets: &HashSet<Bucket>) {
+    fn check_buckets(&self, bucket_list: &BucketList) {
+        let buckets = &bucket_list.ranges;
         self.lags.keep_only(buckets);
-        self.marks.keep_only(buckets);
+        self.backoff.keep_only(buckets);
+        self.marks.keep_only(&bucket_list.homes);
         self.settings.keep_only(buckets);
         self.tasks.cancel_where(|task| !buckets.contains(&task.bucket()));
         for bucket in buckets {

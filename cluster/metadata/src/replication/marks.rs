@@ -3,9 +3,11 @@
 
 use crate::field::{Field, Record};
 use crate::id::{BucketId, UserId};
+use crate::region::MirrorDigest;
 use crate::replication::Destination;
 
-/// The marks that a bucket has left in other regions, and those that other regions have left in it.
+/// The marks that a bucket has left in other regions, and those that other regions have left in it. The home of a divided
+/// bucket has them for all key ranges.
 #[derive(Clone, Debug, Default, PartialEq, Field, Record)]
 #[record("marks record")]
 pub struct MarksRecord {
@@ -37,6 +39,21 @@ pub struct SentMarks {
     pub lost_since: Option<u64>,
     /// The backfills, oldest first.
     pub backfills: Vec<Backfill>,
+    /// No key range had a row with a lower clock. The marks of a divided bucket do not pass it.
+    pub ranges_complete_before: u64,
+    /// What the home of a divided bucket has last found out about the destination's settings.
+    pub settings: Option<SentSettings>,
+}
+
+/// The result of sending a bucket's settings. Only the home sends them, and the other key ranges read the result here.
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct SentSettings {
+    /// The number of the agreement with the region.
+    pub agreement: u64,
+    /// The digest of the policy's Deny statements.
+    pub denials: MirrorDigest,
+    /// Why the destination has not stored the settings.
+    pub refusal: Option<String>,
 }
 
 /// Versions that were delivered although an earlier mark had passed their clocks.
@@ -67,7 +84,7 @@ pub struct MarkSource {
     pub bucket: BucketId,
 }
 
-/// Each change does nothing if the marks are no longer those that its proposer has seen.
+/// A change of a mark does nothing if the marks are no longer those that its proposer has seen.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum MarkChange {
     /// Makes the next mark pending, unless one is. `delivered` has the clocks of the rows that it is to cover.
@@ -83,6 +100,11 @@ pub enum MarkChange {
     /// source send it what it has lost.
     #[tag(3)]
     ReceiveMark { source: MarkSource, expected: u64, mark: Mark, lost_since: Option<u64> },
+    /// Raises `ranges_complete_before`.
+    #[tag(4)]
+    NoteRanges { destination: Destination, complete_before: u64 },
+    #[tag(5)]
+    NoteSettings { destination: Destination, settings: SentSettings },
 }
 
 impl MarksRecord {

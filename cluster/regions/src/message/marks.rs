@@ -54,7 +54,7 @@ pub struct ReverseMarks {
 #[record("leave mark")]
 pub struct LeaveMark {
     pub pair: BucketPair,
-    /// The sequence of the mark that the target must have.
+    /// The sequence of the mark that the target must have. If it is that of `mark`, nothing is stored.
     pub expected: u64,
     pub mark: Mark,
     /// The caller was rolled back, and has lost its versions from this clock on.
@@ -65,13 +65,13 @@ pub struct LeaveMark {
 
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("mark left")]
-pub enum MarkLeft {
+pub struct MarkLeft {
+    /// The target's mark when the call arrived. Every later mark was stored after the delivered versions.
+    pub before: Mark,
+    /// The target's mark after the call. Another key range of the source may have left it.
+    pub after: Mark,
     /// For each delivered version, in order: whether it has arrived.
-    #[tag(0)]
-    Stored { arrived: Vec<bool> },
-    /// The target keeps this mark, which is not the expected one.
-    #[tag(1)]
-    Differs { found: Mark },
+    pub arrived: Vec<bool>,
 }
 
 #[cfg(test)]
@@ -94,15 +94,13 @@ mod tests {
             line(&ReadMarks { pairs: vec![pair.clone()] }),
             line(&MarksRead { marks: vec![None, Some(TargetMarks { received: mark, reverse })] }),
             line(&LeaveMark { pair, expected: 1, mark, lost_since: Some(2), delivered }),
-            line(&MarkLeft::Stored { arrived: vec![true, false] }),
-            line(&MarkLeft::Differs { found: mark }),
+            line(&MarkLeft { before: Mark::default(), after: mark, arrived: vec![true, false] }),
         ];
         expect![[r"
             read marks: 010101730203016f0174
             marks read: 01020001050401020306010701
             leave mark: 0101730203016f0174010504010201016b0000000000000001000000000000000203
-            mark left: 0100020100
-            mark left: 01010504"]]
+            mark left: 0100000504020100"]]
         .assert_eq(&lines.join("\n"));
     }
 }

@@ -271,7 +271,8 @@ impl MirrorReceiver {
         let read = move |view: &dyn MetadataView| record(view, &BucketSpace::new(owner, bucket).mirrored());
         let mirrored_bucket: Option<MirroredBucketRecord> = self.metadata.read(Route::Owner(owner), read).await?;
         if mirrored_bucket.is_some_and(|mirrored_bucket| mirrored_bucket.digest == digest) {
-            return Ok(());
+            // An earlier call may have failed before the settings had reached every key range.
+            return self.metadata.share_settings(BucketSpace::new(owner, bucket)).await;
         }
         let has_rules = !settings.lifecycle.rules.is_empty();
         let mark = |has_changed| SystemChange::MarkLifecycle { user, bucket, has_changed };

@@ -5,11 +5,12 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use onggi_cluster::Result;
-use onggi_metadata::account;
 use onggi_metadata::id::{OwnerKey, UserId};
 use onggi_metadata::region::{self, MirrorDigest, MirroredSettings};
+use onggi_metadata::replication::marks::SentSettings;
 use onggi_metadata::replication::{self, Destination};
 use onggi_metadata::view::MetadataView;
+use onggi_metadata::{account, bucket_range};
 use onggi_types::format::Record;
 use parking_lot::Mutex;
 
@@ -23,7 +24,10 @@ use crate::sender::{Bucket, BucketDestination};
 
 #[derive(Default)]
 pub struct BucketList {
-    pub buckets: HashSet<Bucket>,
+    /// The key ranges whose outboxes are sent. A bucket that is not divided is its own only range.
+    pub ranges: HashSet<Bucket>,
+    /// The buckets to which these ranges belong.
+    pub homes: HashSet<Bucket>,
     pub owners: HashMap<UserId, Arc<Owner>>,
     /// Regions that an operator has paused.
     pub paused_regions: HashSet<String>,
@@ -37,24 +41,30 @@ pub struct Owner {
 }
 
 impl BucketList {
-    /// Reads the buckets whose group this node leads.
+    /// Reads the key ranges whose group this node leads.
     pub fn read(view: &dyn MetadataView, leads: impl Fn(OwnerKey) -> bool) -> Result<Self> {
-        let buckets: HashSet<Bucket> = replication::query::replicated_buckets(view)?
-            .into_iter()
-            .filter(|(user, bucket)| leads(user.key_of(*bucket)))
-            .collect();
+        let mut ranges = HashSet::new();
+        let mut homes = HashSet::new();
+        for (user, home) in replication::query::replicated_buckets(view)? {
+            for range in bucket_range::query::range_ids(view, user, home)? {
+                if leads(user.key_of(range)) {
+                    ranges.insert((user, range));
+                    homes.insert((user, home));
+                }
+            }
+        }
         let agreements: HashMap<String, u64> = region::query::mirror_targets(view)?
             .into_iter()
             .map(|(region, accounts)| (region, accounts.agreement))
             .collect();
         let mut owners = HashMap::new();
-        for (user, _) in &buckets {
+        for (user, _) in &homes {
             if !owners.contains_key(user) {
                 owners.insert(*user, Arc::new(Owner::read(view, *user, &agreements)?));
             }
         }
         let paused = region::query::regions(view)?.into_iter().filter(|region| region.paused);
-        Ok(Self { buckets, owners, paused_regions: paused.map(|region| region.name().to_owned()).collect() })
+        Ok(Self { ranges, homes, owners, paused_regions: paused.map(|region| region.name().to_owned()).collect() })
     }
 }
 
@@ -104,18 +114,27 @@ pub struct MirroredBucket<'a> {
     pub agreement: u64,
 }
 
+impl MirroredBucket<'_> {
+    /// Returns what the home of a divided bucket records once it has sent these settings.
+    pub fn sent(&self, refusal: Option<String>) -> SentSettings {
+        let policy = denials(&self.settings.policy).unwrap_or_default();
+        let only_denials = MirroredSettings { policy, ..MirroredSettings::default() };
+        SentSettings { agreement: self.agreement, denials: digest(&only_denials), refusal }
+    }
+}
+
 impl BucketSettings {
     /// Sends the settings, unless the destination has confirmed the same ones before. Returns `true` if it has just
     /// stored them.
-    pub async fn send(&self, link: &dyn RegionLink, mirrored: MirroredBucket<'_>) -> bool {
+    pub async fn send(&self, link: &dyn RegionLink, mirrored: &MirroredBucket<'_>) -> bool {
         // Changed settings do not wait for the pause after a refusal, because they may deny more.
-        let before = self.result(&mirrored);
+        let before = self.result(mirrored);
         if before == Some(SettingsResult::Confirmed)
             || (before.is_some() && !self.backoff.is_due(mirrored.destination_key))
         {
             return false;
         }
-        let MirroredBucket { destination_key, owner_name, location, settings, destination, agreement } = mirrored;
+        let MirroredBucket { destination_key, owner_name, location, settings, destination, agreement } = *mirrored;
         let call = |settings: MirroredSettings| {
             let target = Target { owner: owner_name.to_owned(), bucket: destination.bucket.clone() };
             let head = MatchBucket { target, location: location.to_owned(), settings }.to_bytes();
@@ -161,6 +180,15 @@ impl BucketSettings {
         let digest = digest(mirrored.settings);
         let is_current = |last: &&LastAttempt| last.agreement == mirrored.agreement && last.digest == digest;
         self.with(|attempts| attempts.get(&mirrored.destination_key).filter(is_current).map(|last| last.result.clone()))
+    }
+
+    /// Returns the result for the other key ranges, or `None` if these settings have not been sent.
+    pub fn sent(&self, mirrored: &MirroredBucket<'_>) -> Option<SentSettings> {
+        let refusal = match self.result(mirrored)? {
+            SettingsResult::Refused(refusal) => Some(refusal),
+            SettingsResult::Confirmed | SettingsResult::PolicyReplaced | SettingsResult::Reduced => None,
+        };
+        Some(mirrored.sent(refusal))
     }
 
     /// Returns whether the destination has confirmed these settings.

@@ -1,5 +1,6 @@
-//! A replicated bucket at one moment, with its owner and what each destination lacks.
+//! A replicated bucket or one of its key ranges at one moment, with its owner and what each destination lacks.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use onggi_metadata::id::{BucketId, UserId};
 use onggi_metadata::key::BucketSpace;
 use onggi_metadata::lifecycle;
 use onggi_metadata::region::MirroredSettings;
+use onggi_metadata::replication::marks::MarksRecord;
 use onggi_metadata::replication::{self, Destination, DestinationId, OutboxCounts, ReplicationRecord};
 use onggi_metadata::system_change::SystemChange;
 use onggi_metadata::view::{MetadataView, record};
@@ -28,6 +30,8 @@ pub struct BucketState {
     pub settings: MirroredSettings,
     pub owner: Arc<Owner>,
     pub destinations: BTreeMap<DestinationId, Backlog>,
+    /// The marks, if this is the home of a bucket that is or was divided.
+    pub marks: Option<MarksRecord>,
     bucket_list: Arc<BucketList>,
 }
 
@@ -41,7 +45,7 @@ pub struct Backlog {
 }
 
 impl BucketState {
-    /// Returns `None` if the bucket was deleted.
+    /// Returns `None` if the bucket was deleted, or if the range does not exist yet or any more.
     pub async fn read(sender: &RegionSender, (user, bucket): Bucket) -> Result<Option<Self>> {
         let owner = user.key_of(bucket);
         let bucket_list = sender.bucket_list();
@@ -55,14 +59,25 @@ impl BucketState {
                 policy: bucket::query::bucket_policy(view, owner, bucket)?.map_or_else(String::new, sent_policy),
                 lifecycle: lifecycle::query::lifecycle(view, owner, bucket)?.unwrap_or_default(),
             };
-            Ok(Some((record, settings, destinations(view, BucketSpace::new(owner, bucket))?)))
+            let space = BucketSpace::new(owner, bucket);
+            let has_ranges = record.range.is_some() && record.is_home();
+            let marks = if has_ranges { Some(replication::query::marks(view, space)?) } else { None };
+            Ok(Some((record, settings, destinations(view, space)?, marks)))
         };
         let found = sender.metadata.read(Route::Owner(owner), read).await?;
         let owner = bucket_list.owners.get(&user).cloned().unwrap_or_default();
-        Ok(found.map(|(bucket, settings, destinations)| Self { bucket, settings, owner, destinations, bucket_list }))
+        Ok(found.map(|(bucket, settings, destinations, marks)| Self {
+            bucket,
+            settings,
+            owner,
+            destinations,
+            marks,
+            bucket_list,
+        }))
     }
 
-    pub fn lags(&self, (user, bucket): Bucket, now_ms: u64) -> Vec<Lag> {
+    pub fn lags(&self, user: UserId, now_ms: u64) -> Vec<Lag> {
+        let bucket = self.bucket.home_id();
         let lag = |(destination_id, backlog): (&DestinationId, &Backlog)| {
             // A destination without a rule has no lag.
             let region = backlog.destination.as_ref()?.region.clone();
@@ -126,13 +141,31 @@ pub struct Lag {
     pub lag_ms: u64,
 }
 
-/// The last observed lags of all buckets. Cheap to clone.
+impl Lag {
+    /// Joins the lags of the key ranges of a bucket, so that each rule has one.
+    pub fn join_ranges(lags: impl IntoIterator<Item = Self>) -> Vec<Self> {
+        let mut by_rule = BTreeMap::<_, Self>::new();
+        for lag in lags {
+            match by_rule.entry((lag.user, lag.bucket, lag.destination)) {
+                Entry::Vacant(entry) => _ = entry.insert(lag),
+                Entry::Occupied(entry) => {
+                    let joined = entry.into_mut();
+                    joined.lag_ms = joined.lag_ms.max(lag.lag_ms);
+                    joined.counts.include(lag.counts);
+                }
+            }
+        }
+        by_rule.into_values().collect()
+    }
+}
+
+/// The last observed lags of all buckets and key ranges. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Lags(Arc<Mutex<BTreeMap<Bucket, Vec<Lag>>>>);
 
 impl Lags {
     pub fn all(&self) -> Vec<Lag> {
-        self.with(|lags| lags.values().flatten().cloned().collect())
+        self.with(|lags| Lag::join_ranges(lags.values().flatten().cloned()))
     }
 
     pub fn observe(&self, bucket: Bucket, observed: Vec<Lag>) {
@@ -167,12 +200,17 @@ impl Outbox {
 
     async fn try_to_check(&self) -> Result<()> {
         let Some(bucket_state) = BucketState::read(&self.sender, self.bucket).await? else {
+            self.sender.lags.observe(self.bucket, Vec::new());
+            if !self.sender.bucket_list().homes.contains(&self.bucket) {
+                // Only the home exists as long as its bucket does.
+                return Ok(());
+            }
             // The bucket was deleted, and its number is never reused.
             let (user, bucket) = self.bucket;
             let unmark = Change::System(SystemChange::UnmarkReplicated { user, bucket });
             return self.sender.metadata.commit(unmark).await.map(drop);
         };
-        self.sender.lags.observe(self.bucket, bucket_state.lags(self.bucket, self.sender.metadata.now_ms()));
+        self.sender.lags.observe(self.bucket, bucket_state.lags(self.bucket.0, self.sender.metadata.now_ms()));
         for (destination_id, backlog) in &bucket_state.destinations {
             let destination_key = (self.bucket, *destination_id);
             if backlog.destination.is_none() || bucket_state.is_paused(backlog) {
@@ -180,12 +218,17 @@ impl Outbox {
                     .tasks
                     .cancel_where(|task| matches!(task, SenderTask::Large(of, _) if *of == destination_key));
             }
+            if backlog.counts.rows == 0 {
+                // Rows that have moved to another key range were never settled here.
+                self.sender.backoff.forget_all(destination_key);
+            }
             let recipient = Recipient { sender: &self.sender, destination_key, bucket_state: &bucket_state, backlog };
             if backlog.has_work() || !recipient.has_settings() {
                 let rows = Rows { sender: self.sender.clone(), destination_key, region: backlog.region().to_owned() };
                 self.sender.tasks.begin(SenderTask::Rows(destination_key), rows.send());
             }
-            if let Some(marker) = recipient.marker()
+            if bucket_state.bucket.is_home()
+                && let Some(marker) = recipient.marker()
                 && !bucket_state.is_paused(backlog)
                 && marker.take_due_check()
             {

@@ -30,6 +30,7 @@ use crate::link::{RegionBody, RegionCall, RegionMethod};
 use crate::message::{
     FinishVersion, OfferVersion, PieceStored, PutPiece, PutVersions, SentVersion, Target, VersionOffered, VersionsPut,
 };
+use crate::ranges::is_divided;
 use crate::receiver::{ReplicaEncryption, VersionReceiver};
 use crate::sender::RegionSender;
 use crate::sender::opaque::verified_md5;
@@ -61,6 +62,8 @@ pub struct Delivery<'a> {
     pub owner_name: &'a str,
     pub source: BucketId,
     pub source_name: &'a str,
+    /// Whether `source` is one of several key ranges.
+    pub is_divided: bool,
     pub destination: &'a Destination,
 }
 
@@ -143,7 +146,8 @@ impl Delivery<'_> {
                 let encrypts = bucket.encryption.default_key != DefaultKey::None;
                 let (plain, shared): (Vec<_>, Vec<_>) =
                     sources.into_iter().partition(|(_, source)| encrypts && is_plain(source));
-                if owner != self.owner {
+                // The names of a divided bucket may change their key at any time.
+                if owner != self.owner || self.is_divided || is_divided(&bucket) {
                     return self.calls(plain).into_iter().chain(self.rewrites(shared)).collect();
                 }
                 // An external body is never shared.

@@ -1,7 +1,7 @@
 //! Sends outbox rows to one destination, and decides the result of each row: delivered, dropped, given up, or left for
 //! a later attempt. `delivery` sends the versions themselves.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,17 +12,20 @@ use onggi_metadata::id::OwnerKey;
 use onggi_metadata::key::BucketSpace;
 use onggi_metadata::outcome::{Outcome, Refusal};
 use onggi_metadata::owner_change::OwnerChange;
+use onggi_metadata::replication::marks::SentSettings;
 use onggi_metadata::replication::source::Source;
 use onggi_metadata::replication::{self, Destination, OutboxRecord, RefillOutbox, SettleOutbox, Settled, Settlement};
 use onggi_metadata::view::MetadataView;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::policy::denials;
+use crate::ranges::is_divided;
 use crate::sender::bucket_list::MirroredBucket;
 use crate::sender::bucket_state::{Backlog, BucketState};
 use crate::sender::delivery::{Delivery, DeliveryResult, SMALL_BYTES_MAX};
 use crate::sender::marker::{DeliveredRow, Marker};
-use crate::sender::{BucketDestination, RegionSender};
+use crate::sender::{Bucket, BucketDestination, RegionSender};
 
 /// Rows that are read together, and settled by one command.
 const PAGE: usize = 512;
@@ -50,29 +53,74 @@ pub struct Page {
     pub large: Vec<u64>,
 }
 
+/// Versions wait, because the destination is not known to deny what the policy denies.
+struct MissingDenials {
+    /// `None` while the settings are being sent.
+    refusal: Option<String>,
+}
+
 impl Recipient<'_> {
-    /// Returns whether the destination has the bucket's settings, if it receives any.
+    /// Returns whether this range has no settings to send. Only the home sends them.
     pub fn has_settings(&self) -> bool {
-        self.mirrored().is_none_or(|mirrored| self.sender.settings.is_confirmed(&mirrored))
+        let Some(mirrored) = self.mirrored_by_home() else { return true };
+        self.sender.settings.is_confirmed(&mirrored) && self.unrecorded_settings(&mirrored).is_none()
     }
 
     pub async fn match_settings(&self) {
-        let Some(mirrored) = self.mirrored() else { return };
-        if self.sender.settings.send(&*self.sender.link, mirrored).await {
+        let Some(mirrored) = self.mirrored_by_home() else { return };
+        if self.unrecorded_settings(&mirrored).is_some_and(|sent| sent.refusal.is_none()) {
+            // Another node may have removed the record, because it has noticed a rollback.
+            self.sender.settings.forget(self.destination_key.0);
+        }
+        let is_stored = self.sender.settings.send(&*self.sender.link, &mirrored).await;
+        if is_stored {
             // The missing bucket may have been the reason for earlier refusals.
             self.sender.backoff.reset(self.destination_key);
-            // Without a new mark, a rollback to the earlier settings would not be noticed.
-            if let Some(marker) = self.marker()
-                && marker.cover(Vec::new()).await.is_err()
-            {
-                self.sender.settings.forget(self.destination_key.0);
-            }
         }
+        let Some(marker) = self.marker() else { return };
+        if let Some(sent) = self.unrecorded_settings(&mirrored)
+            && let Err(error) = marker.note_settings(sent).await
+        {
+            tracing::debug!(%error, "cannot record the settings of a destination");
+        }
+        // Without a new mark, a rollback to the earlier settings would not be noticed.
+        if is_stored && marker.cover(Vec::new()).await.is_err() {
+            self.sender.settings.forget(self.destination_key.0);
+        }
+    }
+
+    /// Returns the result of sending the settings, if other key ranges need it and the home has not recorded it.
+    fn unrecorded_settings(&self, mirrored: &MirroredBucket<'_>) -> Option<SentSettings> {
+        let recorded = self.bucket_state.marks.as_ref()?.sent_to(mirrored.destination).settings;
+        self.sender.settings.sent(mirrored).filter(|sent| recorded.as_ref() != Some(sent))
+    }
+
+    async fn missing_denials(&self) -> Result<Option<MissingDenials>> {
+        let Some(mirrored) = self.mirrored() else { return Ok(None) };
+        if self.bucket_state.bucket.is_home() {
+            let missing = || MissingDenials { refusal: self.sender.settings.refusal(self.destination_key) };
+            return Ok(self.sender.settings.lacks_denials(&mirrored).then(missing));
+        }
+        if denials(&mirrored.settings.policy).is_none() {
+            return Ok(None);
+        }
+        let recorded = match self.marker() {
+            Some(marker) => marker.marks().await?.settings,
+            None => None,
+        };
+        if recorded == Some(mirrored.sent(None)) {
+            return Ok(None);
+        }
+        Ok(Some(MissingDenials { refusal: recorded.and_then(|sent| sent.refusal) }))
     }
 
     /// Returns `None` unless the destination is in another region.
     pub fn marker(&self) -> Option<Marker> {
-        Marker::new(self.sender, self.destination_key.0, self.bucket_state, self.backlog.destination.as_ref()?)
+        Marker::new(self.sender, self.destination_key.0.0, self.bucket_state, self.backlog.destination.as_ref()?)
+    }
+
+    fn mirrored_by_home(&self) -> Option<MirroredBucket<'_>> {
+        if self.bucket_state.bucket.is_home() { self.mirrored() } else { None }
     }
 
     fn mirrored(&self) -> Option<MirroredBucket<'_>> {
@@ -97,8 +145,8 @@ impl Recipient<'_> {
             self.settle(Vec::new(), format!("the region `{}` is paused", self.backlog.region())).await?;
             return Ok(false);
         }
-        if self.mirrored().is_some_and(|mirrored| self.sender.settings.lacks_denials(&mirrored)) {
-            if let Some(refusal) = self.sender.settings.refusal(self.destination_key) {
+        if let Some(missing) = self.missing_denials().await? {
+            if let Some(refusal) = missing.refusal {
                 self.settle(Vec::new(), format!("versions wait until the region has the policy's Deny: {refusal}"))
                     .await?;
             }
@@ -179,6 +227,7 @@ impl Recipient<'_> {
             owner_name: &self.bucket_state.owner.name,
             source: self.destination_key.0.1,
             source_name: &self.bucket_state.bucket.name,
+            is_divided: is_divided(&self.bucket_state.bucket),
             destination,
         }
     }
@@ -198,19 +247,19 @@ impl Recipient<'_> {
             sent.insert(*clock, DeliveredRow::new(self.settled(*clock, Settlement::Delivered), source));
         }
         let mut delivered = Vec::new();
+        let mut failures = Vec::new();
         let mut refusal = None;
         for (clock, result) in delivery.deliver(sources).await {
             match result {
                 DeliveryResult::Delivered => delivered.extend(sent.remove(&clock)),
-                DeliveryResult::Failed(reason) => {
-                    tracing::warn!(bucket = delivery.source_name, reason, "a version could not be replicated");
-                    if self.sender.backoff.record_failure(self.destination_key, clock) {
-                        done.push(self.settled(clock, Settlement::GivenUp { reason }));
-                    }
-                }
+                DeliveryResult::Failed(reason) => failures.push((clock, reason)),
                 DeliveryResult::Refused(error) => refusal = Some(error),
                 DeliveryResult::Unfinished => {}
             }
+        }
+        match self.record_failures(failures).await {
+            Ok(given_up) => done.extend(given_up),
+            Err(error) => refusal = refusal.or_else(|| Some(error.to_string())),
         }
         match self.marker() {
             Some(marker) if !delivered.is_empty() => match marker.cover(delivered).await {
@@ -220,6 +269,33 @@ impl Recipient<'_> {
             _ => done.extend(delivered.into_iter().map(|row| row.settled)),
         }
         (done, refusal)
+    }
+
+    /// Counts the failed attempts, and returns the rows to give up. A row that has moved to another key range does not
+    /// count, because its bytes may have moved with it.
+    async fn record_failures(&self, failures: Vec<(u64, String)>) -> Result<Vec<Settled>> {
+        if failures.is_empty() {
+            return Ok(Vec::new());
+        }
+        let space = BucketSpace::new(self.owner(), self.destination_key.0.1);
+        let destination = self.destination_key.1;
+        let read = move |view: &dyn MetadataView| {
+            let mut remaining = Vec::new();
+            for (clock, reason) in &failures {
+                if view.get(&space.outbox_row(destination, *clock))?.is_some() {
+                    remaining.push((*clock, reason.clone()));
+                }
+            }
+            Ok(remaining)
+        };
+        let mut given_up = Vec::new();
+        for (clock, reason) in self.sender.metadata.read(Route::Owner(space.owner), read).await? {
+            tracing::warn!(bucket = self.bucket_state.bucket.name, reason, "a version could not be replicated");
+            if self.sender.backoff.record_failure(self.destination_key, clock) {
+                given_up.push(self.settled(clock, Settlement::GivenUp { reason }));
+            }
+        }
+        Ok(given_up)
     }
 
     /// Adds the reason why the bucket could not be created there, which is more informative.
@@ -261,7 +337,7 @@ impl Recipient<'_> {
 
     async fn commit(&self, change: OwnerChange) -> Result<Outcome> {
         match self.sender.metadata.commit(Change::Owner { owner: self.owner(), change }).await? {
-            // The bucket was deleted, which the next check finds out.
+            // The bucket was deleted or the range has ended, which the next check finds out.
             Outcome::Refused(Refusal::NoSuchBucket) => Ok(Outcome::Done),
             Outcome::Refused(refusal) => {
                 Err(Error::new(ErrorKind::Internal, format!("cannot settle the outbox: {refusal:?}")))
@@ -295,7 +371,7 @@ pub struct Backoff {
 #[derive(Default)]
 struct BackoffState {
     pauses: HashMap<BucketDestination, Pause>,
-    attempts: HashMap<(BucketDestination, u64), u32>,
+    attempts: BTreeMap<(BucketDestination, u64), u32>,
 }
 
 struct Pause {
@@ -367,6 +443,23 @@ impl Backoff {
             if !inner.attempts.is_empty() {
                 clocks.for_each(|clock| _ = inner.attempts.remove(&(destination_key, clock)));
             }
+        });
+    }
+
+    /// Forgets the attempts for all rows of a destination.
+    pub fn forget_all(&self, destination_key: BucketDestination) {
+        let rows = (destination_key, 0)..=(destination_key, u64::MAX);
+        self.with(|inner| {
+            while let Some(row) = inner.attempts.range(rows.clone()).next().map(|(row, _)| *row) {
+                inner.attempts.remove(&row);
+            }
+        });
+    }
+
+    pub fn keep_only(&self, buckets: &HashSet<Bucket>) {
+        self.with(|inner| {
+            inner.pauses.retain(|(bucket, _), _| buckets.contains(bucket));
+            inner.attempts.retain(|((bucket, _), _), _| buckets.contains(bucket));
         });
     }
 

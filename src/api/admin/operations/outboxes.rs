@@ -109,7 +109,11 @@ fn outbox(mut status: OutboxStatus, verdicts: &Verdicts, policies: &PolicyProble
     let verdict = verdicts.get(&key);
     let policy = policies.get(&key);
     let is_waiting = status.counts.rows > 0 || status.resync.is_some();
-    let unverified = if is_waiting || status.destination.region.is_empty() {
+    let unverified = if is_waiting {
+        String::new()
+    } else if !status.is_complete {
+        "the key ranges of the bucket are changing".to_owned()
+    } else if status.destination.region.is_empty() {
         String::new()
     } else {
         unverified_reason(verdict, policy)

@@ -381,7 +381,7 @@ impl fmt::Debug for ReplicationMetrics {
 
 impl Collector for ReplicationMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut lags: Vec<Lag> = self.roster.in_use().iter().flat_map(|node| node.region_sender.lags()).collect();
+        let mut lags = Lag::join_ranges(self.roster.in_use().iter().flat_map(|node| node.region_sender.lags()));
         lags.sort_by_key(|lag| Reverse((lag.lag_ms, lag.counts.dead_letters)));
         lags.truncate(RULES_MAX);
         for (name, help, value) in GAUGES {

@@ -38,17 +38,18 @@ pub fn change_marks(
         MarkChange::ProposeMark { destination, delivered } => {
             let mut marks = record.sent_to(destination);
             if marks.pending.is_none() {
-                marks.pending = Some(next_mark(&mut bucket, destination, marks.confirmed, delivered)?);
+                marks.pending = Some(next_mark(&mut bucket, destination, &marks, delivered)?);
             }
             replace(&mut record.sent, destination, marks);
         }
         MarkChange::ConfirmMark { destination, sequence, has_deliveries, backfill } => {
             let mut marks = record.sent_to(destination);
             if let Some(pending) = marks.pending.take_if(|pending| pending.sequence == *sequence) {
+                marks.has_recent_deliveries = is_divided(&bucket) && pending.complete_before < marks.confirmed.sequence;
                 marks.confirmed = pending;
-                marks.has_recent_deliveries = *has_deliveries;
                 marks.lost_since = None;
             }
+            marks.has_recent_deliveries |= *has_deliveries;
             add_backfill(&mut marks.backfills, Backfill { sequence: *sequence, versions: *backfill });
             replace(&mut record.sent, destination, marks);
         }
@@ -67,9 +68,22 @@ pub fn change_marks(
                 }
             }
         }
+        MarkChange::NoteRanges { destination, complete_before } => {
+            let mut marks = record.sent_to(destination);
+            marks.ranges_complete_before = marks.ranges_complete_before.max(*complete_before);
+            replace(&mut record.sent, destination, marks);
+        }
+        MarkChange::NoteSettings { destination, settings } => {
+            let marks = SentMarks { settings: Some(settings.clone()), ..record.sent_to(destination) };
+            replace(&mut record.sent, destination, marks);
+        }
     }
     bucket.draft.put(bucket.space.marks(), &record);
     Ok(Outcome::Done)
+}
+
+fn is_divided(bucket: &BucketDraft<'_, '_>) -> bool {
+    bucket.record.range.as_ref().is_some_and(|range| !range.is_whole())
 }
 
 /// Inserts or replaces an entry, keeping the entries in the order of their last change.
@@ -90,12 +104,13 @@ fn destination_ids(bucket: &BucketDraft<'_, '_>, destination: &Destination) -> V
 fn next_mark(
     bucket: &mut BucketDraft<'_, '_>,
     destination: &Destination,
-    confirmed: Mark,
+    marks: &SentMarks,
     delivered: &[u64],
 ) -> Result<Mark> {
+    let confirmed = marks.confirmed;
     let delivered: BTreeSet<u64> = delivered.iter().copied().collect();
     let clock = bucket.draft.next_clock();
-    let mut oldest_row = clock;
+    let mut oldest_row = if is_divided(bucket) { clock.min(marks.ranges_complete_before) } else { clock };
     for number in destination_ids(bucket, destination) {
         let rows = query::outbox(bucket.draft.view(), bucket.space, number, None, delivered.len() + 1)?;
         if let Some((first, _)) = rows.iter().find(|(clock, _)| !delivered.contains(clock)) {
@@ -143,6 +158,7 @@ fn adopt(
     let complete_before = found.complete_before.max(confirmed.complete_before);
     marks.confirmed = Mark { sequence: found.sequence, complete_before };
     marks.pending = None;
+    marks.settings = None;
     Ok(())
 }
 
