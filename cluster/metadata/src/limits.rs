@@ -243,6 +243,7 @@ static TABLE: &[Row] = &[
         &[
             "AccountsReport.refusal",
             "SettleOutbox.refusal",
+            "SentSettings.refusal",
             "GivenUp.reason",
             "SettleEvents.problem",
             "Refused.problem",

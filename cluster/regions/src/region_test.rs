@@ -1,5 +1,6 @@
 //! Tests two clusters in one process. The link between them is cut, loses responses, and interrupts bodies.
 
+mod divided;
 mod imported;
 mod opaque_etags;
 mod rollback;
@@ -19,12 +20,13 @@ use onggi_cluster::client::Route;
 use onggi_cluster::data::ContentStream;
 use onggi_cluster::key_ring::KeyRing;
 use onggi_cluster::metadata::object::VersionOptions;
-use onggi_cluster::testing::{TestEngine, initialize, put_object, start};
-use onggi_cluster::{Cluster, DataClient};
+use onggi_cluster::testing::{TestEngine, initialize, put_object};
+use onggi_cluster::{Cluster, ClusterOptions, DataClient};
 use onggi_cluster::{Error, ErrorKind, Result};
-use onggi_metadata::bucket::{self, BucketSetting, Versioning};
+use onggi_metadata::bucket::{self, BucketRecord, BucketSetting, Versioning};
 use onggi_metadata::command::Change;
 use onggi_metadata::id::{BucketId, OwnerKey, UploadId, UserId};
+use onggi_metadata::key::BucketSpace;
 use onggi_metadata::object::command::{DeleteObject, NewContent, PutObject, VersionSelector, WriteCondition};
 use onggi_metadata::object::lock::ObjectLock;
 use onggi_metadata::object::query::{ListVersions, ListedVersion};
@@ -35,6 +37,7 @@ use onggi_metadata::replication::{self, Destination, ReplicationRule, Replicatio
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::system_change::SystemChange;
 use onggi_metadata::upload::{self, CompleteUpload, NewPart, PartReference};
+use onggi_metadata::view::MetadataView;
 use onggi_storage_engine::env::Environment;
 use onggi_types::format::Record;
 use tokio::sync::Semaphore;
@@ -64,7 +67,9 @@ impl Region {
     /// Starts a region with the versioned buckets `b` and `c`.
     async fn new() -> Self {
         let engine = TestEngine::new();
-        let cluster = start(&engine).await;
+        // Only the tests split and merge key ranges.
+        let options = ClusterOptions { range_entries_max: 0, ..ClusterOptions::default() };
+        let cluster = Cluster::start(options, engine.open().await).await.expect("the cluster starts");
         initialize(&cluster).await;
         let region = Self { cluster, stop: CancellationToken::new(), _engine: engine };
         for (name, bucket) in [("b", BUCKET), ("c", BucketId(2))] {
@@ -94,20 +99,7 @@ impl Region {
     async fn set_rule(&self, bucket: BucketId, destination: Destination) {
         let mark = SystemChange::MarkReplicated { user: UserId::ROOT, bucket };
         self.cluster.metadata().commit(Change::System(mark)).await.expect("commits");
-        let rule = ReplicationRule {
-            id: "all".to_owned(),
-            priority: 1,
-            enabled: true,
-            filter: RuleFilter { is_first_form: false, prefix: String::new(), tags: Vec::new() },
-            destination,
-            account: None,
-            storage_class: None,
-            owner_translated: false,
-            delete_markers: Some(true),
-            existing_objects: None,
-            replica_modifications: None,
-        };
-        let set = SetReplication { bucket, role: String::new(), rules: vec![rule] };
+        let set = SetReplication { bucket, role: String::new(), rules: vec![rule_for_all(destination)] };
         self.change(OwnerChange::SetReplication(set)).await;
     }
 
@@ -196,11 +188,15 @@ impl Region {
     }
 
     async fn versions(&self, bucket: BucketId) -> Vec<ListedVersion> {
+        self.versions_in(BucketSpace::new(owner(), bucket)).await
+    }
+
+    async fn versions_in(&self, bucket: BucketSpace) -> Vec<ListedVersion> {
         let list = ListVersions { limit: usize::MAX, ..ListVersions::default() };
-        let read = move |view: &dyn onggi_metadata::view::MetadataView| {
-            object::query::list_versions(view, owner(), bucket, &list)
+        let read = |view: &dyn MetadataView, owner: OwnerKey, range: &BucketRecord, list: &ListVersions| {
+            object::query::list_versions(view, owner, range.id, list)
         };
-        self.cluster.metadata().read(Route::Owner(owner()), read).await.expect("reads").versions
+        self.cluster.metadata().list_ranges(bucket.into(), list, read).await.expect("reads").expect("exists").versions
     }
 
     async fn wait_until_sent(&self) {
@@ -239,11 +235,10 @@ impl Region {
                 self.cluster.data().read(content, bytes, 0..bytes).try_collect().await.expect("reads");
             return pieces.concat();
         };
-        let read = move |view: &dyn onggi_metadata::view::MetadataView| {
-            upload::query::parts(view, owner(), bucket, upload, 0, 10_000)
-        };
+        let owner = UserId::ROOT.key_of(bucket);
+        let read = move |view: &dyn MetadataView| upload::query::parts(view, owner, bucket, upload, 0, 10_000);
         let mut all = Vec::new();
-        for part in self.cluster.metadata().read(Route::Owner(owner()), read).await.expect("reads") {
+        for part in self.cluster.metadata().read(Route::Owner(owner), read).await.expect("reads") {
             all.extend(Box::pin(self.read(&part.content, part.bytes)).await);
         }
         all
@@ -252,6 +247,22 @@ impl Region {
     async fn stop(self) {
         self.stop.cancel();
         self.cluster.stop().await;
+    }
+}
+
+fn rule_for_all(destination: Destination) -> ReplicationRule {
+    ReplicationRule {
+        id: "all".to_owned(),
+        priority: 1,
+        enabled: true,
+        filter: RuleFilter { is_first_form: false, prefix: String::new(), tags: Vec::new() },
+        destination,
+        account: None,
+        storage_class: None,
+        owner_translated: false,
+        delete_markers: Some(true),
+        existing_objects: None,
+        replica_modifications: None,
     }
 }
 
@@ -448,7 +459,7 @@ async fn a_destination_that_refuses_versions_gives_the_reason() {
     here.replicate(missing, Wire::to(&there_region, false)).await;
     here.put("key", 100).await;
     let refusal = || async {
-        let space = onggi_metadata::key::BucketSpace::new(owner(), BUCKET);
+        let space = BucketSpace::new(owner(), BUCKET);
         let metadata = here.cluster.metadata();
         let read = metadata.read(Route::Owner(owner()), move |view| replication::query::outbox_counts(view, space));
         read.await.expect("reads").into_iter().map(|(_, counts)| counts.refusal).next()

@@ -12,7 +12,7 @@ use crate::{RegionComparison, RegionFault, Verdict};
 
 /// Routes calls to one of several regions, which represent different states of the same region.
 #[derive(Default)]
-struct Switch {
+pub(super) struct Switch {
     current: Mutex<Option<Arc<Wire>>>,
     /// The next batch of versions goes here instead, as if it were lost in a rollback right after it arrived.
     diverts_to: Mutex<Option<Arc<Wire>>>,
@@ -20,7 +20,7 @@ struct Switch {
 }
 
 impl Switch {
-    fn route_to(&self, region: &Region) {
+    pub(super) fn route_to(&self, region: &Region) {
         *self.current.lock() = Some(Wire::to(region, false));
     }
 }
@@ -36,7 +36,7 @@ impl RegionLink for Switch {
     }
 }
 
-async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
+pub(super) async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !is_so().await {
         assert!(Instant::now() < deadline, "{what}");
@@ -45,7 +45,7 @@ async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
 }
 
 /// Returns a source and two empty destinations. The switch routes calls to the first destination.
-async fn regions() -> ([Region; 3], Arc<Switch>) {
+pub(super) async fn regions() -> ([Region; 3], Arc<Switch>) {
     let regions = [Region::new().await, Region::new().await, Region::new().await];
     let have_marks =
         async || regions.iter().all(|region| region.cluster.metadata().level() >= OwnerChange::MARKS_LEVEL);
@@ -55,7 +55,7 @@ async fn regions() -> ([Region; 3], Arc<Switch>) {
     (regions, switch)
 }
 
-async fn marks(region: &Region) -> SentMarks {
+pub(super) async fn marks(region: &Region) -> SentMarks {
     let metadata = region.cluster.metadata();
     let read =
         metadata.read(Route::Owner(owner()), |view| replication::query::marks(view, BucketSpace::new(owner(), BUCKET)));
@@ -67,7 +67,7 @@ async fn verdicts(region: &Region, switch: &Arc<Switch>) -> Vec<Verdict> {
     comparison.verify_destinations().await.expect("reads").into_values().collect()
 }
 
-async fn stop(regions: [Region; 3]) {
+pub(super) async fn stop(regions: [Region; 3]) {
     for region in regions {
         region.stop().await;
     }

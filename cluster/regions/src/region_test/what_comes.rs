@@ -14,7 +14,7 @@ use crate::message::{
 };
 use crate::region_test::*;
 
-fn receiver(region: &Region) -> RegionReceiver {
+pub(super) fn receiver(region: &Region) -> RegionReceiver {
     RegionReceiver::new(
         region.cluster.metadata(),
         region.cluster.data(),
@@ -25,12 +25,12 @@ fn receiver(region: &Region) -> RegionReceiver {
     )
 }
 
-fn target(owner: &str) -> Target {
+pub(super) fn target(owner: &str) -> Target {
     Target { owner: owner.to_owned(), bucket: "b".to_owned() }
 }
 
 /// Returns a version with the content `x`, whose timestamp is `ahead` of the region's clock.
-fn version(region: &Region, ahead: Duration, tags: &[(&str, u64)]) -> Replica {
+pub(super) fn version(region: &Region, ahead: Duration, tags: &[(&str, u64)]) -> Replica {
     let now_ms = region.cluster.metadata().now_ms() + ahead.as_millis() as u64;
     let object = ReplicaObject {
         bytes: 1,
@@ -44,7 +44,12 @@ fn version(region: &Region, ahead: Duration, tags: &[(&str, u64)]) -> Replica {
     Replica { key: "k".to_owned(), version, modified_ms: now_ms, tags_clock, object: Some(object) }
 }
 
-async fn put(region: &Region, owner: &str, replica: &Replica, payload: &'static [u8]) -> Result<Vec<Option<String>>> {
+pub(super) async fn put(
+    region: &Region,
+    owner: &str,
+    replica: &Replica,
+    payload: &'static [u8],
+) -> Result<Vec<Option<String>>> {
     let sent = SentVersion::Whole { replica: replica.clone(), payload: Bytes::from_static(payload) };
     let put = PutVersions { target: target(owner), versions: vec![sent] };
     let receiver = receiver(region);
