@@ -2,8 +2,11 @@
 //! (docs/internals/backup.md). This module splits records into packs, and sends the commands of each step of a restore.
 //! `onggi admin backup` writes the files of a backup, and runs the steps in order.
 //!
-//! Invariant: the packs of a user in one group, and their payloads, come from one consistent state. Every step of a
-//! restore can be repeated.
+//! Invariant: the packs of a user in one group, and their payloads, come from one consistent state. The groups of a user
+//! with key ranges form a consistent cut. Every step of a restore can be repeated.
+
+mod cut;
+mod ranges;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::{ControlFlow, Range};
@@ -20,8 +23,9 @@ use crate::id::{BlobId, BucketId, OwnerKey, UserId};
 use crate::metadata::backup::{
     self, InlinePayload, Pack, PackPayloads, ReferencedBlob, RestoreCluster, RestoreOwner, StoredRow,
 };
+use crate::metadata::bucket_range::RangeChange;
 use crate::metadata::command::Change;
-use crate::metadata::key::{self, OwnerSpace, SystemSpace};
+use crate::metadata::key::{self, BucketSpace, OwnerSpace, SystemSpace};
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::object::Content;
 use crate::metadata::outcome::{Outcome, Refusal};
@@ -29,6 +33,8 @@ use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::view::{KeyRange, MetadataView};
 use crate::metadata::{account, bucket, contents, spread};
+
+use cut::{Cut, GroupView, Received};
 
 /// The first level that has backups.
 const LEVEL_MIN: Level = Level(2);
@@ -56,8 +62,9 @@ pub struct Packs {
     user: Option<UserId>,
     view: HeldView,
     rest: KeyRange,
-    /// The user's first key in the next group.
+    /// The user's first key in the next group, unless `cut` has that group.
     next_key: Option<OwnerKey>,
+    cut: Option<Cut>,
 }
 
 impl Packs {
@@ -66,11 +73,14 @@ impl Packs {
             if let Some(user) = self.user {
                 self.backups.data.readers().renew_backup_lease(user.owner_key());
             }
+            if let Some(cut) = &mut self.cut {
+                cut.keep_alive().await?;
+            }
             let rest = self.rest.clone();
-            let (pack, inline) = self.view.read(move |view| read_first_pack(view, &rest)).await?;
-            match self.user.zip(self.next_key) {
-                Some((user, first)) if pack.rows.is_empty() => *self = self.backups.packs_from(user, first).await?,
-                _ => break (pack, inline),
+            let received = self.cut.as_ref().map(Cut::received).unwrap_or_default();
+            let (pack, inline) = self.view.read(move |view| read_first_pack(view, &rest, &received)).await?;
+            if !pack.rows.is_empty() || !self.enter_next_group().await? {
+                break (pack, inline);
             }
         };
         let Some(last) = pack.rows.last() else { return Ok(None) };
@@ -83,11 +93,31 @@ impl Packs {
         let payloads = self.view.read(move |view| payloads(view, inline)).await?;
         Ok(Some(NextPack { name, files: Some((records, payloads.to_bytes())) }))
     }
+
+    /// Returns `false` after the last group.
+    async fn enter_next_group(&mut self) -> Result<bool> {
+        let Some(user) = self.user else { return Ok(false) };
+        if let Some(cut) = &mut self.cut {
+            let Some(GroupView { keys, view }) = cut.next_group() else { return Ok(false) };
+            self.view = view;
+            self.rest = OwnerSpace::owners_between(keys.first, keys.last);
+            Ok(true)
+        } else if let Some(first) = self.next_key {
+            *self = self.backups.packs_from(user, first).await?;
+            Ok(true)
+        } else if self.backups.has_ranges(user).await? {
+            // Names may have moved from a group that was not read yet to one that was. The client reads the user again.
+            let context = "a bucket was divided into key ranges while its user was being read: try again";
+            Err(Error::new(ErrorKind::Unavailable, context))
+        } else {
+            Ok(false)
+        }
+    }
 }
 
 /// Returns the first pack of a range, and the inline payloads that it references. Below the size limit, whether a pack
 /// ends at a record depends only on that record, so a change leaves the other packs as they were.
-fn read_first_pack(view: &dyn MetadataView, range: &KeyRange) -> Result<(Pack, BTreeSet<BlobId>)> {
+fn read_first_pack(view: &dyn MetadataView, range: &KeyRange, received: &Received) -> Result<(Pack, BTreeSet<BlobId>)> {
     let mut pack = Pack::default();
     let mut inline = BTreeSet::new();
     let mut pack_bytes = 0;
@@ -98,8 +128,17 @@ fn read_first_pack(view: &dyn MetadataView, range: &KeyRange) -> Result<(Pack, B
             Ok(false) => return ControlFlow::Continue(()),
             Err(error) => failure = Some(error),
         }
+        let value = match received.acknowledge(key, value) {
+            Ok(Some(value)) => value,
+            Ok(None) => return ControlFlow::Continue(()),
+            Err(error) => {
+                failure = Some(error);
+                return ControlFlow::Break(());
+            }
+        };
         let mut row_bytes = (key.len() + value.len()) as u64;
-        match contents::referenced_by(key, value) {
+        // A message has its inline payloads in its own value.
+        match contents::referenced_by(key, &value) {
             Ok(Some((Content::Inline { blob, .. }, bytes))) => {
                 inline.insert(blob);
                 row_bytes += bytes;
@@ -107,7 +146,7 @@ fn read_first_pack(view: &dyn MetadataView, range: &KeyRange) -> Result<(Pack, B
             Ok(_) => {}
             Err(error) => failure = Some(error),
         }
-        pack.rows.push(StoredRow { key: Bytes::copy_from_slice(key), value: Bytes::copy_from_slice(value) });
+        pack.rows.push(StoredRow { key: Bytes::copy_from_slice(key), value });
         pack_bytes += row_bytes;
         let hash = Sha256::digest(key).iter().take(8).fold(0, |hash, byte| hash << 8 | u64::from(*byte));
         if hash % PACK_BYTES_MEAN < row_bytes || pack_bytes >= PACK_BYTES_MAX || failure.is_some() {
@@ -165,10 +204,26 @@ impl Backups {
             return Err(refused(&Refusal::Restoring));
         }
         if let Some(user) = user {
+            if self.has_ranges(user).await? {
+                return self.packs_of_cut(user).await;
+            }
             return self.packs_from(user, user.owner_key()).await;
         }
         let view = self.metadata.hold_view(Route::System).await?;
-        Ok(Packs { backups: self.clone(), user, view, rest: SystemSpace.all(), next_key: None })
+        Ok(Packs { backups: self.clone(), user, view, rest: SystemSpace.all(), next_key: None, cut: None })
+    }
+
+    /// Returns whether a bucket of the user was ever divided. The mark is written before the first name moves.
+    async fn has_ranges(&self, user: UserId) -> Result<bool> {
+        self.metadata.read(Route::System, move |view| Ok(view.get(&SystemSpace.ranged_user(user))?.is_some())).await
+    }
+
+    async fn packs_of_cut(&self, user: UserId) -> Result<Packs> {
+        self.data.readers().start_backup_lease(user.owner_key());
+        let mut cut = Cut::open(&self.metadata, user).await?;
+        let first = cut.next_group().ok_or_else(|| Error::new(ErrorKind::Internal, "the user has no group"))?;
+        let rest = OwnerSpace::owners_between(first.keys.first, first.keys.last);
+        Ok(Packs { backups: self.clone(), user: Some(user), view: first.view, rest, next_key: None, cut: Some(cut) })
     }
 
     /// Returns the packs of a user, starting at the owner key `first`.
@@ -180,7 +235,7 @@ impl Backups {
         let last = self.metadata.first_part(keys).last;
         let next_key = keys.after(last).map(|rest| rest.first);
         let rest = OwnerSpace::owners_between(first, last);
-        Ok(Packs { backups: self.clone(), user: Some(user), view, rest, next_key })
+        Ok(Packs { backups: self.clone(), user: Some(user), view, rest, next_key, cut: None })
     }
 
     /// Reads a range of the stored bytes. Fails with `NotFound` if they were freed since the record was read.
@@ -253,10 +308,14 @@ impl Backups {
     async fn put_records_for_key(
         &self,
         owner: OwnerKey,
-        rows: Vec<StoredRow>,
+        mut rows: Vec<StoredRow>,
         payloads: Vec<InlinePayload>,
     ) -> Result<()> {
         let level = self.metadata.level();
+        let borrowed = backup::borrowed_blobs(owner, &rows)?;
+        if !borrowed.is_empty() {
+            backup::translate_borrowed(&self.restored_ids(borrowed).await?, &mut rows, level)?;
+        }
         let translate = move |view: &dyn MetadataView| {
             let mut rows = rows.clone();
             backup::translate(view, owner, &mut rows, level).map(|clock| (rows, clock))
@@ -269,6 +328,22 @@ impl Backups {
             self.commit(Change::Owner { owner, change }).await?;
         }
         Ok(())
+    }
+
+    /// Looks up the blobs under the keys in their IDs, which may be in any group.
+    async fn restored_ids(&self, blobs: BTreeSet<BlobId>) -> Result<BTreeMap<BlobId, Option<BlobId>>> {
+        let mut by_key = BTreeMap::<OwnerKey, Vec<BlobId>>::new();
+        for blob in blobs {
+            by_key.entry(blob.owner()).or_default().push(blob);
+        }
+        let mut restored = BTreeMap::new();
+        for (owner, blobs) in by_key {
+            let look_up = move |view: &dyn MetadataView| -> Result<Vec<(BlobId, Option<BlobId>)>> {
+                blobs.iter().map(|blob| Ok((*blob, backup::restored_blob(view, *blob)?))).collect()
+            };
+            restored.extend(self.metadata.read(Route::Owner(owner), look_up).await?);
+        }
+        Ok(restored)
     }
 
     /// Restores a pack of account records. Call it after the records of all users are restored. `has_master_key` says
@@ -284,7 +359,12 @@ impl Backups {
         if self.metadata.read(Route::System, move |view| account::query::user(view, user)).await?.is_none() {
             return Err(refused(&Refusal::NoSuchUser));
         }
-        self.drop_replaced(backup_ms, user).await?;
+        let restore = self.metadata.read(Route::System, backup::restore).await?;
+        if restore.is_none_or(|restore| restore.backup_ms != backup_ms) {
+            return Err(refused(&Refusal::NoRestore));
+        }
+        self.restore_ranges(backup_ms, user).await?;
+        self.drop_replaced(user).await?;
         let level = self.metadata.level();
         let derive = move |view: &dyn MetadataView, owner: OwnerKey| backup::derived_rows(view, user, owner, level);
         let mut rows = self.metadata.read_keys(user, derive).await?.concat();
@@ -304,22 +384,23 @@ impl Backups {
     /// Drops the older of two buckets with the same name. A bucket that was deleted, and created again in another
     /// group, while the backup was being made is in the backup twice. No name leads to the older one, so nobody could
     /// ever free its bytes.
-    async fn drop_replaced(&self, backup_ms: u64, user: UserId) -> Result<()> {
-        let restore = self.metadata.read(Route::System, backup::restore).await?;
-        if restore.is_none_or(|restore| restore.backup_ms != backup_ms) {
-            return Err(refused(&Refusal::NoRestore));
-        }
+    async fn drop_replaced(&self, user: UserId) -> Result<()> {
         let list = |view: &dyn MetadataView, owner: OwnerKey| -> Result<Vec<(String, u64, OwnerKey, BucketId)>> {
             let buckets = bucket::query::buckets(view, owner, "", None, usize::MAX)?;
-            Ok(buckets.into_iter().map(|bucket| (bucket.name, bucket.created_ms, owner, bucket.id)).collect())
+            let homes = buckets.into_iter().filter(|bucket| bucket.is_home());
+            Ok(homes.map(|bucket| (bucket.name, bucket.created_ms, owner, bucket.id)).collect())
         };
         let mut buckets = self.metadata.read_keys(user, list).await?.concat();
         buckets.sort_unstable();
         let mut newer = None;
         while let Some((name, _, owner, bucket)) = buckets.pop() {
             if newer.as_ref() == Some(&name) {
-                // The command is refused if the bucket has a locked version.
-                self.metadata.commit(Change::Owner { owner, change: OwnerChange::DropBucket { bucket } }).await?;
+                // Either way, the bucket stays if it has a locked version.
+                let drop = Change::Owner { owner, change: OwnerChange::DropBucket { bucket } };
+                if self.metadata.commit(drop).await? == Outcome::Refused(Refusal::BucketDivided) {
+                    self.metadata.commit_range(owner, RangeChange::CloseBucket { home: bucket }).await?;
+                    self.metadata.finish_drop(BucketSpace::new(owner, bucket)).await?;
+                }
             }
             newer = Some(name);
         }
@@ -358,11 +439,15 @@ impl Backups {
     }
 
     async fn commit(&self, change: Change) -> Result<()> {
-        match self.metadata.commit(change).await? {
-            Outcome::Done => Ok(()),
-            Outcome::Refused(refusal) => Err(refused(&refusal)),
-            other => Err(Error::new(ErrorKind::Internal, format!("unexpected outcome: {other:?}"))),
-        }
+        expect_done(self.metadata.commit(change).await?)
+    }
+}
+
+fn expect_done(outcome: Outcome) -> Result<()> {
+    match outcome {
+        Outcome::Done => Ok(()),
+        Outcome::Refused(refusal) => Err(refused(&refusal)),
+        other => Err(Error::new(ErrorKind::Internal, format!("unexpected outcome: {other:?}"))),
     }
 }
 
@@ -407,38 +492,4 @@ fn batches<T>(items: Vec<T>, bytes_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::metadata::spread::SpreadKeysRecord;
-    use crate::testing::{TestEngine, initialize, start};
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn of_two_buckets_with_one_name_a_restore_keeps_the_newer_one() {
-        let engine = TestEngine::new();
-        let cluster = start(&engine).await;
-        initialize(&cluster).await;
-        let metadata = cluster.metadata();
-        let user = UserId::ROOT;
-        metadata.set_level_for_test(Level(3));
-        let backups = Backups::new(metadata.clone(), cluster.data());
-        backups.begin(1).await.unwrap();
-        let [older, newer] = [1, 2].map(BucketId::spread);
-        for bucket in [older, newer] {
-            let name = "twice".to_owned();
-            let location = String::new();
-            let change = OwnerChange::CreateBucket { spread: Some(bucket), name, location, object_lock: false };
-            metadata.commit(Change::Owner { owner: user.key_of(bucket), change }).await.unwrap();
-        }
-        let keys =
-            StoredRow { key: SystemSpace.spread_keys(user).into(), value: SpreadKeysRecord { count: 2 }.to_bytes() };
-        backups.put_accounts(1, Pack { rows: vec![keys] }, true).await.unwrap();
-        assert!(backups.restore_bucket_names(1, user).await.unwrap().is_empty());
-
-        let (_, named) = metadata.find_bucket(user, "twice").await.unwrap().unwrap();
-        assert_eq!(named.id, newer);
-        let owner = user.key_of(older);
-        let left = metadata.read(Route::Owner(owner), move |view| bucket::query::bucket_by_id(view, owner, older));
-        assert_eq!(left.await.unwrap(), None);
-        cluster.stop().await;
-    }
-}
+mod backup_test;

@@ -5,6 +5,7 @@
 //! Invariant: while a restore is under way, nobody else creates a user or a bucket. An owner's records are written only
 //! while no name refers to them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use onggi_types::format::{self, Level};
 use crate::account::{self, ClusterRecord};
 use crate::apply::{Decision, Draft};
 use crate::bucket::{self, BucketNameRecord, OwnerRecord};
-use crate::contents::{self, ReferencingRecord};
+use crate::contents::ReferencingRecord;
 use crate::dialect::{self, Dialect, DialectRecord};
 use crate::error::{Error, ErrorKind, Result};
 use crate::field::{Field, Record};
@@ -55,13 +56,17 @@ pub struct ReferencedBlob {
 }
 
 impl ReferencedBlob {
-    pub fn from_row(row: &StoredRow) -> Result<Option<Self>> {
-        Ok(match contents::referenced_by(&row.key, &row.value)? {
-            Some((Content::Blob { blob, chunk_bytes, compression }, plain_bytes)) => {
-                Some(Self { blob, bytes: Compression::body_bytes(compression, plain_bytes), plain_bytes, chunk_bytes })
+    /// Returns the chunked blobs that a row references. Only a message between key ranges has more than one.
+    pub fn all_in(row: &StoredRow) -> Result<Vec<Self>> {
+        let Some(mut referencing) = ReferencingRecord::read(&row.key, &row.value)? else { return Ok(Vec::new()) };
+        let mut blobs = Vec::new();
+        for (content, plain_bytes) in referencing.contents() {
+            if let Content::Blob { blob, chunk_bytes, compression } = *content {
+                let bytes = Compression::body_bytes(compression, plain_bytes);
+                blobs.push(Self { blob, bytes, plain_bytes, chunk_bytes });
             }
-            _ => None,
-        })
+        }
+        Ok(blobs)
     }
 
     pub fn stored_bytes(&self) -> u64 {
@@ -157,19 +162,19 @@ pub fn restored_blob(view: &dyn MetadataView, blob: BlobId) -> Result<Option<Blo
     Ok(found)
 }
 
-/// Gives the rows the IDs that their blobs have in this cluster. Returns the clock of the latest version among them. A
-/// blob that was not restored goes to volume 0, which never exists: the counts stay exact, and only reading it fails.
+/// Gives the rows the IDs that the blobs of `owner` have in this cluster. Returns the clock of the latest version or
+/// message among them. A blob that was not restored goes to volume 0, which never exists: the counts stay exact, and
+/// only reading it fails.
 pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow], level: Level) -> Result<u64> {
+    let new_id = |blob: BlobId| -> Result<Option<BlobId>> {
+        if blob.owner() == owner { Ok(remapped_blob_id(blob, restored_blob(view, blob)?)) } else { Ok(None) }
+    };
     let mut clock = 0;
     for row in rows {
         if OwnerSpace::owner_of(&row.key) != Some(owner) {
             return Err(Error::new(ErrorKind::Conflict, "the records are not those of this user"));
         }
-        if let Key::Owner(_, OwnerTableKey::Reference(Referent::Blob(blob))) = key::parse(&row.key)?
-            && let Some(restored) = remapped_blob_id(view, blob)?
-        {
-            row.key = OwnerSpace(owner).reference(&Referent::Blob(restored)).into();
-        }
+        replace_blob_ids(row, level, &new_id)?;
         // A backup has no transfers, so nothing would ever unseal a tree that was sealed for one.
         if let Key::Bucket(_, BucketKey::Tree(TreeKey::Tree)) = key::parse(&row.key)? {
             let mut tree = <TreeRecord as format::Record>::from_bytes(&row.value)?;
@@ -178,18 +183,65 @@ pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow
             }
         }
         leave_out_external(row, level)?;
-        let Some(mut referencing) = ReferencingRecord::read(&row.key, &row.value)? else { continue };
-        if let ReferencingRecord::Version(version) = &referencing {
-            clock = clock.max(version.version.clock());
-        }
-        if let Some((Content::Blob { blob, .. }, _)) = referencing.content()
-            && let Some(restored) = remapped_blob_id(view, *blob)?
-        {
-            *blob = restored;
-            row.value = referencing.to_bytes_at(level);
+        match ReferencingRecord::read(&row.key, &row.value)? {
+            Some(ReferencingRecord::Version(version)) => clock = clock.max(version.version.clock()),
+            Some(ReferencingRecord::Message(message)) => clock = clock.max(message.clock),
+            _ => {}
         }
     }
     Ok(clock)
+}
+
+/// Returns the blobs of other keys that the rows of `owner` reference or count. `translate` leaves them as they are.
+pub fn borrowed_blobs(owner: OwnerKey, rows: &[StoredRow]) -> Result<BTreeSet<BlobId>> {
+    let mut blobs = BTreeSet::new();
+    for row in rows {
+        if let Key::Owner(_, OwnerTableKey::Reference(Referent::Blob(blob))) = key::parse(&row.key)? {
+            blobs.insert(blob);
+        }
+        blobs.extend(ReferencedBlob::all_in(row)?.into_iter().map(|referenced| referenced.blob));
+    }
+    blobs.retain(|blob| blob.owner() != owner);
+    Ok(blobs)
+}
+
+/// Like `translate`, for borrowed blobs. `restored` has the result of `restored_blob` for each of them.
+pub fn translate_borrowed(
+    restored: &BTreeMap<BlobId, Option<BlobId>>,
+    rows: &mut [StoredRow],
+    level: Level,
+) -> Result<()> {
+    let new_id = |blob: BlobId| -> Result<Option<BlobId>> {
+        Ok(restored.get(&blob).and_then(|restored| remapped_blob_id(blob, *restored)))
+    };
+    rows.iter_mut().try_for_each(|row| replace_blob_ids(row, level, &new_id))
+}
+
+/// Replaces the IDs for which `new_id` has one, in the key of a reference count or in a record that references blobs.
+fn replace_blob_ids(
+    row: &mut StoredRow,
+    level: Level,
+    new_id: &dyn Fn(BlobId) -> Result<Option<BlobId>>,
+) -> Result<()> {
+    if let Key::Owner(owner, OwnerTableKey::Reference(Referent::Blob(blob))) = key::parse(&row.key)?
+        && let Some(new) = new_id(blob)?
+    {
+        row.key = OwnerSpace(owner).reference(&Referent::Blob(new)).into();
+    }
+    let Some(mut referencing) = ReferencingRecord::read(&row.key, &row.value)? else { return Ok(()) };
+    let mut has_changed = false;
+    for (content, _) in referencing.contents() {
+        if let Content::Blob { blob, .. } = content
+            && let Some(new) = new_id(*blob)?
+        {
+            *blob = new;
+            has_changed = true;
+        }
+    }
+    if has_changed {
+        row.value = referencing.to_bytes_at(level);
+    }
+    Ok(())
 }
 
 /// Marks the external bodies that waited when the backup was made as left out, in every record that says so. Otherwise,
@@ -221,11 +273,12 @@ fn leave_out_external(row: &mut StoredRow, level: Level) -> Result<()> {
 }
 
 /// Returns the ID that the blob has in this cluster, or `None` if it keeps its ID, as inline payloads do.
-fn remapped_blob_id(view: &dyn MetadataView, blob: BlobId) -> Result<Option<BlobId>> {
-    Ok(restored_blob(view, blob)?.or_else(|| blob.volume().map(|_| blob.without_volume())))
+fn remapped_blob_id(blob: BlobId, restored: Option<BlobId>) -> Option<BlobId> {
+    restored.or_else(|| blob.volume().map(|_| blob.without_volume()))
 }
 
-/// Returns the records that the system group must have about the buckets under one key of a user.
+/// Returns the records that the system group must have about the buckets under one key of a user, except those
+/// about key ranges. Only the home of a bucket gives it its name, and the marks have the id of the home.
 pub fn derived_rows(view: &dyn MetadataView, user: UserId, owner: OwnerKey, level: Level) -> Result<Vec<StoredRow>> {
     let spread = Some(BucketId::spread(owner.0 - user.owner_key().0)).filter(|bucket| bucket.is_spread());
     // A node that has just started may not know the level yet, and an older form of the name would lose the key.
@@ -234,6 +287,14 @@ pub fn derived_rows(view: &dyn MetadataView, user: UserId, owner: OwnerKey, leve
     let mut add = |key: Vec<u8>, value: Bytes| rows.push(StoredRow { key: key.into(), value });
     let mut is_notified = false;
     for bucket in bucket::query::buckets(view, owner, "", None, usize::MAX)? {
+        let space = BucketSpace::new(owner, bucket.id);
+        if has_any(view, &space.all_of_replication())? {
+            add(SystemSpace.replicated_bucket(user, bucket.home_id()), Bytes::new());
+        }
+        is_notified |= bucket.has_notifications;
+        if !bucket.is_home() {
+            continue;
+        }
         let name = BucketNameRecord {
             owner: user,
             reservation: RequestId(u128::from(bucket.id.0).to_be_bytes()),
@@ -245,15 +306,10 @@ pub fn derived_rows(view: &dyn MetadataView, user: UserId, owner: OwnerKey, leve
         };
         add(SystemSpace.bucket_name(&bucket.name), format::Record::to_bytes_at(&name, level));
         add(SystemSpace.user_bucket(user, &bucket.name), Bytes::new());
-        let space = BucketSpace::new(owner, bucket.id);
         if view.get(&space.lifecycle())?.is_some() {
             let mark = LifecycleMarkRecord { clock: 1 };
             add(SystemSpace.lifecycle_bucket(user, bucket.id), format::Record::to_bytes_at(&mark, level));
         }
-        if has_any(view, &space.all_of_replication())? {
-            add(SystemSpace.replicated_bucket(user, bucket.id), Bytes::new());
-        }
-        is_notified |= bucket.has_notifications;
     }
     if is_notified || has_any(view, &OwnerSpace(owner).all_event_counts())? {
         add(SystemSpace.notified_user(user), Bytes::new());
@@ -314,7 +370,8 @@ fn free_numbers(draft: &mut Draft<'_>) -> Decision<()> {
     let cluster: ClusterRecord = draft.get(&SystemSpace.cluster())?.ok_or(Refusal::ClusterInUse)?;
     let has_buckets = account::query::owns_bucket_name(draft.view(), UserId::ROOT)?
         || has_any(draft.view(), &SystemSpace.dropped_buckets())?;
-    if has_buckets {
+    // Key ranges leave their links behind, by whose numbers the restored ranges would skip messages.
+    if has_buckets || draft.exists(&SystemSpace.ranged_user(UserId::ROOT))? {
         Err(Refusal::ClusterInUse.into())
     } else {
         account::team::free_numbers(draft, cluster.last_user.saturating_sub(UserId::ROOT.0))

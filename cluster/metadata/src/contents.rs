@@ -73,7 +73,7 @@ impl ReferencingRecord {
     }
 }
 
-/// Returns the content that a record references, and its plain size.
+/// Returns the content that a record references, and its plain size. It ignores messages between key ranges.
 pub fn referenced_by(key: &[u8], value: &[u8]) -> Result<Option<(Content, u64)>> {
     Ok(ReferencingRecord::read(key, value)?
         .as_mut()

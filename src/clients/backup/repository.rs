@@ -13,7 +13,7 @@ use onggi_admin_wire::message::backup::{PIECE_BYTES, blob_text};
 use onggi_cli_support::output;
 use onggi_metadata::account::UserRecord;
 use onggi_metadata::backup::{LEVEL, Pack, ReferencedBlob, StoredRow};
-use onggi_metadata::key::{self, BucketKey, Key, SystemKey, TreeKey};
+use onggi_metadata::key::{self, BucketKey, Key, OwnerTableKey, SystemKey, TreeKey};
 use onggi_metadata::object::external::ExternalBodyRecord;
 use onggi_observability::logging::machine;
 use onggi_observability::recent::unix_ms;
@@ -124,6 +124,7 @@ pub fn describe(key: &[u8]) -> String {
         Ok(Key::Bucket(_, BucketKey::Version { key, .. })) => format!("an older version of `{key}`"),
         Ok(Key::Bucket(_, BucketKey::Part { upload, number })) => format!("part {number} of the upload {upload}"),
         Ok(Key::Bucket(_, BucketKey::Tree(TreeKey::Entry { name, .. }))) => format!("the file `{name}`"),
+        Ok(Key::Owner(_, OwnerTableKey::Message { .. })) => "an object on its way between two key ranges".to_owned(),
         _ => "a revision of a file, or one in the trash".to_owned(),
     }
 }
@@ -362,7 +363,7 @@ impl Lock {
 pub fn blobs_in(records: &[u8]) -> Result<Vec<(ReferencedBlob, Bytes)>> {
     let mut blobs = Vec::new();
     for row in Pack::from_bytes(records)?.rows {
-        blobs.extend(ReferencedBlob::from_row(&row)?.map(|layout| (layout, row.key)));
+        blobs.extend(ReferencedBlob::all_in(&row)?.into_iter().map(|layout| (layout, row.key.clone())));
     }
     Ok(blobs)
 }

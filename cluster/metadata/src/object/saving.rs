@@ -114,7 +114,7 @@ mod tests {
         let row = StoredRow { value: group.records.get(&key).unwrap().unwrap(), key: key.into() };
         let referenced =
             ReferencedBlob { blob: blob(1), bytes: 300, plain_bytes: PLAIN_BYTES, chunk_bytes: CHUNK_BYTES };
-        assert_eq!(ReferencedBlob::from_row(&row).unwrap(), Some(referenced));
+        assert_eq!(ReferencedBlob::all_in(&row).unwrap(), [referenced]);
         assert_eq!(crate::bucket::query::counters(&group.records, owner(), BUCKET).unwrap().bytes, PLAIN_BYTES);
     }
 }

@@ -110,7 +110,7 @@ async fn restore(from: &Backups, to: &Backups, user: UserId) {
     to.begin(1).await.unwrap();
     let packs = packs_of(from, Some(user)).await;
     for row in packs.iter().flat_map(|(pack, _)| &pack.rows) {
-        if let Some(blob) = ReferencedBlob::from_row(row).unwrap() {
+        for blob in ReferencedBlob::all_in(row).unwrap() {
             to.put_blob(1, blob, from.read_blob(blob, 0..blob.stored_bytes())).await.unwrap();
         }
     }

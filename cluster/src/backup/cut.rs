@@ -1,0 +1,279 @@
+//! Opens a consistent cut of a user who has key ranges: one state of each of the user's groups, such that no state has
+//! the effect of a step whose cause another state lacks (docs/internals/backup.md).
+//!
+//! Invariant: in a cut, each message between two keys either waits at its sender or has taken effect at its receiver.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use onggi_types::format::Record;
+use tokio::time::Instant;
+
+use crate::client::{HeldView, MetadataClient, Route};
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::{OwnerKey, UserId};
+use crate::metadata::bucket_range::message::LinkRecord;
+use crate::metadata::bucket_range::query;
+use crate::metadata::key::{self, BucketSpace, Key, OwnerSpace, OwnerTableKey};
+use crate::metadata::membership::RangeRecord;
+use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::view::MetadataView;
+use crate::metadata::{bucket, spread};
+
+const ATTEMPTS_MAX: u32 = 32;
+/// How many attempts open the groups of the homes before the others. A home must not have the mark of another region
+/// while a range lacks the versions that the mark covers. Later attempts open all at once, which conflicts less often.
+const HOMES_FIRST_ATTEMPTS: u32 = 16;
+const ATTEMPT_PAUSE: Duration = Duration::from_millis(50);
+/// How often the views that wait for their turn are read. Another node closes a view after half a minute without reads.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The sender and the receiver of messages.
+type Direction = (OwnerKey, OwnerKey);
+
+/// One state of the user's keys in one group.
+pub(super) struct GroupView {
+    pub(super) keys: RangeRecord,
+    pub(super) view: HeldView,
+}
+
+pub(super) struct Cut {
+    /// The groups that were not read yet, in the order of their keys.
+    waiting: VecDeque<GroupView>,
+    kept_alive_at: Instant,
+    received: Arc<Received>,
+}
+
+/// The number of the last message that has taken effect, wherever its sender does not know that yet.
+#[derive(Default)]
+pub(super) struct Received(BTreeMap<Direction, u64>);
+
+/// What the states say about the steps between their keys.
+#[derive(Default)]
+struct Facts {
+    /// By the key that has the record, and its peer.
+    links: BTreeMap<(OwnerKey, OwnerKey), LinkRecord>,
+    /// The home of each bucket and range, and the version of its settings, which is 0 if it was never divided.
+    buckets: BTreeMap<BucketSpace, (BucketSpace, u64)>,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Conflict {
+    Messages { direction: Direction, acknowledged: u64, received: u64, sent: u64 },
+    Settings { range: BucketSpace, version: u64, home_version: u64 },
+}
+
+impl Cut {
+    pub(super) async fn open(metadata: &MetadataClient, user: UserId) -> Result<Self> {
+        let mut earlier = BTreeSet::new();
+        for attempt in 0..ATTEMPTS_MAX {
+            let opened_at = Instant::now();
+            if let Some((views, facts)) = open_views(metadata, user, attempt < HOMES_FIRST_ATTEMPTS).await? {
+                let conflicts = facts.conflicts();
+                // A state that was only opened too early has caught up by the next attempt. The same conflict again
+                // is part of the records: a recovery without a majority has discarded writes.
+                if conflicts.is_subset(&earlier) {
+                    if !conflicts.is_empty() {
+                        tracing::warn!(user = user.0, ?conflicts, "backing up key ranges that contradict each other");
+                    }
+                    let received = Arc::new(facts.received());
+                    return Ok(Self { waiting: views.into(), kept_alive_at: opened_at, received });
+                }
+                earlier = conflicts;
+            }
+            tokio::time::sleep(ATTEMPT_PAUSE).await;
+        }
+        let context = "the key ranges of the user's buckets change too fast to be read in one state: try again later";
+        Err(Error::new(ErrorKind::Unavailable, context))
+    }
+
+    pub(super) fn next_group(&mut self) -> Option<GroupView> {
+        self.waiting.pop_front()
+    }
+
+    pub(super) fn received(&self) -> Arc<Received> {
+        self.received.clone()
+    }
+
+    /// Keeps the views of the later groups open. Call it before each read of the current group.
+    pub(super) async fn keep_alive(&mut self) -> Result<()> {
+        if self.kept_alive_at.elapsed() >= KEEP_ALIVE_INTERVAL {
+            self.kept_alive_at = Instant::now();
+            let reads: Vec<_> = self.waiting.iter_mut().map(GroupView::touch).collect();
+            try_join_all(reads).await?;
+        }
+        Ok(())
+    }
+}
+
+impl GroupView {
+    async fn open(metadata: &MetadataClient, keys: RangeRecord) -> Result<Self> {
+        Ok(Self { keys, view: metadata.hold_view(Route::Owner(keys.first)).await? })
+    }
+
+    async fn facts(&mut self) -> Result<Facts> {
+        let keys = self.keys;
+        self.view.read(move |view| Facts::read(view, keys)).await
+    }
+
+    async fn touch(&mut self) -> Result<()> {
+        let owner = self.keys.first;
+        self.view.read(move |view| view.get(&OwnerSpace(owner).owner()).map(drop)).await
+    }
+}
+
+/// Opens a view of each group of the user. Returns `None` if the user has got a key or lost a divided bucket meanwhile.
+async fn open_views(
+    metadata: &MetadataClient,
+    user: UserId,
+    opens_homes_first: bool,
+) -> Result<Option<(Vec<GroupView>, Facts)>> {
+    let keys = metadata.keys_of(user).await?;
+    let mut homes: Vec<OwnerKey> = Vec::new();
+    if opens_homes_first {
+        let maps = metadata.read(Route::System, query::maps).await?;
+        homes.extend(maps.into_iter().filter(|(owner, ..)| *owner == user).map(|(_, home, _)| user.key_of(home)));
+    }
+    let (with_homes, others): (Vec<RangeRecord>, Vec<RangeRecord>) =
+        metadata.parts(keys).into_iter().partition(|part| homes.iter().any(|home| part.contains(*home)));
+    let mut views: Vec<GroupView> = Vec::new();
+    for parts in [with_homes, others] {
+        let openings: Vec<_> = parts.into_iter().map(|part| GroupView::open(metadata, part)).collect();
+        views.extend(try_join_all(openings).await?);
+    }
+    views.sort_by_key(|group| group.keys.first);
+    let reads: Vec<_> = views.iter_mut().map(GroupView::facts).collect();
+    let mut facts = Facts::default();
+    for in_group in try_join_all(reads).await? {
+        facts.links.extend(in_group.links);
+        facts.buckets.extend(in_group.buckets);
+    }
+    if metadata.keys_of(user).await? != keys {
+        return Ok(None);
+    }
+    // Ranges are dropped after their home, and without a message. So no view lacks a range of a home that still exists.
+    for home in facts.divided_homes() {
+        if metadata.bucket_record(home).await?.is_none() {
+            return Ok(None);
+        }
+    }
+    Ok(Some((views, facts)))
+}
+
+impl Facts {
+    fn read(view: &dyn MetadataView, keys: RangeRecord) -> Result<Self> {
+        let mut facts = Self::default();
+        for owner in spread::keys_in(view, keys)? {
+            facts.links.extend(query::links(view, owner)?.into_iter().map(|(peer, link)| ((owner, peer), link)));
+            for record in bucket::query::buckets(view, owner, "", None, usize::MAX)? {
+                let space = BucketSpace::new(owner, record.id);
+                let version = record.range.as_ref().map_or(0, |range| range.shared.version);
+                facts.buckets.insert(space, (space.sibling(record.home_id()), version));
+            }
+        }
+        Ok(facts)
+    }
+
+    fn link(&self, owner: OwnerKey, peer: OwnerKey) -> LinkRecord {
+        self.links.get(&(owner, peer)).copied().unwrap_or_default()
+    }
+
+    fn divided_homes(&self) -> Vec<BucketSpace> {
+        let homes = self.buckets.iter().filter(|(space, (home, version))| *space == home && *version > 0);
+        homes.map(|(space, _)| *space).collect()
+    }
+
+    fn conflicts(&self) -> BTreeSet<Conflict> {
+        let mut conflicts = BTreeSet::new();
+        for (from, to) in self.links.keys().flat_map(|&(owner, peer)| [(owner, peer), (peer, owner)]) {
+            let LinkRecord { acknowledged, sent, .. } = self.link(from, to);
+            let received = self.link(to, from).received;
+            if !(acknowledged..=sent).contains(&received) {
+                conflicts.insert(Conflict::Messages { direction: (from, to), acknowledged, received, sent });
+            }
+        }
+        for (&range, &(home, version)) in &self.buckets {
+            if let Some(&(_, home_version)) = self.buckets.get(&home)
+                && home_version < version
+            {
+                conflicts.insert(Conflict::Settings { range, version, home_version });
+            }
+        }
+        conflicts
+    }
+
+    fn received(&self) -> Received {
+        let mut ahead = BTreeMap::new();
+        for (&(from, to), link) in &self.links {
+            let received = self.link(to, from).received.min(link.sent);
+            if received > link.acknowledged {
+                ahead.insert((from, to), received);
+            }
+        }
+        Received(ahead)
+    }
+}
+
+impl Received {
+    /// Returns the value that a row has once the received messages are acknowledged, or `None` if that deletes it. Such
+    /// a message no longer holds a reference, so its blobs may be freed already.
+    pub(super) fn acknowledge(&self, row_key: &[u8], value: &[u8]) -> Result<Option<Bytes>> {
+        if !self.0.is_empty()
+            && let Key::Owner(from, table) = key::parse(row_key)?
+            && let OwnerTableKey::Link(to) | OwnerTableKey::Message { to, .. } = table
+            && let Some(&received) = self.0.get(&(from, to))
+        {
+            match table {
+                OwnerTableKey::Message { number, .. } if number <= received => return Ok(None),
+                OwnerTableKey::Link(_) => {
+                    let link = LinkRecord { acknowledged: received, ..LinkRecord::from_bytes(value)? };
+                    return Ok(Some(link.to_bytes_at(OwnerChange::KEY_RANGES_LEVEL)));
+                }
+                _ => {}
+            }
+        }
+        Ok(Some(Bytes::copy_from_slice(value)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::BucketId;
+
+    const SENDER: OwnerKey = OwnerKey(1);
+    const RECEIVER: OwnerKey = OwnerKey(2);
+
+    /// A key has no link until it has sent or received a message.
+    fn facts(acknowledged: u64, received: u64, sent: u64) -> Facts {
+        let links = [
+            ((SENDER, RECEIVER), LinkRecord { sent, acknowledged, received: 0 }),
+            ((RECEIVER, SENDER), LinkRecord { received, ..LinkRecord::default() }),
+        ];
+        let links = links.into_iter().filter(|(_, link)| *link != LinkRecord::default()).collect();
+        Facts { links, buckets: BTreeMap::new() }
+    }
+
+    #[test]
+    fn a_cut_has_no_message_that_is_lost_or_was_never_sent() {
+        for (acknowledged, received, sent) in [(0, 0, 0), (0, 0, 2), (1, 2, 3), (2, 2, 2)] {
+            assert!(facts(acknowledged, received, sent).conflicts().is_empty());
+        }
+        for (acknowledged, received, sent) in [(0, 1, 0), (1, 0, 1), (2, 1, 3), (1, 3, 2)] {
+            let expected = Conflict::Messages { direction: (SENDER, RECEIVER), acknowledged, received, sent };
+            assert_eq!(facts(acknowledged, received, sent).conflicts(), BTreeSet::from([expected]));
+        }
+    }
+
+    #[test]
+    fn a_cut_has_no_range_with_newer_settings_than_its_home() {
+        let [home, range] = [1, 2].map(|number| BucketSpace::of_user(UserId::ROOT, BucketId::spread(number)));
+        for (version, conflicts) in [(1, 0), (2, 0), (3, 1)] {
+            let buckets = BTreeMap::from([(home, (home, 2)), (range, (home, version))]);
+            assert_eq!(Facts { links: BTreeMap::new(), buckets }.conflicts().len(), conflicts);
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Brings the restored key ranges of a user to rest, and rebuilds their maps (docs/internals/backup.md). A backup has
+//! the ranges in the middle of their moves, renames and deletions, but not the system group's records of them.
+//!
+//! Invariant: every step can be repeated, and no move begins during a restore.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use onggi_types::format::Record;
+
+use crate::backup::{Backups, expect_done};
+use crate::error::Result;
+use crate::id::{BucketId, OwnerKey, UserId};
+use crate::metadata::backup::StoredRow;
+use crate::metadata::bucket;
+use crate::metadata::bucket_range::map::{MappedRange, RangeMapRecord};
+use crate::metadata::bucket_range::{BucketRange, Edge, Goal, NameRange, RangeChange, RangeMove, query};
+use crate::metadata::key::{BucketSpace, SystemSpace};
+use crate::metadata::outcome::Outcome;
+use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::view::MetadataView;
+
+/// The most rounds of deliveries. The first has all parcels, and the second the results of renames. Later rounds only
+/// pass on returned loans, which the job of key ranges does as well.
+const DELIVERY_ROUNDS_MAX: usize = 8;
+
+type Ranges = BTreeMap<BucketId, BucketRange>;
+
+impl Backups {
+    /// Does nothing for a user without key ranges. Call it after the accounts, which say what keys the user has.
+    pub(super) async fn restore_ranges(&self, backup_ms: u64, user: UserId) -> Result<()> {
+        let has_links = self.deliver_all(user).await?;
+        let mut buckets = BTreeMap::<BucketId, Ranges>::new();
+        for (id, range) in self.metadata.read_keys(user, ranges_under).await?.into_iter().flatten() {
+            buckets.entry(range.home).or_default().insert(id, range);
+        }
+        if !has_links && buckets.is_empty() {
+            return Ok(());
+        }
+        let mut rows = vec![StoredRow { key: SystemSpace.ranged_user(user).into(), value: Bytes::new() }];
+        let mut homes = Vec::new();
+        for (home, ranges) in buckets {
+            let home = BucketSpace::of_user(user, home);
+            if ranges.contains_key(&home.bucket) {
+                self.settle_bucket(home, &ranges).await?;
+                let value = rebuilt_map(home, &ranges).to_bytes_at(OwnerChange::KEY_RANGES_LEVEL);
+                rows.push(StoredRow { key: SystemSpace.range_map(user, home.bucket).into(), value });
+                homes.push(home);
+            } else {
+                for bucket in ranges.into_keys() {
+                    let drop = RangeChange::DropRange { home: home.bucket, bucket };
+                    self.change_range(user.key_of(bucket), drop).await?;
+                }
+            }
+        }
+        // The buckets are open by now. The job of key ranges would drop a closed bucket that has a map.
+        self.put_system_rows(backup_ms, rows).await?;
+        for home in homes {
+            self.metadata.share_settings(home).await?;
+        }
+        Ok(())
+    }
+
+    /// Delivers the waiting messages, and those that they cause. Returns whether the user ever had a message.
+    async fn deliver_all(&self, user: UserId) -> Result<bool> {
+        for _ in 0..DELIVERY_ROUNDS_MAX {
+            let links = self.metadata.read_keys(user, links_under).await?.concat();
+            if links.iter().all(|(.., has_waiting)| !has_waiting) {
+                return Ok(!links.is_empty());
+            }
+            for (from, to, has_waiting) in links {
+                if has_waiting {
+                    self.metadata.deliver_messages(from, to).await?;
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Ends the moves of a bucket, deletes its ranges without names, and opens it with settings newer than any range's.
+    async fn settle_bucket(&self, home: BucketSpace, ranges: &Ranges) -> Result<()> {
+        for (&bucket, range) in ranges {
+            let owner = home.sibling(bucket).owner;
+            if range.moving.is_some() {
+                let epoch = range.epoch;
+                self.change_range(owner, RangeChange::StopMove { home: home.bucket, source: bucket, epoch }).await?;
+                // A move that is stopped only deletes its index, so its target, edge and goal do not matter.
+                let range_move =
+                    RangeMove { epoch, source: bucket, target: bucket, edge: Edge::Upper, goal: Goal::All };
+                self.change_range(owner, RangeChange::StepMove { home: home.bucket, range_move }).await?;
+            }
+            if range.names.is_none() {
+                self.change_range(owner, RangeChange::RetireRange { home: home.bucket, bucket }).await?;
+            }
+        }
+        let version = ranges.values().map(|range| range.shared.version).max().unwrap_or(0);
+        self.change_range(home.owner, RangeChange::OpenBucket { home: home.bucket, version }).await
+    }
+
+    /// Commits a change until nothing of it is left to do.
+    async fn change_range(&self, owner: OwnerKey, change: RangeChange) -> Result<()> {
+        loop {
+            match self.metadata.commit_range(owner, change.clone()).await? {
+                Outcome::Purged { .. } | Outcome::MoveStepped { more: true } => {}
+                Outcome::MoveStepped { more: false } => return Ok(()),
+                outcome => return expect_done(outcome),
+            }
+        }
+    }
+}
+
+/// Returns the sender and the receiver of each link of a key, and whether messages wait on it.
+fn links_under(view: &dyn MetadataView, owner: OwnerKey) -> Result<Vec<(OwnerKey, OwnerKey, bool)>> {
+    Ok(query::links(view, owner)?.into_iter().map(|(peer, link)| (owner, peer, link.has_waiting())).collect())
+}
+
+fn ranges_under(view: &dyn MetadataView, owner: OwnerKey) -> Result<Ranges> {
+    let buckets = bucket::query::buckets(view, owner, "", None, usize::MAX)?;
+    Ok(buckets.into_iter().filter_map(|bucket| Some((bucket.id, *bucket.range?))).collect())
+}
+
+/// Returns the map of ranges that are at rest. Even a single range needs one, because it ignores moves with old epochs.
+fn rebuilt_map(home: BucketSpace, ranges: &Ranges) -> RangeMapRecord {
+    if !NameRange::cover_all(ranges.values().filter_map(|range| range.names.as_ref())) {
+        tracing::error!(
+            user = home.user().0,
+            bucket = home.bucket.0,
+            "the cluster of the backup had lost key ranges of a bucket; requests for their names fail"
+        );
+    }
+    let epoch = ranges.values().map(|range| range.epoch).max().unwrap_or(0) + 1;
+    let mut mapped: Vec<MappedRange> = Vec::new();
+    for (&id, range) in ranges {
+        mapped.extend(range.names.as_ref().map(|names| MappedRange { from: names.from.clone(), id, epoch }));
+    }
+    mapped.sort_by(|one, other| one.from.cmp(&other.from));
+    RangeMapRecord { epoch, ranges: mapped, moves: Vec::new() }
+}
