@@ -5,26 +5,29 @@
 //! Invariants: no record of a user changes. A volume gets a new disk without its bytes only if the disks that were not
 //! declared lost could restore none of them. Every step can be repeated.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use futures::TryStreamExt;
-use onggi_types::format::Level;
+use onggi_types::format::{Level, Record};
 
 use crate::client::placement::Placement;
+use crate::client::ranges::InRange;
 use crate::client::{MetadataClient, Route};
 use crate::data::{BlobAvailability, BlobLayout, DataClient};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BlobId, EntryId, NodeId, UserId};
+use crate::id::{BlobId, EntryId, NodeId, OwnerKey, UserId, VersionId};
+use crate::metadata::bucket::BucketRecord;
+use crate::metadata::bucket_range::NameRange;
 use crate::metadata::command::Change;
 use crate::metadata::contents::ReferencingRecord;
-use crate::metadata::key::{self, BucketKey, Key, OwnerSpace, TreeKey, TreeSpace};
+use crate::metadata::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, TreeKey, TreeSpace};
 use crate::metadata::membership::{NodeRecord, NodeState, RangeRecord};
 use crate::metadata::object::{Compression, Content};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::tree::{PlaceRecord, query as tree};
-use crate::metadata::view::MetadataView;
+use crate::metadata::view::{KeyRange, MetadataView};
 use crate::metadata::volume::VolumeRecord;
 use crate::metadata::{bucket, upload};
 
@@ -69,6 +72,63 @@ struct Row {
     blobs: Vec<(BlobId, u64, u32)>,
 }
 
+/// Rows of the group of `owner`, and the key at which the next page begins.
+struct Page {
+    owner: OwnerKey,
+    /// The name of the bucket, if the rows were read by name. Their range may have ended since.
+    bucket: Option<String>,
+    rows: Vec<Row>,
+    next: Option<Vec<u8>>,
+}
+
+/// A position among the objects of a bucket, or among its other versions. Between two pages, it is the key that the row
+/// would have in the bucket's home.
+#[derive(Clone)]
+struct NamePosition {
+    home: BucketSpace,
+    name: String,
+    /// `None` among the objects.
+    version: Option<VersionId>,
+}
+
+impl NamePosition {
+    fn parse(position: &[u8]) -> Option<Self> {
+        let Ok(Key::Bucket(home, table)) = key::parse(position) else { return None };
+        match table {
+            BucketKey::Object { key } => Some(Self { home, name: key, version: None }),
+            BucketKey::Version { key, version } => Some(Self { home, name: key, version: Some(version) }),
+            // The bucket may have been divided since its record was read.
+            _ if position > home.bucket().as_slice() && position < home.object("").as_slice() => {
+                Some(Self { home, name: String::new(), version: None })
+            }
+            _ => None,
+        }
+    }
+
+    fn rest_of_table(&self, range: BucketSpace) -> KeyRange {
+        match self.version {
+            None => range.objects("").starting_at(range.object(&self.name)),
+            Some(version) => range.versions("").starting_at(range.version(&self.name, version)),
+        }
+    }
+
+    /// Returns the key before the rows of `name` in this table or, without a name, the key after the table.
+    fn continued_at(&self, name: Option<&str>) -> Vec<u8> {
+        match (self.version, name) {
+            (None, Some(name)) => self.home.object(name),
+            (Some(_), None) => after_versions(self.home),
+            // The greatest id comes first.
+            (None, None) | (Some(_), Some(_)) => {
+                self.home.version(name.unwrap_or(""), VersionId::new(u64::MAX, u64::MAX))
+            }
+        }
+    }
+}
+
+fn after_versions(space: BucketSpace) -> Vec<u8> {
+    space.versions("").to
+}
+
 /// Finds and gives up lost data. Cheap to clone.
 #[derive(Clone)]
 pub struct Losses {
@@ -85,28 +145,95 @@ impl Losses {
     pub async fn page(&self, user: UserId, from: Option<Vec<u8>>) -> Result<(Vec<LostContent>, Option<Vec<u8>>)> {
         self.check_level().await?;
         let keys = self.metadata.keys_of(user).await?;
-        let owner = from.as_deref().and_then(OwnerSpace::owner_of).unwrap_or(keys.first).clamp(keys.first, keys.last);
-        let part = self.metadata.first_part(RangeRecord { first: owner, ..keys });
-        let read = move |view: &dyn MetadataView| rows(view, part, from.clone());
-        let (mut rows, next) = self.metadata.read(Route::Owner(owner), read).await?;
-        let next = next.or_else(|| keys.after(part.last).map(|rest| OwnerSpace(rest.first).all().from));
+        let from = from.unwrap_or_default();
+        let page = match NamePosition::parse(&from).filter(|position| keys.contains(position.home.owner)) {
+            Some(position) => self.rows_by_name(position).await?,
+            None => self.rows_by_key(keys, from).await?,
+        };
+        let Page { owner, bucket, mut rows, next } = page;
         let unreadable = self.unreadable(rows.iter().flat_map(|row| row.blobs.clone()).collect()).await?;
-        rows.iter_mut().for_each(|row| row.blobs.retain(|(blob, ..)| unreadable.contains(blob)));
-        rows.retain(|row| !row.blobs.is_empty());
+        // Skip what was deleted meanwhile, which is gone from the disks too.
+        let lost_blobs = self.still_referenced(unreadable).await?;
+        rows.retain(|row| row.blobs.iter().any(|(blob, ..)| lost_blobs.contains(blob)));
         if rows.is_empty() {
             return Ok((Vec::new(), next));
         }
         let describe_rows = move |view: &dyn MetadataView| {
             let mut lost = Vec::new();
             for row in &rows {
-                // Skip what was deleted meanwhile, which is gone from the disks too.
-                if upload::query::blob_is_referenced(view, row.blobs[0].0)? {
-                    lost.extend(describe(view, row)?);
-                }
+                lost.extend(describe(view, row, bucket.as_deref())?);
             }
             Ok(lost)
         };
         Ok((self.metadata.read(Route::Owner(owner), describe_rows).await?, next))
+    }
+
+    /// Reads the user's records in the order of their keys, up to the next divided bucket.
+    async fn rows_by_key(&self, keys: RangeRecord, from: Vec<u8>) -> Result<Page> {
+        let owner = OwnerSpace::owner_of(&from).unwrap_or(keys.first).clamp(keys.first, keys.last);
+        let part = self.metadata.first_part(RangeRecord { first: owner, ..keys });
+        let range = OwnerSpace::owners_between(part.first, part.last).starting_at(from);
+        let (rows, next) = self.metadata.read(Route::Owner(owner), move |view| rows(view, &range)).await?;
+        let next = next.or_else(|| keys.after(part.last).map(|rest| OwnerSpace(rest.first).all().from));
+        Ok(Page { owner, bucket: None, rows, next })
+    }
+
+    /// Reads objects or versions in the range that holds their names, so that each is read once even if it moves.
+    async fn rows_by_name(&self, position: NamePosition) -> Result<Page> {
+        let home = position.home;
+        let start = position.clone();
+        let read = self.metadata.read_name(home.into(), position.name.clone(), move |view, owner, range| {
+            rows(view, &start.rest_of_table(BucketSpace::new(owner, range.id)))
+        });
+        let without_rows = |next| Page { owner: home.owner, bucket: None, rows: Vec::new(), next: Some(next) };
+        let in_range = match read.await {
+            Ok(Some(in_range)) => *in_range,
+            Ok(None) => return Ok(without_rows(after_versions(home))),
+            Err(error) => return self.skip_lost_names(&position).await?.map(without_rows).ok_or(error),
+        };
+        let end = in_range.names().and_then(|names| names.to);
+        let InRange { owner, bucket, found: (rows, next) } = in_range;
+        let next = next.map_or_else(|| position.continued_at(end.as_deref()), |key| home.same_row(&key));
+        Ok(Page { owner, bucket: Some(bucket.name), rows, next: Some(next) })
+    }
+
+    /// Returns where to continue if the name is in no range and in no parcel. A recovery without a majority can leave
+    /// such a gap, which must not hide the other losses.
+    async fn skip_lost_names(&self, position: &NamePosition) -> Result<Option<Vec<u8>>> {
+        let map = self.metadata.range_map(position.home).await?;
+        let Some(all) = self.metadata.read_ranges(position.home, |_, _, _| Ok(())).await? else { return Ok(None) };
+        let is_at_rest = map.as_ref().is_some_and(|map| map.moves.is_empty())
+            && self.metadata.range_map(position.home).await? == map;
+        let held: Vec<NameRange> = all.ranges.iter().filter_map(InRange::names).collect();
+        if !is_at_rest || held.iter().any(|names| names.contains(&position.name)) {
+            return Ok(None);
+        }
+        let end = held.into_iter().map(|names| names.from).filter(|from| *from > position.name).min();
+        let bucket = all.ranges.first().map(|home| home.bucket.name.as_str());
+        tracing::error!(bucket, from = position.name, to = end, "the records of a key range are lost");
+        Ok(Some(position.continued_at(end.as_deref())))
+    }
+
+    /// Returns those blobs that are referenced. Only the key in a blob's ID knows that, because it counts its loans.
+    async fn still_referenced(&self, blobs: BTreeSet<BlobId>) -> Result<BTreeSet<BlobId>> {
+        let mut by_key = BTreeMap::<OwnerKey, Vec<BlobId>>::new();
+        for blob in blobs {
+            by_key.entry(blob.owner()).or_default().push(blob);
+        }
+        let mut referenced = BTreeSet::new();
+        for (owner, blobs) in by_key {
+            let read = move |view: &dyn MetadataView| {
+                let mut found = Vec::new();
+                for blob in &blobs {
+                    if upload::query::blob_is_referenced(view, *blob)? {
+                        found.push(*blob);
+                    }
+                }
+                Ok(found)
+            };
+            referenced.extend(self.metadata.read(Route::Owner(owner), read).await?);
+        }
+        Ok(referenced)
     }
 
     async fn unreadable(&self, blobs: BTreeSet<(BlobId, u64, u32)>) -> Result<BTreeSet<BlobId>> {
@@ -244,10 +371,9 @@ fn replace_lost_holder(
     ]))
 }
 
-/// Returns the next objects and files that have bytes in chunks, and the key after them.
-fn rows(view: &dyn MetadataView, keys: RangeRecord, from: Option<Vec<u8>>) -> Result<(Vec<Row>, Option<Vec<u8>>)> {
-    let mut range = OwnerSpace::owners_between(keys.first, keys.last);
-    range.from = from.unwrap_or_default().max(range.from);
+/// Returns the next objects and files that have bytes in chunks, and the key after them. It ends at the record of a key
+/// range: the objects of all ranges are read by name, where the home has its objects.
+fn rows(view: &dyn MetadataView, range: &KeyRange) -> Result<(Vec<Row>, Option<Vec<u8>>)> {
     let mut records = Vec::new();
     view.scan(range.bounds(), &mut |key, value| {
         records.push((key.to_vec(), value.to_vec()));
@@ -259,13 +385,19 @@ fn rows(view: &dyn MetadataView, keys: RangeRecord, from: Option<Vec<u8>>) -> Re
         if at == PAGE_RECORDS || count >= PAGE_BLOBS {
             return Ok((rows, Some(key)));
         }
+        let Key::Bucket(space, table) = key::parse(&key)? else { continue };
+        if table == BucketKey::Bucket
+            && let Some(range) = BucketRecord::from_bytes(&value)?.range
+        {
+            let next = if range.home == space.bucket { space.object("") } else { after_versions(space) };
+            return Ok((rows, Some(next)));
+        }
         // Parts count with the object that they belong to.
         let mut referencing = ReferencingRecord::read(&key, &value)?
             .filter(|referencing| !matches!(referencing, ReferencingRecord::Part(_)));
         let contents = match referencing.as_mut().and_then(ReferencingRecord::content) {
             Some((Content::Parts { bucket, upload }, _)) => {
-                let owner = OwnerSpace::owner_of(&key).unwrap_or(keys.first);
-                let parts = upload::query::parts(view, owner, *bucket, *upload, 0, usize::MAX)?;
+                let parts = upload::query::parts(view, space.owner, *bucket, *upload, 0, usize::MAX)?;
                 parts.into_iter().map(|part| (part.content, part.bytes)).collect()
             }
             Some((content, bytes)) => vec![(content.clone(), bytes)],
@@ -285,13 +417,17 @@ fn rows(view: &dyn MetadataView, keys: RangeRecord, from: Option<Vec<u8>>) -> Re
 }
 
 /// Returns the bucket, name and kind of a lost record, or `None` if its bucket was dropped.
-fn describe(view: &dyn MetadataView, row: &Row) -> Result<Option<LostContent>> {
+fn describe(view: &dyn MetadataView, row: &Row, known_bucket: Option<&str>) -> Result<Option<LostContent>> {
     let (Key::Bucket(space, key), Some(mut referencing)) =
         (key::parse(&row.key)?, ReferencingRecord::read(&row.key, &row.value)?)
     else {
         return Ok(None);
     };
-    let Some(bucket) = bucket::query::bucket_by_id(view, space.owner, space.bucket)? else { return Ok(None) };
+    let bucket = match known_bucket {
+        Some(name) => Some(name.to_owned()),
+        None => bucket::query::bucket_by_id(view, space.owner, space.bucket)?.map(|bucket| bucket.name),
+    };
+    let Some(bucket) = bucket else { return Ok(None) };
     let bytes = referencing.content().map_or(0, |(_, bytes)| bytes);
     // Below a folder in the trash, only the name is known.
     let in_folder = |parent: EntryId, name: String, kind| -> Result<(String, LostKind)> {
@@ -317,5 +453,5 @@ fn describe(view: &dyn MetadataView, row: &Row) -> Result<Option<LostContent>> {
         }
         _ => return Ok(None),
     };
-    Ok(Some(LostContent { bucket: bucket.name, name, kind, bytes }))
+    Ok(Some(LostContent { bucket, name, kind, bytes }))
 }
