@@ -49,7 +49,7 @@ pub struct History {
 
 impl History {
     /// Adds up the histories of a user's keys, which end with the same day. Each begins before its first change, so its
-    /// first bytes also hold for the days before.
+    /// first bytes also hold for the days before. The key ranges of a bucket have its name, and become one entry.
     pub fn sum(histories: Vec<Self>) -> Self {
         let first_day = histories.iter().map(|history| history.first_day).min().unwrap_or(0);
         let days = histories.iter().map(|history| history.bytes.len()).max().unwrap_or(0);
@@ -57,11 +57,15 @@ impl History {
             [vec![bytes.first().copied().unwrap_or(0); days.saturating_sub(bytes.len())], bytes].concat()
         };
         let mut sum = Self { first_day, bytes: vec![0; days], buckets: Vec::new() };
+        let mut buckets = BTreeMap::<String, Vec<u64>>::new();
         for history in histories {
             sum.bytes.iter_mut().zip(padded(history.bytes)).for_each(|(sum, bytes)| *sum += bytes);
-            sum.buckets.extend(history.buckets.into_iter().map(|(name, bytes)| (name, padded(bytes))));
+            for (name, bytes) in history.buckets {
+                let of_bucket = buckets.entry(name).or_insert_with(|| vec![0; days]);
+                of_bucket.iter_mut().zip(padded(bytes)).for_each(|(sum, bytes)| *sum += bytes);
+            }
         }
-        sum.buckets.sort();
+        sum.buckets.extend(buckets);
         sum
     }
 }
@@ -170,6 +174,18 @@ mod tests {
     fn seen(group: &TestGroup, day: u64, days: u64) -> (u64, Vec<u64>, Vec<u64>) {
         let history = history(&group.records, owner(), (FIRST_DAY + day) * DAY_MS, days).unwrap();
         (history.first_day - FIRST_DAY, history.bytes, history.buckets[0].1.clone())
+    }
+
+    #[test]
+    fn the_key_ranges_of_a_bucket_add_up_to_one_entry() {
+        let of_key = |first_day, name: &str, bytes: &[u64]| History {
+            first_day,
+            bytes: bytes.to_vec(),
+            buckets: vec![(name.to_owned(), bytes.to_vec())],
+        };
+        let sum = History::sum(vec![of_key(1, "b", &[5, 9, 4]), of_key(3, "a", &[1]), of_key(2, "b", &[0, 6])]);
+        assert_eq!(sum.bytes, [6, 10, 11]);
+        assert_eq!(sum.buckets, [("a".to_owned(), vec![1, 1, 1]), ("b".to_owned(), vec![5, 9, 10])]);
     }
 
     #[test]

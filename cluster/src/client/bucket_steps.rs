@@ -339,15 +339,20 @@ impl MetadataClient {
             return Ok(());
         }
         let owner = record.key();
-        match self.bucket_id(owner, name).await? {
-            None => {
-                self.release_bucket_name(name, record.reservation).await?;
-                tracing::info!(bucket = name, "finished the deletion of a bucket");
+        let owned_name = name.to_owned();
+        let read = move |view: &dyn MetadataView| bucket::query::bucket(view, owner, &owned_name);
+        let Some(bucket) = self.read(Route::Owner(owner), read).await? else {
+            self.release_bucket_name(name, record.reservation).await?;
+            tracing::info!(bucket = name, "finished the deletion of a bucket");
+            return Ok(());
+        };
+        let home = BucketSpace::new(owner, bucket.id);
+        let map = if bucket.range.is_some() { self.range_map(home).await? } else { None };
+        for id in map.map_or_else(|| vec![bucket.id], |map| map.ids()) {
+            let range = home.sibling(id);
+            if self.leads(range.owner) {
+                self.abort_abandoned_replica_uploads(range.owner, id, REPLICA_UPLOAD_RETENTION).await?;
             }
-            Some(bucket) if self.leads(owner) => {
-                self.abort_abandoned_replica_uploads(owner, bucket, REPLICA_UPLOAD_RETENTION).await?
-            }
-            Some(_) => {}
         }
         Ok(())
     }
@@ -374,8 +379,8 @@ const PAGE: usize = 500;
 const PARTS_MAX: usize = 10_000;
 
 impl MetadataClient {
-    /// Aborts uploads from other regions whose last part came more than `retention` ago. Until then, their parts count
-    /// against the quota.
+    /// Aborts uploads from other regions whose last part came more than `retention` ago, in one bucket or key range.
+    /// Until then, their parts count against the quota.
     pub async fn abort_abandoned_replica_uploads(
         &self,
         owner: OwnerKey,
@@ -390,7 +395,7 @@ impl MetadataClient {
             let read = move |view: &dyn MetadataView| upload::query::list_uploads(view, owner, bucket, &list);
             let page = self.read(Route::Owner(owner), read).await?;
             for upload in page.uploads.into_iter().filter(UploadRecord::is_arrival) {
-                if self.last_part_ms(owner, bucket, &upload).await? <= before_ms {
+                if self.last_part_ms(BucketSpace::new(owner, bucket), &upload).await? <= before_ms {
                     // Refused if the upload has just been completed. A sender that still needs it starts again.
                     let abort = OwnerChange::AbortUpload { bucket, key: upload.key, upload: upload.upload };
                     self.commit(Change::Owner { owner, change: abort }).await?;
@@ -403,10 +408,13 @@ impl MetadataClient {
         }
     }
 
-    async fn last_part_ms(&self, owner: OwnerKey, bucket: BucketId, upload: &UploadRecord) -> Result<u64> {
+    async fn last_part_ms(&self, space: BucketSpace, upload: &UploadRecord) -> Result<u64> {
         let id = upload.upload;
-        let read = move |view: &dyn MetadataView| upload::query::parts(view, owner, bucket, id, 0, PARTS_MAX);
-        let parts = self.read(Route::Owner(owner), read).await?;
+        // The upload may have moved to another key range, with its parts, since it was listed.
+        let read = self.read_name(space.into(), upload.key.clone(), move |view, owner, range| {
+            upload::query::parts(view, owner, range.id, id, 0, PARTS_MAX)
+        });
+        let parts = read.await?.map(|in_range| in_range.found).unwrap_or_default();
         Ok(parts.iter().map(|piece| piece.modified_ms).fold(upload.initiated_ms, u64::max))
     }
 }

@@ -30,7 +30,8 @@ impl MetadataClient {
         Ok(found.map(|bucket| (owner, bucket)))
     }
 
-    /// Lists buckets of a user in the order of their names, each with the result of `query` for it.
+    /// Lists buckets of a user in the order of their names, each with the result of `query` for it. Of a bucket that
+    /// is divided into key ranges, `query` sees only the home.
     pub async fn read_buckets<T, Q>(&self, user: UserId, list: ListBuckets, query: Q) -> Result<Vec<(BucketRecord, T)>>
     where
         T: Send + 'static,
@@ -79,7 +80,8 @@ impl MetadataClient {
         Ok(found)
     }
 
-    /// Runs `query` for the user's own key, and for each other key of the user that has any record.
+    /// Runs `query` for the user's own key, and for each other key of the user that has any record. Each key range of
+    /// a bucket appears under its own key as a bucket of the same name (`BucketRecord::is_home`).
     pub async fn read_keys<T, Q>(&self, user: UserId, query: Q) -> Result<Vec<T>>
     where
         T: Send + 'static,

@@ -10,8 +10,10 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::{OwnerKey, UserId};
 use crate::metadata::account::{self, UserRecord};
 use crate::metadata::bucket::{self, BucketRecord, Counters};
+use crate::metadata::bucket_range;
 use crate::metadata::command::Change;
 use crate::metadata::field::Field;
+use crate::metadata::key::BucketSpace;
 use crate::metadata::names::DRIVE_SUFFIX;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
@@ -83,6 +85,13 @@ impl MetadataClient {
     }
 
     async fn finish_removal(&self, user: UserId) -> Result<UserRemovalOutcome> {
+        // A range that is dropped later would leave its usage history behind.
+        for (owner, home, _) in self.read(Route::System, bucket_range::query::maps).await? {
+            let home = BucketSpace::of_user(owner, home);
+            if owner == user && self.bucket_record(home).await?.is_none() {
+                self.remove_ranges(home).await?;
+            }
+        }
         // Without the user, nothing would find the keys of spread buckets.
         if self.level() >= OwnerChange::ForgetUsage.needed_level() || self.keys_of(user).await?.last != user.owner_key()
         {
@@ -131,11 +140,34 @@ impl MetadataClient {
             }
         };
         let all = ListBuckets { prefix: String::new(), after: None, limit: usize::MAX };
-        let buckets = self.read_buckets(user, all, deletion_refusal).await?;
-        Ok(buckets.into_iter().find_map(|(bucket, refusal)| match refusal? {
-            Refusal::UserOwnsBuckets => Some(refused(Refusal::UserOwnsBuckets)),
-            refusal => Some(UserRemovalOutcome::Refused { bucket: Some(bucket.name), refusal }),
-        }))
+        for (bucket, mut refusal) in self.read_buckets(user, all, deletion_refusal).await? {
+            if refusal.is_none() && bucket.range.is_some() && bucket.object_lock.is_some() {
+                refusal = self.refusal_in_ranges(BucketSpace::of_user(user, bucket.id)).await?;
+            }
+            match refusal {
+                None => {}
+                Some(Refusal::UserOwnsBuckets) => return Ok(Some(refused(Refusal::UserOwnsBuckets))),
+                Some(refusal) => return Ok(Some(UserRemovalOutcome::Refused { bucket: Some(bucket.name), refusal })),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns why a divided bucket cannot be dropped. Fails if a locked version may have been missed as it moved.
+    async fn refusal_in_ranges(&self, home: BucketSpace) -> Result<Option<Refusal>> {
+        let now_ms = self.now_ms();
+        let level = self.level();
+        let check = move |view: &dyn MetadataView, owner: OwnerKey, range: &BucketRecord| {
+            bucket::query::drop_refusal(view, owner, range, now_ms, level)
+        };
+        let Some(all) = self.read_ranges(home, check).await? else { return Ok(None) };
+        match all.ranges.into_iter().find_map(|range| range.found) {
+            None if !all.is_whole => Err(Error::new(
+                ErrorKind::Unavailable,
+                "a bucket with Object Lock is being split or merged; try again when that has finished",
+            )),
+            refusal => Ok(refusal),
+        }
     }
 }
 

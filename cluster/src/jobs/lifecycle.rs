@@ -13,7 +13,8 @@ use std::time::Duration;
 use crate::client::{MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, UserId};
-use crate::metadata::bucket;
+use crate::metadata::bucket_range::map::RangeMapRecord;
+use crate::metadata::bucket_range::query as ranges;
 use crate::metadata::command::Change;
 use crate::metadata::key::BucketSpace;
 use crate::metadata::lifecycle::{self, ExpireVersions, LifecycleMarkRecord, LifecycleRecord};
@@ -58,16 +59,20 @@ struct Counts {
     aborted_uploads: AtomicU64,
 }
 
-/// Identifies a bucket. Its number alone is unique only within its user.
+/// Identifies a bucket, or one key range of a divided bucket. Its number alone is unique only within its user.
 type Bucket = (UserId, BucketId);
+
+/// The mark of the rules, and the epoch of the last move that has brought names to the range. If either changes, the
+/// range is checked again.
+type Mark = (LifecycleMarkRecord, u64);
 
 /// State of the marked buckets.
 #[derive(Default)]
 struct Marked {
-    buckets: HashMap<Bucket, LifecycleMarkRecord>,
+    buckets: HashMap<Bucket, Mark>,
     /// For each bucket, the mark of the rules and the day for which it was last completed. The day is a range, because
     /// the time can also go back.
-    done: HashMap<Bucket, (LifecycleMarkRecord, Range<u64>)>,
+    done: HashMap<Bucket, (Mark, Range<u64>)>,
 }
 
 impl LifecycleJob {
@@ -92,8 +97,8 @@ impl LifecycleJob {
             tokio::select! {
                 biased;
                 applied = self.client.wait_for_system_index_after(seen_index) => {
-                    match self.client.read(Route::System, lifecycle::query::lifecycle_marks).await {
-                        Ok(buckets) => (marked.buckets, seen_index) = (buckets.into_iter().collect(), Some(applied)),
+                    match self.client.read(Route::System, marked_ranges).await {
+                        Ok(buckets) => (marked.buckets, seen_index) = (buckets, Some(applied)),
                         Err(error) => tracing::debug!(%error, "could not read which buckets have lifecycle rules"),
                     }
                 }
@@ -104,7 +109,7 @@ impl LifecycleJob {
         }
     }
 
-    /// Checks the buckets whose owner's group this node leads, once a day and after each change of their rules.
+    /// Checks the buckets and ranges whose group this node leads, once a day and after each change of their rules.
     async fn process_marked_buckets(&self, marked: &mut Marked) {
         let now_ms = self.client.now_ms();
         // Another node may leave a bucket half done, so forget those that this node does not lead.
@@ -133,15 +138,16 @@ impl LifecycleJob {
         }
     }
 
-    /// Applies the lifecycle rules of one bucket. Returns the length of a day under those rules, in milliseconds.
+    /// Applies the lifecycle rules in one bucket or range. Returns the length of a day under those rules, in milliseconds.
     async fn apply_rules(&self, (user, bucket): Bucket) -> Result<u64> {
         let owner = user.key_of(bucket);
         let read = move |view: &dyn MetadataView| {
-            let bucket_exists = bucket::query::bucket_by_id(view, owner, bucket)?.is_some();
-            Ok((bucket_exists, lifecycle::query::lifecycle(view, owner, bucket)?.unwrap_or_default()))
+            let home = ranges::home_or_own_id(view, BucketSpace::new(owner, bucket))?;
+            Ok((home, lifecycle::query::lifecycle(view, owner, bucket)?.unwrap_or_default()))
         };
-        let (bucket_exists, rules): (bool, LifecycleRecord) = self.client.read(Route::Owner(owner), read).await?;
-        if !bucket_exists {
+        let (home, rules): (Option<BucketId>, LifecycleRecord) = self.client.read(Route::Owner(owner), read).await?;
+        // A range that has ended still has a home, and no rules.
+        if home.is_none() {
             let unmark = Change::System(SystemChange::UnmarkLifecycle { user, bucket });
             return self.client.commit(unmark).await.map(|_| rules.day_ms());
         }
@@ -183,6 +189,7 @@ impl LifecycleJob {
                 else {
                     break;
                 };
+                // The versions of a name that has moved are refused, and are found again in their new range.
                 let expired = deleted.iter().filter(|deleted| deleted.is_ok()).count();
                 self.counts.expired_versions.fetch_add(expired as u64, Ordering::Relaxed);
                 // A command that is full leaves the rest to the next one.
@@ -244,6 +251,16 @@ impl LifecycleJob {
             outcome => Ok(outcome),
         }
     }
+}
+
+/// Returns the ranges of the marked buckets. The target of a split is among them once the split is finished.
+fn marked_ranges(view: &dyn MetadataView) -> Result<HashMap<Bucket, Mark>> {
+    let mut marked = HashMap::new();
+    for ((user, home), mark) in lifecycle::query::lifecycle_marks(view)? {
+        let map = ranges::map(view, user, home)?.unwrap_or_else(|| RangeMapRecord::whole(home));
+        marked.extend(map.ranges.into_iter().map(|range| ((user, range.id), (mark, range.epoch))));
+    }
+    Ok(marked)
 }
 
 /// Returns whether the upload has expired. Uploads from other regions never do here, because `bucket_steps` aborts

@@ -101,7 +101,7 @@ impl KeyRing {
     }
 
     /// Claims the named key of a version that was just committed, if it is locked. This is the second claim of a change
-    /// whose proposer cannot know which key the version gets.
+    /// whose proposer cannot know which key the version gets. `bucket` may be any key range of the bucket.
     pub async fn confirm_version(
         &self,
         owner: OwnerKey,
@@ -177,7 +177,7 @@ impl KeyRing {
     }
 
     /// Returns the first locked version under `key` in one bucket. Its pages may come from different states, but the
-    /// listing still has every version that exists throughout.
+    /// listing still has every version that exists throughout, also one that moves between key ranges.
     async fn find_locked_in(&self, key: &NamedKeyRecord, owner: OwnerKey, name: &str) -> Result<Option<LockedVersion>> {
         let owned_name = name.to_owned();
         let found = self
@@ -190,8 +190,11 @@ impl KeyRing {
         let mut after = None;
         loop {
             let list = ListVersions { after, limit: PAGE_ROWS, ..ListVersions::default() };
-            let read = move |view: &dyn MetadataView| object::query::list_versions(view, owner, bucket, &list);
-            let page = self.metadata.read(Route::Owner(owner), read).await?;
+            let home = BucketSpace::new(owner, bucket);
+            let read = self.metadata.list_ranges(home.into(), list, |view, owner, range, list| {
+                object::query::list_versions(view, owner, range.id, list)
+            });
+            let Some(page) = read.await? else { return Ok(None) };
             let earliest_ms = self.metadata.now_ms();
             for listed in page.versions {
                 let Some(sealed) = &listed.record.options.sealed_key else { continue };

@@ -94,8 +94,8 @@ pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outco
     draft.delete(SystemSpace.user_home(user));
     draft.delete(SystemSpace.user_rate(user));
     crate::mail::apply::delete_user(draft, user)?;
-    // Pending event notifications are found through the user's spread keys, so the keys are kept for them.
-    if !draft.exists(&SystemSpace.notified_user(user))? {
+    // Pending event notifications, and the messages of key ranges, are found through the user's spread keys.
+    if !draft.exists(&SystemSpace.notified_user(user))? && !draft.exists(&SystemSpace.ranged_user(user))? {
         draft.delete_if_present(SystemSpace.spread_keys(user))?;
     }
     draft.delete_if_present(SystemSpace.team_space(user))?;

@@ -94,11 +94,14 @@ pub(crate) fn release_spread_key(draft: &mut Draft<'_>, space: BucketSpace) -> D
     Ok(())
 }
 
-/// Deletes what earlier buckets have left under a key, except events that still wait. Does nothing if it has a bucket.
+/// Deletes what earlier buckets have left under a key, except events and messages that still wait. Does nothing if it
+/// has a bucket.
 pub(crate) fn forget_key(draft: &mut Draft<'_>, owner: OwnerKey) -> Decision<Outcome> {
     if query::buckets(draft.view(), owner, "", None, 1)?.is_empty() {
         usage::forget(draft, owner)?;
         draft.delete_if_present(OwnerSpace(owner).total())?;
+        // Answers beyond one batch expire by themselves.
+        draft.delete_batch(&OwnerSpace(owner).answers())?;
         for (target, counts) in notification::query::event_counts(draft.view(), owner)? {
             if counts.waiting == 0 {
                 draft.delete(OwnerSpace(owner).event_counts(&target));

@@ -208,8 +208,8 @@ keys! {
         /// `RestoreRecord`, while a backup is being restored.
         0x25 restore = Restore;
             backup: Omitted, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;
-        /// `SpreadKeysRecord`. It outlives a user who may still have undelivered events, because the events are found
-        /// through these keys.
+        /// `SpreadKeysRecord`. It outlives a user who may still have undelivered events or messages, because they
+        /// are found through these keys.
         0x48 spread_keys = SpreadKeys(UserId);
             backup: Copied, regions: Local, split: Stays, delete: Kept, quota: Free, bytes: None, key: None;
     }

@@ -1,15 +1,17 @@
 //! Tests passes of the lifecycle job over a real group.
 
-use crate::cluster::Cluster;
+use crate::SpreadBuckets;
+use crate::cluster::{Cluster, ClusterOptions};
 use crate::id::{RequestId, UploadId};
 use crate::jobs::lifecycle::*;
 use crate::metadata::bucket::{self, Counters};
+use crate::metadata::bucket_range::{Edge, Goal};
 use crate::metadata::command::Command;
 use crate::metadata::lifecycle::{self, DAY_MS, Expiration, LifecycleFilter, LifecycleRule, SetLifecycle};
 use crate::metadata::object::command::{DeleteObject, VersionSelector, WriteCondition};
 use crate::metadata::object::lock::ObjectLock;
 use crate::metadata::object::{ObjectHeaders, Pairs, VersionOptions};
-use crate::testing::{TestEngine, initialize, put_object, start};
+use crate::testing::{TestEngine, initialize, put_object, start, until};
 
 async fn commit(cluster: &Cluster, change: OwnerChange) -> Outcome {
     let owner = UserId::ROOT.owner_key();
@@ -82,6 +84,56 @@ async fn lifecycle_rules_are_applied_until_the_bucket_is_deleted() {
     assert_eq!(client.delete_bucket(UserId::ROOT, "b".to_owned()).await.expect("answers"), Outcome::Done);
     job.apply_rules((UserId::ROOT, bucket)).await.expect("forgets it");
     assert_eq!(marks(&cluster).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lifecycle_rules_are_applied_in_every_key_range() {
+    let engine = TestEngine::new();
+    let options =
+        ClusterOptions { range_entries_max: 0, spread_buckets: SpreadBuckets::Always, ..ClusterOptions::default() };
+    let cluster = Cluster::start(options, engine.open().await).await.expect("starts");
+    initialize(&cluster).await;
+    let client = cluster.metadata();
+    client.set_level_for_test(OwnerChange::KEY_RANGES_LEVEL);
+    let user = UserId::ROOT;
+    let created = client.create_bucket(user, "b".to_owned(), String::new()).await;
+    let Ok(Outcome::BucketCreated { bucket }) = created else { panic!("{created:?}") };
+    let home = BucketSpace::of_user(user, bucket);
+    let at_home = |change| Change::Owner { owner: home.owner, change };
+    for key in ["a", "z"] {
+        let written = client.commit(at_home(OwnerChange::put_object(put_object(bucket, key)))).await.unwrap();
+        assert!(matches!(written, Outcome::ObjectWritten(_)), "{written:?}");
+    }
+    let split = client.begin_move(home, Edge::Upper, Goal::Boundary("m".to_owned())).await.unwrap().unwrap();
+    client.run_move(home, &split).await.unwrap();
+    let rule = LifecycleRule {
+        id: "r".to_owned(),
+        enabled: true,
+        filter: LifecycleFilter::default(),
+        expiration: Some(Expiration::Date(0)),
+        noncurrent: None,
+        upload_days: None,
+    };
+    let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
+    client.commit(at_home(OwnerChange::SetLifecycle(SetLifecycle { bucket, lifecycle }))).await.unwrap();
+    client.commit(Change::System(SystemChange::MarkLifecycle { user, bucket, has_changed: true })).await.unwrap();
+
+    let job = LifecycleJob::new(client.clone());
+    let before_merge = client.read(Route::System, marked_ranges).await.unwrap();
+    let mut marked = Marked { buckets: before_merge.clone(), ..Marked::default() };
+    until("both ranges are empty", async || {
+        job.process_marked_buckets(&mut marked).await;
+        let read = client.read_ranges(home, |view, owner, range| bucket::query::counters(view, owner, range.id));
+        read.await.unwrap().unwrap().ranges.iter().all(|range| range.found.versions == 0)
+    })
+    .await;
+
+    let merge = client.begin_move(home.sibling(split.target), Edge::Lower, Goal::All).await.unwrap().unwrap();
+    client.run_move(home, &merge).await.unwrap();
+    job.apply_rules((user, split.target)).await.expect("has nothing to do");
+    let after_merge = client.read(Route::System, marked_ranges).await.unwrap();
+    assert_eq!(after_merge.len(), 1);
+    assert_ne!(after_merge[&(user, bucket)], before_merge[&(user, bucket)], "the home is checked again");
 }
 
 #[test]
