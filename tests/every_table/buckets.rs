@@ -5,7 +5,7 @@ use onggi_cluster::id::{BucketId, OwnerKey, UploadId, UserId, VersionId};
 use onggi_cluster::metadata::backup::{RestoreOwner, StoredRow};
 use onggi_cluster::metadata::bucket::{BucketSetting, Versioning};
 use onggi_cluster::metadata::command::Change;
-use onggi_cluster::metadata::key::OwnerSpace;
+use onggi_cluster::metadata::key::{BucketSpace, OwnerSpace};
 use onggi_cluster::metadata::lifecycle::{Expiration, LifecycleFilter, LifecycleRecord, LifecycleRule, SetLifecycle};
 use onggi_cluster::metadata::notification::{NotificationRecord, NotificationRule, SetNotifications};
 use onggi_cluster::metadata::object::alias::VersionAlias;
@@ -202,7 +202,7 @@ async fn drop_with_history(bucket: &Bucket<'_>) {
     bucket.store.commit_system(SystemChange::ReleaseBucketName { name: "dropped".to_owned(), reservation }).await;
 }
 
-struct Bucket<'s> {
+pub struct Bucket<'s> {
     store: &'s Store,
     user: UserId,
     owner: OwnerKey,
@@ -211,14 +211,18 @@ struct Bucket<'s> {
 }
 
 impl<'s> Bucket<'s> {
-    async fn create(store: &'s Store, user: UserId, name: &'static str, object_lock: bool) -> Self {
+    pub async fn create(store: &'s Store, user: UserId, name: &'static str, object_lock: bool) -> Self {
         let new = NewBucket { object_lock, ..NewBucket::default() };
         let created = store.cluster.metadata().create_bucket_with(user, name.to_owned(), new).await.unwrap();
         let Outcome::BucketCreated { bucket: id } = created else { panic!("{created:?}") };
         Self { store, user, owner: user.key_of(id), id, name }
     }
 
-    async fn commit(&self, change: OwnerChange) -> Outcome {
+    pub fn space(&self) -> BucketSpace {
+        BucketSpace::new(self.owner, self.id)
+    }
+
+    pub async fn commit(&self, change: OwnerChange) -> Outcome {
         self.store.commit(self.owner, change).await
     }
 
@@ -226,7 +230,7 @@ impl<'s> Bucket<'s> {
         self.commit(OwnerChange::SetBucketSetting { bucket: self.id, setting }).await;
     }
 
-    async fn put(&self, key: &str, bytes: usize) -> VersionId {
+    pub async fn put(&self, key: &str, bytes: usize) -> VersionId {
         let (content, etag) = self.store.body(self.owner, bytes).await;
         let tags = vec![("size".to_owned(), bytes.to_string())];
         let put = PutObject { content, etag, tags, quota_bytes: Some(1 << 30), ..put_object(self.id, key) };

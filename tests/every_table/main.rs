@@ -1,12 +1,13 @@
 //! Runs every mechanism that walks the store on a store with a record in every table. Each step checks what the tables
-//! declare about that mechanism (`onggi_metadata::key::table`). A new table needs a record in `accounts`, `buckets` or
-//! `drives`, or the test fails.
+//! declare about that mechanism (`onggi_metadata::key::table`). A new table needs a record in `accounts`, `buckets`,
+//! `drives` or `ranges`, or the test fails.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking, its helpers too")]
 
 mod accounts;
 mod buckets;
 mod drives;
+mod ranges;
 mod records;
 mod store;
 
@@ -15,15 +16,17 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
-use onggi_cluster::metadata::key::table::{Backup, Delete, MasterKey, Quota, References, Regions, Split};
-use onggi_cluster::metadata::key::{self, BucketKey, Key, OwnerTableKey, TreeKey};
+use onggi_cluster::id::{BlobId, OwnerKey};
+use onggi_cluster::metadata::key::table::{Backup, Delete, MasterKey, Quota, References, Regions, Split, Table};
+use onggi_cluster::metadata::key::{self, BucketKey, Key, OwnerSpace, OwnerTableKey, Referent, TreeKey};
+use onggi_cluster::metadata::object::ReferenceRecord;
 use onggi_cluster::metadata::tree::{CopyRecord, SessionRecord, TreeRecord, UploadReserveRecord};
 use onggi_cluster::metadata::{account, bucket};
 use onggi_types::format::Record;
 use tempfile::TempDir;
 
 use crate::accounts::Owners;
-use crate::records::{Records, assert_same, differences};
+use crate::records::{Records, Row, assert_same, differences};
 use crate::store::{Store, eventually};
 
 /// The tables of work that the test prevents background jobs from doing. A restored cluster finds this work and does
@@ -32,6 +35,15 @@ const UNFINISHED_WORK: [&str; 3] = ["BucketKey::Dropped", "SystemKey::DroppedBuc
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_mechanism_does_with_every_table_what_the_table_states() {
+    check_every_table(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_mechanism_does_the_same_with_a_key_range_for_every_name() {
+    check_every_table(true).await;
+}
+
+async fn check_every_table(is_divided: bool) {
     // The webhook never responds, so events stay queued.
     let webhook = TcpListener::bind("127.0.0.1:0").unwrap();
     let place = TempDir::new().unwrap();
@@ -41,6 +53,9 @@ async fn every_mechanism_does_with_every_table_what_the_table_states() {
 
     let owners = accounts::fill(&home, &other, webhook.local_addr().unwrap()).await;
     let buckets = buckets::fill(&home, owners.ann).await;
+    if is_divided {
+        ranges::divide_all(&home, owners.ann).await;
+    }
     drives::fill(&home, &owners).await;
     check_regions(&home, &other).await;
     accounts::demand_second_factors(&home).await;
@@ -51,6 +66,7 @@ async fn every_mechanism_does_with_every_table_what_the_table_states() {
     wait_until_idle(&home).await;
 
     check_quota(&home.records().await);
+    check_references(&home.records().await);
     check_compressed_blobs(&home.records().await);
     check_saving(&home).await;
     check_master_key(&home, place.path()).await;
@@ -60,7 +76,11 @@ async fn every_mechanism_does_with_every_table_what_the_table_states() {
     check_backup(&home, &backup).await;
     let while_restoring = check_losses(&home, &backup).await;
 
-    let filled: BTreeSet<&str> = home.records().await.tables().chain(while_restoring.tables()).collect();
+    let mut filled: BTreeSet<&str> = home.records().await.tables().chain(while_restoring.tables()).collect();
+    filled.extend(ranges::IN_FLIGHT);
+    if !is_divided {
+        filled.extend(ranges::AT_REST);
+    }
     let empty: Vec<&str> = key::tables().map(|table| table.name).filter(|name| !filled.contains(name)).collect();
     assert!(empty.is_empty(), "these tables have no record: {empty:?}");
 
@@ -119,17 +139,45 @@ fn check_quota(records: &Records) {
             (Quota::Sum, Key::Bucket(_, BucketKey::Tree(TreeKey::Tree))) => {
                 sum_of_reserved += TreeRecord::from_bytes(&row.value).unwrap().reserved_bytes;
             }
-            (Quota::Sum | Quota::Free, _) => {}
+            (Quota::Sum | Quota::InTransit | Quota::Free, _) => {}
         }
     }
     assert_eq!(counted, sum_of_counted);
     assert_eq!(reserved, sum_of_reserved);
 }
 
+/// Checks that each key counts a blob once for each of its records, and once for each key that has borrowed
+/// the blob from it. It needs a store in which no message waits.
+fn check_references(records: &Records) {
+    let mut expected = BTreeMap::<(OwnerKey, BlobId), u64>::new();
+    let mut counted = BTreeMap::new();
+    for (key, row) in records.entries() {
+        let Some(owner) = OwnerSpace::owner_of(key) else { continue };
+        for (blob, _) in &row.blobs {
+            *expected.entry((owner, *blob)).or_default() += 1;
+        }
+        if let Key::Owner(_, OwnerTableKey::Reference(Referent::Blob(blob))) = row.key {
+            let reference = ReferenceRecord::from_bytes(&row.value).unwrap();
+            counted.insert((owner, blob), reference.count);
+            if let Some(lender) = reference.lender {
+                *expected.entry((lender, blob)).or_default() += 1;
+            }
+        }
+    }
+    // The other counts are those of inline payloads.
+    counted.retain(|reference, _| expected.contains_key(reference));
+    assert_eq!(counted, expected);
+}
+
+/// Returns the tables that reference bytes while no message between key ranges waits.
+fn tables_with_bytes() -> impl Iterator<Item = &'static Table> {
+    key::tables().filter(|table| !matches!(table.bytes, References::None | References::Message))
+}
+
 /// Checks that the later steps meet a compressed blob in every table that can have one.
 fn check_compressed_blobs(records: &Records) {
-    for table in key::tables().filter(|table| table.bytes != References::None) {
-        let has_one = records.rows().any(|row| row.table() == table && row.saving.is_some());
+    for table in tables_with_bytes() {
+        let has_one = records.rows().any(|row| row.table() == table && row.savings().next().is_some());
         assert!(has_one, "no record of {} has a compressed blob", table.name);
     }
 }
@@ -137,7 +185,7 @@ fn check_compressed_blobs(records: &Records) {
 /// Checks that the cluster reports the saving of exactly the blobs that its records reference.
 async fn check_saving(store: &Store) {
     eventually("the saving is that of the referenced blobs", async || {
-        let by_blob: BTreeMap<_, _> = store.records().await.rows().filter_map(|row| row.saving).collect();
+        let by_blob: BTreeMap<_, _> = store.records().await.rows().flat_map(Row::savings).collect();
         let expected: u64 = by_blob.values().sum();
         store.cluster.load_reporter().refresh_saving().await;
         let reported = store.cluster.compression_saved_bytes();
@@ -221,7 +269,7 @@ async fn check_losses(home: &Store, backup: &Path) -> Records {
 
     let records = home.records().await;
     let in_blobs: Vec<_> = records.rows().filter(|row| row.is_in_blobs).collect();
-    for table in key::tables().filter(|table| table.bytes != References::None) {
+    for table in tables_with_bytes() {
         assert!(in_blobs.iter().any(|row| row.table() == table), "no record of {} has a blob", table.name);
     }
     let mut expected: Vec<u64> =

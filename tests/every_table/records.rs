@@ -10,6 +10,7 @@ use onggi_cluster::Route;
 use onggi_cluster::id::{BlobId, GroupId, OwnerKey};
 use onggi_cluster::metadata::account::{self, AccessKeyRecord, PasswordRecord, UserRecord};
 use onggi_cluster::metadata::bucket::{BucketPolicyRecord, BucketRecord};
+use onggi_cluster::metadata::bucket_range::query::range_ids;
 use onggi_cluster::metadata::contents::ReferencingRecord;
 use onggi_cluster::metadata::key::table::{Regions, Table};
 use onggi_cluster::metadata::key::{
@@ -31,13 +32,14 @@ use crate::{accounts, buckets};
 pub struct Row {
     pub group: GroupId,
     pub key: Key,
-    /// The value without what differs between clusters: the volumes of blobs, and the last error of a receiver.
+    /// The value without what differs between clusters: the volumes of blobs, the last error of a receiver, and the
+    /// version of a key range's settings.
     pub value: Bytes,
     /// The size of the contents that the record references.
     pub bytes: u64,
     pub is_in_blobs: bool,
-    /// The record's own blob and the bytes that it saves, if it is compressed.
-    pub saving: Option<(BlobId, u64)>,
+    /// The record's own chunked blobs without their volumes, each with the bytes that it saves if it is compressed.
+    pub blobs: Vec<(BlobId, Option<u64>)>,
     /// The MD5 of those contents, or why they cannot be read.
     contents: String,
 }
@@ -45,6 +47,10 @@ pub struct Row {
 impl Row {
     pub fn table(&self) -> &'static Table {
         self.key.table()
+    }
+
+    pub fn savings(&self) -> impl Iterator<Item = (BlobId, u64)> {
+        self.blobs.iter().filter_map(|(blob, saved)| Some((*blob, (*saved)?)))
     }
 }
 
@@ -62,6 +68,17 @@ impl Records {
 
     pub fn tables(&self) -> impl Iterator<Item = &'static str> {
         self.rows().map(|row| row.table().name)
+    }
+
+    /// Returns the MD5 of the contents of each object, by its name.
+    pub fn objects(&self) -> BTreeMap<String, String> {
+        let mut objects = BTreeMap::new();
+        for row in self.rows() {
+            if let Key::Bucket(_, BucketKey::Object { key }) = &row.key {
+                assert_eq!(objects.insert(key.clone(), row.contents.clone()), None, "`{key}` exists twice");
+            }
+        }
+        objects
     }
 
     pub fn has(&self, key: &[u8]) -> bool {
@@ -141,18 +158,31 @@ impl Store {
             Key::Bucket(_, BucketKey::Replication(ReplicationKey::Counts(_))) => {
                 OutboxCounts { refusal: String::new(), ..Record::from_bytes(&value).unwrap() }.to_bytes()
             }
+            Key::Bucket(_, BucketKey::Bucket) => {
+                let mut bucket = BucketRecord::from_bytes(&value).unwrap();
+                if let Some(range) = &mut bucket.range {
+                    range.shared.version = 0;
+                    range.confirmed_version = 0;
+                }
+                bucket.to_bytes_at(Level::NEWEST)
+            }
             _ => value,
         };
-        let mut row = Row { group, key, value, bytes: 0, is_in_blobs: false, saving: None, contents: String::new() };
+        let mut row =
+            Row { group, key, value, bytes: 0, is_in_blobs: false, blobs: Vec::new(), contents: String::new() };
         let Some(mut naming) = ReferencingRecord::read(stored_key, &row.value).unwrap() else { return row };
+        for (content, bytes) in naming.contents() {
+            if let Content::Blob { blob, compression, .. } = *content {
+                row.blobs.push((blob.without_volume(), compression.map(|compression| compression.saved_bytes(bytes))));
+            }
+        }
         let Some((content, bytes)) = naming.content() else { return row };
         let pieces = self.pieces(OwnerSpace::owner_of(stored_key).unwrap(), content, bytes).await;
         row.bytes = bytes;
         row.is_in_blobs = pieces.iter().any(|(content, _)| matches!(content, Content::Blob { .. }));
         row.contents = self.digest(&pieces).await.unwrap_or_else(|error| format!("cannot be read: {error}"));
-        if let Content::Blob { blob, compression, .. } = content {
+        if let Content::Blob { blob, .. } = content {
             *blob = blob.without_volume();
-            row.saving = compression.map(|compression| (*blob, compression.saved_bytes(bytes)));
         }
         row.value = naming.to_bytes_at(Level::NEWEST);
         row
@@ -185,8 +215,11 @@ impl Store {
         let Some(ann) = self.user("ann").await else { return facts };
         let mut spaces = Vec::new();
         for name in [buckets::REPLICATED, "ann--drive"] {
-            let found = self.cluster.metadata().find_bucket(ann, name).await.unwrap();
-            spaces.extend(found.map(|(owner, bucket)| BucketSpace::new(owner, bucket.id)));
+            let Some((_, bucket)) = self.cluster.metadata().find_bucket(ann, name).await.unwrap() else { continue };
+            let home = bucket.id;
+            for range in self.read_system(move |view| range_ids(view, ann, home)).await {
+                spaces.push(BucketSpace::of_user(ann, range));
+            }
         }
         let secrets = SecretBox::new(&hex::decode(self.master_key().trim()).unwrap().as_chunks().0[0]);
         let has_factor = self.read_system(move |view| account::factor::needs_second_factor(view, ann)).await;

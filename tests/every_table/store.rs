@@ -57,6 +57,8 @@ impl Store {
             ("cluster.name", name),
             ("cluster.groups", "1"),
             ("cluster.spread_buckets", "always"),
+            // The tests divide buckets themselves, and small ranges must not be merged between two comparisons.
+            ("cluster.range_entries_max", "0"),
             ("storage.compression", "all"),
             ("regions.allowed_networks", "127.0.0.0/8"),
             ("notifications.allowed_networks", "127.0.0.0/8"),
