@@ -7,6 +7,7 @@ mod load_reporter;
 pub mod mover;
 pub mod planner;
 mod progress;
+mod ranges;
 mod safety;
 mod tolerance;
 mod volumes;
@@ -35,6 +36,7 @@ pub use load::GroupLoad;
 pub use load_reporter::Survey;
 pub use load_reporter::{GroupReport, LoadReporter, SplitPoint};
 pub use progress::{CopyProgress, GroupProgress, Progress};
+pub(crate) use ranges::{RangeBalancer, RangeLimits, RangePlacer};
 pub use safety::{Layout, MirrorSafety, Safety, SafetyOptions, ZoneObstacle};
 pub use volumes::takes_new_blobs;
 

@@ -30,6 +30,7 @@ mod snapshot_tables;
 mod state_machine;
 mod stored_replica;
 pub(crate) mod work;
+pub(crate) mod write_sample;
 
 /// Log levels for openraft. It logs every step at `info`, and `openraft::raft` logs each refused call as an error,
 /// although the caller gets that error anyway. The only error of its heartbeat workers is that their group has stopped.

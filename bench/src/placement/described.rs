@@ -22,6 +22,7 @@ impl SimulatedPlacement {
             target: first.clone(),
             leader: Some(NodeId(1)),
             bytes: 0,
+            is_new: false,
         };
         let mut cluster = Self { nodes: Vec::new(), groups: (1..=groups).map(group).collect(), zones, even_weights };
         cluster.join(nodes);

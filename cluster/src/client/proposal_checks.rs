@@ -60,8 +60,9 @@ impl ProposalAdmission {
             if purpose != WritePurpose::ChangeMetadata && self.health.has_journal() && group.majority_lacks_reserve() {
                 return Err(Error::new(ErrorKind::Full, "the disks of too many voters are full"));
             }
-            if let Change::Owner { owner, .. } = change {
+            if let Change::Owner { owner, change } = change {
                 group.count_work(*owner);
+                group.sample_write(*owner, change);
             }
         }
         Ok(())

@@ -3,10 +3,12 @@
 
 use std::any::Any;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use onggi_types::format::Record;
+use onggi_types::id::mix64;
 
 use crate::blocking;
 use crate::client::Route;
@@ -17,6 +19,7 @@ use crate::client::routing::Routing;
 use crate::client::wire::{ReadIndexAnswer, ReadIndexRequest};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId, OwnerKey};
+use crate::metadata::membership::{NodeRecord, NodeState};
 use crate::metadata::view::MetadataView;
 use crate::peer::Method;
 use crate::raft::Group;
@@ -30,6 +33,9 @@ const SLOW_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The most times that a query restarts because its replica has stopped answering.
 const RESTARTS_MAX: u32 = 2;
+
+/// One in this many reads of this node's own replicas is counted as work, for all of them.
+const READS_PER_SAMPLE: u64 = 32;
 
 /// Queries and their answers are boxed, so that reading is compiled once, and not for each of hundreds of queries.
 pub(crate) type Query = Arc<dyn Fn(&dyn MetadataView) -> Result<Answer> + Send + Sync>;
@@ -91,11 +97,12 @@ impl CurrentView {
 pub(crate) struct Reader {
     routing: Routing,
     read_index_calls: ReadIndexCalls,
+    local_reads: Arc<AtomicU64>,
 }
 
 impl Reader {
     pub fn new(routing: Routing) -> Self {
-        Self { routing, read_index_calls: ReadIndexCalls::default() }
+        Self { routing, read_index_calls: ReadIndexCalls::default(), local_reads: Arc::default() }
     }
 
     pub fn group_of(&self, owner: OwnerKey) -> GroupId {
@@ -112,6 +119,9 @@ impl Reader {
             loop {
                 let view = self.view(route).await?;
                 let is_local = view.is_local();
+                if is_local && let Route::Owner(owner) = route {
+                    self.count_local_read(owner);
+                }
                 let may_restart = restarts < RESTARTS_MAX;
                 restarts += 1;
                 let answer = tokio::select! {
@@ -142,6 +152,34 @@ impl Reader {
         let answer = InMemoryView::new(view).try_query(&**query).ok()?;
         leader.count_work(owner);
         Some(answer)
+    }
+
+    /// Counts a read of this node's replica as work of a leader in this process, if a split would let another disk of this
+    /// machine help. One disk takes all requests of a machine, so no other count would show these reads.
+    fn count_local_read(&self, owner: OwnerKey) {
+        // The hash keeps requests that alternate between owners from always being counted for the same one.
+        if !mix64(self.local_reads.fetch_add(1, Ordering::Relaxed)).is_multiple_of(READS_PER_SAMPLE) {
+            return;
+        }
+        let placement = self.routing.placement.current();
+        let Some(own) = placement.nodes.get(&self.routing.node) else { return };
+        let group = placement.group_of(owner);
+        let voters = placement.voters(group);
+        let could_help = |other: &NodeRecord| {
+            other.host == own.host
+                && other.state == NodeState::Active
+                && !voters.contains(&other.node)
+                && placement.role(other.node).tier <= placement.role(own.node).tier
+        };
+        if !placement.nodes.values().any(could_help) {
+            return;
+        }
+        let siblings = voters.iter().filter_map(|node| Group::in_process(&self.routing.peers, *node, group));
+        if let Some(leader) =
+            self.routing.groups.find(group).into_iter().chain(siblings).find(|replica| replica.is_leader())
+        {
+            (0..READS_PER_SAMPLE).for_each(|_| leader.count_work(owner));
+        }
     }
 
     /// Runs a query that may wait for this node's disk, if `is_local`, or else for another node.

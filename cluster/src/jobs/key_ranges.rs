@@ -19,6 +19,7 @@ use crate::metadata::key::BucketSpace;
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::spread;
 use crate::metadata::view::MetadataView;
+use crate::placement::RangePlacer;
 
 /// The time between two checks for waiting work. New moves are noticed at once.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -67,6 +68,7 @@ impl Divided {
 
 struct Tasks {
     client: MetadataClient,
+    placer: RangePlacer,
     running: BTreeSet<Task>,
     futures: FuturesUnordered<BoxFuture<'static, Task>>,
 }
@@ -79,7 +81,11 @@ impl Tasks {
         }
         let client = self.client.clone();
         let range_move = range_move.cloned();
+        let placer = self.placer.clone();
         let run = async move {
+            if let (Task::Move { home, .. }, Some(range_move)) = (task, &range_move) {
+                placer.prepare(home, range_move).await;
+            }
             if let Err(error) = client.run_range_task(task, range_move).await {
                 tracing::debug!(%error, ?task, "work between key ranges is tried again");
                 tokio::time::sleep(INTERVAL).await;
@@ -103,8 +109,10 @@ impl Tasks {
 }
 
 /// Runs the job. It can be cancelled at any point, because every step is one command.
-pub(crate) async fn run(client: MetadataClient) {
-    let mut tasks = Tasks { client: client.clone(), running: BTreeSet::new(), futures: FuturesUnordered::new() };
+pub(crate) async fn run(placer: RangePlacer) {
+    let client = placer.parts.metadata.clone();
+    let mut tasks =
+        Tasks { client: client.clone(), placer, running: BTreeSet::new(), futures: FuturesUnordered::new() };
     let mut divided = Divided::default();
     let mut seen_index = None;
     let mut waiting = BTreeSet::new();

@@ -60,7 +60,7 @@ impl GroupLoad {
     }
 }
 
-fn entries(counters: &Counters) -> u64 {
+pub(super) fn entries(counters: &Counters) -> u64 {
     counters.versions + counters.delete_markers + counters.uploads
 }
 

@@ -36,6 +36,7 @@ pub use rebalancer::Rebalancer;
 pub use rebalancer::targets;
 pub use splitter::AutoSplit;
 pub use splitter::Splitter;
+pub(super) use splitter::{GROUPS_PER_NODE_MAX, SPREAD_LIMIT_DIVISOR, active_nodes, is_divisible_for_work};
 pub use volume_rebalancer::VolumeRebalancer;
 
 /// Interval for reading the system group while it changes all the time.

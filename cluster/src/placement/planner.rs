@@ -62,6 +62,8 @@ pub struct GroupView {
     pub target: Vec<NodeId>,
     pub leader: Option<NodeId>,
     pub bytes: u64,
+    /// Whether the group was split off within a user, and has not moved since. It may still be empty.
+    pub is_new: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -190,10 +192,15 @@ pub fn leaders_in(placement: &Placement, nodes: &[NodeView]) -> BTreeMap<GroupId
 }
 
 /// Divides groups into sets that are balanced separately. Plans balance the numbers of groups, so otherwise idle groups
-/// would offset those that one heavy user was split into.
+/// would offset those that one heavy user was split into. It also marks the new groups among those.
 pub fn classes(placement: &Placement, groups: Vec<GroupView>) -> Vec<Vec<GroupView>> {
     let spread = placement.spread_groups();
-    let (heavy, others): (Vec<_>, Vec<_>) = groups.into_iter().partition(|view| spread.contains(&view.group));
+    let (mut heavy, others): (Vec<_>, Vec<_>) = groups.into_iter().partition(|view| spread.contains(&view.group));
+    for view in &mut heavy {
+        // A split leaves its new group at step 1.
+        view.is_new = placement.splits.contains_key(&view.group)
+            && placement.groups.get(&view.group).is_some_and(|record| record.step == 1);
+    }
     [others, heavy].into_iter().filter(|class| !class.is_empty()).collect()
 }
 
@@ -296,7 +303,7 @@ impl GroupView {
     /// Converts a record. The leader and the size are left empty, because the record does not contain them.
     pub fn from_record(record: &GroupRecord) -> Self {
         let GroupRecord { group, voters, target, .. } = record.clone();
-        Self { group, voters, target, leader: None, bytes: 0 }
+        Self { group, voters, target, leader: None, bytes: 0, is_new: false }
     }
 }
 

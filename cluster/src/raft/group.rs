@@ -42,6 +42,7 @@ use crate::raft::heartbeats::{ElectionTimer, LeadershipTransfer};
 use crate::raft::linearizable::ReadRounds;
 use crate::raft::options::{Applied, EncodedCommand, StoredMembership, TypeConfig};
 use crate::raft::work::WorkMeter;
+use crate::raft::write_sample::WriteSampler;
 
 /// How long a stop waits for the state machine. Applying a batch takes milliseconds. Only a hanging disk, or the
 /// install of a large snapshot, takes longer.
@@ -95,6 +96,7 @@ pub struct Group {
     /// and with it every group on this node.
     pub(super) health: Arc<Health>,
     pub(super) work: WorkMeter,
+    pub(super) write_sampler: WriteSampler,
     pub(super) floor: Floor,
     pub(super) promise: VoteRestriction,
     pub(super) refusals: Refusals,
@@ -176,6 +178,7 @@ impl Group {
             keys,
             health,
             work: WorkMeter::new(Instant::now()),
+            write_sampler: WriteSampler::default(),
             floor,
             promise,
             refusals: Refusals::default(),

@@ -6,6 +6,7 @@
 //! Invariant: an operation takes no lock and allocates no memory. It increments a counter, and sometimes stores its
 //! owner.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use onggi_types::id::mix64;
@@ -67,11 +68,7 @@ impl WorkMeter {
 
     /// Returns the work for the owners in `range`. Other owners have left the group.
     pub fn last_minute(&self, range: Option<RangeRecord>, now: Instant) -> GroupOperations {
-        let (number, elapsed_ms) = self.minute(now);
-        let mut shares = Vec::new();
-        for (number, counted_ms) in [(number, MINUTE_MS), (number - 1, MINUTE_MS - elapsed_ms)] {
-            self.minutes[number as usize % 2].add_shares(number, counted_ms, &mut shares);
-        }
+        let mut shares = self.shares(now);
         shares.retain(|(owner, _)| range.is_none_or(|range| range.contains(*owner)));
         shares.sort_unstable();
         let total = shares.iter().map(|(_, share)| share).sum();
@@ -82,6 +79,25 @@ impl WorkMeter {
         let operations = |shares: u64| (shares + MINUTE_MS / 2) / MINUTE_MS;
         let middle = finder.middle().map(|middle| Middle { below: operations(middle.below), ..middle });
         GroupOperations { operations: operations(total), middle }
+    }
+
+    /// Returns the operations of the last minute for each owner in the sample.
+    fn by_owner(&self, now: Instant) -> BTreeMap<OwnerKey, u64> {
+        let mut by_owner: BTreeMap<OwnerKey, u64> = BTreeMap::new();
+        for (owner, share) in self.shares(now) {
+            *by_owner.entry(owner).or_default() += share;
+        }
+        by_owner.into_iter().map(|(owner, share)| (owner, share / MINUTE_MS)).collect()
+    }
+
+    /// Returns the sampled owners of the last minute with their weights.
+    fn shares(&self, now: Instant) -> Vec<(OwnerKey, u64)> {
+        let (number, elapsed_ms) = self.minute(now);
+        let mut shares = Vec::new();
+        for (number, counted_ms) in [(number, MINUTE_MS), (number - 1, MINUTE_MS - elapsed_ms)] {
+            self.minutes[number as usize % 2].add_shares(number, counted_ms, &mut shares);
+        }
+        shares
     }
 
     /// Returns the number of the minute, starting at 1, and how many milliseconds of it have passed.
@@ -134,6 +150,11 @@ impl Group {
     /// Returns the operations of the last minute; `None` if another node leads, which has counted them.
     pub fn work(&self) -> Option<GroupOperations> {
         self.is_leader().then(|| self.work.last_minute(self.owners(), Instant::now()))
+    }
+
+    /// Returns the operations that this node has counted for each owner in the last minute, as estimated from the sample.
+    pub fn operations_by_owner(&self) -> BTreeMap<OwnerKey, u64> {
+        self.work.by_owner(Instant::now())
     }
 }
 
@@ -311,5 +332,14 @@ mod tests {
         let range = RangeRecord { first: OwnerKey(1), last: OwnerKey(3) };
         assert_eq!(scene.meter.last_minute(Some(range), scene.at(0)), work(100, 3, 50));
         assert_eq!(scene.lately(0).operations, 200);
+    }
+
+    #[test]
+    fn each_owner_has_its_operations_of_both_minutes() {
+        let scene = WorkScript::new();
+        scene.add(0, &[100, 20]);
+        scene.add(90, &[7, 0, 5]);
+        let by_owner: Vec<(OwnerKey, u64)> = scene.meter.by_owner(scene.at(90)).into_iter().collect();
+        assert_eq!(by_owner, [(OwnerKey(0), 57), (OwnerKey(1), 10), (OwnerKey(2), 5)]);
     }
 }

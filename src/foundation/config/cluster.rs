@@ -45,21 +45,24 @@ section! {
         /// grow into a larger cluster.
         groups: NonZeroU32 = NonZeroU32::MIN.saturating_add(15);
         /// Maximum number of object versions, delete markers and uploads in a group. A larger group is split in two,
-        /// between users or spread buckets.
+        /// between users, spread buckets or key ranges.
         group_entries_max: NonZeroU32 = NonZeroU32::MIN.saturating_add(9_999_999);
         /// Maximum number of operations per minute in a group. A group that exceeds it for `split_after` is split in
-        /// two. Operations are changes, and reads on behalf of disks that have no copy of the group.
+        /// two, or its busy bucket is split into key ranges. Operations are changes, and reads through a machine with a
+        /// disk that has no copy of the group.
         group_operations_max: NonZeroU32 = NonZeroU32::MIN.saturating_add(299_999);
         /// How long a group must exceed `group_operations_max` before it is split.
         split_after: Duration = Duration::from_secs(10 * 60);
         /// Maximum number of object versions, delete markers and uploads in one key range of a bucket. A larger range
-        /// is split in two. With several disks, a bucket is also split earlier, until all disks share it. 0 turns
-        /// automatic splits and merges of ranges off.
+        /// is split in two. With several disks, a bucket is already split at a fiftieth of `group_entries_max` or
+        /// `group_operations_max`, until all disks share it. 0 turns automatic splits and merges of ranges off.
         range_entries_max: u64 = 5_000_000;
-        /// How often key ranges are checked for whether they should be split or merged.
+        /// How often key ranges are checked for splits and merges. A range is merged when it has been nearly empty and
+        /// idle for 60 checks.
         range_check_interval: Duration = Duration::from_secs(10);
         /// Whether a new bucket can later move to another group than its user: `always`, `never`, or `auto` for clusters
-        /// with several disks. Copies between such buckets rewrite the data.
+        /// with several disks. Copies between such buckets rewrite the data. With `never`, key ranges are split only
+        /// at `range_entries_max`, and get no groups of their own.
         spread_buckets: SpreadBuckets = SpreadBuckets::Auto;
     }
     problems: |cluster| {

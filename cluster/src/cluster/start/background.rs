@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use onggi_tasks::jobs::Jobs;
+use onggi_types::layout::SpreadBuckets;
 
 use crate::client::placement::Placement;
 use crate::client::{MetadataClient, Route, bucket_steps};
@@ -25,7 +26,7 @@ use crate::metadata::{membership, volume};
 use crate::placement::mover::{
     AutoSplit, GroupMover, HasBytes, LocalGroups, PlacementUpdater, Rebalancer, Splitter, VolumeRebalancer,
 };
-use crate::placement::{LoadReporter, NodeComponents};
+use crate::placement::{LoadReporter, NodeComponents, RangeBalancer, RangeLimits, RangePlacer};
 use crate::raft::GroupSet;
 use crate::store_view::StoreView;
 
@@ -104,7 +105,7 @@ impl StartingCluster {
             let is_suspended = is_repair_suspended.clone();
             let rebalancer =
                 Rebalancer::new(parts.clone(), volumes, self.hosts, options.gone_after, gone_nodes, is_suspended);
-            spawn_placement_jobs(jobs, &options, parts, load_reporter, &data, rebalancer);
+            spawn_placement_jobs(jobs, &options, parts.clone(), load_reporter, &data, rebalancer);
         } else {
             // No other node reads what this one writes.
             let _ = level.observe(level.newest());
@@ -114,7 +115,7 @@ impl StartingCluster {
         jobs.spawn("group maintenance", groups.clone(), move |groups, stop| groups.maintain(purge_interval, stop));
         jobs.spawn("bucket janitor", metadata.clone(), bucket_steps::run_janitor);
         jobs.spawn_resumable("dropped buckets", metadata.clone(), dropped_buckets::run);
-        jobs.spawn_resumable("key ranges", metadata.clone(), key_ranges::run);
+        spawn_range_jobs(jobs, &options, parts);
         jobs.spawn_resumable("lifecycle", lifecycle.clone(), LifecycleJob::run);
         let retention = options.trees;
         jobs.spawn("drive retention", metadata.clone(), move |metadata, stop| trees::run(metadata, retention, stop));
@@ -163,6 +164,22 @@ fn spawn_placement_jobs(
     };
     jobs.spawn_resumable("auto split", auto_split, AutoSplit::run);
     jobs.spawn_resumable("rebalancer", rebalancer, Rebalancer::run);
+}
+
+/// Starts the jobs that split, merge and place key ranges.
+fn spawn_range_jobs(jobs: &Jobs, options: &ClusterOptions, parts: NodeComponents) {
+    let limits = RangeLimits {
+        entries_max: options.range_entries_max,
+        check_interval: options.range_check_interval,
+        group_entries_max: options.group_entries_max,
+        group_operations_max: options.group_operations_max,
+        split_after: options.split_after,
+        may_spread: !matches!(options.spread_buckets, SpreadBuckets::Never),
+    };
+    jobs.spawn_resumable("key ranges", RangePlacer { parts: parts.clone(), limits }, key_ranges::run);
+    if limits.entries_max > 0 {
+        jobs.spawn_resumable("range balancer", RangeBalancer { parts, limits }, RangeBalancer::run);
+    }
 }
 
 /// Returns the check whether a learner has a group's data: all blobs that the log referenced when the check was first

@@ -141,6 +141,7 @@ mod tests {
                     target: voters,
                     leader: None,
                     bytes: 0,
+                    is_new: false,
                 });
             }
         }

@@ -108,12 +108,12 @@ const BUSY_CHECKS: u32 = 10;
 /// or 200,000 entries: a user who keeps a few nodes busy should use the idle ones long before a group reaches its
 /// limit.
 const SPREAD_GROUPS_PER_NODE: usize = 2;
-const SPREAD_LIMIT_DIVISOR: u64 = 50;
+pub const SPREAD_LIMIT_DIVISOR: u64 = 50;
 
 /// Groups are never merged, and different users are busy each year, so without a limit the number of splits would keep
 /// growing. This many groups for each node are enough to distribute the work. Idle ones take a hundredth of a core
 /// together.
-const GROUPS_PER_NODE_MAX: usize = 64;
+pub const GROUPS_PER_NODE_MAX: usize = 64;
 
 #[derive(Clone)]
 pub struct AutoSplit {
@@ -183,7 +183,12 @@ fn limit(placement: &Placement, base_limit: u64, middle: Option<Middle>) -> u64 
     if is_early { base_limit / SPREAD_LIMIT_DIVISOR } else { base_limit }
 }
 
-fn active_nodes(placement: &Placement) -> usize {
+/// Returns whether a group with this work is split between two keys if the work lasts.
+pub fn is_divisible_for_work(placement: &Placement, work: &GroupOperations, operations_max: u64) -> bool {
+    is_too_busy(work, limit(placement, operations_max, work.middle))
+}
+
+pub fn active_nodes(placement: &Placement) -> usize {
     placement.nodes.values().filter(|record| record.state == NodeState::Active).count()
 }
 
@@ -286,6 +291,43 @@ mod tests {
         }
         let within = Some(Middle { boundary: keys[1], below: 1 });
         assert_eq!(limit(&placement, 300_000, within), 300_000, "there are enough groups");
+    }
+
+    /// Each new range has the user's next key, so its group is split off the group of the range before it.
+    #[test]
+    fn only_the_empty_group_of_a_new_range_moves_and_the_ranges_end_evenly() {
+        for (disks, ranges) in [(4, 8), (6, 16), (12, 32)] {
+            let mut placement = Placement::single_node(PartitionMap::even(16), NodeId(1));
+            placement.nodes = (1..=disks).map(|node| (NodeId(node), node_record(NodeId(node)))).collect();
+            let nodes: Vec<NodeView> =
+                placement.nodes.values().map(|record| NodeView::from_record(record, true)).collect();
+            settle(&mut placement, &nodes);
+            for (number, child) in (2..=ranges).zip((17..).map(GroupId)) {
+                let boundary = UserId::ROOT.key_of(BucketId::spread(number));
+                let parent = placement.group_of(boundary);
+                let range = placement.map.range_of(parent).unwrap();
+                let inherited =
+                    GroupRecord { step: 1, ..GroupRecord::settled(child, placement.voters(parent).to_vec()) };
+                placement.map = placement.map.split(parent, boundary, child).unwrap();
+                placement.groups.insert(child, inherited);
+                placement
+                    .splits
+                    .insert(child, SplitRecord { child, parent, range, boundary, begun_ms: 0, floor: Some(1) });
+                let before = placement.clone();
+                settle(&mut placement, &nodes);
+                for group in placement.spread_groups().into_iter().filter(|group| *group != child) {
+                    assert_eq!(placement.voters(group), before.voters(group), "range {number} on {disks} disks");
+                }
+            }
+            let groups = placement.spread_groups();
+            let leaders = planner::leaders_in(&placement, &nodes);
+            for node in (1..=disks).map(NodeId) {
+                let held = groups.iter().filter(|group| placement.voters(**group).contains(&node)).count() as u64;
+                let led = groups.iter().filter(|group| leaders[*group] == node).count() as u64;
+                assert_eq!(held * disks, 3 * ranges, "replicas on {node:?} of {disks}");
+                assert!(4 * led * disks <= 5 * ranges, "{node:?} of {disks} leads {led}");
+            }
+        }
     }
 
     #[test]

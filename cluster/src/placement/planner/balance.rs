@@ -19,6 +19,7 @@ struct Step {
 
 /// Balances the layout, so that every node has its share rounded up or down.
 pub fn rebalance(layout: &mut Layout<'_>) {
+    move_new_groups(layout);
     for disk in 0..layout.disk_count() {
         // Nodes below their share come first, then nodes that may take one more. The loop ends if the rules permit no
         // move.
@@ -37,6 +38,24 @@ pub fn rebalance(layout: &mut Layout<'_>) {
             if !shift(layout, &sources, &[disk]) {
                 break;
             }
+        }
+    }
+}
+
+/// Makes as many of the necessary moves as possible with new groups. The group of a new key range is still empty, so it
+/// moves at almost no cost.
+fn move_new_groups(layout: &mut Layout<'_>) {
+    for (group, from) in layout.new_replicas() {
+        let is_above_ceiling = layout.count(from) > layout.share(from).ceil;
+        if layout.count(from) <= layout.share(from).floor {
+            continue;
+        }
+        let destinations = emptiest_first(layout, |layout, to| {
+            let wanted = if is_above_ceiling { layout.share(to).ceil } else { layout.share(to).floor };
+            layout.count(to) < wanted && layout.may_move(group, from, to)
+        });
+        if let Some(to) = destinations.first() {
+            layout.move_group(group, from, *to);
         }
     }
 }

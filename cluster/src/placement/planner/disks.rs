@@ -104,6 +104,7 @@ mod tests {
             target: voters.clone(),
             leader: None,
             bytes: 0,
+            is_new: false,
         };
         (1..=8).map(view).collect()
     }

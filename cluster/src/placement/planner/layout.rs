@@ -27,6 +27,7 @@ struct Placed {
     holders: Vec<usize>,
     /// Previous holders. Moving a replica away from one of them costs a copy, and moving it back saves one.
     previous_holders: Vec<usize>,
+    is_new: bool,
 }
 
 /// Why a group needs a replica on a disk. A group is filled in the order of the variants, so that no domain stays below
@@ -47,7 +48,7 @@ impl<'a> Layout<'a> {
                 view.target.iter().filter_map(|node| topology.index_of(*node)).collect();
             previous_holders.sort_unstable();
             previous_holders.dedup();
-            Placed { group: view.group, holders: previous_holders.clone(), previous_holders }
+            Placed { group: view.group, holders: previous_holders.clone(), previous_holders, is_new: view.is_new }
         };
         let groups: Vec<Placed> = groups.iter().map(place).collect();
         let mut groups_by_disk = vec![BTreeSet::new(); topology.len()];
@@ -100,6 +101,12 @@ impl<'a> Layout<'a> {
     /// Returns how full a disk is in relation to its share.
     pub fn fullness(&self, disk: usize) -> f64 {
         self.count(disk) as f64 / self.shares[disk].ideal
+    }
+
+    /// Returns the replicas of new groups, each as its group and its disk. The newest group comes first.
+    pub fn new_replicas(&self) -> Vec<(usize, usize)> {
+        let new_groups = self.groups.iter().enumerate().rev().filter(|(_, placed)| placed.is_new);
+        new_groups.flat_map(|(group, placed)| placed.holders.iter().map(move |disk| (group, *disk))).collect()
     }
 
     /// Returns the best group to move between two disks, if possible without an additional copy.

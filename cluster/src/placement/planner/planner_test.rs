@@ -36,6 +36,7 @@ fn on_node_1(count: u32) -> Vec<GroupView> {
         target: vec![NodeId(1)],
         leader: Some(NodeId(1)),
         bytes: 10,
+        is_new: false,
     };
     (1..=count).map(group).collect()
 }
