@@ -16,6 +16,7 @@ mod full_disks;
 mod idle;
 mod idle_calls;
 mod invariants;
+mod key_ranges;
 mod lasting_objects;
 mod losses;
 mod mirrors;
@@ -28,6 +29,7 @@ mod topologies;
 mod world;
 mod wrong_clocks;
 
+use std::collections::BTreeSet;
 use std::num::NonZero;
 use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -152,11 +154,14 @@ impl Scenario {
             let has_spread_buckets = plain.has_spread_buckets && accident != Accident::FullDisks;
             Self { nodes, is_one_host, has_spread_buckets, accident: Some(accident), allowed, ..plain }
         };
-        let splits = AllowedFaults { groups: true, ..AllowedFaults::NOTHING };
+        let splits = AllowedFaults { groups: true, ranges: true, ..AllowedFaults::NOTHING };
         match seed % 40 {
             _ if shrinks => {}
             10 => return with(Accident::Losses, splits, [(1, true), (3, false), (4, true), (6, false), (6, true)]),
-            20 => return with(Accident::FullDisks, splits, [(2, true), (3, false), (4, true), (3, true), (6, true)]),
+            20 => {
+                let allowed = AllowedFaults { ranges: false, ..splits };
+                return with(Accident::FullDisks, allowed, [(2, true), (3, false), (4, true), (3, true), (6, true)]);
+            }
             14 | 34 => {
                 let allowed = AllowedFaults { members: false, disks: false, clocks: false, ..allowed };
                 return with(
@@ -228,6 +233,7 @@ async fn simulate(seed: u64, scenario: Scenario, shown: &Mutex<Option<World>>) -
     if let Err(violation) = checker::check(&history) {
         panic!("{violation}");
     }
+    records.check_pages(&history);
     let ending =
         Ending { calls: world.network().calls(), operations: history.operations.len(), events: world.events() };
     for (_, up) in world.up() {
@@ -243,7 +249,11 @@ async fn run_scenario(seed: u64, scenario: Scenario, world: &World, records: &Ar
     // A disk that flips bits may lose its last known time, which the other disks of a real host would have.
     let has_wrong_clocks = scenario.allowed.clocks && scenario.disk_faults.is_none() && seed % 3 == 2;
     let mut locked = if has_wrong_clocks { Some(LockedVersions::prepare(world).await) } else { None };
-    let clients: Vec<_> = (0..CLIENTS).map(|number| tokio::spawn(client(number).run(stop.clone()))).collect();
+    let mut clients: Vec<_> = (0..CLIENTS).map(|number| tokio::spawn(client(number).run(stop.clone()))).collect();
+    if scenario.allowed.ranges {
+        clients.push(tokio::spawn(client(CLIENTS + 2).rename_and_copy(stop.clone())));
+        clients.push(tokio::spawn(key_ranges::split_and_merge(world.clone(), stop.clone())));
+    }
     if scenario.shrinks {
         // Wait for three voters first. Before that, a single host would be allowed to remove all its disks but one.
         let has_three = |up: &Up| up.cluster.placement().groups.values().all(|group| group.target.len() >= 3);
@@ -294,6 +304,7 @@ async fn run_scenario(seed: u64, scenario: Scenario, world: &World, records: &Ar
     }
     for (_, up) in world.up() {
         client(CLIENTS).read_all(&up, Duration::ZERO).await;
+        client(CLIENTS).read_divided_buckets(&up).await;
     }
     if scenario.disk_faults.is_some() {
         failing_disks::check_nothing_is_damaged(world).await;
@@ -387,7 +398,8 @@ fn a_disk_that_is_marked_failed_is_rebuilt_at_once_and_a_silent_one_later() {
 
 #[test]
 fn whatever_happens_nothing_acknowledged_is_lost_and_all_is_well_in_the_end() {
-    let seeds: Vec<u64> = match (number("ONGGI_TEST_SEED"), number("ONGGI_TEST_SEEDS")) {
+    let chosen = (number("ONGGI_TEST_SEED"), number("ONGGI_TEST_SEEDS"));
+    let seeds: Vec<u64> = match chosen {
         (Some(seed), _) => vec![seed],
         (None, Some(count)) => (1..=count).collect(),
         (None, None) => {
@@ -397,16 +409,20 @@ fn whatever_happens_nothing_acknowledged_is_lost_and_all_is_well_in_the_end() {
         }
     };
     let next = AtomicUsize::new(0);
+    let missed = Mutex::new(BTreeSet::from(key_ranges::MILESTONES));
     let processors = available_parallelism().map_or(1, NonZero::get);
     thread::scope(|scope| {
         for _ in 0..processors {
             scope.spawn(|| {
                 while let Some(seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    run_in_subprocess(*seed);
+                    let ending = run_in_subprocess(*seed);
+                    missed.lock().retain(|milestone| !ending.contains(*milestone));
                 }
             });
         }
     });
+    let missed = missed.into_inner();
+    assert!(chosen != (None, None) || missed.is_empty(), "none of the default seeds has these events: {missed:?}");
     println!("{} seeds passed", seeds.len());
 }
 

@@ -3,6 +3,10 @@
 //! This module decides whether an outcome is recorded as done, refused or unknown. A temporary refusal means that
 //! nothing happened, and is not recorded.
 
+mod listings;
+mod renames;
+mod settings;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,19 +21,23 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::listings::Page;
+use self::renames::Trail;
+use self::settings::Settings;
 use super::bodies;
-use super::checker::{Action, Condition, History, Keeps, Listing, Operation, Reply, Value};
+use super::checker::{Action, Condition, History, Keeps, Operation, Reply, Value};
 use super::invariants::durable_bytes;
-use super::node::{CHUNK_BYTES, INLINE_BYTES_MAX, Up};
+use super::node::{CHUNK_BYTES, INLINE_BYTES_MAX, ROUTING_TIME_MAX, Up};
 use super::world::{Owner, World};
-use crate::client::Route;
+use crate::client::ranges::{BucketRef, InRange};
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{NodeId, UploadId};
+use crate::id::{NodeId, OwnerKey, UploadId, VersionId};
+use crate::metadata::bucket::BucketRecord;
 use crate::metadata::command::Change;
+use crate::metadata::key::BucketSpace;
 use crate::metadata::object::command::{DeleteObject, NewContent, PutObject, VersionSelector, WriteCondition};
 use crate::metadata::object::lock::ObjectLock;
-use crate::metadata::object::query::ListObjects;
 use crate::metadata::object::{self, Content, ETag, ObjectHeaders, ObjectRecord, VersionKind, VersionOptions};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
@@ -49,6 +57,9 @@ const MARK_CORE: std::ops::Range<usize> = 4..12;
 /// An ETag: MD5, and the number of parts.
 type Tag = ([u8; 16], Option<u32>);
 
+/// The condition of a write, for the history and for the command.
+type Conditions = (Condition, WriteCondition);
+
 /// Everything that the clients saw.
 pub struct Records {
     history: Mutex<History>,
@@ -56,6 +67,9 @@ pub struct Records {
     values: AtomicU64,
     /// The value for each tag, because a listing only contains the tags of objects.
     tags: Mutex<BTreeMap<Tag, Value>>,
+    pages: Mutex<Vec<Page>>,
+    trails: Mutex<Vec<Trail>>,
+    settings: Settings,
 }
 
 impl Records {
@@ -63,7 +77,15 @@ impl Records {
         let history = Mutex::new(History::new(Keeps::Latest));
         let moments = AtomicU64::new(0);
         let values = AtomicU64::new(0);
-        Arc::new(Self { history, moments, values, tags: Mutex::default() })
+        Arc::new(Self {
+            history,
+            moments,
+            values,
+            tags: Mutex::default(),
+            pages: Mutex::default(),
+            trails: Mutex::default(),
+            settings: Settings::default(),
+        })
     }
 
     pub fn history(&self) -> History {
@@ -101,6 +123,14 @@ enum Failed {
     MaybeApplied,
 }
 
+/// The latest version of a key.
+struct Latest {
+    version: VersionId,
+    object: ObjectRecord,
+    /// The content of the object, or of its only part.
+    content: Content,
+}
+
 /// Returns whether the body of a value is stored encrypted. Such a body cannot be found by searching the disks for its
 /// bytes.
 fn is_encrypted(value: Value) -> bool {
@@ -121,14 +151,16 @@ impl Client {
             let owners = self.world.owners();
             let owner = owners[self.rng.random_range(0..owners.len())];
             let key = format!("{}", self.rng.random_range(0..KEYS));
+            let conditions = self.any_condition();
             let called = self.records.moment();
             let result = match self.rng.random_range(0..100) {
-                0..40 => self.put(&up, owner, &key).await,
-                40..48 => self.put_in_parts(&up, owner, &key).await,
+                0..40 => self.put(&up, owner, &key, conditions).await,
+                40..48 => self.put_in_parts(&up, owner, &key, conditions).await,
                 48..60 => self.delete(&up, owner, &key).await,
                 60..92 => self.get(&up, owner, &key).await,
                 _ => {
-                    self.list(&up, owner, called).await;
+                    let request = self.any_listing();
+                    self.list(&up, owner, request).await;
                     continue;
                 }
             };
@@ -161,7 +193,7 @@ impl Client {
         self.records.history.lock().operations.push((name(owner, key), operation));
     }
 
-    fn any_condition(&mut self) -> (Condition, WriteCondition) {
+    fn any_condition(&mut self) -> Conditions {
         match self.rng.random_range(0..10) {
             0 | 1 => (Condition::Absent, WriteCondition::MustNotExist),
             2 | 3 => {
@@ -175,11 +207,21 @@ impl Client {
         }
     }
 
-    async fn put(&mut self, up: &Up, owner: Owner, key: &str) -> Option<(Action, Reply)> {
+    /// Returns the key range to which a write is sent. Some go to the home unchecked, like a write whose name has moved.
+    async fn choose_range(&mut self, up: &Up, owner: Owner, key: &str) -> Option<BucketSpace> {
+        if !owner.may_divide || self.rng.random_range(0..4) == 0 {
+            return Some(owner.home());
+        }
+        let found = while_up(up, find(&up.cluster, &self.records, owner, key)).await.ok()?;
+        Some(found.space())
+    }
+
+    async fn put(&mut self, up: &Up, owner: Owner, key: &str, conditions: Conditions) -> Option<(Action, Reply)> {
         let value = self.records.new_value(false);
-        let (condition, write_condition) = self.any_condition();
+        let (condition, write_condition) = conditions;
         let action = Action::Put { value, condition };
-        let stored = while_up(up, store(up, owner, value));
+        let range = self.choose_range(up, owner, key).await?;
+        let stored = while_up(up, store(up, range.owner, value));
         // Nothing refers to the bytes yet, so a failure has no effect.
         let content = stored.await.ok()?;
         let put = PutObject {
@@ -189,24 +231,31 @@ impl Client {
             random: self.rng.random(),
             // The quota is never reached, but it makes the groups maintain their totals.
             quota_bytes: owner.bucket.is_spread().then_some(1 << 40),
-            ..put_object(owner.bucket, key)
+            ..put_object(range.bucket, key)
         };
-        let written = written(action, commit(up, owner, OwnerChange::put_object(put)).await);
+        let written = written(action, commit(up, owner, range, OwnerChange::put_object(put)).await);
         if matches!(written, Some((_, Reply::Done))) {
-            self.check_durable(owner, value);
+            self.check_durable(range.owner, value);
         }
         written
     }
 
-    async fn put_in_parts(&mut self, up: &Up, owner: Owner, key: &str) -> Option<(Action, Reply)> {
+    async fn put_in_parts(
+        &mut self,
+        up: &Up,
+        owner: Owner,
+        key: &str,
+        conditions: Conditions,
+    ) -> Option<(Action, Reply)> {
         let value = self.records.new_value(true);
-        let (condition, write_condition) = self.any_condition();
+        let (condition, write_condition) = conditions;
+        let range = self.choose_range(up, owner, key).await?;
         let upload = UploadId(self.rng.random());
         let create = OwnerChange::CreateUpload {
             options: VersionOptions::default(),
             is_encrypted: false,
             initiator: None,
-            bucket: owner.bucket,
+            bucket: range.bucket,
             upload,
             key: key.to_owned(),
             headers: ObjectHeaders::default(),
@@ -214,25 +263,25 @@ impl Client {
             checksum: None,
             lock: ObjectLock::NONE,
         };
-        commit(up, owner, create).await.ok()?;
-        let stored = while_up(up, store(up, owner, value));
+        let created = commit(up, owner, range, create).await.ok()?;
+        assert_eq!(created, Outcome::UploadCreated { upload });
+        let stored = while_up(up, store(up, range.owner, value));
         let content = stored.await.ok()?;
         let md5 = tag(value, false).md5;
         let part = NewPart { number: 1, content, md5, checksum: None };
         let put = OwnerChange::PutPart {
             sealed_key: None,
-            bucket: owner.bucket,
+            bucket: range.bucket,
             key: key.to_owned(),
             upload,
             part,
             quota_bytes: None,
         };
-        if commit(up, owner, put).await.ok()? != Outcome::Done {
-            return None;
-        }
-        self.check_durable(owner, value);
+        let stored_part = commit(up, owner, range, put).await.ok()?;
+        assert_eq!(stored_part, Outcome::Done);
+        self.check_durable(range.owner, value);
         let complete = CompleteUpload {
-            bucket: owner.bucket,
+            bucket: range.bucket,
             key: key.to_owned(),
             upload,
             condition: write_condition,
@@ -242,11 +291,12 @@ impl Client {
             expected_bytes: None,
             random: self.rng.random(),
         };
-        written(Action::Put { value, condition }, commit(up, owner, OwnerChange::CompleteUpload(complete)).await)
+        let completed = commit(up, owner, range, OwnerChange::CompleteUpload(complete)).await;
+        written(Action::Put { value, condition }, completed)
     }
 
     /// Checks that a body would survive a loss of power on a majority. Its reference was just acknowledged.
-    fn check_durable(&self, owner: Owner, value: Value) {
+    fn check_durable(&self, owner: OwnerKey, value: Value) {
         let bytes = body(value).len();
         if bytes > INLINE_BYTES_MAX as usize && !is_encrypted(value) {
             let marks = [Place::Begin, Place::End].map(|place| mark(value, place));
@@ -255,6 +305,7 @@ impl Client {
     }
 
     async fn delete(&mut self, up: &Up, owner: Owner, key: &str) -> Option<(Action, Reply)> {
+        let range = self.choose_range(up, owner, key).await?;
         let delete = DeleteObject {
             key: key.to_owned(),
             version: VersionSelector::Latest,
@@ -262,9 +313,9 @@ impl Client {
             random: self.rng.random(),
         };
         let change =
-            OwnerChange::DeleteObjects { bucket: owner.bucket, deletes: vec![delete], bypass_governance: false };
+            OwnerChange::DeleteObjects { bucket: range.bucket, deletes: vec![delete], bypass_governance: false };
         let action = Action::Delete { marker: self.records.new_value(false) };
-        match commit(up, owner, change).await {
+        match commit(up, owner, range, change).await {
             Ok(Outcome::ObjectsDeleted(deleted)) if deleted.iter().all(std::result::Result::is_ok) => {
                 Some((action, Reply::Done))
             }
@@ -284,30 +335,14 @@ impl Client {
         }
     }
 
-    async fn list(&mut self, up: &Up, owner: Owner, called: u64) {
-        let Owner { owner: key, bucket, .. } = owner;
-        let list = ListObjects { limit: 1000, ..ListObjects::default() };
-        let find = move |view: &dyn MetadataView| object::query::list_objects(view, key, bucket, &list);
-        let Ok(page) = while_up(up, up.cluster.metadata().read(Route::Owner(key), find)).await else { return };
-        let found = page.objects.into_iter().filter_map(|(key, version)| match version.kind {
-            VersionKind::Object(object) => Some((name(owner, &key), self.records.value_of(&object.etag))),
-            VersionKind::DeleteMarker => None,
-        });
-        let found = found.collect();
-        let client = self.number;
-        let replied = self.records.moment();
-        let prefix = name(owner, "");
-        let listing = Listing { client, called, replied, prefix, after: None, until: None, found };
-        self.records.history.lock().listings.push(listing);
-    }
-
     /// Overwrites a key of every owner through this node. Panics if that does not succeed within `timeout`.
     pub async fn write_for_all(&mut self, up: &Up, timeout: Duration) {
         let end = Instant::now() + timeout;
         for owner in self.world.owners() {
             loop {
                 let called = self.records.moment();
-                if let Some((action, reply)) = self.put(up, owner, "0").await {
+                let conditions = self.any_condition();
+                if let Some((action, reply)) = self.put(up, owner, "0", conditions).await {
                     let is_answered = !matches!(reply, Reply::Unknown);
                     self.record(owner, "0", called, action, reply);
                     if is_answered {
@@ -340,28 +375,39 @@ impl Client {
     }
 }
 
+/// Reads a key in the range that holds it, and checks that the range has the acknowledged settings.
+async fn find(cluster: &Cluster, records: &Records, owner: Owner, key: &str) -> Result<InRange<Option<Latest>>> {
+    let acknowledged = records.settings.acknowledged(owner);
+    let bucket = BucketRef::Name { owner: owner.owner, name: owner.bucket_name() };
+    let wanted = key.to_owned();
+    let query = move |view: &dyn MetadataView, owner: OwnerKey, range: &BucketRecord| {
+        latest(view, BucketSpace::new(owner, range.id), &wanted)
+    };
+    let found = cluster.metadata().read_name(bucket, key.to_owned(), query).await?.expect("the bucket exists");
+    records.settings.check(owner, acknowledged, &found.bucket);
+    Ok(*found)
+}
+
+fn latest(view: &dyn MetadataView, range: BucketSpace, key: &str) -> Result<Option<Latest>> {
+    let BucketSpace { owner, bucket } = range;
+    let Some((record, _)) = object::query::version(view, owner, bucket, key, VersionSelector::Latest)? else {
+        return Ok(None);
+    };
+    let VersionKind::Object(object) = record.kind else { return Ok(None) };
+    // In the simulation, multipart objects have exactly one part.
+    let content = match &object.content {
+        Content::Parts { bucket, upload } => match upload::query::parts(view, owner, *bucket, *upload, 0, 1)?.pop() {
+            Some(part) => part.content,
+            None => return Err(Error::new(ErrorKind::Corrupt, "an object without its part")),
+        },
+        content => content.clone(),
+    };
+    Ok(Some(Latest { version: record.version, object, content }))
+}
+
 /// Returns the value of a key, and checks that the bytes belong to it.
 async fn get(cluster: &Cluster, records: &Records, owner: Owner, key: &str) -> Result<Option<Value>> {
-    let Owner { owner, bucket, .. } = owner;
-    let key = key.to_owned();
-    let find = move |view: &dyn MetadataView| {
-        let Some((version, _)) = object::query::version(view, owner, bucket, &key, VersionSelector::Latest)? else {
-            return Ok(None);
-        };
-        let VersionKind::Object(object) = version.kind else { return Ok(None) };
-        // In the simulation, multipart objects have exactly one part.
-        let content = match &object.content {
-            Content::Parts { bucket, upload } => match upload::query::parts(view, owner, *bucket, *upload, 0, 1)?.pop()
-            {
-                Some(part) => part.content,
-                None => return Err(Error::new(ErrorKind::Corrupt, "an object without its part")),
-            },
-            content => content.clone(),
-        };
-        Ok(Some((object, content)))
-    };
-    let found: Option<(ObjectRecord, Content)> = cluster.metadata().read(Route::Owner(owner), find).await?;
-    let Some((object, content)) = found else { return Ok(None) };
+    let Some(Latest { object, content, .. }) = find(cluster, records, owner, key).await?.found else { return Ok(None) };
     let value = records.value_of(&object.etag);
     let pieces: Vec<Bytes> = cluster.data().read(&content, object.bytes, 0..object.bytes).try_collect().await?;
     assert!(pieces.concat() == body(value), "other bytes than those of value {value}");
@@ -378,22 +424,30 @@ async fn while_up<T>(up: &Up, work: impl Future<Output = Result<T>>) -> Result<T
 }
 
 /// Stores the body of a value. Before there are volumes, this stands for an upload through a node of release 0.1.0.
-async fn store(up: &Up, owner: Owner, value: Value) -> Result<NewContent> {
+async fn store(up: &Up, owner: OwnerKey, value: Value) -> Result<NewContent> {
     let data = up.cluster.data();
     if up.cluster.metadata().level() < SystemChange::VOLUMES_LEVEL && up.cluster.placement().volumes.is_empty() {
-        return data.write_like_first_release(owner.owner, body(value)).await;
+        return data.write_like_first_release(owner, body(value)).await;
     }
-    let mut writer = data.blob_writer(owner.owner, is_encrypted(value));
+    let mut writer = data.blob_writer(owner, is_encrypted(value));
     writer.push(body(value)).await?;
     writer.finish().await
 }
 
-async fn commit(up: &Up, owner: Owner, change: OwnerChange) -> std::result::Result<Outcome, Failed> {
+/// Commits a change that is addressed to `range`, which need not be the range that decides it.
+async fn commit(
+    up: &Up,
+    owner: Owner,
+    range: BucketSpace,
+    mut change: OwnerChange,
+) -> std::result::Result<Outcome, Failed> {
+    let has_time_limit = owner.may_divide && change.new_content_mut().is_some();
     let metadata = up.cluster.metadata();
-    let committed = metadata.commit(Change::Owner { owner: owner.owner, change });
+    let committed = metadata.commit(Change::Owner { owner: range.owner, change });
     tokio::select! {
         biased;
         () = up.stopped.cancelled() => Err(Failed::MaybeApplied),
+        () = tokio::time::sleep(ROUTING_TIME_MAX), if has_time_limit => Err(Failed::MaybeApplied),
         outcome = committed => match outcome {
             // The voters of the group changed while the bytes were being written, so the bytes have to be sent again.
             Ok(Outcome::Refused(Refusal::TooFewCopies)) => Err(Failed::NotApplied),

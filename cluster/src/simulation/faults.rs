@@ -8,7 +8,9 @@ use onggi_storage_engine::env::simulated_disk::Crash;
 
 use super::node::{CLOCK_WRONG_MAX_MS, RESERVE, SYNC_TIME, Up};
 use super::world::{QUICK, World};
-use crate::id::{GroupId, NodeId};
+use crate::cluster::Cluster;
+use crate::id::{GroupId, NodeId, OwnerKey};
+use crate::metadata::bucket_range;
 use crate::metadata::command::Change;
 use crate::metadata::membership::{HOSTS_MIN, NodeState, NodeUpdate};
 use crate::metadata::outcome::{Outcome, Refusal};
@@ -31,12 +33,22 @@ pub struct AllowedFaults {
     pub members: bool,
     pub groups: bool,
     pub disks: bool,
+    /// Splits and merges of key ranges. They go on for the whole run (`key_ranges`).
+    pub ranges: bool,
 }
 
 impl AllowedFaults {
-    pub const ALL: Self = Self { crashes: true, network: true, clocks: true, members: true, groups: true, disks: true };
-    pub const NOTHING: Self =
-        Self { crashes: false, network: false, clocks: false, members: false, groups: false, disks: false };
+    pub const ALL: Self =
+        Self { crashes: true, network: true, clocks: true, members: true, groups: true, disks: true, ranges: true };
+    pub const NOTHING: Self = Self {
+        crashes: false,
+        network: false,
+        clocks: false,
+        members: false,
+        groups: false,
+        disks: false,
+        ranges: false,
+    };
 }
 
 /// Causes faults for `time`.
@@ -214,16 +226,10 @@ fn bad_network(world: &World) {
 // ---- members ----
 
 /// Runs `work` in the background through a random node that is up. A failure is not retried.
-fn through_any<F: Future<Output = ()> + Send + 'static>(
-    world: &World,
-    work: impl FnOnce(World, crate::cluster::Cluster) -> F,
-) {
-    let up = world.up();
-    if up.is_empty() {
-        return;
+fn through_any<F: Future<Output = ()> + Send + 'static>(world: &World, work: impl FnOnce(World, Cluster) -> F) {
+    if let Some(up) = world.any_node() {
+        tokio::spawn(work(world.clone(), up.cluster));
     }
-    let (_, cluster) = up[world.random_in(0..up.len() as u64) as usize].clone();
-    tokio::spawn(work(world.clone(), cluster.cluster));
 }
 
 fn join(world: &World) {
@@ -335,18 +341,27 @@ fn move_to_zone(world: &World) {
     });
 }
 
-/// Splits a group just before a random owner. The split is refused if a group begins there already, or if too many
-/// splits are in progress.
+/// Splits a group just before a random owner or key range.
 fn split_group(world: &World) {
-    let owners = world.owners();
-    let boundary = owners[world.random_in(0..owners.len() as u64) as usize].owner;
     through_any(world, move |world, cluster| async move {
-        let map = cluster.placement().map.clone();
-        let begin = SystemChange::BeginSplit { parent: map.group_of(boundary), boundary, epoch: map.epoch() };
-        if let Ok(begun) = cluster.metadata().commit(Change::System(begin)).await {
-            world.note(|| format!("a split before {boundary:?}: {begun:?}"));
+        let mut keys: Vec<OwnerKey> = world.owners().iter().map(|owner| owner.owner).collect();
+        let maps = cluster.metadata().read_own_copy(bucket_range::query::maps).await.unwrap_or_default();
+        for (user, _, map) in maps {
+            keys.extend(map.ids().into_iter().map(|range| user.key_of(range)));
         }
+        let boundary = keys[world.random_in(0..keys.len() as u64) as usize];
+        begin_group_split(&world, &cluster, boundary).await;
     });
+}
+
+/// Returns whether the split is known to have begun. It is refused if a group begins at `boundary` already, or if too
+/// many splits are in progress.
+pub async fn begin_group_split(world: &World, cluster: &Cluster, boundary: OwnerKey) -> bool {
+    let map = cluster.placement().map.clone();
+    let begin = SystemChange::BeginSplit { parent: map.group_of(boundary), boundary, epoch: map.epoch() };
+    let Ok(begun) = cluster.metadata().commit(Change::System(begin)).await else { return false };
+    world.note(|| format!("a split before {boundary:?}: {begun:?}"));
+    matches!(begun, Outcome::SplitBegun { .. })
 }
 
 fn change_weight(world: &World) {

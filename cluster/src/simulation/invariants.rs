@@ -3,11 +3,14 @@
 mod counters;
 pub mod durable_bytes;
 mod failures;
+mod key_ranges;
 pub mod limits;
 mod promotions;
 mod referenced_bytes;
+mod references;
 mod replicas;
 mod states;
+mod stored_records;
 mod survivable;
 mod zones;
 
@@ -15,6 +18,7 @@ use std::time::Duration;
 
 use self::promotions::Promotions;
 use self::replicas::Replicas;
+use self::stored_records::StoredRecords;
 use self::survivable::Survivable;
 use super::world::World;
 
@@ -52,13 +56,15 @@ pub async fn watch(world: World) {
     }
 }
 
-/// Waits until every group is on its target nodes, its replicas agree and have all bytes, and nothing else is stored.
+/// Waits until every group is on its target nodes, its replicas agree and have all bytes, no work between key ranges is
+/// left, and nothing else is stored.
 pub async fn converge(world: &World) {
     let end = world.elapsed() + CONVERGED_WITHIN;
     loop {
         world.decommission_removed();
         let unsettled = replicas::unsettled(world).or_else(|| states::unequal(world));
-        let problem = match unsettled.or_else(|| states::outdated_placement(world)) {
+        let unsettled = unsettled.or_else(|| states::outdated_placement(world));
+        let problem = match unsettled.or_else(|| key_ranges::unsettled(world)) {
             Some(problem) => Some(problem),
             None => referenced_bytes::unsettled(world).await,
         };
@@ -69,6 +75,9 @@ pub async fn converge(world: &World) {
     let volumes = world.up().first().map_or(0, |(_, up)| up.cluster.placement().volumes.len());
     world.note(|| format!("converged with {volumes} volumes"));
     states::check_equal_at_equal_index(world);
-    counters::check(world);
+    let stored = StoredRecords::read(world).expect("all is well");
+    key_ranges::check(&stored);
+    references::check(&stored);
+    counters::check(world, &stored);
     zones::check(world);
 }

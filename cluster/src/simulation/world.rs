@@ -25,6 +25,7 @@ use crate::client::bucket_steps::NewBucket;
 use crate::cluster::Cluster;
 use crate::id::{BucketId, GroupId, NodeId, OwnerKey, TokenId, UserId};
 use crate::metadata::command::Change;
+use crate::metadata::key::BucketSpace;
 use crate::metadata::membership::{AuthorityRecord, HOSTS_MIN, NewNode, NodeState, NodeUpdate};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
@@ -40,6 +41,8 @@ const ADMITTED_WITHIN: Duration = Duration::from_secs(60);
 const OLD_NODES: u64 = 2;
 /// The number of owners in each group. It is enough to split the group between them, and then to split again.
 const OWNERS_OF_GROUP: usize = 3;
+/// The buckets of the first owners are divided into key ranges. They are few, so that requests often meet a move.
+const DIVIDED_OWNERS: usize = 2;
 pub const QUICK: std::ops::RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_millis(5);
 
 /// A handle to one simulation. It is cheap to clone, and all clones share their state.
@@ -72,6 +75,18 @@ pub struct Owner {
     pub number: usize,
     pub owner: OwnerKey,
     pub bucket: BucketId,
+    /// Whether the run divides the bucket into key ranges, once the cluster has the format level for that.
+    pub may_divide: bool,
+}
+
+impl Owner {
+    pub fn home(self) -> BucketSpace {
+        BucketSpace::new(self.owner, self.bucket)
+    }
+
+    pub fn bucket_name(self) -> String {
+        bucket_name(self.number)
+    }
 }
 
 /// Where a new disk is.
@@ -152,7 +167,8 @@ impl World {
             for _ in 0..buckets {
                 *count += 1;
                 let bucket = make_bucket(first, user, owners.len(), is_spread).await;
-                owners.push(Owner { number: owners.len(), owner: user.key_of(bucket), bucket });
+                let may_divide = self.inner.scenario.allowed.ranges && owners.len() < DIVIDED_OWNERS;
+                owners.push(Owner { number: owners.len(), owner: user.key_of(bucket), bucket, may_divide });
             }
         }
         *self.inner.owners.lock() = owners;
@@ -164,6 +180,17 @@ impl World {
 
     pub fn owners(&self) -> Vec<Owner> {
         self.inner.owners.lock().clone()
+    }
+
+    /// Returns a random owner whose bucket may be divided. The scenario must allow key ranges.
+    pub fn any_divided_owner(&self) -> Owner {
+        self.owners()[self.random_in(0..DIVIDED_OWNERS as u64) as usize]
+    }
+
+    /// Returns a random node that is up.
+    pub fn any_node(&self) -> Option<Up> {
+        let mut up = self.up();
+        (!up.is_empty()).then(|| up.swap_remove(self.random_in(0..up.len() as u64) as usize).1)
     }
 
     pub fn nodes(&self) -> MutexGuard<'_, BTreeMap<NodeId, Node>> {
@@ -510,9 +537,13 @@ async fn admit_at(cluster: &Cluster, new: NewNode, node: NodeId, position: &Posi
     admitted.is_ok_and(|outcome| outcome == Outcome::NodeAdmitted { node })
 }
 
+fn bucket_name(number: usize) -> String {
+    format!("bucket{number}")
+}
+
 async fn make_bucket(cluster: &Cluster, user: UserId, number: usize, is_spread: bool) -> BucketId {
     let metadata = cluster.metadata();
-    let name = format!("bucket{number}");
+    let name = bucket_name(number);
     match metadata.create_bucket_steps(user, name, NewBucket::default(), is_spread).await.expect("creates a bucket") {
         Outcome::BucketCreated { bucket } if bucket.is_spread() == is_spread => bucket,
         other => panic!("{other:?}"),

@@ -51,6 +51,8 @@ impl Promotions {
         // The leader may be the last node to learn that the bytes are in volumes, so ask all nodes.
         let maps: Vec<_> = world.up().iter().map(|(_, up)| replica_map(&up.cluster.placement())).collect();
         referenced.retain(|blob, _| maps.iter().all(|map| map.volume_of(*blob).is_none()));
+        // The bytes of a borrowed blob stay with the group of the key in its id.
+        referenced.retain(|blob, _| leader.cluster.placement().group_of(blob.owner()) == status.group);
         let now = Instant::now();
         let well_before =
             state.referenced.iter().rev().find(|(at, _)| now - *at >= WELL_BEFORE).map(|(_, referenced)| referenced);

@@ -4,9 +4,12 @@
 
 use std::collections::BTreeMap;
 
+use super::stored_records::records_of;
 use crate::cluster::replica_map;
 use crate::data::{BlobLayout, ReplicaSet, Walk};
 use crate::id::{BlobId, GroupId, NodeId};
+use crate::metadata::contents::ReferencingRecord;
+use crate::metadata::object::{Compression, Content};
 use crate::simulation::node::Up;
 use crate::simulation::world::World;
 
@@ -23,6 +26,23 @@ pub fn referenced_in(up: &Up, group: GroupId) -> Option<Blobs> {
         referenced.extend(page.into_iter().map(|layout| (layout.blob, layout)));
     }
     Some(referenced)
+}
+
+/// Returns the blobs that the messages between key ranges reference, in this node's records of a group.
+pub fn carried_in(up: &Up, group: GroupId) -> Option<Blobs> {
+    let records = records_of(up, group)?;
+    let mut carried = BTreeMap::new();
+    for (key, value) in records.iter() {
+        let mut record = ReferencingRecord::read(key, value).expect("decodes");
+        let Some(message @ ReferencingRecord::Message(_)) = &mut record else { continue };
+        for (content, bytes) in message.contents() {
+            if let Content::Blob { blob, chunk_bytes, compression } = *content {
+                let body_bytes = Compression::body_bytes(compression, bytes);
+                carried.insert(blob, BlobLayout::for_body(blob, body_bytes, chunk_bytes));
+            }
+        }
+    }
+    Some(carried)
 }
 
 /// Returns the layout of the copy or shard of a blob that a member of `set` stores under the ID `part`.
@@ -44,18 +64,21 @@ pub async fn unsettled(world: &World) -> Option<String> {
     }
     let map = replica_map(&placement);
     let mut expected: BTreeMap<NodeId, Blobs> = BTreeMap::new();
-    for (id, up) in &up {
+    for (_, up) in &up {
         for group in up.cluster.groups().all() {
             let Some(group_blobs) = referenced_in(up, group.id()) else {
                 return Some("a snapshot is being installed, or a group is being split".into());
             };
             for (blob, layout) in group_blobs {
-                let parts = match map.volume_of(blob) {
+                let parts: Vec<(NodeId, BlobLayout)> = match map.volume_of(blob) {
                     Some(_) => {
                         let set = map.set_for_blob(blob).expect("is known");
                         set.members().map(|member| (member.node, part_of(&set, layout, member.part_of(blob)))).collect()
                     }
-                    None => vec![(*id, layout)],
+                    None => {
+                        let voters = placement.voters(placement.group_of(blob.owner()));
+                        voters.iter().map(|voter| (*voter, layout)).collect()
+                    }
                 };
                 for (node, part) in parts {
                     expected.entry(node).or_default().insert(part.blob, part);

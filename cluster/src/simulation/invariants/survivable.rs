@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::referenced_bytes::{part_of, referenced_in};
+use super::referenced_bytes::{carried_in, part_of, referenced_in};
 use crate::client::placement::Placement;
 use crate::cluster::replica_map;
 use crate::data::BlobLayout;
 use crate::id::{BlobId, GroupId, NodeId};
 use crate::metadata::membership::groups::majority;
+use crate::metadata::upload;
 use crate::raft::GroupStatus;
 use crate::simulation::domains::Domain;
 use crate::simulation::node::{Process, Up};
@@ -88,6 +89,9 @@ async fn broken_promises(world: &World) -> Option<BTreeMap<Subject, String>> {
         }
         if *group != GroupId::SYSTEM {
             referenced.extend(referenced_in(leader, *group).unwrap_or_default().into_values());
+            // A message that was delivered stays until it is acknowledged, and its blobs may be freed before that.
+            let carried = carried_in(leader, *group).unwrap_or_default().into_values();
+            referenced.extend(carried.filter(|layout| has_reference(layout.blob, &leaders, &placement)));
         }
     }
     holdings.extend(stored_parts(&referenced, &up, &placement).await?);
@@ -116,6 +120,13 @@ fn leaders(world: &World) -> BTreeMap<GroupId, (Up, GroupStatus)> {
         leaders.insert(status.group, (up, status));
     }
     leaders
+}
+
+/// Returns whether the key in the blob's id is known to have a reference to it.
+fn has_reference(blob: BlobId, leaders: &BTreeMap<GroupId, (Up, GroupStatus)>, placement: &Placement) -> bool {
+    let group = placement.group_of(blob.owner());
+    let view = leaders.get(&group).and_then(|(leader, _)| leader.cluster.groups().find(group)?.local_view().ok());
+    view.is_some_and(|view| upload::query::blob_is_referenced(&view, blob).unwrap_or(false))
 }
 
 fn votes(voters: &[NodeId], up: &BTreeMap<NodeId, Up>, placement: &Placement) -> Holding {
