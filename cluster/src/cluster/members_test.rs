@@ -38,6 +38,7 @@ use crate::raft::RaftOptions;
 use crate::testing::{TestEngine, initialize, new_node, put_object};
 
 mod canary_test;
+mod divided_bucket_test;
 mod full_disks_test;
 mod held_view_test;
 mod releases_test;
@@ -121,6 +122,8 @@ impl Nodes {
             groups: 4,
             // These tests write under the keys of users.
             spread_buckets: crate::SpreadBuckets::Never,
+            // These tests choose the key ranges themselves.
+            range_entries_max: 0,
             gone_after: self.gone_after,
             // Some tests need a second node that holds nothing, however slowly they run.
             mirror_after: Duration::from_secs(60 * 60),

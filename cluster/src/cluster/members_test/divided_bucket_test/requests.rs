@@ -1,0 +1,148 @@
+//! Reads, listings, deletes and settings reach the ranges that they concern, whatever map the node has cached.
+
+use bytes::Bytes;
+
+use super::{ALL, FIRST, Nodes, SMALL, TestBucket, assert_written, delete_of, large, stop_all, three_nodes};
+use crate::error::ErrorKind;
+use crate::id::NodeId;
+use crate::metadata::bucket::{BucketSetting, Versioning};
+use crate::metadata::command::Change;
+use crate::metadata::object::command::{DeleteObject, WriteCondition};
+use crate::metadata::outcome::{Outcome, Refusal};
+use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::system_change::SystemChange;
+use crate::testing::until;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_an_outdated_map_finds_every_name() {
+    let nodes = three_nodes().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let reader = bucket.through(nodes.on(NodeId(2)));
+    let lister = bucket.through(nodes.on(NodeId(3)));
+    for key in ["a", "n", "z"] {
+        bucket.put(key, &SMALL).await;
+    }
+    let middle = bucket.split("m").await;
+    for other in [&reader, &lister] {
+        assert_eq!(other.find("z").await.space(), middle);
+    }
+
+    // The range in their maps first loses some of its names, and then ends.
+    let last = bucket.split("t").await;
+    assert_eq!(reader.find("z").await.space(), last);
+    bucket.merge(middle).await;
+    assert_eq!(reader.find("n").await.space(), bucket.home);
+    assert_eq!(reader.get("n").await, SMALL);
+    assert_eq!(lister.list("").await.unwrap(), ["a", "n", "z"]);
+
+    let newest = bucket.split("b").await;
+    let content = reader.store(bucket.home, &large(), false).await;
+    assert_written(&reader.commit_put(bucket.home, "c", content).await);
+    assert_eq!(lister.find("c").await.space(), newest);
+    assert_eq!(lister.get("c").await, large());
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_listing_fails_rather_than_skips_an_unavailable_range() {
+    let nodes = three_nodes().await;
+    let bucket = TestBucket::create(&nodes).await;
+    for key in ["a", "z"] {
+        bucket.put(key, &SMALL).await;
+    }
+    let boundary = bucket.split("m").await.owner;
+    let map = nodes.on(FIRST).placement().map.clone();
+    let begin = SystemChange::BeginSplit { parent: map.group_of(boundary), boundary, epoch: map.epoch() };
+    let begun = nodes.on(FIRST).metadata().commit(Change::System(begin)).await.unwrap();
+    let Outcome::SplitBegun { child } = begun else { panic!("{begun:?}") };
+    let has_child = |node: &NodeId| {
+        let cluster = nodes.on(*node);
+        cluster.placement().group_of(boundary) == child && cluster.groups().find(child).is_some()
+    };
+    nodes.wait("the upper range has a group of its own", || ALL.iter().all(has_child)).await;
+    assert_eq!(bucket.list("").await.unwrap(), ["a", "z"]);
+
+    for node in ALL {
+        nodes.on(node).groups().find(child).unwrap().stop().await;
+    }
+    // The last leader may answer for as long as its lease lasts.
+    until("the listing fails", async || match bucket.list("").await {
+        Ok(keys) => {
+            assert_eq!(keys, ["a", "z"]);
+            false
+        }
+        Err(error) => {
+            assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
+            true
+        }
+    })
+    .await;
+    assert_eq!(bucket.list("a").await.unwrap(), ["a"], "this page does not need the upper range");
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deletes_in_several_ranges_are_answered_in_the_order_of_the_request() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let middle = bucket.split("m").await;
+    bucket.split("t").await;
+    for addressee in [bucket.home, middle] {
+        for key in ["a", "b", "n", "u", "z"] {
+            bucket.put(key, &SMALL).await;
+        }
+        let if_absent = |key: &str| DeleteObject { condition: WriteCondition::MustNotExist, ..delete_of(key) };
+        let if_present = |key: &str| DeleteObject { condition: WriteCondition::MustExist, ..delete_of(key) };
+        let deletes =
+            vec![delete_of("z"), if_absent("b"), delete_of("n"), if_present("v"), delete_of("a"), if_present("z")];
+        assert_eq!(
+            bucket.delete_objects(addressee, deletes).await,
+            [None, Some(Refusal::PreconditionFailed), None, Some(Refusal::NoSuchKey), None, Some(Refusal::NoSuchKey)]
+        );
+        assert_eq!(bucket.list("").await.unwrap(), ["b", "u"]);
+    }
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn versioning_holds_in_present_and_later_ranges_once_it_is_acknowledged() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let upper = bucket.split("m").await;
+    let setting = BucketSetting::Versioning(Versioning::Enabled);
+    let change = OwnerChange::SetBucketSetting { bucket: upper.bucket, setting };
+    assert_eq!(bucket.commit(upper, change).await, Outcome::Done);
+    let is_versioned = |outcome: Outcome| matches!(outcome, Outcome::ObjectWritten(written) if written.versioned);
+    assert!(is_versioned(bucket.try_put("n", &SMALL).await));
+    assert!(is_versioned(bucket.try_put("a", &SMALL).await));
+    bucket.split("t").await;
+    assert!(is_versioned(bucket.try_put("z", &SMALL).await));
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_quota_of_a_bucket_counts_all_its_ranges() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let body = |bytes: usize| Bytes::from(vec![7; bytes]);
+    let exceeded = Outcome::Refused(Refusal::QuotaExceeded);
+    bucket.split("m").await;
+    bucket.set(BucketSetting::Quota(Some(100))).await;
+    bucket.put("a", &body(60)).await;
+    assert_eq!(bucket.try_put("z", &body(41)).await, exceeded);
+    assert_eq!(bucket.copy("a", "y").await, exceeded);
+    bucket.put("z", &body(40)).await;
+    assert_eq!(bucket.try_put("b", &body(1)).await, exceeded);
+
+    // Neither a move nor a rename adds bytes, so both work in a full bucket.
+    bucket.split("t").await;
+    assert_written(&bucket.rename("a", "n").await);
+    assert_eq!(bucket.try_put("b", &body(1)).await, exceeded);
+
+    bucket.delete("z").await;
+    bucket.put("b", &body(40)).await;
+    bucket.set(BucketSetting::Quota(None)).await;
+    bucket.put("z", &body(500)).await;
+    assert_eq!(bucket.list("").await.unwrap(), ["b", "n", "z"]);
+    stop_all(nodes).await;
+}

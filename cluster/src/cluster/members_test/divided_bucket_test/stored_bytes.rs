@@ -1,0 +1,141 @@
+//! The bytes of objects stay readable when their names move, and are freed with their last reference.
+
+use md5::{Digest, Md5};
+
+use super::{Nodes, SMALL, TestBucket, assert_written, large, stop_all};
+use crate::id::UploadId;
+use crate::metadata::object::command::WriteCondition;
+use crate::metadata::object::lock::ObjectLock;
+use crate::metadata::object::{Content, ObjectHeaders, ReferenceRecord, VersionOptions};
+use crate::metadata::outcome::Outcome;
+use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::upload::{CompleteUpload, NewPart, PartReference};
+use crate::testing::until;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_body_whose_name_moves_before_its_commit_follows_the_name() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    for body in [SMALL.clone(), large()] {
+        let before_split = bucket.store(bucket.home, &body, false).await;
+        let upper = bucket.split("m").await;
+        assert_written(&bucket.commit_put(bucket.home, "y", before_split).await);
+        assert_eq!(bucket.find("y").await.space(), upper);
+        assert_eq!(bucket.get("y").await, body);
+
+        // These bytes belong to a key whose range has ended.
+        let before_merge = bucket.store(upper, &body, false).await;
+        bucket.merge(upper).await;
+        assert_written(&bucket.commit_put(upper, "z", before_merge).await);
+        for key in ["y", "z"] {
+            assert_eq!(bucket.get(key).await, body, "{key}");
+        }
+    }
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_multipart_upload_continues_in_whichever_range_has_its_name() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let home = bucket.home;
+    let upload = UploadId([1; 16]);
+    let create = OwnerChange::CreateUpload {
+        options: VersionOptions::default(),
+        is_encrypted: false,
+        initiator: None,
+        bucket: home.bucket,
+        upload,
+        key: "z".to_owned(),
+        headers: ObjectHeaders::default(),
+        tags: Vec::new(),
+        checksum: None,
+        lock: ObjectLock::NONE,
+    };
+    assert_eq!(bucket.commit(home, create).await, Outcome::UploadCreated { upload });
+    let content = bucket.store(home, &large(), false).await;
+    let md5: [u8; 16] = Md5::digest(large()).into();
+
+    bucket.split("m").await;
+    let put_part = OwnerChange::PutPart {
+        sealed_key: None,
+        bucket: home.bucket,
+        key: "z".to_owned(),
+        upload,
+        part: NewPart { number: 1, content, md5, checksum: None },
+        quota_bytes: None,
+    };
+    assert_eq!(bucket.commit(home, put_part).await, Outcome::Done);
+
+    bucket.split("t").await;
+    let complete = CompleteUpload {
+        bucket: home.bucket,
+        key: "z".to_owned(),
+        upload,
+        condition: WriteCondition::None,
+        parts: vec![PartReference { number: 1, md5, checksum: None }],
+        checksum: None,
+        checksum_type: None,
+        expected_bytes: None,
+        random: 1,
+    };
+    assert_written(&bucket.commit(home, OwnerChange::CompleteUpload(complete)).await);
+    bucket.split("x").await;
+    assert_eq!(bucket.get("z").await, large());
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_encrypted_inline_object_keeps_its_key_through_two_moves_and_a_rename() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let new = bucket.store(bucket.home, &SMALL, true).await;
+    let Content::Inline { blob: first_id, .. } = new.content else { panic!("{:?}", new.content) };
+    assert!(first_id.is_encrypted());
+    assert_written(&bucket.commit_put(bucket.home, "z", new).await);
+    for boundary in ["m", "t"] {
+        let range = bucket.split(boundary).await;
+        let content = bucket.object("z").await.content;
+        let Content::Inline { blob, written_as } = content else { panic!("{content:?}") };
+        assert_eq!((blob.owner(), blob.is_encrypted(), written_as), (range.owner, true, Some(first_id)));
+        assert_eq!(bucket.get("z").await, SMALL);
+    }
+    assert_written(&bucket.rename("z", "a").await);
+    assert_eq!(bucket.get("a").await, SMALL);
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chunks_are_freed_when_the_last_loan_is_returned() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let home = bucket.home;
+    bucket.put("z", &large()).await;
+    let blob = bucket.blob_of("z").await;
+    let middle = bucket.split("m").await;
+    let last = bucket.split("t").await;
+    // The middle range has passed on the loan itself.
+    assert_eq!(bucket.reference(home, blob).await, Some(ReferenceRecord::own(1)));
+    assert_eq!(bucket.reference(middle, blob).await, None);
+    assert_eq!(bucket.reference(last, blob).await, Some(ReferenceRecord { count: 1, lender: Some(home.owner) }));
+
+    assert_written(&bucket.copy("z", "n").await);
+    assert_written(&bucket.copy("n", "a").await);
+    for key in ["z", "a"] {
+        bucket.delete(key).await;
+    }
+    until("only the loan of the middle range is left", async || {
+        bucket.reference(middle, blob).await == Some(ReferenceRecord { count: 1, lender: Some(last.owner) })
+    })
+    .await;
+    assert_eq!(bucket.blob_of("n").await, blob);
+    assert_eq!(bucket.get("n").await, large());
+    assert!(bucket.has_chunks(blob).await);
+
+    bucket.delete("n").await;
+    until("the chunks are freed", async || !bucket.has_chunks(blob).await).await;
+    for range in [home, middle, last] {
+        assert_eq!(bucket.reference(range, blob).await, None, "{range:?}");
+    }
+    stop_all(nodes).await;
+}
