@@ -43,6 +43,11 @@ impl MetadataClient {
             (Outcome::Refused(Refusal::OtherRange { home }), _) => {
                 self.commit_in_divided(request, space.sibling(home), change).await
             }
+            // The reading may count a parcel that has arrived here since.
+            (Outcome::Refused(Refusal::QuotaExceeded), _) if envelope.other_ranges_bytes.is_some() => {
+                self.inner.quota_readings.forget(space);
+                self.commit_in_divided(request, space, change).await
+            }
             (outcome, Scope::Items { .. }) if ItemResults::has_other_range(&outcome) => {
                 Box::pin(self.commit_items(request, space, change, Some(outcome))).await
             }

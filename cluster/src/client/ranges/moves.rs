@@ -52,7 +52,8 @@ impl MetadataClient {
     fn is_migrated(&self, owner: OwnerKey) -> bool {
         let placement = self.inner.proposer.placement();
         let covers_owner = |holds: &Holds| matches!(holds, Holds::Old { owners, .. } if owners.contains(owner));
-        placement.volumes.values().any(|volume| covers_owner(&volume.holds))
+        // A store without membership records has one volume, which is not on record.
+        placement.nodes.is_empty() || placement.volumes.values().any(|volume| covers_owner(&volume.holds))
     }
 
     /// Carries out a move until it is finished. It can be cancelled at any point. If the bucket is dropped, it leaves the

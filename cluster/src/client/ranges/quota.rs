@@ -56,6 +56,10 @@ impl QuotaReadings {
         Some(reading.bytes_outside(range.bucket))
     }
 
+    pub(super) fn forget(&self, range: BucketSpace) {
+        self.replace(range, None);
+    }
+
     /// Replaces the reading of the bucket that `range` belongs to, or removes it.
     fn replace(&self, range: BucketSpace, new: Option<(BucketSpace, Reading)>) {
         let mut readings = self.0.lock();
@@ -99,7 +103,7 @@ impl MetadataClient {
             let (Some(home), Some(quota_bytes)) =
                 (ranges.first().filter(|home| home.bucket.range.is_some()), quota_bytes)
             else {
-                readings.replace(range, None);
+                readings.forget(range);
                 return Ok(None);
             };
             let bytes: BTreeMap<_, _> = ranges.iter().map(|range| (range.bucket.id, range.found.bytes)).collect();
