@@ -34,7 +34,7 @@ use crate::metadata::system_change::SystemChange;
 use crate::metadata::view::{KeyRange, MetadataView};
 use crate::metadata::{account, bucket, contents, spread};
 
-use cut::{Cut, GroupView, Received};
+use cut::{Corrections, Cut, GroupView};
 
 /// The first level that has backups.
 const LEVEL_MIN: Level = Level(2);
@@ -77,8 +77,8 @@ impl Packs {
                 cut.keep_alive().await?;
             }
             let rest = self.rest.clone();
-            let received = self.cut.as_ref().map(Cut::received).unwrap_or_default();
-            let (pack, inline) = self.view.read(move |view| read_first_pack(view, &rest, &received)).await?;
+            let corrections = self.cut.as_ref().map(Cut::corrections).unwrap_or_default();
+            let (pack, inline) = self.view.read(move |view| read_first_pack(view, &rest, &corrections)).await?;
             if !pack.rows.is_empty() || !self.enter_next_group().await? {
                 break (pack, inline);
             }
@@ -117,7 +117,11 @@ impl Packs {
 
 /// Returns the first pack of a range, and the inline payloads that it references. Below the size limit, whether a pack
 /// ends at a record depends only on that record, so a change leaves the other packs as they were.
-fn read_first_pack(view: &dyn MetadataView, range: &KeyRange, received: &Received) -> Result<(Pack, BTreeSet<BlobId>)> {
+fn read_first_pack(
+    view: &dyn MetadataView,
+    range: &KeyRange,
+    corrections: &Corrections,
+) -> Result<(Pack, BTreeSet<BlobId>)> {
     let mut pack = Pack::default();
     let mut inline = BTreeSet::new();
     let mut pack_bytes = 0;
@@ -128,7 +132,7 @@ fn read_first_pack(view: &dyn MetadataView, range: &KeyRange, received: &Receive
             Ok(false) => return ControlFlow::Continue(()),
             Err(error) => failure = Some(error),
         }
-        let value = match received.acknowledge(key, value) {
+        let value = match corrections.apply(key, value) {
             Ok(Some(value)) => value,
             Ok(None) => return ControlFlow::Continue(()),
             Err(error) => {

@@ -2,6 +2,7 @@
 //! the effect of a step whose cause another state lacks (docs/internals/backup.md).
 //!
 //! Invariant: in a cut, each message between two keys either waits at its sender or has taken effect at its receiver.
+//! The marks of other regions are older than every state, so none covers a version that a key range lacks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -24,15 +25,15 @@ use crate::metadata::view::MetadataView;
 use crate::metadata::{bucket, spread};
 
 const ATTEMPTS_MAX: u32 = 32;
-/// How many attempts open the groups of the homes before the others. A home must not have the mark of another region
-/// while a range lacks the versions that the mark covers. Later attempts open all at once, which conflicts less often.
-const HOMES_FIRST_ATTEMPTS: u32 = 16;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(50);
 /// How often the views that wait for their turn are read. Another node closes a view after half a minute without reads.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The sender and the receiver of messages.
 type Direction = (OwnerKey, OwnerKey);
+
+/// The stored marks of divided buckets, by the keys of their rows.
+type StoredMarks = BTreeMap<Vec<u8>, Option<Bytes>>;
 
 /// One state of the user's keys in one group.
 pub(super) struct GroupView {
@@ -44,12 +45,17 @@ pub(super) struct Cut {
     /// The groups that were not read yet, in the order of their keys.
     waiting: VecDeque<GroupView>,
     kept_alive_at: Instant,
-    received: Arc<Received>,
+    corrections: Arc<Corrections>,
 }
 
-/// The number of the last message that has taken effect, wherever its sender does not know that yet.
+/// How the rows of a backup differ from those in the states.
 #[derive(Default)]
-pub(super) struct Received(BTreeMap<Direction, u64>);
+pub(super) struct Corrections {
+    /// The number of the last message that has taken effect, wherever its sender does not know that yet.
+    received: BTreeMap<Direction, u64>,
+    /// The marks as they were before the first view was opened.
+    marks: StoredMarks,
+}
 
 /// What the states say about the steps between their keys.
 #[derive(Default)]
@@ -58,6 +64,8 @@ struct Facts {
     links: BTreeMap<(OwnerKey, OwnerKey), LinkRecord>,
     /// The home of each bucket and range, and the version of its settings, which is 0 if it was never divided.
     buckets: BTreeMap<BucketSpace, (BucketSpace, u64)>,
+    /// The homes of divided buckets that have marks.
+    marked_homes: BTreeSet<BucketSpace>,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,20 +77,23 @@ enum Conflict {
 impl Cut {
     pub(super) async fn open(metadata: &MetadataClient, user: UserId) -> Result<Self> {
         let mut earlier = BTreeSet::new();
-        for attempt in 0..ATTEMPTS_MAX {
+        let mut marked_homes = BTreeSet::new();
+        for _ in 0..ATTEMPTS_MAX {
+            let marks = read_marks(metadata, &marked_homes).await?;
             let opened_at = Instant::now();
-            if let Some((views, facts)) = open_views(metadata, user, attempt < HOMES_FIRST_ATTEMPTS).await? {
+            if let Some((views, facts)) = open_views(metadata, user).await? {
                 let conflicts = facts.conflicts();
                 // A state that was only opened too early has caught up by the next attempt. The same conflict again
                 // is part of the records: a recovery without a majority has discarded writes.
-                if conflicts.is_subset(&earlier) {
+                if conflicts.is_subset(&earlier) && facts.marked_homes.is_subset(&marked_homes) {
                     if !conflicts.is_empty() {
                         tracing::warn!(user = user.0, ?conflicts, "backing up key ranges that contradict each other");
                     }
-                    let received = Arc::new(facts.received());
-                    return Ok(Self { waiting: views.into(), kept_alive_at: opened_at, received });
+                    let corrections = Arc::new(Corrections { received: facts.received(), marks });
+                    return Ok(Self { waiting: views.into(), kept_alive_at: opened_at, corrections });
                 }
                 earlier = conflicts;
+                marked_homes = facts.marked_homes;
             }
             tokio::time::sleep(ATTEMPT_PAUSE).await;
         }
@@ -94,8 +105,8 @@ impl Cut {
         self.waiting.pop_front()
     }
 
-    pub(super) fn received(&self) -> Arc<Received> {
-        self.received.clone()
+    pub(super) fn corrections(&self) -> Arc<Corrections> {
+        self.corrections.clone()
     }
 
     /// Keeps the views of the later groups open. Call it before each read of the current group.
@@ -125,31 +136,26 @@ impl GroupView {
     }
 }
 
+async fn read_marks(metadata: &MetadataClient, homes: &BTreeSet<BucketSpace>) -> Result<StoredMarks> {
+    let mut marks = StoredMarks::new();
+    for &home in homes {
+        let stored = metadata.read(Route::Owner(home.owner), move |view| view.get(&home.marks())).await?;
+        marks.insert(home.marks(), stored);
+    }
+    Ok(marks)
+}
+
 /// Opens a view of each group of the user. Returns `None` if the user has got a key or lost a divided bucket meanwhile.
-async fn open_views(
-    metadata: &MetadataClient,
-    user: UserId,
-    opens_homes_first: bool,
-) -> Result<Option<(Vec<GroupView>, Facts)>> {
+async fn open_views(metadata: &MetadataClient, user: UserId) -> Result<Option<(Vec<GroupView>, Facts)>> {
     let keys = metadata.keys_of(user).await?;
-    let mut homes: Vec<OwnerKey> = Vec::new();
-    if opens_homes_first {
-        let maps = metadata.read(Route::System, query::maps).await?;
-        homes.extend(maps.into_iter().filter(|(owner, ..)| *owner == user).map(|(_, home, _)| user.key_of(home)));
-    }
-    let (with_homes, others): (Vec<RangeRecord>, Vec<RangeRecord>) =
-        metadata.parts(keys).into_iter().partition(|part| homes.iter().any(|home| part.contains(*home)));
-    let mut views: Vec<GroupView> = Vec::new();
-    for parts in [with_homes, others] {
-        let openings: Vec<_> = parts.into_iter().map(|part| GroupView::open(metadata, part)).collect();
-        views.extend(try_join_all(openings).await?);
-    }
-    views.sort_by_key(|group| group.keys.first);
+    let openings: Vec<_> = metadata.parts(keys).into_iter().map(|part| GroupView::open(metadata, part)).collect();
+    let mut views: Vec<GroupView> = try_join_all(openings).await?;
     let reads: Vec<_> = views.iter_mut().map(GroupView::facts).collect();
     let mut facts = Facts::default();
     for in_group in try_join_all(reads).await? {
         facts.links.extend(in_group.links);
         facts.buckets.extend(in_group.buckets);
+        facts.marked_homes.extend(in_group.marked_homes);
     }
     if metadata.keys_of(user).await? != keys {
         return Ok(None);
@@ -172,6 +178,9 @@ impl Facts {
                 let space = BucketSpace::new(owner, record.id);
                 let version = record.range.as_ref().map_or(0, |range| range.shared.version);
                 facts.buckets.insert(space, (space.sibling(record.home_id()), version));
+                if record.range.is_some() && view.get(&space.marks())?.is_some() {
+                    facts.marked_homes.insert(space);
+                }
             }
         }
         Ok(facts)
@@ -205,7 +214,7 @@ impl Facts {
         conflicts
     }
 
-    fn received(&self) -> Received {
+    fn received(&self) -> BTreeMap<Direction, u64> {
         let mut ahead = BTreeMap::new();
         for (&(from, to), link) in &self.links {
             let received = self.link(to, from).received.min(link.sent);
@@ -213,18 +222,21 @@ impl Facts {
                 ahead.insert((from, to), received);
             }
         }
-        Received(ahead)
+        ahead
     }
 }
 
-impl Received {
-    /// Returns the value that a row has once the received messages are acknowledged, or `None` if that deletes it. Such
-    /// a message no longer holds a reference, so its blobs may be freed already.
-    pub(super) fn acknowledge(&self, row_key: &[u8], value: &[u8]) -> Result<Option<Bytes>> {
-        if !self.0.is_empty()
+impl Corrections {
+    /// Returns the value that a row has in the backup, or `None` if it is left out. Received messages count as
+    /// acknowledged. Such a message no longer holds a reference, so its blobs may be freed already.
+    pub(super) fn apply(&self, row_key: &[u8], value: &[u8]) -> Result<Option<Bytes>> {
+        if let Some(earlier) = self.marks.get(row_key) {
+            return Ok(earlier.clone());
+        }
+        if !self.received.is_empty()
             && let Key::Owner(from, table) = key::parse(row_key)?
             && let OwnerTableKey::Link(to) | OwnerTableKey::Message { to, .. } = table
-            && let Some(&received) = self.0.get(&(from, to))
+            && let Some(&received) = self.received.get(&(from, to))
         {
             match table {
                 OwnerTableKey::Message { number, .. } if number <= received => return Ok(None),
@@ -254,7 +266,7 @@ mod tests {
             ((RECEIVER, SENDER), LinkRecord { received, ..LinkRecord::default() }),
         ];
         let links = links.into_iter().filter(|(_, link)| *link != LinkRecord::default()).collect();
-        Facts { links, buckets: BTreeMap::new() }
+        Facts { links, ..Facts::default() }
     }
 
     #[test]
@@ -273,7 +285,7 @@ mod tests {
         let [home, range] = [1, 2].map(|number| BucketSpace::of_user(UserId::ROOT, BucketId::spread(number)));
         for (version, conflicts) in [(1, 0), (2, 0), (3, 1)] {
             let buckets = BTreeMap::from([(home, (home, 2)), (range, (home, version))]);
-            assert_eq!(Facts { links: BTreeMap::new(), buckets }.conflicts().len(), conflicts);
+            assert_eq!(Facts { buckets, ..Facts::default() }.conflicts().len(), conflicts);
         }
     }
 }
