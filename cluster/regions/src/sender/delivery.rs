@@ -61,7 +61,6 @@ pub struct Delivery<'a> {
     pub owner: OwnerKey,
     pub owner_name: &'a str,
     pub source: BucketId,
-    pub source_name: &'a str,
     /// Whether `source` is one of several key ranges.
     pub is_divided: bool,
     pub destination: &'a Destination,

@@ -226,7 +226,6 @@ impl Recipient<'_> {
             owner: self.owner(),
             owner_name: &self.bucket_state.owner.name,
             source: self.destination_key.0.1,
-            source_name: &self.bucket_state.bucket.name,
             is_divided: is_divided(&self.bucket_state.bucket),
             destination,
         }
