@@ -12,6 +12,8 @@ pub mod message;
 pub(crate) mod name_index;
 mod parcel;
 pub mod query;
+#[cfg(test)]
+mod range_test;
 pub mod scope;
 pub(crate) mod settings;
 

@@ -89,8 +89,7 @@ impl TestGroup {
 
     /// Applies a batch: every command sees the writes of those before it, and all are stored together.
     pub(super) fn apply(&mut self, batch: &[Command]) -> Vec<Outcome> {
-        let stored = self.records.clone();
-        let mut overlay = Overlay::new(&stored);
+        let mut overlay = Overlay::new(&self.records);
         let mut outcomes = Vec::new();
         for command in batch {
             let command = Command::decode(&command.encode()).unwrap();
@@ -118,7 +117,8 @@ impl TestGroup {
             }
             outcomes.push(applied.outcome);
         }
-        for (key, value) in overlay.into_changes() {
+        let changes: Vec<_> = overlay.into_changes().collect();
+        for (key, value) in changes {
             match value {
                 Some(value) => self.records.put(key, value),
                 None => self.records.delete(&key),
@@ -195,9 +195,9 @@ impl TestGroup {
 }
 
 /// Records together with the inline payloads, as the state machine shows them to a command that reads payloads.
-pub(super) struct WithPayloads<'a> {
-    pub(super) records: &'a dyn MetadataView,
-    pub(super) inline: &'a BTreeMap<BlobId, Bytes>,
+struct WithPayloads<'a> {
+    records: &'a dyn MetadataView,
+    inline: &'a BTreeMap<BlobId, Bytes>,
 }
 
 impl MetadataView for WithPayloads<'_> {
