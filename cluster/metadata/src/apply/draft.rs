@@ -48,6 +48,8 @@ pub(crate) struct Draft<'a> {
     pub(crate) scope: Scope<'a>,
     /// See `Command::other_ranges_bytes`.
     pub(crate) other_ranges_bytes: Option<u64>,
+    /// The bytes that another key range frees if this command succeeds, because it is the target of a rename.
+    pub(crate) freed_elsewhere_bytes: u64,
     /// Whether the command was forwarded, so that its new content is stored and referenced already.
     pub(crate) is_content_stored: bool,
     /// The loans that the command has returned, each with its lender. They become messages at its end.
@@ -82,6 +84,7 @@ impl<'a> Draft<'a> {
             range,
             scope,
             other_ranges_bytes: command.other_ranges_bytes,
+            freed_elsewhere_bytes: 0,
             is_content_stored: false,
             returned_loans: Vec::new(),
             indexed_ranges: Vec::new(),

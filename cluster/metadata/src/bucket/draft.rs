@@ -92,11 +92,12 @@ impl<'d, 'a> BucketDraft<'d, 'a> {
         if change.bytes > 0 && is_over(owner.totals.bytes, quota_bytes) {
             return Err(Refusal::QuotaExceeded.into());
         }
-        if change.bytes > 0
-            && self.record.quota_bytes.is_some()
-            && is_over(counters.bytes.saturating_add(self.other_ranges_bytes()?), self.record.quota_bytes)
-        {
-            return Err(Refusal::QuotaExceeded.into());
+        let freed_bytes = self.draft.freed_elsewhere_bytes;
+        if change.bytes > signed(freed_bytes) && self.record.quota_bytes.is_some() {
+            let bucket_bytes = counters.bytes.saturating_add(self.other_ranges_bytes()?).saturating_sub(freed_bytes);
+            if is_over(bucket_bytes, self.record.quota_bytes) {
+                return Err(Refusal::QuotaExceeded.into());
+            }
         }
         if change.bytes != 0 {
             quota::count(self.draft, self.space, change.bytes, quota_bytes)?;

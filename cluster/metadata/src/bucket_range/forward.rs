@@ -61,6 +61,8 @@ pub struct ForwardedWrite {
     is_new: bool,
     event_request: Option<EventRequest>,
     other_ranges_bytes: Option<u64>,
+    /// The bytes that the source of a rename frees afterwards.
+    freed_bytes: u64,
     /// The range and the name that a rename has locked.
     renamed: Option<(BucketId, String)>,
 }
@@ -106,6 +108,7 @@ pub(super) fn send(draft: &mut Draft<'_>, owner: OwnerKey, forward: &Forward) ->
         is_new: false,
         event_request: draft.event_request.clone(),
         other_ranges_bytes: draft.other_ranges_bytes,
+        freed_bytes: 0,
         renamed: None,
     };
     let mut change = match decode(&forward.change)? {
@@ -211,9 +214,13 @@ fn begin_rename(
     object::apply::check_condition(rename.source_condition, bucket.current_etag(rename.source)?.as_ref())?;
     let source = bucket.object(rename.source)?.ok_or(Refusal::NoSuchKey)?;
     let object = load_version(bucket.draft, space, write, (rename.source, &source))?;
-    if source.is_null && (bucket.record.versioning != Versioning::Enabled || bucket.record.excludes(rename.source)) {
-        // The source is deleted, so the bucket does not grow.
-        write.other_ranges_bytes = write.other_ranges_bytes.map(|bytes| bytes.saturating_sub(object.bytes));
+    if bucket.record.versioning != Versioning::Enabled || bucket.record.excludes(rename.source) {
+        // Deleting the source removes its null version.
+        let view = bucket.draft.view();
+        let null = object::query::version(view, space.owner, space.bucket, rename.source, VersionSelector::Null)?;
+        if let Some(VersionKind::Object(removed)) = null.map(|(null, _)| null.kind) {
+            write.freed_bytes = removed.bytes;
+        }
     }
     let lock = NameLockRecord {
         forward: write.id,
@@ -248,6 +255,7 @@ pub(super) fn receive(draft: &mut Draft<'_>, owner: OwnerKey, from: OwnerKey, wr
         draft.attempt(change.scope(), |draft| {
             draft.event_request = write.event_request;
             draft.other_ranges_bytes = write.other_ranges_bytes;
+            draft.freed_elsewhere_bytes = write.freed_bytes;
             draft.is_content_stored = true;
             apply::decide_owner_change(draft, owner, &change)
         })?

@@ -42,7 +42,10 @@ pub(crate) fn add_first_reference(draft: &mut Draft<'_>, owner: OwnerKey, new: &
         }
         Content::Blob { blob, chunk_bytes, compression } => {
             draft.reference_blob(*blob, Compression::body_bytes(*compression, new.bytes), *chunk_bytes);
-            if let Some(compression) = *compression {
+            // An earlier attempt of the same write may have been forwarded, and not have returned its loan yet.
+            if let Some(compression) = *compression
+                && !draft.exists(&OwnerSpace(owner).reference(&Referent::Blob(*blob)))?
+            {
                 saving::add(draft, owner, compression, new.bytes)?;
             }
             Ok(add_reference(draft, owner, &new.content)?)

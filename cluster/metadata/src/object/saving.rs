@@ -1,6 +1,6 @@
 //! Counts the bytes that compression saves, for each owner key. A blob counts once, however many records refer to it.
 //! The count is not part of the `OwnerRecord`, because that of a spread bucket is deleted before the blobs are released.
-//! Cost: one row is read and written when a compressed blob gains its first or loses its last reference.
+//! Cost: a few rows are read and one is written when a compressed blob gains its first or loses its last reference.
 //! Invariant: the count is the sum over the referenced blobs of the key, and the row exists only while it is above 0.
 
 use crate::apply::Draft;
