@@ -5,6 +5,7 @@ import json
 import os
 import random
 import threading
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -87,6 +88,10 @@ def merge(admin, bucket, boundaries):
         admin("bucket", "merge", bucket, "--at", boundary)
 
 
+def ranges_by_group(admin, bucket):
+    return Counter(each["group"] for each in admin("bucket", "ranges", bucket)["ranges"])
+
+
 def body(key, size):
     return random.Random(key).randbytes(size)
 
@@ -122,8 +127,8 @@ def test_an_operator_lists_splits_and_merges(clients, admin):
     assert run("split") == [("", "e", 4, 20), ("e", None, 4, 20)]
     escape = "f\x1b[2J\n"
     assert run("split", "--at", escape) == [("", "e", 4, 20), ("e", escape, 2, 10), (escape, None, 2, 10)]
-    held = [each for group in admin("group", "list")["groups"] for each in group["key_ranges"] if each["bucket"] == "operated"]
-    assert held == [{"bucket": "operated", "ranges": 3, "all_ranges": 3}]
+    held = {group["id"]: each for group in admin("group", "list")["groups"] for each in group["key_ranges"] if each["bucket"] == "operated"}
+    assert held == {group: {"bucket": "operated", "ranges": count, "all_ranges": 3} for group, count in ranges_by_group(admin, "operated").items()}
     assert [(each["objects"], each["bytes"]) for each in admin("bucket", "list")["buckets"] if each["name"] == "operated"] == [(8, 40)]
     for command, message in [
         (["split", "operated", "--at", "e"], "already begins"),
@@ -144,7 +149,9 @@ def test_a_boundary_stays_text_in_a_terminal(cluster, clients, admin):
     split(admin, "shown", ["a\x1b[2J\nb"])
     table = cluster.members[0].admin_text("bucket", "ranges", "shown")
     assert r'"a\u001b[2J\nb"' in table and "\x1b" not in table and len(table.splitlines()) == 3
-    assert "shown (2 of 2 ranges)" in cluster.members[0].admin_text("group", "list")
+    rows = {row.split()[0]: row for row in cluster.members[0].admin_text("group", "list").splitlines() if row}
+    for group, count in ranges_by_group(admin, "shown").items():
+        assert f"shown ({count} of 2 ranges)" in rows[str(group)]
 
 
 def test_every_kind_of_object_is_moved_copied_and_renamed(clients, admin, divided):
@@ -209,7 +216,8 @@ def test_listings_cross_the_ranges(clients, admin, divided):
     for key in keys:
         for version in (b"old", b"new"):
             s3.put_object(Bucket=divided, Key=key, Body=version)
-        s3.create_multipart_upload(Bucket=divided, Key=key)
+        upload = s3.create_multipart_upload(Bucket=divided, Key=key)["UploadId"]
+        s3.upload_part(Bucket=divided, Key=key, UploadId=upload, PartNumber=1, Body=key.encode())
     s3.delete_object(Bucket=divided, Key="n")
     before = look_into(s3, divided)
     # One folder lies in three ranges, and one range has no names.
@@ -263,7 +271,7 @@ def test_a_bucket_is_deleted_only_if_every_range_allows_it(clients, admin, divid
     s3.put_object_lock_configuration(Bucket=divided, ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"})
     s3.put_object(Bucket=divided, Key="z", Body=b"held", ObjectLockLegalHoldStatus="ON")
     assert code_of(other.delete_bucket, Bucket=divided) == "BucketNotEmpty"
-    assert "lock" in refusal(admin, "bucket", "delete", divided, "--with-objects").lower()
+    assert "a legal hold keeps versions" in refusal(admin, "bucket", "delete", divided, "--with-objects")
     assert read(other, divided, "z") == b"held"
     s3.put_object_legal_hold(Bucket=divided, Key="z", LegalHold={"Status": "OFF"})
     admin("bucket", "delete", divided, "--with-objects")
