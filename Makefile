@@ -32,7 +32,7 @@ BENCH_SECONDS ?=
 BENCH_PROFILES ?=
 BENCH_DIR ?= $(CARGO_TARGET_DIR)/bench-data
 
-.PHONY: help run cluster quick build packages release test test-rust test-computing test-others test-beside test-outside test-clients test-console test-packages simulate soak lint doc bench
+.PHONY: help run cluster quick build packages release test test-rust test-key-ranges test-computing test-others test-beside test-outside test-clients test-console test-packages simulate soak lint doc bench
 
 help:
 	@echo "make run     build quickly and start a server on this machine (DATA_DIR=$(DATA_DIR))"
@@ -102,7 +102,7 @@ test-beside:
 
 # IS_BUILT spares the clients a call of cargo, which would wait for the targets in BESIDE.
 test-others:
-	@$(MAKE) -j1 --keep-going test-rust test-outside SKIPPED="$(COMPUTING)" IS_BUILT=yes
+	@$(MAKE) -j1 --keep-going test-rust test-key-ranges test-outside SKIPPED="$(COMPUTING)" IS_BUILT=yes
 
 # Neither keeps two cores busy: the browser runs one suite at a time, and clients wait for the server's timers.
 test-outside:
@@ -114,6 +114,15 @@ test-rust:
 	@.ci/setup test
 	@mkdir -p $(CARGO_TARGET_DIR)
 	.ci/cargo test --workspace --tests --locked --no-fail-fast -- $(addprefix --skip ,$(SKIPPED)) | tee -a $(RUST_TEST_LOG)
+
+# The Rust suite of S3 again, on buckets that are divided into key ranges. Its tests create well over a hundred buckets.
+DIVIDED_BUCKETS := $(abspath $(CARGO_TARGET_DIR))/divided-buckets.txt
+DIVIDED_BUCKETS_MIN := 100
+test-key-ranges:
+	@.ci/setup test
+	@mkdir -p $(CARGO_TARGET_DIR); : > $(DIVIDED_BUCKETS)
+	ONGGI_TEST_KEY_RANGES=1 ONGGI_TEST_DIVIDED_BUCKETS=$(DIVIDED_BUCKETS) .ci/cargo test --workspace --test s3 --locked | tee -a $(RUST_TEST_LOG)
+	@count=$$(wc -l < $(DIVIDED_BUCKETS)); echo "$$count buckets were divided into key ranges; $(DIVIDED_BUCKETS_MIN) must be."; [ $$count -ge $(DIVIDED_BUCKETS_MIN) ]
 
 # The binary is the one that the Rust tests just built: alone, it would be compiled with other features of its dependencies.
 test-clients:

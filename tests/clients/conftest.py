@@ -1,7 +1,6 @@
 """Fixtures of all suites: an endpoint over plain HTTP and one over TLS, a bucket for each test, client processes."""
 
 import itertools
-import json
 import os
 import re
 import ssl
@@ -12,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from drive_user import administer, sign_up
+from divided_buckets import record_straddling
+from drive_user import sign_up
 from endpoint import Endpoint
 from ldap_servers import Slapd
 from minio_hosts import Hosts
@@ -43,19 +43,11 @@ def server_fixture(name, tls):
         server = Server.start(Path(os.environ["ONGGI_BIN"]), tmp_path_factory.mktemp(name), tls)
         try:
             yield server
-            list_divided_buckets(server)
+            record_straddling(server.endpoint.url)
         finally:
             server.stop()
 
     return run_server
-
-
-def list_divided_buckets(server):
-    """Adds the buckets that have several key ranges to the list that `run.py --key-ranges` checks."""
-    if path := os.environ.get("ONGGI_TEST_DIVIDED_BUCKETS"):
-        groups = json.loads(administer(Path(os.environ["ONGGI_BIN"]), server, "--json", "group", "list"))["groups"]
-        with open(path, "a") as lines:
-            lines.writelines({f"{held['bucket']}\n" for group in groups for held in group["key_ranges"]})
 
 
 http_server = server_fixture("http_server", tls=False)

@@ -14,6 +14,8 @@ from urllib.parse import urlsplit
 import boto3
 from botocore.config import Config
 
+import divided_buckets
+
 PROCESS_SECONDS_MAX = 540
 
 
@@ -36,7 +38,7 @@ class Endpoint:
 
     def boto3(self, service="s3", **config):
         """A boto3 client as users create it: endpoint and credentials; other options only if a test needs them."""
-        return boto3.client(
+        client = boto3.client(
             service,
             endpoint_url=self.url,
             aws_access_key_id=self.access_key,
@@ -45,6 +47,9 @@ class Endpoint:
             verify=str(self.ca_file) if self.ca_file else None,
             config=Config(**config) if config else None,
         )
+        if divided_buckets.IS_ON:
+            divided_buckets.watch(client, self.url)
+        return client
 
     def boto3_control(self):
         """A client of S3 Control. It removes the account id that the SDK adds to the host, which DNS does not know."""

@@ -8,8 +8,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
+import divided_buckets
 from endpoint import Endpoint
-from server import Server, free_ports, key_range_settings
+from server import Server, free_ports
 
 USER, PASSWORD = "minio", "a password"
 
@@ -31,7 +32,7 @@ class MinioStart:
             program.symlink_to(Path(os.environ["ONGGI_BIN"]).resolve())
         addresses = ["--address", f"127.0.0.1:{self.port}", "--console-address", f"127.0.0.1:{self.console_port}"]
         command = [program, "server", *self.arguments, *addresses]
-        environment = {"HOME": str(self.folder)} | key_range_settings() | self.variables
+        environment = {"HOME": str(self.folder)} | divided_buckets.SETTINGS | self.variables
 
         def launch() -> subprocess.Popen:
             with log.open("ab") as output:

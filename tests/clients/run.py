@@ -5,7 +5,7 @@
     ONGGI_BIN=target/debug/onggi tests/clients/run.py -k restic  the tests that pytest's -k selects
     ONGGI_BIN=target/debug/onggi tests/clients/run.py -n 0       in one process instead of two, for pytest's --pdb
     tests/clients/run.py --endpoint URL [--ca FILE]              a running server
-    ONGGI_BIN=target/debug/onggi tests/clients/run.py --key-ranges  the suites of S3, with a key range for every few keys
+    ONGGI_BIN=target/debug/onggi tests/clients/run.py --key-ranges  the suites of S3, on buckets that are divided into key ranges
 
 With --endpoint, the keys are those in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 The clients are installed into ${XDG_CACHE_HOME:-~/.cache}/onggi-clients; nothing is written to the tree.
@@ -62,9 +62,7 @@ def main() -> int:
         passed, failed = count(results)
         list_skipped(results)
         if arguments.key_ranges:
-            buckets = len(divided.read_text().splitlines())
-            print(f"clients: {buckets} buckets were divided into key ranges{'' if buckets else ', so nothing was tested'}")
-            failed += buckets == 0
+            failed += not were_enough_divided(divided, tests=passed + failed)
     if status != 0 and failed == 0:
         # Pytest itself failed: a suite could not be imported, or no test was selected.
         failed = 1
@@ -75,7 +73,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[str]]:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--endpoint", help="test this running server instead of starting one")
     parser.add_argument("--ca", help="the certificate authority of that server")
-    parser.add_argument("--key-ranges", action="store_true", help="run the suites of S3 on divided buckets; fail if none is divided")
+    parser.add_argument("--key-ranges", action="store_true", help="run the suites of S3 on divided buckets; fail if too few are")
     parser.add_argument("--refresh", action="store_true", help="install every client anew")
     parser.add_argument("--install-only", action="store_true", help="install the clients and stop")
     return parser.parse_known_args()
@@ -123,6 +121,17 @@ def count(results: Path) -> tuple[int, int]:
         for names in (["tests"], ["failures", "errors"], ["skipped"])
     )
     return max(tests - failed - skipped, 0), failed
+
+
+def were_enough_divided(listed: Path, tests: int) -> bool:
+    """Most tests make a bucket. Many of them store a single object, or delete their objects."""
+    kinds = [line.split()[0] for line in listed.read_text().splitlines()]
+    divided, straddling = kinds.count("divided"), kinds.count("straddling")
+    print(f"clients: {divided} buckets were divided into key ranges, and {straddling} ended with entries in several ranges")
+    is_enough = divided > tests // 2 and straddling >= tests // 5
+    if not is_enough:
+        print(f"clients: that is too few for {tests} tests")
+    return is_enough
 
 
 def list_skipped(results: Path) -> None:

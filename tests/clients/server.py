@@ -18,6 +18,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+import divided_buckets
 from endpoint import Endpoint
 
 START_SECONDS_MAX = 120
@@ -70,6 +71,10 @@ class Server:
                     command, env=environment, cwd=folder, stdin=subprocess.DEVNULL, stdout=output, stderr=output
                 )
 
+        def admin(*words: str) -> subprocess.CompletedProcess:
+            line = [str(binary), "admin", "--endpoint", web, "--data-dir", str(data_dir), *words]
+            return subprocess.run(line, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120, check=False)
+
         url, web = f"{'https' if tls else 'http'}://127.0.0.1:{s3_port}", f"https://127.0.0.1:{web_port}"
         server = cls(Endpoint(url, access_key, secret_key), launch(), log, web, data_dir, launch)
         try:
@@ -80,6 +85,7 @@ class Server:
             server.process.kill()
             server.process.wait()
             raise
+        divided_buckets.admins[url] = admin
         return server
 
     def restart(self) -> None:
@@ -91,6 +97,7 @@ class Server:
 
     def stop(self) -> None:
         """Stops the server as an operator does, and checks that it logged no errors."""
+        divided_buckets.admins.pop(self.endpoint.url, None)
         early = self.process.poll()
         assert early is None, f"the server ended by itself with {early}:\n{self.log_tail()}"
         self.process.send_signal(signal.SIGTERM)
@@ -135,14 +142,7 @@ def server_environment() -> dict[str, str]:
     """Returns this process's environment without its settings of Onggi, except those that apply to all tests."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("ONGGI_")}
     environment |= {name: value for name, value in os.environ.items() if name == "ONGGI_CLUSTER_SPREAD_BUCKETS"}
-    return environment | key_range_settings()
-
-
-def key_range_settings() -> dict[str, str]:
-    """With ONGGI_TEST_KEY_RANGES=1, returns the variables that give buckets a key range for every few keys."""
-    if os.environ.get("ONGGI_TEST_KEY_RANGES") != "1":
-        return {}
-    return {"ONGGI_CLUSTER_RANGE_ENTRIES_MAX": "4", "ONGGI_CLUSTER_RANGE_CHECK_INTERVAL": "100ms"}
+    return environment | divided_buckets.SETTINGS
 
 
 def ca_file(binary: Path, data_dir: Path) -> Path:

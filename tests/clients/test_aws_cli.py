@@ -2,6 +2,7 @@
 
 import pytest
 
+from divided_buckets import divide
 from payload import MIB, describe_tree, payload
 
 
@@ -30,6 +31,7 @@ def test_streams_moves_and_links(aws, run, endpoint, fetch, bucket, tmp_path):
     (tmp_path / "file").write_bytes(payload(9 * MIB))
     name = f"{bucket}-made"
     aws("s3", "mb", f"s3://{name}")
+    divide(endpoint.url, name)
     aws("s3", "mv", tmp_path / "file", f"s3://{name}/first")
     aws("s3", "mv", f"s3://{name}/first", f"s3://{name}/second")
     pipe = f"aws s3 cp s3://{name}/second - | aws s3 cp - 's3://{name}/with space.txt'"

@@ -11,6 +11,7 @@ from minio.commonconfig import ComposeSource, CopySource, Tags
 from minio.deleteobjects import DeleteObject
 from minio.versioningconfig import ENABLED, VersioningConfig
 
+from divided_buckets import divide
 from payload import AWKWARD_KEYS, MIB, PART_BYTES_MIN, SIZES, payload
 
 
@@ -105,10 +106,11 @@ def test_presigned(client, http, bucket):
     assert http.request("GET", client.presigned_get_object(bucket, "signed/키 1")).data == b"signed"
 
 
-def test_bucket_life(client, bucket):
+def test_bucket_life(client, endpoint, bucket):
     name = bucket + "-made"
     assert not client.bucket_exists(name)
     client.make_bucket(name)
+    divide(endpoint.url, name)
     assert client.bucket_exists(name)
     client.remove_bucket(name)
     with pytest.raises(minio.error.S3Error) as missing:

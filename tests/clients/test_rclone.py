@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from divided_buckets import divide
 from payload import describe_tree, payload
 
 
@@ -41,10 +42,11 @@ def test_sync_and_check_of_a_tree(rclone, s3, bucket, tree, tmp_path):
     assert s3.list_objects_v2(Bucket=bucket)["KeyCount"] == 0
 
 
-def test_moves_and_links(rclone, fetch, bucket, tmp_path):
+def test_moves_and_links(rclone, endpoint, fetch, bucket, tmp_path):
     (tmp_path / "source").write_bytes(payload(1000))
     made = f"onggi:{bucket}-made"
     rclone("mkdir", made)
+    divide(endpoint.url, f"{bucket}-made")
     rclone("copyto", tmp_path / "source", f"{made}/first")
     rclone("moveto", f"{made}/first", f"{made}/second")
     assert rclone("lsf", made).split() == ["second"]

@@ -2,6 +2,7 @@
 
 import pytest
 
+from divided_buckets import divide
 from payload import MIB, describe_tree, payload
 
 
@@ -47,10 +48,11 @@ def test_interrupted_multipart_is_continued(s3cmd, s3, bucket, tmp_path):
     assert "Uploads" not in s3.list_multipart_uploads(Bucket=bucket)
 
 
-def test_copy_move_and_sign(s3cmd, fetch, s3, bucket, tmp_path):
+def test_copy_move_and_sign(s3cmd, endpoint, fetch, s3, bucket, tmp_path):
     (tmp_path / "source").write_bytes(b"jar")
     name = f"{bucket}-made"
     s3cmd("mb", f"s3://{name}")
+    divide(endpoint.url, name)
     s3cmd("put", tmp_path / "source", f"s3://{name}/first")
     s3cmd("cp", f"s3://{name}/first", f"s3://{name}/second")
     s3cmd("mv", f"s3://{name}/second", f"s3://{name}/third")

@@ -9,6 +9,7 @@ mod checksums;
 mod compression;
 mod conditional_writes;
 mod copy;
+mod divided;
 mod drive_bucket;
 mod encryption;
 mod errors;

@@ -27,7 +27,7 @@ use routes::{BUCKET, Fixture};
 use signer::{Proof, Signer};
 use wire::{Answer, Connection, Wire};
 
-use crate::support::{Server, client_with, start};
+use crate::support::{Server, client_with, start_with_fixed_ranges};
 
 /// Error codes of requests that were not authenticated.
 const REFUSALS: &[&str] = &[
@@ -224,7 +224,7 @@ pub struct World {
 
 impl World {
     pub async fn new() -> Self {
-        let server = start().await;
+        let server = start_with_fixed_ranges().await;
         let shut_out = revoked_keys(&server).await;
         let client = client_with(&server.endpoint(), &server.access_key, &server.secret);
         let fixture = Fixture::prepare(&client).await;

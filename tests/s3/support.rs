@@ -30,6 +30,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 
+use crate::divided::{created_bucket, divide};
 pub use crate::s3_client::{access_log, client_with, pattern};
 
 const MASTER_KEY: MasterKey = MasterKey([7; 32]);
@@ -108,6 +109,16 @@ pub async fn start() -> Server {
 }
 
 pub async fn start_with(compression: CompressionMode) -> Server {
+    start_node(compression, has_small_key_ranges()).await
+}
+
+/// Starts a node for tests that compare all its metadata before and after their requests. With `ONGGI_TEST_KEY_RANGES=1`,
+/// its new buckets are divided too, but it does not split or merge them later.
+pub async fn start_with_fixed_ranges() -> Server {
+    start_node(CompressionMode::default(), false).await
+}
+
+async fn start_node(compression: CompressionMode, has_small_ranges: bool) -> Server {
     let directory = tempfile::tempdir().unwrap();
     let encryption = Some(EncryptionOptions { key: DataKey::derive(&MASTER_KEY.0), encrypts_all: false });
     let spread_buckets = match std::env::var("ONGGI_CLUSTER_SPREAD_BUCKETS").as_deref() {
@@ -115,7 +126,7 @@ pub async fn start_with(compression: CompressionMode) -> Server {
         _ => SpreadBuckets::Auto,
     };
     let mut options = ClusterOptions { encryption, spread_buckets, compression, ..ClusterOptions::default() };
-    if has_small_key_ranges() {
+    if has_small_ranges {
         options.range_entries_max = SMALL_RANGE_ENTRIES_MAX;
         options.range_check_interval = SMALL_RANGE_CHECK_INTERVAL;
     }
@@ -137,8 +148,8 @@ pub async fn start_with(compression: CompressionMode) -> Server {
     let api = S3Api::new(services.clone(), options);
     let tls_listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let tls_address = tls_listener.local_addr().unwrap();
-    tokio::spawn(serve(listener, api.clone(), false));
-    tokio::spawn(serve(tls_listener, api, true));
+    tokio::spawn(serve(listener, api.clone(), false, services.clone()));
+    tokio::spawn(serve(tls_listener, api, true, services.clone()));
     let secret = root.secret.expose().to_owned();
     Server {
         address,
@@ -153,21 +164,32 @@ pub async fn start_with(compression: CompressionMode) -> Server {
     }
 }
 
-async fn serve(listener: TcpListener, api: S3Api, tls: bool) {
+async fn serve(listener: TcpListener, api: S3Api, tls: bool, services: Services) {
     static NUMBER: AtomicU64 = AtomicU64::new(1);
+    let divides_buckets = has_small_key_ranges();
     loop {
         let (socket, peer) = listener.accept().await.unwrap();
         socket.set_nodelay(true).unwrap();
         let api = api.clone();
+        let services = services.clone();
         let service = service_fn(move |request: http::Request<Incoming>| {
             let api = api.clone();
             let id: Arc<str> = format!("{:016X}", NUMBER.fetch_add(1, Ordering::Relaxed)).into();
             let source = Proxies::default().client(peer.ip(), None, request.headers()).known();
+            let divider = (divides_buckets && request.method() == http::Method::PUT).then(|| services.clone());
             let has_body = !request.body().is_end_stream();
             let request = request.map(|body| body.map_err(Into::into).boxed());
             async move {
                 let info = RequestInfo { id, tls, tls_version: None, source, is_peer_trusted: false };
                 let mut response = api.handle(request, info).await;
+                let created = created_bucket(&response);
+                if let (Some(services), Some(bucket)) = (divider, created) {
+                    let divided = tokio::spawn(divide(services, bucket)).await;
+                    if divided.is_err() {
+                        // After a broken connection or a 500, the client would retry, and the test would pass.
+                        *response.status_mut() = http::StatusCode::IM_A_TEAPOT;
+                    }
+                }
                 // Without the gateway, hyper closes the connection silently if a refused body has not arrived yet, and
                 // the client's next request on it would fail.
                 if has_body && !response.status().is_success() {
