@@ -105,10 +105,12 @@ impl NamePosition {
         }
     }
 
-    fn rest_of_table(&self, range: BucketSpace) -> KeyRange {
+    /// Returns the rows from here to the name `end`. Beyond its end, a range may have some rows of a partial name.
+    fn rest_of_table(&self, range: BucketSpace, end: Option<String>) -> KeyRange {
+        let [objects, versions, ..] = range.named_rows(&NameRange { from: self.name.clone(), to: end });
         match self.version {
-            None => range.objects("").starting_at(range.object(&self.name)),
-            Some(version) => range.versions("").starting_at(range.version(&self.name, version)),
+            None => objects,
+            Some(version) => versions.starting_at(range.version(&self.name, version)),
         }
     }
 
@@ -183,7 +185,8 @@ impl Losses {
         let home = position.home;
         let start = position.clone();
         let read = self.metadata.read_name(home.into(), position.name.clone(), move |view, owner, range| {
-            rows(view, &start.rest_of_table(BucketSpace::new(owner, range.id)))
+            let end = range.range.as_ref().and_then(|state| state.names.as_ref()?.to.clone());
+            rows(view, &start.rest_of_table(BucketSpace::new(owner, range.id), end))
         });
         let without_rows = |next| Page { owner: home.owner, bucket: None, rows: Vec::new(), next: Some(next) };
         let in_range = match read.await {

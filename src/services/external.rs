@@ -78,8 +78,11 @@ impl ExternalService {
                 let after = after.clone().map(|after| BodyId { bucket: range.id, ..after });
                 query::page(view, BucketSpace::new(owner, range.id), after.as_ref(), limit)
             });
-            let Some(in_range) = read.await? else { return Ok(Vec::new()) };
-            match in_range.names().and_then(|names| names.to) {
+            let Some(mut in_range) = read.await? else { return Ok(Vec::new()) };
+            let end = in_range.names().and_then(|names| names.to);
+            // Beyond its end, the range may have some bodies of a name that is moving.
+            in_range.found.retain(|body| end.as_ref().is_none_or(|end| body.id.key < *end));
+            match end {
                 Some(end) if in_range.found.is_empty() => position = end,
                 _ => return Ok(in_range.found),
             }

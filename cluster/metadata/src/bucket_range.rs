@@ -1,6 +1,6 @@
 //! The records and commands of a bucket that is divided into key ranges (docs/internals/key-ranges.md). Each range is
 //! stored like a bucket, under an owner key of its own. Ranges affect each other only through messages.
-//! Invariant: a range has rows only for the names that it holds.
+//! Invariant: a range has rows only for the names that it holds, and for its partial name.
 
 pub(crate) mod apply;
 pub(crate) mod cargo;
@@ -11,6 +11,7 @@ pub mod map;
 pub mod message;
 pub(crate) mod name_index;
 mod parcel;
+mod partial;
 pub mod query;
 #[cfg(test)]
 mod range_test;
@@ -40,6 +41,10 @@ impl NameRange {
 
     pub fn contains(&self, name: &str) -> bool {
         self.from.as_str() <= name && self.to.as_deref().is_none_or(|to| name < to)
+    }
+
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.contains(&other.from) || other.contains(&self.from)
     }
 
     /// Returns the names below `boundary` and those from it on. A half that would be empty is `None`.
@@ -91,12 +96,15 @@ pub struct BucketRange {
     pub shared: SharedState,
     /// At the home, the last version of the settings that all ranges are known to have.
     pub confirmed_version: u64,
+    /// The names around one name that moves in several parcels. The source and the target each have some of its rows,
+    /// and neither holds these names.
+    pub partial: Option<NameRange>,
 }
 
 impl BucketRange {
     /// Returns whether this range is the whole bucket, and is about to stay so.
     pub fn is_whole(&self) -> bool {
-        self.names == Some(NameRange::ALL) && self.moving.is_none()
+        self.names == Some(NameRange::ALL) && self.moving.is_none() && self.partial.is_none()
     }
 }
 
@@ -163,6 +171,20 @@ pub struct Moving {
     pub names_per_parcel: u32,
     /// The number of the last message to the target.
     pub last_message: u64,
+    /// The usual limit of the rows in a parcel.
+    pub rows_per_parcel: u32,
+    /// Set while the source has a partial name.
+    pub remainder: Option<Remainder>,
+}
+
+/// The rows of a partial name that its source has not sent yet.
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct Remainder {
+    pub target: BucketId,
+    /// The stored key of the next row.
+    pub from: Bytes,
+    /// Whether the move ends after this name.
+    pub is_stopped: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
@@ -190,7 +212,7 @@ pub enum RangeChange {
     /// Makes the next step of a move at its source. Refused with `RangeBusy` if it has to wait.
     #[tag(1)]
     StepMove { home: BucketId, range_move: RangeMove },
-    /// Lets a move send no further parcel. It still needs its last steps.
+    /// Lets a move give up no further name. It still needs its last steps.
     #[tag(2)]
     StopMove { home: BucketId, source: BucketId, epoch: u64 },
     /// Changes nothing, but is admitted only by a group that has free space.
@@ -222,7 +244,8 @@ pub enum RangeChange {
     /// Drops another range with its contents, whatever is locked. It is proposed when the home is gone.
     #[tag(13)]
     DropRange { home: BucketId, bucket: BucketId },
-    /// Deletes a range that has no names, and is refused with `RangeBusy` otherwise. After `Purged`, it is repeated.
+    /// Deletes a range that has no names, not even a partial one, and is refused with `RangeBusy` otherwise. After
+    /// `Purged`, it is repeated.
     #[tag(14)]
     RetireRange { home: BucketId, bucket: BucketId },
     /// Unlocks the source of a rename and keeps its object, if this forward still locks it. It is proposed only when no

@@ -9,12 +9,13 @@ use bytes::Bytes;
 use onggi_types::format::Record;
 
 use crate::backup::{Backups, expect_done};
+use crate::client::Route;
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, UserId};
 use crate::metadata::backup::StoredRow;
 use crate::metadata::bucket;
 use crate::metadata::bucket_range::map::{MappedRange, RangeMapRecord};
-use crate::metadata::bucket_range::{BucketRange, Edge, Goal, NameRange, RangeChange, RangeMove, query};
+use crate::metadata::bucket_range::{BucketRange, Edge, Goal, NameRange, RangeChange, RangeMove, SettingsCopy, query};
 use crate::metadata::key::{BucketSpace, SystemSpace};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
@@ -30,9 +31,15 @@ impl Backups {
     /// Does nothing for a user without key ranges. Call it after the accounts, which say what keys the user has.
     pub(super) async fn restore_ranges(&self, backup_ms: u64, user: UserId) -> Result<()> {
         let has_links = self.deliver_all(user).await?;
-        let mut buckets = BTreeMap::<BucketId, Ranges>::new();
-        for (id, range) in self.metadata.read_keys(user, ranges_under).await?.into_iter().flatten() {
-            buckets.entry(range.home).or_default().insert(id, range);
+        let mut buckets = self.ranges_by_home(user).await?;
+        if buckets.values().flat_map(Ranges::values).any(|range| range.partial.is_some()) {
+            for (home, ranges) in &buckets {
+                if ranges.contains_key(home) {
+                    self.finish_partial_names(BucketSpace::of_user(user, *home), ranges).await?;
+                }
+            }
+            self.deliver_all(user).await?;
+            buckets = self.ranges_by_home(user).await?;
         }
         if !has_links && buckets.is_empty() {
             return Ok(());
@@ -61,6 +68,48 @@ impl Backups {
         Ok(())
     }
 
+    async fn ranges_by_home(&self, user: UserId) -> Result<BTreeMap<BucketId, Ranges>> {
+        let mut buckets = BTreeMap::<BucketId, Ranges>::new();
+        for (id, range) in self.metadata.read_keys(user, ranges_under).await?.into_iter().flatten() {
+            buckets.entry(range.home).or_default().insert(id, range);
+        }
+        Ok(buckets)
+    }
+
+    /// Sends the remaining rows of each name that was moving in several parcels, and ends its move.
+    async fn finish_partial_names(&self, home: BucketSpace, ranges: &Ranges) -> Result<()> {
+        for (&bucket, range) in ranges {
+            let Some(remainder) = range.moving.as_ref().and_then(|moving| moving.remainder.as_ref()) else { continue };
+            let source = home.sibling(bucket);
+            let target = home.sibling(remainder.target);
+            // A closed range sends no parcel, and there is no map yet by which the settings could be shared.
+            self.open_bucket(home, ranges).await?;
+            let read = move |view: &dyn MetadataView| SettingsCopy::read(view, home);
+            if let Some(settings) = self.metadata.read(Route::Owner(home.owner), read).await? {
+                self.change_range(source.owner, RangeChange::AdoptSettings { bucket, settings }).await?;
+            }
+            let step = self.stop_move(home, bucket, range.epoch).await?;
+            loop {
+                self.metadata.deliver_messages(source.owner, target.owner).await?;
+                match self.metadata.commit_range(source.owner, step.clone()).await? {
+                    Outcome::MoveStepped { more: true } => {}
+                    Outcome::MoveStepped { more: false } => break,
+                    outcome => return expect_done(outcome),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Stops the move of a range, and returns the change that takes its remaining steps.
+    async fn stop_move(&self, home: BucketSpace, source: BucketId, epoch: u64) -> Result<RangeChange> {
+        self.change_range(home.sibling(source).owner, RangeChange::StopMove { home: home.bucket, source, epoch })
+            .await?;
+        // A move that is stopped continues from the record of its source, so this target, edge and goal do not matter.
+        let range_move = RangeMove { epoch, source, target: source, edge: Edge::Upper, goal: Goal::All };
+        Ok(RangeChange::StepMove { home: home.bucket, range_move })
+    }
+
     /// Delivers the waiting messages, and those that they cause. Returns whether the user ever had a message.
     async fn deliver_all(&self, user: UserId) -> Result<bool> {
         for _ in 0..DELIVERY_ROUNDS_MAX {
@@ -82,17 +131,18 @@ impl Backups {
         for (&bucket, range) in ranges {
             let owner = home.sibling(bucket).owner;
             if range.moving.is_some() {
-                let epoch = range.epoch;
-                self.change_range(owner, RangeChange::StopMove { home: home.bucket, source: bucket, epoch }).await?;
-                // A move that is stopped only deletes its index, so its target, edge and goal do not matter.
-                let range_move =
-                    RangeMove { epoch, source: bucket, target: bucket, edge: Edge::Upper, goal: Goal::All };
-                self.change_range(owner, RangeChange::StepMove { home: home.bucket, range_move }).await?;
+                let step = self.stop_move(home, bucket, range.epoch).await?;
+                self.change_range(owner, step).await?;
             }
-            if range.names.is_none() {
+            // A name is still partial here only if a recovery without a majority has lost its move.
+            if range.names.is_none() && range.partial.is_none() {
                 self.change_range(owner, RangeChange::RetireRange { home: home.bucket, bucket }).await?;
             }
         }
+        self.open_bucket(home, ranges).await
+    }
+
+    async fn open_bucket(&self, home: BucketSpace, ranges: &Ranges) -> Result<()> {
         let version = ranges.values().map(|range| range.shared.version).max().unwrap_or(0);
         self.change_range(home.owner, RangeChange::OpenBucket { home: home.bucket, version }).await
     }

@@ -267,7 +267,8 @@ impl MetadataClient {
                     ranges.extend(self.read_other_ranges(home, ids, &query).await?);
                 }
                 let names: Vec<NameRange> = ranges.iter().filter_map(InRange::names).collect();
-                let is_whole = NameRange::cover_all(&names);
+                let is_whole = NameRange::cover_all(&names)
+                    && ranges.iter().all(|range| query::partial_names(&range.bucket).is_none());
                 reads += 1;
                 if is_whole || reads == WHOLE_READS_MAX {
                     return Ok(Some(AllRanges { ranges, is_whole }));

@@ -42,7 +42,9 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &RangeChang
         }
         RangeChange::RetireRange { home, bucket } => match end_range(draft, space(bucket), *home)? {
             None => Ok(Outcome::Done),
-            Some(range) if range.names.is_some() || range.moving.is_some() => Err(Refusal::RangeBusy.into()),
+            Some(range) if range.names.is_some() || range.partial.is_some() || range.moving.is_some() => {
+                Err(Refusal::RangeBusy.into())
+            }
             Some(_) => bucket::apply::delete(draft, owner, *bucket),
         },
     }

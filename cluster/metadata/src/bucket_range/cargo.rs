@@ -7,7 +7,7 @@ use bytes::Bytes;
 use md5::{Digest, Md5};
 
 use crate::apply::{Decision, Draft};
-use crate::bucket_range::handover::SINGLE_NAME_MAX;
+use crate::bucket_range::handover::UNDIVIDED_MAX;
 use crate::bucket_range::parcel::Size;
 use crate::error::{Error, ErrorKind, Result};
 use crate::field::Field;
@@ -62,20 +62,41 @@ impl Cargo {
 
     /// Returns the rows that it stands for, and about how many bytes it adds to a message.
     pub(super) fn size(&self) -> (usize, usize) {
-        /// More than a piece takes with the record of a part, unless it has a payload or an external body.
-        const PIECE_BYTES: usize = 192;
-        let bytes = |piece: &Piece| {
-            let external = piece.content.external().map_or(0, |body| {
-                body.id.key.len() + body.locator.len() + body.left_out.as_ref().map_or(0, String::len)
-            });
-            PIECE_BYTES + external + piece.payload.as_ref().map_or(0, Bytes::len)
-        };
+        let bytes =
+            |piece: &Piece| bytes_without_payload(&piece.content) + piece.payload.as_ref().map_or(0, Bytes::len);
         match self {
             Self::None => (0, 0),
             Self::Whole(piece) => (0, bytes(piece)),
             Self::Parts(parts) => (parts.len(), parts.iter().map(|(_, piece)| bytes(piece)).sum()),
         }
     }
+}
+
+fn bytes_without_payload(content: &Content) -> usize {
+    /// More than a piece takes with the record of a part, unless it has a payload or an external body.
+    const PIECE_BYTES: usize = 192;
+    let external = content
+        .external()
+        .map_or(0, |body| body.id.key.len() + body.locator.len() + body.left_out.as_ref().map_or(0, String::len));
+    PIECE_BYTES + external
+}
+
+/// Returns about the size of the cargo of a content, without reading a payload. Refused with `RangeBusy` if an external
+/// body still waits.
+pub(super) fn measure(draft: &Draft<'_>, owner: OwnerKey, content: &Content, bytes: u64) -> Decision<Size> {
+    let payload_bytes = match content {
+        &Content::Parts { bucket, upload } => {
+            let mut size = Size::default();
+            for part in upload::query::parts(draft.view(), owner, bucket, upload, 0, usize::MAX)? {
+                size.add(1, measure(draft, owner, &part.content, part.bytes)?.bytes);
+            }
+            return Ok(size);
+        }
+        Content::External { body } if body.left_out.is_none() => return Err(Refusal::RangeBusy.into()),
+        Content::Inline { .. } => bytes as usize,
+        Content::Empty | Content::Blob { .. } | Content::External { .. } => 0,
+    };
+    Ok(Size { rows: 0, bytes: bytes_without_payload(content) + payload_bytes })
 }
 
 /// Turns one reference to the content into cargo. Refused with `RangeBusy` if an external body still waits.
@@ -106,7 +127,7 @@ pub(super) fn load_parts(draft: &mut Draft<'_>, space: BucketSpace, upload: Uplo
     let parts = upload::query::parts(draft.view(), space.owner, space.bucket, upload, 0, usize::MAX)?;
     let inline = parts.iter().filter(|part| matches!(part.content, Content::Inline { .. }));
     let size = Size { rows: parts.len(), bytes: inline.map(|part| part.bytes as usize).sum() };
-    size.check(SINGLE_NAME_MAX)?;
+    size.check(UNDIVIDED_MAX)?;
     let mut loaded = Vec::new();
     for part in parts {
         draft.delete(space.part(upload, part.number));

@@ -1,5 +1,5 @@
 //! The steps of a move at its source: it indexes, chooses the names of each parcel and gives them up, and cleans up.
-//! Cost: one step reads and writes a few times the rows of a parcel.
+//! Cost: one step reads and writes a few times the rows of a parcel. Before a larger name, it also reads all its records.
 //! Invariant: at most one parcel of a move is on its way, and the source of a split keeps some names.
 
 use std::collections::BTreeSet;
@@ -12,7 +12,8 @@ use crate::bucket::draft::BucketDraft;
 use crate::bucket_range::message::{self, Message};
 use crate::bucket_range::parcel::{self, MovedRow, Parcel, Size};
 use crate::bucket_range::{
-    BucketRange, Edge, Goal, Moving, NameRange, Phase, RangeMove, Refill, SettingsCopy, SharedState, query,
+    BucketRange, Edge, Goal, Moving, NameRange, Phase, RangeMove, Refill, Remainder, SettingsCopy, SharedState,
+    partial, query,
 };
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey};
@@ -22,8 +23,9 @@ use crate::replication;
 
 /// The usual limit of a parcel. Other commands of both groups wait while it is applied.
 const PARCEL_MAX: Size = Size { rows: 2_000, bytes: 1 << 20 };
-/// The limit of a parcel with a single name. It has room for two objects of 10,000 parts, and fits into a peer's frame.
-pub(super) const SINGLE_NAME_MAX: Size = Size { rows: 25_000, bytes: 6 << 20 };
+/// The limit of what must go into one parcel: a version or an upload with its parts, or the events of a name. It has room
+/// for 10,000 parts, and fits into a peer's frame.
+pub(super) const UNDIVIDED_MAX: Size = Size { rows: 25_000, bytes: 6 << 20 };
 
 const NAMES_FIRST: u32 = 256;
 const NAMES_MAX: u32 = 2_000;
@@ -39,6 +41,10 @@ pub(super) fn step(
     let (Some(mut moving), true) = (range.moving.take(), range.epoch == range_move.epoch) else {
         return Ok(Outcome::MoveStepped { more: false });
     };
+    // A new move may have just ended a partial name, which would still count as a lock.
+    if let Some(stored) = &mut bucket.record.range {
+        stored.partial.clone_from(&range.partial);
+    }
     let indexed = bucket.indexed_range();
     if let Phase::Indexing { from } = &moving.phase {
         moving.phase = indexed.fill(bucket.draft, from)?.map_or(Phase::Sending, |from| Phase::Indexing { from });
@@ -64,7 +70,10 @@ pub(super) fn stop(draft: &mut Draft<'_>, space: BucketSpace, home: BucketId, ep
         && range.epoch == epoch
         && !matches!(moving.phase, Phase::Clearing { .. })
     {
-        moving.phase = Phase::Clearing { from: Bytes::new() };
+        match &mut moving.remainder {
+            Some(remainder) => remainder.is_stopped = true,
+            None => moving.phase = Phase::Clearing { from: Bytes::new() },
+        }
         bucket.put_range(range);
     }
     Ok(Outcome::Done)
@@ -80,20 +89,27 @@ fn range_for_move(bucket: &BucketDraft<'_, '_>, home: BucketId, epoch: u64) -> B
         locked_names: 0,
         shared: SharedState { version: 1, ..SharedState::default() },
         confirmed_version: 1,
+        partial: None,
     });
     if epoch > range.epoch {
         range.epoch = epoch;
+        // Only a recovery without a majority lets a name stay partial after its move. The range keeps what it has of it.
+        if let Some(partial) = range.partial.take() {
+            range.names = Some(range.names.as_ref().map_or(partial.clone(), |names| names.joined(&partial)));
+        }
         range.moving = Some(Moving {
             phase: Phase::Indexing { from: Bytes::new() },
             moved_entries: 0,
             names_per_parcel: NAMES_FIRST,
             last_message: 0,
+            rows_per_parcel: PARCEL_MAX.rows as u32,
+            remainder: None,
         });
     }
     range
 }
 
-/// Gives up the next names. Returns `false` if no further parcel follows.
+/// Gives up the next names, or sends more of a partial name. Returns `false` if no further parcel follows.
 fn send_parcel(
     bucket: &mut BucketDraft<'_, '_>,
     range: &mut BucketRange,
@@ -101,18 +117,28 @@ fn send_parcel(
     range_move: &RangeMove,
 ) -> Decision<bool> {
     let space = bucket.space;
-    let target = space.sibling(range_move.target);
+    let target = space.sibling(moving.remainder.as_ref().map_or(range_move.target, |remainder| remainder.target));
     let link = query::link(bucket.draft.view(), space.owner, target.owner)?;
     if range.shared.is_closed || link.acknowledged < moving.last_message {
         return Err(Refusal::RangeBusy.into());
     }
-    let Some(held) = range.names.clone() else { return Ok(false) };
-    let Some(packed) = pack_edge(bucket, &held, moving, range_move)? else { return Ok(false) };
-    range.names = match (range_move.edge, &packed.names.to) {
-        (Edge::Upper, _) => held.split_at(&packed.names.from).0,
-        (Edge::Lower, Some(to)) => held.split_at(to).1,
-        (Edge::Lower, None) => None,
+    let mut is_stopped = false;
+    let packed = if let Some((names, remainder)) = range.partial.take().zip(moving.remainder.take()) {
+        is_stopped = remainder.is_stopped;
+        pack_partial(bucket, names, &remainder.from, parcel_limit(moving))?
+    } else {
+        let Some(held) = range.names.clone() else { return Ok(false) };
+        let Some(packed) = pack_edge(bucket, &held, moving, range_move)? else { return Ok(false) };
+        range.names = match (range_move.edge, &packed.names.to) {
+            (Edge::Upper, _) => held.split_at(&packed.names.from).0,
+            (Edge::Lower, Some(to)) => held.split_at(to).1,
+            (Edge::Lower, None) => None,
+        };
+        packed
     };
+    let has_more = packed.next.is_some();
+    range.partial = has_more.then(|| packed.names.clone());
+    moving.remainder = packed.next.map(|from| Remainder { target: target.bucket, from, is_stopped });
     moving.moved_entries += packed.entries;
     // The copy must have the state of the range, which a bucket gets with its first move.
     bucket.put_range(range.clone());
@@ -127,9 +153,11 @@ fn send_parcel(
         refills: running_refills(bucket, &packed.names)?,
         names: packed.names,
         rows: packed.rows,
+        has_more,
     };
     moving.last_message = message::send(bucket.draft, space.owner, target.owner, Message::Parcel(parcel))?;
     Ok(match &range_move.goal {
+        _ if has_more || is_stopped => has_more,
         Goal::Entries(entries) => moving.moved_entries < *entries,
         goal => range.names.as_ref().is_some_and(|names| window(names, range_move.edge, goal).is_some()),
     })
@@ -149,9 +177,16 @@ struct Packed {
     rows: Vec<MovedRow>,
     /// Versions, delete markers and uploads.
     entries: u64,
+    /// The stored key at which the next parcel begins, if the names have more rows.
+    next: Option<Bytes>,
 }
 
-/// Packs as many names at the edge as fit into a parcel. Returns `None` if not even one name can move.
+fn parcel_limit(moving: &Moving) -> Size {
+    Size { rows: moving.rows_per_parcel as usize, ..PARCEL_MAX }
+}
+
+/// Packs as many names at the edge as fit into a parcel, or the first rows of a larger name.
+/// Returns `None` if not even one name can move.
 fn pack_edge(
     bucket: &mut BucketDraft<'_, '_>,
     held: &NameRange,
@@ -176,17 +211,33 @@ fn pack_edge(
         };
         let Some(names) = names else { return Ok(None) };
         if names != *held || *goal == Goal::All {
-            let limit = if count > 1 { PARCEL_MAX } else { SINGLE_NAME_MAX };
-            if let Some((packed, size)) = try_to_pack(bucket, names, limit)? {
-                let has_room = Size { rows: 2 * size.rows, bytes: 2 * size.bytes }.fits(PARCEL_MAX);
+            let limit = parcel_limit(moving);
+            if let Some((packed, size)) = try_to_pack(bucket, names.clone(), limit)? {
+                let has_room = Size { rows: 2 * size.rows, bytes: 2 * size.bytes }.fits(limit);
                 let next = if has_room { 2 * count } else { count };
                 moving.names_per_parcel = u32::try_from(next).unwrap_or(NAMES_MAX).clamp(1, NAMES_MAX);
                 return Ok(Some(packed));
+            }
+            if count == 1 && partial::can_move(bucket, &names)? {
+                return pack_partial(bucket, names, &[], limit).map(Some);
             }
         }
         takes_window = false;
         count /= 2;
     }
+}
+
+fn pack_partial(bucket: &mut BucketDraft<'_, '_>, names: NameRange, from: &[u8], limit: Size) -> Decision<Packed> {
+    let mut bucket = BucketDraft::open_objects(bucket.draft, bucket.space.owner, bucket.space.bucket)?;
+    let (rows, next) = partial::pack(&mut bucket, &names, from, limit)?;
+    Ok(Packed { names, rows, entries: close_packed(bucket)?, next })
+}
+
+/// Writes the counters, and returns the number of entries that were packed.
+fn close_packed(bucket: BucketDraft<'_, '_>) -> Decision<u64> {
+    let change = bucket.change;
+    bucket.close(None)?;
+    Ok((change.versions + change.delete_markers + change.uploads).unsigned_abs())
 }
 
 /// Returns `None`, and changes nothing, if the rows exceed the limit.
@@ -200,12 +251,10 @@ fn try_to_pack(bucket: &mut BucketDraft<'_, '_>, names: NameRange, limit: Size) 
     let attempt = bucket.draft.attempt(scope, |draft| {
         let mut bucket = BucketDraft::open_objects(draft, space.owner, space.bucket)?;
         let (rows, size) = parcel::pack(&mut bucket, &names, limit)?;
-        let change = bucket.change;
-        bucket.close(None)?;
-        Ok((rows, size, (change.versions + change.delete_markers + change.uploads).unsigned_abs()))
+        Ok((rows, size, close_packed(bucket)?))
     });
     match attempt? {
-        Ok((rows, size, entries)) => Ok(Some((Packed { names, rows, entries }, size))),
+        Ok((rows, size, entries)) => Ok(Some((Packed { names, rows, entries, next: None }, size))),
         Err(Refusal::TooManyEntries { .. }) => Ok(None),
         Err(refusal) => Err(refusal.into()),
     }

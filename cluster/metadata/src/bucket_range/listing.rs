@@ -70,9 +70,11 @@ impl<L: Listing> JoinedPage<L> {
     }
 }
 
-/// Returns the names on which the answer to a request depends, from `position` on.
+/// Returns the names on which the answer to a request depends. It may begin before `position`, where the range can have
+/// the rows of a partial name.
 pub fn covered_names<L: Listing>(list: &L, position: &str, page: &L::Page) -> NameRange {
-    NameRange { from: position.to_owned(), to: after_prefix(L::truncated_at(page).unwrap_or(list.prefix())) }
+    let from = list.first_name().filter(|first| first.as_str() < position).unwrap_or_else(|| position.to_owned());
+    NameRange { from, to: after_prefix(L::truncated_at(page).unwrap_or(list.prefix())) }
 }
 
 /// Returns the least text above all texts with this prefix, or `None` if there is none.

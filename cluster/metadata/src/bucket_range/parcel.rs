@@ -33,6 +33,8 @@ pub struct Parcel {
     /// The resyncs of the source that had not passed these names.
     pub refills: Vec<Refill>,
     pub rows: Vec<MovedRow>,
+    /// Whether further parcels bring more rows of these names. The target takes them over with the last one.
+    pub has_more: bool,
 }
 
 /// A row as the source had stored it. Its content is replaced by that of the cargo.
@@ -51,9 +53,13 @@ pub(super) struct Size {
 }
 
 impl Size {
-    fn add(&mut self, rows: usize, bytes: usize) {
+    pub(super) fn add(&mut self, rows: usize, bytes: usize) {
         self.rows += rows;
         self.bytes += bytes;
+    }
+
+    pub(super) fn plus(self, other: Self) -> Self {
+        Self { rows: self.rows + other.rows, bytes: self.bytes + other.bytes }
     }
 
     pub(super) fn fits(self, limit: Self) -> bool {
@@ -74,25 +80,35 @@ pub(super) fn pack(
     let mut size = Size::default();
     let mut packed = Vec::new();
     for table in bucket.space.named_rows(names) {
-        for (mut key, mut value) in read_rows(bucket.draft, &table, &mut size, limit)? {
-            bucket.draft.delete(key.clone());
-            if let Key::Bucket(_, BucketKey::NameIndex { key: name, row }) = key::parse(&key)? {
-                let Some(indexed) = bucket.draft.view().get(&row)? else { continue };
-                if bucket.indexed_range().name_of(&row, &indexed)? != Some(name) {
-                    continue;
-                }
-                bucket.draft.delete(row.clone());
-                size.add(0, indexed.len());
-                (key, value) = (row, indexed);
-            }
-            let cargo = take_out(bucket, &key, &value)?;
-            let (rows, bytes) = cargo.size();
-            size.add(rows, bytes);
+        for (key, value) in read_rows(bucket.draft, &table, &mut size, limit)? {
+            let stored_bytes = value.len();
+            let Some(row) = take_row(bucket, key, value)? else { continue };
+            let (rows, bytes) = row.cargo.size();
+            size.add(rows, bytes + row.value.len().saturating_sub(stored_bytes));
             size.check(limit)?;
-            packed.push(MovedRow { key: key.into(), value, cargo });
+            packed.push(row);
         }
     }
     Ok((packed, size))
+}
+
+/// Removes a row that is stored by name. For an entry of the index, it also removes and returns the indexed row, if any.
+pub(super) fn take_row(
+    bucket: &mut BucketDraft<'_, '_>,
+    mut key: Vec<u8>,
+    mut value: Bytes,
+) -> Decision<Option<MovedRow>> {
+    bucket.draft.delete(key.clone());
+    if let Key::Bucket(_, BucketKey::NameIndex { key: name, row }) = key::parse(&key)? {
+        let Some(indexed) = bucket.draft.view().get(&row)? else { return Ok(None) };
+        if bucket.indexed_range().name_of(&row, &indexed)? != Some(name) {
+            return Ok(None);
+        }
+        bucket.draft.delete(row.clone());
+        (key, value) = (row, indexed);
+    }
+    let cargo = take_out(bucket, &key, &value)?;
+    Ok(Some(MovedRow { key: key.into(), value, cargo }))
 }
 
 fn read_rows(draft: &Draft<'_>, table: &KeyRange, size: &mut Size, limit: Size) -> Decision<Vec<(Vec<u8>, Bytes)>> {
@@ -170,7 +186,8 @@ fn count_queued(bucket: &mut BucketDraft<'_, '_>, key: &Key, value: &[u8], sign:
     }
 }
 
-/// Stores the rows of a parcel, and takes over its names. If the bucket was dropped, it only returns the loans.
+/// Stores the rows of a parcel, and takes over its names unless more follows. If the bucket was dropped, it only returns
+/// the loans.
 pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> Decision<()> {
     let space = BucketSpace::new(owner, parcel.target);
     if !draft.exists(&space.bucket())? {
@@ -179,10 +196,16 @@ pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> 
     let mut bucket = BucketDraft::open_objects(draft, owner, parcel.target)?;
     let mut refills = parcel.refills;
     let mut overlapping = None;
+    let mut is_continued = false;
     if let Some(range) = &mut bucket.record.range {
-        let overlaps = |held: &NameRange| held.contains(&parcel.names.from) || parcel.names.contains(&held.from);
-        overlapping = range.names.clone().filter(overlaps);
-        range.names = Some(range.names.as_ref().map_or(parcel.names.clone(), |names| names.joined(&parcel.names)));
+        overlapping = range.names.clone().filter(|held| held.overlaps(&parcel.names));
+        is_continued = range.partial.take_if(|partial| partial.overlaps(&parcel.names)).is_some();
+        let joined = range.names.as_ref().map_or(parcel.names.clone(), |names| names.joined(&parcel.names));
+        if !parcel.has_more {
+            range.names = Some(joined);
+        } else if range.names != Some(joined) {
+            range.partial = Some(parcel.names.clone());
+        }
         refills.extend(range.shared.refills.iter().filter(|refill| refill.version > parcel.settings_version));
     }
     bucket.draft.put(space.bucket(), &bucket.record);
@@ -196,11 +219,27 @@ pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> 
         {
             continue;
         }
-        put_row(&mut bucket, row, &plans)?;
+        if !is_continued || !has_arrived(&bucket, &row)? {
+            put_row(&mut bucket, row, &plans)?;
+        }
     }
     // The bucket had these bytes before, so its quota does not stop them. This copy of the record is not written.
     bucket.record.quota_bytes = None;
     bucket.close(None)
+}
+
+/// Returns whether an earlier parcel of a partial name has brought this version or upload, or another latest version.
+fn has_arrived(bucket: &BucketDraft<'_, '_>, row: &MovedRow) -> Result<bool> {
+    let Key::Bucket(_, table) = key::parse(&row.key)? else { return Ok(false) };
+    match table {
+        BucketKey::Version { key, version } if bucket.object(&key)?.is_some_and(|latest| latest.version == version) => {
+            Ok(true)
+        }
+        BucketKey::Object { .. } | BucketKey::Version { .. } | BucketKey::Upload { .. } => {
+            bucket.draft.exists(&bucket.space.same_row(&row.key))
+        }
+        _ => Ok(false),
+    }
 }
 
 /// Returns the object name of a row, or `None` for an event.

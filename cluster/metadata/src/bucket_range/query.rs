@@ -30,8 +30,20 @@ pub fn holds(view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord, na
     Ok(range.locked_names == 0 || view.get(&BucketSpace::new(owner, bucket.id).name_lock(name))?.is_none())
 }
 
-/// Returns whether a rename has locked any of the names.
+/// Returns the names of which the range has only some rows, because they move in several parcels.
+pub fn partial_names(bucket: &BucketRecord) -> Option<&NameRange> {
+    bucket.range.as_ref()?.partial.as_ref()
+}
+
+pub fn is_partial(bucket: &BucketRecord, name: &str) -> bool {
+    partial_names(bucket).is_some_and(|partial| partial.contains(name))
+}
+
+/// Returns whether any of the names is locked by a rename, or is partial.
 pub fn has_lock(view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord, names: &NameRange) -> Result<bool> {
+    if partial_names(bucket).is_some_and(|partial| partial.overlaps(names)) {
+        return Ok(true);
+    }
     if bucket.range.as_ref().is_none_or(|range| range.locked_names == 0) {
         return Ok(false);
     }

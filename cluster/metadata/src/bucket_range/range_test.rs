@@ -23,6 +23,7 @@ use crate::testing::put_object;
 mod background;
 mod client;
 mod groups;
+mod large_names;
 mod listings;
 mod model;
 mod requests;
@@ -217,49 +218,6 @@ fn a_large_move_indexes_sends_and_cleans_up_in_several_steps() {
     let rows = Rows::check(&groups);
     assert_eq!((rows.by_name.len(), rows.events.len()), (4_500, 4_500));
     assert_eq!(rows.events[&Name::Main(name(2_250))].len(), 1 + steps);
-}
-
-/// Returns a bucket in which `m` has this many versions of 128 KiB, between two small names.
-fn with_large_name(versions: usize) -> Groups {
-    let mut groups = Groups::new(false);
-    groups.set(BucketSetting::Versioning(Versioning::Enabled));
-    groups.put_inline("a", 10);
-    (0..versions).for_each(|_| groups.put_inline("m", 128 << 10));
-    groups.put_inline("z", 10);
-    groups
-}
-
-#[test]
-fn a_name_that_exceeds_a_parcel_moves_alone() {
-    let mut groups = with_large_name(20);
-    let before = Rows::check(&groups).by_name;
-    let split = groups.begin_move(groups.home.bucket, Edge::Upper, at("b")).unwrap();
-    assert!(groups.run_move(&split) > 1);
-    assert_eq!(groups.boundaries(), ["", "b"]);
-    assert!(Rows::check(&groups).by_name == before);
-}
-
-#[test]
-fn a_move_ends_at_a_name_that_is_too_large() {
-    for (edge, boundary, reached) in [(Edge::Upper, "b", "z"), (Edge::Lower, "y", "a\0")] {
-        let mut groups = with_large_name(50);
-        let before = Rows::check(&groups).by_name;
-        groups.split(edge, at(boundary));
-        assert_eq!(groups.boundaries(), ["", reached]);
-        assert_eq!(groups.holder("m"), Some(groups.home));
-        assert!(Rows::check(&groups).by_name == before);
-    }
-}
-
-#[test]
-fn a_merge_keeps_the_range_of_a_name_that_is_too_large() {
-    let mut groups = with_large_name(1);
-    let upper = groups.split(Edge::Upper, at("a"));
-    (0..50).for_each(|_| groups.put_inline("m", 128 << 10));
-    let merge = groups.begin_move(upper.bucket, Edge::Lower, Goal::All).unwrap();
-    groups.run_move(&merge);
-    assert_eq!(groups.boundaries(), ["", "a\0"]);
-    assert_eq!((groups.holder("a"), groups.holder("m")), (Some(groups.home), Some(upper)));
 }
 
 #[test]

@@ -63,7 +63,16 @@ pub(super) fn adopt(draft: &mut Draft<'_>, space: BucketSpace, copy: &SettingsCo
             bucket::apply::create_spread(draft, space, &record.name, &record.location, false)?;
             draft.put(home_key, &RangeHomeRecord { home });
             let shared = shared.clone();
-            BucketRange { home, names: None, epoch: 0, moving: None, locked_names: 0, shared, confirmed_version: 0 }
+            BucketRange {
+                home,
+                names: None,
+                epoch: 0,
+                moving: None,
+                locked_names: 0,
+                shared,
+                confirmed_version: 0,
+                partial: None,
+            }
         }
     };
     let is_new = |refill: &&Refill| refill.version > range.shared.version;

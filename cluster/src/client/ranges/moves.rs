@@ -12,7 +12,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::OwnerKey;
 use crate::metadata::bucket::{self, Versioning};
 use crate::metadata::bucket_range::map::MapChange;
-use crate::metadata::bucket_range::{Edge, Goal, RangeChange, RangeMove};
+use crate::metadata::bucket_range::{Edge, Goal, RangeChange, RangeMove, query};
 use crate::metadata::command::Change;
 use crate::metadata::key::BucketSpace;
 use crate::metadata::outcome::{Outcome, Refusal};
@@ -89,7 +89,7 @@ impl MetadataClient {
         self.finish_move(home, range_move).await
     }
 
-    /// Lets a move send no further names. It still has to be run to its end.
+    /// Lets a move give up no further names. It still has to be run to its end, which finishes a partial name.
     pub async fn stop_move(&self, home: BucketSpace, range_move: &RangeMove) -> Result<()> {
         let stop = RangeChange::StopMove { home: home.bucket, source: range_move.source, epoch: range_move.epoch };
         self.commit_range(home.sibling(range_move.source).owner, stop).await.map(drop)
@@ -98,13 +98,17 @@ impl MetadataClient {
     async fn step_move(&self, home: BucketSpace, range_move: &RangeMove, is_stopped: bool) -> Result<Outcome> {
         let source = home.sibling(range_move.source).owner;
         let target = home.sibling(range_move.target).owner;
-        if !is_stopped {
+        if !is_stopped || self.has_partial_name(home.sibling(range_move.source)).await? {
             self.deliver_messages(source, target).await?;
             self.skip_lost_numbers(source, target).await?;
             // Once names are given up, the target has to take them, and nobody reaches them until it has.
             self.commit_range(target, RangeChange::CheckSpace).await?;
         }
         self.commit_range(source, RangeChange::StepMove { home: home.bucket, range_move: range_move.clone() }).await
+    }
+
+    async fn has_partial_name(&self, range: BucketSpace) -> Result<bool> {
+        Ok(self.bucket_record(range).await?.is_some_and(|record| query::partial_names(&record).is_some()))
     }
 
     /// Deletes the range that the move has left without names, if any, and records the new boundary.

@@ -80,7 +80,7 @@ impl MetadataClient {
         let Some(record) = self.bucket_record(home).await? else { return Ok(Outcome::Done) };
         let version = record.range.filter(|range| range.shared.is_closed).ok_or_else(busy_error)?.shared.version;
         self.share_settings(home).await?;
-        // No range gives up names from here on, so after these parcels all versions are in some range.
+        // No range sends a parcel from here on, so after these all versions are in some range, also those of a partial name.
         for range_move in self.range_map(home).await?.map(|map| map.moves).unwrap_or_default() {
             self.deliver_messages(home.sibling(range_move.source).owner, home.sibling(range_move.target).owner).await?;
         }

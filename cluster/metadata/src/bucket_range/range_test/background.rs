@@ -3,11 +3,13 @@
 
 use bytes::Bytes;
 
+use super::client::versions_of;
 use super::model::{Case, Run, TARGET, settle_events, settle_row};
 use super::requests::{NAMES, PREFIXES};
 use super::rows::{Name, Unsent, plain_event};
 use crate::bucket_range::{Edge, Goal, Moving, Phase, RangeChange, RangeMove, query};
 use crate::id::OwnerKey;
+use crate::key::BucketSpace;
 use crate::notification;
 use crate::outcome::{Outcome, Refusal};
 use crate::owner_change::OwnerChange;
@@ -76,7 +78,12 @@ impl Run {
 
     pub(super) fn deliver_until(&mut self, is_done: impl Fn(&Self) -> bool) {
         while !is_done(self) {
-            assert!(!self.divided.waiting_links().is_empty(), "a request would wait for ever");
+            if self.divided.waiting_links().is_empty() {
+                let (range_move, _) =
+                    self.dice.pick_any(&self.divided.partial_moves()).expect("a request would wait for ever");
+                let stepped = self.divided.step(&range_move);
+                assert!(matches!(stepped, Outcome::MoveStepped { .. }), "{stepped:?}");
+            }
             self.deliver_some();
         }
     }
@@ -111,6 +118,7 @@ impl Run {
         let source = home.sibling(range_move.source);
         let target = home.sibling(range_move.target);
         if self.dice.one_in(15) {
+            self.note(Case::StopOfPartialName, self.has_partial_name(source));
             let stop = RangeChange::StopMove { home: home.bucket, source: source.bucket, epoch: range_move.epoch };
             self.commit_repeatable(source.owner, stop);
             return;
@@ -158,17 +166,29 @@ impl Run {
         self.note(Case::ResyncDuringMove, has_resync);
     }
 
-    /// Lets the next parcel have only one or two names, as if the names before them had been large.
+    pub(super) fn has_partial_name(&self, space: BucketSpace) -> bool {
+        self.divided.range(space).is_some_and(|range| range.partial.is_some())
+    }
+
+    /// Lets the next parcel have only one or two names, as if the names before them had been large, and often few rows.
     fn shrink_next_parcel(&mut self, range_move: &RangeMove) {
         let source = self.divided.home.sibling(range_move.source);
         let Some(mut range) = self.divided.range(source) else { return };
         if range.epoch < range_move.epoch {
             let phase = Phase::Indexing { from: Bytes::new() };
             range.epoch = range_move.epoch;
-            range.moving = Some(Moving { phase, moved_entries: 0, names_per_parcel: 0, last_message: 0 });
+            range.moving = Some(Moving {
+                phase,
+                moved_entries: 0,
+                names_per_parcel: 0,
+                last_message: 0,
+                rows_per_parcel: 0,
+                remainder: None,
+            });
         }
         if let Some(moving) = &mut range.moving {
             moving.names_per_parcel = self.dice.pick(&[1, 1, 2]);
+            moving.rows_per_parcel = self.dice.pick(&[1, 2, 4, 2_000]);
         }
         self.divided.overwrite_range(source, range);
     }
@@ -195,13 +215,20 @@ impl Run {
         let Some(destination) = self.dice.pick_any(&destinations) else { return };
         let Some((space, _)) = self.dice.pick_any(&self.divided.ranges()) else { return };
         let refill = |refill| OwnerChange::RefillOutbox { bucket: space.bucket, refill };
+        let has_resync =
+            replication::query::resync(self.divided.view(space.owner), space, destination).unwrap().is_some();
+        self.note(Case::ResyncOfPartialName, has_resync && self.has_partial_name(space));
         let change = match self.dice.below(6) {
             0 => refill(RefillOutbox::Replay { destination, rows: 2 }),
             1..4 => refill(RefillOutbox::Step { destination, versions: 1 + self.dice.below(4) as u32 }),
             _ => {
                 let rows = replication::query::outbox(self.divided.view(space.owner), space, destination, None, 4);
                 let Some((clock, row)) = self.dice.pick_any(&rows.unwrap()) else { return };
-                if self.dice.one_in(2) {
+                self.note(Case::SettledPartialName, query::is_partial(&self.divided.bucket(space).unwrap(), &row.key));
+                let versions = versions_of(self.divided.view(space.owner), space, &row.key);
+                if versions.iter().all(|listed| listed.record.version != row.version) {
+                    settle_row(space, destination, clock, Settlement::Dropped)
+                } else if self.dice.one_in(2) {
                     settle_row(space, destination, clock, Settlement::GivenUp { reason: "refused".to_owned() })
                 } else {
                     self.owed_rows.remove(&Unsent::new(destination, row));

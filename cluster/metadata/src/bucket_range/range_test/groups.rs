@@ -196,6 +196,15 @@ impl Groups {
         self.map().ids().into_iter().filter_map(with_names).collect()
     }
 
+    /// Returns the moves whose source has a partial name.
+    pub(super) fn partial_moves(&self) -> Vec<(RangeMove, NameRange)> {
+        let with_names = |range_move: RangeMove| {
+            let names = self.range(self.home.sibling(range_move.source))?.partial?;
+            Some((range_move, names))
+        };
+        self.map().moves.into_iter().filter_map(with_names).collect()
+    }
+
     /// Returns the range that may be asked about the name now. The map must lead to it.
     pub(super) fn holder(&self, name: &str) -> Option<BucketSpace> {
         let holds = |space: &BucketSpace| {

@@ -6,8 +6,8 @@ use super::groups::MAIN;
 use super::model::{Case, Run};
 use super::requests::{NAMES, PREFIXES};
 use super::rows::{plain_id, plain_version};
-use crate::bucket_range::NameRange;
-use crate::bucket_range::listing::{JoinedPage, Listing};
+use crate::bucket_range::listing::{JoinedPage, Listing, covered_names};
+use crate::bucket_range::{self, NameRange};
 use crate::key::BucketSpace;
 use crate::object::query::{self, After, ListObjects, ListVersions, ObjectPage, VersionPage, VersionsAfter};
 use crate::upload;
@@ -110,6 +110,13 @@ impl Run {
             let space = self.locate(MAIN, position);
             let names = self.divided.range(space).map_or(NameRange::ALL, |range| range.names.unwrap());
             let page = rest.read(self.divided.view(space.owner), space);
+            let record = self.divided.bucket(space).unwrap();
+            let covered = covered_names(rest, position, &page);
+            if bucket_range::query::has_lock(self.divided.view(space.owner), space.owner, &record, &covered).unwrap() {
+                self.note(Case::PageWithPartialName, true);
+                self.deliver_until(|run| !run.has_partial_name(space));
+                return self.read_joined(list);
+            }
             ranges_with_items += usize::from(L::items(&page) > 0);
             joined.add(page, names.to.as_deref());
             if self.dice.one_in(12) {

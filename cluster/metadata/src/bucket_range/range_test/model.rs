@@ -49,6 +49,11 @@ pub(super) enum Case {
     LoanChain,
     PageOfSeveralRanges,
     ResyncDuringMove,
+    StopOfPartialName,
+    ResyncOfPartialName,
+    SettledPartialName,
+    PageWithPartialName,
+    DropOfPartialName,
     DropDuringMove,
     RefusedDrop,
 }
@@ -297,6 +302,7 @@ impl Run {
         self.share_settings();
         for range_move in self.divided.map().moves {
             self.note(Case::DropDuringMove, true);
+            self.note(Case::DropOfPartialName, self.has_partial_name(home.sibling(range_move.source)));
             self.deliver_link(home.sibling(range_move.source).owner, home.sibling(range_move.target).owner);
         }
         let is_locked = |(space, _): (BucketSpace, _)| {

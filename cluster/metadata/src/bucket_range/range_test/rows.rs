@@ -120,7 +120,7 @@ pub(super) struct Rows {
     pub(super) events: BTreeMap<Name, Vec<EventRecord>>,
     /// The outbox rows and dead letters.
     pub(super) unsent: BTreeSet<Unsent>,
-    /// The names of the parcels that have not arrived.
+    /// The names whose last parcel is on its way.
     parcels: Vec<NameRange>,
     references: BTreeMap<(OwnerKey, BlobId), ReferenceRecord>,
     /// How many records, borrowers and returned loans the count of each key must include.
@@ -214,12 +214,15 @@ impl Rows {
     fn check_names(&self, groups: &Groups) {
         let ranges = groups.ranges();
         let held = ranges.iter().filter_map(|(_, names)| names.as_ref());
-        assert!(NameRange::cover_all(held.chain(&self.parcels)), "{ranges:?} and the parcels {:?}", self.parcels);
+        let partial: Vec<NameRange> = groups.partial_moves().into_iter().map(|(_, names)| names).collect();
+        let all = held.chain(&self.parcels).chain(&partial);
+        assert!(NameRange::cover_all(all), "{ranges:?}, {partial:?} and the parcels {:?}", self.parcels);
         let map = groups.map();
         for (position, mapped) in map.ranges.iter().enumerate().filter(|(_, mapped)| !map.is_moving(mapped.id)) {
             let space = groups.home.sibling(mapped.id);
             assert!(ranges.contains(&(space, Some(map.names(position)))), "{map:?} differs from {ranges:?}");
             assert_eq!(groups.range(space).and_then(|range| range.moving), None);
+            assert_eq!(groups.range(space).and_then(|range| range.partial), None);
         }
         for key in groups.keys().into_iter().filter(|key| ranges.iter().all(|(space, _)| space.owner != *key)) {
             let unmapped = bucket::query::bucket(groups.view(key), key, "main").unwrap();
@@ -326,7 +329,9 @@ impl KeyScan<'_> {
 
     fn add_message(&mut self, to: OwnerKey, mut record: MessageRecord) {
         let is_returned = matches!(record.message, Message::Loans(_));
-        if let Message::Parcel(parcel) = &record.message {
+        if let Message::Parcel(parcel) = &record.message
+            && !parcel.has_more
+        {
             self.rows.parcels.push(parcel.names.clone());
         }
         for (content, bytes) in record.blobs_mut() {
@@ -454,7 +459,12 @@ impl KeyScan<'_> {
 
     fn check_held(&self, bucket: BucketId, name: &str) {
         let names = &self.buckets[&bucket];
-        assert!(names.as_ref().is_some_and(|names| names.contains(name)), "{bucket:?} {names:?} has a row of {name:?}");
+        let is_held = names.as_ref().is_some_and(|names| names.contains(name));
+        assert!(is_held || self.is_partial(bucket, name), "{bucket:?} {names:?} has a row of {name:?}");
+    }
+
+    fn is_partial(&self, bucket: BucketId, name: &str) -> bool {
+        query::is_partial(&self.groups.bucket(BucketSpace::new(self.key, bucket)).unwrap(), name)
     }
 
     fn read_version(&mut self, space: BucketSpace, name: &str, value: &[u8]) -> (VersionRecord, Option<Body>) {
@@ -464,6 +474,8 @@ impl KeyScan<'_> {
             ReplicationState::None => Some((0, 0)),
             ReplicationState::Replica { .. } => None,
         };
+        // The queued rows of a partial name may be in the other range.
+        let queued = queued.filter(|_| !self.is_partial(space.bucket, name));
         self.stored.queued.extend(queued.map(|queued| ((name.to_owned(), version.version), queued)));
         let counters = self.sums.counters.entry(space.bucket).or_default();
         let body = match &version.kind {

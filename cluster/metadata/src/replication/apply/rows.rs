@@ -7,6 +7,7 @@ use onggi_types::format::Record;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
+use crate::bucket_range::query::{is_partial, partial_names};
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, VersionId};
 use crate::object::command::VersionSelector;
@@ -131,12 +132,17 @@ impl BucketDraft<'_, '_> {
     }
 }
 
-/// Turns up to `rows` dead letters back into outbox rows.
+/// Turns up to `rows` dead letters back into outbox rows. It ends at those of a partial name, which the caller replays
+/// again when the name has moved.
 pub(crate) fn replay(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, rows: u32) -> Decision<Outcome> {
     let limit = rows as usize;
     let dead_letters = query::dead_letters(bucket.draft.view(), bucket.space, destination, limit + 1)?;
-    let more = dead_letters.len() > limit;
+    let mut more = dead_letters.len() > limit;
     for (clock, dead_letter) in dead_letters.into_iter().take(limit) {
+        if is_partial(&bucket.record, &dead_letter.row.key) {
+            more = false;
+            continue;
+        }
         if let Some(mut version) = take_dead_letter(bucket, destination, clock, &dead_letter.row)? {
             let row = NewOutboxRow { clock: bucket.draft.next_clock(), tags: dead_letter.row.tags };
             bucket.enqueue(&dead_letter.row.key, &mut version, &[destination], row)?;
@@ -156,6 +162,9 @@ pub(crate) fn drop_orphaned_dead_letters(bucket: &mut BucketDraft<'_, '_>) -> Re
         let dead_letters = query::dead_letters(bucket.draft.view(), bucket.space, destination, left)?;
         left -= dead_letters.len();
         for (clock, dead_letter) in dead_letters {
+            if is_partial(&bucket.record, &dead_letter.row.key) {
+                continue;
+            }
             if let Some(version) = take_dead_letter(bucket, destination, clock, &dead_letter.row)? {
                 bucket.replace_in_place(&dead_letter.row.key, &version)?;
             }
@@ -203,6 +212,13 @@ fn settle_row(bucket: &mut BucketDraft<'_, '_>, settled: &Settled) -> Decision<(
         Settlement::GivenUp { .. } if !bucket.has_destination(*destination) => &Settlement::Dropped,
         result => result,
     };
+    // The version of a partial name may be in the other range. The row is sent again when the name has moved.
+    if let Some(partial) = partial_names(&bucket.record)
+        && let Some(row) = bucket.draft.get::<OutboxRecord>(&bucket.space.outbox_row(*destination, *clock))?
+        && partial.contains(&row.key)
+    {
+        return Ok(());
+    }
     let Some(row) = bucket.take_row(*destination, *clock)? else {
         return Ok(());
     };
