@@ -1,12 +1,18 @@
-//! Tests what a backup reads while key ranges change, and how a restore treats two buckets with one name.
+//! Tests what a backup reads while key ranges change, and how a restore treats a partial name and two buckets with one name.
+
+use futures::TryStreamExt;
 
 use crate::SpreadBuckets;
 use crate::backup::*;
 use crate::cluster::{Cluster, ClusterOptions};
-use crate::id::RequestId;
+use crate::data::testing::test_nodes;
+use crate::id::{RequestId, VersionId};
+use crate::metadata::bucket::{BucketSetting, Versioning};
 use crate::metadata::bucket_range::message::LinkRecord;
-use crate::metadata::bucket_range::{Edge, Forward, Goal, query};
+use crate::metadata::bucket_range::{Edge, Forward, Goal, RangeMove, query};
 use crate::metadata::key::{Key, OwnerTableKey};
+use crate::metadata::object::command::{PutObject, VersionSelector};
+use crate::metadata::object::{self, VersionKind};
 use crate::metadata::spread::SpreadKeysRecord;
 use crate::testing::{TestEngine, initialize, put_object, start};
 
@@ -119,4 +125,95 @@ async fn a_cluster_that_has_had_key_ranges_takes_no_restore() {
     assert_eq!(metadata.delete_bucket(UserId::ROOT, "shelf".to_owned()).await.unwrap(), Outcome::Done);
     assert_eq!(backups.begin(1).await.unwrap_err().kind(), ErrorKind::Conflict);
     cluster.stop().await;
+}
+
+async fn put_inline(cluster: &Cluster, range: BucketSpace, name: &str, body: &Bytes) -> VersionId {
+    let mut writer = cluster.data().blob_writer(range.owner, false);
+    writer.push(body.clone()).await.unwrap();
+    let content = writer.finish().await.unwrap();
+    assert!(matches!(content.content, Content::Inline { .. }));
+    let change = OwnerChange::put_object(PutObject { content, ..put_object(range.bucket, name) });
+    match cluster.metadata().commit(Change::Owner { owner: range.owner, change }).await.unwrap() {
+        Outcome::ObjectWritten(written) => written.version,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Returns the range that holds the name, and the body of the version.
+async fn get(cluster: &Cluster, home: BucketSpace, name: &'static str, version: VersionId) -> (BucketSpace, Bytes) {
+    let metadata = cluster.metadata();
+    let read = metadata.read_name(home.into(), name.to_owned(), move |view, owner, range| {
+        object::query::version(view, owner, range.id, name, VersionSelector::Id(version))
+    });
+    let in_range = *read.await.unwrap().unwrap();
+    let range = in_range.space();
+    let VersionKind::Object(stored) = in_range.found.unwrap().0.kind else { panic!("{name} is a delete marker") };
+    let pieces: Vec<Bytes> =
+        cluster.data().read(&stored.content, stored.bytes, 0..stored.bytes).try_collect().await.unwrap();
+    (range, pieces.concat().into())
+}
+
+/// Backs up the root user, who must have no chunked blobs, and restores the backup.
+async fn back_up_and_restore(original: &Backups, restored: &Backups) {
+    let user = UserId::ROOT;
+    restored.begin(1).await.unwrap();
+    let mut packs = original.packs(Some(user)).await.unwrap();
+    while let Some(next) = packs.next(&HashSet::new()).await.unwrap() {
+        let (records, inline) = next.files.unwrap();
+        let pack = Pack::from_bytes(&records).unwrap();
+        restored.put_records(1, user, pack, PackPayloads::from_bytes(&inline).unwrap()).await.unwrap();
+    }
+    let rows = read_all(original.packs(None).await.unwrap()).await.unwrap();
+    restored.put_accounts(1, Pack { rows }, true).await.unwrap();
+    assert!(restored.restore_bucket_names(1, user).await.unwrap().is_empty());
+    restored.finish(1).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_finishes_a_name_that_was_moving_in_several_parcels() {
+    let engine = TestEngine::new();
+    let (cluster, backups) = start_with_ranges(&engine).await;
+    let metadata = cluster.metadata();
+    let home = create_bucket(&metadata).await;
+    let setting = BucketSetting::Versioning(Versioning::Enabled);
+    let change = OwnerChange::SetBucketSetting { bucket: home.bucket, setting };
+    assert_eq!(metadata.commit(Change::Owner { owner: home.owner, change }).await.unwrap(), Outcome::Done);
+    let upper = split(&metadata, home).await;
+    let mut versions = Vec::new();
+    for number in 0..150 {
+        let body = test_nodes::body(30_000, number);
+        versions.push((put_inline(&cluster, upper, "n", &body).await, body));
+    }
+    let small = Bytes::from_static(b"small");
+    let other_version = put_inline(&cluster, upper, "z", &small).await;
+
+    // The map lacks this merge, so the job of key ranges does not continue it. One parcel arrives, and one is sent.
+    let epoch = metadata.range_map(home).await.unwrap().unwrap().epoch + 1;
+    let range_move = RangeMove { epoch, source: upper.bucket, target: home.bucket, edge: Edge::Lower, goal: Goal::All };
+    let step = RangeChange::StepMove { home: home.bucket, range_move };
+    for _ in 0..2 {
+        metadata.deliver_messages(upper.owner, home.owner).await.unwrap();
+        let stepped = metadata.commit_range(upper.owner, step.clone()).await.unwrap();
+        assert_eq!(stepped, Outcome::MoveStepped { more: true });
+    }
+    for range in [home, upper] {
+        assert!(query::is_partial(&metadata.bucket_record(range).await.unwrap().unwrap(), "n"), "{range:?}");
+    }
+
+    let restored_engine = TestEngine::new();
+    let (restored, restored_backups) = start_with_ranges(&restored_engine).await;
+    back_up_and_restore(&backups, &restored_backups).await;
+    cluster.stop().await;
+
+    for (version, body) in versions {
+        assert!(get(&restored, home, "n", version).await == (home, body), "{version:?}");
+    }
+    assert_eq!(get(&restored, home, "z", other_version).await, (upper, small));
+    let restored_metadata = restored.metadata();
+    let read = restored_metadata.read_ranges(home, |view, owner, range| bucket::query::counters(view, owner, range.id));
+    let all = read.await.unwrap().unwrap();
+    assert!(all.is_whole);
+    let counts: Vec<u64> = all.ranges.iter().map(|range| range.found.versions).collect();
+    assert_eq!(counts, [150, 1]);
+    restored.stop().await;
 }

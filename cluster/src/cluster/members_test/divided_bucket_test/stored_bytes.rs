@@ -1,12 +1,17 @@
 //! The bytes of objects stay readable when their names move, and are freed with their last reference.
 
+use bytes::Bytes;
+use futures::TryStreamExt;
 use md5::{Digest, Md5};
 
 use super::{Nodes, SMALL, TestBucket, assert_written, large, stop_all};
-use crate::id::UploadId;
-use crate::metadata::object::command::WriteCondition;
+use crate::data::testing::test_nodes;
+use crate::id::{UploadId, VersionId};
+use crate::metadata::bucket::{BucketSetting, Versioning};
+use crate::metadata::key::BucketSpace;
+use crate::metadata::object::command::{VersionSelector, WriteCondition};
 use crate::metadata::object::lock::ObjectLock;
-use crate::metadata::object::{Content, ObjectHeaders, ReferenceRecord, VersionOptions};
+use crate::metadata::object::{self, Content, ObjectHeaders, ReferenceRecord, VersionKind, VersionOptions};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::upload::{CompleteUpload, NewPart, PartReference};
@@ -137,5 +142,47 @@ async fn chunks_are_freed_when_the_last_loan_is_returned() {
     for range in [home, middle, last] {
         assert_eq!(bucket.reference(range, blob).await, None, "{range:?}");
     }
+    stop_all(nodes).await;
+}
+
+/// Asserts that `range` holds the name `m` with these inline versions, of which the last is the latest.
+async fn assert_versions(bucket: &TestBucket, range: BucketSpace, versions: &[(VersionId, Bytes)]) {
+    let metadata = bucket.cluster.metadata();
+    for (version, body) in versions {
+        let selector = VersionSelector::Id(*version);
+        let read = metadata.read_name(bucket.by_name(), "m".to_owned(), move |view, owner, record| {
+            object::query::version(view, owner, record.id, "m", selector)
+        });
+        let in_range = *read.await.unwrap().unwrap();
+        assert_eq!(in_range.space(), range);
+        let VersionKind::Object(stored) = in_range.found.unwrap().0.kind else { panic!("{version:?} is a marker") };
+        assert!(matches!(stored.content, Content::Inline { .. }));
+        let pieces: Vec<Bytes> =
+            bucket.cluster.data().read(&stored.content, stored.bytes, 0..stored.bytes).try_collect().await.unwrap();
+        assert!(Bytes::from(pieces.concat()) == *body, "{version:?}");
+    }
+    assert_eq!(bucket.find("m").await.found.unwrap().version, versions.last().unwrap().0);
+    assert_eq!(bucket.list("").await.unwrap(), ["a", "m", "z"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_that_exceeds_the_largest_parcel_keeps_all_its_versions() {
+    let nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    bucket.set(BucketSetting::Versioning(Versioning::Enabled)).await;
+    for key in ["a", "z"] {
+        bucket.put(key, &SMALL).await;
+    }
+    let mut versions = Vec::new();
+    for number in 0..250 {
+        let body = test_nodes::body(30_000, number);
+        let outcome = bucket.try_put("m", &body).await;
+        let Outcome::ObjectWritten(written) = outcome else { panic!("{outcome:?}") };
+        versions.push((written.version, body));
+    }
+    let upper = bucket.split("b").await;
+    assert_versions(&bucket, upper, &versions).await;
+    bucket.merge(upper).await;
+    assert_versions(&bucket, bucket.home, &versions).await;
     stop_all(nodes).await;
 }
