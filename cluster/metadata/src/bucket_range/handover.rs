@@ -22,7 +22,7 @@ use crate::outcome::{Outcome, Refusal};
 use crate::replication;
 
 /// The usual limit of a parcel. Other commands of both groups wait while it is applied.
-const PARCEL_MAX: Size = Size { rows: 2_000, bytes: 1 << 20 };
+const PARCEL_MAX: Size = Size { rows: 2_000, bytes: 256 << 10 };
 /// The limit of what must go into one parcel: a version or an upload with its parts, or the events of a name. It has room
 /// for 10,000 parts, and fits into a peer's frame.
 pub(super) const UNDIVIDED_MAX: Size = Size { rows: 25_000, bytes: 6 << 20 };
