@@ -81,17 +81,10 @@ struct ClientParts {
     quota_readings: QuotaReadings,
 }
 
-/// What a command carries besides its change and its time.
-#[derive(Clone, Copy, Default)]
-struct Envelope<'a> {
-    request: Option<&'a EventRequest>,
-    other_ranges_bytes: Option<u64>,
-}
-
-impl<'a> Envelope<'a> {
-    fn new(request: Option<&'a EventRequest>) -> Self {
-        Self { request, other_ranges_bytes: None }
-    }
+/// Returns a command that gets its ID and its time when it is committed. It is boxed at once, because it is large, and
+/// each future on its way would hold a copy.
+fn unsent_command(request: Option<&EventRequest>, change: Change) -> Box<Command> {
+    Box::new(Command { event_request: request.cloned(), ..Command::new(RequestId([0; 16]), 0, change) })
 }
 
 impl MetadataClient {
@@ -133,46 +126,47 @@ impl MetadataClient {
     }
 
     /// Like `commit`, but the events that an owner's change causes record `request`, once all nodes can store it.
-    pub async fn commit_for(&self, request: Option<&EventRequest>, change: Change) -> Result<Outcome> {
-        match change {
-            Change::Owner { owner, change } => self.commit_routed(request, owner, change).await,
-            change => Box::pin(self.commit_unrouted(change)).await,
-        }
+    pub fn commit_for<'a>(
+        &'a self,
+        request: Option<&EventRequest>,
+        change: Change,
+    ) -> impl Future<Output = Result<Outcome>> + use<'a> {
+        self.commit_routed(unsent_command(request, change))
     }
 
     /// Commits a change that has no quota, exactly where it is addressed to.
     async fn commit_unrouted(&self, change: Change) -> Result<Outcome> {
-        Ok(self.commit_until_finished(Envelope::default(), change).await?.0)
+        Ok(self.commit_until_finished(unsent_command(None, change)).await?.0)
     }
 
-    /// Returns the change with its outcome, so that a caller who may have to send it elsewhere needs no copy.
-    async fn commit_until_finished(&self, envelope: Envelope<'_>, mut change: Change) -> Result<(Outcome, Change)> {
+    /// Returns the command with its outcome, so that a caller who may have to send it elsewhere needs no copy.
+    async fn commit_until_finished(&self, mut command: Box<Command>) -> Result<(Outcome, Box<Command>)> {
         for _ in 0..ENTRIES_MAX {
-            let (outcome, command) = self.commit_once(envelope, change).await?;
-            change = command.change;
-            if outcome != Outcome::Unfinished || !change.may_be_unfinished() {
-                return Ok((outcome, change));
+            match self.commit_once(command).await? {
+                (Outcome::Unfinished, unfinished) if unfinished.change.may_be_unfinished() => command = unfinished,
+                finished => return Ok(finished),
             }
         }
         Err(Error::new(ErrorKind::OutcomeUnknown, "the change is not complete, because others keep undoing its steps"))
     }
 
-    async fn commit_once(&self, envelope: Envelope<'_>, change: Change) -> Result<(Outcome, Box<Command>)> {
+    /// Commits the command as a new request, at the present time.
+    async fn commit_once(&self, mut command: Box<Command>) -> Result<(Outcome, Box<Command>)> {
         // Wait for the level first, because it decides which times and request the command can carry.
-        self.require_level(change.needed_level()).await?;
+        self.require_level(command.change.needed_level()).await?;
         let TimeRange { earliest_ms: time_ms, latest_ms } = self.inner.clock.range();
         let is_time_uncertain = latest_ms - time_ms > FAR_OFF_MS;
         if is_time_uncertain
-            && matches!(change, Change::Owner { .. })
+            && matches!(command.change, Change::Owner { .. })
             && !self.has_reached_level(Command::OWNER_LATEST_LEVEL).await
         {
             let context = "the time is in doubt: set the clocks of the machines, or complete their upgrade";
             return Err(Error::new(ErrorKind::Unavailable, context));
         }
-        let mut command = Box::new(Command::new(self.new_request_id(time_ms), time_ms, change));
+        command.request = self.new_request_id(time_ms);
+        command.retry = false;
+        command.time_ms = time_ms;
         command.latest_ms = (latest_ms > time_ms).then_some(latest_ms);
-        command.event_request = envelope.request.cloned();
-        command.other_ranges_bytes = envelope.other_ranges_bytes;
         command.fit_to_level(self.level());
         self.propose(command).await
     }
@@ -215,8 +209,7 @@ impl MetadataClient {
         Ok(self.propose(command.into()).await?.0)
     }
 
-    /// Every change passes here, and is refused if some node could not read it. The command is boxed, because it is
-    /// large, and each future on its way would hold a copy.
+    /// Every change passes here, and is refused if some node could not read it.
     async fn propose(&self, mut command: Box<Command>) -> Result<(Outcome, Box<Command>)> {
         self.require_level(command.needed_level()).await?;
         let Ok(permit) = self.inner.in_flight.clone().try_acquire_owned() else {

@@ -7,12 +7,12 @@ use futures::future::BoxFuture;
 
 use crate::client::proposer::Attempts;
 use crate::client::ranges::{InRange, busy_error, unexpected};
-use crate::client::{Envelope, MetadataClient, Route};
+use crate::client::{MetadataClient, Route, unsent_command};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::OwnerKey;
 use crate::metadata::bucket_range::scope::Scope;
 use crate::metadata::bucket_range::{Forward, RangeChange, query};
-use crate::metadata::command::Change;
+use crate::metadata::command::{Change, Command};
 use crate::metadata::key::BucketSpace;
 use crate::metadata::notification::EventRequest;
 use crate::metadata::object::Content;
@@ -20,41 +20,70 @@ use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::replication::ReplicaContent;
 
+/// What a command carries besides its change and its time.
+#[derive(Clone, Copy, Default)]
+struct Envelope<'a> {
+    request: Option<&'a EventRequest>,
+    other_ranges_bytes: Option<u64>,
+}
+
+impl<'a> Envelope<'a> {
+    fn new(request: Option<&'a EventRequest>) -> Self {
+        Self { request, other_ranges_bytes: None }
+    }
+}
+
 impl MetadataClient {
-    pub(in crate::client) async fn commit_routed(
+    pub(in crate::client) async fn commit_routed(&self, mut command: Box<Command>) -> Result<Outcome> {
+        let mut addressed = None;
+        if let Change::Owner { owner, change } = &mut command.change
+            && let Some(bucket) = change.scope().bucket()
+        {
+            let space = BucketSpace::new(*owner, bucket);
+            if copied_from(space, change).is_some_and(|source| source != space.owner) {
+                return self.follow_up(space, command, None).await;
+            }
+            if self.inner.quota_readings.has_quota(space) {
+                command.other_ranges_bytes = self.other_ranges_bytes(space, added_bytes(change)).await?;
+            }
+            addressed = Some(space);
+        }
+        let (outcome, command) = self.commit_with_quota(command).await?;
+        match addressed {
+            Some(space) if needs_follow_up(&command, &outcome) => self.follow_up(space, command, Some(outcome)).await,
+            _ => Ok(outcome),
+        }
+    }
+
+    /// Continues a change that the range `space` cannot complete alone. `first` is its outcome there, if it was sent.
+    #[inline(never)]
+    fn follow_up(
         &self,
-        request: Option<&EventRequest>,
-        owner: OwnerKey,
-        mut change: OwnerChange,
-    ) -> Result<Outcome> {
-        let Some(bucket) = change.scope().bucket() else {
-            return Ok(self.commit_at(Envelope::new(request), owner, change).await?.0);
-        };
-        let space = BucketSpace::new(owner, bucket);
-        if copied_from(space, &change).is_some_and(|source| source != owner) {
-            return self.commit_in_divided(request, space, change).await;
-        }
-        let mut envelope = Envelope::new(request);
-        if self.inner.quota_readings.has_quota(space) {
-            envelope.other_ranges_bytes = self.other_ranges_bytes(space, added_bytes(&mut change)).await?;
-        }
-        let (outcome, change) = self.commit_at(envelope, owner, change).await?;
-        match (outcome, change.scope()) {
-            (Outcome::Refused(Refusal::OtherRange { home }), _) => {
-                self.commit_in_divided(request, space.sibling(home), change).await
+        space: BucketSpace,
+        command: Box<Command>,
+        first: Option<Outcome>,
+    ) -> BoxFuture<'_, Result<Outcome>> {
+        Box::pin(async move {
+            let Command { event_request, change: Change::Owner { change, .. }, .. } = *command else {
+                return Err(Error::new(ErrorKind::Internal, "only the change of an owner has a key range"));
+            };
+            let request = event_request.as_ref();
+            match first {
+                None => self.commit_in_divided(request, space, change).await,
+                Some(Outcome::Refused(Refusal::OtherRange { home })) => {
+                    self.commit_in_divided(request, space.sibling(home), change).await
+                }
+                // The quota has refused, and its reading may count a parcel that has arrived here since.
+                Some(Outcome::Refused(_)) => {
+                    self.inner.quota_readings.forget(space);
+                    self.commit_in_divided(request, space, change).await
+                }
+                Some(outcome) if ItemResults::has_other_range(&outcome) => {
+                    self.commit_items(request, space, change, Some(outcome)).await
+                }
+                Some(outcome) => self.share_changed_settings(space).await.map(|()| outcome),
             }
-            // The reading may count a parcel that has arrived here since.
-            (Outcome::Refused(Refusal::QuotaExceeded), _) if envelope.other_ranges_bytes.is_some() => {
-                self.inner.quota_readings.forget(space);
-                self.commit_in_divided(request, space, change).await
-            }
-            (outcome, Scope::Items { .. }) if ItemResults::has_other_range(&outcome) => {
-                Box::pin(self.commit_items(request, space, change, Some(outcome))).await
-            }
-            (outcome @ Outcome::Refused(_), _) => Ok(outcome),
-            (outcome, Scope::Settings { .. }) => Box::pin(self.share_changed_settings(space)).await.map(|()| outcome),
-            (outcome, _) => Ok(outcome),
-        }
+        })
     }
 
     /// Looks up the range that decides the change, until one has decided it.
@@ -102,7 +131,7 @@ impl MetadataClient {
 
     async fn commit_at_home(&self, home: BucketSpace, mut change: OwnerChange) -> Result<Outcome> {
         change.readdress(home.bucket);
-        let (outcome, _) = self.commit_at(Envelope::default(), home.owner, change).await?;
+        let outcome = self.commit_at(Envelope::default(), home.owner, change).await?;
         if !matches!(outcome, Outcome::Refused(_)) {
             self.share_changed_settings(home).await?;
         }
@@ -148,7 +177,7 @@ impl MetadataClient {
             },
         };
         if holder == space.owner {
-            Ok(self.commit_at(envelope, holder, change).await?.0)
+            self.commit_at(envelope, holder, change).await
         } else {
             self.forward(envelope, holder, space, change).await
         }
@@ -173,7 +202,7 @@ impl MetadataClient {
         self.share_quota(target.owner, &mut change).await;
         let id = self.new_request_id(self.now_ms());
         let forward = OwnerChange::ChangeRange(RangeChange::Forward(Forward::new(id, target, &change)));
-        match self.commit_at(envelope, holder, forward).await?.0 {
+        match self.commit_at(envelope, holder, forward).await? {
             Outcome::Done => {}
             decided => return Ok(decided),
         }
@@ -222,7 +251,7 @@ impl MetadataClient {
             part.readdress(range.bucket.id);
             let committed = self.commit_at(Envelope::new(request), range.owner, part).await;
             let open_before = results.open().len();
-            match committed.map_err(|error| with_changes(error, has_changed))?.0 {
+            match committed.map_err(|error| with_changes(error, has_changed))? {
                 Outcome::Refused(Refusal::OtherRange { .. }) => {}
                 refused @ Outcome::Refused(_) => return Ok(refused),
                 outcome => results.fill(&positions, outcome)?,
@@ -237,20 +266,26 @@ impl MetadataClient {
         Ok(results.into_outcome())
     }
 
-    /// Commits the change under exactly this key, and returns it with the outcome.
-    async fn commit_at(
-        &self,
-        envelope: Envelope<'_>,
-        owner: OwnerKey,
-        mut change: OwnerChange,
-    ) -> Result<(Outcome, OwnerChange)> {
-        let whole_quota = self.share_quota(owner, &mut change).await;
-        let (outcome, change) = self.commit_until_finished(envelope, Change::Owner { owner, change }).await?;
-        let Change::Owner { mut change, .. } = change else { return Err(unexpected(&outcome)) };
-        if let Some(((_, quota_bytes), whole_quota)) = change.quota_mut().zip(whole_quota) {
+    /// Commits the change under exactly this key.
+    async fn commit_at(&self, envelope: Envelope<'_>, owner: OwnerKey, change: OwnerChange) -> Result<Outcome> {
+        let mut command = unsent_command(envelope.request, Change::Owner { owner, change });
+        command.other_ranges_bytes = envelope.other_ranges_bytes;
+        Ok(self.commit_with_quota(command).await?.0)
+    }
+
+    /// Commits the command with its group's share of the user's quota, and returns it with the whole quota.
+    async fn commit_with_quota(&self, mut command: Box<Command>) -> Result<(Outcome, Box<Command>)> {
+        let whole_quota = match &mut command.change {
+            Change::Owner { owner, change } => self.share_quota(*owner, change).await,
+            Change::System(_) | Change::Group { .. } => None,
+        };
+        let (outcome, mut command) = self.commit_until_finished(command).await?;
+        if let Change::Owner { change, .. } = &mut command.change
+            && let Some(((_, quota_bytes), whole_quota)) = change.quota_mut().zip(whole_quota)
+        {
             *quota_bytes = whole_quota;
         }
-        Ok((outcome, change))
+        Ok((outcome, command))
     }
 
     /// Lowers the user's quota in a change to what the group of `owner` may have. Returns the whole quota.
@@ -259,6 +294,16 @@ impl MetadataClient {
         let whole = *quota_bytes;
         *quota_bytes = whole.saturating_sub(self.bytes_in_other_groups(bucket.user_key(owner), owner, whole).await);
         Some(whole)
+    }
+}
+
+fn needs_follow_up(command: &Command, outcome: &Outcome) -> bool {
+    let Change::Owner { change, .. } = &command.change else { return false };
+    match outcome {
+        Outcome::Refused(Refusal::OtherRange { .. }) => true,
+        Outcome::Refused(Refusal::QuotaExceeded) => command.other_ranges_bytes.is_some(),
+        Outcome::Refused(_) => false,
+        _ => matches!(change.scope(), Scope::Settings { .. }) || ItemResults::has_other_range(outcome),
     }
 }
 
