@@ -71,10 +71,17 @@ enum Phase {
     Check,
 }
 
+impl LargeBucketOptions {
+    /// Keeps the bucket in one key range, because the size of a single group is what is measured.
+    fn settings(&self) -> Vec<String> {
+        [&["cluster.range_entries_max=0".to_owned()], &self.set[..]].concat()
+    }
+}
+
 pub async fn run(options: &LargeBucketOptions) -> anyhow::Result<Figures> {
     let wants = |phase: Phase| options.phase.is_empty() || options.phase.contains(&phase);
     let mut figures = Figures::from_rows(Vec::new())?;
-    let mut nodes = Nodes::open_existing(&options.binary, &options.dir, &options.set)?;
+    let mut nodes = Nodes::open_existing(&options.binary, &options.dir, &options.settings())?;
     let count_file = options.dir.join("objects");
     if wants(Phase::Fill) {
         ensure!(nodes.count() == 0, "{} is in use: delete it, or leave out the fill", options.dir.display());

@@ -59,7 +59,7 @@ pub async fn compare(
     figures: &mut Figures,
 ) -> anyhow::Result<()> {
     let directory = TempDir::new_in(&options.dir)?;
-    let mut fresh_nodes = Nodes::open_existing(&options.binary, directory.path(), &options.set)?;
+    let mut fresh_nodes = Nodes::open_existing(&options.binary, directory.path(), &options.settings())?;
     fill(&mut fresh_nodes, SMALL_OBJECTS).await?;
     fresh_nodes.start()?;
     let fresh = Store { nodes: &fresh_nodes, objects: SMALL_OBJECTS, put_bucket: EMPTY_BUCKET };
