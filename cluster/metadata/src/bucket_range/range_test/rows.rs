@@ -282,10 +282,10 @@ impl KeyScan<'_> {
             Key::Owner(_, OwnerTableKey::Reference(referent)) => {
                 self.add_reference(referent, ReferenceRecord::from_bytes(value).unwrap());
             }
-            Key::Owner(_, OwnerTableKey::Message { to, number }) => {
-                if number > query::link(self.groups.view(to), to, self.key).unwrap().received {
-                    self.add_message(to, MessageRecord::from_bytes(value).unwrap());
-                }
+            Key::Owner(_, OwnerTableKey::Message { to, number })
+                if number > query::link(self.groups.view(to), to, self.key).unwrap().received =>
+            {
+                self.add_message(to, MessageRecord::from_bytes(value).unwrap());
             }
             Key::Owner(_, OwnerTableKey::Event { target, .. }) => {
                 *self.sums.events.entry(target).or_default() += 1;
