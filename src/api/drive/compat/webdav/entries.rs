@@ -193,7 +193,9 @@ pub async fn copy_or_move(request: &DavRequest<'_>, from: TreePath) -> Result<Re
     let entry = match saved {
         Some(entry) => entry,
         None => {
-            replace((request, source), (&destination, to), replaced.as_ref(), is_move && moved_share.is_none()).await?
+            // This future is large. Unboxed, each of its callers would hold a copy on the stack.
+            let is_move = is_move && moved_share.is_none();
+            Box::pin(replace((request, source), (&destination, to), replaced.as_ref(), is_move)).await?
         }
     };
     if let Some(mount) = moved_share {
@@ -266,7 +268,7 @@ async fn replace(
         let from = request.actor.clone();
         let path = to;
         let to = destination.actor.clone();
-        request.drive.copy_across(CrossTreeCopy { from, source, to, path, mode, is_move }).await
+        Box::pin(request.drive.copy_across(CrossTreeCopy { from, source, to, path, mode, is_move })).await
     } else {
         copy_or_move_in_tree(request, &source, to, is_move).await
     };
