@@ -159,7 +159,7 @@ async fn assert_versions(bucket: &TestBucket, range: BucketSpace, versions: &[(V
         assert!(matches!(stored.content, Content::Inline { .. }));
         let pieces: Vec<Bytes> =
             bucket.cluster.data().read(&stored.content, stored.bytes, 0..stored.bytes).try_collect().await.unwrap();
-        assert!(Bytes::from(pieces.concat()) == *body, "{version:?}");
+        assert!(pieces.concat() == *body, "{version:?}");
     }
     assert_eq!(bucket.find("m").await.found.unwrap().version, versions.last().unwrap().0);
     assert_eq!(bucket.list("").await.unwrap(), ["a", "m", "z"]);
