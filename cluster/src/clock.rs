@@ -6,13 +6,14 @@ mod checkpoint;
 mod estimate;
 mod sync;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use onggi_storage_engine::env::Clock;
 use parking_lot::Mutex;
 
-use crate::clock::estimate::{ClockSample, Estimate};
+use crate::clock::estimate::{ClockSample, Estimate, PeerClockReading};
 use crate::id::HostId;
 
 pub use estimate::{ClockStatus, FAR_OFF_MS, TimeRange};
@@ -29,6 +30,14 @@ struct Shared {
     estimate: Estimate,
     /// When a node of this host last began to ask the others.
     polled_at: Option<Instant>,
+    /// The other hosts that are up and were asked.
+    asked: BTreeMap<HostId, AskedHost>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct AskedHost {
+    at: Instant,
+    reading: Option<PeerClockReading>,
 }
 
 /// The time that the cluster agrees on. Cheap to clone. As a `Clock`, it returns the earliest possible time.
@@ -56,6 +65,11 @@ impl ClusterClock {
         self.with(|shared, _| shared.estimate.is_far_off(host))
     }
 
+    /// Returns how far the wall clock of another host was ahead of this host's at its last answer.
+    pub(crate) fn host_ahead_ms(&self, host: HostId) -> Option<i64> {
+        self.with(|shared, now| Some(shared.asked.get(&host)?.reading?.wall - now.base()))
+    }
+
     /// Accepts the operator's confirmation that this machine's clock is right. A majority of the machines still
     /// overrules it.
     pub fn confirm(&self) {
@@ -66,8 +80,12 @@ impl ClusterClock {
         let mut shared = self.host.0.lock();
         let instant = self.system_clock.now();
         let wall_ms = signed(self.system_clock.unix_ms());
-        let shared =
-            shared.get_or_insert_with(|| Shared { origin: instant, estimate: Estimate::new(wall_ms), polled_at: None });
+        let shared = shared.get_or_insert_with(|| Shared {
+            origin: instant,
+            estimate: Estimate::new(wall_ms),
+            polled_at: None,
+            asked: BTreeMap::new(),
+        });
         let running_ms = millis(instant.saturating_duration_since(shared.origin));
         work(shared, ClockSample { running_ms, wall_ms })
     }

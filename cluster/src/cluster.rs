@@ -20,6 +20,7 @@ use crate::client::placement::{Placement, PlacementView};
 use crate::clock::ClusterClock;
 use crate::data::{DataClient, DataNode, Device, ReplicationStatus, SweepStatus, ask_fill_report};
 use crate::error::Result;
+use crate::gossip::LocalDisk;
 use crate::hosts::ThisHost;
 use crate::id::{GroupId, NodeId};
 use crate::jobs::lifecycle::{LifecycleJob, LifecycleStatus};
@@ -82,6 +83,7 @@ struct ClusterParts {
     is_repair_suspended: Arc<AtomicBool>,
     gone_nodes: GoneNodes,
     host: ThisHost,
+    gossip_disk: Arc<LocalDisk>,
     code: Code,
     tolerance: Tolerance,
     jobs: Jobs,
@@ -208,7 +210,16 @@ impl Cluster {
     /// Returns how far the clock of `node` is ahead of this node's clock, or `None` if `node` has not reported its
     /// time.
     pub fn clock_ahead_ms(&self, node: NodeId) -> Option<i64> {
-        if node == self.inner.node { Some(0) } else { self.inner.peers.clock_ahead_ms(node) }
+        if node == self.inner.node {
+            return Some(0);
+        }
+        if !self.is_up(node) {
+            return None;
+        }
+        let placement = self.placement();
+        let host_of = |node: NodeId| placement.nodes.get(&node).map(|record| record.host);
+        let host = host_of(node)?;
+        if host_of(self.inner.node) == Some(host) { Some(0) } else { self.clock().host_ahead_ms(host) }
     }
 
     /// Returns the nodes, the groups and the partition map, as far as this node knows them.
@@ -357,6 +368,7 @@ impl Cluster {
     /// Stops everything in the reverse order of the start. A second call does nothing. Requests in progress should have
     /// ended before.
     pub async fn stop(&self) {
+        self.inner.host.gossip.leave(&self.inner.gossip_disk);
         // Without a majority, each read or proposal of a job is retried for seconds, and a job may make hundreds before it
         // looks at its token.
         self.inner.groups.begin_stop();

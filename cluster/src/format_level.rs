@@ -55,6 +55,14 @@ impl FormatLevel {
         level <= self.newest && tokio::time::timeout(LEVEL_WAIT_MAX, reached).await.is_ok_and(|reached| reached.is_ok())
     }
 
+    /// Waits until every member can read `level`. Never returns if this release does not support it.
+    pub async fn wait_until_reached(&self, level: Level) {
+        let mut cluster = self.cluster.subscribe();
+        if level > self.newest || cluster.wait_for(|cluster| *cluster >= level).await.is_err() {
+            pending::<()>().await;
+        }
+    }
+
     /// Records that the cluster is at `level`, according to a record or a proposed command. Fails if this release does
     /// not support it.
     pub fn observe(&self, level: Level) -> Result<()> {

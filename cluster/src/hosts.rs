@@ -1,6 +1,6 @@
 //! The state that only the process of a host knows, and on which repairs depend: whether it serves clients, how much
 //! repairs delay them, which of its disks it has marked failed (docs/internals/volumes.md, "The pace"), and their
-//! kinds. Nodes poll the other hosts for it (`HOST_STATE`).
+//! kinds. One node of a process polls the neighbouring hosts for it (`HOST_STATE`), and those with a disk that is down.
 //!
 //! Invariant: a host that is up and gives no answer, like one of an earlier release, counts as busy, allows repairs
 //! their whole rate, and has lost no disk.
@@ -18,14 +18,15 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use crate::client::placement::{Placement, PlacementView};
+use crate::client::placement::PlacementView;
 use crate::clock::HostTime;
 use crate::error::Result;
+use crate::gossip::{Gossip, Neighbourhood};
 use crate::hosts::repair_share::{PERCENT_MIN, RepairShare};
-use crate::id::{DiskId, HostId, NodeId};
+use crate::id::{DiskId, NodeId};
 use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::disk_kind::DiskKind;
-use crate::peer::{Caller, Handler, Method, Payload, Peers};
+use crate::peer::{Caller, Handler, Liveness, Method, Payload, Peers};
 
 /// A host is idle after this time without client traffic. It is longer than the pauses of a client that sends one
 /// request after the other, and than `POLL_INTERVAL`, so that other hosts miss no request.
@@ -43,7 +44,9 @@ pub struct ThisHost {
     kinds: Arc<Mutex<BTreeMap<DiskId, DiskKind>>>,
     fast_disks: Arc<AtomicUsize>,
     repair_share: Arc<Mutex<RepairShare>>,
+    others: Arc<Others>,
     pub(crate) time: HostTime,
+    pub(crate) gossip: Gossip,
 }
 
 #[derive(Debug, PartialEq, Field, Record)]
@@ -68,6 +71,11 @@ impl Default for HostState {
 }
 
 impl ThisHost {
+    /// Returns what gossip says about other disks, for the connections of each disk of this process.
+    pub fn liveness(&self) -> &Liveness {
+        self.gossip.liveness()
+    }
+
     /// Records client traffic: a request or a piece of a body.
     pub fn note_client_activity(&self) {
         *self.last_client_activity.lock() = Some(Instant::now());
@@ -80,6 +88,7 @@ impl ThisHost {
     /// Records that the disk of `node` has failed and is no longer used.
     pub fn note_failed(&self, node: NodeId) {
         self.failed_disks.lock().insert(node);
+        self.gossip.remove(node);
     }
 
     pub fn note_recovered(&self, node: NodeId) {
@@ -142,19 +151,21 @@ pub struct Hosts {
     others: Arc<Others>,
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Others {
+    /// Held by the node that polls for the whole process.
+    turn: tokio::sync::Mutex<()>,
     /// The combined answers of all other hosts.
     state: Mutex<HostState>,
     poll_until: Mutex<Option<Instant>>,
     poll_requested: Notify,
-    /// Whether this node has repaired something since the other hosts were last polled.
+    /// Whether this host has repaired something since the other hosts were last polled.
     has_repaired: AtomicBool,
 }
 
 impl Hosts {
     pub fn new(local: ThisHost) -> Self {
-        Self { local, others: Arc::default() }
+        Self { others: local.others.clone(), local }
     }
 
     /// Returns whether no host has served a client lately.
@@ -189,26 +200,27 @@ impl Hosts {
 
     /// Polls the other hosts from `node` while their state is needed. Runs until it is dropped.
     pub async fn run(self, node: NodeId, peers: Peers, placement: PlacementView) {
+        let _turn = self.others.turn.lock().await;
         loop {
-            self.others.poll_requested.notified().await;
             while self.others.poll_until.lock().is_some_and(|until| Instant::now() < until) {
                 let request =
                     HostStateRequest { has_repaired: self.others.has_repaired.swap(false, Ordering::Relaxed) };
-                let state = poll_hosts(&peers, other_hosts(&placement.current(), node, &peers), &request).await;
+                let neighbourhood = Neighbourhood::new(&placement.current(), node);
+                let state = poll_hosts(&peers, nodes_to_poll(&neighbourhood, &peers), &request).await;
                 *self.others.state.lock() = state;
                 sleep(POLL_INTERVAL).await;
             }
             *self.others.state.lock() = HostState::default();
+            self.others.poll_requested.notified().await;
         }
     }
 }
 
-/// Returns a node of each other host that is up.
-fn other_hosts(placement: &Placement, node: NodeId, peers: &Peers) -> Vec<NodeId> {
-    let local_host = placement.nodes.get(&node).map(|record| record.host);
-    let others = placement.nodes.values().filter(|record| Some(record.host) != local_host && peers.is_up(record.node));
-    let by_host: BTreeMap<HostId, NodeId> = others.map(|record| (record.host, record.node)).collect();
-    by_host.into_values().collect()
+/// Returns a node that is up of each neighbour, and of each other host that may have marked a disk failed.
+fn nodes_to_poll(neighbourhood: &Neighbourhood, peers: &Peers) -> Vec<NodeId> {
+    let with_disk_down = neighbourhood.distant.iter().filter(|disks| disks.iter().any(|node| !peers.is_up(*node)));
+    let hosts = neighbourhood.neighbours.iter().chain(with_disk_down);
+    hosts.filter_map(|disks| disks.iter().copied().rfind(|node| peers.is_up(*node))).collect()
 }
 
 async fn poll_hosts(peers: &Peers, nodes: Vec<NodeId>, request: &HostStateRequest) -> HostState {

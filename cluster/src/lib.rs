@@ -7,6 +7,7 @@ pub mod clock;
 mod cluster;
 pub mod data;
 mod format_level;
+mod gossip;
 mod hosts;
 pub mod jobs;
 pub mod key_ring;
@@ -37,5 +38,6 @@ pub use data::{
     SweepStatus,
 };
 pub use error::{Error, ErrorKind, Result};
+pub use gossip::Gossip;
 pub use hosts::ThisHost;
 pub use raft::{GroupStatus, LOG_DIRECTIVES, RaftOptions};

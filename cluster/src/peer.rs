@@ -16,6 +16,7 @@ mod in_process;
 mod incoming;
 mod lane;
 mod limits;
+mod liveness;
 mod mesh;
 mod server;
 mod slow_disks;
@@ -41,6 +42,7 @@ pub use health::PeerError;
 pub use in_process::InProcessTransport;
 pub use in_process::NoPeers;
 pub use limits::{LogThrottle, PeerLimits};
+pub use liveness::Liveness;
 pub use mesh::{Mesh, MeshOptions};
 pub use server::LocalNodes;
 pub use slow_disks::SlowDisks;
@@ -115,12 +117,6 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Returns why a node that is not up does not answer.
     fn last_error(&self, _node: NodeId) -> Option<PeerError> {
-        None
-    }
-
-    /// Returns how far the node's clock is ahead of this node's clock in milliseconds, accurate to half a round trip,
-    /// or `None` if it has not reported its time.
-    fn clock_ahead_ms(&self, _node: NodeId) -> Option<i64> {
         None
     }
 

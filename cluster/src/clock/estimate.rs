@@ -60,7 +60,7 @@ pub(super) struct ClockSample {
 }
 
 impl ClockSample {
-    fn base(self) -> i64 {
+    pub fn base(self) -> i64 {
         self.wall_ms - self.running_ms
     }
 }

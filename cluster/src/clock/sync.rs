@@ -9,15 +9,17 @@ use futures::future::{BoxFuture, join_all, ready};
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::log_store::LogStore;
 use onggi_types::format::Level;
+use rand::seq::SliceRandom;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::client::placement::PlacementView;
 use crate::clock::checkpoint::CheckpointFile;
 use crate::clock::estimate::{Checkpoint, PeerClockReading};
-use crate::clock::{ClusterClock, millis, signed};
+use crate::clock::{AskedHost, ClusterClock, millis, signed};
 use crate::error::Result;
 use crate::format_level::FormatLevel;
+use crate::gossip::NEIGHBOURS_MAX;
 use crate::id::{HostId, NodeId};
 use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::NodeState;
@@ -111,14 +113,24 @@ impl ClockSync {
         }
     }
 
-    /// Asks each other host that is up for its time, and updates the estimate.
+    /// Asks the other hosts whose turn it is for their time, and updates the estimate with the last answers of all that
+    /// are up. An answer stays valid until a clock jumps, because it is kept relative to this host's running time.
     pub async fn update(&self) {
-        let polled_at = Some(self.clock.system_clock.now());
-        self.clock.with(|shared, _| shared.polled_at = polled_at);
+        let polled_at = self.clock.system_clock.now();
         let others = self.other_hosts();
-        let calls = others.iter().filter_map(|(host, node)| Some(self.read_host_clock(*host, (*node)?)));
-        let readings: Vec<PeerClockReading> = join_all(calls).await.into_iter().flatten().collect();
-        self.clock.with(|shared, now| shared.estimate.update(now, others.len() + 1, &readings));
+        let due = self.clock.with(|shared, _| {
+            shared.polled_at = Some(polled_at);
+            shared.asked.retain(|host, _| others.get(host).is_some_and(Option::is_some));
+            hosts_to_ask(&others, &shared.asked)
+        });
+        let readings = join_all(due.iter().map(|(host, node)| self.read_host_clock(*host, *node))).await;
+        self.clock.with(|shared, now| {
+            for ((host, _), reading) in due.into_iter().zip(readings) {
+                shared.asked.insert(host, AskedHost { at: polled_at, reading });
+            }
+            let readings: Vec<PeerClockReading> = shared.asked.values().filter_map(|asked| asked.reading).collect();
+            shared.estimate.update(now, others.len() + 1, &readings);
+        });
     }
 
     /// Returns each other host, with a node of it that is up.
@@ -129,7 +141,7 @@ impl ClockSync {
         for record in placement.nodes.values() {
             if record.state != NodeState::Removed && Some(record.host) != local_host {
                 let node: &mut Option<NodeId> = hosts.entry(record.host).or_default();
-                *node = node.or(self.peers.is_up(record.node).then_some(record.node));
+                *node = node.or_else(|| self.peers.is_up(record.node).then_some(record.node));
             }
         }
         hosts
@@ -176,6 +188,22 @@ impl ClockSync {
     }
 }
 
+/// Returns a node of each host that is up and was never asked, and of the `NEIGHBOURS_MAX` that were asked longest ago.
+fn hosts_to_ask(
+    others: &BTreeMap<HostId, Option<NodeId>>,
+    asked: &BTreeMap<HostId, AskedHost>,
+) -> Vec<(HostId, NodeId)> {
+    let mut up: Vec<(HostId, NodeId)> = others.iter().filter_map(|(host, node)| Some((*host, (*node)?))).collect();
+    let new_hosts = up.iter().filter(|(host, _)| !asked.contains_key(host)).count();
+    // Among equals the order is random, or else all hosts would ask the same ones at the same time.
+    if up.len() > NEIGHBOURS_MAX {
+        up.shuffle(&mut rand::rng());
+        up.sort_by_key(|(host, _)| asked.get(host).map(|asked| asked.at));
+        up.truncate(new_hosts + NEIGHBOURS_MAX);
+    }
+    up
+}
+
 /// A checkpoint, and when it was taken.
 #[derive(Clone, Copy)]
 struct SavedCheckpoint {
@@ -209,6 +237,20 @@ mod tests {
     fn after(minutes: i64, log_rounds: u64, ahead_ms: i64, jump: Option<Jump>) -> SavedCheckpoint {
         let running_ms = minutes * 60_000;
         SavedCheckpoint { checkpoint: Checkpoint { time_ms: running_ms + ahead_ms, jump }, running_ms, log_rounds }
+    }
+
+    #[test]
+    fn a_hundred_hosts_are_asked_at_once_at_first_and_then_in_turn() {
+        let others: BTreeMap<_, _> = (1..=99).map(|number| (HostId(number), Some(NodeId(number)))).collect();
+        let mut asked = BTreeMap::new();
+        let began_at = std::time::Instant::now();
+        for second in 0..=13 {
+            let due = hosts_to_ask(&others, &asked);
+            assert_eq!(due.len(), if second == 0 { 99 } else { NEIGHBOURS_MAX });
+            let at = began_at + Duration::from_secs(second);
+            asked.extend(due.into_iter().map(|(host, _)| (host, AskedHost { at, reading: None })));
+        }
+        assert!(asked.values().all(|host| host.at > began_at), "a host was left out");
     }
 
     #[test]

@@ -26,6 +26,7 @@ use crate::data::{
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
+use crate::gossip::LocalDisk;
 use crate::hosts::Hosts;
 use crate::id::{ClusterId, GroupId, NodeId};
 use crate::membership::{Announcement, AnnouncementService, JoinService, Membership, announce};
@@ -92,6 +93,7 @@ impl Cluster {
             let ClusterNetwork { peers, addresses, serve } = network;
             let starting =
                 StartingCluster::open(level.clone(), options, engine, (peers, addresses), membership).await?;
+            starting.options.host.gossip.join(&starting.gossip_disk);
             serve(starting.handlers())?;
             Ok(OpenMember { cluster: starting.cluster(), starting })
         })
@@ -220,6 +222,14 @@ impl StartingCluster {
     }
 }
 
+fn gossip_disk(parts: &NodeComponents, data: &DataNode) -> Arc<LocalDisk> {
+    let NodeComponents { node, peers, placement, .. } = parts.clone();
+    let spaces = data.spaces().clone();
+    let conditions = data.conditions().clone();
+    let state = Box::new(move || (spaces.local_space(), conditions.local_condition()));
+    Arc::new(LocalDisk { node, peers, placement, state })
+}
+
 /// Returns the callback with which this node joins the placement of a volume once it has all of the volume's data.
 fn join_placement_callback(parts: &NodeComponents) -> JoinPlacement {
     let node = parts.node;
@@ -295,6 +305,7 @@ pub(crate) struct StartingCluster {
     pub gone_nodes: GoneNodes,
     pub latency: LatencyMonitor,
     pub hosts: Hosts,
+    pub gossip_disk: Arc<LocalDisk>,
     pub clock: ClockSync,
     pub membership: Option<Membership>,
     pub announcement: Option<Announcement>,
@@ -374,6 +385,7 @@ impl StartingCluster {
             environment: Environment { clock: Arc::new(clock), ..environment.clone() },
             peers: parts.peers.clone(),
             replicas: replica_watch,
+            gossip: options.host.gossip.clone(),
             level: level.clone(),
             states: Arc::new(CurrentGroupStates::new(&parts)),
             queues,
@@ -398,6 +410,7 @@ impl StartingCluster {
         });
         let load_reporter = LoadReporter::new(parts.clone());
         let gone_nodes = GoneNodes::default();
+        let gossip_disk = gossip_disk(&parts, &data);
         Ok(Self {
             options,
             engine: Arc::new(engine),
@@ -411,6 +424,7 @@ impl StartingCluster {
             gone_nodes,
             latency,
             hosts,
+            gossip_disk,
             clock: clock_sync,
             membership,
             announcement,
@@ -424,6 +438,7 @@ impl StartingCluster {
     pub fn handlers(&self) -> Handlers {
         let NodeComponents { groups, placement, .. } = &self.parts;
         let handlers = Handlers::new().with(Method::HOST_STATE, self.options.host.handler());
+        let handlers = handlers.with(Method::GOSSIP, self.options.host.gossip.handler());
         let positions = positions_handler(self.engine.clone(), placement.clone());
         let handlers = handlers.with(Method::REPLICA_POSITIONS, positions);
         let handlers = self.gone_nodes.handlers(self.data.handlers(self.latency.handlers(handlers)));

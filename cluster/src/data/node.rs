@@ -39,6 +39,7 @@ use crate::data::write::open_blobs::ReceivedBlobs;
 use crate::data::write::write_rates::DiskWriteRates;
 use crate::data::write::{Destination, DestinationParts};
 use crate::format_level::FormatLevel;
+use crate::gossip::Gossip;
 use crate::id::NodeId;
 use crate::peer::{Handlers, Method, Peers};
 
@@ -52,6 +53,7 @@ pub struct DataNodeOptions {
     pub environment: Environment,
     pub peers: Peers,
     pub replicas: ReplicaMapWatch,
+    pub gossip: Gossip,
     pub level: FormatLevel,
     pub states: Arc<dyn GroupStates>,
     /// The queues that `apply` fills.
@@ -110,8 +112,9 @@ impl DataNode {
             states: states.clone(),
             peers: peers.clone(),
             replicas: replicas.clone(),
+            gossip: options.gossip.clone(),
         });
-        let spaces = DiskSpaces::new(node, health, chunks.clone(), peers.clone(), replicas.clone());
+        let spaces = DiskSpaces::new(node, health, chunks.clone(), peers.clone(), replicas.clone(), options.gossip);
         let write_rates = DiskWriteRates::new(node, peers.clone());
         let holdings = Holdings { node, peers: peers.clone(), chunks: chunks.clone(), replicas: replicas.clone() };
         let readers = Readers::new(node, clock.clone(), peers.clone());

@@ -60,7 +60,8 @@ impl RemoteChunks {
     }
 
     /// Returns nodes that are up first, and fast disks before slow ones. Among those, the host of the node `from` comes
-    /// first, then its zone, and then the shortest round trip.
+    /// first, then its zone, and then the shortest round trip. Only a node that is called gets one, so a node without
+    /// a round trip is tried first.
     pub fn by_distance(
         &self,
         domains: &FailureDomains,
@@ -69,7 +70,7 @@ impl RemoteChunks {
     ) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = nodes.collect();
         nodes.sort_by_cached_key(|node| {
-            let round_trip = self.round_trip(*node).unwrap_or(Duration::MAX);
+            let round_trip = self.round_trip(*node).unwrap_or_default();
             (!self.is_up(*node), self.is_slow(*node), domains.distance(from, *node), round_trip)
         });
         nodes

@@ -1,7 +1,8 @@
 //! Tests of what node 1 learns of three hosts, the last of which has two disks.
 
 use super::*;
-use crate::client::placement::PlacementPublisher;
+use crate::client::placement::{Placement, PlacementPublisher};
+use crate::id::HostId;
 use crate::metadata::membership::NodeRecord;
 use crate::peer::Handlers;
 use crate::peer::memory::{Network, NetworkOptions};

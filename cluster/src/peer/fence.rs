@@ -231,10 +231,6 @@ impl Transport for FencedTransport {
         if self.fence.refuses(node) { Some(PeerError::new(FENCED)) } else { self.peers.last_error(node) }
     }
 
-    fn clock_ahead_ms(&self, node: NodeId) -> Option<i64> {
-        if self.fence.refuses(node) { None } else { self.peers.clock_ahead_ms(node) }
-    }
-
     fn round_trip(&self, node: NodeId) -> Option<Duration> {
         self.peers.round_trip(node)
     }

@@ -208,6 +208,7 @@ methods! {
     HOST_REPORT = 70 Bulk,
     HOST_STATE = 71 Control,
     DISK_INTAKE = 72 Control,
+    GOSSIP = 73 Control,
 }
 
 impl fmt::Debug for Method {

@@ -2,7 +2,7 @@
 //!
 //! A peer counts as down if it does not answer or cannot be reached, and as up as soon as anything comes from it.
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -37,8 +37,6 @@ pub struct PeerHealth {
     measured_us: AtomicU64,
     /// The smoothed round-trip time; 0 before the first measurement.
     round_trip_us: AtomicU64,
-    /// How far the peer's clock is ahead; `i64::MIN` if unknown.
-    clock_ahead_ms: AtomicI64,
     is_down: AtomicBool,
     /// The last reason why it does not answer.
     last_error: Mutex<PeerError>,
@@ -54,7 +52,6 @@ impl PeerHealth {
             unanswered_since_us: zero(),
             measured_us: zero(),
             round_trip_us: zero(),
-            clock_ahead_ms: AtomicI64::new(i64::MIN),
             is_down: AtomicBool::new(false),
             last_error: Mutex::default(),
         }
@@ -65,7 +62,7 @@ impl PeerHealth {
     }
 
     pub fn record_received(&self) {
-        self.last_received_us.store(self.now_us(), Ordering::Relaxed);
+        self.last_received_us.store(self.now_us().max(1), Ordering::Relaxed);
         self.unanswered_since_us.store(0, Ordering::Relaxed);
         if self.is_down.swap(false, Ordering::Relaxed) {
             tracing::info!(node = self.node.0, "a disk is back");
@@ -95,6 +92,10 @@ impl PeerHealth {
         self.since(&self.last_received_us)
     }
 
+    pub fn was_heard_within(&self, time: Duration) -> bool {
+        self.last_received_us.load(Ordering::Relaxed) != 0 && self.since_received() < time
+    }
+
     /// Returns for how long the oldest unanswered request has been waiting.
     pub fn silence(&self) -> Duration {
         match self.unanswered_since_us.load(Ordering::Relaxed) {
@@ -116,17 +117,6 @@ impl PeerHealth {
         self.round_trip_us.store(smoothed.max(1), Ordering::Relaxed);
     }
 
-    pub fn record_clock(&self, unix_ms: Option<u64>, round_trip: Duration) {
-        let ahead_ms = unix_ms.map_or(i64::MIN, |unix_ms| ahead_ms(unix_ms, round_trip));
-        self.clock_ahead_ms.store(ahead_ms, Ordering::Relaxed);
-    }
-
-    /// Returns how far the peer's clock was ahead at its last answer, or `None` if that is unknown or the peer is down.
-    pub fn clock_ahead_ms(&self) -> Option<i64> {
-        let ahead_ms = self.clock_ahead_ms.load(Ordering::Relaxed);
-        (self.is_up() && ahead_ms != i64::MIN).then_some(ahead_ms)
-    }
-
     pub fn round_trip(&self) -> Option<Duration> {
         let round_trip = self.round_trip_us.load(Ordering::Relaxed);
         (round_trip > 0).then(|| Duration::from_micros(round_trip))
@@ -141,27 +131,9 @@ impl PeerHealth {
     }
 }
 
-// The time that a node returns when it is pinged, and the difference between clocks that follows from it. It is
-// optional, because not all releases send or request it.
-
-/// Returns the answer to a ping: the current time in milliseconds since 1970.
+/// Returns the answer to a ping: the current time in milliseconds since 1970. Releases up to format level 3 read it.
 pub fn encode_ping_answer() -> Payload {
     vec![Bytes::copy_from_slice(&SystemClock.unix_ms().to_be_bytes())]
-}
-
-pub fn decode_ping_answer(answer: &[u8]) -> Option<u64> {
-    answer.try_into().ok().map(u64::from_be_bytes)
-}
-
-/// Returns how far the other clock is ahead. It was read about half a round trip ago.
-pub fn ahead_ms(remote_ms: u64, round_trip: Duration) -> i64 {
-    clock_offset_ms(SystemClock.unix_ms(), remote_ms, round_trip)
-}
-
-fn clock_offset_ms(local_ms: u64, remote_ms: u64, round_trip: Duration) -> i64 {
-    let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
-    let since_ms = u64::try_from(round_trip.as_millis() / 2).unwrap_or(u64::MAX);
-    signed(remote_ms).saturating_add(signed(since_ms)).saturating_sub(signed(local_ms))
 }
 
 #[cfg(test)]
@@ -169,7 +141,7 @@ mod tests {
     use std::time::Duration;
 
     use crate::id::NodeId;
-    use crate::peer::health::{PeerError, PeerHealth, clock_offset_ms, decode_ping_answer, encode_ping_answer};
+    use crate::peer::health::{PeerError, PeerHealth};
 
     #[tokio::test(start_paused = true)]
     async fn silence_is_counted_only_from_an_unanswered_request() {
@@ -196,15 +168,5 @@ mod tests {
         assert_eq!(health.round_trip(), Some(Duration::from_micros(800)));
         health.record_round_trip(Duration::from_micros(8000));
         assert_eq!(health.round_trip(), Some(Duration::from_micros(1700)));
-    }
-
-    #[test]
-    fn half_a_round_trip_is_the_age_of_the_answer() {
-        let round_trip = Duration::from_millis(40);
-        assert_eq!(clock_offset_ms(1_000_020, 1_000_000, round_trip), 0);
-        assert_eq!(clock_offset_ms(1_000_020, 8_200_000, round_trip), 7_200_000);
-        assert_eq!(clock_offset_ms(8_200_020, 1_000_000, round_trip), -7_200_000);
-        assert_eq!(decode_ping_answer(&encode_ping_answer().concat()).map(|ms| ms > 1_700_000_000_000), Some(true));
-        assert_eq!(decode_ping_answer(b""), None, "the first release sends no time");
     }
 }

@@ -87,10 +87,6 @@ impl Transport for InProcessTransport {
         is_self || self.local_nodes.get(node).map_or_else(|| self.mesh.is_up(node), |server| server.is_some())
     }
 
-    fn clock_ahead_ms(&self, node: NodeId) -> Option<i64> {
-        self.local_nodes.get(node).map_or_else(|| self.mesh.clock_ahead_ms(node), |_| Some(0))
-    }
-
     fn last_error(&self, node: NodeId) -> Option<PeerError> {
         match self.local_nodes.get(node) {
             Some(None) => Some(PeerError::new("its disk is not in use")),

@@ -19,7 +19,7 @@ pub struct PeerLimits {
     /// added at random.
     pub backoff_min: Duration,
     pub backoff_max: Duration,
-    /// A node that was silent for this long is pinged.
+    /// A node that is waited for, and was silent for this long, is pinged.
     pub ping_interval: Duration,
     /// A node that has not answered for this long counts as down. This is the time of four pings.
     pub down_after: Duration,

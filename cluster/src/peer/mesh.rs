@@ -1,6 +1,6 @@
 //! This node's connections to all others. The mesh chooses the lane for each call, opens lanes when they are needed,
-//! closes them when their peer is removed, and pings silent peers. `AddressBook` says who the peers are, and `server`
-//! handles incoming calls.
+//! closes them when their peer is removed, and pings peers that leave a call unanswered. `AddressBook` says who the
+//! peers are, `Liveness` which of the idle ones are down, and `server` handles incoming calls.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use onggi_tasks::spawn;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -22,11 +22,10 @@ use super::health::PeerHealth;
 use super::lane::{Connect, Lane};
 use super::limits::{BULK_CONNECTIONS, PeerLimits};
 use super::tls::{self, TlsIdentity};
-use super::{Class, Method, Payload, PeerError, Transport};
+use super::{Class, Liveness, Method, Payload, PeerError, Transport};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{ClusterId, DiskId, NodeId};
 use crate::peer::dial::{Hello, REMOVED};
-use crate::peer::health;
 
 #[derive(Clone)]
 pub struct MeshOptions {
@@ -37,6 +36,7 @@ pub struct MeshOptions {
     pub credentials: PeerCredentials,
     pub book: AddressBook,
     pub limits: PeerLimits,
+    pub liveness: Liveness,
 }
 
 /// The transport over real connections. Clones are cheap and share their state.
@@ -55,6 +55,7 @@ pub(super) struct MeshState {
     identity: RwLock<TlsIdentity>,
     pub book: AddressBook,
     pub limits: PeerLimits,
+    pub liveness: Liveness,
     peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
     /// Set when a member says that this node was removed. The text contains the member and the reason.
     removal: watch::Sender<Option<String>>,
@@ -66,16 +67,20 @@ struct Peer {
     bulk: [OnceLock<Lane>; BULK_CONNECTIONS],
     /// When the peer was last called, except for pings. A peer that is not needed gets no pings.
     last_called_at: RwLock<Instant>,
+    /// The incarnation that gossip reported at the last check.
+    reported_incarnation: Mutex<Option<u64>>,
 }
 
 impl Mesh {
     pub fn new(options: MeshOptions) -> Result<Self> {
-        let MeshOptions { node, cluster, disk, release, credentials, book, limits } = options;
+        let MeshOptions { node, cluster, disk, release, credentials, book, limits, liveness } = options;
         let identity = RwLock::new(TlsIdentity::for_member(&credentials)?);
         let incarnation = rand::random();
+        liveness.set_local_incarnation(node, incarnation);
         let peers = RwLock::default();
         let removal = watch::Sender::new(None);
-        let inner = MeshState { node, cluster, disk, release, incarnation, identity, book, limits, peers, removal };
+        let inner =
+            MeshState { node, cluster, disk, release, incarnation, identity, book, limits, liveness, peers, removal };
         Ok(Self { inner: Arc::new(inner) })
     }
 
@@ -134,15 +139,21 @@ impl Transport for Mesh {
     }
 
     fn is_up(&self, node: NodeId) -> bool {
-        node == self.inner.node || self.inner.existing_peer(node).is_none_or(|peer| peer.health.is_up())
-    }
-
-    fn clock_ahead_ms(&self, node: NodeId) -> Option<i64> {
-        self.inner.existing_peer(node)?.health.clock_ahead_ms()
+        let MeshState { liveness, limits, .. } = &*self.inner;
+        match self.inner.existing_peer(node) {
+            _ if node == self.inner.node => true,
+            Some(peer) if !peer.health.is_up() => false,
+            Some(peer) => !liveness.is_down(node) || peer.health.was_heard_within(limits.down_after),
+            None => !liveness.is_down(node),
+        }
     }
 
     fn last_error(&self, node: NodeId) -> Option<PeerError> {
-        self.inner.existing_peer(node)?.health.last_error()
+        if self.is_up(node) {
+            return None;
+        }
+        let own_error = self.inner.existing_peer(node).and_then(|peer| peer.health.last_error());
+        own_error.or_else(|| self.inner.liveness.error(node))
     }
 
     fn round_trip(&self, node: NodeId) -> Option<Duration> {
@@ -182,7 +193,8 @@ impl MeshState {
             let health = Arc::new(PeerHealth::new(node));
             let control = self.open_lane(node, Class::Control, &health);
             let last_called_at = RwLock::new(Instant::now());
-            Arc::new(Peer { health, control, bulk: Default::default(), last_called_at })
+            let reported_incarnation = Mutex::new(self.liveness.running_incarnation(node));
+            Arc::new(Peer { health, control, bulk: Default::default(), last_called_at, reported_incarnation })
         });
         Ok(peer.clone())
     }
@@ -216,10 +228,16 @@ impl MeshState {
 
     fn check_peers(self: &Arc<Self>) {
         let peers = self.peers.read();
-        for peer in peers.values() {
-            let is_in_use = peer.last_called_at.read().elapsed() < self.limits.idle_timeout;
+        for (node, peer) in peers.iter() {
+            peer.follow_report(self.liveness.running_incarnation(*node), &self.limits);
+            let is_watched = if self.liveness.is_maintained() {
+                peer.is_waited_for() || peer.needs_round_trip(&self.limits)
+            } else {
+                // Without gossip, only pings show that an idle peer is down, and keep it from admitting a copy of this node.
+                peer.last_called_at.read().elapsed() < self.limits.idle_timeout
+            };
             // Callers avoid a node that is down, so it has to be pinged until it is found again.
-            if is_in_use || !peer.health.is_up() {
+            if is_watched || !peer.health.is_up() {
                 peer.ping_if_due(&self.limits);
             }
         }
@@ -231,10 +249,37 @@ impl Peer {
         std::iter::once(&self.control).chain(self.bulk.iter().filter_map(OnceLock::get))
     }
 
+    /// Returns whether a call is in progress, or the last one has had no answer.
+    fn is_waited_for(&self) -> bool {
+        self.last_called_at.read().elapsed() < self.health.since_received() || self.lanes().any(|lane| lane.load() > 0)
+    }
+
+    fn needs_round_trip(&self, limits: &PeerLimits) -> bool {
+        let since_measured = self.health.since_measured();
+        let is_due = self.health.round_trip().is_none() || since_measured >= limits.measure_interval;
+        is_due && self.last_called_at.read().elapsed() < since_measured
+    }
+
+    /// Reacts when gossip says that the peer has started, stopped or come back. Its idle connections may then be dead,
+    /// and a refusal may be over.
+    fn follow_report(&self, incarnation: Option<u64>, limits: &PeerLimits) {
+        let previous = std::mem::replace(&mut *self.reported_incarnation.lock(), incarnation);
+        if previous == incarnation {
+            return;
+        }
+        if incarnation.is_some() {
+            self.lanes().for_each(Lane::forget_refusal);
+        }
+        if previous.is_some() && !self.health.was_heard_within(limits.down_after) {
+            self.lanes().filter(|lane| lane.load() == 0).for_each(Lane::drop_connection);
+        }
+    }
+
     fn ping_if_due(self: &Arc<Self>, limits: &PeerLimits) {
         self.mark_down_if_silent(limits.down_after);
         let was_heard = self.health.since_received() < limits.ping_interval;
-        if was_heard && self.health.since_measured() < limits.measure_interval {
+        let is_measured = self.health.round_trip().is_some() && self.health.since_measured() < limits.measure_interval;
+        if was_heard && is_measured {
             return;
         }
         // A refused ping is ignored, because the peer is tried again after its backoff.
@@ -245,11 +290,7 @@ impl Peer {
         let start = Instant::now();
         spawn(async move {
             match ping.answer(limit).await {
-                Ok(answer) => {
-                    let round_trip = start.elapsed();
-                    peer.health.record_round_trip(round_trip);
-                    peer.health.record_clock(health::decode_ping_answer(&answer), round_trip);
-                }
+                Ok(_) => peer.health.record_round_trip(start.elapsed()),
                 Err(_) => peer.mark_down_if_silent(limit),
             }
         });

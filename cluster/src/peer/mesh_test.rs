@@ -1,6 +1,7 @@
 //! Tests the limits of real connections over loopback, and the effect of a broken network on calls.
 
 mod authentication;
+mod idle;
 mod local_nodes;
 mod two_starts;
 
@@ -25,7 +26,8 @@ use super::frame::{FRAME_BYTES_MAX, Frame, Outgoing};
 use super::limits::{BULK_CONNECTIONS, BULK_REQUESTS_MAX};
 use super::tls::{self, TlsIdentity};
 use super::{
-    AddressBook, Caller, Class, Handler, Handlers, Mesh, MeshOptions, Method, Payload, PeerEntry, PeerLimits, Transport,
+    AddressBook, Caller, Class, Handler, Handlers, Liveness, Mesh, MeshOptions, Method, Payload, PeerEntry, PeerLimits,
+    Transport,
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{ClusterId, DiskId, NodeId};
@@ -169,7 +171,8 @@ fn mesh_with(authority: &Authority, node: NodeId, book: AddressBook, limits: Pee
     let cluster = CLUSTER;
     let disk = disk(node);
     let release = "test".to_owned();
-    Mesh::new(MeshOptions { node, cluster, disk, release, credentials, book, limits }).expect("a mesh")
+    let liveness = Liveness::default();
+    Mesh::new(MeshOptions { node, cluster, disk, release, credentials, book, limits, liveness }).expect("a mesh")
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -93,8 +93,11 @@ impl Server {
     /// Registers a connection until the result is dropped. If there is one too many, the oldest connection of the node
     /// is closed: the node dropped it after a network failure that only this side has not noticed. Returns `None` if
     /// another process with this node's identity is still active. A node that was merely restarted has closed its old
-    /// connections, or has been silent on them since.
+    /// connections, or has been silent on them since. An idle node is silent too, so gossip is asked as well.
     pub fn register_connection(self: &Arc<Self>, node: NodeId, incarnation: u64) -> Option<NodeConnection> {
+        if self.mesh.inner.liveness.running_incarnation(node).is_some_and(|running| running != incarnation) {
+            return None;
+        }
         let last_received_at = Mutex::new(Instant::now());
         let superseded = CancellationToken::new();
         let connection = Arc::new(Connection { incarnation, last_received_at, superseded });

@@ -68,10 +68,6 @@ impl Transport for SlowDisks {
         self.peers.last_error(node)
     }
 
-    fn clock_ahead_ms(&self, node: NodeId) -> Option<i64> {
-        self.peers.clock_ahead_ms(node)
-    }
-
     fn round_trip(&self, node: NodeId) -> Option<Duration> {
         self.peers.round_trip(node)
     }

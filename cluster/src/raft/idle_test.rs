@@ -63,6 +63,7 @@ async fn start() -> BTreeMap<NodeId, Node> {
             credentials,
             book: book.clone(),
             limits: PeerLimits::default(),
+            liveness: Default::default(),
         })
         .expect("a mesh");
         let stop = CancellationToken::new();

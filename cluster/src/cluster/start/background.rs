@@ -49,6 +49,7 @@ impl StartingCluster {
             is_repair_suspended: Arc::default(),
             gone_nodes: self.gone_nodes.clone(),
             host: self.options.host.clone(),
+            gossip_disk: self.gossip_disk.clone(),
             code: self.options.code,
             tolerance: self.options.tolerance,
             jobs: Jobs::detached(),
@@ -83,6 +84,8 @@ impl StartingCluster {
             });
             let updater = PlacementUpdater::new(groups.system().clone(), metadata.clone(), publisher, addresses);
             jobs.spawn("placement", updater, PlacementUpdater::run);
+            let gossip = (options.host.gossip.clone(), level.clone());
+            jobs.spawn_resumable("gossip", gossip, |(gossip, level)| gossip.run(level));
             let report = LevelReport { node, system: groups.system().clone(), metadata: metadata.clone(), level };
             jobs.spawn_finite("level report", report, LevelReport::run);
             let kind = KindReport { parts: parts.clone(), kind: disk_kind, engine: self.engine.clone() };

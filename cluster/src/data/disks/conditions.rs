@@ -1,5 +1,6 @@
-//! Tracks which replicas of each node work, as of the last seconds (docs/internals/safety.md). It polls other nodes
-//! (`DISK_CONDITION`), notifies them if they missed a write, and tracks whether this node may have missed one.
+//! Tracks which replicas of each node work, as of the last seconds (docs/internals/safety.md). It learns that from
+//! `gossip`, and before format level 4 by polling other nodes (`DISK_CONDITION`). With the same call it notifies them if
+//! they missed a write, and it tracks whether this node may have missed one.
 //! `volume_sync` fetches what was missed, and `placement::safety` derives what follows for the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,12 +13,14 @@ use onggi_storage_engine::chunk_store::ChunkStore;
 use onggi_storage_engine::disk::{Health, WritePurpose};
 use onggi_storage_engine::metadata_store::MetadataStore;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::data::group_state::GroupStates;
 use crate::data::repair::RepairQueue;
 use crate::data::replica_map::ReplicaMapWatch;
 use crate::error::{ErrorKind, Result};
+use crate::gossip::Gossip;
 use crate::id::{GroupId, NodeId, VolumeId};
 use crate::metadata::field::{Field, Record};
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
@@ -80,13 +83,17 @@ pub struct ConditionsParts {
     pub states: Arc<dyn GroupStates>,
     pub peers: Peers,
     pub replicas: ReplicaMapWatch,
+    pub gossip: Gossip,
 }
 
 #[derive(Default)]
 struct State {
+    /// The answers to polls.
     others: BTreeMap<NodeId, Condition>,
     /// The nodes that have not been notified yet that they missed a write, and how many writes they missed.
     pending_notifications: BTreeMap<NodeId, u64>,
+    /// When each node last answered a notification.
+    notified_at: BTreeMap<NodeId, Instant>,
     /// How often this node learned that it may have missed a write.
     possible_misses: u64,
     /// The value of `Conditions::missed_write_count` at the start of the last comparison that left nothing missing.
@@ -107,15 +114,29 @@ impl Conditions {
         if !self.parts.peers.is_up(node) {
             return None;
         }
+        self.last_reported(node)
+    }
+
+    /// A node counts as complete only if it has said so after it was told of every write that it missed.
+    fn last_reported(&self, node: NodeId) -> Option<Condition> {
+        let reported = self.parts.gossip.condition(node);
         let state = self.state.lock();
-        let known = state.others.get(&node)?.clone();
-        Some(Condition { is_complete: known.is_complete && !state.pending_notifications.contains_key(&node), ..known })
+        let (known, is_informed) = match reported {
+            Some(reported) => {
+                let is_informed =
+                    state.notified_at.get(&node).is_none_or(|notified_at| reported.made_at > *notified_at);
+                (reported.condition, is_informed)
+            }
+            None => (state.others.get(&node)?.clone(), true),
+        };
+        let is_complete = known.is_complete && is_informed && !state.pending_notifications.contains_key(&node);
+        Some(Condition { is_complete, ..known })
     }
 
     /// Returns whether another node reports its replica of `group` as failed, or `None` if it does not answer.
     pub(crate) fn has_failed_group(&self, node: NodeId, group: GroupId) -> Option<bool> {
         let is_up = self.parts.peers.is_up(node);
-        let has_failed = self.state.lock().others.get(&node)?.failed_groups.contains(&group);
+        let has_failed = self.last_reported(node)?.failed_groups.contains(&group);
         is_up.then_some(has_failed)
     }
 
@@ -124,11 +145,10 @@ impl Conditions {
     }
 
     pub(crate) fn has_large_database(&self, node: NodeId) -> bool {
-        let state = self.state.lock();
         if node == self.parts.node {
-            state.has_large_database
+            self.state.lock().has_large_database
         } else {
-            state.others.get(&node).is_some_and(|other| other.has_large_database)
+            self.last_reported(node).is_some_and(|other| other.has_large_database)
         }
     }
 
@@ -161,7 +181,7 @@ impl Conditions {
         self.state.lock().misses_at_last_comparison = Some(missed_writes);
     }
 
-    fn local_condition(&self) -> Condition {
+    pub(crate) fn local_condition(&self) -> Condition {
         let ConditionsParts { device, health, chunks, repairs, states, replicas, .. } = &*self.parts;
         let map = replicas.borrow().clone();
         let damaged = chunks.damaged().into_iter().map(|damaged| damaged.chunk.blob());
@@ -187,15 +207,28 @@ impl Conditions {
         }
     }
 
-    /// Asks all nodes regularly, until `stop`.
+    /// Calls the other nodes regularly, until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         while !stop.is_cancelled() {
             self.measure_database();
-            let nodes = self.parts.replicas.borrow().nodes().to_vec();
-            let polls = nodes.into_iter().filter(|node| *node != self.parts.node).map(|node| self.poll_node(node));
+            let polls = self
+                .nodes_to_poll()
+                .into_iter()
+                .filter(|node| *node != self.parts.node)
+                .map(|node| self.poll_node(node));
             stop.run_until_cancelled(join_all(polls)).await;
             stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await;
         }
+    }
+
+    /// With gossip, only the nodes that have missed a write are called, and their last answers are forgotten.
+    fn nodes_to_poll(&self) -> Vec<NodeId> {
+        if !self.parts.gossip.is_running() {
+            return self.parts.replicas.borrow().nodes().to_vec();
+        }
+        let mut state = self.state.lock();
+        state.others.clear();
+        state.pending_notifications.keys().copied().collect()
     }
 
     async fn poll_node(&self, node: NodeId) {
@@ -216,6 +249,9 @@ impl Conditions {
             return;
         };
         state.others.insert(node, condition);
+        if missed.is_some() {
+            state.notified_at.insert(node, Instant::now());
+        }
         if state.pending_notifications.get(&node).copied() == missed {
             state.pending_notifications.remove(&node);
         }

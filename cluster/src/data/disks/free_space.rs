@@ -1,5 +1,6 @@
-//! Tracks how much free space the disks of the cluster have, as of the last seconds, by polling other nodes
-//! (`DISK_SPACE`). Each disk's `Health` measures the space, and `volume_choice` decides which disks get new bytes.
+//! Tracks how much free space the disks of the cluster have, as of the last seconds. It learns that from `gossip`,
+//! and before format level 4 by polling other nodes (`DISK_SPACE`). Each disk's `Health` measures the space, and
+//! `volume_choice` decides which disks get new bytes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::data::replica_map::{ReplicaMapWatch, ReplicaSet};
 use crate::error::Result;
+use crate::gossip::Gossip;
 use crate::id::{NodeId, VolumeId};
 use crate::metadata::field::{Field, Record};
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
@@ -54,6 +56,8 @@ pub struct DiskSpaces {
     chunks: ChunkStore,
     peers: Peers,
     replicas: ReplicaMapWatch,
+    gossip: Gossip,
+    /// The answers to polls.
     others: Arc<RwLock<BTreeMap<NodeId, DiskSpace>>>,
     /// The cached used bytes of this node. Counting them visits each extent, which takes too long for each upload.
     used_bytes: Arc<AtomicU64>,
@@ -63,9 +67,16 @@ pub struct DiskSpaces {
 }
 
 impl DiskSpaces {
-    pub fn new(node: NodeId, health: Arc<Health>, chunks: ChunkStore, peers: Peers, replicas: ReplicaMapWatch) -> Self {
+    pub fn new(
+        node: NodeId,
+        health: Arc<Health>,
+        chunks: ChunkStore,
+        peers: Peers,
+        replicas: ReplicaMapWatch,
+        gossip: Gossip,
+    ) -> Self {
         let (others, used_bytes, missing_bytes, incoming) = Default::default();
-        Self { node, health, chunks, peers, replicas, others, used_bytes, missing_bytes, incoming }
+        Self { node, health, chunks, peers, replicas, gossip, others, used_bytes, missing_bytes, incoming }
     }
 
     pub(crate) fn has_counted(&self, volume: VolumeId) -> bool {
@@ -97,7 +108,10 @@ impl DiskSpaces {
 
     /// Returns the last known free space, or `None` for a node that did not answer yet.
     pub fn get(&self, node: NodeId) -> Option<DiskSpace> {
-        if node == self.node { Some(self.local_space()) } else { self.others.read().get(&node).copied() }
+        if node == self.node {
+            return Some(self.local_space());
+        }
+        self.gossip.space(node).or_else(|| self.others.read().get(&node).copied())
     }
 
     /// Returns whether the node can probably be reached, and its disk used.
@@ -110,17 +124,20 @@ impl DiskSpaces {
         self.health.admit(WritePurpose::AddReference).is_err_and(|error| error.kind == EngineErrorKind::Full)
     }
 
-    /// Asks all nodes regularly, until `stop`.
+    /// Keeps the figures up to date, until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         loop {
-            self.poll_all_nodes().await;
+            self.measure();
+            if !self.gossip.is_running() {
+                self.poll_all_nodes().await;
+            }
             if stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_none() {
                 return;
             }
         }
     }
 
-    fn local_space(&self) -> DiskSpace {
+    pub(crate) fn local_space(&self) -> DiskSpace {
         let status = self.health.status();
         let used_bytes = self.used_bytes.load(Ordering::Relaxed);
         let free_bytes = status.available_bytes;
@@ -129,13 +146,16 @@ impl DiskSpaces {
         DiskSpace { free_bytes, used_bytes, total_bytes, takes_objects: status.accepts_objects, incoming }
     }
 
-    async fn poll_all_nodes(&self) {
+    fn measure(&self) {
         let stored = self.chunks.status();
         self.used_bytes.store(stored.live_bytes + stored.dead_bytes, Ordering::Relaxed);
         let incoming = self.sum_incoming();
         *self.incoming.lock() = incoming;
+        self.health.set_has_other_disks(self.replicas.borrow().nodes().iter().any(|node| *node != self.node));
+    }
+
+    async fn poll_all_nodes(&self) {
         let nodes = self.replicas.borrow().nodes().to_vec();
-        self.health.set_has_other_disks(nodes.iter().any(|node| *node != self.node));
         let up = nodes.into_iter().filter(|node| *node != self.node && self.peers.is_up(*node));
         let poll = async |node: NodeId| {
             let answer = self.peers.call(node, Method::DISK_SPACE, Payload::new(), CALL_LIMIT).await.ok()?;

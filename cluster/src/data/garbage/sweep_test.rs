@@ -107,7 +107,7 @@ impl Bench {
         let readers = Readers::new(NodeId(1), clock.clone(), peers.clone());
         let disk = engine.disk().health().clone();
         let chunks = engine.chunk_store().clone();
-        let spaces = DiskSpaces::new(NodeId(1), disk, chunks, peers.clone(), replicas.subscribe());
+        let spaces = DiskSpaces::new(NodeId(1), disk, chunks, peers.clone(), replicas.subscribe(), Default::default());
         let sweeper = Sweeper::new(SweeperParts {
             node: NodeId(1),
             clock: clock.clone(),

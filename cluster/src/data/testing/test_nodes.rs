@@ -208,6 +208,7 @@ impl TestNodes {
             environment,
             peers: peers.clone(),
             replicas: self.replicas.subscribe(),
+            gossip: Default::default(),
             level,
             states: Arc::new(replica.clone()),
             queues,

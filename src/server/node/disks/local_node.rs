@@ -225,9 +225,8 @@ impl LocalNode {
         let reports = host_reports::handler(Arc::downgrade(&parts.system));
         let addresses =
             peers::address_book(&established, &description.addresses.peer, &parts.config.cluster.new_addresses);
-        let fence = parts.system.survivor().fence.clone();
         let OpenPeers { network, mesh, jobs: peers } =
-            peers::open(&data_dir, &identity, addresses, &parts.nodes, reports, &plan, fence)?;
+            peers::open(&data_dir, &identity, addresses, parts, reports, &plan)?;
         let peer_client = network.peers.clone();
         if !established.has_cluster_key {
             master_key.mark_suspect();

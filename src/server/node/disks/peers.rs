@@ -12,7 +12,7 @@ use onggi_cluster::ClusterNetwork;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::peer::{
-    AddressBook, Handler, Handlers, HostFence, InProcessTransport, LocalNodes, Mesh, MeshOptions, Method, PeerEntry,
+    AddressBook, Handler, Handlers, InProcessTransport, Liveness, LocalNodes, Mesh, MeshOptions, Method, PeerEntry,
     PeerLimits,
 };
 use onggi_config::cluster::AddressChange;
@@ -21,6 +21,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::disks::host::HostParts;
 use crate::startup::identity::{EstablishedIdentity, PeerFiles};
 
 pub struct PeerPort {
@@ -79,7 +80,7 @@ pub fn address_book(established: &EstablishedIdentity, own_address: &str, moves:
     book
 }
 
-pub fn mesh(identity: &NodeIdentity, book: AddressBook, limits: PeerLimits) -> Result<Mesh> {
+pub fn mesh(identity: &NodeIdentity, book: AddressBook, limits: PeerLimits, liveness: Liveness) -> Result<Mesh> {
     Ok(Mesh::new(MeshOptions {
         node: identity.node,
         cluster: identity.cluster,
@@ -88,6 +89,7 @@ pub fn mesh(identity: &NodeIdentity, book: AddressBook, limits: PeerLimits) -> R
         credentials: identity.credentials.clone(),
         book,
         limits,
+        liveness,
     })?)
 }
 
@@ -96,14 +98,15 @@ pub fn open(
     data_dir: &Path,
     identity: &NodeIdentity,
     addresses: AddressBook,
-    nodes: &LocalNodes,
+    parts: &HostParts,
     reports: impl Handler,
     memory: &MemoryPlan,
-    fence: HostFence,
 ) -> Result<OpenPeers> {
+    let nodes = &parts.nodes;
+    let fence = parts.system.survivor().fence.clone();
     let defaults = PeerLimits::default();
     let limits = PeerLimits { bulk_bytes_max: memory.for_peers(defaults.bulk_bytes_max), ..defaults };
-    let mesh = mesh(identity, addresses.clone(), limits)?;
+    let mesh = mesh(identity, addresses.clone(), limits, parts.this_host.liveness().clone())?;
     let jobs = Jobs::default();
     let mut changes = addresses.subscribe();
     let files = PeerFiles::new(data_dir);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use onggi_cluster::id::NodeId;
-use onggi_cluster::peer::{AddressBook, InProcessTransport, LocalNodes, Mesh, PeerLimits, Peers};
+use onggi_cluster::peer::{AddressBook, InProcessTransport, Liveness, LocalNodes, Mesh, PeerLimits, Peers};
 use onggi_cluster::recovery::lost_logs;
 use onggi_config::private_file;
 use onggi_storage_engine::env::Environment;
@@ -68,7 +68,7 @@ pub async fn replace(options: EngineOptions, nodes: &LocalNodes) -> Result<()> {
     let identity = load_identity(&data_dir)?;
     let entries = PeerFiles::new(&data_dir).nodes()?;
     let others: Vec<NodeId> = entries.keys().copied().filter(|other| *other != identity.node).collect();
-    let mesh = peers::mesh(&identity, AddressBook::new(entries), PeerLimits::default())?;
+    let mesh = peers::mesh(&identity, AddressBook::new(entries), PeerLimits::default(), Liveness::default())?;
     let connections = Jobs::default();
     connections.spawn("peer connections", mesh.clone(), Mesh::run);
     let peers: Peers = Arc::new(InProcessTransport::new(mesh, nodes.clone()));
