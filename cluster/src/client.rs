@@ -136,13 +136,18 @@ impl MetadataClient {
 
     /// Commits a change that has no quota, exactly where it is addressed to.
     async fn commit_unrouted(&self, change: Change) -> Result<Outcome> {
-        Ok(self.commit_until_finished(unsent_command(None, change)).await?.0)
+        Ok(self.commit_until_finished(unsent_command(None, change), None).await?.0)
     }
 
     /// Returns the command with its outcome, so that a caller who may have to send it elsewhere needs no copy.
-    async fn commit_until_finished(&self, mut command: Box<Command>) -> Result<(Outcome, Box<Command>)> {
+    /// See `Proposer::propose` for `shared_start`.
+    async fn commit_until_finished(
+        &self,
+        mut command: Box<Command>,
+        shared_start: Option<Instant>,
+    ) -> Result<(Outcome, Box<Command>)> {
         for _ in 0..ENTRIES_MAX {
-            match self.commit_once(command).await? {
+            match self.commit_once(command, shared_start).await? {
                 (Outcome::Unfinished, unfinished) if unfinished.change.may_be_unfinished() => command = unfinished,
                 finished => return Ok(finished),
             }
@@ -151,7 +156,11 @@ impl MetadataClient {
     }
 
     /// Commits the command as a new request, at the present time.
-    async fn commit_once(&self, mut command: Box<Command>) -> Result<(Outcome, Box<Command>)> {
+    async fn commit_once(
+        &self,
+        mut command: Box<Command>,
+        shared_start: Option<Instant>,
+    ) -> Result<(Outcome, Box<Command>)> {
         // Wait for the level first, because it decides which times and request the command can carry.
         self.require_level(command.change.needed_level()).await?;
         let TimeRange { earliest_ms: time_ms, latest_ms } = self.inner.clock.range();
@@ -168,7 +177,7 @@ impl MetadataClient {
         command.time_ms = time_ms;
         command.latest_ms = (latest_ms > time_ms).then_some(latest_ms);
         command.fit_to_level(self.level());
-        self.propose(command).await
+        self.propose(command, shared_start).await
     }
 
     /// Runs `query` on a state that contains every change acknowledged before the call, by any node. `query` may run
@@ -206,11 +215,15 @@ impl MetadataClient {
 
     /// Commits with a given request ID and time, so that a later attempt can be the same request.
     pub(crate) async fn commit_command(&self, command: impl Into<Box<Command>>) -> Result<Outcome> {
-        Ok(self.propose(command.into()).await?.0)
+        Ok(self.propose(command.into(), None).await?.0)
     }
 
     /// Every change passes here, and is refused if some node could not read it.
-    async fn propose(&self, mut command: Box<Command>) -> Result<(Outcome, Box<Command>)> {
+    async fn propose(
+        &self,
+        mut command: Box<Command>,
+        shared_start: Option<Instant>,
+    ) -> Result<(Outcome, Box<Command>)> {
         self.require_level(command.needed_level()).await?;
         let Ok(permit) = self.inner.in_flight.clone().try_acquire_owned() else {
             return Err(Error::new(ErrorKind::Overloaded, "too many changes are in progress; try again later"));
@@ -219,7 +232,7 @@ impl MetadataClient {
         let proposer = self.inner.proposer.clone();
         let started_at = Instant::now();
         let proposal = spawn(async move {
-            let outcome = proposer.propose(&mut command).await;
+            let outcome = proposer.propose(&mut command, shared_start).await;
             drop(permit);
             outcome.map(|outcome| (outcome, command))
         });

@@ -65,9 +65,14 @@ impl Proposer {
 
     /// Proposes a command, with retries, and returns its outcome. After the error `OutcomeUnknown`, the change may have
     /// been made. After any other error, it was not.
-    pub async fn propose(&self, command: &mut Command) -> Result<Outcome> {
+    ///
+    /// With `shared_start`, the time for attempts counts from then, because the command is one of several for a write.
+    pub async fn propose(&self, command: &mut Command, shared_start: Option<Instant>) -> Result<Outcome> {
+        let mut attempts = shared_start.map_or_else(Attempts::new, Attempts::since);
+        if attempts.is_time_up() {
+            return Err(Error::new(ErrorKind::Unavailable, "the write took too long to reach the group of its name"));
+        }
         let mut encoded = command.encode_at(self.level());
-        let mut attempts = Attempts::new();
         let mut may_be_applied = false;
         loop {
             self.routing.check_running().map_err(|stopping| with_unknown_outcome(stopping, may_be_applied))?;
@@ -187,7 +192,15 @@ pub(crate) struct Attempts {
 
 impl Attempts {
     pub fn new() -> Self {
-        Self { started_at: Instant::now(), pause: PAUSE_MIN, minority_since: None, number: 0 }
+        Self::since(Instant::now())
+    }
+
+    fn since(started_at: Instant) -> Self {
+        Self { started_at, pause: PAUSE_MIN, minority_since: None, number: 0 }
+    }
+
+    fn is_time_up(&self) -> bool {
+        self.started_at.elapsed() >= TIME_MAX
     }
 
     /// The number of the current attempt, from 0 on.
@@ -203,7 +216,7 @@ impl Attempts {
         } else if now - *self.minority_since.get_or_insert(now) >= MINORITY_TIME_MAX {
             return false;
         }
-        if now - self.started_at >= TIME_MAX {
+        if self.is_time_up() {
             return false;
         }
         tokio::time::sleep(self.pause).await;
@@ -219,7 +232,7 @@ mod tests {
 
     use tokio::time::Instant;
 
-    use crate::client::proposer::{Attempts, MINORITY_TIME_MAX, PAUSE_MAX, TIME_MAX};
+    use crate::client::proposer::{Attempts, MINORITY_TIME_MAX, PAUSE_MAX, PAUSE_MIN, TIME_MAX};
 
     async fn time_until_given_up(reaches_majority: bool) -> Duration {
         let mut attempts = Attempts::new();
@@ -233,6 +246,16 @@ mod tests {
         assert!((TIME_MAX..TIME_MAX + PAUSE_MAX).contains(&time_until_given_up(true).await));
         let minority = MINORITY_TIME_MAX..MINORITY_TIME_MAX + PAUSE_MAX;
         assert!(minority.contains(&time_until_given_up(false).await));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_proposals_of_one_write_share_their_time() {
+        let shared_start = Instant::now();
+        tokio::time::sleep(TIME_MAX - PAUSE_MIN).await;
+        let mut attempts = Attempts::since(shared_start);
+        assert!(attempts.next(true).await);
+        assert!(!attempts.next(true).await);
+        assert!(Attempts::since(shared_start).is_time_up());
     }
 
     #[tokio::test(start_paused = true)]

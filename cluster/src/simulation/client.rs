@@ -27,7 +27,7 @@ use self::settings::Settings;
 use super::bodies;
 use super::checker::{Action, Condition, History, Keeps, Operation, Reply, Value};
 use super::invariants::durable_bytes;
-use super::node::{CHUNK_BYTES, INLINE_BYTES_MAX, ROUTING_TIME_MAX, Up};
+use super::node::{CHUNK_BYTES, INLINE_BYTES_MAX, Up};
 use super::world::{Owner, World};
 use crate::client::ranges::{BucketRef, InRange};
 use crate::cluster::Cluster;
@@ -233,7 +233,7 @@ impl Client {
             quota_bytes: owner.bucket.is_spread().then_some(1 << 40),
             ..put_object(range.bucket, key)
         };
-        let written = written(action, commit(up, owner, range, OwnerChange::put_object(put)).await);
+        let written = written(action, commit(up, range, OwnerChange::put_object(put)).await);
         if matches!(written, Some((_, Reply::Done))) {
             self.check_durable(range.owner, value);
         }
@@ -263,7 +263,7 @@ impl Client {
             checksum: None,
             lock: ObjectLock::NONE,
         };
-        let created = commit(up, owner, range, create).await.ok()?;
+        let created = commit(up, range, create).await.ok()?;
         assert_eq!(created, Outcome::UploadCreated { upload });
         let stored = while_up(up, store(up, range.owner, value));
         let content = stored.await.ok()?;
@@ -277,7 +277,7 @@ impl Client {
             part,
             quota_bytes: None,
         };
-        let stored_part = commit(up, owner, range, put).await.ok()?;
+        let stored_part = commit(up, range, put).await.ok()?;
         assert_eq!(stored_part, Outcome::Done);
         self.check_durable(range.owner, value);
         let complete = CompleteUpload {
@@ -291,7 +291,7 @@ impl Client {
             expected_bytes: None,
             random: self.rng.random(),
         };
-        let completed = commit(up, owner, range, OwnerChange::CompleteUpload(complete)).await;
+        let completed = commit(up, range, OwnerChange::CompleteUpload(complete)).await;
         written(Action::Put { value, condition }, completed)
     }
 
@@ -315,7 +315,7 @@ impl Client {
         let change =
             OwnerChange::DeleteObjects { bucket: range.bucket, deletes: vec![delete], bypass_governance: false };
         let action = Action::Delete { marker: self.records.new_value(false) };
-        match commit(up, owner, range, change).await {
+        match commit(up, range, change).await {
             Ok(Outcome::ObjectsDeleted(deleted)) if deleted.iter().all(std::result::Result::is_ok) => {
                 Some((action, Reply::Done))
             }
@@ -435,19 +435,12 @@ async fn store(up: &Up, owner: OwnerKey, value: Value) -> Result<NewContent> {
 }
 
 /// Commits a change that is addressed to `range`, which need not be the range that decides it.
-async fn commit(
-    up: &Up,
-    owner: Owner,
-    range: BucketSpace,
-    mut change: OwnerChange,
-) -> std::result::Result<Outcome, Failed> {
-    let has_time_limit = owner.may_divide && change.new_content_mut().is_some();
+async fn commit(up: &Up, range: BucketSpace, change: OwnerChange) -> std::result::Result<Outcome, Failed> {
     let metadata = up.cluster.metadata();
     let committed = metadata.commit(Change::Owner { owner: range.owner, change });
     tokio::select! {
         biased;
         () = up.stopped.cancelled() => Err(Failed::MaybeApplied),
-        () = tokio::time::sleep(ROUTING_TIME_MAX), if has_time_limit => Err(Failed::MaybeApplied),
         outcome = committed => match outcome {
             // The voters of the group changed while the bytes were being written, so the bytes have to be sent again.
             Ok(Outcome::Refused(Refusal::TooFewCopies)) => Err(Failed::NotApplied),

@@ -38,9 +38,6 @@ pub const INLINE_BYTES_MAX: u32 = 64;
 /// Longer than any put takes from its last byte to its commit, with clocks that are wrong by up to
 /// `CLOCK_WRONG_MAX_MS`.
 pub const GRACE: Duration = Duration::from_secs(15);
-/// How long a client waits for the commit of new bytes in a bucket that may be divided. Such a commit can take several
-/// proposals, of which the last one begins this much later, so the grace period is extended by the same time.
-pub const ROUTING_TIME_MAX: Duration = Duration::from_secs(5);
 /// In runs where disks die, the time after which a missing disk's data is rebuilt on the other disks.
 pub const GONE_AFTER: Duration = Duration::from_secs(8);
 /// In runs of mirrors, how long two machines are up before they become one. Objects are stored in the meantime.
@@ -202,7 +199,7 @@ pub async fn open(
         inline_bytes_max: INLINE_BYTES_MAX,
         chunk_bytes: CHUNK_BYTES,
         shard_bytes_min: SHARD_BYTES_MIN,
-        sweep_grace: if scenario.allowed.ranges { GRACE + ROUTING_TIME_MAX } else { GRACE },
+        sweep_grace: GRACE,
         sweep_interval: Duration::from_secs(5),
         repair: RepairOptions { pass_interval: Duration::from_secs(10), ..RepairOptions::default() },
         raft: RaftOptions {

@@ -1,9 +1,11 @@
 //! Brings the change of an owner to the key range that decides it. A change may be addressed to any range of its bucket.
 //! It goes there first, so that a bucket that is not divided costs nothing more.
 //!
-//! Invariant: a change is sent again only after a refusal, which has changed nothing.
+//! Invariant: a change is sent again only after a refusal, which has changed nothing. All proposals and forwards of a
+//! chunked blob together take no longer than one proposal may, because the sweep protects the blob only for so long.
 
 use futures::future::BoxFuture;
+use tokio::time::Instant;
 
 use crate::client::proposer::Attempts;
 use crate::client::ranges::{InRange, busy_error, unexpected};
@@ -25,32 +27,37 @@ use crate::metadata::replication::ReplicaContent;
 struct Envelope<'a> {
     request: Option<&'a EventRequest>,
     other_ranges_bytes: Option<u64>,
+    /// When the commit began, if it gives a chunked blob its first reference.
+    shared_start: Option<Instant>,
 }
 
 impl<'a> Envelope<'a> {
     fn new(request: Option<&'a EventRequest>) -> Self {
-        Self { request, other_ranges_bytes: None }
+        Self { request, ..Self::default() }
     }
 }
 
 impl MetadataClient {
     pub(in crate::client) async fn commit_routed(&self, mut command: Box<Command>) -> Result<Outcome> {
         let mut addressed = None;
+        let shared_start = has_new_blob(&mut command.change).then(Instant::now);
         if let Change::Owner { owner, change } = &mut command.change
             && let Some(bucket) = change.scope().bucket()
         {
             let space = BucketSpace::new(*owner, bucket);
             if copied_from(space, change).is_some_and(|source| source != space.owner) {
-                return self.follow_up(space, command, None).await;
+                return self.follow_up(space, command, None, shared_start).await;
             }
             if self.inner.quota_readings.has_quota(space) {
                 command.other_ranges_bytes = self.other_ranges_bytes(space, added_bytes(change)).await?;
             }
             addressed = Some(space);
         }
-        let (outcome, command) = self.commit_with_quota(command).await?;
+        let (outcome, command) = self.commit_with_quota(command, shared_start).await?;
         match addressed {
-            Some(space) if needs_follow_up(&command, &outcome) => self.follow_up(space, command, Some(outcome)).await,
+            Some(space) if needs_follow_up(&command, &outcome) => {
+                self.follow_up(space, command, Some(outcome), shared_start).await
+            }
             _ => Ok(outcome),
         }
     }
@@ -62,21 +69,23 @@ impl MetadataClient {
         space: BucketSpace,
         command: Box<Command>,
         first: Option<Outcome>,
+        shared_start: Option<Instant>,
     ) -> BoxFuture<'_, Result<Outcome>> {
         Box::pin(async move {
             let Command { event_request, change: Change::Owner { change, .. }, .. } = *command else {
                 return Err(Error::new(ErrorKind::Internal, "only the change of an owner has a key range"));
             };
             let request = event_request.as_ref();
+            let envelope = Envelope { shared_start, ..Envelope::new(request) };
             match first {
-                None => self.commit_in_divided(request, space, change).await,
+                None => self.commit_in_divided(envelope, space, change).await,
                 Some(Outcome::Refused(Refusal::OtherRange { home })) => {
-                    self.commit_in_divided(request, space.sibling(home), change).await
+                    self.commit_in_divided(envelope, space.sibling(home), change).await
                 }
                 // The quota has refused, and its reading may count a parcel that has arrived here since.
                 Some(Outcome::Refused(_)) => {
                     self.inner.quota_readings.forget(space);
-                    self.commit_in_divided(request, space, change).await
+                    self.commit_in_divided(envelope, space, change).await
                 }
                 Some(outcome) if ItemResults::has_other_range(&outcome) => {
                     self.commit_items(request, space, change, Some(outcome)).await
@@ -90,7 +99,7 @@ impl MetadataClient {
     #[inline(never)]
     fn commit_in_divided<'a>(
         &'a self,
-        request: Option<&'a EventRequest>,
+        envelope: Envelope<'a>,
         bucket: BucketSpace,
         change: OwnerChange,
     ) -> BoxFuture<'a, Result<Outcome>> {
@@ -98,10 +107,10 @@ impl MetadataClient {
             let mut attempts = Attempts::new();
             loop {
                 let outcome = match change.scope() {
-                    Scope::Items { .. } => return self.commit_items(request, bucket, change, None).await,
+                    Scope::Items { .. } => return self.commit_items(envelope.request, bucket, change, None).await,
                     Scope::Name { name, .. } | Scope::Rename { target: name, .. } => {
                         match self.locate(bucket, name).await? {
-                            Some(target) => self.commit_for_range(request, &target, change.clone()).await?,
+                            Some(target) => self.commit_for_range(envelope, &target, change.clone()).await?,
                             None => Outcome::Refused(Refusal::NoSuchBucket),
                         }
                     }
@@ -141,12 +150,11 @@ impl MetadataClient {
     /// Commits a change of a name in the range `target`, or forwards it there if its bytes belong to another key.
     async fn commit_for_range(
         &self,
-        request: Option<&EventRequest>,
+        mut envelope: Envelope<'_>,
         target: &InRange<()>,
         mut change: OwnerChange,
     ) -> Result<Outcome> {
         let space = target.space();
-        let mut envelope = Envelope::new(request);
         if target.bucket.quota_bytes.is_some() {
             envelope.other_ranges_bytes = self.other_ranges_bytes(space, added_bytes(&mut change)).await?;
         }
@@ -270,16 +278,20 @@ impl MetadataClient {
     async fn commit_at(&self, envelope: Envelope<'_>, owner: OwnerKey, change: OwnerChange) -> Result<Outcome> {
         let mut command = unsent_command(envelope.request, Change::Owner { owner, change });
         command.other_ranges_bytes = envelope.other_ranges_bytes;
-        Ok(self.commit_with_quota(command).await?.0)
+        Ok(self.commit_with_quota(command, envelope.shared_start).await?.0)
     }
 
     /// Commits the command with its group's share of the user's quota, and returns it with the whole quota.
-    async fn commit_with_quota(&self, mut command: Box<Command>) -> Result<(Outcome, Box<Command>)> {
+    async fn commit_with_quota(
+        &self,
+        mut command: Box<Command>,
+        shared_start: Option<Instant>,
+    ) -> Result<(Outcome, Box<Command>)> {
         let whole_quota = match &mut command.change {
             Change::Owner { owner, change } => self.share_quota(*owner, change).await,
             Change::System(_) | Change::Group { .. } => None,
         };
-        let (outcome, mut command) = self.commit_until_finished(command).await?;
+        let (outcome, mut command) = self.commit_until_finished(command, shared_start).await?;
         if let Change::Owner { change, .. } = &mut command.change
             && let Some(((_, quota_bytes), whole_quota)) = change.quota_mut().zip(whole_quota)
         {
@@ -295,6 +307,11 @@ impl MetadataClient {
         *quota_bytes = whole.saturating_sub(self.bytes_in_other_groups(bucket.user_key(owner), owner, whole).await);
         Some(whole)
     }
+}
+
+fn has_new_blob(change: &mut Change) -> bool {
+    let Change::Owner { change, .. } = change else { return false };
+    change.new_content_mut().is_some_and(|new| matches!(new.content, Content::Blob { .. }))
 }
 
 fn needs_follow_up(command: &Command, outcome: &Outcome) -> bool {

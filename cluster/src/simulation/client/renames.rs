@@ -164,7 +164,7 @@ impl Client {
         };
         let renaming = async {
             let called = self.records.moment();
-            let reply = reply_to(commit(up, owner, ends.target, change).await)?;
+            let reply = reply_to(commit(up, ends.target, change).await)?;
             let delete = Action::Delete { marker: self.records.new_value(false) };
             self.note_and_record(owner, &ends.source_key, called, delete, reply.clone());
             self.note_and_record(owner, &ends.target_key, called, first_write(value), reply.clone());
@@ -197,7 +197,7 @@ impl Client {
             quota_bytes: None,
         };
         let called = self.records.moment();
-        let reply = match commit(up, trail.owner, ends.target, OwnerChange::copy_object(copy)).await {
+        let reply = match commit(up, ends.target, OwnerChange::copy_object(copy)).await {
             // The source has moved to another range since it was found.
             Ok(Outcome::Refused(Refusal::CopySourceGone)) => return None,
             outcome => reply_to(outcome)?,

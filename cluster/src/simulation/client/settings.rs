@@ -70,7 +70,7 @@ impl Client {
         let number = self.records.moment() + 1;
         let change = OwnerChange::SetBucketSetting { bucket: owner.bucket, setting: setting(owner, number) };
         self.world.note(|| format!("client {}: bucket {} gets setting {number}", self.number, owner.number));
-        match commit(up, owner, owner.home(), change).await {
+        match commit(up, owner.home(), change).await {
             Ok(outcome) => assert_eq!(outcome, Outcome::Done),
             Err(Failed::MaybeApplied) => {
                 settings.update(owner, |changes| changes.unknown.extend([number]));
