@@ -115,7 +115,7 @@ impl ExternalService {
         if totals == ExternalTotals::default() {
             // Unlike a walk over owner keys, a walk over names cannot miss a body that moves.
             for (owner, home, _) in self.metadata.read_system(bucket_range::query::maps).await? {
-                if owner == user && !self.page(BucketSpace::of_user(user, home), None, 1).await?.is_empty() {
+                if owner == user && !self.page(BucketSpace::for_user(user, home), None, 1).await?.is_empty() {
                     totals.left_out += 1;
                 }
             }

@@ -218,7 +218,7 @@ impl Store {
             let Some((_, bucket)) = self.cluster.metadata().find_bucket(ann, name).await.unwrap() else { continue };
             let home = bucket.id;
             for range in self.read_system(move |view| range_ids(view, ann, home)).await {
-                spaces.push(BucketSpace::of_user(ann, range));
+                spaces.push(BucketSpace::for_user(ann, range));
             }
         }
         let secrets = SecretBox::new(&hex::decode(self.master_key().trim()).unwrap().as_chunks().0[0]);

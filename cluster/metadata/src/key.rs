@@ -75,7 +75,7 @@ impl BucketSpace {
         Self { owner, bucket }
     }
 
-    pub fn of_user(user: UserId, bucket: BucketId) -> Self {
+    pub fn for_user(user: UserId, bucket: BucketId) -> Self {
         Self::new(user.key_of(bucket), bucket)
     }
 
@@ -86,7 +86,7 @@ impl BucketSpace {
     /// Returns another bucket or key range of the same user.
     #[must_use]
     pub fn sibling(self, bucket: BucketId) -> Self {
-        Self::of_user(self.user(), bucket)
+        Self::for_user(self.user(), bucket)
     }
 
     fn start(self) -> Vec<u8> {

@@ -14,6 +14,7 @@ use crate::command::{Change, Command};
 use crate::contents;
 use crate::error::Result;
 use crate::id::{BlobId, BucketId, GroupId, NodeId, OwnerKey, RequestId, UploadId, UserId, VersionId};
+use crate::key::table::References;
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerTableKey, Referent, ReplicationKey};
 use crate::membership::groups::VoterSets;
 use crate::object::alias::VersionAlias;
@@ -337,19 +338,7 @@ impl Found {
                 let (_, tree) = self.trees.entry(bucket).or_insert_with(|| (space, TreeRecords::default()));
                 tree.add(key, value);
             }
-            BucketKey::Bucket
-            | BucketKey::Counters
-            | BucketKey::Policy
-            | BucketKey::Lifecycle
-            | BucketKey::Notifications
-            | BucketKey::Dropped
-            | BucketKey::LockCheck
-            | BucketKey::CompletedUpload { .. }
-            | BucketKey::Rename { .. }
-            | BucketKey::ExternalBody { .. }
-            | BucketKey::NameLock { .. }
-            | BucketKey::NameIndex { .. }
-            | BucketKey::Replication(_) => {}
+            other => assert_eq!(other.table().bytes, References::None, "the bytes of {other:?} are not counted"),
         }
     }
 

@@ -17,7 +17,7 @@ use crate::metadata::spread::SpreadKeysRecord;
 use crate::testing::{TestEngine, initialize, put_object, start};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_buckets_with_one_name_a_restore_keeps_the_newer_one() {
+async fn a_restore_keeps_the_newer_of_two_buckets_with_one_name() {
     let engine = TestEngine::new();
     let cluster = start(&engine).await;
     initialize(&cluster).await;
@@ -59,7 +59,7 @@ async fn start_with_ranges(engine: &TestEngine) -> (Cluster, Backups) {
 async fn create_bucket(metadata: &MetadataClient) -> BucketSpace {
     let created = metadata.create_bucket(UserId::ROOT, "shelf".to_owned(), String::new()).await.unwrap();
     let Outcome::BucketCreated { bucket } = created else { panic!("{created:?}") };
-    BucketSpace::of_user(UserId::ROOT, bucket)
+    BucketSpace::for_user(UserId::ROOT, bucket)
 }
 
 /// Moves the names from `m` on into a new range, and returns it.

@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn a_cut_has_no_range_with_newer_settings_than_its_home() {
-        let [home, range] = [1, 2].map(|number| BucketSpace::of_user(UserId::ROOT, BucketId::spread(number)));
+        let [home, range] = [1, 2].map(|number| BucketSpace::for_user(UserId::ROOT, BucketId::spread(number)));
         for (version, conflicts) in [(1, 0), (2, 0), (3, 1)] {
             let buckets = BTreeMap::from([(home, (home, 2)), (range, (home, version))]);
             assert_eq!(Facts { buckets, ..Facts::default() }.conflicts().len(), conflicts);

@@ -35,7 +35,7 @@ impl Backups {
         if buckets.values().flat_map(Ranges::values).any(|range| range.partial.is_some()) {
             for (home, ranges) in &buckets {
                 if ranges.contains_key(home) {
-                    self.finish_partial_names(BucketSpace::of_user(user, *home), ranges).await?;
+                    self.finish_partial_names(BucketSpace::for_user(user, *home), ranges).await?;
                 }
             }
             self.deliver_all(user).await?;
@@ -47,7 +47,7 @@ impl Backups {
         let mut rows = vec![StoredRow { key: SystemSpace.ranged_user(user).into(), value: Bytes::new() }];
         let mut homes = Vec::new();
         for (home, ranges) in buckets {
-            let home = BucketSpace::of_user(user, home);
+            let home = BucketSpace::for_user(user, home);
             if ranges.contains_key(&home.bucket) {
                 self.settle_bucket(home, &ranges).await?;
                 let value = rebuilt_map(home, &ranges).to_bytes_at(OwnerChange::KEY_RANGES_LEVEL);

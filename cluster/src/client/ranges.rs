@@ -194,7 +194,8 @@ impl MetadataClient {
             known = current;
             if !is_new {
                 // The name is on its way, or the bucket is gone. A bucket's name may belong to a new bucket by now.
-                match self.probe(read, home.filter(|_| matches!(read.bucket, BucketRef::Id(_)))).await? {
+                let range = if matches!(read.bucket, BucketRef::Id(_)) { home } else { None };
+                match self.probe(read, range).await? {
                     Probe::Found(answer) => return Ok(Some(answer)),
                     Probe::NoSuchBucket => return Ok(None),
                     Probe::OtherRange { home: named } => home = Some(named),

@@ -87,7 +87,7 @@ impl MetadataClient {
     async fn finish_removal(&self, user: UserId) -> Result<UserRemovalOutcome> {
         // A range that is dropped later would leave its usage history behind.
         for (owner, home, _) in self.read(Route::System, bucket_range::query::maps).await? {
-            let home = BucketSpace::of_user(owner, home);
+            let home = BucketSpace::for_user(owner, home);
             if owner == user && self.bucket_record(home).await?.is_none() {
                 self.remove_ranges(home).await?;
             }
@@ -142,7 +142,7 @@ impl MetadataClient {
         let all = ListBuckets { prefix: String::new(), after: None, limit: usize::MAX };
         for (bucket, mut refusal) in self.read_buckets(user, all, deletion_refusal).await? {
             if refusal.is_none() && bucket.range.is_some() && bucket.object_lock.is_some() {
-                refusal = self.refusal_in_ranges(BucketSpace::of_user(user, bucket.id)).await?;
+                refusal = self.refusal_in_ranges(BucketSpace::for_user(user, bucket.id)).await?;
             }
             match refusal {
                 None => {}

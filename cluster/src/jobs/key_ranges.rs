@@ -58,7 +58,7 @@ impl Divided {
         let mut ranges = Vec::new();
         for (user, _, map) in &self.maps {
             if spread::window(user.owner_key()).contains(keys.first) {
-                ranges.extend(map.ranges.iter().map(|range| BucketSpace::of_user(*user, range.id)));
+                ranges.extend(map.ranges.iter().map(|range| BucketSpace::for_user(*user, range.id)));
             }
         }
         ranges.retain(|range| keys.contains(range.owner));
@@ -134,7 +134,7 @@ pub(crate) async fn run(placer: RangePlacer) {
         }
         for (user, home, map) in &divided.maps {
             for range_move in map.moves.iter().filter(|each| client.leads(user.key_of(each.source))) {
-                let task = Task::Move { home: BucketSpace::of_user(*user, *home), epoch: range_move.epoch };
+                let task = Task::Move { home: BucketSpace::for_user(*user, *home), epoch: range_move.epoch };
                 tasks.begin(task, Some(range_move));
             }
         }
@@ -153,7 +153,7 @@ pub(crate) async fn run(placer: RangePlacer) {
 impl MetadataClient {
     async fn find_waiting_work(&self, divided: &Divided) -> BTreeSet<Waiting> {
         let mut found = BTreeSet::new();
-        let homes = divided.maps.iter().map(|(user, home, _)| BucketSpace::of_user(*user, *home));
+        let homes = divided.maps.iter().map(|(user, home, _)| BucketSpace::for_user(*user, *home));
         for home in homes.filter(|home| self.leads(home.owner)).collect::<Vec<_>>() {
             match self.bucket_record(home).await.map(|record| record.map(|record| record.range)) {
                 Ok(None) => drop(found.insert((Task::Home(home), 0))),

@@ -274,7 +274,7 @@ fn maps_unless_restoring(view: &dyn MetadataView) -> Result<Option<BTreeMap<Buck
     if backup::restore(view)?.is_some() {
         return Ok(None);
     }
-    Ok(Some(query::maps(view)?.into_iter().map(|(user, home, map)| (BucketSpace::of_user(user, home), map)).collect()))
+    Ok(Some(query::maps(view)?.into_iter().map(|(user, home, map)| (BucketSpace::for_user(user, home), map)).collect()))
 }
 
 async fn read_ranges(group: &Group, owners: BTreeSet<OwnerKey>) -> Result<Vec<StoredRange>> {

@@ -150,7 +150,7 @@ impl KeyRangeService {
         let spread_names = self.client.read_own_copy(spread_names).await?;
         let mut reads = Vec::new();
         for (user, home, map) in maps {
-            let home = BucketSpace::of_user(user, home);
+            let home = BucketSpace::for_user(user, home);
             let keys = map.ids().into_iter().map(|id| user.key_of(id)).collect();
             reads.push(self.with_name(home, spread_names.get(&home.owner).cloned(), keys));
         }

@@ -236,7 +236,7 @@ impl MetadataAccess {
         if home.range.as_ref().is_none_or(|range| range.is_whole()) {
             return Ok(at_home);
         }
-        let read = self.read_all_ranges(BucketSpace::of_user(user, home.id), |view, owner, bucket| {
+        let read = self.read_all_ranges(BucketSpace::for_user(user, home.id), |view, owner, bucket| {
             bucket::query::counters(view, owner, bucket.id)
         });
         let mut sum = Counters::default();

@@ -133,7 +133,7 @@ impl OutboxService {
         let read = move |view: &dyn MetadataView, owner: OwnerKey, range: &BucketRecord| {
             range_statuses(view, owner, range, &name)
         };
-        let all = self.client.read_ranges(BucketSpace::of_user(user, bucket), read).await?;
+        let all = self.client.read_ranges(BucketSpace::for_user(user, bucket), read).await?;
         Ok(all.map(join_statuses).unwrap_or_default())
     }
 

@@ -115,8 +115,13 @@ pub(super) fn send(draft: &mut Draft<'_>, owner: OwnerKey, forward: &Forward) ->
         OwnerChange::CopyObject { options, copy } => load_copy(draft, owner, &mut write, options, copy)?,
         OwnerChange::RenameObject { token, bucket, source, target, source_condition, target_condition, random } => {
             let space = BucketSpace::new(owner, bucket);
-            let (source_condition, target_condition) = (&source_condition, &target_condition);
-            let rename = Rename { source: &source, target: &target, source_condition, target_condition, random };
+            let rename = Rename {
+                source: &source,
+                target: &target,
+                source_condition: &source_condition,
+                target_condition: &target_condition,
+                random,
+            };
             if let Some(token) = &token
                 && let Some(written) = rename::repeated(draft, space, token, &rename)?
             {
@@ -280,7 +285,10 @@ pub(super) fn finish_rename(draft: &mut Draft<'_>, owner: OwnerKey, result: &Ren
     let space = BucketSpace::new(owner, result.bucket);
     let lock_key = space.name_lock(&result.source);
     let lock = draft.get::<NameLockRecord>(&lock_key)?.filter(|lock| lock.forward == result.id);
-    let (Some(lock), true) = (lock, draft.exists(&space.bucket())?) else { return Ok(()) };
+    let Some(lock) = lock else { return Ok(()) };
+    if !draft.exists(&space.bucket())? {
+        return Ok(());
+    }
     let finished = draft.attempt(Scope::Addressee, |draft| {
         draft.event_request = lock.event_request;
         draft.delete(lock_key);

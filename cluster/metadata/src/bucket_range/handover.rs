@@ -38,9 +38,10 @@ pub(super) fn step(
 ) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open_objects(draft, owner, range_move.source)?;
     let mut range = range_for_move(&bucket, home, range_move.epoch);
-    let (Some(mut moving), true) = (range.moving.take(), range.epoch == range_move.epoch) else {
+    if range.epoch != range_move.epoch {
         return Ok(Outcome::MoveStepped { more: false });
-    };
+    }
+    let Some(mut moving) = range.moving.take() else { return Ok(Outcome::MoveStepped { more: false }) };
     // A new move may have just ended a partial name, which would still count as a lock.
     if let Some(stored) = &mut bucket.record.range {
         stored.partial.clone_from(&range.partial);
@@ -317,8 +318,12 @@ fn running_refills(bucket: &BucketDraft<'_, '_>, names: &NameRange) -> Result<Ve
         let Some(resync) = replication::query::resync(bucket.draft.view(), bucket.space, known.id)? else { continue };
         let has_passed = resync.after.as_ref().zip(names.to.as_ref()).is_some_and(|((after, _), to)| after >= to);
         if !has_passed {
-            let (with_replicas, repair) = (resync.with_replicas, resync.repair);
-            refills.push(Refill { version: 0, destination: known.id, with_replicas, repair });
+            refills.push(Refill {
+                version: 0,
+                destination: known.id,
+                with_replicas: resync.with_replicas,
+                repair: resync.repair,
+            });
         }
     }
     Ok(refills)

@@ -106,20 +106,27 @@ fn last_of<Id>(item: Option<(&String, Id)>, common_prefixes: &[String]) -> Optio
     }
 }
 
+/// Implements the methods of `Listing` for the two fields that every request has.
+macro_rules! prefix_and_limit {
+    () => {
+        fn prefix(&self) -> &str {
+            &self.prefix
+        }
+
+        fn limit(&self) -> usize {
+            self.limit
+        }
+
+        fn set_limit(&mut self, limit: usize) {
+            self.limit = limit;
+        }
+    };
+}
+
 impl Listing for ListObjects {
     type Page = ObjectPage;
 
-    fn prefix(&self) -> &str {
-        &self.prefix
-    }
-
-    fn limit(&self) -> usize {
-        self.limit
-    }
-
-    fn set_limit(&mut self, limit: usize) {
-        self.limit = limit;
-    }
+    prefix_and_limit!();
 
     fn first_name(&self) -> Option<String> {
         match &self.after {
@@ -157,17 +164,7 @@ impl Listing for ListObjects {
 impl Listing for ListVersions {
     type Page = VersionPage;
 
-    fn prefix(&self) -> &str {
-        &self.prefix
-    }
-
-    fn limit(&self) -> usize {
-        self.limit
-    }
-
-    fn set_limit(&mut self, limit: usize) {
-        self.limit = limit;
-    }
+    prefix_and_limit!();
 
     fn first_name(&self) -> Option<String> {
         first_after(&self.prefix, self.delimiter.as_deref(), self.after.as_ref().map(|after| after.key.as_str()))
@@ -202,17 +199,7 @@ impl Listing for ListVersions {
 impl Listing for ListUploads {
     type Page = UploadPage;
 
-    fn prefix(&self) -> &str {
-        &self.prefix
-    }
-
-    fn limit(&self) -> usize {
-        self.limit
-    }
-
-    fn set_limit(&mut self, limit: usize) {
-        self.limit = limit;
-    }
+    prefix_and_limit!();
 
     fn first_name(&self) -> Option<String> {
         first_after(&self.prefix, self.delimiter.as_deref(), self.after.as_ref().map(|after| after.key.as_str()))

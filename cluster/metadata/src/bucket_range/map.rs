@@ -168,8 +168,9 @@ fn admit(
         return Err(Refusal::RangeBusy.into());
     }
     match goal {
+        Goal::All if source == home => return Err(Refusal::InvalidMove.into()),
         Goal::All => {
-            let neighbour = map.neighbour(position, edge).filter(|_| source != home).ok_or(Refusal::InvalidMove)?;
+            let neighbour = map.neighbour(position, edge).ok_or(Refusal::InvalidMove)?;
             return if map.is_moving(neighbour) { Err(Refusal::RangeBusy.into()) } else { Ok(neighbour) };
         }
         Goal::Boundary(boundary) => {

@@ -11,7 +11,7 @@ const HOUR_MS: u64 = 60 * 60 * 1000;
 
 /// The home of the divided bucket. No range gets this id.
 pub(super) fn home() -> BucketSpace {
-    BucketSpace::of_user(UserId::ROOT, BucketId::spread(30))
+    BucketSpace::for_user(UserId::ROOT, BucketId::spread(30))
 }
 
 /// The range with the names from `upper/` on.

@@ -74,7 +74,7 @@ impl TestBucket {
         let created = metadata.create_bucket_steps(UserId::ROOT, NAME.to_owned(), new, is_spread).await.unwrap();
         let Outcome::BucketCreated { bucket } = created else { panic!("{created:?}") };
         assert_eq!(bucket.is_spread(), is_spread);
-        Self { cluster, home: BucketSpace::of_user(UserId::ROOT, bucket) }
+        Self { cluster, home: BucketSpace::for_user(UserId::ROOT, bucket) }
     }
 
     fn through(&self, cluster: &Cluster) -> Self {

@@ -98,7 +98,7 @@ async fn lifecycle_rules_are_applied_in_every_key_range() {
     let user = UserId::ROOT;
     let created = client.create_bucket(user, "b".to_owned(), String::new()).await;
     let Ok(Outcome::BucketCreated { bucket }) = created else { panic!("{created:?}") };
-    let home = BucketSpace::of_user(user, bucket);
+    let home = BucketSpace::for_user(user, bucket);
     let at_home = |change| Change::Owner { owner: home.owner, change };
     for key in ["a", "z"] {
         let written = client.commit(at_home(OwnerChange::put_object(put_object(bucket, key)))).await.unwrap();

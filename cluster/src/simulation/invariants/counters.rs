@@ -13,7 +13,7 @@ use crate::simulation::world::World;
 pub fn check(world: &World, stored: &StoredRecords) {
     let mut ranges: Vec<BucketSpace> = world.owners().into_iter().map(|owner| owner.home()).collect();
     for (user, home, map) in &stored.maps {
-        ranges.extend(map.ids().into_iter().filter(|id| id != home).map(|id| BucketSpace::of_user(*user, id)));
+        ranges.extend(map.ids().into_iter().filter(|id| id != home).map(|id| BucketSpace::for_user(*user, id)));
     }
     let view = &stored.view;
     let counters = |range: &BucketSpace| bucket::query::counters(view, range.owner, range.bucket).expect("reads");

@@ -43,7 +43,7 @@ pub fn check(stored: &StoredRecords) {
     for (user, _, map) in &stored.maps {
         let names: Vec<NameRange> = (0..map.ranges.len()).map(|position| map.names(position)).collect();
         assert!(NameRange::cover_all(&names), "the map does not cover all names: {map:?}");
-        mapped.extend(map.ranges.iter().map(|range| BucketSpace::of_user(*user, range.id)).zip(names));
+        mapped.extend(map.ranges.iter().map(|range| BucketSpace::for_user(*user, range.id)).zip(names));
     }
     for range in mapped.keys() {
         assert!(bucket_record(stored, *range).is_some(), "{range:?} is in a map, but does not exist");

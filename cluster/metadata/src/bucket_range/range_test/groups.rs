@@ -80,7 +80,7 @@ impl Groups {
         if is_spread {
             system.records.put(SystemSpace.spread_keys(UserId::ROOT), SpreadKeysRecord { count: 1 }.to_bytes());
         }
-        let home = BucketSpace::of_user(UserId::ROOT, spread.unwrap_or(MAIN));
+        let home = BucketSpace::for_user(UserId::ROOT, spread.unwrap_or(MAIN));
         let mut groups = Self {
             home,
             now_ms: START_MS,

@@ -475,8 +475,11 @@ impl KeyScan<'_> {
             ReplicationState::Replica { .. } => None,
         };
         // The queued rows of a partial name may be in the other range.
-        let queued = queued.filter(|_| !self.is_partial(space.bucket, name));
-        self.stored.queued.extend(queued.map(|queued| ((name.to_owned(), version.version), queued)));
+        if let Some(queued) = queued
+            && !self.is_partial(space.bucket, name)
+        {
+            self.stored.queued.insert((name.to_owned(), version.version), queued);
+        }
         let counters = self.sums.counters.entry(space.bucket).or_default();
         let body = match &version.kind {
             VersionKind::DeleteMarker => {
