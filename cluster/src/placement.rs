@@ -9,8 +9,8 @@ pub mod planner;
 mod progress;
 mod ranges;
 mod safety;
-mod tolerance;
-mod volumes;
+pub(crate) mod tolerance;
+pub(crate) mod volumes;
 
 use std::sync::Arc;
 

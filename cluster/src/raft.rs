@@ -36,6 +36,8 @@ pub(crate) mod write_sample;
 /// although the caller gets that error anyway. The only error of its heartbeat workers is that their group has stopped.
 pub const LOG_DIRECTIVES: &str = "openraft=error,openraft::raft=off,openraft::core::heartbeat::worker=off";
 
+#[cfg(test)]
+pub use floor::encode_first_position;
 pub use group::{Group, GroupStatus};
 pub use group_keys::{GroupKeys, OwnersRange};
 pub use group_set::{GroupSet, GroupSetOptions, Opening};

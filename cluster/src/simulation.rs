@@ -14,7 +14,6 @@ mod failing_disks;
 mod faults;
 mod full_disks;
 mod idle;
-mod idle_calls;
 mod invariants;
 mod key_ranges;
 mod lasting_objects;
@@ -24,6 +23,7 @@ mod nine_machines;
 mod node;
 mod node_logs;
 mod outages;
+mod scale;
 mod seeded_random;
 mod topologies;
 mod world;
@@ -51,9 +51,11 @@ use self::client::{Client, Records};
 use self::failing_disks::DiskFaults;
 use self::faults::{AllowedFaults, inject_faults, shrink};
 use self::node::Up;
+use self::scale::Machines;
 use self::topologies::{TOPOLOGIES, Topology};
 use self::world::World;
 use self::wrong_clocks::LockedVersions;
+use crate::id::NodeId;
 use crate::peer::memory::Calls;
 use crate::testing;
 
@@ -101,6 +103,8 @@ struct Scenario {
     accident: Option<Accident>,
     /// The machines and zones of the nodes, in a run that loses whole failure domains.
     topology: Option<Topology>,
+    /// Set if the disks of each machine share a process. Otherwise each disk is a process of its own.
+    machines: Option<Machines>,
     code: Code,
     allowed: AllowedFaults,
     fault_time: Duration,
@@ -132,6 +136,7 @@ impl Scenario {
             disk_faults: None,
             accident: None,
             topology: None,
+            machines: None,
             code: Code::Auto,
             allowed,
             fault_time,
@@ -195,7 +200,15 @@ impl Scenario {
 
     /// Returns whether disks die for good, so that their data has to be rebuilt.
     fn loses_disks(&self) -> bool {
-        self.disk_faults.is_some() || self.accident == Some(Accident::Losses) || self.topology.is_some()
+        let loses_machines = self.topology.is_some() || self.machines.is_some();
+        self.disk_faults.is_some() || self.accident == Some(Accident::Losses) || loses_machines
+    }
+
+    /// Returns the disks of the process that has `node`, in ascending order.
+    fn process_of(&self, node: NodeId) -> Vec<NodeId> {
+        let disks = self.machines.map_or(1, |machines| machines.disks_each);
+        let first = node.0 - (node.0 - 1) % disks;
+        (first..first + disks).map(NodeId).collect()
     }
 }
 

@@ -18,14 +18,14 @@ use crate::metadata::command::Change;
 use crate::metadata::membership::{NodeRecord, NodeState};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::system_change::SystemChange;
-pub use crate::metadata::testing::{initialization, new_node, put_object};
+pub use crate::metadata::testing::{initialization, new_node, put_object, unique_bytes};
 
 /// An active node on a host of its own.
 pub fn node_record(node: NodeId) -> NodeRecord {
     NodeRecord {
         node,
         host: HostId::from_first_node(node),
-        disk: [node.0 as u8; 16],
+        disk: unique_bytes(node),
         peer_address: String::new(),
         web_address: String::new(),
         s3_address: String::new(),

@@ -26,10 +26,16 @@ pub fn initialization() -> SystemChange {
     SystemChange::InitializeCluster { cluster_name: "test".to_owned(), root_key }
 }
 
+/// Returns 16 bytes that no other node has, for the id of its disk or its join token. Up to node 255, each byte is the
+/// number of the node.
+pub fn unique_bytes(node: NodeId) -> [u8; 16] {
+    (u128::from_be_bytes([node.0 as u8; 16]) ^ u128::from(node.0 >> 8)).to_be_bytes()
+}
+
 pub fn new_node(node: NodeId) -> NewNode {
     let address = |port: u16| format!("node{}.example:{port}", node.0);
     NewNode {
-        disk: [node.0 as u8; 16],
+        disk: unique_bytes(node),
         addresses: NodeAddresses { peer: address(9002), web: address(9001), s3: address(9000) },
         zone: String::new(),
         weight: 100,

@@ -1,6 +1,8 @@
 //! A network of simulated nodes in one process, for tests and simulation. It does to calls what a real network does:
 //! delay, loss, cuts in one direction, and nodes that are down. The same seed gives the same random numbers. Time is
-//! tokio's, so a test may pause it.
+//! tokio's, so a test may pause it. Each node is a process of its own, unless it uses the transport of `process`.
+
+mod process;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -55,9 +57,11 @@ struct NetworkState {
     up: BTreeMap<NodeId, UpNode>,
     /// How often each node went down. A transport that was created before the last time reaches nobody.
     stop_counts: BTreeMap<NodeId, u64>,
-    cut: BTreeSet<(NodeId, NodeId)>,
+    /// The directions in which messages are lost, and since when.
+    cut: BTreeMap<(NodeId, NodeId), Instant>,
     links: BTreeMap<(NodeId, NodeId, Class), Link>,
     calls: Calls,
+    answer_bytes: AnswerBytes,
     slow: BTreeSet<NodeId>,
     shares_memory: bool,
 }
@@ -65,9 +69,12 @@ struct NetworkState {
 /// Number and bytes of the calls, by caller, called node and method.
 pub type Calls = BTreeMap<(NodeId, NodeId, u16), (u64, u64)>;
 
+/// Bytes of the answers, by caller, called node and method.
+pub type AnswerBytes = BTreeMap<(NodeId, NodeId, u16), u64>;
+
 #[derive(Clone)]
 struct UpNode {
-    handlers: Handlers,
+    handlers: Arc<Handlers>,
     /// Cancelled when the node goes down.
     stopped: CancellationToken,
 }
@@ -80,28 +87,31 @@ enum Delivery {
 
 impl Network {
     pub fn new(options: NetworkOptions) -> Self {
-        let rng = StdRng::seed_from_u64(options.seed);
-        let up = BTreeMap::new();
-        let stop_counts = BTreeMap::new();
-        let cut = BTreeSet::new();
-        let links = BTreeMap::new();
-        let calls = Calls::new();
-        let slow = BTreeSet::new();
-        let state = NetworkState { options, rng, up, stop_counts, cut, links, calls, slow, shares_memory: false };
+        let state = NetworkState {
+            rng: StdRng::seed_from_u64(options.seed),
+            options,
+            up: BTreeMap::new(),
+            stop_counts: BTreeMap::new(),
+            cut: BTreeMap::new(),
+            links: BTreeMap::new(),
+            calls: Calls::new(),
+            answer_bytes: AnswerBytes::new(),
+            slow: BTreeSet::new(),
+            shares_memory: false,
+        };
         Self { inner: Arc::new(Mutex::new(state)) }
     }
 
     /// Returns the transport with which `node` calls others. It is valid from when the node serves until it goes down.
     pub fn peers(&self, node: NodeId) -> Peers {
-        let stop_count = self.inner.lock().stop_count(node);
-        Arc::new(MemoryPeers { node, stop_count, network: self.clone() })
+        Arc::new(MemoryPeers::new(node, self))
     }
 
     /// Starts the node.
     pub fn serve(&self, node: NodeId, handlers: Handlers) {
         let mut inner = self.inner.lock();
         inner.end(node);
-        inner.up.insert(node, UpNode { handlers, stopped: CancellationToken::new() });
+        inner.up.insert(node, UpNode { handlers: Arc::new(handlers), stopped: CancellationToken::new() });
     }
 
     /// Stops the node. Its work is interrupted, and new calls from and to it are refused.
@@ -113,7 +123,7 @@ impl Network {
 
     /// Loses messages from `from` to `to`, including answers. Messages in the other direction still arrive.
     pub fn cut(&self, from: NodeId, to: NodeId) {
-        self.inner.lock().cut.insert((from, to));
+        self.inner.lock().cut.entry((from, to)).or_insert_with(Instant::now);
     }
 
     /// Cuts both directions between `node` and each of `others`.
@@ -151,12 +161,19 @@ impl Network {
         self.inner.lock().calls.clone()
     }
 
+    pub fn answer_bytes(&self) -> AnswerBytes {
+        self.inner.lock().answer_bytes.clone()
+    }
+
     pub fn set_delay(&self, delay: RangeInclusive<Duration>) {
         self.inner.lock().options.delay = delay;
     }
 
-    fn delivery(&self, from: NodeId, to: NodeId) -> Delivery {
-        self.inner.lock().delivery(from, to)
+    /// Counts the answer to a call from `from` to `to`, and decides how it travels back.
+    fn deliver_answer(&self, from: NodeId, to: NodeId, method: Method, bytes: usize) -> Delivery {
+        let mut inner = self.inner.lock();
+        *inner.answer_bytes.entry((from, to, method.0)).or_default() += bytes as u64;
+        inner.delivery(to, from)
     }
 }
 
@@ -166,9 +183,9 @@ impl NetworkState {
     }
 
     fn end(&mut self, node: NodeId) {
-        if let Some(node) = self.up.remove(&node) {
-            node.stopped.cancel();
-        }
+        // A node that is down has no links.
+        let Some(ended) = self.up.remove(&node) else { return };
+        ended.stopped.cancel();
         self.links.retain(|(from, to, _), _| *from != node && *to != node);
     }
 
@@ -185,7 +202,7 @@ impl NetworkState {
 
     fn delivery(&mut self, from: NodeId, to: NodeId) -> Delivery {
         let lost = self.rng.random_range(0..1000) < self.options.lost_per_mille;
-        if lost || self.cut.contains(&(from, to)) {
+        if lost || self.cut.contains_key(&(from, to)) {
             return Delivery::Lost;
         }
         Delivery::After(self.rng.random_range(self.options.delay.clone()))
@@ -200,17 +217,31 @@ struct MemoryPeers {
 }
 
 impl MemoryPeers {
-    /// Sends a call. It is in transit when this returns.
-    fn send(&self, to: NodeId, method: Method, payload: Payload) -> Result<Sent> {
+    fn new(node: NodeId, network: &Network) -> Self {
+        let stop_count = network.inner.lock().stop_count(node);
+        Self { node, stop_count, network: network.clone() }
+    }
+
+    /// Returns the caller and the called node. Fails if one of them is down.
+    fn ends_of_call(&self, inner: &NetworkState, to: NodeId, method: Method) -> Result<(UpNode, UpNode)> {
         let from = self.node;
-        let context = || format!("{method:?} to node {}", to.0);
-        let mut inner = self.network.inner.lock();
-        let down = |node: NodeId| Error::new(ErrorKind::Unavailable, format!("{}: node {} is down", context(), node.0));
+        let down = |node: NodeId| {
+            Error::new(ErrorKind::Unavailable, format!("{method:?} to node {}: node {} is down", to.0, node.0))
+        };
         if inner.stop_count(from) != self.stop_count {
             return Err(down(from));
         }
         let caller = inner.up.get(&from).ok_or_else(|| down(from))?.clone();
         let callee = inner.up.get(&to).ok_or_else(|| down(to))?.clone();
+        Ok((caller, callee))
+    }
+
+    /// Sends a call. It is in transit when this returns.
+    fn send(&self, to: NodeId, method: Method, payload: Payload) -> Result<Sent> {
+        let from = self.node;
+        let context = || format!("{method:?} to node {}", to.0);
+        let mut inner = self.network.inner.lock();
+        let (caller, callee) = self.ends_of_call(&inner, to, method)?;
         let payload = concatenate(payload);
         inner.record_call(from, to, method, payload.len());
         let delivery = inner.delivery(from, to);
@@ -282,7 +313,7 @@ impl Transport for MemoryPeers {
 
     fn is_up(&self, node: NodeId) -> bool {
         let inner = self.network.inner.lock();
-        let cut = inner.cut.contains(&(self.node, node)) || inner.cut.contains(&(node, self.node));
+        let cut = inner.cut.contains_key(&(self.node, node)) || inner.cut.contains_key(&(node, self.node));
         inner.up.contains_key(&node) && !cut
     }
 
@@ -340,7 +371,8 @@ async fn deliver(network: Network, from: NodeId, to: NodeId, callee: UpNode, mut
         let served = async move {
             // A real answer consists of bytes, so only the kind and the text of an error are sent.
             let answer = handled.await.map(concatenate).map_err(|error| Error::new(error.kind(), error.to_string()));
-            if let Delivery::After(delay) = network.delivery(to, from) {
+            let bytes = answer.as_ref().map_or(0, Bytes::len);
+            if let Delivery::After(delay) = network.deliver_answer(from, to, call.method, bytes) {
                 tokio::time::sleep(delay).await;
                 // If the caller's limit is over, nobody receives this.
                 let _ = call.answer.send(answer);

@@ -77,6 +77,16 @@ pub fn first_position(parent_membership: &StoredMembership) -> AppliedRecord {
     AppliedRecord { last_applied: Some(FIRST), membership: StoredMembership::new(Some(FIRST), membership) }
 }
 
+/// Returns the applied position of a group that begins with these members, like one that a split has created.
+#[cfg(test)]
+pub fn encode_first_position(voters: &[NodeId], learners: &BTreeSet<NodeId>) -> bytes::Bytes {
+    use onggi_types::format::Record as _;
+
+    let voters: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
+    let membership = Membership::new_with_defaults(vec![voters], learners.iter().map(|node| node.0));
+    AppliedRecord { last_applied: Some(FIRST), membership: StoredMembership::new(Some(FIRST), membership) }.to_bytes()
+}
+
 // Detects, on the leader and on the member itself, that a member lacks entries that it has confirmed. Either it was
 // started from an old copy of its disk, or the disk lost synced data. Such a member must not continue, because the
 // majority that committed those entries may have included it. openraft considers this a bug of the caller, so the

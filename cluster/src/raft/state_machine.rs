@@ -296,6 +296,8 @@ impl ApplyBatch {
             }
         }
         batch.put(&self.keys.applied(), &result.applied.to_bytes());
+        // The simulated database copies all its records for a write while a snapshot is open.
+        drop(base);
         self.store.apply(batch)?;
         Ok(result)
     }

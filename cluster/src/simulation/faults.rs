@@ -1,9 +1,11 @@
-//! Injects faults, which are drawn from the seed. A fault often begins before the previous one is over.
+//! Injects faults, which are drawn from the seed. A fault often begins before the previous one is over. Crashes, restarts
+//! and cuts hit whole processes.
 //!
 //! The conditions that must hold despite the faults are in `invariants`.
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use onggi_storage_engine::env::simulated_disk::Crash;
 
 use super::node::{CLOCK_WRONG_MAX_MS, RESERVE, SYNC_TIME, Up};
@@ -54,14 +56,15 @@ impl AllowedFaults {
 /// Causes faults for `time`.
 pub async fn inject_faults(world: World, allowed: AllowedFaults, time: Duration) {
     let end = world.elapsed() + time;
+    let has_shared_processes = world.scenario().machines.is_some();
+    if has_shared_processes && allowed.crashes && allowed.network {
+        inject_faults_of_machines(&world).await;
+    }
     while world.elapsed() < end {
         pause(&world, 100..1500).await;
         match world.random_in(0..26) {
-            0..3 if allowed.crashes => crash(&world, &[any(&world)]),
-            3 if allowed.crashes => {
-                let all = world.known();
-                crash(&world, &all);
-            }
+            0..3 if allowed.crashes => crash(&world, any(&world)),
+            3 if allowed.crashes => crash_all(&world),
             4 if allowed.crashes => restart(&world),
             5 if allowed.crashes => slow_disk(&world),
             6 if allowed.crashes => flush(&world),
@@ -83,12 +86,27 @@ pub async fn inject_faults(world: World, allowed: AllowedFaults, time: Duration)
             17 if allowed.members => change_weight(&world),
             18 | 25 if allowed.members => leave(&world),
             19 if allowed.members => move_to_zone(&world),
+            15..18 if allowed.crashes && has_shared_processes => fail_disk(&world, any(&world)),
             20..22 if allowed.groups => split_group(&world),
             22 if allowed.disks => fill_disk(&world),
             23 | 24 if allowed.network => isolate_leader(&world),
             _ => {}
         }
     }
+}
+
+/// Causes each fault that only whole machines have, because a short run would not draw them all.
+async fn inject_faults_of_machines(world: &World) {
+    // Each disk of one machine fails in turn, so that one of them is the disk with the system group.
+    for disk in world.scenario().process_of(any(world)) {
+        fail_disk(world, disk);
+        pause(world, 2000..4000).await;
+    }
+    crash(world, any(world));
+    pause(world, 1000..2000).await;
+    isolate(world);
+    pause(world, 1000..2000).await;
+    crash_all(world);
 }
 
 fn any(world: &World) -> NodeId {
@@ -110,13 +128,43 @@ fn for_a_while(world: &World, ms: std::ops::Range<u64>, undo: impl FnOnce(&World
     });
 }
 
-fn crash(world: &World, nodes: &[NodeId]) {
-    for node in nodes.iter().copied() {
-        let crash = Crash::ALL[world.random_in(0..Crash::ALL.len() as u64) as usize];
-        world.note(|| format!("node {} crashes: {crash:?}", node.0));
-        world.end(node, crash);
-        for_a_while(world, 10..4000, move |world| world.start(node));
+/// Returns the disks of the process that has `node`, and all other disks.
+fn process_and_others(world: &World, node: NodeId) -> (Vec<NodeId>, Vec<NodeId>) {
+    let disks = world.scenario().process_of(node);
+    let others = world.known().into_iter().filter(|other| !disks.contains(other)).collect();
+    (disks, others)
+}
+
+fn any_crash(world: &World) -> Crash {
+    Crash::ALL[world.random_in(0..Crash::ALL.len() as u64) as usize]
+}
+
+fn crash(world: &World, node: NodeId) {
+    let crash = any_crash(world);
+    let disks = world.scenario().process_of(node);
+    for disk in &disks {
+        world.note(|| format!("node {} crashes: {crash:?}", disk.0));
+        world.end(*disk, crash);
     }
+    for_a_while(world, 10..4000, move |world| disks.into_iter().for_each(|disk| world.start(disk)));
+}
+
+fn crash_all(world: &World) {
+    for node in world.known() {
+        if world.scenario().process_of(node)[0] == node {
+            crash(world, node);
+        }
+    }
+}
+
+/// Takes one disk from a process that goes on. The process marks it failed, and opens it again later.
+fn fail_disk(world: &World, node: NodeId) {
+    world.note(|| format!("the disk of node {} fails", node.0));
+    world.end(node, any_crash(world));
+    if let Some(disk) = world.nodes().get(&node) {
+        disk.host.note_failed(node);
+    }
+    for_a_while(world, 500..4000, move |world| world.start(node));
 }
 
 fn restart(world: &World) {
@@ -124,8 +172,9 @@ fn restart(world: &World) {
     let world = world.clone();
     world.note(|| format!("node {} is restarted", node.0));
     tokio::spawn(async move {
-        world.stop(node).await;
-        world.start(node);
+        let disks = world.scenario().process_of(node);
+        join_all(disks.iter().map(|disk| world.stop(*disk))).await;
+        disks.into_iter().for_each(|disk| world.start(disk));
     });
 }
 
@@ -153,26 +202,34 @@ fn flush(world: &World) {
 fn isolate(world: &World) {
     let node = any(world);
     world.note(|| format!("node {} is cut off", node.0));
-    world.network().isolate(node, world.known().into_iter().filter(|other| *other != node));
+    cut_off(world, node);
     for_a_while(world, 200..5000, |world| world.network().heal_all());
+}
+
+/// Cuts both directions between the process that has `node` and all others.
+pub fn cut_off(world: &World, node: NodeId) {
+    let (disks, others) = process_and_others(world, node);
+    disks.into_iter().for_each(|disk| world.network().isolate(disk, others.iter().copied()));
 }
 
 fn cut_one_way(world: &World) {
     let node = any(world);
-    let others = world.known();
+    let (disks, others) = process_and_others(world, node);
     let can_receive = world.random_in(0..2) == 0;
     world.note(|| format!("node {} {}", node.0, if can_receive { "cannot send" } else { "cannot receive" }));
-    for other in others.into_iter().filter(|other| *other != node) {
-        let (from, to) = if can_receive { (node, other) } else { (other, node) };
-        world.network().cut(from, to);
+    for disk in disks {
+        for &other in &others {
+            let (from, to) = if can_receive { (disk, other) } else { (other, disk) };
+            world.network().cut(from, to);
+        }
     }
     for_a_while(world, 200..5000, |world| world.network().heal_all());
 }
 
 fn partition_network(world: &World) {
     let sides = world.random_in(0..u64::MAX);
-    let (side_a, side_b): (Vec<NodeId>, Vec<NodeId>) =
-        world.known().into_iter().partition(|node| sides >> node.0 & 1 == 0);
+    let is_on_side_a = |node: &NodeId| sides.rotate_right(world.scenario().process_of(*node)[0].0 as u32) & 1 == 0;
+    let (side_a, side_b): (Vec<NodeId>, Vec<NodeId>) = world.known().into_iter().partition(is_on_side_a);
     world.note(|| format!("{side_a:?} and {side_b:?} are separated"));
     side_a.iter().for_each(|node| world.network().isolate(*node, side_b.iter().copied()));
     for_a_while(world, 200..5000, |world| world.network().heal_all());
@@ -186,7 +243,7 @@ fn isolate_leader(world: &World) {
     }
     let leader = leaders[world.random_in(0..leaders.len() as u64) as usize];
     world.note(|| format!("node {}, a leader, is cut off", leader.0));
-    world.network().isolate(leader, world.known().into_iter().filter(|other| *other != leader));
+    cut_off(world, leader);
     for_a_while(world, 2000..8000, |world| world.network().heal_all());
 }
 

@@ -22,6 +22,7 @@ use super::{Accident, Scenario};
 use crate::cluster::{Cluster, ClusterNetwork, ClusterOptions, MembershipOptions};
 use crate::data::{DataKey, EncryptionOptions, RepairOptions};
 use crate::error::Result;
+use crate::hosts::ThisHost;
 use crate::id::{ClusterId, NodeId};
 use crate::metadata::membership::disk_kind::DiskKind;
 use crate::metadata::secret_box::MasterKey;
@@ -55,10 +56,18 @@ pub struct Node {
     pub clock: Arc<SimulatedClock>,
     /// Stands for the file in which a machine of a mirror keeps its fence.
     pub fence: HostFence,
+    /// The state of the latest process of this node.
+    pub host: ThisHost,
     pub process: Process,
     /// The number of times that a process was started on this node.
     pub starts: u64,
     pub health: DiskHealth,
+}
+
+/// What a node gets from its machine when it starts.
+pub struct Machine {
+    pub fence: HostFence,
+    pub host: ThisHost,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -96,10 +105,16 @@ impl Node {
             database,
             clock,
             fence: HostFence::default(),
+            host: ThisHost::default(),
             process: Process::None,
             starts: 0,
             health: DiskHealth::Good,
         }
+    }
+
+    /// Returns a further disk of this node's machine.
+    pub fn new_beside(&self, started_at: Instant) -> Self {
+        Self { clock: self.clock.clone(), fence: self.fence.clone(), ..Self::new(started_at) }
     }
 
     /// Sets the disk's capacity so that `free_bytes` are free. `None` restores the full capacity.
@@ -167,13 +182,15 @@ pub async fn open(
     scenario: Scenario,
     environment: Environment,
     database: MemoryDatabase,
-    fence: HostFence,
+    machine: Machine,
     network: Network,
 ) -> Result<Cluster> {
+    let Machine { fence, host } = machine;
     let engine = open_engine(scenario, environment, database).await?;
     let is_mirror = scenario.topology.is_some_and(|topology| topology.mirror.is_some());
-    let options = ClusterOptions {
+    let mut options = ClusterOptions {
         node,
+        host,
         newest_level,
         groups: scenario.groups,
         // `World` chooses which buckets are spread.
@@ -189,7 +206,7 @@ pub async fn open(
             _ if scenario.accident == Some(Accident::Losses) && scenario.is_one_host => DiskKind::Unknown,
             _ if scenario.topology.is_some_and(|topology| topology.is_tiebreaker(node)) => DiskKind::Metadata,
             // The codes that are promised for a topology assume disks of one kind.
-            _ if scenario.topology.is_some() => DiskKind::Unknown,
+            _ if scenario.topology.is_some() || scenario.machines.is_some() => DiskKind::Unknown,
             (2, 2) => DiskKind::Ssd,
             (2, _) => DiskKind::Hdd,
             _ => DiskKind::Unknown,
@@ -213,14 +230,23 @@ pub async fn open(
         encryption: Some(EncryptionOptions { key: DataKey::derive(&KEY.0), encrypts_all: false }),
         ..ClusterOptions::default()
     };
+    if scenario.machines.is_some_and(|machines| machines.has_default_intervals) {
+        options = with_default_intervals(options);
+    }
     let membership = MembershipOptions {
         cluster: CLUSTER,
         master_key: KEY.into(),
-        founder: node == NodeId::FOUNDER,
+        // A cluster of whole machines is on its disks before any of them starts.
+        founder: node == NodeId::FOUNDER && scenario.machines.is_none(),
         announcement: None,
     };
+    let peers = if scenario.machines.is_some() {
+        network.peers_in_process(node, scenario.process_of(node), options.host.liveness().clone())
+    } else {
+        network.peers(node)
+    };
     let network = ClusterNetwork {
-        peers: fence.guard(network.peers(node)),
+        peers: fence.guard(peers),
         addresses: AddressBook::new(Default::default()),
         serve: Box::new(move |handlers| {
             network.serve(node, handlers.with_fence(fence));
@@ -228,4 +254,10 @@ pub async fn open(
         }),
     };
     Cluster::start_member(options, engine, network, membership).await
+}
+
+/// Lets repair, sweep, the purge of logs and the checks of key ranges run as often as on a server.
+fn with_default_intervals(options: ClusterOptions) -> ClusterOptions {
+    let ClusterOptions { sweep_grace, sweep_interval, repair, raft, range_entries_max, .. } = ClusterOptions::default();
+    ClusterOptions { sweep_grace, sweep_interval, repair, raft, range_entries_max, ..options }
 }

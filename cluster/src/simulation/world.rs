@@ -17,12 +17,13 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::Scenario;
 use super::clock::BEGIN_MS;
-use super::node::{self, DiskHealth, Node, Process, SYNC_TIME, Up};
+use super::node::{self, DiskHealth, Machine, Node, Process, SYNC_TIME, Up};
 use super::topologies::Mirror;
+use super::{Scenario, scale};
 use crate::client::bucket_steps::NewBucket;
 use crate::cluster::Cluster;
+use crate::hosts::ThisHost;
 use crate::id::{BucketId, GroupId, NodeId, OwnerKey, TokenId, UserId};
 use crate::metadata::command::Change;
 use crate::metadata::key::BucketSpace;
@@ -32,7 +33,7 @@ use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
 use crate::peer::memory::{Network, NetworkOptions};
 use crate::raft::GroupStatus;
-use crate::testing::{initialize, new_node};
+use crate::testing::{initialize, new_node, unique_bytes};
 
 /// Time until a node that could not start tries again.
 const START_AGAIN: Duration = Duration::from_secs(1);
@@ -102,7 +103,7 @@ pub enum Position {
 impl World {
     /// Bootstraps a cluster with the system group and the groups of owners. Each group of owners gets some owners with
     /// a bucket. The nodes are separate hosts, the disks of one host, or placed by a topology. In each case they can
-    /// fail one by one.
+    /// fail one by one. Whole machines begin as a settled cluster, which has owners only if clients will use it.
     pub async fn bootstrap(seed: u64, scenario: Scenario) -> Self {
         let network = Network::new(NetworkOptions { seed, delay: QUICK, ..NetworkOptions::default() });
         if scenario.is_one_host {
@@ -123,6 +124,13 @@ impl World {
                 is_verbose: std::env::var_os("ONGGI_TEST_EVENTS").is_some(),
             }),
         };
+        if scenario.machines.is_some() {
+            scale::start_settled(&world, world.inner.started_at).await;
+            if !scenario.fault_time.is_zero() {
+                world.make_owners(&world.wait_until_up(NodeId::FOUNDER).await).await;
+            }
+            return world;
+        }
         world.start(NodeId::FOUNDER);
         let first = world.wait_until_up(NodeId::FOUNDER).await;
         initialize(&first).await;
@@ -172,6 +180,10 @@ impl World {
             }
         }
         *self.inner.owners.lock() = owners;
+    }
+
+    pub fn scenario(&self) -> &Scenario {
+        &self.inner.scenario
     }
 
     pub fn network(&self) -> &Network {
@@ -264,16 +276,22 @@ impl World {
 
     // ---- processes ----
 
-    /// Starts a node. Does nothing if it is already running.
+    /// Starts a node, in the process of its machine if that is running. Does nothing if the node is already running.
     pub fn start(&self, id: NodeId) {
         if self.inner.removed.lock().contains(&id) {
             return;
         }
         let mut nodes = self.nodes();
+        let disks = self.inner.scenario.process_of(id);
+        let running =
+            disks.iter().filter_map(|disk| nodes.get(disk)).find(|disk| !matches!(disk.process, Process::None));
+        let host = running.map_or_else(ThisHost::default, |disk| disk.host.clone());
         let node = nodes.entry(id).or_insert_with(|| Node::new(self.inner.started_at));
         if !matches!(node.process, Process::None) || node.health == DiskHealth::Dead {
             return;
         }
+        host.note_recovered(id);
+        node.host = host.clone();
         node.starts += 1;
         let start = node.starts;
         let scenario = self.inner.scenario;
@@ -286,6 +304,7 @@ impl World {
             && !scenario.shrinks
             && !scenario.has_spread_buckets
             && scenario.disk_faults.is_none()
+            && scenario.machines.is_none()
             && scenario.accident.is_none();
         let newest_level = match scenario.topology {
             Some(topology) if topology.begins_at_level_3() && start == 1 && id.0 <= scenario.nodes => Level(3),
@@ -293,7 +312,8 @@ impl World {
             _ => Level::NEWEST,
         };
         let database = node.database.clone();
-        let opening = node::open(id, newest_level, scenario, node.environment(), database, node.fence.clone(), network);
+        let machine = Machine { fence: node.fence.clone(), host };
+        let opening = node::open(id, newest_level, scenario, node.environment(), database, machine, network);
         let world = self.clone();
         node.process = Process::Starting(tokio::spawn(async move {
             match opening.await {
@@ -525,7 +545,7 @@ async fn admit_at(cluster: &Cluster, new: NewNode, node: NodeId, position: &Posi
     let admit = match position {
         Position::Beside(beside) => SystemChange::AdmitDisk { beside: *beside, node: new },
         Position::NewHost { zone } => {
-            let token = TokenId([node.0 as u8; 16]);
+            let token = TokenId(unique_bytes(node));
             let create = SystemChange::CreateJoinToken { token, expires_ms: u64::MAX, zone: None };
             if cluster.metadata().commit(Change::System(create)).await.is_err() {
                 return false;

@@ -49,8 +49,13 @@ impl Promotions {
         let state = self.groups.entry(status.group).or_default();
         let Some(mut referenced) = referenced_in(leader, status.group) else { return };
         // The leader may be the last node to learn that the bytes are in volumes, so ask all nodes.
-        let maps: Vec<_> = world.up().iter().map(|(_, up)| replica_map(&up.cluster.placement())).collect();
-        referenced.retain(|blob, _| maps.iter().all(|map| map.volume_of(*blob).is_none()));
+        for (_, up) in world.up() {
+            if referenced.is_empty() {
+                break;
+            }
+            let map = replica_map(&up.cluster.placement());
+            referenced.retain(|blob, _| map.volume_of(*blob).is_none());
+        }
         // The bytes of a borrowed blob stay with the group of the key in its id.
         referenced.retain(|blob, _| leader.cluster.placement().group_of(blob.owner()) == status.group);
         let now = Instant::now();
