@@ -54,6 +54,7 @@ const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("cluster/src/peer/incoming.rs", 1),
     ("cluster/src/peer/lane.rs", 1),
     ("cluster/src/peer/memory.rs", 2),
+    ("cluster/src/peer/memory/process.rs", 1),
     ("cluster/src/peer/mesh.rs", 1),
     ("cluster/src/peer/in_process.rs", 1),
     ("cluster/src/peer/server.rs", 1),

@@ -77,7 +77,8 @@ impl SystemRecords {
             }
             self.apply(SystemChange::ReportLevel { node, newest: Level::NEWEST });
         }
-        for record in self.placement().groups.into_values() {
+        for group in self.placement().groups.keys().copied() {
+            let record = GroupRecord::settled(group, vec![NodeId::FOUNDER]);
             self.apply(SystemChange::SetGroup { record, expected_step: 0 });
         }
     }
