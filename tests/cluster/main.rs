@@ -10,6 +10,7 @@ mod files;
 mod fleet;
 mod growth;
 mod load;
+mod many_machines;
 mod member;
 mod network;
 mod old_maps;
