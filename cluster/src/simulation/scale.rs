@@ -112,6 +112,10 @@ pub async fn start_settled(world: &World, started_at: Instant) {
     settled_disks::write(world, started_at, &records).await;
     drop(records);
     let disks = world.known();
+    // The first disk of a machine has the system group. A disk that found no such disk in its process would read the
+    // whole placement from another machine.
+    first_disks(world).into_iter().for_each(|disk| world.start(disk));
+    sleep(Duration::from_millis(100)).await;
     disks.iter().for_each(|disk| world.start(*disk));
     Progress::begin(world, "the start")
         .until(Duration::from_millis(100), || {
