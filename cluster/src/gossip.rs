@@ -110,6 +110,11 @@ impl Gossip {
         self.inner.table.read().condition(node, Instant::now())
     }
 
+    /// Returns a number that rises whenever another process has restarted, even if it was never seen down.
+    pub(crate) fn restarts(&self) -> u64 {
+        self.inner.table.read().restarts()
+    }
+
     /// Includes a disk in the reports of this process, until it leaves or is dropped.
     pub(crate) fn join(&self, disk: &Arc<LocalDisk>) {
         let mut local = self.inner.local.lock();
@@ -131,7 +136,8 @@ impl Gossip {
         local.last_report = None;
     }
 
-    /// Runs until it is dropped. Each disk runs this, and one of them at a time makes the rounds of the process.
+    /// Runs until it is dropped, or the process has no disk left. Each disk runs this from when it answers calls, and one
+    /// of them at a time makes the rounds of the process.
     pub(crate) async fn run(self, level: FormatLevel) {
         level.wait_until_reached(GOSSIP_LEVEL).await;
         let _runner = Runner::new(&self.inner);
@@ -173,10 +179,10 @@ impl Gossip {
         let made_at = Instant::now();
         let report_disk = |disk: Arc<LocalDisk>| {
             let (space, condition) = (disk.state)();
-            let incarnation = self.inner.liveness.local_incarnation(disk.node);
-            DiskReport { node: disk.node, incarnation, space, condition }
+            DiskReport { node: disk.node, space, condition }
         };
-        let report = MachineReport { disks: local.disks.values().filter_map(Weak::upgrade).map(report_disk).collect() };
+        let disks = local.disks.values().filter_map(Weak::upgrade).map(report_disk).collect();
+        let report = MachineReport { incarnation: self.inner.liveness.incarnation(), disks };
         local.last_report = Some((made_at, report.clone()));
         (made_at, report)
     }
@@ -199,7 +205,7 @@ impl Drop for Runner<'_> {
         let mut runners = self.0.runners.lock();
         *runners -= 1;
         if *runners == 0 {
-            *self.0.table.write() = Table::new(self.0.liveness.clone());
+            self.0.table.write().clear();
             self.0.liveness.end_maintenance();
         }
     }

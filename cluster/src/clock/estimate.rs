@@ -11,7 +11,7 @@ use crate::id::HostId;
 
 const DAY_MS: i64 = 86_400_000;
 /// A difference this small is noise of the measurement.
-const NOISE_MS: i64 = 1_000;
+pub(super) const NOISE_MS: i64 = 1_000;
 /// The largest difference at which two clocks still agree.
 const AGREE_MS: i64 = 10_000;
 /// A machine whose clock is off by more than this serves no clients. Their signatures would be refused too.

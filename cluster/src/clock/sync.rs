@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::client::placement::PlacementView;
 use crate::clock::checkpoint::CheckpointFile;
-use crate::clock::estimate::{Checkpoint, PeerClockReading};
+use crate::clock::estimate::{Checkpoint, NOISE_MS, PeerClockReading};
 use crate::clock::{AskedHost, ClusterClock, millis, signed};
 use crate::error::Result;
 use crate::format_level::FormatLevel;
@@ -116,21 +116,27 @@ impl ClockSync {
     /// Asks the other hosts whose turn it is for their time, and updates the estimate with the last answers of all that
     /// are up. An answer stays valid until a clock jumps, because it is kept relative to this host's running time.
     pub async fn update(&self) {
-        let polled_at = self.clock.system_clock.now();
         let others = self.other_hosts();
-        let due = self.clock.with(|shared, _| {
-            shared.polled_at = Some(polled_at);
-            shared.asked.retain(|host, _| others.get(host).is_some_and(Option::is_some));
-            hosts_to_ask(&others, &shared.asked)
-        });
-        let readings = join_all(due.iter().map(|(host, node)| self.read_host_clock(*host, *node))).await;
+        if self.ask_due_hosts(&others).await == Readings::Discarded {
+            self.ask_due_hosts(&others).await;
+        }
         self.clock.with(|shared, now| {
-            for ((host, _), reading) in due.into_iter().zip(readings) {
-                shared.asked.insert(host, AskedHost { at: polled_at, reading });
-            }
             let readings: Vec<PeerClockReading> = shared.asked.values().filter_map(|asked| asked.reading).collect();
             shared.estimate.update(now, others.len() + 1, &readings);
         });
+    }
+
+    async fn ask_due_hosts(&self, others: &BTreeMap<HostId, Option<NodeId>>) -> Readings {
+        let polled_at = self.clock.system_clock.now();
+        let due = self.clock.with(|shared, _| {
+            shared.polled_at = Some(polled_at);
+            shared.asked.retain(|host, _| others.get(host).is_some_and(Option::is_some));
+            hosts_to_ask(others, &shared.asked)
+        });
+        let readings = join_all(due.iter().map(|(host, node)| self.read_host_clock(*host, *node))).await;
+        let answers =
+            due.into_iter().zip(readings).map(|((host, _), reading)| (host, AskedHost { at: polled_at, reading }));
+        self.clock.with(|shared, _| store_answers(&mut shared.asked, answers.collect()))
     }
 
     /// Returns each other host, with a node of it that is up.
@@ -204,6 +210,25 @@ fn hosts_to_ask(
     up
 }
 
+/// What became of the readings of the hosts that were not asked.
+#[derive(Debug, PartialEq, Eq)]
+enum Readings {
+    Kept,
+    Discarded,
+}
+
+/// If a host's time has jumped, this machine may have been suspended. All its other readings would then be wrong.
+fn store_answers(asked: &mut BTreeMap<HostId, AskedHost>, answers: BTreeMap<HostId, AskedHost>) -> Readings {
+    let jump_ms = |(host, answer): (&HostId, &AskedHost)| Some(answer.reading?.wall - asked.get(host)?.reading?.wall);
+    let has_jumped = answers.iter().filter_map(jump_ms).any(|jump_ms| jump_ms.abs() > NOISE_MS);
+    if has_jumped && asked.keys().any(|host| !answers.contains_key(host)) {
+        *asked = answers;
+        return Readings::Discarded;
+    }
+    asked.extend(answers);
+    Readings::Kept
+}
+
 /// A checkpoint, and when it was taken.
 #[derive(Clone, Copy)]
 struct SavedCheckpoint {
@@ -251,6 +276,20 @@ mod tests {
             asked.extend(due.into_iter().map(|(host, _)| (host, AskedHost { at, reading: None })));
         }
         assert!(asked.values().all(|host| host.at > began_at), "a host was left out");
+    }
+
+    #[test]
+    fn old_readings_do_not_outvote_new_ones_after_a_suspension() {
+        let at = std::time::Instant::now();
+        let answers = |hosts: std::ops::Range<u64>, wall: i64| {
+            let answer = |host| (host, AskedHost { at, reading: Some(PeerClockReading { host, wall, agreed: None }) });
+            hosts.map(HostId).map(answer).collect::<BTreeMap<_, _>>()
+        };
+        let mut asked = answers(0..20, 0);
+        assert_eq!(store_answers(&mut asked, answers(0..8, 500)), Readings::Kept);
+        assert_eq!(asked.len(), 20);
+        assert_eq!(store_answers(&mut asked, answers(8..16, 60_000)), Readings::Discarded);
+        assert_eq!(asked.len(), 8);
     }
 
     #[test]

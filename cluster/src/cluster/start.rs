@@ -93,9 +93,10 @@ impl Cluster {
             let ClusterNetwork { peers, addresses, serve } = network;
             let starting =
                 StartingCluster::open(level.clone(), options, engine, (peers, addresses), membership).await?;
-            starting.options.host.gossip.join(&starting.gossip_disk);
             serve(starting.handlers())?;
-            Ok(OpenMember { cluster: starting.cluster(), starting })
+            let cluster = starting.cluster();
+            starting.begin_gossip(&cluster);
+            Ok(OpenMember { cluster, starting })
         })
         .await
     }

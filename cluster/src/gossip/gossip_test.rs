@@ -63,7 +63,6 @@ impl Machines {
             let state = Box::new(move || (space(free_bytes.load(Ordering::Relaxed)), Condition::default()));
             let peers = self.network.peers(node);
             let disk = Arc::new(LocalDisk { node, peers, placement: self.placement.clone(), state });
-            gossip.liveness().set_local_incarnation(node, rand::random());
             gossip.join(&disk);
             self.network.serve(node, Handlers::new().with(Method::GOSSIP, gossip.handler()));
             disks.push(disk);
@@ -143,7 +142,7 @@ fn all_machines_notice_a_lost_machine_and_its_return() {
         machines.each[11] = machines.open(11);
         sleep(NOTICED).await;
         machines.assert_down_for_all(&[]);
-        let incarnation = machines.each[11].gossip.liveness().local_incarnation(lost[0]);
+        let incarnation = Some(machines.each[11].gossip.liveness().incarnation());
         assert!(
             machines.running().all(|machine| machine.gossip.liveness().running_incarnation(lost[0]) == incarnation)
         );
@@ -223,5 +222,33 @@ fn a_process_that_no_longer_gossips_forgets_what_it_knew() {
         sleep(Duration::from_millis(1)).await;
         assert!(!machines.each[0].gossip.is_running());
         assert_eq!(machines.down_according_to(&machines.each[0]), []);
+    });
+}
+
+#[test]
+fn a_restart_is_noticed_even_if_the_machine_was_never_down() {
+    simulate(9, async || {
+        let mut machines = Machines::start(20).await;
+        assert_eq!(machines.each[0].gossip.restarts(), 0);
+        machines.kill(19);
+        machines.each[19] = machines.open(19);
+        sleep(NOTICED).await;
+        assert!(machines.each[..19].iter().all(|machine| machine.gossip.restarts() > 0));
+    });
+}
+
+#[test]
+fn a_disk_that_does_not_know_the_cluster_yet_does_not_blind_its_machine() {
+    simulate(10, async || {
+        let mut machines = Machines::start(3).await;
+        let [node, _] = disks_of(0);
+        let placement = PlacementPublisher::new(Placement::unknown()).1;
+        let state = Box::new(|| (space(0), Condition::default()));
+        let starting = Arc::new(LocalDisk { node, peers: machines.network.peers(node), placement, state });
+        machines.each[0].gossip.join(&starting);
+        machines.kill(1);
+        sleep(NOTICED).await;
+        machines.assert_down_for_all(&disks_of(1));
+        assert!(machines.each[0].gossip.condition(disks_of(2)[0]).is_some());
     });
 }

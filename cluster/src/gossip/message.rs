@@ -12,7 +12,7 @@ use crate::metadata::field::{Field, Record};
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("gossip request")]
 pub struct GossipRequest {
-    /// The reports that the caller has, in the order of their sources. `None` if it asks every machine itself.
+    /// The reports that the caller has, in the order of their sources. `None` if it wants none passed on.
     pub known: Option<Vec<Summary>>,
 }
 
@@ -29,14 +29,14 @@ pub struct GossipAnswer {
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("report of a machine")]
 pub struct MachineReport {
+    /// The random number in the hello of the process's connections.
+    pub incarnation: u64,
     pub disks: Vec<DiskReport>,
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct DiskReport {
     pub node: NodeId,
-    /// The random number in the hello of the disk's connections. A simulated disk has none.
-    pub incarnation: Option<u64>,
     pub space: DiskSpace,
     pub condition: Condition,
 }
@@ -93,10 +93,10 @@ mod tests {
 
         let incoming = Incoming::default();
         let space = DiskSpace { free_bytes: 3, used_bytes: 4, total_bytes: 8, takes_objects: true, incoming };
-        let disk = DiskReport { node: NodeId(2), incarnation: Some(5), space, condition: Condition::default() };
+        let disk = DiskReport { node: NodeId(2), space, condition: Condition::default() };
         let others = vec![Relayed { summary, report: None }];
-        let answer = GossipAnswer { own: MachineReport { disks: vec![disk] }, own_age_ms: 6, others };
-        let own_bytes = [1, 2, 1, 5, 3, 4, 8, 1, 0, 0, 0, 0, 0, 0, 0, 0];
+        let answer = GossipAnswer { own: MachineReport { incarnation: 5, disks: vec![disk] }, own_age_ms: 6, others };
+        let own_bytes = [5, 1, 2, 3, 4, 8, 1, 0, 0, 0, 0, 0, 0, 0, 0];
         assert_eq!(answer.to_bytes().as_ref(), [&[1][..], &own_bytes, &[6, 1], &summary_bytes, &[0]].concat());
     }
 }

@@ -3,24 +3,27 @@
 //! Invariant: a disk of a neighbour is down only if the connections of this process say so. Another machine's word
 //! counts only for machines that are not neighbours.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use rand::seq::IndexedRandom;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::client::placement::Placement;
 use crate::gossip::message::{GossipAnswer, GossipRequest};
 use crate::gossip::table::REPORT_AGE_MAX;
-use crate::gossip::{Gossip, LocalDisk, Neighbourhood};
+use crate::gossip::{Gossip, LocalDisk, Neighbourhood, OWN_REPORT_REUSED_FOR};
 use crate::id::NodeId;
 use crate::metadata::field::Record;
-use crate::peer::{Method, PeerError};
+use crate::peer::{Method, PeerError, Peers};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Rounds overlap, so this limit also bounds their number.
@@ -34,7 +37,7 @@ const PAUSED_AFTER: Duration = Duration::from_secs(2);
 
 const UNREPORTED: &str = "no machine has heard from it lately";
 
-/// Runs until it is dropped.
+/// Runs until it is dropped, or the process has no disk left.
 pub async fn run(gossip: &Gossip) {
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -44,7 +47,10 @@ pub async fn run(gossip: &Gossip) {
         tokio::select! {
             biased;
             Some(()) = rounds.next() => {}
-            _ = ticks.tick() => rounds.extend(watcher.begin_round().map(Round::run)),
+            _ = ticks.tick() => match watcher.begin_round() {
+                Some(round) => rounds.push(round.run()),
+                None => return,
+            },
         }
     }
 }
@@ -57,6 +63,7 @@ struct Watcher {
     neighbourhood: Arc<Neighbourhood>,
     /// The distant disks that were in no report when this process learned of them, and since when.
     awaited: BTreeMap<NodeId, Instant>,
+    probed: Arc<Mutex<BTreeSet<NodeId>>>,
     last_round_at: Instant,
     /// After a pause of this process, all reports are old through no fault of the other machines.
     expire_after: Instant,
@@ -67,13 +74,16 @@ impl Watcher {
         let now = Instant::now();
         let neighbourhood = Arc::default();
         let awaited = BTreeMap::new();
-        Self { gossip, placement: None, neighbourhood, awaited, last_round_at: now, expire_after: now }
+        let probed = Arc::default();
+        Self { gossip, placement: None, neighbourhood, awaited, probed, last_round_at: now, expire_after: now }
     }
 
     /// Returns `None` if no disk of this process works.
     fn begin_round(&mut self) -> Option<Round> {
         let now = Instant::now();
-        let local_disks = self.gossip.local_disks();
+        let mut local_disks = self.gossip.local_disks();
+        // A disk that is starting may know only an earlier cluster, or none. Records of disks are never deleted.
+        local_disks.sort_by_cached_key(|disk| Reverse(disk.placement.current().nodes.len()));
         self.follow_placement(local_disks.first()?, now);
         let (made_at, own_report) = self.gossip.own_report();
         self.gossip.inner.table.write().store(own_report, made_at);
@@ -84,7 +94,9 @@ impl Watcher {
         Some(Round {
             gossip: self.gossip.clone(),
             neighbourhood: self.neighbourhood.clone(),
-            local_disks,
+            local_nodes: local_disks.iter().map(|disk| disk.node).collect(),
+            callers: local_disks.iter().take(CALLERS_MAX).map(|disk| disk.peers.clone()).collect(),
+            probed: self.probed.clone(),
             request: GossipRequest { known }.to_bytes(),
             began_at: now,
         })
@@ -122,11 +134,15 @@ impl Watcher {
     }
 }
 
+/// It holds no `LocalDisk`, which would keep the database of a stopped disk open.
 struct Round {
     gossip: Gossip,
     neighbourhood: Arc<Neighbourhood>,
-    /// It has at least one disk.
-    local_disks: Vec<Arc<LocalDisk>>,
+    local_nodes: Vec<NodeId>,
+    /// The connections of at least one disk of this process.
+    callers: Vec<Peers>,
+    /// The disks that any round is probing. More probes would only add to the load of a slow machine.
+    probed: Arc<Mutex<BTreeSet<NodeId>>>,
     request: Bytes,
     began_at: Instant,
 }
@@ -135,11 +151,10 @@ impl Round {
     async fn run(self) {
         let Neighbourhood { own, neighbours, .. } = &*self.neighbourhood;
         // The other disks of this machine have failed, or have not been opened. In the simulation they are processes.
-        let is_local = |node: &NodeId| self.local_disks.iter().any(|disk| disk.node == *node);
-        let own: Vec<NodeId> = own.iter().copied().filter(|node| !is_local(node)).collect();
+        let own: Vec<NodeId> = own.iter().copied().filter(|node| !self.local_nodes.contains(node)).collect();
         let watched = join_all(neighbours.iter().chain([&own]).map(|disks| self.watch(disks)));
-        let substitutes = join_all(self.substitutes().into_iter().map(|node| self.ask(&self.local_disks[0], node)));
-        tokio::join!(biased; watched, substitutes);
+        let substitutes = join_all(self.substitutes().into_iter().map(|node| self.ask_for_all(node)));
+        join(watched, substitutes).await;
     }
 
     /// Returns a disk of a random distant machine for each neighbour that is down. Otherwise, a machine whose
@@ -147,32 +162,50 @@ impl Round {
     fn substitutes(&self) -> Vec<NodeId> {
         let Neighbourhood { neighbours, distant, .. } = &*self.neighbourhood;
         let is_down = |disks: &&Vec<NodeId>| disks.iter().all(|node| self.gossip.liveness().is_down(*node));
-        let mut random = rand::rng();
-        let machines = neighbours.iter().filter(is_down).filter_map(|_| distant.choose(&mut random));
-        let machines: Vec<&Vec<NodeId>> = machines.collect();
-        machines.into_iter().filter_map(|disks| disks.choose(&mut random).copied()).collect()
+        let choose = |_| distant.choose(&mut rand::rng())?.choose(&mut rand::rng()).copied();
+        neighbours.iter().filter(is_down).filter_map(choose).collect()
     }
 
-    /// Asks one disk of a machine for all, and then probes each disk that was not in the answer.
+    /// Asks one disk of a machine for all, and probes each disk that is not in the answer.
     async fn watch(&self, disks: &[NodeId]) {
-        let sources: BTreeSet<NodeId> = {
-            let table = self.gossip.inner.table.read();
-            disks.iter().filter_map(|node| table.source_of(*node)).collect()
-        };
-        let calls = sources.into_iter().map(|node| timeout(PROBE_AFTER, self.ask(&self.local_disks[0], node)));
-        let answered: Vec<NodeId> = join_all(calls).await.into_iter().flatten().flatten().collect();
-        join_all(disks.iter().filter(|node| !answered.contains(node)).map(|node| self.probe(*node))).await;
+        let mut answers = pin!(join_all(self.contacts(disks).into_iter().map(|node| self.ask_for_all(node))));
+        if let Ok(answers) = timeout(PROBE_AFTER, &mut answers).await {
+            let answered = answers.concat();
+            join_all(disks.iter().filter(|node| !answered.contains(node)).map(|node| self.probe(*node))).await;
+        } else {
+            let doubted = disks.iter().filter(|node| !self.is_reported_recently(**node));
+            join(answers, join_all(doubted.map(|node| self.probe(*node)))).await;
+        }
+    }
+
+    /// Returns the first disk of each process that reports any of `disks`, or else one that is not known to be down.
+    fn contacts(&self, disks: &[NodeId]) -> BTreeSet<NodeId> {
+        let table = self.gossip.inner.table.read();
+        let mut contacts: BTreeSet<NodeId> = disks.iter().filter_map(|node| table.source_of(*node)).collect();
+        if contacts.is_empty() {
+            contacts.extend(disks.iter().copied().find(|node| !self.gossip.liveness().is_down(*node)));
+        }
+        contacts
+    }
+
+    fn is_reported_recently(&self, node: NodeId) -> bool {
+        let since = self.began_at.checked_sub(OWN_REPORT_REUSED_FOR).unwrap_or(self.began_at);
+        self.gossip.inner.table.read().is_reported_since(node, since)
     }
 
     async fn probe(&self, node: NodeId) {
-        let callers = &self.local_disks[..self.local_disks.len().min(CALLERS_MAX)];
-        let answers = join_all(callers.iter().map(|caller| self.ask(caller, node))).await;
+        if !self.probed.lock().insert(node) {
+            return;
+        }
+        let request = GossipRequest { known: None }.to_bytes();
+        let answers = join_all(self.callers.iter().map(|caller| self.ask(caller, node, request.clone()))).await;
+        self.probed.lock().remove(&node);
         if answers.iter().any(|disks| disks.contains(&node)) {
             return;
         }
         // A disk that refuses the call, as it does behind a fence, is still up.
-        let is_up = callers.iter().any(|caller| caller.peers.is_up(node));
-        let error = callers.iter().find_map(|caller| caller.peers.last_error(node));
+        let is_up = self.callers.iter().any(|caller| caller.is_up(node));
+        let error = self.callers.iter().find_map(|caller| caller.last_error(node));
         let mut table = self.gossip.inner.table.write();
         // A later round may have had an answer meanwhile.
         if table.is_reported_since(node, self.began_at) {
@@ -186,10 +219,14 @@ impl Round {
         }
     }
 
+    async fn ask_for_all(&self, node: NodeId) -> Vec<NodeId> {
+        self.ask(&self.callers[0], node, self.request.clone()).await
+    }
+
     /// Calls a disk, and stores its answer. Returns the disks of its process, or none without an answer.
-    async fn ask(&self, caller: &LocalDisk, node: NodeId) -> Vec<NodeId> {
+    async fn ask(&self, caller: &Peers, node: NodeId, request: Bytes) -> Vec<NodeId> {
         let asked_at = Instant::now();
-        let answer = caller.peers.call(node, Method::GOSSIP, vec![self.request.clone()], CALL_LIMIT).await;
+        let answer = caller.call(node, Method::GOSSIP, vec![request], CALL_LIMIT).await;
         let Some(answer) = answer.ok().and_then(|bytes| GossipAnswer::from_bytes(&bytes).ok()) else {
             return Vec::new();
         };

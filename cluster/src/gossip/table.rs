@@ -22,6 +22,7 @@ pub struct Table {
     disks: BTreeMap<NodeId, KnownDisk>,
     /// The disks that have dropped out of the reports since the last `take_missing`.
     missing: Vec<NodeId>,
+    restarts: u64,
 }
 
 struct StoredReport {
@@ -35,13 +36,23 @@ struct StoredReport {
 
 struct KnownDisk {
     space: DiskSpace,
+    incarnation: u64,
     /// The source of the report that has the disk, or `None` if it is in no current report.
     source: Option<NodeId>,
 }
 
 impl Table {
     pub fn new(liveness: Liveness) -> Self {
-        Self { liveness, reports: BTreeMap::new(), disks: BTreeMap::new(), missing: Vec::new() }
+        Self { liveness, reports: BTreeMap::new(), disks: BTreeMap::new(), missing: Vec::new(), restarts: 0 }
+    }
+
+    /// Returns how often a disk was reported by another process than before.
+    pub fn restarts(&self) -> u64 {
+        self.restarts
+    }
+
+    pub fn clear(&mut self) {
+        *self = Self { restarts: self.restarts, ..Self::new(self.liveness.clone()) };
     }
 
     pub fn space(&self, node: NodeId) -> Option<DiskSpace> {
@@ -80,8 +91,10 @@ impl Table {
             dropped.for_each(|disk| self.note_missing(disk.node, other));
         }
         for disk in &report.disks {
-            self.disks.insert(disk.node, KnownDisk { space: disk.space, source: Some(source) });
-            self.liveness.set_running_incarnation(disk.node, disk.incarnation);
+            let known = KnownDisk { space: disk.space, incarnation: report.incarnation, source: Some(source) };
+            let before = self.disks.insert(disk.node, known);
+            self.restarts += u64::from(before.is_some_and(|before| before.incarnation != report.incarnation));
+            self.liveness.set_running_incarnation(disk.node, Some(report.incarnation));
             self.liveness.mark_up(disk.node);
         }
         self.reports.insert(source, StoredReport { digest: report.digest(), report, made_at, is_doubted: false });

@@ -135,7 +135,7 @@ impl Dial<'_> {
 // The hello is the first frame in each direction. It identifies the sender and its protocol, which both sides check
 // before anything else is sent. The certificate proves which node it is. The hello adds its disk, because a node that
 // was set up again on an empty disk, with its old certificate, would vote and acknowledge without what it knew before.
-// It also adds a random number for each start of the node, because a copy of a data directory has the certificate and
+// It also adds a random number for each process, because a copy of a data directory has the certificate and
 // the disk of the original.
 
 /// The range of protocol versions that this release supports.
@@ -167,7 +167,7 @@ pub struct Hello {
     /// Class of the connection, as the caller wants it.
     pub class: Class,
     pub release: String,
-    /// A random number for each start of the node; 0 for an invited node.
+    /// A random number for each process; 0 for an invited node.
     pub incarnation: u64,
 }
 

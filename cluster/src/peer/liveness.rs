@@ -11,8 +11,9 @@ use crate::id::NodeId;
 use crate::peer::PeerError;
 
 /// Clones are cheap and share their state.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Liveness {
+    incarnation: u64,
     inner: Arc<State>,
 }
 
@@ -20,13 +21,22 @@ pub struct Liveness {
 struct State {
     is_maintained: AtomicBool,
     down: RwLock<BTreeMap<NodeId, PeerError>>,
-    /// The incarnation of each disk whose machine reports it as running.
+    /// The incarnation of the process that reports each disk as running.
     running: RwLock<BTreeMap<NodeId, u64>>,
-    /// The last incarnation of each disk that this process has opened.
-    local: RwLock<BTreeMap<NodeId, u64>>,
+}
+
+impl Default for Liveness {
+    fn default() -> Self {
+        Self { incarnation: rand::random(), inner: Arc::default() }
+    }
 }
 
 impl Liveness {
+    /// Returns the random number that tells this process from any other with the same disks.
+    pub fn incarnation(&self) -> u64 {
+        self.incarnation
+    }
+
     /// Returns whether gossip runs. Without it, nothing is known here.
     pub fn is_maintained(&self) -> bool {
         self.inner.is_maintained.load(Ordering::Relaxed)
@@ -41,17 +51,9 @@ impl Liveness {
         self.inner.down.read().get(&node).cloned()
     }
 
-    /// Returns the random number that identifies the current start of a disk, if its machine reports it as running.
+    /// Returns the incarnation of the process that reports a disk as running.
     pub fn running_incarnation(&self, node: NodeId) -> Option<u64> {
         self.inner.running.read().get(&node).copied()
-    }
-
-    pub(crate) fn local_incarnation(&self, node: NodeId) -> Option<u64> {
-        self.inner.local.read().get(&node).copied()
-    }
-
-    pub(crate) fn set_local_incarnation(&self, node: NodeId, incarnation: u64) {
-        self.inner.local.write().insert(node, incarnation);
     }
 
     pub(crate) fn begin_maintenance(&self) {

@@ -50,8 +50,6 @@ pub(super) struct MeshState {
     pub cluster: ClusterId,
     disk: DiskId,
     release: String,
-    /// A random number for this start of the node.
-    incarnation: u64,
     identity: RwLock<TlsIdentity>,
     pub book: AddressBook,
     pub limits: PeerLimits,
@@ -75,12 +73,9 @@ impl Mesh {
     pub fn new(options: MeshOptions) -> Result<Self> {
         let MeshOptions { node, cluster, disk, release, credentials, book, limits, liveness } = options;
         let identity = RwLock::new(TlsIdentity::for_member(&credentials)?);
-        let incarnation = rand::random();
-        liveness.set_local_incarnation(node, incarnation);
         let peers = RwLock::default();
         let removal = watch::Sender::new(None);
-        let inner =
-            MeshState { node, cluster, disk, release, incarnation, identity, book, limits, liveness, peers, removal };
+        let inner = MeshState { node, cluster, disk, release, identity, book, limits, liveness, peers, removal };
         Ok(Self { inner: Arc::new(inner) })
     }
 
@@ -167,7 +162,8 @@ impl MeshState {
     }
 
     pub fn hello(&self, class: Class) -> Hello {
-        Hello { incarnation: self.incarnation, ..Hello::new(self.cluster, self.node, self.disk, class, &self.release) }
+        let incarnation = self.liveness.incarnation();
+        Hello { incarnation, ..Hello::new(self.cluster, self.node, self.disk, class, &self.release) }
     }
 
     /// Allows new attempts to connect, because the node has opened a connection to this one.

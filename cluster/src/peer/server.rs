@@ -95,7 +95,8 @@ impl Server {
     /// another process with this node's identity is still active. A node that was merely restarted has closed its old
     /// connections, or has been silent on them since. An idle node is silent too, so gossip is asked as well.
     pub fn register_connection(self: &Arc<Self>, node: NodeId, incarnation: u64) -> Option<NodeConnection> {
-        if self.mesh.inner.liveness.running_incarnation(node).is_some_and(|running| running != incarnation) {
+        let reported = self.mesh.inner.liveness.running_incarnation(node);
+        if reported.is_some_and(|reported| reported != incarnation) {
             return None;
         }
         let last_received_at = Mutex::new(Instant::now());
@@ -104,7 +105,11 @@ impl Server {
         let mut by_node = self.by_node.lock();
         let connections = by_node.entry(node).or_default();
         let silent_after = self.mesh.inner.limits.down_after;
-        if connections.iter().any(|other| other.incarnation != incarnation && other.silence() < silent_after) {
+        let mut of_other_processes = connections.iter().filter(|other| other.incarnation != incarnation);
+        if reported.is_some() {
+            // The caller is the process that answers at the node's address, so the other one is the copy.
+            of_other_processes.for_each(|other| other.superseded.cancel());
+        } else if of_other_processes.any(|other| other.silence() < silent_after) {
             return None;
         }
         connections.push_back(connection.clone());
@@ -150,7 +155,7 @@ impl NodeConnection {
         *self.connection.last_received_at.lock() = Instant::now();
     }
 
-    /// Waits until the node has opened too many newer connections.
+    /// Waits until the node has opened too many newer connections, or this one has turned out to be of a copy.
     pub async fn superseded(&self) {
         self.connection.superseded.cancelled().await;
     }

@@ -57,6 +57,18 @@ impl StartingCluster {
         Cluster { inner: Arc::new(inner) }
     }
 
+    /// Starts the gossip. That cannot wait for the other jobs, because it tells a copy of a disk from the original.
+    pub fn begin_gossip(&self, cluster: &Cluster) {
+        if self.membership.is_none() {
+            return;
+        }
+        let gossip = self.options.host.gossip.clone();
+        gossip.join(&self.gossip_disk);
+        cluster.inner.jobs.spawn_finite("gossip", (gossip, self.level.clone()), |(gossip, level), stop| async move {
+            stop.run_until_cancelled(gossip.run(level)).await;
+        });
+    }
+
     pub fn run(self, cluster: &Cluster, local_groups: LocalGroups) {
         let Self {
             options,
@@ -84,8 +96,6 @@ impl StartingCluster {
             });
             let updater = PlacementUpdater::new(groups.system().clone(), metadata.clone(), publisher, addresses);
             jobs.spawn("placement", updater, PlacementUpdater::run);
-            let gossip = (options.host.gossip.clone(), level.clone());
-            jobs.spawn_resumable("gossip", gossip, |(gossip, level)| gossip.run(level));
             let report = LevelReport { node, system: groups.system().clone(), metadata: metadata.clone(), level };
             jobs.spawn_finite("level report", report, LevelReport::run);
             let kind = KindReport { parts: parts.clone(), kind: disk_kind, engine: self.engine.clone() };

@@ -170,9 +170,11 @@ impl Conditions {
         }
     }
 
-    /// Returns a number that rises whenever this node may have missed a write.
+    /// Returns a number that rises whenever this node may have missed a write. A process that restarts forgets the
+    /// notifications that it still had to send.
     pub(crate) fn missed_write_count(&self) -> u64 {
-        self.parts.repairs.dropped() + self.parts.chunks.extents_lost() + self.state.lock().possible_misses
+        let ConditionsParts { repairs, chunks, gossip, .. } = &*self.parts;
+        repairs.dropped() + chunks.extents_lost() + gossip.restarts() + self.state.lock().possible_misses
     }
 
     /// Records a comparison that left nothing missing. `missed_writes` is the value of `missed_write_count` at the

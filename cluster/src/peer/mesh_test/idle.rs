@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::FutureExt;
 use tokio_util::sync::CancellationToken;
 
 use super::{ANNA, BERTA, CLUSTER, Cluster, authority, handlers, mesh};
@@ -32,4 +33,15 @@ async fn a_copy_is_refused_while_gossip_reports_an_original_that_has_no_connecti
     assert!(server.register_connection(ANNA, 1).is_some());
     liveness.set_running_incarnation(ANNA, None);
     assert!(server.register_connection(ANNA, 2).is_some());
+}
+
+#[tokio::test]
+async fn a_copy_that_came_first_does_not_lock_out_the_process_that_gossip_reports() {
+    let berta = mesh(&authority(CLUSTER), BERTA, AddressBook::new(BTreeMap::new()));
+    let liveness = berta.inner.liveness.clone();
+    let server = Server::new(berta, Handlers::new(), CancellationToken::new());
+    let copy = server.register_connection(ANNA, 2).expect("nothing is known yet");
+    liveness.set_running_incarnation(ANNA, Some(1));
+    assert!(server.register_connection(ANNA, 1).is_some());
+    assert!(copy.superseded().now_or_never().is_some());
 }

@@ -60,15 +60,16 @@ pub async fn check_replaceable(
     Ok(lost_logs(peers, node, others).await?)
 }
 
-/// Replaces the database of a disk, which nothing may have open. `nodes` are the other disks of this process.
-pub async fn replace(options: EngineOptions, nodes: &LocalNodes) -> Result<()> {
+/// Replaces the database of a disk, which nothing may have open. `nodes` are the other disks of this process. Other
+/// machines may still know the disk under the incarnation in `liveness`.
+pub async fn replace(options: EngineOptions, nodes: &LocalNodes, liveness: Liveness) -> Result<()> {
     let data_dir = options.data_dir.clone();
     // The lock is held while the other nodes are asked, so that this node cannot be running in another process.
     let lock = disk::lock(&data_dir)?;
     let identity = load_identity(&data_dir)?;
     let entries = PeerFiles::new(&data_dir).nodes()?;
     let others: Vec<NodeId> = entries.keys().copied().filter(|other| *other != identity.node).collect();
-    let mesh = peers::mesh(&identity, AddressBook::new(entries), PeerLimits::default(), Liveness::default())?;
+    let mesh = peers::mesh(&identity, AddressBook::new(entries), PeerLimits::default(), liveness)?;
     let connections = Jobs::default();
     connections.spawn("peer connections", mesh.clone(), Mesh::run);
     let peers: Peers = Arc::new(InProcessTransport::new(mesh, nodes.clone()));
@@ -102,7 +103,7 @@ pub async fn replace_at_start(options: EngineOptions, error: anyhow::Error) -> R
     tracing::error!(error = format!("{error:#}"), "the database is damaged; the other disks are asked for a new one");
     let deadline = Instant::now() + START_WAIT_MAX;
     loop {
-        match replace(options.clone(), &LocalNodes::default()).await {
+        match replace(options.clone(), &LocalNodes::default(), Liveness::default()).await {
             Ok(()) => return Ok(()),
             Err(cause) if Instant::now() >= deadline => {
                 return Err(error.context(format!("cannot be replaced: {cause:#}")));

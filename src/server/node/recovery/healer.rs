@@ -285,7 +285,8 @@ impl Healer {
         let mut obstacle = None;
         if is_damaged && !self.replacements.are_too_many(Instant::now()) {
             let parts = self.host.parts();
-            match database::replace(parts.engine_options(&self.data_dir), &parts.nodes).await {
+            let liveness = parts.this_host.liveness().clone();
+            match database::replace(parts.engine_options(&self.data_dir), &parts.nodes, liveness).await {
                 Ok(()) => {
                     parts.system.damage_log().record_replacement(&self.data_dir.join("rocks"));
                     self.replacements.note(Instant::now());
