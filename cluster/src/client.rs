@@ -12,6 +12,7 @@ mod quota;
 pub mod ranges;
 mod read_index_calls;
 mod reader;
+pub mod recent_reads;
 mod remote_view;
 mod routing;
 mod service;
@@ -33,6 +34,7 @@ use crate::client::proposer::Proposer;
 use crate::client::quota::UsageCache;
 use crate::client::ranges::{MapCache, QuotaReadings};
 use crate::client::reader::Reader;
+use crate::client::recent_reads::SystemProgress;
 use crate::clock::{ClusterClock, FAR_OFF_MS, TimeRange};
 use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::ThisHost;
@@ -79,6 +81,7 @@ struct ClientParts {
     usage_cache: UsageCache,
     range_maps: MapCache,
     quota_readings: QuotaReadings,
+    system_progress: SystemProgress,
 }
 
 /// Returns a command that gets its ID and its time when it is committed. It is boxed at once, because it is large, and
@@ -113,6 +116,7 @@ impl MetadataClient {
                 usage_cache,
                 range_maps: MapCache::default(),
                 quota_readings: QuotaReadings::default(),
+                system_progress: SystemProgress::default(),
             }),
         }
     }
@@ -231,12 +235,16 @@ impl MetadataClient {
         // Run in a task of its own: a closed connection must not cancel the proposal, because a retry needs its answer.
         let proposer = self.inner.proposer.clone();
         let started_at = Instant::now();
+        let is_for_system = matches!(command.change, Change::System(_));
         let proposal = spawn(async move {
             let outcome = proposer.propose(&mut command, shared_start).await;
             drop(permit);
             outcome.map(|outcome| (outcome, command))
         });
         let outcome = proposal.await.map_err(|panic| Error::caused_by(ErrorKind::OutcomeUnknown, "commit", panic))?;
+        if is_for_system {
+            self.inner.system_progress.note_proposal();
+        }
         self.inner.host.note_commit(started_at.elapsed());
         outcome
     }

@@ -38,6 +38,7 @@ pub const LOG_DIRECTIVES: &str = "openraft=error,openraft::raft=off,openraft::co
 
 #[cfg(test)]
 pub use floor::encode_first_position;
+pub use format::AppliedRecord;
 pub use group::{Group, GroupStatus};
 pub use group_keys::{GroupKeys, OwnersRange};
 pub use group_set::{GroupSet, GroupSetOptions, Opening};

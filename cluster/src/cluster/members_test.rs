@@ -41,6 +41,7 @@ mod canary_test;
 mod divided_bucket_test;
 mod full_disks_test;
 mod held_view_test;
+mod recent_reads_test;
 mod releases_test;
 mod split_test;
 
