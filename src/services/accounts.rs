@@ -35,6 +35,7 @@ use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_cluster::metadata::view::MetadataView;
 use onggi_formats::reason::{Message, Reason};
 use tokio::sync::Semaphore;
 
@@ -92,6 +93,19 @@ struct Account {
     password: Option<PasswordRecord>,
 }
 
+impl Account {
+    fn read(view: &dyn MetadataView, user: UserId) -> onggi_cluster::Result<Option<Self>> {
+        let Some(user) = account::query::user(view, user)? else { return Ok(None) };
+        let password = account::query::password(view, user.id)?;
+        Ok(Some(Self { user, password }))
+    }
+}
+
+/// Returns whether the user exists and is enabled.
+fn is_enabled(user: &Option<UserRecord>) -> bool {
+    user.as_ref().is_some_and(|user| user.enabled)
+}
+
 impl AccountService {
     pub(super) fn new(metadata: MetadataAccess, master_key: &MasterKeys) -> Self {
         Self {
@@ -111,12 +125,7 @@ impl AccountService {
     }
 
     async fn account(&self, user: UserId) -> Result<Option<Account>> {
-        let account = self.metadata.read_system(move |view| {
-            let Some(user) = account::query::user(view, user)? else { return Ok(None) };
-            let password = account::query::password(view, user.id)?;
-            Ok(Some(Account { user, password }))
-        });
-        Ok(account.await?)
+        Ok(self.metadata.read_system(move |view| Account::read(view, user)).await?)
     }
 
     async fn account_by_name(&self, name: &str) -> Result<Option<Account>> {

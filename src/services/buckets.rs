@@ -166,14 +166,12 @@ impl BucketService {
 
     /// Returns the CORS settings for a preflight request, which has no principal. They are read in the range of `key`.
     pub async fn cors_for_preflight(&self, name: &BucketName, key: Option<&str>) -> Result<Bytes> {
-        let owner = self.owner(name).await?;
-        Ok(self.metadata.read_range_of(owner, name, key, |_, _, _| Ok(())).await?.bucket.cors)
+        Ok(self.metadata.any_bucket(name, key).await?.cors)
     }
 
     /// Returns the settings of a website for requests without a principal. They are read in the range of `key`.
     pub async fn website(&self, name: &BucketName, key: &str) -> Result<Bytes> {
-        let owner = self.owner(name).await?;
-        Ok(self.metadata.read_range_of(owner, name, Some(key), |_, _, _| Ok(())).await?.bucket.website)
+        Ok(self.metadata.any_bucket(name, Some(key)).await?.website)
     }
 
     /// Returns the caller's own buckets whose name begins with `prefix` and is greater than `after`.

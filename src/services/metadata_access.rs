@@ -8,11 +8,13 @@ mod bucket_reads;
 pub(crate) mod early_checks;
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::client::ranges::InRange;
+use onggi_cluster::client::recent_reads::Recent;
 use onggi_cluster::client::user_keys::ListBuckets;
 use onggi_cluster::client::user_removal::UserRemovalOutcome;
 use onggi_cluster::id::{GroupId, OwnerKey, UserId};
@@ -58,6 +60,15 @@ pub(super) struct MetadataAccess {
 
 /// A consistent snapshot of a bucket that the principal may use, or of one of its key ranges, with the result of a query.
 pub(super) type InBucket<T> = InRange<T>;
+
+/// The result of `MetadataAccess::look_up`.
+pub(super) struct Lookup<T> {
+    pub found: T,
+    /// The result reflects every change that was acknowledged before this time. Caches count their age from it.
+    pub read_at: Instant,
+    /// Whether the read was linearizable, so that repeating it would show nothing that the request must see.
+    pub is_current: bool,
+}
 
 impl MetadataAccess {
     pub fn new(client: MetadataClient) -> Self {
@@ -253,6 +264,20 @@ impl MetadataAccess {
     {
         let _step = access::step("read accounts");
         Ok(self.client.read(Route::System, query).await?)
+    }
+
+    /// Like `read_system`, for what every request reads. In a large cluster, the result may be as stale as an entry of a
+    /// `ShortCache`, but only if `accept` returns true for it. Accept nothing for which the request would be refused.
+    pub async fn look_up<T, Q>(&self, query: Q, accept: impl Fn(&T) -> bool + Send + Sync) -> Result<Lookup<T>>
+    where
+        T: Send + 'static,
+        Q: Fn(&dyn MetadataView) -> onggi_cluster::Result<T> + Send + Sync + 'static,
+    {
+        let _step = access::step("read accounts");
+        let now = Instant::now();
+        let Recent { found, age } = self.client.read_recent(query, accept).await?;
+        let read_at = age.and_then(|age| now.checked_sub(age)).unwrap_or(now);
+        Ok(Lookup { found, read_at, is_current: age.is_none() })
     }
 
     /// Reads this node's own copy, which may be stale.

@@ -34,8 +34,8 @@ impl<K: Hash + Eq, V: Clone> ShortCache<K, V> {
         (now.saturating_duration_since(read_at) < AGE_MAX).then_some(value)
     }
 
-    /// Caches a value. `read_at` must be a time before the lookup began, so that the entry is not considered newer than
-    /// its data.
+    /// Caches a value. `read_at` must be a time before the read began, or `Lookup::read_at`, so that the entry is not
+    /// considered newer than its data.
     pub fn put(&self, read_at: Instant, key: K, value: V) {
         self.entries.insert(key, (read_at, value));
     }

@@ -20,6 +20,7 @@ use onggi_cluster::metadata::account;
 use onggi_cluster::metadata::bucket::{self, BucketPolicyRecord, BucketRecord, DefaultKey, Ownership};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::Author;
+use onggi_cluster::metadata::view::MetadataView;
 use onggi_types::format::Level;
 
 use crate::access::BucketAccess;
@@ -33,7 +34,7 @@ use crate::buckets::access_logs::LoggedBucket;
 use crate::deferred::Deferred;
 use crate::drive::spaces;
 use crate::error::{Error, Result};
-use crate::metadata_access::MetadataAccess;
+use crate::metadata_access::{Lookup, MetadataAccess};
 use crate::name::BucketName;
 use crate::objects::bucket_view;
 use crate::short_cache::ShortCache;
@@ -42,7 +43,7 @@ use crate::short_cache::ShortCache;
 pub struct PolicyService {
     metadata: MetadataAccess,
     /// A cache of bucket owners by bucket name. A stale entry admits nobody, because the old owner no longer has the
-    /// bucket.
+    /// bucket. `admit` then looks the owner up again.
     bucket_owners: Arc<ShortCache<String, Arc<Principal>>>,
     /// A cache of bucket settings, used for requests by the bucket's owner. Adding or removing a Deny for the owner
     /// takes effect on other nodes when their entry expires.
@@ -194,68 +195,81 @@ impl PolicyService {
     /// that do not exist. Elsewhere they are restricted callers, who may do what `RestrictedCaller::verdict` allows.
     /// `key` is the same as for `bucket_access`.
     pub async fn admit(&self, sender: RequestSender, bucket: &BucketName, key: Option<&str>) -> Result<Admission> {
-        let bucket_owner = self.bucket_owner(bucket).await?;
-        let is_own = |bucket_owner: &Arc<Principal>| {
-            sender.principal.as_ref().is_some_and(|asks| asks.user == bucket_owner.user)
-        };
-        if let Some(bucket_owner) = bucket_owner.as_ref().filter(|bucket_owner| is_own(bucket_owner)) {
-            let access = self.access_of_owner(bucket_owner, bucket, key).await?;
-            let log = access.as_ref().and_then(|access| access.log.clone());
-            let admission = match access.filter(|access| sender.is_limited() || access.restricts_owner()) {
-                Some(access) => {
-                    let teams = self.teams_of(&sender, &access).await?;
-                    sender.admit_as_restricted_owner(access, teams, bucket.as_str())
+        let mut bucket_owner = self.bucket_owner(bucket).await?;
+        let mut may_be_stale = true;
+        // The rare futures are boxed, because they are large and would enlarge that of every request.
+        while let Some(owner) = bucket_owner {
+            let error = if sender.principal.as_ref().is_some_and(|asks| asks.user == owner.user) {
+                match self.access_of_owner(&owner, bucket, key).await {
+                    Ok(access) => return self.admit_owner(sender, bucket, access).await,
+                    Err(error) => error,
                 }
-                None => sender.admit_as_self(bucket.as_str()),
+            } else {
+                match Box::pin(self.bucket_access(&owner, bucket, key)).await {
+                    Ok(access) => return Box::pin(self.admit_non_owner(sender, bucket, &owner, access)).await,
+                    Err(error) => error,
+                }
             };
-            return Ok(Admission { log, ..admission? });
+            match error {
+                // The name belongs to another user by now.
+                Error::AccessDenied if may_be_stale => may_be_stale = false,
+                Error::Refused(Refusal::NoSuchBucket) if self.shows_missing_buckets(&sender) => return Err(error),
+                // A policy that an older release accepted but this one does not enforce admits nobody. It is older than
+                // the policies that restrict owners.
+                Error::Refused(Refusal::NoSuchBucket) | Error::AccessDenied | Error::Policy(_) => {
+                    return sender.admit_as_self(bucket.as_str());
+                }
+                error => return Err(error),
+            }
+            bucket_owner = Box::pin(self.look_up_bucket_owner(bucket, may_be_stale)).await?;
         }
-        // Boxed, because this future is large and would enlarge that of every request.
-        Box::pin(self.admit_non_owner(sender, bucket, key, bucket_owner)).await
+        if self.shows_missing_buckets(&sender) && !Box::pin(self.bucket_name_exists(bucket)).await? {
+            return Err(Error::Refused(Refusal::NoSuchBucket));
+        }
+        sender.admit_as_self(bucket.as_str())
+    }
+
+    /// Returns whether the admission tells the sender that a bucket is missing. Users learn it from the operation.
+    fn shows_missing_buckets(&self, sender: &RequestSender) -> bool {
+        sender.principal.is_none() && !self.metadata.dialect().has_minio_rights()
+    }
+
+    async fn admit_owner(
+        &self,
+        sender: RequestSender,
+        bucket: &BucketName,
+        access: Arc<BucketAccess>,
+    ) -> Result<Admission> {
+        let log = access.log.clone();
+        let admission = if sender.is_limited() || access.restricts_owner() {
+            let teams = self.teams_of(&sender, &access).await?;
+            sender.admit_as_restricted_owner(access, teams, bucket.as_str())?
+        } else {
+            sender.admit_as_self(bucket.as_str())?
+        };
+        Ok(Admission { log, ..admission })
     }
 
     async fn admit_non_owner(
         &self,
         sender: RequestSender,
         bucket: &BucketName,
-        key: Option<&str>,
-        bucket_owner: Option<Arc<Principal>>,
+        bucket_owner: &Principal,
+        mut access: BucketAccess,
     ) -> Result<Admission> {
-        let access = match &bucket_owner {
-            Some(bucket_owner) => match Box::pin(self.bucket_access(bucket_owner, bucket, key)).await {
-                // A policy that an older release accepted but this one does not enforce admits nobody.
-                Err(Error::Refused(Refusal::NoSuchBucket) | Error::AccessDenied | Error::Policy(_)) => None,
-                access => Some(access?),
-            },
-            None => None,
-        };
-        let shows_missing = sender.principal.is_none() && !self.metadata.dialect().has_minio_rights();
-        if shows_missing && bucket_owner.is_none() && !Box::pin(self.bucket_name_exists(bucket)).await? {
-            return Err(Error::Refused(Refusal::NoSuchBucket));
+        let teams = self.teams_of(&sender, &access).await?;
+        let mut principal = Principal { credential_check: sender.credential_check(), ..bucket_owner.clone() };
+        if let Some(caller) = sender.principal.as_ref()
+            && bucket.is_drive()
+        {
+            let drive = (bucket_owner.user, vec![bucket.as_str().to_owned()]);
+            let role = Box::pin(spaces::role_in(&self.metadata, drive, caller.user)).await?;
+            access.member = role.map(|role| (caller.user, role));
+            principal.author = Some(Arc::new(Author { user: caller.user, device: format!("{}'s S3", caller.name) }));
         }
-        let teams = match &access {
-            Some(access) => self.teams_of(&sender, access).await?,
-            None => Vec::new(),
-        };
-        match (bucket_owner, access, sender) {
-            (Some(bucket_owner), Some(mut access), sender) => {
-                let mut principal =
-                    Principal { credential_check: sender.credential_check(), ..Principal::clone(&bucket_owner) };
-                if let Some(caller) = sender.principal.as_ref()
-                    && bucket.is_drive()
-                {
-                    let drive = (bucket_owner.user, vec![bucket.as_str().to_owned()]);
-                    let role = Box::pin(spaces::role_in(&self.metadata, drive, caller.user)).await?;
-                    access.member = role.map(|role| (caller.user, role));
-                    principal.author =
-                        Some(Arc::new(Author { user: caller.user, device: format!("{}'s S3", caller.name) }));
-                }
-                let log = access.log.clone();
-                let restricted = RestrictedCaller::new(sender, Arc::new(access), teams, bucket.as_str());
-                Ok(Admission { principal, log, restricted: Some(restricted) })
-            }
-            (_, _, sender) => sender.admit_as_self(bucket.as_str()),
-        }
+        let log = access.log.clone();
+        let restricted = RestrictedCaller::new(sender, Arc::new(access), teams, bucket.as_str());
+        Ok(Admission { principal, log, restricted: Some(restricted) })
     }
 
     /// Returns the teams of the sender, if they can matter in the bucket.
@@ -274,19 +288,17 @@ impl PolicyService {
         owner: &Principal,
         bucket: &BucketName,
         key: Option<&str>,
-    ) -> Result<Option<Arc<BucketAccess>>> {
+    ) -> Result<Arc<BucketAccess>> {
         let now = Instant::now();
-        if let Some(cached) = self.owner_access_cache.get(bucket.as_str(), now) {
-            return Ok(Some(cached));
+        // The entry may be that of an earlier bucket of this name.
+        if let Some(cached) = self.owner_access_cache.get(bucket.as_str(), now)
+            && cached.owner() == owner.user
+        {
+            return Ok(cached);
         }
-        let access = match Box::pin(self.bucket_access(owner, bucket, key)).await {
-            Ok(access) => Arc::new(access),
-            // Policies that this release does not understand are older than those that restrict owners.
-            Err(Error::Refused(Refusal::NoSuchBucket) | Error::AccessDenied | Error::Policy(_)) => return Ok(None),
-            Err(error) => return Err(error),
-        };
+        let access = Arc::new(Box::pin(self.bucket_access(owner, bucket, key)).await?);
         self.owner_access_cache.put(now, bucket.as_str().to_owned(), access.clone());
-        Ok(Some(access))
+        Ok(access)
     }
 
     /// Clears the cached bucket settings, so that the next requests by owners see new settings.
@@ -300,28 +312,27 @@ impl PolicyService {
         Ok(existing.is_some())
     }
 
-    /// Returns the owner of the bucket, or `None` if there is no owner or the owner is disabled.
+    /// Returns the owner of the bucket, which may be stale, or `None` if there is no owner or the owner is disabled.
     async fn bucket_owner(&self, bucket: &BucketName) -> Result<Option<Arc<Principal>>> {
-        let now = Instant::now();
-        if let Some(bucket_owner) = self.bucket_owners.get(bucket.as_str(), now) {
+        if let Some(bucket_owner) = self.bucket_owners.get(bucket.as_str(), Instant::now()) {
             return Ok(Some(bucket_owner));
         }
-        Box::pin(self.look_up_bucket_owner(bucket, now)).await
+        Box::pin(self.look_up_bucket_owner(bucket, true)).await
     }
 
-    async fn look_up_bucket_owner(&self, bucket: &BucketName, now: Instant) -> Result<Option<Arc<Principal>>> {
+    async fn look_up_bucket_owner(&self, bucket: &BucketName, may_be_stale: bool) -> Result<Option<Arc<Principal>>> {
         let name = bucket.as_str().to_owned();
-        let owner = self
-            .metadata
-            .read_system(move |view| match bucket::query::bucket_name(view, &name)? {
-                Some(existing) if !existing.pending => {
-                    Ok(account::query::user(view, existing.owner)?.map(|owner| (owner, existing.key())))
-                }
-                _ => Ok(None),
-            })
-            .await?;
-        let Some((owner, key)) = owner.filter(|(owner, _)| owner.enabled) else { return Ok(None) };
-        self.metadata.cache_owner_key(now, bucket.as_str().to_owned(), owner.id, key);
+        let query = move |view: &dyn MetadataView| match bucket::query::bucket_name(view, &name)? {
+            Some(existing) if !existing.pending => {
+                let owner = account::query::user(view, existing.owner)?.filter(|owner| owner.enabled);
+                Ok(owner.map(|owner| (owner, existing.key())))
+            }
+            _ => Ok(None),
+        };
+        let Lookup { found, read_at, .. } =
+            self.metadata.look_up(query, move |owner| may_be_stale && owner.is_some()).await?;
+        let Some((owner, key)) = found else { return Ok(None) };
+        self.metadata.cache_owner_key(read_at, bucket.as_str().to_owned(), owner.id, key);
         let bucket_owner = Arc::new(Principal {
             // Hidden, because restricted callers would see it in listings, and the owner signs in with it.
             name: String::new(),
@@ -329,7 +340,7 @@ impl PolicyService {
             // The principal is cached, so `admit` adds the sender's checks for each request.
             ..Principal::new(owner, CredentialCheck::none())
         });
-        self.bucket_owners.put(now, bucket.as_str().to_owned(), bucket_owner.clone());
+        self.bucket_owners.put(read_at, bucket.as_str().to_owned(), bucket_owner.clone());
         Ok(Some(bucket_owner))
     }
 }

@@ -4,8 +4,9 @@
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use futures::TryFutureExt;
 use onggi_cluster::id::{GrantId, UserId};
-use onggi_cluster::metadata::account::{GrantKind, GrantRecord, TouchGrant};
+use onggi_cluster::metadata::account::{GrantKind, GrantRecord, TouchGrant, query};
 use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_formats::reason::Reason;
@@ -14,7 +15,7 @@ use onggi_tasks::spawn;
 use crate::accounts::token::{Token, TokenKind, hashes_equal};
 use crate::accounts::{
     ACCESS_TOKEN_LIFETIME, Account, AccountError, AccountService, CONSOLE_SESSION_LIFETIME, REFRESH_TOKEN_LIFETIME,
-    Result, SHOWN_CODE_LIFETIME, ms, user_name,
+    Result, SHOWN_CODE_LIFETIME, is_enabled, ms, user_name,
 };
 use crate::{CredentialCheck, Error, Principal};
 
@@ -65,13 +66,11 @@ impl AccountService {
     }
 
     async fn caller_for_token(&self, token: &Token) -> Result<Caller> {
-        let read_at = Instant::now();
         let hash = token.hash();
-        if let Some(caller) = self.caller_cache.get(&hash, read_at) {
+        if let Some(caller) = self.caller_cache.get(&hash, Instant::now()) {
             return Ok(caller);
         }
-        let (grant, account) = futures::try_join!(self.grant(token.user, token.grant), self.account(token.user))?;
-        let (grant, account) = grant.zip(account).ok_or(AccountError::InvalidToken)?;
+        let (grant, account, read_at) = Box::pin(self.look_up_grant(token.user, token.grant)).await?;
         let now = self.latest_time();
         let proof = check_token(&grant, token, now)?;
         if !account.is_grant_valid(&grant, now) {
@@ -89,11 +88,22 @@ impl AccountService {
         Ok(caller)
     }
 
+    /// Returns a grant with its account, and the time at which both were current. The grant may be invalid.
+    async fn look_up_grant(&self, user: UserId, grant: GrantId) -> Result<(GrantRecord, Account, Instant)> {
+        let begun_at = Instant::now();
+        let account = self.metadata.look_up(move |view| Account::read(view, user), Option::is_some);
+        let (grant, account) = futures::try_join!(self.grant(user, grant), account.map_err(AccountError::Service))?;
+        let grant = grant.ok_or(AccountError::InvalidToken)?;
+        let is_valid = account.found.as_ref().is_some_and(|found| found.is_grant_valid(&grant, self.latest_time()));
+        // The grant may have been made under a password that a stale account does not have yet.
+        let found = if is_valid || account.is_current { account.found } else { self.account(user).await? };
+        Ok((grant, found.ok_or(AccountError::InvalidToken)?, begun_at.min(account.read_at)))
+    }
+
     /// Returns the principal of a user, or `None` if the user does not exist or is disabled.
     pub async fn principal(&self, user: UserId, check: CredentialCheck) -> Result<Option<Principal>> {
-        let account = self.account(user).await?;
-        let user = account.map(|account| account.user).filter(|user| user.enabled);
-        Ok(user.map(|user| Principal::new(user, check)))
+        let user = self.metadata.look_up(move |view| query::user(view, user), is_enabled).await?.found;
+        Ok(user.filter(|user| user.enabled).map(|user| Principal::new(user, check)))
     }
 
     /// Returns the user's principal if `grant`, a sign-in or app password, is still valid. This authenticates
@@ -120,10 +130,8 @@ impl AccountService {
     }
 
     async fn check_grant(&self, user: UserId, grant: GrantId) -> Result<Account> {
-        let (grant, account) = futures::try_join!(self.grant(user, grant), self.account(user))?;
-        let valid = grant.zip(account).filter(|(grant, account)| account.is_grant_valid(grant, self.latest_time()));
-        let (_, account) = valid.ok_or(AccountError::InvalidToken)?;
-        Ok(account)
+        let (grant, account, _) = Box::pin(self.look_up_grant(user, grant)).await?;
+        if account.is_grant_valid(&grant, self.latest_time()) { Ok(account) } else { Err(AccountError::InvalidToken) }
     }
 
     /// Records the last use in the background, so that the request does not wait.

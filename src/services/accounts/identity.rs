@@ -20,7 +20,7 @@ use crate::accounts::{self, AccountError, AccountService, Caller, user_name};
 use crate::drive::drive_bucket::DriveKeys;
 use crate::error::{Error, Result};
 use crate::fresh::{self, KeyPair};
-use crate::metadata_access::MetadataAccess;
+use crate::metadata_access::{Lookup, MetadataAccess};
 use crate::short_cache::ShortCache;
 
 mod limited;
@@ -87,21 +87,24 @@ impl IdentityService {
 
     /// Like `credentials`, but the principal has no checks, because requests share the cached value.
     async fn cached_credentials(&self, access_key: &str) -> Result<Credentials> {
-        let now = Instant::now();
-        if let Some(credentials) = self.cache.get(access_key, now) {
+        if let Some(credentials) = self.cache.get(access_key, Instant::now()) {
             return Ok(credentials);
         }
-        let credentials = Box::pin(self.look_up(access_key)).await?;
-        self.cache.put(now, access_key.to_owned(), credentials.clone());
+        let (credentials, read_at) = Box::pin(self.look_up(access_key)).await?;
+        self.cache.put(read_at, access_key.to_owned(), credentials.clone());
         Ok(credentials)
     }
 
-    async fn look_up(&self, access_key: &str) -> Result<Credentials> {
+    /// Returns the credentials, and the time at which they were current.
+    async fn look_up(&self, access_key: &str) -> Result<(Credentials, Instant)> {
         if let Some(user) = DriveKeys::user_of(access_key) {
             return self.look_up_drive_key(user).await;
         }
         let wanted = access_key.to_owned();
-        self.decrypt_credentials(self.metadata.read_system(move |view| FoundKey::read(view, &wanted)).await?)
+        let is_enabled =
+            |found: &Option<FoundKey>| found.as_ref().is_some_and(|found| found.key.enabled && found.user.enabled);
+        let key = self.metadata.look_up(move |view| FoundKey::read(view, &wanted), is_enabled).await?;
+        Ok((self.decrypt_credentials(key.found)?, key.read_at))
     }
 
     /// Like `credentials`, but reads this node's own copy of the records, which may be stale. An administrator must be
@@ -124,18 +127,19 @@ impl IdentityService {
         Ok(Credentials { principal, secret })
     }
 
-    async fn look_up_drive_key(&self, user: UserId) -> Result<Credentials> {
-        let found = self.metadata.read_system(move |view| {
+    async fn look_up_drive_key(&self, user: UserId) -> Result<(Credentials, Instant)> {
+        let query = move |view: &dyn MetadataView| {
             if account::space::is_space(view, user)? { Ok(None) } else { account::query::user(view, user) }
-        });
-        let user = found.await?.ok_or(Error::UnknownAccessKey)?;
+        };
+        let Lookup { found, read_at, .. } = self.metadata.look_up(query, accounts::is_enabled).await?;
+        let user = found.ok_or(Error::UnknownAccessKey)?;
         if !user.enabled {
             return Err(Error::Disabled);
         }
         let KeyPair { access_key, secret } = self.drive_keys.key_of(user.id);
         // A presigned URL gives access to the drive, and never to the admin API.
         let principal = Principal { admin: false, access_key, ..Principal::new(user, CredentialCheck::none()) };
-        Ok(Credentials { principal, secret })
+        Ok((Credentials { principal, secret }, read_at))
     }
 
     /// Creates the root user with this key in a new cluster. If this was done before, changes nothing and returns

@@ -163,10 +163,13 @@ impl TeamService {
 
     /// Returns the teams that the user is in now.
     pub(crate) async fn teams_of_user(&self, user: UserId) -> Result<Vec<UserId>> {
-        let now = Instant::now();
-        let memberships = self.metadata.read_system(move |view| team::teams_of(view, user)).await?;
-        let teams: Vec<UserId> = memberships.into_iter().map(|(team, _)| team).collect();
-        self.metadata.teams.put(now, user, teams.clone());
+        self.look_up_teams(user, false).await
+    }
+
+    async fn look_up_teams(&self, user: UserId, may_be_stale: bool) -> Result<Vec<UserId>> {
+        let memberships = self.metadata.look_up(move |view| team::teams_of(view, user), move |_| may_be_stale).await?;
+        let teams: Vec<UserId> = memberships.found.into_iter().map(|(team, _)| team).collect();
+        self.metadata.teams.put(memberships.read_at, user, teams.clone());
         Ok(teams)
     }
 
@@ -174,7 +177,7 @@ impl TeamService {
     pub(crate) async fn cached_teams_of_user(&self, user: UserId) -> Result<Vec<UserId>> {
         match self.metadata.teams.get(&user, Instant::now()) {
             Some(teams) => Ok(teams),
-            None => self.teams_of_user(user).await,
+            None => self.look_up_teams(user, true).await,
         }
     }
 

@@ -1,7 +1,8 @@
 //! Finds a bucket by its name, authorizes the principal, and reads in the bucket's home, in the key range of an object,
 //! or in all ranges (docs/internals/key-ranges.md).
 //!
-//! Invariant: a query about an object runs in the range that holds its key. Any other range would find nothing.
+//! Invariants: a query about an object runs in the range that holds its key. Any other range would find nothing. An
+//! owner key from a cache only says where to ask: a bucket is missing only if a linearizable read of its name led there.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -9,7 +10,7 @@ use std::time::Instant;
 use futures::future::BoxFuture;
 use onggi_cluster::client::ranges::BucketRef;
 use onggi_cluster::id::{BucketId, OwnerKey, UserId};
-use onggi_cluster::metadata::bucket::{self, BucketRecord, Counters};
+use onggi_cluster::metadata::bucket::{self, BucketNameRecord, BucketRecord, Counters};
 use onggi_cluster::metadata::bucket_range::listing::Listing;
 use onggi_cluster::metadata::key::BucketSpace;
 use onggi_cluster::metadata::outcome::Refusal;
@@ -19,8 +20,18 @@ use onggi_observability::access;
 use crate::access::authorization::authorize;
 use crate::access::principal::Principal;
 use crate::error::{Error, Result};
-use crate::metadata_access::{InBucket, MetadataAccess};
+use crate::metadata_access::{InBucket, Lookup, MetadataAccess};
 use crate::name::{BucketName, ObjectTarget};
+
+/// How the search for a bucket gets its next owner key.
+#[derive(Clone, Copy)]
+enum KeySearch {
+    /// From a source that may be stale.
+    Hint,
+    /// From a linearizable read, because the bucket was not where the hint said.
+    Current,
+    Done,
+}
 
 impl MetadataAccess {
     /// Reads in the home of the bucket `name`, if it exists and the principal may use it. The home has the settings, but
@@ -127,12 +138,8 @@ impl MetadataAccess {
         Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + Sync + 'static,
     {
         let query = Arc::new(query);
-        let mut cached_key = self.cached_owner_key(user, name);
-        loop {
-            let (owner, is_current) = match cached_key.take() {
-                Some(owner) => (owner, false),
-                None => (self.key_of_name(user, name).await?, true),
-            };
+        let mut search = KeySearch::Hint;
+        while let Some(owner) = self.next_owner_key(&mut search, user, name).await? {
             let name = name.as_str().to_owned();
             let query = query.clone();
             let in_bucket = if let Some(key) = key {
@@ -146,10 +153,35 @@ impl MetadataAccess {
                 })
                 .await?
             };
-            if in_bucket.is_some() || is_current {
-                return in_bucket.ok_or(Error::Refused(Refusal::NoSuchBucket));
+            if let Some(in_bucket) = in_bucket {
+                return Ok(in_bucket);
             }
         }
+        Err(Error::Refused(Refusal::NoSuchBucket))
+    }
+
+    /// Returns the record of any user's bucket, from the range that holds `key`, without authorizing a principal.
+    pub async fn any_bucket(&self, name: &BucketName, key: Option<&str>) -> Result<BucketRecord> {
+        let text = name.as_str().to_owned();
+        let query =
+            move |view: &dyn MetadataView| Ok(bucket::query::bucket_name(view, &text)?.filter(|named| !named.pending));
+        let hint = self.look_up(query, Option::is_some).await?;
+        match self.bucket_of_name(hint.found, name, key).await {
+            Err(Error::Refused(Refusal::NoSuchBucket)) if !hint.is_current => {
+                self.bucket_of_name(self.bucket_name(name).await?, name, key).await
+            }
+            found => found,
+        }
+    }
+
+    async fn bucket_of_name(
+        &self,
+        named: Option<BucketNameRecord>,
+        name: &BucketName,
+        key: Option<&str>,
+    ) -> Result<BucketRecord> {
+        let user = named.ok_or(Error::Refused(Refusal::NoSuchBucket))?.owner;
+        Ok(self.read_range_of(user, name, key, |_, _, _| Ok(())).await?.bucket)
     }
 
     /// Reads in the range that holds `key`, in a bucket that was found before. Returns `None` if the bucket is gone.
@@ -200,12 +232,8 @@ impl MetadataAccess {
             + 'static,
     {
         authorize(principal, principal.user)?;
-        let mut cached_key = self.cached_owner_key(principal.user, name);
-        loop {
-            let (owner, is_current) = match cached_key.take() {
-                Some(owner) => (owner, false),
-                None => (self.key_of_name(principal.user, name).await?, true),
-            };
+        let mut search = KeySearch::Hint;
+        while let Some(owner) = self.next_owner_key(&mut search, principal.user, name).await? {
             let bucket = BucketRef::Name { owner, name: name.as_str().to_owned() };
             let page = {
                 let _step = access::step("read metadata");
@@ -214,10 +242,8 @@ impl MetadataAccess {
             if let Some(page) = page {
                 return Ok(page);
             }
-            if is_current {
-                return Err(Box::pin(self.missing_bucket_error(principal, name)).await);
-            }
         }
+        Err(Box::pin(self.missing_bucket_error(principal, name)).await)
     }
 
     /// Runs `query` in every range of a bucket that was found before. The ranges are not read at one instant. The result
@@ -251,25 +277,55 @@ impl MetadataAccess {
         Ok(sum)
     }
 
+    /// Returns the next owner key under which the user may have the bucket, or `None` if the user has no such bucket.
+    async fn next_owner_key(
+        &self,
+        search: &mut KeySearch,
+        user: UserId,
+        name: &BucketName,
+    ) -> Result<Option<OwnerKey>> {
+        let accepts_hint = match *search {
+            KeySearch::Hint => true,
+            KeySearch::Current => false,
+            KeySearch::Done => return Ok(None),
+        };
+        if name.is_drive() {
+            *search = KeySearch::Done;
+            return Ok(Some(user.owner_key()));
+        }
+        if accepts_hint && let Some(key) = self.cached_owner_key(user, name) {
+            *search = KeySearch::Current;
+            return Ok(Some(key));
+        }
+        let key = self.key_of_name(user, name, accepts_hint).await?;
+        *search = if key.is_current { KeySearch::Done } else { KeySearch::Current };
+        Ok(Some(key.found))
+    }
+
     fn cached_owner_key(&self, user: UserId, name: &BucketName) -> Option<OwnerKey> {
         let (owner, key) = self.owner_key_cache.get(name.as_str(), Instant::now())?;
         (owner == user).then_some(key)
     }
 
     /// Returns the owner key under which the user has the bucket, if there is such a bucket.
-    fn key_of_name(&self, user: UserId, name: &BucketName) -> BoxFuture<'_, Result<OwnerKey>> {
-        let is_drive = name.is_drive();
+    fn key_of_name(
+        &self,
+        user: UserId,
+        name: &BucketName,
+        accepts_hint: bool,
+    ) -> BoxFuture<'_, Result<Lookup<OwnerKey>>> {
         let name = name.as_str().to_owned();
         Box::pin(async move {
-            let now = Instant::now();
             let bucket_name = name.clone();
-            let key = if is_drive {
-                user.owner_key()
-            } else {
-                self.read_system(move |view| bucket::query::key_of_name(view, user, &bucket_name)).await?
+            let query = move |view: &dyn MetadataView| {
+                let named = bucket::query::bucket_name(view, &bucket_name)?;
+                Ok(named.filter(|named| named.owner == user && !named.pending).map(|named| named.key()))
             };
-            self.cache_owner_key(now, name, user, key);
-            Ok(key)
+            let Lookup { found, read_at, is_current } =
+                self.look_up(query, move |key| accepts_hint && key.is_some()).await?;
+            let key = found.unwrap_or(user.owner_key());
+            self.cache_owner_key(read_at, name, user, key);
+            Ok(Lookup { found: key, read_at, is_current })
         })
     }
 

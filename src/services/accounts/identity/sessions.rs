@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{self, ROLE};
-use onggi_cluster::metadata::account::{factor, person};
+use onggi_cluster::metadata::account::{factor, person, query};
 use onggi_cluster::metadata::limits::IAM_LINKS;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
@@ -22,8 +22,8 @@ use crate::access::credential_check::CredentialCheck;
 use crate::access::key_limits::{IamIdentity, KeyLimits, PRINCIPAL_TAG};
 use crate::access::policy::Facts;
 use crate::access::principal::{Principal, Secret};
-use crate::accounts::group_links;
 use crate::accounts::identity::{Credentials, DirectoryEntry, IdentityService};
+use crate::accounts::{group_links, is_enabled};
 use crate::error::{Error, Result};
 use crate::fresh::KeyPair;
 
@@ -215,7 +215,8 @@ impl IdentityService {
             SessionParent::Password(user) => {
                 let user = UserId(user);
                 let role = session.role.clone();
-                if self.metadata.read_system(move |view| has_password_session_ended(view, user, role.as_ref())).await? {
+                let query = move |view: &dyn MetadataView| has_password_session_ended(view, user, role.as_ref());
+                if self.metadata.look_up(query, |has_ended| !has_ended).await?.found {
                     return Err(Error::Disabled);
                 }
                 Some(self.principal_of_account(user).await?)
@@ -270,16 +271,14 @@ impl IdentityService {
             }
             Ok(Some(documents))
         };
-        self.metadata.read_system(read).await
+        Ok(self.metadata.look_up(read, Option::is_some).await?.found)
     }
 
     /// Returns the principal of an enabled account, without admin rights. Sessions have no access to the admin API.
     async fn principal_of_account(&self, account: UserId) -> Result<Principal> {
-        match self.user(account).await {
-            Ok(user) if user.enabled => Ok(Principal { admin: false, ..Principal::new(user, CredentialCheck::none()) }),
-            Ok(_) | Err(Error::Refused(Refusal::NoSuchUser)) => Err(Error::Disabled),
-            Err(error) => Err(error),
-        }
+        let user = self.metadata.look_up(move |view| query::user(view, account), is_enabled).await?.found;
+        let user = user.filter(|user| user.enabled).ok_or(Error::Disabled)?;
+        Ok(Principal { admin: false, ..Principal::new(user, CredentialCheck::none()) })
     }
 
     /// Returns the account of the role, limited to what the role may do.
@@ -290,15 +289,18 @@ impl IdentityService {
         let stored_name = format!("{ROLE}{name}");
         let limits = match links {
             Some(links) => {
-                let policies = self.metadata.read_system(move |view| group_links::policies(view, account, &links));
+                let query = move |view: &dyn MetadataView| group_links::policies(view, account, &links);
+                let policies = self.metadata.look_up(query, |policies| !policies.is_empty()).await?.found;
                 let identity = IamIdentity { name, path: "/".to_owned(), id, session: Some(session) };
-                KeyLimits::for_identity(&policies.await?, identity)
+                KeyLimits::for_identity(&policies, identity)
             }
-            None => match self.iam_identity(account, &stored_name).await {
-                Ok(record) if record.id == id => KeyLimits::for_role(record, session),
-                Ok(_) | Err(Error::Refused(Refusal::NoSuchIamUser)) => return Err(Error::UnknownAccessKey),
-                Err(error) => return Err(error),
-            },
+            None => {
+                let query = move |view: &dyn MetadataView| {
+                    Ok(iam::iam_identity(view, account, &stored_name)?.filter(|record| record.id == id))
+                };
+                let record = self.metadata.look_up(query, Option::is_some).await?.found;
+                KeyLimits::for_role(record.ok_or(Error::UnknownAccessKey)?, session)
+            }
         };
         Ok(Principal { limits: Some(limits.map_err(|_fault| Error::AccessDenied)?.into()), ..principal })
     }
