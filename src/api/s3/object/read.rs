@@ -211,41 +211,43 @@ impl ObjectRead {
 }
 
 pub async fn get_object(services: &Services, request: Request) -> Result<Reply> {
-    for _ in 0..RESOLVE_ATTEMPTS_MAX {
-        let read = match decide(services, &request).await? {
-            ReadOutcome::NotModified(reply) => return Ok(reply),
-            ReadOutcome::Read(read) => read,
-        };
-        let checksum = match read.checksum(services, &request).await {
-            Err(Error::Vanished) => continue,
-            checksum => checksum?,
-        };
-        let bytes = read.range.end - read.range.start;
-        let opened = match services.objects.read(&read.found, read.range.clone()).await {
-            Err(Error::Vanished) => continue,
-            opened => opened?,
-        };
-        let mut reply = reply::with_body(read.status(), ReplyBody::object(opened, bytes));
-        read.write_headers(&request, checksum.as_ref(), reply.headers_mut())?;
-        services.read_events.report(OBJECT_GET, &request.principal, &read.found).await;
-        return Ok(reply);
-    }
-    Err(Error::Vanished.into())
+    answer(services, &request, Wanted::Body).await
 }
 
 pub async fn head_object(services: &Services, request: Request) -> Result<Reply> {
+    answer(services, &request, Wanted::Headers).await
+}
+
+#[derive(Clone, Copy)]
+enum Wanted {
+    Headers,
+    Body,
+}
+
+/// Answers the request, and starts again if the version is replaced while it is opened.
+async fn answer(services: &Services, request: &Request, wanted: Wanted) -> Result<Reply> {
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
-        let read = match decide(services, &request).await? {
+        let read = match decide(services, request).await? {
             ReadOutcome::NotModified(reply) => return Ok(reply),
             ReadOutcome::Read(read) => read,
         };
-        let checksum = match read.checksum(services, &request).await {
+        let checksum = match read.checksum(services, request).await {
             Err(Error::Vanished) => continue,
             checksum => checksum?,
         };
-        let mut reply = reply::empty(read.status());
-        read.write_headers(&request, checksum.as_ref(), reply.headers_mut())?;
-        services.read_events.report(OBJECT_HEAD, &request.principal, &read.found).await;
+        let (mut reply, event) = match wanted {
+            Wanted::Headers => (reply::empty(read.status()), OBJECT_HEAD),
+            Wanted::Body => {
+                let bytes = read.range.end - read.range.start;
+                let opened = match services.objects.read(&read.found, read.range.clone()).await {
+                    Err(Error::Vanished) => continue,
+                    opened => opened?,
+                };
+                (reply::with_body(read.status(), ReplyBody::object(opened, bytes)), OBJECT_GET)
+            }
+        };
+        read.write_headers(request, checksum.as_ref(), reply.headers_mut())?;
+        services.read_events.report(event, &request.principal, &read.found).await;
         return Ok(reply);
     }
     Err(Error::Vanished.into())
