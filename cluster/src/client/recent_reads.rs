@@ -6,7 +6,6 @@
 //! depend on a clock.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -134,16 +133,13 @@ impl MetadataClient {
 
     /// Runs `query` on this machine's copy. Returns `None` if the copy has not applied `index`, or cannot be read.
     async fn read_copy_from(&self, index: u64, query: Query) -> Option<Answer> {
-        let reader = &self.inner.reader;
-        let if_applied: Query = Arc::new(move |view| {
-            let found: Option<Answer> = if applied_index(view)? >= index { Some(query(view)?) } else { None };
-            Ok(Box::new(found))
-        });
-        let copy = reader.own_copy().ok()?;
+        let if_applied = move |view: &dyn MetadataView| -> Result<Option<Answer>> {
+            if applied_index(view)? >= index { query(view).map(Some) } else { Ok(None) }
+        };
         tokio::select! {
             biased;
-            answer = copy.run_query(reader, if_applied) => reader::unboxed::<Option<Answer>>(answer).ok().flatten(),
-            () = reader.wait_until_replica_is_avoided(Route::System) => None,
+            answer = self.read_own_copy(if_applied) => answer.ok().flatten(),
+            () = self.inner.reader.wait_until_replica_is_avoided(Route::System) => None,
         }
     }
 
