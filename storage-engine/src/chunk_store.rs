@@ -21,6 +21,7 @@ mod recovery;
 mod scrubber;
 mod store;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -34,6 +35,7 @@ use onggi_types::id::{BlobId, ChunkId, VolumeId};
 
 use crate::chunk_store::background::Wake;
 use crate::chunk_store::index::Index;
+use crate::chunk_store::index::listing::LISTED_BLOB_COST;
 use crate::chunk_store::index_store::RocksIndexStore;
 use crate::chunk_store::prefetch::PrefetchQueue;
 use crate::chunk_store::reader::Caching;
@@ -46,6 +48,7 @@ pub use background::Background;
 pub use background::RateLimit;
 pub(crate) use index::TABLE_FREED;
 pub use index::digests::{DiskDigests, VolumeDigests, digest_range};
+pub use index::listing::BlobPage;
 pub use lane::Appended;
 pub use layout::{DiskId, PAYLOAD_BYTES_MAX};
 pub use prefetch::PREFETCH_CHUNKS_MAX;
@@ -60,6 +63,9 @@ const RUNS_PER_EARLY_SYNC: u64 = 16;
 
 /// The index entries in one step of computing the digests. Changes of the index wait while a step hashes them.
 const DIGEST_STEP_CHUNKS: usize = 1024;
+
+/// A page of a list of volumes has about 256 blobs, or ends after about 65,000 rows.
+const PAGE_BUDGET: usize = 256 * LISTED_BLOB_COST;
 
 /// Cheap to clone. File operations run on blocking threads. Dropping the future of a call does not undo it.
 #[derive(Clone)]
@@ -240,6 +246,17 @@ impl ChunkStore {
     /// still referenced.
     pub async fn blobs(&self, after: Option<BlobId>, limit: usize) -> Result<Vec<(BlobId, u64)>> {
         self.blocking(move |store| store.index.blobs(after, limit)).await
+    }
+
+    /// Returns a page of the wanted blobs of these volumes after `after`, with their durable chunks. The volume `None`
+    /// has the blobs whose IDs name no volume. Once the volume index is complete, no rows of other volumes are read.
+    pub async fn list_volumes(
+        &self,
+        volumes: BTreeSet<Option<VolumeId>>,
+        after: Option<BlobId>,
+        is_wanted: impl Fn(&BlobId) -> bool + Send + 'static,
+    ) -> Result<BlobPage> {
+        self.blocking(move |store| store.index.list_volumes(&volumes, after, PAGE_BUDGET, &is_wanted)).await
     }
 
     /// Returns the digests of the chunks that `chunks_of` lists in these volumes, or `None` if the disk cannot vouch for

@@ -1,12 +1,12 @@
-//! Background work of the chunk store: garbage collection, scrubs, audits, and checkpoints of the index. This module
-//! decides when each step runs and how fast; the steps are in their own modules. Each kind of work handles its own
-//! errors, so that a failing scrub does not stop the garbage collector.
+//! Background work of the chunk store: garbage collection, scrubs, audits, checkpoints of the index, and the build of
+//! the volume index. This module decides when each step runs and how fast; the steps are in their own modules. Each kind
+//! of work handles its own errors, so that a failing scrub does not stop the garbage collector.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use onggi_tasks::jobs::supervise;
+use onggi_tasks::jobs::{supervise, supervise_finite};
 use onggi_types::error::{ErrorKind, Result};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -56,6 +56,13 @@ const SCRUB_TICK: Duration = Duration::from_secs(60);
 /// disk, since a scrub at full rate can take half of such a disk's time.
 const SCRUB_SLOWDOWN: u64 = 8;
 
+/// The rows in one step of building the volume index. Changes of the index wait while a step writes them.
+const BUILD_STEP_ROWS: usize = 512;
+
+/// The build of the volume index takes at most 1/N of the time, and pauses at least this long after each step.
+const BUILD_TIME_DIVISOR: u32 = 5;
+const BUILD_PAUSE: Duration = Duration::from_millis(10);
+
 #[derive(Clone)]
 pub struct Background {
     pub(super) store: Arc<Store>,
@@ -81,6 +88,7 @@ impl Background {
             supervise("scrub", &stop, || self.scrub(&stop)),
             supervise("extent audit", &stop, || self.audit(&stop)),
             supervise("index checkpoint", &stop, || self.checkpoint(&stop)),
+            supervise_finite("volume index", &stop, || self.build_volume_index(&stop)),
         );
     }
 
@@ -200,6 +208,36 @@ impl Background {
             if let Err(error) = on_blocking_thread(move || store.find_removed_extents()).await {
                 tracing::debug!(%error, "could not look for removed extents");
             }
+        }
+    }
+
+    /// Builds the volume index if an earlier release has had the disk, and then ends.
+    async fn build_volume_index(&self, stop: &CancellationToken) {
+        while !stop.is_cancelled() && !self.store.index.has_volume_index() {
+            let started_at = Instant::now();
+            let store = self.store.clone();
+            let step = move || {
+                store.poison.check()?;
+                // The reserve is for deletes, and lists also work without the volume index.
+                store.check_space(0, store.options.reserve_bytes)?;
+                store.index.build_volume_index(BUILD_STEP_ROWS)
+            };
+            // A read-only database would keep all the new rows in memory.
+            let result = if self.rocks.is_degraded() { None } else { Some(on_blocking_thread(step).await) };
+            let pause = match result {
+                Some(Ok(true)) => {
+                    tracing::info!("built the volume index");
+                    return;
+                }
+                Some(Ok(false)) => BUILD_PAUSE.max(started_at.elapsed() * (BUILD_TIME_DIVISOR - 1)),
+                Some(Err(error)) if error.kind != ErrorKind::Full => {
+                    tracing::warn!(%error, "could not build the volume index; trying again");
+                    RETRY_AFTER
+                }
+                // `disk::Health` reports a full disk.
+                Some(Err(_)) | None => RETRY_WHEN_FULL,
+            };
+            stop.run_until_cancelled(sleep(pause)).await;
         }
     }
 

@@ -1,5 +1,6 @@
 //! Tests of the whole chunk store, on a real file system and RocksDB.
 
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use onggi_types::error::ErrorKind;
 use onggi_types::id::{BlobId, OwnerKey};
 use tokio_util::sync::CancellationToken;
 
+use super::index_store::{IndexStore, IndexWrite, RocksIndexStore};
 use super::reader::Caching;
 use super::{ChunkStore, ChunkStoreOptions};
 use crate::disk::{Health, Poison, Reserve};
@@ -88,10 +90,56 @@ async fn a_lost_index_is_rebuilt_from_the_extents() {
     ChunkStore::erase_index(rocks.clone()).expect("erase");
     let (store, recovery) = open(directory.path(), rocks);
     assert_eq!(recovery.chunks_found, 30);
+    assert!(store.store.index.has_volume_index());
+    assert_eq!(store.list_volumes([None].into(), None, |_| true).await.expect("lists").blobs.len(), 30);
     for number in 0..30 {
         let read = store.read(blob(number).chunk(0), 0..700_000).await.expect("read");
         assert_eq!(read, payload(number as u32, 700_000));
     }
+}
+
+#[tokio::test]
+async fn a_disk_of_an_earlier_release_gets_the_volume_index_in_the_background() {
+    let directory = tempfile::tempdir().expect("directory");
+    let rocks = rocks(directory.path());
+    let (store, _) = open(directory.path(), rocks.clone());
+    let mut appended = Vec::new();
+    for number in 0..1200 {
+        appended.push(store.append(blob(number % 10).chunk(number as u32), vec![payload(1, 9)]).await.expect("append"));
+    }
+    store.sync(&appended).await.expect("sync");
+    store.close().await.expect("close");
+    let list = async |store: &ChunkStore| store.list_volumes([None].into(), None, |_| true).await.expect("lists");
+    let expected = list(&store).await;
+    assert_eq!(expected.blobs.values().map(Vec::len).sum::<usize>(), 1200);
+    drop(store);
+
+    // Up to format level 3, there is no record of extent 0, and no table after 0x12.
+    let index = RocksIndexStore::new(rocks.clone());
+    let mut deletes = vec![IndexWrite::Delete { key: vec![2, 0, 0, 0, 0, 0, 0, 0, 0] }];
+    let mut delete = |key: &[u8], _: &[u8]| {
+        deletes.push(IndexWrite::Delete { key: key.to_vec() });
+        ControlFlow::Continue(())
+    };
+    index.scan(&[0x13], &[0xFF], &mut delete).expect("scans");
+    index.write(deletes).expect("writes");
+
+    let (store, _) = open(directory.path(), rocks.clone());
+    assert!(!store.store.index.has_volume_index());
+    assert_eq!(list(&store).await, expected);
+    let stop = CancellationToken::new();
+    let background = tokio::spawn(store.background().run(stop.clone()));
+    while !store.store.index.has_volume_index() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    stop.cancel();
+    background.await.expect("stops");
+    store.close().await.expect("close");
+    drop(store);
+
+    let (store, _) = open(directory.path(), rocks);
+    assert!(store.store.index.has_volume_index());
+    assert_eq!(list(&store).await, expected);
 }
 
 #[tokio::test]

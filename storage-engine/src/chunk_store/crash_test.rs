@@ -1,7 +1,7 @@
 //! Crash tests: random histories on a simulated disk that fails at any operation. After each crash, every state in
 //! which the disk may come back is checked.
 //! Every acknowledged chunk that was not freed reads back exactly, no read ever returns other bytes, and the extent
-//! records stay exact.
+//! records and the lists of volumes stay exact.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -31,6 +31,10 @@ enum Step {
     Scrub,
     FlushIndex,
     Reopen,
+    ReopenAfterEarlierRelease,
+    BuildVolumeIndex {
+        steps: usize,
+    },
     Verify,
     /// The process dies after this many more disk operations.
     Fuse {
@@ -54,6 +58,8 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Scrub),
         1 => Just(Step::FlushIndex),
         1 => Just(Step::Reopen),
+        1 => Just(Step::ReopenAfterEarlierRelease),
+        2 => (1_usize..8).prop_map(|steps| Step::BuildVolumeIndex { steps }),
         1 => Just(Step::Verify),
         2 => (1_i64..40).prop_map(|operations| Step::Fuse { operations }),
         1 => Just(Step::FailSync),
@@ -103,6 +109,10 @@ fn run(bed: &mut TestBed, step: &Step) -> Result<()> {
         Step::Scrub => bed.scrub().map(|errors| assert!(errors == 0 || bed.sync_failed, "{errors} errors")),
         Step::FlushIndex => bed.store.index.flush(),
         Step::Reopen => bed.reopen(),
+        Step::ReopenAfterEarlierRelease => bed.reopen_after_earlier_release(),
+        Step::BuildVolumeIndex { steps } => {
+            (0..*steps).try_for_each(|_| bed.store.index.build_volume_index(3).map(drop))
+        }
         Step::Verify => {
             if !bed.fs.fuse.has_blown() {
                 bed.verify();

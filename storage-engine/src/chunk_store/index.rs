@@ -5,8 +5,12 @@
 //! Invariant: an entry is written only after the bytes that it points at are durable. A crash leaves a prefix of the
 //! batches, so the index never points past the durable end of an extent.
 
+mod by_volume;
 mod change;
 pub mod digests;
+pub mod listing;
+#[cfg(test)]
+mod watched_store;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::{ControlFlow, Range};
@@ -17,6 +21,7 @@ use onggi_types::format::{Decoder, Encoder, Record};
 use onggi_types::id::{BlobId, ChunkId};
 
 use crate::chunk_store::holes::hole_bytes;
+use crate::chunk_store::index::by_volume::VolumeIndex;
 use crate::chunk_store::index::change::Change;
 use crate::chunk_store::index::digests::Digests;
 use crate::chunk_store::index_store::{IndexStore, IndexWrite};
@@ -35,6 +40,8 @@ pub struct Index {
     extents: Mutex<BTreeMap<ExtentId, ExtentRecord>>,
     /// Extents that have entries but no file.
     missing: Mutex<BTreeSet<ExtentId>>,
+    /// Locked only for a moment, like `extents`.
+    volume_index: Mutex<VolumeIndex>,
 }
 
 /// A frame that has become durable, and where it came from.
@@ -76,6 +83,7 @@ impl Index {
             }
         })?;
         damage?;
+        let volume_index = VolumeIndex::open(&*store, &mut extents)?;
         store.scan(&[TABLE_HOLES], &[TABLE_HOLES + 1], &mut |key, value| {
             if let Some(record) = decode_u64s(&key[1..]).and_then(|[extent]| extents.get_mut(&ExtentId(extent))) {
                 record.hole_bytes = decode_u64s(value).map_or(0, |[bytes]| bytes);
@@ -89,6 +97,7 @@ impl Index {
             digest_turn: tokio::sync::Mutex::new(()),
             extents: Mutex::new(extents),
             missing: Mutex::default(),
+            volume_index: Mutex::new(volume_index),
         })
     }
 
@@ -162,7 +171,7 @@ impl Index {
                 change.note_dead(dead);
             }
         }
-        change.write(&*self.store, &mut digests)?;
+        change.write(self, &mut digests)?;
         let mut pending = lock(&self.pending);
         for frame in frames {
             if pending.get(&frame.chunk) == Some(&frame.location) {
@@ -184,7 +193,7 @@ impl Index {
             change.note_dead(location);
             ControlFlow::Continue(())
         })?;
-        change.write(&*self.store, &mut digests)?;
+        change.write(self, &mut digests)?;
         Ok(freed_bytes)
     }
 
@@ -193,7 +202,7 @@ impl Index {
         let mut digests = lock(&self.change_lock);
         let mut change = Change::new(&self.extents);
         change.record(extent).sealed = true;
-        change.write(&*self.store, &mut digests)
+        change.write(self, &mut digests)
     }
 
     /// Returns frames that were noted as dead and have no hole yet, in file order.
@@ -225,7 +234,7 @@ impl Index {
             record.noted_bytes = record.noted_bytes.saturating_sub(noted_bytes);
             record.hole_bytes += punched_bytes;
         }
-        change.write(&*self.store, &mut digests)
+        change.write(self, &mut digests)
     }
 
     /// Records that a sealed extent now ends at `end`, and that the removed tail contained `hole_bytes` of holes.
@@ -234,13 +243,14 @@ impl Index {
         let mut change = Change::new(&self.extents);
         let record = change.record(extent);
         (record.indexed_through, record.hole_bytes) = (end, record.hole_bytes.saturating_sub(hole_bytes));
-        change.write(&*self.store, &mut digests)
+        change.write(self, &mut digests)
     }
 
     /// Removes the record of an extent whose file is gone, or about to be removed.
     pub fn forget(&self, extent: ExtentId) -> Result<()> {
         let _guard = lock(&self.change_lock);
-        self.store.write([extent_key(extent), holes_key(extent)].map(|key| IndexWrite::Delete { key }).into())?;
+        let deletes = [extent_key(extent), holes_key(extent)].map(|key| IndexWrite::Delete { key });
+        self.write_with_records(deletes.into(), [(extent, None)])?;
         lock(&self.extents).remove(&extent);
         lock(&self.missing).remove(&extent);
         Ok(())
@@ -373,6 +383,10 @@ const TABLE_DEAD: u8 = 0x11;
 
 const TABLE_HOLES: u8 = 0x12;
 
+/// The volume index, and how far it has been built. Earlier releases ignore both tables.
+const TABLE_BY_VOLUME: u8 = 0x13;
+const TABLE_PROGRESS: u8 = 0x14;
+
 /// The position of a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ChunkLocation {
@@ -472,8 +486,11 @@ pub fn chunk_key(chunk: ChunkId) -> Vec<u8> {
     [&[TABLE_CHUNK], chunk.as_bytes().as_slice()].concat()
 }
 
+/// Parses the key of an entry, or of its row in the volume index.
 pub fn parse_chunk_key(key: &[u8]) -> Result<ChunkId> {
-    let Some((&TABLE_CHUNK, chunk)) = key.split_first() else { return Err(Error::corrupt("invalid key of a chunk")) };
+    let ([TABLE_CHUNK, chunk @ ..] | [TABLE_BY_VOLUME, _, _, _, _, chunk @ ..]) = key else {
+        return Err(Error::corrupt("invalid key of a chunk"));
+    };
     chunk.try_into().map(ChunkId::from_bytes).map_err(|_| Error::corrupt("invalid key of a chunk"))
 }
 

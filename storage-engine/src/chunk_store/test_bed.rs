@@ -7,17 +7,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use onggi_types::error::{ErrorKind, Result};
-use onggi_types::id::{BlobId, ChunkId, OwnerKey};
+use onggi_types::id::{BlobId, ChunkId, OwnerKey, VolumeId};
 
 use super::garbage_collector::{GarbageCollector, GarbageStep};
-use super::index_store::MemoryIndexStore;
+use super::index_store::{IndexStore, IndexWrite, MemoryIndexStore};
 use super::lane::Appended;
-use super::layout::frame_bytes;
+use super::layout::{ExtentId, frame_bytes};
 use super::recovery::Recovery;
 use super::scrubber::{ScrubStep, Scrubber};
 use super::store::Store;
 use crate::chunk_store::ChunkStoreOptions;
-use crate::chunk_store::index::ExtentRecord;
+use crate::chunk_store::index::{ExtentRecord, extent_key};
 use crate::disk::Poison;
 use crate::env::simulated_disk::{Crash, Fuse, SimulatedDisk};
 use crate::env::{Clock, Environment, SystemRandom};
@@ -116,7 +116,8 @@ impl TestBed {
 
     /// Appends chunks of a new blob.
     pub fn append(&mut self, sizes: &[u32]) -> Result<()> {
-        let blob = BlobId::new(OwnerKey::for_user(1), 1_790_000_000_000, self.next_blob);
+        let volume = VolumeId(1 + self.next_blob as u32 / 4);
+        let blob = BlobId::in_volume(OwnerKey::for_user(1), 1_790_000_000_000, volume, self.next_blob);
         self.next_blob += 1;
         for (number, bytes) in (0..).zip(sizes) {
             let chunk = blob.chunk(number);
@@ -207,6 +208,13 @@ impl TestBed {
         Ok(())
     }
 
+    /// Like `reopen`, but an earlier release deletes the stamp in between, so the volume index has to be built again.
+    pub fn reopen_after_earlier_release(&mut self) -> Result<()> {
+        self.reopen()?;
+        self.index.write(vec![IndexWrite::Delete { key: extent_key(ExtentId(0)) }])?;
+        self.reopen()
+    }
+
     fn options_again(&self) -> ChunkStoreOptions {
         ChunkStoreOptions { is_rotational: self.store.options.is_rotational, ..options() }
     }
@@ -230,6 +238,18 @@ impl TestBed {
             }
         }
         self.verify_accounts();
+        self.verify_volume_lists();
+    }
+
+    /// Checks that a list of all volumes shows exactly the entries.
+    fn verify_volume_lists(&self) {
+        let index = &self.store.index;
+        let blobs = index.blobs(None, usize::MAX).expect("blobs");
+        let volumes = self.model.keys().map(ChunkId::blob).chain(blobs.iter().map(|(blob, _)| *blob));
+        let volumes = volumes.map(|blob| blob.volume()).collect();
+        let listed = index.list_volumes(&volumes, None, usize::MAX, &|_| true).expect("list of volumes");
+        let entries = blobs.into_iter().map(|(blob, _)| (blob, index.chunks_of(blob).expect("chunks")));
+        assert_eq!(listed.blobs, entries.collect::<BTreeMap<_, _>>());
     }
 
     /// Checks that the extent records match the entries.

@@ -30,7 +30,7 @@ use crate::metadata::volume::recoding::NextCode;
 const TICK: Duration = Duration::from_millis(500);
 /// Recoding does not wait for a rebuild that has fetched nothing for this long.
 const REBUILD_STALL: Duration = Duration::from_secs(10);
-/// The pause after a round that failed doubles up to this, because each round reads the index of every old replica.
+/// The pause after a round that failed doubles up to this, because each round lists the volumes on every old replica.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// A callback that records that this node has its new shards of a volume, for the target of the given step.

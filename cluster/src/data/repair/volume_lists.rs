@@ -20,11 +20,6 @@ use crate::metadata::field::{Field, Record};
 use crate::peer::{Caller, Handler, Handlers, Method, Payload, Peers};
 
 const CALL_LIMIT: Duration = Duration::from_secs(20);
-/// The most blobs on one page of a list, and the most index entries that the asked node scans for it.
-const PAGE_BLOBS: usize = 256;
-const PAGE_SCANNED_MAX: usize = 16 * 1024;
-/// The most chunks on one page. A page ends after the blob with which it exceeds this.
-const PAGE_CHUNKS: usize = 64 * 1024;
 
 #[derive(Clone)]
 pub struct VolumeLists {
@@ -167,32 +162,25 @@ impl VolumeLists {
         }
     }
 
-    async fn list(&self, listing: Listing, selection: Selection, mut after: Option<BlobId>) -> Result<List> {
+    async fn list(&self, listing: Listing, selection: Selection, after: Option<BlobId>) -> Result<List> {
         let map = self.replicas.borrow().clone();
         let volumes: BTreeSet<VolumeId> = selection.keys().copied().collect();
         check_known(&map, self.node, listing, &volumes)?;
-        let is_wanted = |blob: &BlobId| {
+        let mut stored_under: BTreeSet<Option<VolumeId>> = volumes.iter().copied().map(Some).collect();
+        if volumes.iter().any(|volume| map.holds_pre_volume_blobs(*volume)) {
+            stored_under.insert(None);
+        }
+        let is_wanted = move |blob: &BlobId| {
             let ranges = map.volume_of(*blob).and_then(|volume| selection.get(&volume));
             ranges.is_some_and(|ranges| ranges.contains(digest_range(*blob)))
         };
         // An upload that began before a move may have been acknowledged on the old disks only.
-        if listing == Listing::Sealed && after.is_none() && self.repairs.awaits_blob(is_wanted) {
+        if listing == Listing::Sealed && after.is_none() && self.repairs.awaits_blob(&is_wanted) {
             return Err(Error::new(ErrorKind::Unavailable, "this disk is still fetching a blob of these volumes"));
         }
-        let mut scanned = 0;
-        let mut chunks = 0;
-        let mut listed = Vec::new();
-        while listed.len() < PAGE_BLOBS && scanned < PAGE_SCANNED_MAX && chunks < PAGE_CHUNKS {
-            let page = self.chunks.blobs(after, PAGE_BLOBS).await?;
-            let Some((last, _)) = page.last() else { return Ok(List { blobs: listed, next: None }) };
-            (after, scanned) = (Some(*last), scanned + page.len());
-            let blobs: Vec<BlobId> = page.into_iter().map(|(blob, _)| blob).filter(is_wanted).collect();
-            for (blob, stored) in blobs.iter().zip(self.chunks.chunks_of(blobs.clone()).await?) {
-                chunks += stored.len();
-                listed.push(ListedBlob { blob: *blob, chunks: stored, is_open: self.open_blobs.protects(*blob) });
-            }
-        }
-        Ok(List { blobs: listed, next: after })
+        let page = self.chunks.list_volumes(stored_under, after, is_wanted).await?;
+        let listed = |(blob, chunks)| ListedBlob { blob, chunks, is_open: self.open_blobs.protects(blob) };
+        Ok(List { blobs: page.blobs.into_iter().map(listed).collect(), next: page.next })
     }
 }
 

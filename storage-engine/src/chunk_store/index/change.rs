@@ -1,7 +1,7 @@
 //! Index change: a batch in preparation, with entries and the extent records that count them.
 //!
 //! Invariant: `live_chunks` and `live_bytes` of a record match the entries of the same batch. Entries change only here,
-//! so the digests miss no change.
+//! so the digests and the volume index miss no change.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -10,10 +10,11 @@ use onggi_types::error::Result;
 use onggi_types::format::Record;
 use onggi_types::id::ChunkId;
 
+use super::by_volume::volume_key;
 use super::digests::Digests;
-use super::{ChunkLocation, ExtentRecord, chunk_key, dead_key, extent_key, holes_key};
+use super::{ChunkLocation, ExtentRecord, Index, chunk_key, dead_key, extent_key, holes_key};
 use crate::chunk_store::holes::hole_bytes;
-use crate::chunk_store::index_store::{IndexStore, IndexWrite};
+use crate::chunk_store::index_store::IndexWrite;
 use crate::chunk_store::layout::{ExtentId, frame_bytes};
 use crate::chunk_store::store::lock;
 
@@ -71,7 +72,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    pub fn write(mut self, store: &dyn IndexStore, digests: &mut Digests) -> Result<()> {
+    pub fn write(mut self, index: &Index, digests: &mut Digests) -> Result<()> {
         if self.entries.is_empty() && self.records.is_empty() && self.notes.is_empty() {
             return Ok(());
         }
@@ -81,13 +82,18 @@ impl<'a> Change<'a> {
                 self.notes.push(IndexWrite::Put { key: holes_key(*id), value });
             }
         }
-        let entries = self.entries.iter().map(|(chunk, location)| match location {
-            Some(location) => IndexWrite::Put { key: chunk_key(*chunk), value: location.to_bytes() },
-            None => IndexWrite::Delete { key: chunk_key(*chunk) },
+        let entries = self.entries.iter().flat_map(|(chunk, location)| {
+            let value = location.map(|location| location.to_bytes());
+            [chunk_key(*chunk), volume_key(*chunk)].map(|key| match value.clone() {
+                Some(value) => IndexWrite::Put { key, value },
+                None => IndexWrite::Delete { key },
+            })
         });
         let records = self.records.iter();
         let records = records.map(|(id, record)| IndexWrite::Put { key: extent_key(*id), value: record.to_bytes() });
-        if let Err(error) = store.write(entries.chain(records).chain(self.notes).collect()) {
+        let batch = entries.chain(records).chain(self.notes).collect();
+        let changed = self.records.iter().map(|(id, record)| (*id, Some(*record)));
+        if let Err(error) = index.write_with_records(batch, changed) {
             digests.abandon();
             return Err(error);
         }

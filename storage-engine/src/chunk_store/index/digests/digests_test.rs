@@ -1,16 +1,16 @@
 //! Tests that the digests always match the entries of the index, and that only the first pass reads them.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
-use onggi_types::error::{Error, ErrorKind, Result};
+use onggi_types::error::{Error, Result};
 use onggi_types::id::{BlobId, ChunkId, OwnerKey, VolumeId, mix64};
 
 use super::{DiskDigests, VolumeDigests, digest_range, hash};
+use crate::chunk_store::index::watched_store::WatchedStore;
 use crate::chunk_store::index::{ChunkLocation, DurableFrame, Index, Origin};
-use crate::chunk_store::index_store::{IndexStore, IndexWrite, MemoryIndexStore, Visit};
+use crate::chunk_store::index_store::MemoryIndexStore;
 use crate::chunk_store::layout::{EXTENT_HEADER_BYTES, ExtentId};
 use crate::chunk_store::store::lock;
 use crate::env::simulated_disk::Fuse;
@@ -18,54 +18,8 @@ use crate::env::simulated_disk::Fuse;
 const VOLUMES: [VolumeId; 2] = [VolumeId(1), VolumeId(2)];
 const EXTENT: ExtentId = ExtentId(1);
 
-type AfterScan = Box<dyn FnOnce() -> Result<()> + Send>;
-
-/// Counts the rows that are read, and can report a failure of a write that it has applied.
-struct WatchedStore {
-    inner: MemoryIndexStore,
-    rows_read: AtomicUsize,
-    writes_fail: AtomicBool,
-    /// Runs once, before the next scan returns, and gives that scan its result.
-    after_scan: Mutex<Option<AfterScan>>,
-}
-
-impl IndexStore for WatchedStore {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        self.rows_read.fetch_add(1, Ordering::Relaxed);
-        self.inner.get(key)
-    }
-
-    fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<()> {
-        self.inner.scan(from, to, &mut |key, value| {
-            self.rows_read.fetch_add(1, Ordering::Relaxed);
-            visit(key, value)
-        })?;
-        let after_scan = lock(&self.after_scan).take();
-        after_scan.map_or(Ok(()), |after_scan| after_scan())
-    }
-
-    fn write(&self, batch: Vec<IndexWrite>) -> Result<()> {
-        self.inner.write(batch)?;
-        if self.writes_fail.load(Ordering::Relaxed) { Err(Error::new(ErrorKind::Full, "write")) } else { Ok(()) }
-    }
-
-    fn flush(&self) -> Result<()> {
-        self.inner.flush()
-    }
-
-    fn unflushed_bytes(&self) -> u64 {
-        self.inner.unflushed_bytes()
-    }
-}
-
 fn open() -> (Index, Arc<WatchedStore>) {
-    let inner = MemoryIndexStore::new(Fuse::never());
-    let store = Arc::new(WatchedStore {
-        inner,
-        rows_read: AtomicUsize::new(0),
-        writes_fail: AtomicBool::new(false),
-        after_scan: Mutex::new(None),
-    });
+    let store = WatchedStore::new(MemoryIndexStore::new(Fuse::never()));
     (Index::open(store.clone()).expect("opens"), store)
 }
 
