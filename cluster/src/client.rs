@@ -16,6 +16,7 @@ pub mod recent_reads;
 mod remote_view;
 mod routing;
 mod service;
+mod system_replica;
 pub mod user_keys;
 pub mod user_removal;
 mod wire;
@@ -51,6 +52,7 @@ pub use held_view::HeldView;
 pub(crate) use proposal_checks::ProposalAdmission;
 pub(crate) use routing::Routing;
 pub(crate) use service::with_metadata_handlers;
+pub(crate) use system_replica::{ProcessReplicas, SystemReplica};
 
 /// The most log entries for one change: enough to check the locks of a billion versions. Without a limit, two opposite
 /// renames would never end.
@@ -59,7 +61,7 @@ const ENTRIES_MAX: usize = 100_000;
 /// The part of the key space that a read is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// The system group: users, access keys and bucket names. Every node has a copy.
+    /// The system group: users, access keys and bucket names. Every machine has a copy.
     System,
     Owner(OwnerKey),
 }
@@ -196,13 +198,18 @@ impl MetadataClient {
     }
 
     /// Runs `query` on this node's own copy of the system group, which may be outdated. With it, operators can inspect
-    /// a node that reaches no majority.
+    /// a node that reaches no majority. In a large cluster, the disks of a machine share one copy, and read on another
+    /// machine while that copy is being replaced.
     pub async fn read_own_copy<T, Q>(&self, query: Q) -> Result<T>
     where
         T: Send + 'static,
         Q: Fn(&dyn MetadataView) -> Result<T> + Send + Sync + 'static,
     {
-        reader::unboxed(self.inner.reader.own_copy()?.run_query(&self.inner.reader, reader::boxed(query)).await)
+        reader::unboxed(self.inner.reader.read_own_copy(reader::boxed(query)).await)
+    }
+
+    pub(crate) fn system_replica(&self) -> &SystemReplica {
+        self.inner.reader.system_replica()
     }
 
     /// Returns a view as current as that of `read`, for several queries on the same state, such as the pages of a

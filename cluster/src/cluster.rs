@@ -130,12 +130,18 @@ impl Cluster {
     /// Whether this node reaches a majority of the system group's voters. Without it, a node can answer almost nothing,
     /// even if it still knows a leader, because every request looks up its user in this group.
     pub fn reaches_majority(&self) -> bool {
-        self.inner.groups.system().majority_is_up()
+        self.system_replica().majority_is_up()
+    }
+
+    /// Returns the replica of the system group that this node uses. In a large cluster, it may be on another disk.
+    pub(crate) fn system_replica(&self) -> Arc<Group> {
+        self.inner.metadata.system_replica().replica()
     }
 
     /// Returns the groups that have a replica on this node but no quorum.
     pub fn groups_without_quorum(&self) -> Vec<GroupWithoutQuorum> {
-        let groups = self.inner.groups.all();
+        let mut groups = self.inner.groups.all();
+        groups[0] = self.system_replica();
         let without_majority = groups.iter().filter(|group| !group.majority_is_up());
         let describe = |group: &Arc<Group>| GroupWithoutQuorum {
             group: group.id(),
@@ -237,10 +243,13 @@ impl Cluster {
     }
 
     pub fn status(&self) -> ClusterStatus {
+        let mut groups = self.inner.groups.status();
+        // The system group comes first. A failure of this disk's own replica counts even if another one is used.
+        groups[0] = GroupStatus { failure: groups[0].failure.take(), ..self.system_replica().status() };
         ClusterStatus {
             node: self.inner.node,
             partition_epoch: self.inner.placement.current().map.epoch(),
-            groups: self.inner.groups.status(),
+            groups,
             sweep: self.inner.data.sweep_status(),
             replication: self.inner.data.replication_status(),
             lifecycle: self.inner.lifecycle.status(),
@@ -327,7 +336,7 @@ impl Cluster {
     /// Returns the nodes that count as lost, so that their data is copied to others. The leader of the system group
     /// decides this.
     async fn gone_nodes(&self) -> Vec<NodeId> {
-        match self.inner.groups.system().leader_hint() {
+        match self.system_replica().leader_hint() {
             Some(leader) if leader != self.inner.node => {
                 GoneNodes::ask(&self.inner.peers, leader).await.unwrap_or_default()
             }

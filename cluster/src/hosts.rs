@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
+use crate::client::ProcessReplicas;
 use crate::client::placement::PlacementView;
 use crate::clock::HostTime;
 use crate::error::Result;
@@ -27,6 +28,7 @@ use crate::id::{DiskId, NodeId};
 use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::disk_kind::DiskKind;
 use crate::peer::{Caller, Handler, Liveness, Method, Payload, Peers};
+use crate::placement::mover::SharedPlacement;
 
 /// A host is idle after this time without client traffic. It is longer than the pauses of a client that sends one
 /// request after the other, and than `POLL_INTERVAL`, so that other hosts miss no request.
@@ -47,6 +49,8 @@ pub struct ThisHost {
     others: Arc<Others>,
     pub(crate) time: HostTime,
     pub(crate) gossip: Gossip,
+    pub(crate) system_replicas: ProcessReplicas,
+    pub(crate) placement: SharedPlacement,
 }
 
 #[derive(Debug, PartialEq, Field, Record)]

@@ -9,6 +9,7 @@ pub mod planner;
 mod progress;
 mod ranges;
 mod safety;
+mod system_feed;
 pub(crate) mod tolerance;
 pub(crate) mod volumes;
 
@@ -38,6 +39,7 @@ pub use load_reporter::{GroupReport, LoadReporter, SplitPoint};
 pub use progress::{CopyProgress, GroupProgress, Progress};
 pub(crate) use ranges::{RangeBalancer, RangeLimits, RangePlacer};
 pub use safety::{Layout, MirrorSafety, Safety, SafetyOptions, ZoneObstacle};
+pub(crate) use system_feed::SystemFeed;
 pub use volumes::takes_new_blobs;
 
 /// The components of a node that the placement jobs share. Cheap to clone.

@@ -3,6 +3,7 @@
 //! The version of openraft is pinned exactly, because its alpha releases change the API. docs/internals/consensus.md
 //! lists the behaviours of openraft that this module works around.
 
+mod feed;
 mod floor;
 mod format;
 mod group;
@@ -36,6 +37,7 @@ pub(crate) mod write_sample;
 /// although the caller gets that error anyway. The only error of its heartbeat workers is that their group has stopped.
 pub const LOG_DIRECTIVES: &str = "openraft=error,openraft::raft=off,openraft::core::heartbeat::worker=off";
 
+pub use feed::{FEED_WAIT, FeedAnswer, FeedOutcome, FeedRequest, system_index};
 #[cfg(test)]
 pub use floor::encode_first_position;
 pub use format::AppliedRecord;

@@ -7,7 +7,7 @@
 
 mod bodies;
 mod client;
-mod clock;
+pub(crate) mod clock;
 mod damaged_databases;
 mod domains;
 mod failing_disks;

@@ -257,9 +257,8 @@ impl PlacementPublisher {
     pub fn publish(&self, placement: Arc<Placement>) {
         self.sender.send_if_modified(|current| {
             let changed = *current != placement;
-            if changed {
-                *current = placement;
-            }
+            // An equal one is kept too, because other disks of the process may share it.
+            *current = placement;
             changed
         });
     }

@@ -11,12 +11,12 @@ use onggi_types::format::Record;
 use onggi_types::id::mix64;
 
 use crate::blocking;
-use crate::client::Route;
 use crate::client::proposer::Attempts;
 use crate::client::read_index_calls::ReadIndexCalls;
 use crate::client::remote_view::RemoteView;
 use crate::client::routing::Routing;
 use crate::client::wire::{ReadIndexAnswer, ReadIndexRequest};
+use crate::client::{Route, SystemReplica};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId, OwnerKey};
 use crate::metadata::membership::{NodeRecord, NodeState};
@@ -62,6 +62,8 @@ pub(crate) fn downcast<T: 'static>(answer: Answer) -> Box<T> {
 pub(crate) enum CurrentView {
     /// On this node's own replica.
     Local(StoreView),
+    /// On the replica of the system group that the disks of this process share.
+    Shared(StoreView, Arc<Group>),
     Remote(RemoteView),
 }
 
@@ -74,6 +76,14 @@ impl CurrentView {
                 Ok(answer) => return answer,
                 Err(view) => Self::Local(view),
             },
+            Self::Shared(view, holder) => {
+                let view = match InMemoryView::new(view).try_query(&*query) {
+                    Ok(answer) => return answer,
+                    Err(view) => view,
+                };
+                // If the holder's disk hangs, it must not take up the threads of this one.
+                return on_thread_of(Some(&holder), move || query(&view)).await;
+            }
         };
         let is_local = view.is_local();
         let view = view.into_boxed();
@@ -81,16 +91,32 @@ impl CurrentView {
     }
 
     pub fn is_local(&self) -> bool {
-        matches!(self, Self::Local(_))
+        !matches!(self, Self::Remote(_))
     }
 
     /// Boxes the view. Its reads block, on the disk or on another node.
     pub fn into_boxed(self) -> Box<dyn MetadataView + Send> {
         match self {
-            Self::Local(view) => Box::new(view),
+            Self::Local(view) | Self::Shared(view, _) => Box::new(view),
             Self::Remote(view) => Box::new(view),
         }
     }
+}
+
+/// Runs a query that may wait for the disk of `replica`, or without one, for another node.
+async fn on_thread_of<T: Send + 'static>(
+    replica: Option<&Arc<Group>>,
+    query: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let permit = match replica {
+        Some(replica) => Some(replica.acquire_query_thread().await),
+        None => None,
+    };
+    blocking::run_on_view("read metadata", move || {
+        let _permit = permit;
+        query()
+    })
+    .await
 }
 
 #[derive(Clone)]
@@ -188,26 +214,21 @@ impl Reader {
         is_local: bool,
         query: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let permit = if is_local { Some(self.routing.groups.system().acquire_query_thread().await) } else { None };
-        blocking::run_on_view("read metadata", move || {
-            let _permit = permit;
-            query()
-        })
-        .await
+        on_thread_of(is_local.then(|| self.routing.groups.system()), query).await
     }
 
     /// Waits until reads should avoid this node's replica, because its disk is slow or has failed. Race it against a
     /// read of that replica.
     pub async fn wait_until_replica_is_avoided(&self, route: Route) {
-        let group = match route {
-            Route::System => GroupId::SYSTEM,
-            Route::Owner(owner) => self.routing.placement.group_of(owner),
+        let (group, system) = match route {
+            Route::System => (None, self.routing.system.replica()),
+            Route::Owner(owner) => (Some(self.routing.placement.group_of(owner)), self.routing.groups.system().clone()),
         };
         tokio::time::sleep(SLOW_CHECK_INTERVAL).await;
         let groups = &self.routing.groups;
-        let _reading = groups.system().track_read();
+        let _reading = system.track_read();
         // A view outlives a replica that has left this node. The system group is on the same disk.
-        let replica = || groups.find(group).unwrap_or_else(|| groups.system().clone());
+        let replica = || group.and_then(|group| groups.find(group)).unwrap_or_else(|| system.clone());
         let serves = |here: Arc<Group>| here.is_participating() && !here.should_be_avoided();
         while serves(replica()) {
             tokio::time::sleep(SLOW_CHECK_INTERVAL).await;
@@ -223,9 +244,20 @@ impl Reader {
         .await
     }
 
-    /// Returns this node's own state of the system group, which may be behind.
-    pub fn own_copy(&self) -> Result<CurrentView> {
-        Ok(CurrentView::Local(self.routing.groups.system().local_view()?))
+    pub fn system_replica(&self) -> &SystemReplica {
+        &self.routing.system
+    }
+
+    /// Runs `query` on this machine's state of the system group, which may be behind.
+    pub async fn read_own_copy(&self, query: Query) -> Result<Answer> {
+        match self.routing.system.copy() {
+            Some(replica) => self.view_on(replica.local_view()?, replica).run_query(self, query).await,
+            None => self.read(Route::System, query).await,
+        }
+    }
+
+    fn view_on(&self, view: StoreView, replica: Arc<Group>) -> CurrentView {
+        if replica.node() == self.routing.node { CurrentView::Local(view) } else { CurrentView::Shared(view, replica) }
     }
 
     pub async fn view_of_group(&self, group: GroupId) -> Result<CurrentView> {
@@ -235,10 +267,7 @@ impl Reader {
     /// Waits until this node has applied the system group's log beyond `index`, and returns the new position. Never
     /// returns once this node's replica has failed.
     pub async fn wait_for_system_index_after(&self, index: Option<u64>) -> u64 {
-        match self.routing.local_group(GroupId::SYSTEM) {
-            Ok(system) => system.wait_applied_beyond(index).await,
-            Err(_) => std::future::pending().await,
-        }
+        self.routing.system.wait_applied_beyond(index).await
     }
 
     async fn view_for(&self, target: impl Fn() -> (GroupId, Option<OwnerKey>) + Send) -> Result<CurrentView> {
@@ -265,7 +294,7 @@ impl Reader {
 
     async fn attempt(&self, group: GroupId, owner: Option<OwnerKey>, attempt: u32) -> Result<CurrentView> {
         match self.routing.current_group(group) {
-            Some(replica) => Ok(CurrentView::Local(self.local_view(&replica, owner, attempt).await?)),
+            Some(replica) => Ok(self.view_on(self.local_view(&replica, owner, attempt).await?, replica)),
             None => Ok(CurrentView::Remote(Box::pin(RemoteView::open(&self.routing, group, owner, attempt)).await?)),
         }
     }
@@ -297,6 +326,9 @@ impl Reader {
         };
         // Boxed, so that it does not enlarge the future of every read.
         let index = Box::pin(self.read_index_calls.read_index(id, self.ask_for_read_index(leader, id))).await?;
+        if group.uses_feed() && group.applied_index() < Some(index) {
+            self.routing.system.note_awaited(index);
+        }
         group.wait_applied(index, ATTEMPT_TIME_MAX).await?;
         group.local_view()
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::client::SystemReplica;
 use crate::client::placement::PlacementView;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
@@ -19,6 +20,7 @@ use crate::raft::{Group, GroupSet};
 pub(crate) struct Routing {
     pub node: NodeId,
     pub groups: Arc<GroupSet>,
+    pub system: SystemReplica,
     pub placement: PlacementView,
     pub peers: Peers,
     pub level: FormatLevel,
@@ -30,11 +32,12 @@ impl Routing {
     pub fn new(
         node: NodeId,
         groups: Arc<GroupSet>,
+        system: SystemReplica,
         placement: PlacementView,
         peers: Peers,
         level: FormatLevel,
     ) -> Self {
-        Self { node, groups, placement, peers, level, leader_hints: Arc::default() }
+        Self { node, groups, system, placement, peers, level, leader_hints: Arc::default() }
     }
 
     /// The group that decides a change, as far as this node knows.
@@ -55,8 +58,12 @@ impl Routing {
         if replica.is_participating() { Ok(replica) } else { Err(failed()) }
     }
 
-    /// Returns this node's replica of the group, if it is neither stalled nor catching up.
+    /// Returns this node's replica of the group, if it is neither stalled nor catching up. For the system group, that may
+    /// be the replica of another disk of this process.
     pub fn current_group(&self, group: GroupId) -> Option<Arc<Group>> {
+        if group == GroupId::SYSTEM && !self.system.reads_own() {
+            return self.system.holder().filter(|holder| holder.is_up_to_date());
+        }
         self.local_group(group).ok().filter(|replica| !replica.is_stalled() && !replica.is_catching_up())
     }
 
@@ -68,7 +75,11 @@ impl Routing {
             Some(replica) => replica.leader_hint(),
             None => {
                 // A stalled replica may have missed an election.
-                let last_followed = || if attempt == 0 { self.local_group(group).ok()?.leader_hint() } else { None };
+                let last_followed = || match (attempt, group) {
+                    (0, GroupId::SYSTEM) => self.system.replica().leader_hint(),
+                    (0, _) => self.local_group(group).ok()?.leader_hint(),
+                    _ => None,
+                };
                 let hint = self.leader_hints.lock().get(&group).copied();
                 hint.or_else(last_followed).filter(|leader| *leader != self.node)
             }

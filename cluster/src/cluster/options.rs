@@ -78,6 +78,12 @@ pub struct ClusterOptions {
     pub gone_after: Duration,
     /// How long all disks of two hosts are up before the hosts become a mirror.
     pub mirror_after: Duration,
+    /// With this many machines, each keeps one replica of the system group up to date, instead of one on every disk
+    /// (docs/internals/system-group.md). It must be the same on all nodes. Only tests change it.
+    pub feed_hosts_min: usize,
+    /// Whether a new disk of such a cluster gets the records of the system group once. A server needs that, because its
+    /// start reads the certificate authority and the disk's own record from each disk.
+    pub copies_system_to_every_disk: bool,
     /// How fast replicas with missing data are filled, and how often they are searched for.
     pub repair: RepairOptions,
     /// How long users' drives keep data that is not current.
@@ -117,6 +123,8 @@ impl Default for ClusterOptions {
             sweep_interval: Duration::from_secs(6 * 60 * 60),
             gone_after: Duration::from_secs(10 * 60),
             mirror_after: Duration::from_secs(60),
+            feed_hosts_min: 10,
+            copies_system_to_every_disk: false,
             repair: RepairOptions::default(),
             trees: TreeRetention::default(),
             raft: RaftOptions::default(),

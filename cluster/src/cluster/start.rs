@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::env::Environment;
+use onggi_types::format::Level;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::placement::{Placement, PlacementPublisher, PlacementView};
-use crate::client::{MetadataClient, ProposalAdmission, Route, Routing, with_metadata_handlers};
+use crate::client::{MetadataClient, ProposalAdmission, Route, Routing, SystemReplica, with_metadata_handlers};
 use crate::clock::{ClockSync, ClusterClock};
 use crate::cluster::Cluster;
 use crate::cluster::options::{self, ClusterNetwork, ClusterOptions};
@@ -34,11 +35,12 @@ use crate::metadata::command::Change;
 use crate::metadata::master_keys::MasterKeys;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::system_change::SystemChange;
+use crate::metadata::view::MetadataView;
 use crate::metadata::volume::VolumeRecord;
 use crate::metadata::{membership, volume};
 use crate::peer::{AddressBook, Handlers, Method, Peers, SlowDisks};
 use crate::placement::mover::{GoneNodes, LocalGroups, read_placement};
-use crate::placement::{LoadReporter, NodeComponents, load_partition_map, takes_new_blobs};
+use crate::placement::{LoadReporter, NodeComponents, SystemFeed, load_partition_map, takes_new_blobs};
 use crate::raft::{GroupSet, GroupSetOptions, Opening, SnapshotFiles, serve_groups};
 use crate::recovery::positions_handler;
 
@@ -168,18 +170,31 @@ impl StartingCluster {
             self.bootstrap().await?;
             return Ok(local_groups);
         }
-        local_groups.reconcile().await?;
+        // With the feed, the placement on this disk may be much older than its groups.
+        if !self.parts.groups.system().uses_feed() {
+            local_groups.reconcile().await?;
+        }
         if self.membership.is_some() {
-            self.publisher.publish(Arc::new(self.announce_and_get_placement().await?));
-            // The majority may have been lost again.
-            while let Err(error) = local_groups.reconcile().await {
-                if error.kind() != ErrorKind::Unavailable {
-                    return Err(error);
-                }
-                tokio::time::sleep(PLACEMENT_POLL).await;
+            tokio::select! {
+                biased;
+                opened = self.open_current_groups(&local_groups) => opened?,
+                // This never ends.
+                () = self.feed.clone().run() => {}
             }
         }
         Ok(local_groups)
+    }
+
+    async fn open_current_groups(&self, local_groups: &LocalGroups) -> Result<()> {
+        self.publisher.publish(self.announce_and_get_placement().await?);
+        // The majority may have been lost again.
+        while let Err(error) = local_groups.reconcile().await {
+            if error.kind() != ErrorKind::Unavailable {
+                return Err(error);
+            }
+            tokio::time::sleep(PLACEMENT_POLL).await;
+        }
+        Ok(())
     }
 
     async fn bootstrap(&self) -> Result<()> {
@@ -193,7 +208,7 @@ impl StartingCluster {
 
     /// Waits for the first placement, and announces this node's address to the others if necessary. Fails if they
     /// refuse the address permanently.
-    async fn announce_and_get_placement(&self) -> Result<Placement> {
+    async fn announce_and_get_placement(&self) -> Result<Arc<Placement>> {
         let Some(announcement) = &self.announcement else { return self.first_placement().await };
         tokio::select! {
             biased;
@@ -202,16 +217,12 @@ impl StartingCluster {
         }
     }
 
-    /// Waits for the current placement. A new member knows nothing until the system group's leader has sent it the
+    /// Waits for the current placement. A new member knows nothing until another node has sent it the
     /// records, and one that was away may be far behind.
-    async fn first_placement(&self) -> Result<Placement> {
+    async fn first_placement(&self) -> Result<Arc<Placement>> {
         let node = self.options.node;
         loop {
-            let metadata = &self.parts.metadata;
-            let read = metadata
-                .read(Route::System, |view| Ok((membership::query::levels(view)?.cluster, Placement::read(view)?)))
-                .await;
-            match read {
+            match self.read_level_and_placement().await {
                 Ok((cluster, Some(placement))) if placement.nodes.contains_key(&node) => {
                     self.level.observe(cluster)?;
                     return Ok(placement);
@@ -219,6 +230,22 @@ impl StartingCluster {
                 Err(error) if error.kind() != ErrorKind::Unavailable => return Err(error),
                 _ => tokio::time::sleep(PLACEMENT_POLL).await,
             }
+        }
+    }
+
+    async fn read_level_and_placement(&self) -> Result<(Level, Option<Arc<Placement>>)> {
+        let metadata = &self.parts.metadata;
+        let system = metadata.system_replica().clone();
+        let read = move |view: &dyn MetadataView| {
+            // With the feed, the placement is read once for the process. A new disk learns that while this read waits.
+            let placement = if system.uses_feed() { None } else { Placement::read(view)? };
+            Ok((membership::query::levels(view)?.cluster, placement))
+        };
+        match metadata.read(Route::System, read).await? {
+            (level, None) if metadata.system_replica().uses_feed() => {
+                Ok((level, self.options.host.placement.read_linearizable(metadata).await?))
+            }
+            (level, placement) => Ok((level, placement.map(Arc::new))),
         }
     }
 }
@@ -308,6 +335,7 @@ pub(crate) struct StartingCluster {
     pub hosts: Hosts,
     pub gossip_disk: Arc<LocalDisk>,
     pub clock: ClockSync,
+    pub feed: SystemFeed,
     pub membership: Option<Membership>,
     pub announcement: Option<Announcement>,
     /// Set if this node creates what does not exist yet. Otherwise it waits for it.
@@ -362,7 +390,10 @@ impl StartingCluster {
             ClockSync::open(clock.clone(), &engine, options.node, peers.clone(), placement.clone(), level.clone())
                 .await;
         let admission = ProposalAdmission::new(engine.disk().health().clone(), clock.clone());
-        let routing = Routing::new(options.node, groups.clone(), placement.clone(), peers.clone(), level.clone());
+        let replicas = &options.host.system_replicas;
+        let system = SystemReplica::new(&groups, replicas, peers.clone(), level.clone(), options.feed_hosts_min);
+        let routing =
+            Routing::new(options.node, groups.clone(), system, placement.clone(), peers.clone(), level.clone());
         let metadata = MetadataClient::new(
             routing.clone(),
             environment.random.clone(),
@@ -373,6 +404,7 @@ impl StartingCluster {
             options.spread_buckets,
         );
         let parts = NodeComponents { node: options.node, groups, placement, metadata, peers };
+        let feed = SystemFeed::new(&parts, addresses.clone(), options.copies_system_to_every_disk);
         let (replicas, replica_watch) = watch::channel(Arc::new(replica_map(&parts.placement.current())));
         let latency =
             LatencyMonitor::new(options.node, engine.disk().health().clone(), slow_disks, replica_watch.clone());
@@ -427,6 +459,7 @@ impl StartingCluster {
             hosts,
             gossip_disk,
             clock: clock_sync,
+            feed,
             membership,
             announcement,
             is_bootstrapping,
@@ -445,6 +478,7 @@ impl StartingCluster {
         let handlers = self.gone_nodes.handlers(self.data.handlers(self.latency.handlers(handlers)));
         let handlers = self.clock.handlers(handlers);
         let handlers = serve_groups(groups, LoadReporter::handlers(groups, placement, handlers));
+        let handlers = self.feed.handlers(handlers);
         let handlers = with_metadata_handlers(handlers, self.routing.clone(), self.admission.clone());
         let Some(membership) = &self.membership else { return handlers };
         let announcements = AnnouncementService::new(membership.clone(), self.addresses.clone());

@@ -2,13 +2,11 @@
 //!
 //! Invariant: the job commits only if the record is wrong, so it can resume after a crash at any point.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use onggi_types::format::Level;
 use tokio_util::sync::CancellationToken;
 
-use crate::blocking;
 use crate::client::MetadataClient;
 use crate::error::Result;
 use crate::format_level::FormatLevel;
@@ -17,7 +15,6 @@ use crate::metadata::command::Change;
 use crate::metadata::membership::{self, NodeState};
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::view::MetadataView;
-use crate::raft::Group;
 
 /// Interval for reading the system group while it changes. In a newly founded cluster, new kinds of requests wait for
 /// its level.
@@ -26,7 +23,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub(crate) struct LevelReport {
     pub node: NodeId,
-    pub system: Arc<Group>,
     pub metadata: MetadataClient,
     pub level: FormatLevel,
 }
@@ -53,7 +49,7 @@ impl LevelReport {
     async fn report_loop(&self) {
         let mut read_index = None;
         loop {
-            let applied = self.system.wait_applied_beyond(read_index).await;
+            let applied = self.metadata.wait_for_system_index_after(read_index).await;
             match self.update_record().await {
                 Ok(()) => read_index = Some(applied),
                 Err(error) => tracing::warn!(%error, "cannot record which formats this disk can write; trying again"),
@@ -64,8 +60,7 @@ impl LevelReport {
 
     async fn update_record(&self) -> Result<()> {
         let node = self.node;
-        let view = self.system.local_view()?;
-        let recorded_levels = blocking::run("read levels", move || read_levels(&view, node)).await?;
+        let recorded_levels = self.metadata.read_own_copy(move |view| read_levels(view, node)).await?;
         let newest = self.level.newest();
         // A level that is too new ends `run`.
         let is_known = self.level.observe(recorded_levels.cluster).is_ok();

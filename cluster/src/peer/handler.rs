@@ -173,6 +173,8 @@ methods! {
     RAFT_SNAPSHOT_BLOCK = 25 Bulk,
     RAFT_SNAPSHOT_END = 26 Bulk,
     REPLICA_POSITIONS = 28 Bulk,
+    SYSTEM_FEED = 74 Control,
+    SYSTEM_LEARNER = 75 Control,
     PROPOSE = 32 Control,
     READ_INDEX = 33 Control,
     VIEW_OPEN = 40 Bulk,

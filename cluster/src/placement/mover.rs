@@ -9,6 +9,7 @@ mod group_mover;
 mod local_groups;
 mod move_limits;
 mod rebalancer;
+mod shared_placement;
 mod splitter;
 mod step;
 mod volume_rebalancer;
@@ -34,6 +35,7 @@ pub use group_mover::{GroupMover, HasBytes};
 pub use local_groups::LocalGroups;
 pub use rebalancer::Rebalancer;
 pub use rebalancer::targets;
+pub(crate) use shared_placement::SharedPlacement;
 pub use splitter::AutoSplit;
 pub use splitter::Splitter;
 pub(super) use splitter::{GROUPS_PER_NODE_MAX, SPREAD_LIMIT_DIVISOR, active_nodes, is_divisible_for_work};
@@ -51,16 +53,18 @@ pub struct PlacementUpdater {
     metadata: MetadataClient,
     publisher: PlacementPublisher,
     addresses: AddressBook,
+    shared: SharedPlacement,
 }
 
 impl PlacementUpdater {
-    pub fn new(
+    pub(crate) fn new(
         system: Arc<Group>,
         metadata: MetadataClient,
         publisher: PlacementPublisher,
         addresses: AddressBook,
+        shared: SharedPlacement,
     ) -> Self {
-        Self { system, metadata, publisher, addresses }
+        Self { system, metadata, publisher, addresses, shared }
     }
 
     /// Runs until `stop`.
@@ -72,7 +76,7 @@ impl PlacementUpdater {
         let mut read_index = None;
         let mut reader = PlacementReader::default();
         loop {
-            if self.system.is_stalled() {
+            if self.system.uses_feed() || self.system.is_stalled() {
                 self.follow_others().await;
                 // The published placement is no longer the one that the reader holds.
                 reader = PlacementReader::default();
@@ -91,20 +95,55 @@ impl PlacementUpdater {
         }
     }
 
-    /// Reads the placement on other nodes while the local copy is stalled. Returns when that copy has caught up with
-    /// all that was published, so that the placement never goes back.
+    /// Reads the placement on other nodes while the local copy is stalled, or is not the one that the process uses.
+    /// Returns when that copy has caught up with all that was published, so that the placement never goes back.
     async fn follow_others(&self) {
         let mut is_ahead = false;
-        while self.system.is_stalled() || is_ahead {
+        while self.system.uses_feed() || self.system.is_stalled() || is_ahead {
+            if self.system.uses_feed() {
+                self.follow_shared().await;
+                is_ahead = true;
+            }
             let was_stalled = self.system.is_stalled();
             match self.metadata.read(Route::System, |view| Placement::read(view)).await {
                 Ok(placement) => {
                     self.publish(placement.map(Arc::new));
-                    is_ahead = was_stalled || self.system.is_stalled();
+                    is_ahead = was_stalled || self.system.is_stalled() || self.system.uses_feed();
                 }
                 Err(error) => tracing::debug!(%error, "cannot read on another disk where the groups are"),
             }
             sleep(if self.system.is_stalled() { STALLED_INTERVAL } else { PAUSE }).await;
+        }
+    }
+
+    /// Publishes the placement of the process for as long as the cluster uses the feed.
+    async fn follow_shared(&self) {
+        let mut published: Option<Arc<Placement>> = None;
+        let mut seen_index = None;
+        while self.system.uses_feed() {
+            let read = match published {
+                Some(_) => self.shared.refresh(&self.metadata).await,
+                // The holder may be behind what this disk has published before.
+                None => self.shared.read_linearizable(&self.metadata).await,
+            };
+            match read {
+                Ok(Some(placement)) => {
+                    match published.replace(placement.clone()) {
+                        Some(previous) if Arc::ptr_eq(&previous, &placement) => {}
+                        Some(previous) if previous.nodes == placement.nodes => self.publisher.publish(placement),
+                        _ => self.publish(Some(placement)),
+                    }
+                    sleep(PAUSE).await;
+                    let applied =
+                        timeout(STALLED_INTERVAL, self.metadata.wait_for_system_index_after(seen_index)).await;
+                    seen_index = applied.ok().or(seen_index);
+                }
+                Ok(None) => sleep(PAUSE).await,
+                Err(error) => {
+                    tracing::debug!(%error, "cannot read where the groups are; trying again");
+                    sleep(PAUSE).await;
+                }
+            }
         }
     }
 

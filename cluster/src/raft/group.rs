@@ -20,6 +20,7 @@ use openraft::{Config, Raft};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::feed::FeedState;
 use super::floor::Floor;
 use super::group_keys::GroupKeys;
 use super::linearizable::{LogStart, ReadGate};
@@ -100,9 +101,10 @@ pub struct Group {
     pub(super) floor: Floor,
     pub(super) promise: VoteRestriction,
     pub(super) refusals: Refusals,
+    pub(super) feed: FeedState,
     placement_changes: Arc<PlacementChanges>,
     /// Set once `has_panicked` has noticed a panic.
-    is_core_dead: AtomicBool,
+    pub(super) is_core_dead: AtomicBool,
     /// Has a free permit once nothing writes to the state.
     state_machine_use: Arc<Semaphore>,
 }
@@ -182,6 +184,7 @@ impl Group {
             floor,
             promise,
             refusals: Refusals::default(),
+            feed: FeedState::default(),
             placement_changes,
             is_core_dead: AtomicBool::new(false),
             state_machine_use,
@@ -196,6 +199,11 @@ impl Group {
 
     pub fn id(&self) -> GroupId {
         self.id
+    }
+
+    /// Returns the disk that has this replica.
+    pub fn node(&self) -> NodeId {
+        self.node
     }
 
     /// Returns the parts of the placement that may have changed after the applied entry at `index`, or `None` if that

@@ -131,6 +131,17 @@ impl Group {
         self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node.0]))).await
     }
 
+    /// Like `add_learner`, for several nodes with one log entry. Nodes that are members already stay what they are.
+    pub async fn add_learners(&self, nodes: &BTreeSet<NodeId>) -> Result<()> {
+        self.change(ChangeMembers::AddNodes(nodes.iter().map(|node| (node.0, EmptyNode::new())).collect())).await
+    }
+
+    /// Removes all learners that are not in `kept`, with one log entry.
+    pub async fn retain_learners(&self, kept: &BTreeSet<NodeId>) -> Result<()> {
+        let removed = self.learners().difference(kept).map(|node| node.0).collect();
+        self.change(ChangeMembers::RemoveNodes(removed)).await
+    }
+
     /// Replaces the voters. Fails with `Conflict` if a new voter is not a learner yet, or if another change is in
     /// progress. Voters that are left out leave the group. A leader that is left out leads until the change is
     /// committed, and then hands over.
@@ -231,12 +242,13 @@ impl Group {
         changed.map(|_| ()).map_err(|error| self.write_error("change the members", error))
     }
 
-    /// Returns whether this node is a voter, in either set during joint consensus.
-    fn is_voter(&self) -> bool {
+    /// Returns whether this node is a voter according to its own log, in either set during joint consensus. A voter
+    /// that was removed may not know that.
+    pub fn is_voter(&self) -> bool {
         is_voter_in(self.metrics.borrow_watched().membership_config.membership(), self.node)
     }
 
-    fn require_leader(&self, operation: &str) -> Result<()> {
+    pub(super) fn require_leader(&self, operation: &str) -> Result<()> {
         if self.is_leader() { Ok(()) } else { Err(Error::new(ErrorKind::NotLeader, self.context(operation))) }
     }
 }

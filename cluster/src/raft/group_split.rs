@@ -45,7 +45,7 @@ impl Group {
         self.floor.admit_snapshot(self.applied_index(), snapshot)
     }
 
-    pub(super) fn applied_index(&self) -> Option<u64> {
+    pub fn applied_index(&self) -> Option<u64> {
         self.metrics.borrow_watched().last_applied.map(|log_id| log_id.index)
     }
 

@@ -145,6 +145,10 @@ impl Group {
         if self.is_leader() || self.defers_election() {
             return;
         }
+        // With the feed, no leader sends to a disk that is not a voter, and gossip tells who is up.
+        if self.uses_feed() && !self.is_voter() {
+            return;
+        }
         let voters = self.voters();
         if !voters.contains(&self.node) || self.health.admit(WritePurpose::Vote).is_err() {
             return self.ping_voters(voters);
@@ -232,6 +236,11 @@ impl ElectionTimer {
     /// started do not count. Otherwise, two nodes without a leader would refuse each other for ever.
     pub fn has_recent_leader(&self) -> bool {
         self.since(&self.heard_us) < micros(self.min)
+    }
+
+    /// Whether a leader was heard within `time`. The start does not count as such.
+    pub fn has_heard_within(&self, time: Duration) -> bool {
+        self.heard_us.load(Ordering::Relaxed) > 0 && self.since_heard() < time
     }
 
     pub fn since_heard(&self) -> Duration {

@@ -26,7 +26,7 @@ use crate::metadata::{membership, volume};
 use crate::placement::mover::{
     AutoSplit, GroupMover, HasBytes, LocalGroups, PlacementUpdater, Rebalancer, Splitter, VolumeRebalancer,
 };
-use crate::placement::{LoadReporter, NodeComponents, RangeBalancer, RangeLimits, RangePlacer};
+use crate::placement::{LoadReporter, NodeComponents, RangeBalancer, RangeLimits, RangePlacer, SystemFeed};
 use crate::raft::GroupSet;
 use crate::store_view::StoreView;
 
@@ -94,9 +94,12 @@ impl StartingCluster {
             jobs.spawn_finite("replica map", placement.clone(), move |placement, stop| {
                 follow_replicas(placement, replicas.clone(), stop)
             });
-            let updater = PlacementUpdater::new(groups.system().clone(), metadata.clone(), publisher, addresses);
+            jobs.spawn_resumable("system feed", self.feed, SystemFeed::run);
+            let shared = options.host.placement.clone();
+            let updater =
+                PlacementUpdater::new(groups.system().clone(), metadata.clone(), publisher, addresses, shared);
             jobs.spawn("placement", updater, PlacementUpdater::run);
-            let report = LevelReport { node, system: groups.system().clone(), metadata: metadata.clone(), level };
+            let report = LevelReport { node, metadata: metadata.clone(), level };
             jobs.spawn_finite("level report", report, LevelReport::run);
             let kind = KindReport { parts: parts.clone(), kind: disk_kind, engine: self.engine.clone() };
             jobs.spawn_resumable("kind report", kind, KindReport::run);

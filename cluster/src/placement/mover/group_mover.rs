@@ -137,7 +137,7 @@ impl GroupMover {
     /// Returns the current members of a group. It omits the progress of learners, which only decides how long to wait
     /// for them.
     fn observe_members(&self, group: &Group, placement: &Placement) -> ObservedMembers {
-        let permanent_learners = if group.id() == GroupId::SYSTEM { members(placement) } else { BTreeSet::new() };
+        let permanent_learners = self.permanent_learners(group, placement);
         let voters = group.voters();
         let is_down = |node: &NodeId| *node != self.parts.node && !self.parts.peers.is_up(*node);
         let down = voters.iter().copied().filter(is_down).collect();
@@ -151,6 +151,20 @@ impl GroupMover {
             progress: BTreeMap::new(),
             permanent_learners,
         }
+    }
+
+    /// Returns the learners that the system group needs besides its target: all disks, or with the feed, those that
+    /// no feeder can serve (docs/internals/system-group.md).
+    fn permanent_learners(&self, group: &Group, placement: &Placement) -> BTreeSet<NodeId> {
+        if group.id() != GroupId::SYSTEM {
+            return BTreeSet::new();
+        }
+        if !self.parts.metadata.system_replica().is_feed_due(placement) {
+            return members(placement);
+        }
+        let mut learners = group.temporary_learners();
+        learners.retain(|node| placement.nodes.get(node).is_some_and(|record| record.state != NodeState::Removed));
+        learners
     }
 
     /// Transfers the leadership of groups that another node should lead. Every leader makes the same plan from the
@@ -232,8 +246,16 @@ impl GroupMover {
             // New members accept no entries from before the last split, so they have to get a snapshot.
             group.purge_through(placement.keys_of(group.id()).floor(), STEP_TIME_MAX).await?;
         }
+        let all_learners = || {
+            let mut learners = self.permanent_learners(group, placement);
+            learners.extend(&record.target);
+            learners
+        };
         match step {
             Step::Nothing | Step::Wait(_) => Ok(()),
+            // The system group may gain or lose hundreds of learners at once.
+            Step::AddLearner(_) if group.id() == GroupId::SYSTEM => group.add_learners(&all_learners()).await,
+            Step::RemoveLearner(_) if group.id() == GroupId::SYSTEM => group.retain_learners(&all_learners()).await,
             Step::AddLearner(node) => group.add_learner(node).await,
             Step::RemoveLearner(node) => group.remove_learner(node).await,
             Step::ChangeVoters(voters) => group.change_voters(voters).await,

@@ -32,8 +32,7 @@ pub struct ObservedMembers {
     pub pending_joint_voters: Option<BTreeSet<NodeId>>,
     /// The progress of the learners.
     pub progress: BTreeMap<NodeId, LearnerProgress>,
-    /// Nodes that should be permanent learners while they are members: all nodes for the system group, none for other
-    /// groups.
+    /// Nodes that should be learners although they are not in the target. Only the system group has any.
     pub permanent_learners: BTreeSet<NodeId>,
 }
 

@@ -19,6 +19,10 @@ fn states(world: &World) -> BTreeMap<GroupId, Vec<(u64, Vec<u8>, u32)>> {
             if group.local_view().is_err() {
                 continue;
             }
+            // In a large cluster, only one disk of each machine keeps the system group up to date.
+            if group.id() == GroupId::SYSTEM && up.cluster.system_replica().node() != id {
+                continue;
+            }
             let snapshot = up.cluster.engine().metadata_store().snapshot();
             let keys = match group.id() {
                 GroupId::SYSTEM => GroupKeys::system(),
@@ -67,7 +71,7 @@ pub fn unequal(world: &World) -> Option<String> {
 /// Returns a node whose placement is not what a full read of its records gives.
 pub fn outdated_placement(world: &World) -> Option<String> {
     for (id, up) in world.up() {
-        let Ok(view) = up.cluster.groups().system().local_view() else { continue };
+        let Ok(view) = up.cluster.system_replica().local_view() else { continue };
         if Placement::read(&view).expect("reads").is_some_and(|stored| stored != *up.cluster.placement()) {
             return Some(format!("node {} holds another placement than its records have", id.0));
         }

@@ -28,7 +28,7 @@ impl StoredRecords {
         let nodes = world.up();
         let (_, first) = nodes.first()?;
         let placement = first.cluster.placement();
-        let maps = query::maps(&first.cluster.groups().system().local_view().ok()?).expect("reads");
+        let maps = query::maps(&first.cluster.system_replica().local_view().ok()?).expect("reads");
         let mut stored = Self { view: MemoryView::default(), inline_payloads: BTreeSet::new(), maps };
         for group in placement.groups.keys().copied().filter(|group| *group != GroupId::SYSTEM) {
             let (_, up) = nodes.iter().find(|(node, _)| placement.voters(group).contains(node))?;

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::progress::Progress;
 use super::settled_records::SystemRecords;
+use crate::cluster::ClusterOptions;
 use crate::id::{GroupId, NodeId};
 use crate::metadata::key::GroupSpace;
 use crate::raft::encode_first_position;
@@ -20,13 +21,18 @@ pub async fn write(world: &World, started_at: Instant, system: &SystemRecords) {
     let scenario = *world.scenario();
     let mut progress = Progress::begin(world, "the writing of the disks");
     let placement = system.placement();
+    let first_disks: BTreeSet<NodeId> = placement.nodes.keys().map(|id| scenario.process_of(*id)[0]).collect();
+    let uses_feed = first_disks.len() >= ClusterOptions::default().feed_hosts_min;
     let mut replicas: BTreeMap<NodeId, Vec<(GroupId, Bytes)>> = BTreeMap::new();
     for record in placement.groups.values() {
         let mut members: BTreeSet<NodeId> = record.voters.iter().copied().collect();
-        if record.group == GroupId::SYSTEM {
+        if record.group == GroupId::SYSTEM && !uses_feed {
             members.extend(placement.nodes.keys());
         }
         let position = encode_first_position(&record.voters, &members);
+        if record.group == GroupId::SYSTEM {
+            members.extend(&first_disks);
+        }
         for member in members {
             replicas.entry(member).or_default().push((record.group, position.clone()));
         }

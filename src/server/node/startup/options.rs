@@ -147,6 +147,7 @@ pub fn cluster(config: &Config, identity: &NodeIdentity, host: ThisHost, data_ke
         sweep_interval: config.storage.sweep_interval,
         gone_after: config.cluster.repair_after,
         mirror_after: config.cluster.mirror_after,
+        copies_system_to_every_disk: true,
         repair: RepairOptions {
             bytes_per_second: config.storage.repair_bytes_per_second.0,
             idle_bytes_per_second: config.storage.repair_idle_bytes_per_second.0,
