@@ -223,6 +223,11 @@ impl Backups {
     }
 
     async fn packs_of_cut(&self, user: UserId) -> Result<Packs> {
+        // The restored cluster would not know that its ranges and loans contradict each other.
+        if self.metadata.is_reconciling(user).await? {
+            let context = "the key ranges of the user are being reconciled after a recovery: try again later";
+            return Err(Error::new(ErrorKind::Unavailable, context));
+        }
         self.data.readers().start_backup_lease(user.owner_key());
         let mut cut = Cut::open(&self.metadata, user).await?;
         let first = cut.next_group().ok_or_else(|| Error::new(ErrorKind::Internal, "the user has no group"))?;

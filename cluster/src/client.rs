@@ -308,6 +308,11 @@ impl MetadataClient {
         self.inner.proposer.leads_group(GroupId::SYSTEM)
     }
 
+    /// Returns the groups that this node leads, as far as it knows.
+    pub(crate) fn led_groups(&self) -> Vec<GroupId> {
+        self.inner.proposer.led_groups()
+    }
+
     /// Whether this node leads the owner's group, as far as it knows.
     pub fn leads(&self, owner: OwnerKey) -> bool {
         self.inner.proposer.leads(owner)

@@ -3,4 +3,5 @@
 pub(crate) mod dropped_buckets;
 pub(crate) mod key_ranges;
 pub(crate) mod lifecycle;
+pub(crate) mod reconciliation;
 pub mod trees;

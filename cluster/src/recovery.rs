@@ -19,9 +19,16 @@ pub use survivor::{
 };
 
 use onggi_storage_engine::StorageEngine;
+use onggi_types::format::{Level, Record};
 
 use crate::error::Result;
-use crate::id::{GroupId, NodeId};
+use crate::id::{GroupId, NodeId, RequestId};
+use crate::metadata::apply::request_ring::DecisionsRecord;
+use crate::metadata::bucket_range::recovery::RecoveryChange;
+use crate::metadata::command::{Change, Command, GroupChange};
+use crate::metadata::key::{GroupSpace, SystemSpace};
+use crate::metadata::membership::LevelsRecord;
+use crate::metadata::owner_change::OwnerChange;
 use crate::raft::{StoredReplica, TakeOver};
 
 pub use crate::raft::LogPosition;
@@ -36,4 +43,33 @@ pub async fn apply(plan: &Plan, node: NodeId, engine: &StorageEngine) -> Result<
         done.push((group, result == TakeOver::Done));
     }
     Ok(done)
+}
+
+/// Like `apply`, for a plan that may discard committed entries. Each group records that in its next entry, so that the
+/// cluster reconciles its key ranges (docs/internals/key-ranges.md).
+pub async fn apply_with_loss(plan: &Plan, node: NodeId, engine: &StorageEngine) -> Result<Vec<(GroupId, bool)>> {
+    let done = apply(plan, node, engine).await?;
+    for takeover in plan.takeovers.iter().filter(|takeover| takeover.node == node.0) {
+        let group = GroupId(takeover.group);
+        let level = stored_level(engine, group).await?;
+        if level < OwnerChange::KEY_RANGES_LEVEL {
+            continue;
+        }
+        let position = LogPosition { term: takeover.term, leader: node.0, index: takeover.end.index + 1 };
+        // No other request of the group has this id, because those begin with their time.
+        let request = RequestId((u128::from(position.term) << 64 | u128::from(position.index)).to_be_bytes());
+        let change = Change::Group { group, change: GroupChange::Recovery(RecoveryChange::EntriesDiscarded) };
+        let command = Command::new(request, 0, change).encode_at(level);
+        StoredReplica::append_after_takeover(engine, group, position, command).await?;
+    }
+    Ok(done)
+}
+
+/// Returns the cluster's format level, as far as the group and this disk's copy of the system group know it.
+async fn stored_level(engine: &StorageEngine, group: GroupId) -> Result<Level> {
+    let decisions = engine.metadata_store().get(&GroupSpace(group).decisions()).await?;
+    let decisions = decisions.map(|bytes| DecisionsRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
+    let levels = engine.metadata_store().get(&SystemSpace.levels()).await?;
+    let levels = levels.map(|bytes| LevelsRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
+    Ok(decisions.level.max(levels.cluster))
 }

@@ -188,7 +188,7 @@ impl StoppedDisk {
             onggi_minio::note_lost_commits(data_dir)?;
         }
         let node = self.node.0;
-        let applied = recovery::apply(plan, self.node, &self.engine).await;
+        let applied = recovery::apply_with_loss(plan, self.node, &self.engine).await;
         let applied =
             applied.context("cannot apply the plan; if the server has run since its report, create both again")?;
         if applied.is_empty() {

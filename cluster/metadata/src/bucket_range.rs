@@ -15,6 +15,7 @@ mod partial;
 pub mod query;
 #[cfg(test)]
 mod range_test;
+pub mod recovery;
 pub mod scope;
 pub(crate) mod settings;
 
@@ -102,6 +103,25 @@ pub struct BucketRange {
 }
 
 impl BucketRange {
+    /// Returns the state with which a bucket begins its first move.
+    pub fn whole(home: BucketId) -> Self {
+        Self {
+            home,
+            names: Some(NameRange::ALL),
+            epoch: 0,
+            moving: None,
+            locked_names: 0,
+            shared: SharedState { version: 1, ..SharedState::default() },
+            confirmed_version: 1,
+            partial: None,
+        }
+    }
+
+    /// Takes over these names, and all between them and those that it holds.
+    fn extend(&mut self, added: &NameRange) {
+        self.names = Some(self.names.as_ref().map_or_else(|| added.clone(), |names| names.joined(added)));
+    }
+
     /// Returns whether this range is the whole bucket, and is about to stay so.
     pub fn is_whole(&self) -> bool {
         self.names == Some(NameRange::ALL) && self.moving.is_none() && self.partial.is_none()
@@ -252,6 +272,9 @@ pub enum RangeChange {
     /// message about the rename is left.
     #[tag(15)]
     ReleaseLock { bucket: BucketId, key: String, forward: RequestId },
+    /// Refused unless the group is being reconciled in this round.
+    #[tag(16)]
+    Repair { round: u64, repair: recovery::Repair },
 }
 
 /// The source of a rename whose target is in another range.

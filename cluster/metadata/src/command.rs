@@ -10,6 +10,7 @@ use onggi_types::format::{Decoder, Encoder, Level};
 
 use crate::account::team::TeamChange;
 use crate::bucket_range::RangeChange;
+use crate::bucket_range::recovery::RecoveryChange;
 use crate::expiry::LatestTime;
 use crate::field::Field;
 use crate::id::{GroupId, OwnerKey, RequestId};
@@ -54,11 +55,13 @@ pub enum Change {
     Group { group: GroupId, change: GroupChange },
 }
 
-/// Changes of an owners' group as a whole.
+/// Changes of a group as a whole.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum GroupChange {
-    #[tag(1)]
+    #[tag(1, level = 1)]
     Split(Split),
+    #[tag(2, level = 4)]
+    Recovery(RecoveryChange),
 }
 
 /// Moves the owners from `boundary` on to a new group. Refused unless the group's range is `range`.
@@ -104,7 +107,7 @@ impl Change {
     /// Returns whether `apply` may read inline payloads, which its view must then have (`key::inline_payload`).
     pub fn reads_payloads(&self) -> bool {
         let Self::Owner { change: OwnerChange::ChangeRange(change), .. } = self else { return false };
-        matches!(change, RangeChange::StepMove { .. } | RangeChange::Forward(_))
+        matches!(change, RangeChange::StepMove { .. } | RangeChange::Forward(_) | RangeChange::Repair { .. })
     }
 }
 

@@ -280,7 +280,13 @@ fn group_nodes() -> GroupRecord {
 }
 
 fn decisions() -> DecisionsRecord {
-    DecisionsRecord { clock: 1 << 60, requests: 5000, forgotten_ms: 1_790_000_000_000, level: Level::FIRST }
+    DecisionsRecord {
+        clock: 1 << 60,
+        requests: 5000,
+        forgotten_ms: 1_790_000_000_000,
+        level: Level::FIRST,
+        ..DecisionsRecord::default()
+    }
 }
 
 fn levels() -> LevelsRecord {

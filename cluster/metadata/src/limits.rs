@@ -395,7 +395,11 @@ static TABLE: &[Row] = &[
     row("the path", ENTRY_PATH_BYTES, &["DavLock.path"]),
     row("the owner of the lock", 1024, &["DavLock.owner"]),
     // A boundary may be the name of an object, followed by a zero byte.
-    row("the boundary of the key range", OBJECT_KEY_BYTES + 1, &["NameRange.from", "NameRange.to", "Goal.Boundary"]),
+    row(
+        "the boundary of the key range",
+        OBJECT_KEY_BYTES + 1,
+        &["NameRange.from", "NameRange.to", "Goal.Boundary", "MappedRange.from"],
+    ),
     row(
         "the message between key ranges",
         16 << 20,

@@ -290,11 +290,14 @@ pub struct ReferenceRecord {
     /// The key that has lent the blob to this one, and must get it back.
     #[since(level = 4)]
     pub lender: Option<OwnerKey>,
+    /// How many of `count` are loans.
+    #[since(level = 4)]
+    pub lent: u64,
 }
 
 impl ReferenceRecord {
     pub fn own(count: u64) -> Self {
-        Self { count, lender: None }
+        Self { count, lender: None, lent: 0 }
     }
 }
 

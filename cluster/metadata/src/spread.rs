@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 use crate::account;
 use crate::apply::Draft;
 use crate::bucket;
+use crate::bucket_range::recovery::Stage;
 use crate::error::Result;
 use crate::field::{Field, Record};
 use crate::id::{BucketId, OwnerKey, UserId};
@@ -132,6 +133,10 @@ pub(crate) fn user_keys_in_group(draft: &Draft<'_>, space: BucketSpace) -> Range
 
 /// Assigns the user's next key, and returns the id of its bucket. Returns `None` if the user has no further key.
 pub(crate) fn assign(draft: &mut Draft<'_>, user: UserId) -> Result<Option<BucketId>> {
+    // A recovery may have discarded the assignment of keys that are in use.
+    if draft.recovery.stage == Stage::Bounds {
+        return Ok(None);
+    }
     let keys_key = SystemSpace.spread_keys(user);
     let count = draft.get::<SpreadKeysRecord>(&keys_key)?.unwrap_or_default().count + 1;
     let Some(key) = user.owner_key().0.checked_add(count).map(OwnerKey) else { return Ok(None) };
@@ -143,6 +148,15 @@ pub(crate) fn assign(draft: &mut Draft<'_>, user: UserId) -> Result<Option<Bucke
     }
     draft.put(keys_key, &SpreadKeysRecord { count });
     Ok(Some(BucketId::spread(count)))
+}
+
+/// Makes sure that the user's first `count` keys are not assigned again.
+pub(crate) fn keep_assigned(draft: &mut Draft<'_>, user: UserId, count: u64) -> Result<()> {
+    let keys_key = SystemSpace.spread_keys(user);
+    if draft.get::<SpreadKeysRecord>(&keys_key)?.unwrap_or_default().count < count {
+        draft.put(keys_key, &SpreadKeysRecord { count });
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -59,6 +59,10 @@ impl Proposer {
         self.routing.reaches_majority(self.routing.placement.group_of(owner))
     }
 
+    pub fn led_groups(&self) -> Vec<GroupId> {
+        self.routing.groups.all().iter().filter(|group| group.is_leader()).map(|group| group.id()).collect()
+    }
+
     pub fn leads_group(&self, group: GroupId) -> bool {
         self.routing.local_group(group).is_ok_and(|group| group.is_leader())
     }

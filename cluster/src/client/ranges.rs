@@ -9,6 +9,7 @@ mod listing;
 mod map_cache;
 mod moves;
 mod quota;
+mod reconciliation;
 mod removal;
 mod settings;
 

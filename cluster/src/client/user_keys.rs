@@ -113,7 +113,7 @@ impl MetadataClient {
     }
 
     /// Runs `query` in each group that has some of `keys`, passing the group's part of the range.
-    async fn read_parts<T, Q>(&self, mut keys: RangeRecord, query: Q) -> Result<Vec<T>>
+    pub(super) async fn read_parts<T, Q>(&self, mut keys: RangeRecord, query: Q) -> Result<Vec<T>>
     where
         T: Send + 'static,
         Q: Fn(&dyn MetadataView, RangeRecord) -> Result<Vec<T>> + Send + Sync + 'static,

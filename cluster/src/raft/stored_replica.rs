@@ -19,7 +19,7 @@ use super::promise::VoteRestriction;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId};
 use crate::metadata::key::GroupSpace;
-use crate::raft::options::{Entry, LeaderId, LogId, Membership, Payload, Vote};
+use crate::raft::options::{EncodedCommand, Entry, LeaderId, LogId, Membership, Payload, Vote};
 
 const READ_STEP_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -121,7 +121,10 @@ impl StoredReplica {
         let stored = Self::read(engine, group).await?;
         let context = |problem: &str| format!("take over group {}: {problem}", group.0);
         match stored.map(|replica| replica.end) {
-            Some(found) if found == position(&log_id) => return Ok(TakeOver::AlreadyDone),
+            // `append_after_takeover` may have added an entry.
+            Some(found) if found == position(&log_id) || found == position(&following(log_id)) => {
+                return Ok(TakeOver::AlreadyDone);
+            }
             Some(found) if found == end && found.term < term => {}
             _ => return Err(Error::new(ErrorKind::Conflict, context("its log does not end where the plan says"))),
         }
@@ -139,6 +142,21 @@ impl StoredReplica {
         append(engine.log_store(), group, log_id.index, entry).await?;
         Ok(TakeOver::Done)
     }
+
+    /// Appends a command directly after the entry of `take_over`, unless the log has one there already.
+    pub async fn append_after_takeover(
+        engine: &StorageEngine,
+        group: GroupId,
+        takeover: LogPosition,
+        command: Bytes,
+    ) -> Result<()> {
+        if end_of_log(engine.log_store(), group).await? != Some(log_id(takeover)) {
+            return Ok(());
+        }
+        let log_id = following(log_id(takeover));
+        let entry = format::encode_entry(&Entry { log_id, payload: Payload::Normal(EncodedCommand(command)) });
+        append(engine.log_store(), group, log_id.index, entry).await
+    }
 }
 
 /// Returns the state of a replica that has lost its log, where no other voter is beyond `term` and `end`. It votes for
@@ -146,6 +164,10 @@ impl StoredReplica {
 pub fn lost_log(group: GroupId, node: NodeId, term: u64, end: LogPosition) -> LostLog {
     let vote = Vote { leader_id: LeaderId { term: term + 1, node_id: node.0 }, committed: false };
     LostLog { group: group.0, vote: VoteRecord(vote).to_bytes(), promised: LogIdRecord(log_id(end)).to_bytes() }
+}
+
+fn following(log_id: LogId) -> LogId {
+    LogId { leader_id: log_id.leader_id, index: log_id.index + 1 }
 }
 
 fn log_id(position: LogPosition) -> LogId {

@@ -64,7 +64,9 @@ impl Applier {
         // A proposer that is behind must not bring back older forms, which lack fields that stored records may have.
         decisions.level = decisions.level.max(level);
         let decided = match &command.change {
-            Change::Group { group, change } if *group == self.space.0 => self.group_change(view, &decisions, change)?,
+            Change::Group { group, change } if *group == self.space.0 => {
+                self.group_change(view, &mut decisions, change)?
+            }
             _ => super::apply(view, &decisions, voters, self.range, command)?,
         };
         decisions.clock = decided.clock;
@@ -85,11 +87,16 @@ impl Applier {
     fn group_change(
         &mut self,
         view: &dyn MetadataView,
-        decisions: &DecisionsRecord,
+        decisions: &mut DecisionsRecord,
         change: &GroupChange,
     ) -> Result<Decided> {
-        let GroupChange::Split(split) = change;
         let clock = decisions.clock;
+        let split = match change {
+            GroupChange::Split(split) => split,
+            GroupChange::Recovery(change) => {
+                return Ok(Decided { writes: Vec::new(), outcome: decisions.recovery.change(*change), clock });
+            }
+        };
         Ok(match membership::groups::divide(view, self.space, self.range, decisions, split)? {
             Ok(divided) => {
                 self.range = Some(divided.range);

@@ -7,6 +7,7 @@ use super::{Decision, Stop, Write};
 use crate::apply::request_ring::DecisionsRecord;
 use crate::bucket_range::cargo::ReturnedLoan;
 use crate::bucket_range::name_index::IndexedRange;
+use crate::bucket_range::recovery::RecoveryState;
 use crate::bucket_range::scope::Scope;
 use crate::command::{Change, Command};
 use crate::error::Result;
@@ -31,6 +32,7 @@ pub(crate) struct Draft<'a> {
     /// Format level of the group at the command's place in the log. Rules of `apply` that changed after a release
     /// depend on it, as forms do (docs/internals/data-layout.md).
     pub(crate) level: Level,
+    pub(crate) recovery: RecoveryState,
     /// The timestamp that written records get.
     pub(crate) time_ms: u64,
     /// A lower bound of the current time, which decides what is deleted or unlocked (docs/internals/time.md).
@@ -75,6 +77,7 @@ impl<'a> Draft<'a> {
             payloads: Vec::new(),
             clock: decisions.clock,
             level: decisions.level,
+            recovery: decisions.recovery,
             time_ms: command.date_ms(),
             earliest_ms: command.time_ms,
             latest: command.latest(),

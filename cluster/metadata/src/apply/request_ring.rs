@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 
 use onggi_types::format::Level;
 
+use crate::bucket_range::recovery::RecoveryState;
 use crate::command::Command;
 use crate::error::Result;
 use crate::field::{Field, Record};
@@ -33,6 +34,8 @@ pub struct DecisionsRecord {
     /// level.
     #[since(level = 2, absent = Level::FIRST)]
     pub level: Level,
+    #[since(level = 4)]
+    pub recovery: RecoveryState,
 }
 
 /// A decided request, in its slot of the ring.

@@ -6,7 +6,9 @@ use crate::bucket::draft::BucketDraft;
 use crate::bucket::{self, BucketRecord};
 use crate::bucket_range::name_index::{self, IndexedRange};
 use crate::bucket_range::scope::Scope;
-use crate::bucket_range::{BucketRange, RangeChange, RangeHomeRecord, forward, handover, message, query, settings};
+use crate::bucket_range::{
+    BucketRange, RangeChange, RangeHomeRecord, forward, handover, message, query, recovery, settings,
+};
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey};
 use crate::key::{BucketSpace, OwnerSpace};
@@ -14,7 +16,17 @@ use crate::outcome::{Outcome, Refusal};
 
 pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &RangeChange) -> Decision<Outcome> {
     let space = |bucket: &BucketId| BucketSpace::new(owner, *bucket);
+    if matches!(
+        change,
+        RangeChange::StepMove { .. }
+            | RangeChange::StopMove { .. }
+            | RangeChange::Forward(_)
+            | RangeChange::DropHome { .. }
+    ) {
+        draft.recovery.check_done()?;
+    }
     match change {
+        RangeChange::Repair { round, repair } => recovery::repair(draft, owner, *round, repair),
         RangeChange::StepMove { home, range_move } => handover::step(draft, owner, *home, range_move),
         RangeChange::StopMove { home, source, epoch } => handover::stop(draft, space(source), *home, *epoch),
         RangeChange::CheckSpace => Ok(Outcome::Done),

@@ -149,6 +149,9 @@ pub(super) fn load_new(draft: &mut Draft<'_>, owner: OwnerKey, new: &NewContent)
         Content::Blob { .. } => references::add_first_reference(draft, owner, new)?,
         Content::Parts { .. } | Content::External { .. } => return Err(Refusal::InvalidMove.into()),
     }
+    if let Content::Blob { blob, .. } = new.content {
+        piece.lender = references::lend(draft, owner, blob)?;
+    }
     Ok(Cargo::Whole(piece))
 }
 
@@ -166,13 +169,7 @@ fn load_piece(draft: &mut Draft<'_>, owner: OwnerKey, content: Content, bytes: u
             payload = draft.view().get(&key::inline_payload(*blob))?;
             references::release(draft, owner, &content, bytes)?;
         }
-        Content::Blob { blob, .. } => {
-            let reference_key = OwnerSpace(owner).reference(&Referent::Blob(*blob));
-            if let Some(ReferenceRecord { count: 1, lender: Some(first_lender) }) = draft.get(&reference_key)? {
-                draft.delete(reference_key);
-                lender = first_lender;
-            }
-        }
+        Content::Blob { blob, .. } => lender = references::lend(draft, owner, *blob)?,
         // The takeover ends when no key has a waiting body, and would overlook one in a message.
         Content::External { body } if body.left_out.is_none() => return Err(Refusal::RangeBusy.into()),
         Content::External { .. } => references::release(draft, owner, &content, bytes)?,
@@ -236,12 +233,19 @@ fn unload_piece(draft: &mut Draft<'_>, space: BucketSpace, piece: Piece) -> Resu
                 draft.put_inline(*blob, payload);
             }
         }
-        // The loan has come back to its lender, which still counts it.
-        Content::Blob { .. } if lender == space.owner => {}
+        // The loan has come back to its lender, which still counts it unless a recovery has discarded that.
+        Content::Blob { blob, .. } if lender == space.owner => {
+            if !references::end_loan(draft, lender, *blob)? {
+                let reference_key = OwnerSpace(lender).reference(&Referent::Blob(*blob));
+                let lender = (lender != blob.owner()).then(|| blob.owner());
+                let known = draft.get(&reference_key)?.unwrap_or(ReferenceRecord { count: 0, lender, lent: 0 });
+                draft.put(reference_key, &ReferenceRecord { count: known.count + 1, ..known });
+            }
+        }
         Content::Blob { blob, .. } => {
             let reference_key = OwnerSpace(space.owner).reference(&Referent::Blob(*blob));
             match draft.get::<ReferenceRecord>(&reference_key)? {
-                None => draft.put(reference_key, &ReferenceRecord { count: 1, lender: Some(lender) }),
+                None => draft.put(reference_key, &ReferenceRecord { count: 1, lender: Some(lender), lent: 0 }),
                 Some(existing) => {
                     draft.put(reference_key, &ReferenceRecord { count: existing.count + 1, ..existing });
                     let loan = ReturnedLoan { content: content.clone(), bytes, is_kept: false };
@@ -260,8 +264,7 @@ fn unload_piece(draft: &mut Draft<'_>, space: BucketSpace, piece: Piece) -> Resu
 /// Removes the reference of a loan at its lender.
 pub(super) fn take_back(draft: &mut Draft<'_>, owner: OwnerKey, loan: &ReturnedLoan) -> Result<()> {
     let Content::Blob { blob, .. } = &loan.content else { return Ok(()) };
-    // A recovery without a majority may have lost the count, and an error would stop the group.
-    if !draft.exists(&OwnerSpace(owner).reference(&Referent::Blob(*blob)))? {
+    if !references::end_loan(draft, owner, *blob)? {
         return Ok(());
     }
     references::release_blob(draft, owner, &loan.content, loan.bytes, loan.is_kept)

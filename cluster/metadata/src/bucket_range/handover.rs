@@ -12,8 +12,7 @@ use crate::bucket::draft::BucketDraft;
 use crate::bucket_range::message::{self, Message};
 use crate::bucket_range::parcel::{self, MovedRow, Parcel, Size};
 use crate::bucket_range::{
-    BucketRange, Edge, Goal, Moving, NameRange, Phase, RangeMove, Refill, Remainder, SettingsCopy, SharedState,
-    partial, query,
+    BucketRange, Edge, Goal, Moving, NameRange, Phase, RangeMove, Refill, Remainder, SettingsCopy, partial, query,
 };
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey};
@@ -82,21 +81,12 @@ pub(super) fn stop(draft: &mut Draft<'_>, space: BucketSpace, home: BucketId, ep
 
 /// Returns the state of the range, in which the move has begun if its epoch is new.
 fn range_for_move(bucket: &BucketDraft<'_, '_>, home: BucketId, epoch: u64) -> BucketRange {
-    let mut range = bucket.record.range.as_deref().cloned().unwrap_or_else(|| BucketRange {
-        home,
-        names: Some(NameRange::ALL),
-        epoch: 0,
-        moving: None,
-        locked_names: 0,
-        shared: SharedState { version: 1, ..SharedState::default() },
-        confirmed_version: 1,
-        partial: None,
-    });
+    let mut range = bucket.record.range.as_deref().cloned().unwrap_or_else(|| BucketRange::whole(home));
     if epoch > range.epoch {
         range.epoch = epoch;
         // Only a recovery without a majority lets a name stay partial after its move. The range keeps what it has of it.
         if let Some(partial) = range.partial.take() {
-            range.names = Some(range.names.as_ref().map_or(partial.clone(), |names| names.joined(&partial)));
+            range.extend(&partial);
         }
         range.moving = Some(Moving {
             phase: Phase::Indexing { from: Bytes::new() },
@@ -120,7 +110,9 @@ fn send_parcel(
     let space = bucket.space;
     let target = space.sibling(moving.remainder.as_ref().map_or(range_move.target, |remainder| remainder.target));
     let link = query::link(bucket.draft.view(), space.owner, target.owner)?;
-    if range.shared.is_closed || link.acknowledged < moving.last_message {
+    // The bucket is not dropped during a reconciliation, which has to move its names.
+    let is_closed = range.shared.is_closed && !bucket.draft.recovery.is_reconciling();
+    if is_closed || link.acknowledged < moving.last_message {
         return Err(Refusal::RangeBusy.into());
     }
     let mut is_stopped = false;
@@ -295,7 +287,7 @@ fn names_at_edge(
     Ok((names, are_all))
 }
 
-pub(super) fn name_in(key: Key) -> Result<String> {
+fn name_in(key: Key) -> Result<String> {
     match key {
         Key::Bucket(
             _,

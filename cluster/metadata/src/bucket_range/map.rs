@@ -45,6 +45,13 @@ pub enum MapChange {
     /// Removes the map of a bucket that is gone. Does nothing if the map has changed since `epoch`.
     #[tag(3)]
     RemoveMap { epoch: u64 },
+    /// Notes that the user has had key ranges, and at least `count` keys besides the user's own. The bucket is ignored.
+    /// This and the next change are refused unless the group is being reconciled in this round.
+    #[tag(4)]
+    KeepKeys { round: u64, count: u64 },
+    /// Replaces the map by one without moves.
+    #[tag(5)]
+    ReplaceMap { round: u64, epoch: u64, ranges: Vec<MappedRange> },
 }
 
 impl RangeMapRecord {
@@ -123,6 +130,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, user: UserId, home: BucketId, change
     let mut map = draft.get(&map_key)?.unwrap_or_else(|| RangeMapRecord::whole(home));
     let outcome = match change {
         MapChange::BeginMove { source, edge, goal } => {
+            draft.recovery.check_done()?;
             let target = admit(draft, (user, home), &map, *source, *edge, goal)?;
             let range_move =
                 RangeMove { epoch: map.epoch + 1, source: *source, target, edge: *edge, goal: goal.clone() };
@@ -131,6 +139,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, user: UserId, home: BucketId, change
             Outcome::MoveBegun(range_move)
         }
         MapChange::FinishMove { epoch, kept } => {
+            draft.recovery.check_done()?;
             let Some(position) = map.moves.iter().position(|each| each.epoch == *epoch) else {
                 return Ok(Outcome::Done);
             };
@@ -142,6 +151,17 @@ pub(crate) fn change(draft: &mut Draft<'_>, user: UserId, home: BucketId, change
             if map.epoch == *epoch {
                 draft.delete(map_key);
             }
+            return Ok(Outcome::Done);
+        }
+        MapChange::KeepKeys { round, count } => {
+            draft.recovery.check_round(*round)?;
+            draft.put_mark(SystemSpace.ranged_user(user));
+            spread::keep_assigned(draft, user, *count)?;
+            return Ok(Outcome::Done);
+        }
+        MapChange::ReplaceMap { round, epoch, ranges } => {
+            draft.recovery.check_round(*round)?;
+            draft.put(map_key, &RangeMapRecord { epoch: *epoch, ranges: ranges.clone(), moves: Vec::new() });
             return Ok(Outcome::Done);
         }
     };

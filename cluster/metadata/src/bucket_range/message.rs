@@ -86,6 +86,10 @@ pub(super) fn send(draft: &mut Draft<'_>, from: OwnerKey, to: OwnerKey, message:
 
 /// Queues one message for each lender of the loans that the command has returned.
 pub(super) fn send_returned_loans(draft: &mut Draft<'_>, owner: OwnerKey) -> Result<()> {
+    // A reconciliation counts the loans by their borrowers, so a return would be subtracted twice.
+    if draft.recovery.is_reconciling() {
+        draft.returned_loans.clear();
+    }
     let mut by_lender = BTreeMap::<OwnerKey, Vec<ReturnedLoan>>::new();
     for (lender, loan) in std::mem::take(&mut draft.returned_loans) {
         by_lender.entry(lender).or_default().push(loan);

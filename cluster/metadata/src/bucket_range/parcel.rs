@@ -10,8 +10,7 @@ use onggi_types::format::Record;
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::{BucketDraft, signed};
 use crate::bucket_range::cargo::{self, Cargo};
-use crate::bucket_range::name_index::IndexedRange;
-use crate::bucket_range::{NameRange, Refill, handover};
+use crate::bucket_range::{NameRange, Refill};
 use crate::error::Result;
 use crate::field::Field;
 use crate::id::{BucketId, OwnerKey};
@@ -195,11 +194,11 @@ pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> 
     }
     let mut bucket = BucketDraft::open_objects(draft, owner, parcel.target)?;
     let mut refills = parcel.refills;
-    let mut overlapping = None;
-    let mut is_continued = false;
+    let mut is_merged = bucket.draft.recovery.is_reconciling();
     if let Some(range) = &mut bucket.record.range {
-        overlapping = range.names.clone().filter(|held| held.overlaps(&parcel.names));
-        is_continued = range.partial.take_if(|partial| partial.overlaps(&parcel.names)).is_some();
+        // Only a recovery without a majority lets a range get names that it holds.
+        is_merged |= range.names.as_ref().is_some_and(|held| held.overlaps(&parcel.names));
+        range.partial.take_if(|partial| partial.overlaps(&parcel.names));
         let joined = range.names.as_ref().map_or(parcel.names.clone(), |names| names.joined(&parcel.names));
         if !parcel.has_more {
             range.names = Some(joined);
@@ -212,14 +211,9 @@ pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> 
     let plan = |refill: &Refill| RefillPlan::new(&bucket, refill.destination, refill.with_replicas, refill.repair);
     let plans: Vec<RefillPlan> = refills.iter().map(plan).collect();
     for row in parcel.rows {
-        // After a recovery without a majority, a source may send a name again. The loans in its cargo are not returned,
-        // because they may be those of the rows here.
-        if let Some(held) = &overlapping
-            && name_of(&row)?.is_some_and(|name| held.contains(&name))
-        {
-            continue;
-        }
-        if !is_continued || !has_arrived(&bucket, &row)? {
+        if is_merged {
+            merge_row(&mut bucket, row, &plans)?;
+        } else {
             put_row(&mut bucket, row, &plans)?;
         }
     }
@@ -228,28 +222,22 @@ pub(super) fn unpack(draft: &mut Draft<'_>, owner: OwnerKey, parcel: Parcel) -> 
     bucket.close(None)
 }
 
-/// Returns whether an earlier parcel of a partial name has brought this version or upload, or another latest version.
-fn has_arrived(bucket: &BucketDraft<'_, '_>, row: &MovedRow) -> Result<bool> {
-    let Key::Bucket(_, table) = key::parse(&row.key)? else { return Ok(false) };
+/// Stores a row among those that the range may have of the same name. A row that is left out returns no loan, because
+/// the reconciliation counts the loans afterwards.
+fn merge_row(bucket: &mut BucketDraft<'_, '_>, row: MovedRow, plans: &[RefillPlan]) -> Result<()> {
+    let Key::Bucket(_, table) = key::parse(&row.key)? else { return put_row(bucket, row, plans) };
     match table {
-        BucketKey::Version { key, version } if bucket.object(&key)?.is_some_and(|latest| latest.version == version) => {
-            Ok(true)
+        BucketKey::Object { key } | BucketKey::Version { key, .. } => {
+            if bucket.make_room_for(&key, &VersionRecord::from_bytes(&row.value)?)? {
+                let version = unload_version(bucket, &key, &row.value, row.cargo, plans)?;
+                bucket.insert(&key, &version)?;
+            }
+            Ok(())
         }
-        BucketKey::Object { .. } | BucketKey::Version { .. } | BucketKey::Upload { .. } => {
-            bucket.draft.exists(&bucket.space.same_row(&row.key))
-        }
-        _ => Ok(false),
-    }
-}
-
-/// Returns the object name of a row, or `None` for an event.
-fn name_of(row: &MovedRow) -> Result<Option<String>> {
-    let key = key::parse(&row.key)?;
-    let Key::Bucket(space, _) = &key else { return Ok(None) };
-    let source = IndexedRange { space: *space, bucket_name: String::new() };
-    match source.name_of(&row.key, &row.value)? {
-        Some(name) => Ok(Some(name)),
-        None => Ok(handover::name_in(key).ok()),
+        // `insert` has placed the versions.
+        BucketKey::NullVersion { .. } | BucketKey::LatestMarker { .. } => Ok(()),
+        BucketKey::Upload { .. } if bucket.draft.exists(&bucket.space.same_row(&row.key))? => Ok(()),
+        _ => put_row(bucket, row, plans),
     }
 }
 
@@ -293,13 +281,25 @@ fn put_row(bucket: &mut BucketDraft<'_, '_>, row: MovedRow, plans: &[RefillPlan]
 }
 
 fn put_version(bucket: &mut BucketDraft<'_, '_>, name: &str, row: MovedRow, plans: &[RefillPlan]) -> Result<()> {
-    let mut version = VersionRecord::from_bytes(&row.value)?;
+    let version = unload_version(bucket, name, &row.value, row.cargo, plans)?;
+    bucket.count(&version, 1);
+    bucket.put_version(bucket.space.same_row(&row.key), &version)
+}
+
+/// Stores the bytes of a version and queues it for the resyncs, and returns its record for this range.
+fn unload_version(
+    bucket: &mut BucketDraft<'_, '_>,
+    name: &str,
+    stored: &[u8],
+    cargo: Cargo,
+    plans: &[RefillPlan],
+) -> Result<VersionRecord> {
+    let mut version = VersionRecord::from_bytes(stored)?;
     if let VersionKind::Object(object) = &mut version.kind {
-        object.content = cargo::unload(bucket.draft, bucket.space, row.cargo)?;
+        object.content = cargo::unload(bucket.draft, bucket.space, cargo)?;
     }
     for plan in plans {
         plan.enqueue(bucket, name, &mut version)?;
     }
-    bucket.count(&version, 1);
-    bucket.put_version(bucket.space.same_row(&row.key), &version)
+    Ok(version)
 }

@@ -26,6 +26,7 @@ mod groups;
 mod large_names;
 mod listings;
 mod model;
+mod recoveries;
 mod requests;
 mod rows;
 

@@ -3,6 +3,7 @@
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::BucketRecord;
+use crate::bucket_range::recovery::Stage;
 use crate::bucket_range::{RangeHomeRecord, query};
 use crate::error::Result;
 use crate::id::BucketId;
@@ -144,10 +145,13 @@ pub(crate) fn check(draft: &Draft<'_>, space: BucketSpace, record: &BucketRecord
     let Some(range) = &record.range else { return Ok(()) };
     let holds = |name| query::holds(draft.view(), space.owner, record, name);
     let decides = match draft.scope {
+        Scope::Addressee => true,
+        // Another range may hold the same names.
+        _ if draft.recovery.stage == Stage::Bounds => false,
         Scope::Name { name, .. } => holds(name)?,
         Scope::Rename { source, target, .. } => holds(source)? && holds(target)?,
         Scope::Settings { .. } => range.home == space.bucket && !range.shared.is_closed,
-        Scope::Items { .. } | Scope::Addressee => true,
+        Scope::Items { .. } => true,
     };
     if decides { Ok(()) } else { Err(Refusal::OtherRange { home: range.home }.into()) }
 }

@@ -8,6 +8,7 @@ use onggi_types::format::Record;
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
 use crate::bucket::{self, BucketRecord};
+use crate::bucket_range::recovery::Stage;
 use crate::bucket_range::{BucketRange, RangeHomeRecord, Refill};
 use crate::error::Result;
 use crate::field::Field;
@@ -53,7 +54,9 @@ pub(super) fn adopt(draft: &mut Draft<'_>, space: BucketSpace, copy: &SettingsCo
     let BucketRange { home, shared, .. } = *record.range.take().ok_or(Refusal::InvalidMove)?;
     let home_key = OwnerSpace(space.owner).range_home();
     let range = match bucket::query::bucket_by_id(draft.view(), space.owner, space.bucket)? {
-        _ if space.bucket == home => return Ok(()),
+        // After a recovery, the home may have lost settings that other ranges have.
+        Some(_) if space.bucket == home && draft.recovery.stage != Stage::Bounds => return Ok(()),
+        None if space.bucket == home => return Ok(()),
         Some(existing) => match existing.range {
             Some(range) if range.shared.version < shared.version => *range,
             _ => return Ok(()),

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::bucket;
+use crate::bucket_range::recovery::{RecoveryChange, Repair, Stage};
 use crate::bucket_range::{BucketRange, Edge, Forward, Goal, RangeMove, SettingsCopy, query};
 use crate::key::BucketSpace;
 use crate::object::command::WriteCondition;
@@ -110,6 +111,7 @@ pub(super) fn measure(bed: &mut Bed) {
     bed.time_ms += HOUR_MS;
     bed.linear((upper(), RangeChange::ForgetAnswers));
     moves(bed);
+    reconciliation(bed);
     settings(bed);
 }
 
@@ -125,6 +127,17 @@ fn moves(bed: &mut Bed) {
     send_parcel(bed, &merge);
     bed.flat((lower, RangeChange::RetireRange { home: home_id, bucket: lower.bucket }));
     bed.flat(MapChange::FinishMove { epoch: merge.epoch, kept: None });
+}
+
+fn reconciliation(bed: &mut Bed) {
+    let round = 1;
+    let map = query::map(&bed.disk, UserId::ROOT, home().bucket).unwrap().unwrap();
+    bed.flat(GroupChange::Recovery(RecoveryChange::Begin { round }));
+    bed.flat(MapChange::KeepKeys { round, count: 1 });
+    let repair = Repair::Extend { home: home().bucket, bucket: home().bucket, epoch: map.epoch, names: None };
+    bed.flat((home(), RangeChange::Repair { round, repair }));
+    bed.flat(MapChange::ReplaceMap { round, epoch: map.epoch, ranges: map.ranges });
+    bed.flat(GroupChange::Recovery(RecoveryChange::Advance { round, stage: Stage::Done }));
 }
 
 fn settings(bed: &mut Bed) {

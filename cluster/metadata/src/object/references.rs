@@ -8,9 +8,8 @@ use onggi_types::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket_range::cargo::ReturnedLoan;
-use crate::bucket_range::query::links;
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BucketId, OwnerKey, UploadId};
+use crate::id::{BlobId, BucketId, OwnerKey, UploadId};
 use crate::key::{BucketSpace, OwnerSpace, Referent};
 use crate::object::command::NewContent;
 use crate::object::{Compression, Content, ReferenceRecord, external, saving};
@@ -109,20 +108,51 @@ pub(crate) fn release_blob(
         draft.returned_loans.push((lender, ReturnedLoan { content: content.clone(), bytes: plain_bytes, is_kept }));
         return Ok(());
     }
-    if !is_kept {
+    // Until a reconciliation has counted the loans, another key may have the blob.
+    if !is_kept && !draft.recovery.is_reconciling() {
         draft.free_blob(blob);
     }
     compression.map_or(Ok(()), |compression| saving::remove(draft, owner, compression, plain_bytes))
+}
+
+/// Turns a reference to a chunked blob into a loan, and returns the key that counts it. A borrower that lends its only
+/// reference passes on its own loan instead.
+pub(crate) fn lend(draft: &mut Draft<'_>, owner: OwnerKey, blob: BlobId) -> Result<OwnerKey> {
+    let referent = Referent::Blob(blob);
+    let key = OwnerSpace(owner).reference(&referent);
+    match draft.get::<ReferenceRecord>(&key)?.filter(|reference| reference.count > reference.lent) {
+        None => Err(missing_count_error(&referent)),
+        Some(ReferenceRecord { count: 1, lender: Some(first_lender), .. }) => {
+            draft.delete(key);
+            Ok(first_lender)
+        }
+        Some(reference) => {
+            draft.put(key, &ReferenceRecord { lent: reference.lent + 1, ..reference });
+            Ok(owner)
+        }
+    }
+}
+
+/// Turns a loan into a reference of its lender again. Returns `false` if the lender knows of no loan, which is an error
+/// unless a recovery has discarded entries.
+pub(crate) fn end_loan(draft: &mut Draft<'_>, owner: OwnerKey, blob: BlobId) -> Result<bool> {
+    let key = OwnerSpace(owner).reference(&Referent::Blob(blob));
+    match draft.get::<ReferenceRecord>(&key)?.filter(|reference| reference.lent > 0) {
+        Some(reference) => {
+            draft.put(key, &ReferenceRecord { lent: reference.lent - 1, ..reference });
+            Ok(true)
+        }
+        None if draft.recovery.has_discarded_entries() => Ok(false),
+        None => Err(Error::new(ErrorKind::Corrupt, format!("a loan of {blob:?} is returned, but none is counted"))),
+    }
 }
 
 /// Decrements the reference count. Returns the deleted record if that was the last reference.
 fn decrement_count(draft: &mut Draft<'_>, owner: OwnerKey, referent: &Referent) -> Result<Option<ReferenceRecord>> {
     let key = OwnerSpace(owner).reference(referent);
     match draft.get::<ReferenceRecord>(&key)? {
-        // If a recovery without a majority has lost a loan here, its return has taken the count of another record. An
-        // error would stop the group.
-        None if matches!(referent, Referent::Blob(_)) && !links(draft.view(), owner)?.is_empty() => Ok(None),
-        None | Some(ReferenceRecord { count: 0, .. }) => Err(missing_count_error(referent)),
+        None => Err(missing_count_error(referent)),
+        Some(reference) if reference.count <= reference.lent => Err(missing_count_error(referent)),
         Some(last @ ReferenceRecord { count: 1, .. }) => {
             draft.delete(key);
             Ok(Some(last))

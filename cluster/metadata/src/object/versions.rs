@@ -121,6 +121,22 @@ impl BucketDraft<'_, '_> {
         Ok(())
     }
 
+    /// Prepares to `insert` a version from another key range, and removes the null version that it replaces. Returns
+    /// `false` if the version is here already, or was replaced itself.
+    pub(crate) fn make_room_for(&mut self, key: &str, record: &VersionRecord) -> Result<bool> {
+        let selector = if record.is_null { VersionSelector::Null } else { VersionSelector::Id(record.version) };
+        let found = query::version(self.draft.view(), self.space.owner, self.space.bucket, key, selector)?;
+        let Some((existing, was_latest)) = found else { return Ok(true) };
+        if existing.version >= record.version {
+            return Ok(false);
+        }
+        self.unlink(key, &existing)?;
+        if was_latest {
+            self.promote(key, existing.version)?;
+        }
+        Ok(true)
+    }
+
     /// Removes one version for good, unless it is locked. If it was the latest, the next newest becomes the latest.
     pub(crate) fn remove_version(
         &mut self,
@@ -137,17 +153,7 @@ impl BucketDraft<'_, '_> {
         if let Err(refusal) = lock::check_removal(&record.lock, bypass_governance, self.draft.earliest_ms) {
             return Ok(Err(refusal));
         }
-        let is_in_object_table = self.object(key)?.is_some_and(|object| object.version == record.version);
-        if is_in_object_table {
-            self.draft.delete(self.space.object(key));
-            self.change.objects -= 1;
-        } else {
-            self.delete_other(key, &record);
-        }
-        if let Some(alias) = record.options.alias() {
-            self.draft.delete(self.space.alias(key, alias));
-        }
-        self.discard(&record)?;
+        self.unlink(key, &record)?;
         self.remember_removed(key, &record)?;
         if was_latest {
             self.promote(key, record.version)?;
@@ -158,6 +164,21 @@ impl BucketDraft<'_, '_> {
             is_null: record.is_null,
             delete_marker: record.kind == VersionKind::DeleteMarker,
         }))
+    }
+
+    /// Deletes the rows of a version, and releases its bytes.
+    fn unlink(&mut self, key: &str, record: &VersionRecord) -> Result<()> {
+        let is_in_object_table = self.object(key)?.is_some_and(|object| object.version == record.version);
+        if is_in_object_table {
+            self.draft.delete(self.space.object(key));
+            self.change.objects -= 1;
+        } else {
+            self.delete_other(key, record);
+        }
+        if let Some(alias) = record.options.alias() {
+            self.draft.delete(self.space.alias(key, alias));
+        }
+        self.discard(record)
     }
 
     /// Replaces the record of an existing version in place.

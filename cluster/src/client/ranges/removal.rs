@@ -6,6 +6,7 @@ use crate::client::proposer::Attempts;
 use crate::client::ranges::{busy_error, unexpected};
 use crate::client::{MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
+use crate::id::BucketId;
 use crate::metadata::bucket::{self, Counters};
 use crate::metadata::bucket_range::map::{MapChange, RANGES_MAX};
 use crate::metadata::bucket_range::{Edge, Goal, RangeChange};
@@ -114,13 +115,18 @@ impl MetadataClient {
     pub(crate) async fn remove_ranges(&self, home: BucketSpace) -> Result<()> {
         let Some(map) = self.range_map(home).await? else { return Ok(()) };
         for bucket in map.ids().into_iter().filter(|id| *id != home.bucket) {
-            let drop = RangeChange::DropRange { home: home.bucket, bucket };
-            match self.commit_range(home.sibling(bucket).owner, drop).await? {
-                Outcome::Done => {}
-                other => return Err(unexpected(&other)),
-            }
-            self.commit_unrouted(Change::System(SystemChange::MarkDropped { user: home.user(), bucket })).await?;
+            self.drop_range(home, bucket).await?;
         }
         self.change_map(home, MapChange::RemoveMap { epoch: map.epoch }).await.map(drop)
+    }
+
+    pub(super) async fn drop_range(&self, home: BucketSpace, bucket: BucketId) -> Result<()> {
+        let drop = RangeChange::DropRange { home: home.bucket, bucket };
+        match self.commit_range(home.sibling(bucket).owner, drop).await? {
+            Outcome::Done => {}
+            other => return Err(unexpected(&other)),
+        }
+        self.commit_unrouted(Change::System(SystemChange::MarkDropped { user: home.user(), bucket })).await?;
+        Ok(())
     }
 }

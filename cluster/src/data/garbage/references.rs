@@ -16,6 +16,7 @@ use crate::data::group_state::{GroupState, GroupStates};
 use crate::data::replica_map::ReplicaMapWatch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, GroupId, NodeId};
+use crate::metadata::bucket_range::recovery::RecoveryState;
 use crate::metadata::field::{Field, Record};
 use crate::metadata::key::GroupSpace;
 use crate::metadata::membership::RangeRecord;
@@ -127,13 +128,15 @@ pub async fn without_reference(
 ) -> Result<Vec<BlobId>> {
     let look_up = move || {
         let range: Option<RangeRecord> = view::record(&*view, &GroupSpace(group).range())?;
+        // Until the loans are counted after a recovery, another group may have borrowed any blob.
+        let is_reconciling = RecoveryState::read(&*view, group)?.is_reconciling();
         let mut unreferenced = Vec::new();
         for blob in blobs.drain(..) {
             if range.is_some_and(|range| !range.contains(blob.owner())) {
                 let context = format!("the owner of {blob:?} is not in group {} any more", group.0);
                 return Err(Error::new(ErrorKind::Unavailable, context));
             }
-            if !upload::query::blob_is_referenced(&*view, blob.whole())? {
+            if !is_reconciling && !upload::query::blob_is_referenced(&*view, blob.whole())? {
                 unreferenced.push(blob);
             }
         }

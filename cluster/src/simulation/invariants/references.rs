@@ -16,11 +16,13 @@ type Counts = BTreeMap<(OwnerKey, Referent), u64>;
 pub fn check(stored: &StoredRecords) {
     let (mut expected, inline) = count_records(stored);
     assert_eq!(stored.inline_payloads, inline, "the stored inline payloads are not the referenced ones");
+    let own = expected.clone();
     let mut counted = Counts::new();
     for (key, value) in stored.parsed() {
         let Key::Owner(owner, OwnerTableKey::Reference(referent)) = key else { continue };
-        let ReferenceRecord { count, lender } = ReferenceRecord::from_bytes(value).expect("decodes");
+        let ReferenceRecord { count, lender, lent } = ReferenceRecord::from_bytes(value).expect("decodes");
         counted.insert((owner, referent), count);
+        assert_eq!(count - lent, own.get(&(owner, referent)).copied().unwrap_or(0), "the loans of {referent:?}");
         let is_borrowed = matches!(referent, Referent::Blob(blob) if blob.owner() != owner);
         assert_eq!(lender.is_some(), is_borrowed, "{owner:?} has {referent:?} from {lender:?}");
         if let Some(lender) = lender {

@@ -1,7 +1,7 @@
 //! The groups of one user who has two buckets, of which the main one can be divided. Each group has two owner keys and
 //! a clock of its own. The steps here are those that the metadata client of a cluster takes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use onggi_types::format::{Level, Record};
@@ -9,9 +9,10 @@ use onggi_types::format::{Level, Record};
 use crate::apply::request_ring::DecisionsRecord;
 use crate::bucket::{self, BucketRecord, ClearBucket};
 use crate::bucket_range::map::{MapChange, RangeMapRecord};
+use crate::bucket_range::recovery::RecoveryChange;
 use crate::bucket_range::{BucketRange, Edge, Goal, NameRange, RangeChange, RangeMove, SettingsCopy, query};
-use crate::command::{Change, Command};
-use crate::id::{BucketId, OwnerKey, RequestId, UserId};
+use crate::command::{Change, Command, GroupChange};
+use crate::id::{BlobId, BucketId, OwnerKey, RequestId, UserId};
 use crate::key::{BucketSpace, GroupSpace, SystemSpace};
 use crate::membership::RangeRecord;
 use crate::outcome::{Outcome, Refusal};
@@ -44,6 +45,16 @@ pub(super) struct Groups {
     empty: MemoryView,
     requests: u64,
     last_commands: VecDeque<(Change, Outcome)>,
+    /// One for each command since `keep_checkpoints`.
+    checkpoints: Option<Vec<Checkpoint>>,
+}
+
+/// The state of a group before a command.
+struct Checkpoint {
+    /// `None` stands for the system group.
+    number: Option<u64>,
+    records: MemoryView,
+    inline: BTreeMap<BlobId, Bytes>,
 }
 
 impl Drop for Groups {
@@ -89,6 +100,7 @@ impl Groups {
             empty: MemoryView::default(),
             requests: 0,
             last_commands: VecDeque::new(),
+            checkpoints: None,
         };
         groups.commit(owner(), OwnerChange::create_bucket("sibling".to_owned(), String::new()));
         let create =
@@ -137,13 +149,59 @@ impl Groups {
     }
 
     pub(super) fn apply(&mut self, command: Command) -> Outcome {
-        let group = match &command.change {
-            Change::Owner { owner, .. } => {
-                let number = group_number(*owner);
-                self.owners.entry(number).or_insert_with(|| new_group(number))
-            }
-            Change::System(_) | Change::Group { .. } => &mut self.system,
+        let number = match &command.change {
+            Change::Owner { owner, .. } => Some(group_number(*owner)),
+            Change::System(_) | Change::Group { .. } => None,
         };
+        self.apply_in(number, command)
+    }
+
+    fn group_mut(&mut self, number: Option<u64>) -> &mut TestGroup {
+        match number {
+            Some(number) => self.owners.entry(number).or_insert_with(|| new_group(number)),
+            None => &mut self.system,
+        }
+    }
+
+    pub(super) fn keep_checkpoints(&mut self) {
+        self.checkpoints = Some(Vec::new());
+    }
+
+    pub(super) fn checkpoints(&self) -> usize {
+        self.checkpoints.as_ref().map_or(0, Vec::len)
+    }
+
+    /// Lets the group of a command lose that command and all its later ones, as `onggi recover apply` does.
+    pub(super) fn discard_entries(&mut self, first: usize) {
+        let Checkpoint { number, records, inline } = self.checkpoints.take().unwrap().swap_remove(first);
+        let group = self.group_mut(number);
+        group.records = records;
+        group.inline = inline;
+        group.reopen();
+        self.change_recovery_in(number, RecoveryChange::EntriesDiscarded);
+        // The chunks of a freed blob are gone, but these groups are checked only for what they free from now on.
+        self.owners.values_mut().for_each(|group| group.freed.clear());
+    }
+
+    /// Changes the system group and the groups of these keys.
+    pub(super) fn change_recovery(&mut self, keys: &[OwnerKey], change: RecoveryChange) {
+        let numbers: BTreeSet<Option<u64>> = keys.iter().map(|key| Some(group_number(*key))).chain([None]).collect();
+        numbers.into_iter().for_each(|number| self.change_recovery_in(number, change));
+    }
+
+    fn change_recovery_in(&mut self, number: Option<u64>, change: RecoveryChange) {
+        let change = Change::Group { group: GROUP, change: GroupChange::Recovery(change) };
+        let command = Command::new(self.new_request_id(), self.now_ms, change);
+        assert_eq!(self.apply_in(number, command), Outcome::Done);
+    }
+
+    fn apply_in(&mut self, number: Option<u64>, command: Command) -> Outcome {
+        if let Some(mut checkpoints) = self.checkpoints.take() {
+            let group = self.group_mut(number);
+            checkpoints.push(Checkpoint { number, records: group.records.clone(), inline: group.inline.clone() });
+            self.checkpoints = Some(checkpoints);
+        }
+        let group = self.group_mut(number);
         let outcome = group.apply(std::slice::from_ref(&command)).remove(0);
         if self.last_commands.len() == SHOWN_COMMANDS {
             self.last_commands.pop_front();

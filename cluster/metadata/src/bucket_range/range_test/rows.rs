@@ -125,6 +125,8 @@ pub(super) struct Rows {
     references: BTreeMap<(OwnerKey, BlobId), ReferenceRecord>,
     /// How many records, borrowers and returned loans the count of each key must include.
     holders: BTreeMap<(OwnerKey, BlobId), u64>,
+    /// How many of the holders are records of the key itself.
+    own_records: BTreeMap<(OwnerKey, BlobId), u64>,
     /// How often each blob is on its way, lent by any key.
     in_transit: BTreeMap<BlobId, u64>,
     /// The bytes that compression saves in each blob.
@@ -234,6 +236,8 @@ impl Rows {
         let mut unexplained = BTreeMap::<BlobId, u64>::new();
         for (at @ (key, blob), reference) in &self.references {
             assert_eq!(reference.lender.is_none(), *key == blob.owner(), "the lender of {at:?}");
+            let own_records = self.own_records.get(at).copied().unwrap_or(0);
+            assert_eq!(reference.count, own_records + reference.lent, "the loans of {at:?}");
             let holders = self.holders.get(at).copied().unwrap_or(0);
             assert!(reference.count >= holders.max(1), "{at:?} has {holders} holders, but {reference:?}");
             if reference.count > holders {
@@ -364,7 +368,10 @@ impl KeyScan<'_> {
                 assert_eq!(blob.owner(), self.key, "a payload would not move with its key");
                 *self.sums.payloads.entry(blob).or_default() += 1;
             }
-            Content::Blob { blob, .. } => *self.rows.holders.entry((self.key, blob)).or_default() += 1,
+            Content::Blob { blob, .. } => {
+                *self.rows.holders.entry((self.key, blob)).or_default() += 1;
+                *self.rows.own_records.entry((self.key, blob)).or_default() += 1;
+            }
             Content::Parts { upload, .. } => *self.sums.manifests.entry(upload).or_default() += 1,
             Content::External { body } => {
                 let row = ExternalBodyRecord { bytes, left_out: body.left_out.clone() };

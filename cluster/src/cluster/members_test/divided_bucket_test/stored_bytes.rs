@@ -120,9 +120,12 @@ async fn chunks_are_freed_when_the_last_loan_is_returned() {
     let middle = bucket.split("m").await;
     let last = bucket.split("t").await;
     // The middle range has passed on the loan itself.
-    assert_eq!(bucket.reference(home, blob).await, Some(ReferenceRecord::own(1)));
+    assert_eq!(bucket.reference(home, blob).await, Some(ReferenceRecord { count: 1, lender: None, lent: 1 }));
     assert_eq!(bucket.reference(middle, blob).await, None);
-    assert_eq!(bucket.reference(last, blob).await, Some(ReferenceRecord { count: 1, lender: Some(home.owner) }));
+    assert_eq!(
+        bucket.reference(last, blob).await,
+        Some(ReferenceRecord { count: 1, lender: Some(home.owner), lent: 0 })
+    );
 
     assert_written(&bucket.copy("z", "n").await);
     assert_written(&bucket.copy("n", "a").await);
@@ -130,7 +133,7 @@ async fn chunks_are_freed_when_the_last_loan_is_returned() {
         bucket.delete(key).await;
     }
     until("only the loan of the middle range is left", async || {
-        bucket.reference(middle, blob).await == Some(ReferenceRecord { count: 1, lender: Some(last.owner) })
+        bucket.reference(middle, blob).await == Some(ReferenceRecord { count: 1, lender: Some(last.owner), lent: 0 })
     })
     .await;
     assert_eq!(bucket.blob_of("n").await, blob);

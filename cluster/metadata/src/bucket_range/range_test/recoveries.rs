@@ -1,0 +1,282 @@
+//! Discards the last entries of one group, at every point of a history, and reconciles the groups as the metadata client
+//! does.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::client::versions_of;
+use super::groups::Groups;
+use super::rows::Rows;
+use super::{BUSY, at, forward, rename};
+use crate::apply::Applier;
+use crate::bucket::{self, BucketSetting, Versioning};
+use crate::bucket_range::cargo::ReturnedLoan;
+use crate::bucket_range::map::MapChange;
+use crate::bucket_range::message::{Message, MessageRecord};
+use crate::bucket_range::recovery::bounds::FoundRanges;
+use crate::bucket_range::recovery::loans::Recount;
+use crate::bucket_range::recovery::{RecoveryChange, Repair, Stage};
+use crate::bucket_range::{BucketRange, Edge, Goal, RangeChange, SettingsCopy, query};
+use crate::error::ErrorKind;
+use crate::field::Record;
+use crate::id::{BlobId, BucketId, OwnerKey, VersionId};
+use crate::key::BucketSpace;
+use crate::object::command::{CopyObject, DeleteObject, NewContent, VersionSelector, WriteCondition};
+use crate::object::lock::ObjectLock;
+use crate::outcome::{Outcome, Refusal};
+use crate::owner_change::OwnerChange;
+use crate::test_group::{GROUP, voters};
+use crate::testing::put_object;
+
+const NAMES: [&str; 8] = ["a", "b", "g", "h", "n", "o", "x", "y"];
+const ROUND: u64 = 2;
+
+impl Groups {
+    fn put_blob(&mut self, name: &str) {
+        let written = self.try_put(name, |blob| NewContent::in_volume(blob, 100, 10));
+        assert!(matches!(written, Outcome::ObjectWritten(_)), "{written:?}");
+    }
+
+    /// Copies an object to a name in another range.
+    fn copy(&mut self, source_name: &str, name: &str) {
+        let source = self.holder(source_name).unwrap();
+        let target = self.holder(name).unwrap();
+        let copy = CopyObject {
+            source_bucket: source.bucket,
+            source_key: source_name.to_owned(),
+            source_version: versions_of(self.view(source.owner), source, source_name)[0].record.version,
+            bucket: target.bucket,
+            key: name.to_owned(),
+            condition: WriteCondition::None,
+            headers: None,
+            tags: None,
+            checksum: None,
+            lock: ObjectLock::NONE,
+            random: 1,
+            quota_bytes: None,
+        };
+        forward(self, source, target, &OwnerChange::copy_object(copy));
+        self.deliver_all();
+    }
+
+    fn delete(&mut self, space: BucketSpace, name: &str, version: VersionSelector) {
+        let delete = DeleteObject { key: name.to_owned(), version, condition: WriteCondition::None, random: 1 };
+        let delete =
+            OwnerChange::DeleteObjects { bucket: space.bucket, deletes: vec![delete], bypass_governance: false };
+        let deleted = self.commit(space.owner, delete);
+        assert!(matches!(&deleted, Outcome::ObjectsDeleted(results) if results[0].is_ok()), "{deleted:?}");
+    }
+
+    fn found_ranges(&self, keys: &[OwnerKey]) -> BTreeMap<BucketId, BucketRange> {
+        let records = keys.iter().filter_map(|key| bucket::query::bucket(self.view(*key), *key, "main").unwrap());
+        records.map(|record| (record.id, record.range.map_or(BucketRange::whole(record.id), |range| *range))).collect()
+    }
+
+    /// Returns the versions that any range has, whether or not it holds their names.
+    fn stored_versions(&self, keys: &[OwnerKey]) -> BTreeSet<(&'static str, VersionId)> {
+        let mut versions = BTreeSet::new();
+        for space in self.found_ranges(keys).into_keys().map(|id| self.home.sibling(id)) {
+            for name in NAMES {
+                let listed = versions_of(self.view(space.owner), space, name);
+                versions.extend(listed.into_iter().map(|listed| (name, listed.record.version)));
+            }
+        }
+        versions
+    }
+
+    fn repair(&mut self, key: OwnerKey, repair: &Repair) {
+        loop {
+            let outcome = self.commit_range(key, RangeChange::Repair { round: ROUND, repair: repair.clone() });
+            self.deliver_all();
+            match outcome {
+                Outcome::MoveStepped { more: true } => {}
+                Outcome::MoveStepped { more: false } | Outcome::Done => return,
+                other => panic!("{other:?} for {repair:?}"),
+            }
+        }
+    }
+
+    fn settle_messages(&mut self, keys: &[OwnerKey]) {
+        self.change_recovery(keys, RecoveryChange::Begin { round: ROUND });
+        assert_eq!(self.change_map(MapChange::KeepKeys { round: ROUND, count: keys.len() as u64 - 1 }), Outcome::Done);
+        self.deliver_all();
+        for &to in keys {
+            for (from, link) in query::links(self.view(to), to).unwrap() {
+                self.commit_range(from, RangeChange::Acknowledge { to, through: link.received });
+            }
+        }
+        for id in self.found_ranges(keys).into_keys() {
+            let space = self.home.sibling(id);
+            while let Some((key, forward)) = query::first_lock(self.view(space.owner), space).unwrap() {
+                self.commit_range(space.owner, RangeChange::ReleaseLock { bucket: id, key, forward });
+            }
+        }
+    }
+
+    fn reconcile_bucket(&mut self, keys: &[OwnerKey]) {
+        let home = self.home;
+        let map_epoch = self.map().epoch;
+        let mut passes = 0;
+        let found = loop {
+            let found = FoundRanges { home: home.bucket, ranges: self.found_ranges(keys), map_epoch };
+            let repairs = found.next_repairs();
+            if repairs.is_empty() {
+                break found;
+            }
+            passes += 1;
+            assert!(passes < 20, "the repairs do not end: {repairs:?}");
+            repairs.iter().for_each(|(id, repair)| self.repair(home.sibling(*id).owner, repair));
+        };
+        let (newest, version) = found.newest_settings().unwrap();
+        let newest = home.sibling(newest);
+        let settings = SettingsCopy::read(self.view(newest.owner), newest).unwrap().unwrap();
+        self.commit_range(home.owner, RangeChange::AdoptSettings { bucket: home.bucket, settings });
+        let map = found.map();
+        for &bucket in found.ranges.keys().filter(|id| map.position(**id).is_none()) {
+            let retire = RangeChange::RetireRange { home: home.bucket, bucket };
+            assert_eq!(self.commit_range(home.sibling(bucket).owner, retire), Outcome::Done);
+        }
+        let replace = MapChange::ReplaceMap { round: ROUND, epoch: map.epoch, ranges: map.ranges };
+        assert_eq!(self.change_map(replace), Outcome::Done);
+        self.commit_range(home.owner, RangeChange::OpenBucket { home: home.bucket, version });
+        self.ranges().into_iter().for_each(|(range, _)| self.share_with(range));
+    }
+
+    fn recount_loans(&mut self, keys: &[OwnerKey]) {
+        self.change_recovery(keys, RecoveryChange::Advance { round: ROUND, stage: Stage::Loans });
+        let mut recount = Recount::new(keys.iter().copied());
+        while let Some(cursor) = recount.next_read() {
+            let page = cursor.read(self.view(cursor.owner), 2).unwrap();
+            for (key, counts) in recount.add(page) {
+                self.repair(key, &Repair::SetLoans(counts));
+            }
+        }
+        self.change_recovery(keys, RecoveryChange::Advance { round: ROUND, stage: Stage::Done });
+    }
+}
+
+/// Returns groups that have split, merged, copied and renamed, and have kept their earlier states.
+fn history(versioning: Versioning) -> Groups {
+    let mut groups = Groups::new(true);
+    let home = groups.home;
+    if versioning != Versioning::Never {
+        groups.set(BucketSetting::Versioning(versioning));
+    }
+    groups.keep_checkpoints();
+    ["a", "g", "n", "x", "x"].into_iter().for_each(|name| groups.put_blob(name));
+    groups.put_inline("y", 10);
+    let upper = groups.split(Edge::Upper, at("m"));
+    groups.put_blob("o");
+    groups.copy("a", "y");
+    let split = groups.begin_move(upper.bucket, Edge::Upper, at("t")).unwrap();
+    groups.run_move(&split);
+    let last = home.sibling(split.target);
+    let lower = groups.split(Edge::Lower, at("c"));
+    groups.copy("o", "b");
+    groups.copy("b", "h");
+    forward(&mut groups, last, upper, &rename(last.bucket, "x", "n"));
+    groups.deliver_all();
+    groups.set(BucketSetting::Policy("{}".to_owned()));
+    [upper, last, lower].into_iter().for_each(|range| groups.share_with(range));
+    let merge = groups.begin_move(upper.bucket, Edge::Upper, Goal::All).unwrap();
+    groups.run_move(&merge);
+    groups.put_blob("o");
+    groups
+}
+
+#[test]
+fn the_ranges_agree_again_whichever_entries_are_discarded() {
+    for versioning in [Versioning::Never, Versioning::Enabled] {
+        for checkpoint in 0..history(versioning).checkpoints() {
+            println!("{versioning:?}, discarded from command {checkpoint} on");
+            let mut groups = history(versioning);
+            let keys = groups.keys();
+            groups.discard_entries(checkpoint);
+            groups.settle_messages(&keys);
+            let before = groups.stored_versions(&keys);
+            groups.reconcile_bucket(&keys);
+            groups.recount_loans(&keys);
+
+            Rows::check(&groups);
+            let after = groups.stored_versions(&keys);
+            for (name, version) in &before {
+                let is_replaced = versioning == Versioning::Never
+                    && after.iter().any(|(other, newer)| other == name && newer > version);
+                assert!(after.contains(&(*name, *version)) || is_replaced, "a version of {name} is lost");
+            }
+            let policy = |(range, _): &(BucketSpace, _)| {
+                bucket::query::bucket_policy(groups.view(range.owner), range.owner, range.bucket).unwrap()
+            };
+            assert!(groups.ranges().iter().all(|range| policy(range).is_some()), "the newest settings are lost");
+
+            // The bucket can be divided and emptied again, and no delete frees the blob of another object.
+            let source = groups.holder("y").unwrap();
+            let split = groups.begin_move(source.bucket, Edge::Upper, at("xx")).unwrap();
+            groups.run_move(&split);
+            assert_eq!(groups.stored_versions(&groups.keys()), after);
+            for (name, version) in after {
+                let selector = if versioning == Versioning::Never {
+                    VersionSelector::Latest
+                } else {
+                    VersionSelector::Id(version)
+                };
+                groups.delete(groups.holder(name).unwrap(), name, selector);
+                groups.deliver_all();
+                Rows::check(&groups);
+            }
+            assert!(Rows::check(&groups).referenced_blobs().is_empty());
+        }
+    }
+}
+
+#[test]
+fn a_lender_that_has_lost_a_copy_frees_nothing_before_the_loans_are_counted() {
+    let mut groups = Groups::new(true);
+    let home = groups.home;
+    let upper = groups.split(Edge::Upper, at("m"));
+    groups.put_blob("a");
+    groups.keep_checkpoints();
+    groups.copy("a", "x");
+    groups.discard_entries(0);
+
+    let put = OwnerChange::put_object(put_object(home.bucket, "b"));
+    assert_eq!(groups.commit(home.owner, put), Outcome::Refused(Refusal::OtherRange { home: home.bucket }));
+    let split = groups.begin_move(home.bucket, Edge::Upper, at("c")).unwrap();
+    assert_eq!(groups.step(&split), BUSY);
+
+    let keys = groups.keys();
+    groups.settle_messages(&keys);
+    groups.reconcile_bucket(&keys);
+    groups.change_recovery(&keys, RecoveryChange::Advance { round: ROUND, stage: Stage::Loans });
+    groups.delete(home, "a", VersionSelector::Latest);
+    let stale = RangeChange::Repair { round: ROUND - 1, repair: Repair::SetLoans(Vec::new()) };
+    assert_eq!(groups.commit_range(home.owner, stale), Outcome::Refused(Refusal::InvalidMove));
+    groups.recount_loans(&keys);
+    assert_eq!(Rows::check(&groups).referenced_blobs().len(), 1);
+    assert!(groups.group(home.owner).freed.is_empty());
+
+    groups.delete(upper, "x", VersionSelector::Latest);
+    groups.deliver_all();
+    assert_eq!(groups.group(home.owner).freed.len(), 1);
+}
+
+#[test]
+fn the_return_of_an_unknown_loan_stops_a_group_unless_entries_were_discarded() {
+    let mut groups = Groups::new(true);
+    let home = groups.home;
+    let upper = groups.split(Edge::Upper, at("m"));
+    let blob = BlobId::new(home.owner, groups.now_ms, 0);
+    groups.put_blob("a");
+    let loan = ReturnedLoan { content: NewContent::in_volume(blob, 100, 10).content, bytes: 100, is_kept: false };
+    let level = groups.group(home.owner).level;
+    let messages = vec![MessageRecord { clock: 0, message: Message::Loans(vec![loan]) }.to_bytes_at(level)];
+    let deliver = RangeChange::Deliver { from: upper.owner, first: 1, messages };
+
+    let command = groups.command(home.owner, OwnerChange::ChangeRange(deliver.clone()));
+    let view = groups.view(home.owner);
+    let error = Applier::open(view, GROUP).unwrap().apply(view, &voters(), level, &command).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Corrupt);
+
+    groups.change_recovery(&[home.owner], RecoveryChange::EntriesDiscarded);
+    assert_eq!(groups.commit_range(home.owner, deliver), Outcome::Delivered { through: 1 });
+    assert_eq!(Rows::check(&groups).referenced_blobs(), BTreeSet::from([blob.created_ms()]));
+}

@@ -1,0 +1,319 @@
+//! Makes key ranges, their maps and their loans agree again after a recovery has discarded the last entries of some
+//! groups (docs/internals/key-ranges.md). `metadata::bucket_range::recovery` decides the repairs.
+//!
+//! Invariant: the system group begins a round first and ends it last, so an interrupted round is always begun again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::{StreamExt, TryStreamExt, stream};
+
+use crate::blocking;
+use crate::client::ranges::{RANGES_AT_ONCE, unexpected};
+use crate::client::{MetadataClient, Route};
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::{BucketId, GroupId, NodeId, OwnerKey, UserId};
+use crate::metadata::bucket::{self, BucketRecord, Versioning};
+use crate::metadata::bucket_range::map::MapChange;
+use crate::metadata::bucket_range::recovery::bounds::FoundRanges;
+use crate::metadata::bucket_range::recovery::loans::Recount;
+use crate::metadata::bucket_range::recovery::{RecoveryChange, RecoveryState, Repair, Stage};
+use crate::metadata::bucket_range::{BucketRange, RangeChange, SettingsCopy, query};
+use crate::metadata::command::{Change, GroupChange};
+use crate::metadata::key::BucketSpace;
+use crate::metadata::membership::{NodeState, RangeRecord};
+use crate::metadata::outcome::{Outcome, Refusal};
+use crate::metadata::spread;
+use crate::metadata::view::MetadataView;
+
+/// The most reference records in one read, and the most counts in one command.
+const PAGE_REFERENCES: usize = 512;
+/// How often the ranges of a bucket are repaired in one round, beyond twice their number. The next round continues.
+const EXTRA_PASSES_MAX: usize = 8;
+
+const ALL_KEYS: RangeRecord = RangeRecord { first: OwnerKey(0), last: OwnerKey(u64::MAX) };
+
+impl MetadataClient {
+    pub(crate) async fn recovery_state(&self, group: GroupId) -> Result<RecoveryState> {
+        let view = self.current_view(group).await?;
+        blocking::run_on_view("cannot read the state of a recovery", move || RecoveryState::read(&*view, group)).await
+    }
+
+    /// Returns whether a group with keys of the user waits for the reconciliation, or takes part in it.
+    pub(crate) async fn is_reconciling(&self, user: UserId) -> Result<bool> {
+        for part in self.parts(self.keys_of(user).await?) {
+            if self.recovery_state(self.group_of(part.first)).await?.is_reconciling() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Makes the leader of the system group reconcile the cluster, unless it is about to.
+    pub(crate) async fn request_reconciliation(&self) -> Result<()> {
+        let system = self.recovery_state(GroupId::SYSTEM).await?;
+        if system.is_reconciling() {
+            return Ok(());
+        }
+        self.change_recovery(&[GroupId::SYSTEM], RecoveryChange::Begin { round: system.round + 1 }).await
+    }
+
+    /// Runs one round. It can be cancelled at any point, and a later round makes an earlier one fail.
+    pub(crate) async fn reconcile(&self) -> Result<()> {
+        let groups = self.remaining_groups();
+        // Reading all groups first keeps an unreachable one from holding up the writes in the others.
+        let mut round = self.recovery_state(GroupId::SYSTEM).await?.round + 1;
+        for group in &groups {
+            round = round.max(self.recovery_state(*group).await?.round + 1);
+        }
+        self.change_recovery(&[GroupId::SYSTEM], RecoveryChange::Begin { round }).await?;
+        self.change_recovery(&groups, RecoveryChange::Begin { round }).await?;
+        let users = self.find_ranged_users(round).await?;
+        // A group that is split from now on passes its state on.
+        if self.remaining_groups() != groups {
+            return Err(Error::new(ErrorKind::Unavailable, "a group was split when the reconciliation began"));
+        }
+        for user in &users {
+            self.settle_messages(*user).await?;
+            self.reconcile_buckets(round, *user).await?;
+        }
+        self.change_recovery(&self.remaining_groups(), RecoveryChange::Advance { round, stage: Stage::Loans }).await?;
+        for user in &users {
+            self.recount_loans(round, *user).await?;
+        }
+        let end = RecoveryChange::Advance { round, stage: Stage::Done };
+        self.change_recovery(&self.remaining_groups(), end).await?;
+        self.change_recovery(&[GroupId::SYSTEM], end).await
+    }
+
+    /// Returns whether the group is unreachable, and the operator has drained or removed all its disks.
+    fn is_given_up(&self, keys: RangeRecord) -> bool {
+        let placement = self.inner.proposer.placement();
+        let is_leaving =
+            |voter: &NodeId| placement.nodes.get(voter).is_some_and(|node| node.state != NodeState::Active);
+        !self.inner.proposer.reaches_owner(keys.first)
+            && placement.voters(placement.group_of(keys.first)).iter().all(is_leaving)
+    }
+
+    fn remaining_parts(&self) -> Vec<RangeRecord> {
+        self.parts(ALL_KEYS).into_iter().filter(|part| !self.is_given_up(*part)).collect()
+    }
+
+    fn remaining_groups(&self) -> Vec<GroupId> {
+        let groups: BTreeSet<GroupId> = self.remaining_parts().iter().map(|part| self.group_of(part.first)).collect();
+        groups.into_iter().collect()
+    }
+
+    async fn change_recovery(&self, groups: &[GroupId], change: RecoveryChange) -> Result<()> {
+        let mut commits = Vec::new();
+        for &group in groups {
+            commits.push(self.commit_unrouted(Change::Group { group, change: GroupChange::Recovery(change) }));
+        }
+        let outcomes: Vec<Outcome> = stream::iter(commits).buffered(RANGES_AT_ONCE).try_collect().await?;
+        outcomes.into_iter().try_for_each(expect_done)
+    }
+
+    /// Returns the users who have or had key ranges, and gives the system group the keys that it has lost.
+    async fn find_ranged_users(&self, round: u64) -> Result<Vec<UserId>> {
+        let mut last_keys = BTreeMap::<UserId, OwnerKey>::new();
+        for part in self.remaining_parts() {
+            for key in self.read_parts(part, linked_keys).await? {
+                let Some(user_key) = spread::user_key_at(key) else { continue };
+                let last = last_keys.entry(UserId(user_key.user_number())).or_insert(key);
+                *last = key.max(*last);
+            }
+        }
+        for (user, last) in last_keys {
+            let keep = MapChange::KeepKeys { round, count: last.0 - user.owner_key().0 };
+            expect_done(self.change_map(BucketSpace::for_user(user, BucketId(0)), keep).await?)?;
+        }
+        let mut users = Vec::new();
+        for user in self.read(Route::System, query::ranged_users).await? {
+            if self.parts(self.keys_of(user).await?).into_iter().any(|part| self.is_given_up(part)) {
+                tracing::error!(user = user.0, "the key ranges of a user are not reconciled, because a group is lost");
+            } else {
+                users.push(user);
+            }
+        }
+        Ok(users)
+    }
+
+    /// Delivers all messages of a user, makes the numbers of each link agree, and ends all renames.
+    async fn settle_messages(&self, user: UserId) -> Result<()> {
+        let keys = self.read_keys(user, |_, owner| Ok(owner)).await?;
+        // The only new messages are the results of renames, which cause no further ones.
+        for _ in 0..2 {
+            for owner in &keys {
+                self.deliver_from(*owner).await?;
+            }
+        }
+        for (owner, links) in self.read_keys(user, |view, owner| Ok((owner, query::links(view, owner)?))).await? {
+            for (peer, _) in links {
+                self.skip_lost_numbers(peer, owner).await?;
+            }
+        }
+        for (space, record) in self.read_keys(user, buckets_under).await?.into_iter().flatten() {
+            for _ in 0..record.range.map_or(0, |range| range.locked_names) {
+                self.finish_first_rename(space).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn deliver_from(&self, from: OwnerKey) -> Result<()> {
+        for (to, link) in self.read(Route::Owner(from), move |view| query::links(view, from)).await? {
+            if link.has_waiting() {
+                self.deliver_messages(from, to).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn reconcile_buckets(&self, round: u64, user: UserId) -> Result<()> {
+        let mut buckets = BTreeMap::<BucketId, BTreeSet<BucketId>>::new();
+        for (space, record) in self.read_keys(user, buckets_under).await?.into_iter().flatten() {
+            let Some(range) = record.range else { continue };
+            let ids = buckets.entry(range.home).or_default();
+            ids.insert(space.bucket);
+            // The rest of a partial name creates its target again, if a recovery has lost that.
+            ids.extend(range.moving.and_then(|moving| moving.remainder).map(|remainder| remainder.target));
+        }
+        for (owner, home, _) in self.read(Route::System, query::maps).await? {
+            if owner == user {
+                buckets.entry(home).or_default();
+            }
+        }
+        for (home, mut ids) in buckets {
+            ids.insert(home);
+            self.reconcile_bucket(round, BucketSpace::for_user(user, home), &ids).await?;
+        }
+        Ok(())
+    }
+
+    async fn reconcile_bucket(&self, round: u64, home: BucketSpace, ids: &BTreeSet<BucketId>) -> Result<()> {
+        let old_map = self.range_map(home).await?;
+        let map_epoch = old_map.as_ref().map_or(0, |map| map.epoch);
+        let mut passes = 0;
+        let found = loop {
+            let Some(ranges) = self.ranges_of_home(home, ids).await? else { return self.remove_ranges(home).await };
+            let found = FoundRanges { home: home.bucket, ranges, map_epoch };
+            let repairs = found.next_repairs();
+            if repairs.is_empty() {
+                break found;
+            }
+            passes += 1;
+            if passes > 2 * found.ranges.len() + EXTRA_PASSES_MAX {
+                let context =
+                    format!("the key ranges of bucket {} of user {} still overlap", home.bucket.0, home.user().0);
+                return Err(Error::new(ErrorKind::Unavailable, context));
+            }
+            for (bucket, repair) in repairs {
+                self.repair(round, home.sibling(bucket).owner, repair).await?;
+            }
+        };
+        if let Some((newest, _)) = found.newest_settings() {
+            let newest = home.sibling(newest);
+            let read = move |view: &dyn MetadataView| SettingsCopy::read(view, newest);
+            if let Some(settings) = self.read(Route::Owner(newest.owner), read).await? {
+                let adopt = RangeChange::AdoptSettings { bucket: home.bucket, settings };
+                expect_done(self.commit_range(home.owner, adopt).await?)?;
+            }
+        }
+        let map = found.map();
+        let known = old_map.iter().flat_map(|old| old.ids()).chain(found.ranges.keys().copied());
+        let unused: BTreeSet<BucketId> = known.filter(|id| map.position(*id).is_none()).collect();
+        for bucket in unused {
+            self.retire_unused(home, bucket).await?;
+        }
+        let replace = MapChange::ReplaceMap { round, epoch: map.epoch, ranges: map.ranges };
+        expect_done(self.change_map(home, replace).await?)?;
+        // A new version reaches every range of the new map, whatever the home has confirmed.
+        let version = found.newest_settings().map_or(0, |(_, version)| version);
+        expect_done(self.commit_range(home.owner, RangeChange::OpenBucket { home: home.bucket, version }).await?)?;
+        self.share_settings(home).await
+    }
+
+    /// Returns the ranges of a bucket, or `None` if its home is gone. It drops the ranges that have outlived their home.
+    async fn ranges_of_home(
+        &self,
+        home: BucketSpace,
+        ids: &BTreeSet<BucketId>,
+    ) -> Result<Option<BTreeMap<BucketId, BucketRange>>> {
+        let at_home = self.bucket_record(home).await?.filter(|record| record.versioning != Versioning::Revisions);
+        let mut ranges = BTreeMap::new();
+        for id in ids {
+            let space = home.sibling(*id);
+            let Some(record) = self.bucket_record(space).await? else { continue };
+            let Some(range) = record.range.filter(|range| range.home == home.bucket) else { continue };
+            // If the creation of the home was discarded, another bucket may have got its id.
+            if at_home.as_ref().is_some_and(|at_home| at_home.name == record.name) {
+                ranges.insert(space.bucket, *range);
+            } else if space != home {
+                self.drop_range(home, space.bucket).await?;
+            }
+        }
+        if at_home.is_none() {
+            return Ok(None);
+        }
+        ranges.entry(home.bucket).or_insert_with(|| BucketRange::whole(home.bucket));
+        Ok(Some(ranges))
+    }
+
+    async fn retire_unused(&self, home: BucketSpace, bucket: BucketId) -> Result<()> {
+        let retire = RangeChange::RetireRange { home: home.bucket, bucket };
+        loop {
+            match self.commit_range(home.sibling(bucket).owner, retire.clone()).await? {
+                Outcome::Purged { .. } => {}
+                // The key belongs to another bucket.
+                Outcome::Refused(Refusal::InvalidMove) => return Ok(()),
+                outcome => return expect_done(outcome),
+            }
+        }
+    }
+
+    async fn repair(&self, round: u64, owner: OwnerKey, repair: Repair) -> Result<()> {
+        loop {
+            let outcome = self.commit_range(owner, RangeChange::Repair { round, repair: repair.clone() }).await?;
+            self.deliver_from(owner).await?;
+            match outcome {
+                Outcome::MoveStepped { more: true } => {}
+                Outcome::MoveStepped { more: false } => return Ok(()),
+                outcome => return expect_done(outcome),
+            }
+        }
+    }
+
+    async fn recount_loans(&self, round: u64, user: UserId) -> Result<()> {
+        let mut recount = Recount::new(self.read_keys(user, |_, owner| Ok(owner)).await?);
+        while let Some(cursor) = recount.next_read() {
+            let page = self.read(Route::Owner(cursor.owner), move |view| cursor.read(view, PAGE_REFERENCES)).await?;
+            for (owner, counts) in recount.add(page) {
+                for counts in counts.chunks(PAGE_REFERENCES) {
+                    self.repair(round, owner, Repair::SetLoans(counts.to_vec())).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn expect_done(outcome: Outcome) -> Result<()> {
+    if outcome == Outcome::Done { Ok(()) } else { Err(unexpected(&outcome)) }
+}
+
+/// Returns the keys that have or had a range, and both ends of all links.
+fn linked_keys(view: &dyn MetadataView, keys: RangeRecord) -> Result<Vec<OwnerKey>> {
+    let mut linked = BTreeSet::new();
+    for owner in spread::keys_in(view, keys)? {
+        let links = query::links(view, owner)?;
+        if !links.is_empty() || query::home_of(view, owner)?.is_some() {
+            linked.insert(owner);
+        }
+        linked.extend(links.into_iter().map(|(peer, _)| peer));
+    }
+    Ok(linked.into_iter().collect())
+}
+
+fn buckets_under(view: &dyn MetadataView, owner: OwnerKey) -> Result<Vec<(BucketSpace, BucketRecord)>> {
+    let buckets = bucket::query::buckets(view, owner, "", None, usize::MAX)?;
+    Ok(buckets.into_iter().map(|record| (BucketSpace::new(owner, record.id), record)).collect())
+}

@@ -1,0 +1,70 @@
+//! A cluster reconciles its key ranges by itself after a recovery without a majority.
+
+use std::collections::BTreeSet;
+
+use super::{FIRST, Nodes, SMALL, TestBucket, large, stop_all};
+use crate::id::{BucketId, GroupId};
+use crate::metadata::bucket_range::{Edge, Goal, RangeChange, RangeMove};
+use crate::metadata::outcome::Outcome;
+use crate::raft::StoredReplica;
+use crate::recovery::{self, Plan, Takeover};
+use crate::testing::until;
+
+/// Applies a plan in which the only node continues one group.
+async fn recover(nodes: &mut Nodes, group: GroupId) {
+    nodes.stop(FIRST).await;
+    let engine = nodes.open(FIRST).await;
+    let StoredReplica { end, term, .. } = StoredReplica::read(&engine, group).await.unwrap().unwrap();
+    let takeover =
+        Takeover { group: group.0, node: FIRST.0, end, term: term + 1, lost: BTreeSet::new(), others: BTreeSet::new() };
+    let plan = Plan {
+        cluster: String::new(),
+        takeovers: vec![takeover],
+        without_replica: Vec::new(),
+        untouched: Vec::new(),
+        unreadable_volumes: Vec::new(),
+    };
+    for is_new in [true, false] {
+        assert_eq!(recovery::apply_with_loss(&plan, FIRST, &engine).await.unwrap(), [(group, is_new)]);
+    }
+    engine.close().await.unwrap();
+    drop(engine);
+    nodes.run(FIRST).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_range_that_the_system_group_has_lost_is_found_again() {
+    let mut nodes = Nodes::bootstrap().await;
+    let bucket = TestBucket::create(&nodes).await;
+    let home = bucket.home;
+    bucket.put("a", &SMALL).await;
+    bucket.put("x", &large()).await;
+    // Only the ranges know of this split, as if the system group had lost its entries.
+    let target = home.sibling(BucketId::spread(1));
+    let goal = Goal::Boundary("m".to_owned());
+    let range_move = RangeMove { epoch: 1, source: home.bucket, target: target.bucket, edge: Edge::Upper, goal };
+    let metadata = bucket.cluster.metadata();
+    let stepped = metadata.commit_range(home.owner, RangeChange::StepMove { home: home.bucket, range_move }).await;
+    assert_eq!(stepped.unwrap(), Outcome::MoveStepped { more: false });
+    assert_eq!(metadata.range_map(home).await.unwrap(), None);
+    let group = metadata.group_of(home.owner);
+    drop(bucket);
+
+    recover(&mut nodes, group).await;
+    let bucket = TestBucket { cluster: nodes.on(FIRST).clone(), home };
+    let metadata = bucket.cluster.metadata();
+    until("the cluster is reconciled", async || {
+        let system = metadata.recovery_state(GroupId::SYSTEM).await.unwrap();
+        system.round > 0 && !system.is_reconciling() && !metadata.is_reconciling(home.user()).await.unwrap()
+    })
+    .await;
+    assert_eq!(metadata.range_map(home).await.unwrap().unwrap().ids(), [home.bucket, target.bucket]);
+    assert_eq!(bucket.list("").await.unwrap(), ["a", "x"]);
+    assert_ne!(bucket.split("t").await, target, "a key was assigned twice");
+    assert_eq!(bucket.get("x").await, large());
+
+    let blob = bucket.blob_of("x").await;
+    bucket.delete("x").await;
+    until("the chunks are freed", async || !bucket.has_chunks(blob).await).await;
+    stop_all(nodes).await;
+}
