@@ -21,6 +21,7 @@ pub mod user_keys;
 pub mod user_removal;
 mod wire;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -308,8 +309,8 @@ impl MetadataClient {
         self.inner.proposer.leads_group(GroupId::SYSTEM)
     }
 
-    /// Returns the groups that this node leads, as far as it knows.
-    pub(crate) fn led_groups(&self) -> Vec<GroupId> {
+    /// Returns the groups that this node leads as far as it knows, each with the index that it has applied.
+    pub(crate) fn led_groups(&self) -> BTreeMap<GroupId, Option<u64>> {
         self.inner.proposer.led_groups()
     }
 

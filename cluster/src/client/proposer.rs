@@ -1,6 +1,7 @@
 //! Proposer: brings a command to the leader of its group, wherever that is. It retries under the same request id, and
 //! tracks whether a failed attempt may have been applied.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,8 +60,14 @@ impl Proposer {
         self.routing.reaches_majority(self.routing.placement.group_of(owner))
     }
 
-    pub fn led_groups(&self) -> Vec<GroupId> {
-        self.routing.groups.all().iter().filter(|group| group.is_leader()).map(|group| group.id()).collect()
+    pub fn led_groups(&self) -> BTreeMap<GroupId, Option<u64>> {
+        self.routing
+            .groups
+            .all()
+            .iter()
+            .filter(|group| group.is_leader())
+            .map(|group| (group.id(), group.status().applied_index))
+            .collect()
     }
 
     pub fn leads_group(&self, group: GroupId) -> bool {

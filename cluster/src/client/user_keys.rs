@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::client::proposer::Attempts;
 use crate::client::{MetadataClient, Route};
 use crate::error::{ErrorKind, Result};
-use crate::id::{BucketId, OwnerKey, UserId};
+use crate::id::{BucketId, GroupId, OwnerKey, UserId};
 use crate::metadata::bucket::{self, BucketRecord};
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::spread;
@@ -105,6 +105,11 @@ impl MetadataClient {
     /// Splits `keys` into one range for each group, according to this node's partition map.
     pub(crate) fn parts(&self, keys: RangeRecord) -> Vec<RangeRecord> {
         self.inner.proposer.placement().map.parts(keys)
+    }
+
+    /// Returns the keys of a group, according to this node's partition map. The system group has none.
+    pub(crate) fn keys_of_group(&self, group: GroupId) -> Option<RangeRecord> {
+        self.inner.proposer.placement().map.range_of(group)
     }
 
     /// Returns the first range that `parts` would return.

@@ -1,9 +1,10 @@
 //! Continues the work between key ranges in the groups that this node leads: moves, waiting messages, settings that
 //! have not reached every range, and the deletion of a bucket (docs/internals/key-ranges.md).
 //!
-//! Invariant: until a bucket is divided, the job waits for a change of the system group and costs nothing.
+//! Invariant: until a bucket is divided, the job waits for a change of the system group and costs nothing. Afterwards,
+//! it reads a group without work again only when the group or the maps have changed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -12,7 +13,7 @@ use futures::{FutureExt, StreamExt};
 
 use crate::client::{MetadataClient, Route};
 use crate::error::Result;
-use crate::id::{BucketId, OwnerKey, UserId};
+use crate::id::{BucketId, GroupId, OwnerKey, UserId};
 use crate::metadata::bucket_range::map::RangeMapRecord;
 use crate::metadata::bucket_range::{RangeChange, RangeMove, query};
 use crate::metadata::key::BucketSpace;
@@ -40,7 +41,20 @@ enum Task {
 /// Work that was found, and a number that changes when somebody makes progress with it.
 type Waiting = (Task, u64);
 
+/// The groups that had no work, each with the index that it had applied before it was read.
 #[derive(Default)]
+struct IdleGroups(BTreeMap<GroupId, Option<u64>>);
+
+impl IdleGroups {
+    /// Returns those of the groups that this node leads which have to be read, and forgets the groups that it has lost.
+    fn changed(&mut self, mut led: BTreeMap<GroupId, Option<u64>>) -> BTreeMap<GroupId, Option<u64>> {
+        self.0.retain(|group, applied| led.get(group) == Some(applied));
+        led.retain(|group, _| !self.0.contains_key(group));
+        led
+    }
+}
+
+#[derive(Default, PartialEq)]
 struct Divided {
     maps: Vec<(UserId, BucketId, RangeMapRecord)>,
     /// The keys of each user who has or had a divided bucket.
@@ -114,6 +128,7 @@ pub(crate) async fn run(placer: RangePlacer) {
     let mut tasks =
         Tasks { client: client.clone(), placer, running: BTreeSet::new(), futures: FuturesUnordered::new() };
     let mut divided = Divided::default();
+    let mut idle = IdleGroups::default();
     let mut seen_index = None;
     let mut waiting = BTreeSet::new();
     let mut checked_at = tokio::time::Instant::now();
@@ -129,6 +144,9 @@ pub(crate) async fn run(placer: RangePlacer) {
             }
         };
         if let Some((current, applied)) = tasks.run_until(next_event).await {
+            if current != divided {
+                idle = IdleGroups::default();
+            }
             divided = current;
             seen_index = Some(applied);
         }
@@ -139,7 +157,7 @@ pub(crate) async fn run(placer: RangePlacer) {
             }
         }
         if checked_at.elapsed() >= INTERVAL {
-            let found = tasks.run_until(client.find_waiting_work(&divided)).await;
+            let found = tasks.run_until(client.find_waiting_work(&divided, &mut idle)).await;
             // Whoever has begun the work usually finishes it, so only work that has not advanced is taken over.
             for (task, _) in found.intersection(&waiting) {
                 tasks.begin(*task, None);
@@ -151,31 +169,55 @@ pub(crate) async fn run(placer: RangePlacer) {
 }
 
 impl MetadataClient {
-    async fn find_waiting_work(&self, divided: &Divided) -> BTreeSet<Waiting> {
+    async fn find_waiting_work(&self, divided: &Divided, idle: &mut IdleGroups) -> BTreeSet<Waiting> {
         let mut found = BTreeSet::new();
+        if divided.keys.is_empty() {
+            return found;
+        }
+        for (led, applied) in idle.changed(self.led_groups()) {
+            let Some(keys) = self.keys_of_group(led) else { continue };
+            if self.find_work_under(divided, keys, &mut found).await {
+                idle.0.insert(led, applied);
+            }
+        }
+        // The messages to one unreachable group would otherwise occupy all tasks.
+        found.retain(|(task, _)| !matches!(task, Task::Deliver { to, .. } if !self.can_deliver_to(*to)));
+        found
+    }
+
+    /// Adds the work under the keys of one group. Returns whether none can arise before the group's next entry.
+    async fn find_work_under(&self, divided: &Divided, keys: RangeRecord, found: &mut BTreeSet<Waiting>) -> bool {
+        let found_before = found.len();
+        let mut is_idle = true;
         let homes = divided.maps.iter().map(|(user, home, _)| BucketSpace::for_user(*user, *home));
-        for home in homes.filter(|home| self.leads(home.owner)).collect::<Vec<_>>() {
+        for home in homes.filter(|home| keys.contains(home.owner)).collect::<Vec<_>>() {
             match self.bucket_record(home).await.map(|record| record.map(|record| record.range)) {
                 Ok(None) => drop(found.insert((Task::Home(home), 0))),
                 Ok(Some(Some(range))) if range.shared.is_closed || range.confirmed_version < range.shared.version => {
                     found.insert((Task::Home(home), range.confirmed_version));
                 }
                 Ok(_) => {}
-                Err(error) => tracing::debug!(%error, "could not read the home of a divided bucket"),
+                Err(error) => {
+                    tracing::debug!(%error, "could not read the home of a divided bucket");
+                    is_idle = false;
+                }
             }
         }
         let now_ms = self.now_ms();
-        let parts = divided.keys.iter().flat_map(|keys| self.parts(*keys));
-        for part in parts.filter(|part| self.leads(part.first)).collect::<Vec<_>>() {
+        for part in divided.keys.iter().filter_map(|user_keys| user_keys.intersection(&keys)).collect::<Vec<_>>() {
             let ranges = divided.ranges_in(part);
             match self.read(Route::Owner(part.first), move |view| waiting_in(view, part, &ranges, now_ms)).await {
-                Ok(waiting) => found.extend(waiting),
-                Err(error) => tracing::debug!(%error, "could not read which messages are waiting"),
+                Ok(work) => {
+                    found.extend(work.waiting);
+                    is_idle &= !work.has_answers;
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "could not read which messages are waiting");
+                    is_idle = false;
+                }
             }
         }
-        // The messages to one unreachable group would otherwise occupy all tasks.
-        found.retain(|(task, _)| !matches!(task, Task::Deliver { to, .. } if !self.can_deliver_to(*to)));
-        found
+        is_idle && found.len() == found_before
     }
 
     async fn run_range_task(&self, task: Task, range_move: Option<RangeMove>) -> Result<()> {
@@ -197,9 +239,16 @@ impl MetadataClient {
     }
 }
 
+struct FoundWork {
+    waiting: Vec<Waiting>,
+    /// Answers become work when they expire.
+    has_answers: bool,
+}
+
 /// Returns the messages that wait under these keys, the keys that have expired answers, and the ranges with a lock.
-fn waiting_in(view: &dyn MetadataView, keys: RangeRecord, ranges: &[BucketSpace], now_ms: u64) -> Result<Vec<Waiting>> {
+fn waiting_in(view: &dyn MetadataView, keys: RangeRecord, ranges: &[BucketSpace], now_ms: u64) -> Result<FoundWork> {
     let mut waiting = Vec::new();
+    let mut has_answers = false;
     for range in ranges {
         if let Some((_, forward)) = query::first_lock(view, *range)? {
             // The low bits of the id are random.
@@ -208,11 +257,32 @@ fn waiting_in(view: &dyn MetadataView, keys: RangeRecord, ranges: &[BucketSpace]
     }
     for from in spread::keys_in(view, keys)? {
         let links = query::links(view, from)?;
-        if !links.is_empty() && query::has_expired_answers(view, from, now_ms)? {
-            waiting.push((Task::ForgetAnswers(from), 0));
+        if !links.is_empty() && query::has_expired_answers(view, from, u64::MAX)? {
+            has_answers = true;
+            if query::has_expired_answers(view, from, now_ms)? {
+                waiting.push((Task::ForgetAnswers(from), 0));
+            }
         }
         let with_messages = links.into_iter().filter(|(_, link)| link.has_waiting());
         waiting.extend(with_messages.map(|(to, link)| (Task::Deliver { from, to }, link.acknowledged)));
     }
-    Ok(waiting)
+    Ok(FoundWork { waiting, has_answers })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_group_is_read_again_after_an_entry_or_another_leader() {
+        let led = |applied: u64| BTreeMap::from([(GroupId(1), Some(applied))]);
+        let mut idle = IdleGroups(led(5));
+        assert_eq!(idle.changed(led(5)), BTreeMap::new());
+        assert_eq!(idle.changed(led(6)), led(6));
+        assert_eq!(idle.changed(led(6)), led(6), "it was not found idle since");
+
+        let mut idle = IdleGroups(led(5));
+        idle.changed(BTreeMap::new());
+        assert_eq!(idle.changed(led(5)), led(5));
+    }
 }

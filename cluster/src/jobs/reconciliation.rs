@@ -24,8 +24,8 @@ pub(crate) async fn run(client: MetadataClient) {
             continue;
         }
         let led = client.led_groups();
-        checked.retain(|group| led.contains(group));
-        for &group in led.iter().filter(|group| **group != GroupId::SYSTEM) {
+        checked.retain(|group| led.contains_key(group));
+        for &group in led.keys().filter(|group| **group != GroupId::SYSTEM) {
             if checked.contains(&group) {
                 continue;
             }
