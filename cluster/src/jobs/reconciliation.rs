@@ -25,8 +25,8 @@ pub(crate) async fn run(client: MetadataClient) {
         }
         let led = client.led_groups();
         checked.retain(|group| led.contains_key(group));
-        for &group in led.keys().filter(|group| **group != GroupId::SYSTEM) {
-            if checked.contains(&group) {
+        for &group in led.keys() {
+            if group == GroupId::SYSTEM || checked.contains(&group) {
                 continue;
             }
             match report_if_needed(&client, group).await {

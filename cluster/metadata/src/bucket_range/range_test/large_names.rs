@@ -5,6 +5,7 @@ use super::requests::notifications;
 use super::rows::Rows;
 use super::{BUSY, at};
 use crate::bucket::{BucketSetting, Versioning};
+use crate::bucket_range::recovery::{RecoveryChange, Stage};
 use crate::bucket_range::{Edge, Goal, RangeChange, RangeMove};
 use crate::notification::EventRequest;
 use crate::object::command::{DeleteObject, VersionSelector, WriteCondition};
@@ -101,10 +102,13 @@ fn a_target_ignores_rows_that_a_recovered_source_sends_again() {
     let RangeChange::Deliver { from, first, messages } = groups.delivery(source, target, usize::MAX) else { panic!() };
     let count = messages.len() as u64;
     let twice = [messages.clone(), messages].concat();
+    // A recovered source sends nothing before the reconciliation has begun in all groups.
+    groups.change_recovery(&[source, target], RecoveryChange::Begin { round: 1 });
     let delivered = groups.commit_range(target, RangeChange::Deliver { from, first, messages: twice });
     let through = first + 2 * count - 1;
     assert_eq!(delivered, Outcome::Delivered { through });
     groups.commit_range(source, RangeChange::Acknowledge { to: target, through });
+    groups.change_recovery(&[source, target], RecoveryChange::Advance { round: 1, stage: Stage::Done });
     groups.run_move(&split);
     assert!(Rows::check(&groups).by_name == before);
 }
