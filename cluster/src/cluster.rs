@@ -34,9 +34,9 @@ use crate::raft::work::GroupOperations;
 use crate::raft::{Group, GroupSet, GroupStatus};
 
 pub use self::options::ClusterOptions;
-#[cfg(test)]
-pub(crate) use self::start::replica_map;
 pub use self::start::{MembershipOptions, OpenMember};
+#[cfg(test)]
+pub(crate) use crate::placement::replica_map;
 pub use options::{ClusterNetwork, Serve};
 
 #[derive(Clone, Debug)]

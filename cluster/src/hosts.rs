@@ -29,6 +29,7 @@ use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::disk_kind::DiskKind;
 use crate::peer::{Caller, Handler, Liveness, Method, Payload, Peers};
 use crate::placement::mover::SharedPlacement;
+use crate::placement::ReplicaMaps;
 
 /// A host is idle after this time without client traffic. It is longer than the pauses of a client that sends one
 /// request after the other, and than `POLL_INTERVAL`, so that other hosts miss no request.
@@ -51,6 +52,7 @@ pub struct ThisHost {
     pub(crate) gossip: Gossip,
     pub(crate) system_replicas: ProcessReplicas,
     pub(crate) placement: SharedPlacement,
+    pub(crate) replica_maps: ReplicaMaps,
 }
 
 #[derive(Debug, PartialEq, Field, Record)]

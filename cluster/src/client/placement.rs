@@ -20,22 +20,24 @@ use crate::metadata::view::MetadataView;
 use crate::metadata::volume::tolerance::{FailureTolerance, Location};
 use crate::metadata::volume::{self, VolumeRecord};
 use crate::raft::{GroupKeys, OwnersRange, PlacementPart};
+use crate::shared::{Shared, SharedMap};
 
+/// Cheap to clone and to compare with an earlier version, because both share their unchanged records.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Placement {
     pub map: PartitionMap,
-    pub groups: BTreeMap<GroupId, GroupRecord>,
-    pub nodes: BTreeMap<NodeId, NodeRecord>,
+    pub groups: SharedMap<GroupId, GroupRecord>,
+    pub nodes: Shared<BTreeMap<NodeId, NodeRecord>>,
     /// The splits, keyed by the new group of each.
-    pub splits: BTreeMap<GroupId, SplitRecord>,
-    pub volumes: BTreeMap<VolumeId, VolumeRecord>,
+    pub splits: Shared<BTreeMap<GroupId, SplitRecord>>,
+    pub volumes: SharedMap<VolumeId, VolumeRecord>,
     /// How many disks or hosts the cluster is built to lose at once (docs/internals/safety.md).
     pub failures_to_tolerate: usize,
     /// The figures for each kind of failure domain, once format level 4 has recorded them. See `tolerance`.
     pub domain_tolerance: Option<FailureTolerance>,
-    pub disk_kinds: BTreeMap<NodeId, DiskKindRecord>,
+    pub disk_kinds: Shared<BTreeMap<NodeId, DiskKindRecord>>,
     /// The roles that follow from `disk_kinds`. Disks with the default role are left out.
-    pub roles: BTreeMap<NodeId, DiskRole>,
+    pub roles: Shared<BTreeMap<NodeId, DiskRole>>,
 }
 
 impl Placement {
@@ -52,21 +54,16 @@ impl Placement {
     }
 
     fn empty(map: PartitionMap) -> Self {
-        let groups = BTreeMap::new();
-        let nodes = BTreeMap::new();
-        let splits = BTreeMap::new();
-        let disk_kinds = BTreeMap::new();
-        let roles = BTreeMap::new();
         Self {
             map,
-            groups,
-            nodes,
-            splits,
-            volumes: BTreeMap::new(),
+            groups: SharedMap::default(),
+            nodes: Shared::default(),
+            splits: Shared::default(),
+            volumes: SharedMap::default(),
             failures_to_tolerate: 1,
             domain_tolerance: None,
-            disk_kinds,
-            roles,
+            disk_kinds: Shared::default(),
+            roles: Shared::default(),
         }
     }
 
@@ -87,16 +84,26 @@ impl Placement {
             self.clone()
         };
         for part in changed {
-            let PlacementPart::Volume(number) = *part else { continue };
-            match volume::volume(view, number)? {
-                Some(record) => placement.volumes.insert(number, record),
-                None => placement.volumes.remove(&number),
-            };
+            match *part {
+                PlacementPart::Volume(number) => match volume::volume(view, number)? {
+                    Some(record) => placement.volumes.insert(number, record),
+                    None => placement.volumes.remove(&number),
+                },
+                PlacementPart::Group(group) => match membership::query::group(view, group)? {
+                    Some(record) => placement.groups.insert(group, record),
+                    None => {
+                        placement.groups.remove(&group);
+                        placement.add_unrecorded_groups(NodeId::FOUNDER);
+                    }
+                },
+                PlacementPart::Rest => {}
+            }
         }
         Ok(Some(placement))
     }
 
-    /// `PlacementPart::from_key` must know every table that this reads, and nothing here may depend on the volumes.
+    /// `PlacementPart::from_key` must know every table that this reads, and nothing here may depend on the volumes or
+    /// on the records of groups.
     fn read_without_volumes(view: &dyn MetadataView) -> Result<Option<Self>> {
         let Some(map) = view.get(&SystemSpace.partition_map())? else { return Ok(None) };
         let map = PartitionMap::from_bytes(&map)?;
@@ -111,13 +118,13 @@ impl Placement {
         let mut placement = Self {
             map,
             groups,
-            nodes,
+            nodes: nodes.into(),
             splits,
-            volumes: BTreeMap::new(),
+            volumes: SharedMap::default(),
             failures_to_tolerate: tolerance.failures.into(),
             domain_tolerance: tolerance.by_domain,
-            disk_kinds,
-            roles,
+            disk_kinds: disk_kinds.into(),
+            roles: roles.into(),
         };
         placement.add_unrecorded_groups(NodeId::FOUNDER);
         Ok(Some(placement))
@@ -127,9 +134,21 @@ impl Placement {
     fn add_unrecorded_groups(&mut self, node: NodeId) {
         let groups = self.map.partitions().iter().map(|partition| partition.group).chain([GroupId::SYSTEM]);
         for group in groups {
-            let single_replica = || GroupRecord::settled(group, vec![node]);
-            self.groups.entry(group).or_insert_with(single_replica);
+            if !self.groups.contains_key(&group) {
+                self.groups.insert(group, GroupRecord::settled(group, vec![node]));
+            }
         }
+    }
+
+    /// Returns whether everything except the volumes is equal.
+    pub fn is_same_except_volumes(&self, other: &Self) -> bool {
+        Self { volumes: other.volumes.clone(), ..self.clone() } == *other
+    }
+
+    /// Returns whether everything except the volumes, the groups and their key ranges is equal.
+    pub fn has_same_disks_and_tolerance(&self, other: &Self) -> bool {
+        let Self { map, groups, splits, volumes, .. } = other.clone();
+        Self { map, groups, splits, volumes, ..self.clone() } == *other
     }
 
     /// Returns `false` until the founder has recorded all groups, because it may still have to create some of them.
@@ -171,8 +190,8 @@ impl Placement {
     /// Returns the fast disks that hold only groups: those that the operator has reserved for metadata, and SSDs
     /// without volumes. While there are such disks, the cluster spends space to save seeks. That ends when space is so
     /// short that the SSDs take volumes. The disks of a tiebreaker are left out, because they are there to vote.
-    pub fn metadata_disks(&self) -> Vec<NodeId> {
-        let has_volumes = |node: &NodeId| self.volumes.values().any(|volume| volume.target.contains(node));
+    /// `has_volumes` says whether a disk is in the target of any volume.
+    pub fn metadata_disks(&self, has_volumes: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let is_data_disk =
             |record: &&NodeRecord| record.state != NodeState::Removed && !self.role(record.node).is_metadata_only;
         let data_hosts: BTreeSet<HostId> = self.nodes.values().filter(is_data_disk).map(|record| record.host).collect();
@@ -180,7 +199,7 @@ impl Placement {
             self.domain_tolerance.is_some_and(|recorded| recorded.hosts > 0) && data_hosts.len() == MIRROR_HOSTS;
         let is_on_tiebreaker =
             |node: &NodeId| is_mirror && self.nodes.get(node).is_some_and(|record| !data_hosts.contains(&record.host));
-        let without_volumes = self.fast_nodes().filter(|node| self.role(*node).is_metadata_only || !has_volumes(node));
+        let without_volumes = self.fast_nodes().filter(|node| self.role(*node).is_metadata_only || !has_volumes(*node));
         without_volumes.filter(|node| !is_on_tiebreaker(node)).collect()
     }
 
@@ -327,7 +346,7 @@ mod tests {
                 placement.nodes.insert(node, NodeRecord { host: HostId(*host), ..crate::testing::node_record(node) });
             }
             placement.roles.insert(NodeId(hosts.len() as u64), DiskRole { tier: Tier::Fast, is_metadata_only: true });
-            placement.metadata_disks().len()
+            placement.metadata_disks(|_| false).len()
         };
         assert_eq!([found(&[1, 2, 3]), found(&[1, 2, 2]), found(&[1, 2, 3, 4])], [0, 1, 1]);
     }

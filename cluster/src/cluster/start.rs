@@ -12,9 +12,8 @@ use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::env::Environment;
 use onggi_types::format::Level;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
-use crate::client::placement::{Placement, PlacementPublisher, PlacementView};
+use crate::client::placement::{Placement, PlacementPublisher};
 use crate::client::{MetadataClient, ProposalAdmission, Route, Routing, SystemReplica, with_metadata_handlers};
 use crate::clock::{ClockSync, ClusterClock};
 use crate::cluster::Cluster;
@@ -22,8 +21,8 @@ use crate::cluster::options::{self, ClusterNetwork, ClusterOptions};
 use crate::cluster::start::background::CurrentGroupStates;
 use crate::data::encryption::Encryption;
 use crate::data::{
-    BlobQueues, DataNode, DataNodeOptions, DataOptions, FailureDomains, JoinPlacement, LatencyMonitor, RepairRate,
-    ReplicaMap, ReplicaSet, SweepOptions,
+    BlobQueues, DataNode, DataNodeOptions, DataOptions, JoinPlacement, LatencyMonitor, RepairRate, ReplicaMap,
+    ReplicaSet, SweepOptions,
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
@@ -40,7 +39,7 @@ use crate::metadata::volume::VolumeRecord;
 use crate::metadata::{membership, volume};
 use crate::peer::{AddressBook, Handlers, Method, Peers, SlowDisks};
 use crate::placement::mover::{GoneNodes, LocalGroups, read_placement};
-use crate::placement::{LoadReporter, NodeComponents, SystemFeed, load_partition_map, takes_new_blobs};
+use crate::placement::{LoadReporter, NodeComponents, SystemFeed, load_partition_map};
 use crate::raft::{GroupSet, GroupSetOptions, Opening, SnapshotFiles, serve_groups};
 use crate::recovery::positions_handler;
 
@@ -165,7 +164,7 @@ impl StartingCluster {
     /// Waits until this node knows the placement and has opened its groups. Returns the task that manages this node's
     /// groups from then on.
     pub async fn wait_until_ready(&self) -> Result<LocalGroups> {
-        let local_groups = LocalGroups::new(self.parts.clone());
+        let mut local_groups = LocalGroups::new(self.parts.clone());
         if self.is_bootstrapping {
             self.bootstrap().await?;
             return Ok(local_groups);
@@ -177,7 +176,7 @@ impl StartingCluster {
         if self.membership.is_some() {
             tokio::select! {
                 biased;
-                opened = self.open_current_groups(&local_groups) => opened?,
+                opened = self.open_current_groups(&mut local_groups) => opened?,
                 // This never ends.
                 () = self.feed.clone().run() => {}
             }
@@ -185,7 +184,7 @@ impl StartingCluster {
         Ok(local_groups)
     }
 
-    async fn open_current_groups(&self, local_groups: &LocalGroups) -> Result<()> {
+    async fn open_current_groups(&self, local_groups: &mut LocalGroups) -> Result<()> {
         self.publisher.publish(self.announce_and_get_placement().await?);
         // The majority may have been lost again.
         while let Err(error) = local_groups.reconcile().await {
@@ -286,37 +285,6 @@ fn join_command(node: NodeId, compared: &ReplicaSet, current: &VolumeRecord) -> 
     is_unchanged.then_some(SystemChange::JoinPlacement { volume: current.volume, node, expected_step: compared.step })
 }
 
-// Publishes a new replica map to the data path whenever the placement changes.
-
-pub(crate) async fn follow_replicas(
-    mut placement: PlacementView,
-    replicas: watch::Sender<Arc<ReplicaMap>>,
-    stop: CancellationToken,
-) {
-    loop {
-        replicas.send_replace(Arc::new(replica_map(&placement.current())));
-        tokio::select! {
-            biased;
-            () = stop.cancelled() => return,
-            more = placement.changed() => if !more { return },
-        }
-    }
-}
-
-pub(crate) fn replica_map(placement: &Placement) -> ReplicaMap {
-    let owner_groups = placement.groups.values().filter(|record| record.group != GroupId::SYSTEM);
-    let nodes: Vec<NodeId> = placement.nodes.keys().copied().collect();
-    let groups: Vec<ReplicaSet> = owner_groups.map(ReplicaSet::from).collect();
-    let takes_new_blobs = takes_new_blobs(placement);
-    let domains = FailureDomains::new(placement.tolerance(), &placement.locations(&nodes));
-    ReplicaMap::new(placement.map.clone(), groups, nodes)
-        .with_failure_domains(domains)
-        .with_metadata_disks(placement.metadata_disks())
-        .with_disk_kinds(placement.disk_kinds.values().map(|record| (record.node, record.kind)))
-        .with_volumes(placement.volumes.values())
-        .with_new_blobs_in(|volume| placement.volumes.get(&volume).is_some_and(&takes_new_blobs))
-}
-
 // A node that is starting. All of its components are created and connected here before any of them runs. `background`
 // starts the background work.
 
@@ -405,7 +373,7 @@ impl StartingCluster {
         );
         let parts = NodeComponents { node: options.node, groups, placement, metadata, peers };
         let feed = SystemFeed::new(&parts, addresses.clone(), options.copies_system_to_every_disk);
-        let (replicas, replica_watch) = watch::channel(Arc::new(replica_map(&parts.placement.current())));
+        let (replicas, replica_watch) = watch::channel(options.host.replica_maps.get(parts.placement.current()));
         let latency =
             LatencyMonitor::new(options.node, engine.disk().health().clone(), slow_disks, replica_watch.clone());
         let data = DataNode::new(DataNodeOptions {

@@ -10,6 +10,7 @@
 //! acknowledged, and blob IDs are never reused.
 
 mod deleted;
+mod departed_volumes;
 mod moved;
 #[cfg(test)]
 mod nodes_test;
@@ -18,7 +19,7 @@ pub(crate) mod references;
 #[cfg(test)]
 mod sweep_test;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -32,6 +33,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::group_state::{GroupState, GroupStates};
 use crate::data::disks::free_space::DiskSpaces;
+use crate::data::garbage::departed_volumes::DepartedVolumes;
 use crate::data::garbage::references::{BlobReferences, without_reference};
 use crate::data::group_state::Departed;
 use crate::data::read::readers::Readers;
@@ -82,7 +84,7 @@ pub struct Sweeper {
     departed_groups: Departed<GroupId>,
     /// The volumes that have left this node, tracked by shard, because a node may keep one shard of a volume when
     /// another has left.
-    departed_volumes: Departed<(VolumeId, Option<u8>)>,
+    departed_volumes: DepartedVolumes,
     /// For each node that fails to report which blobs it reads, the time since when it has failed.
     unresponsive_since: Arc<Mutex<BTreeMap<NodeId, std::time::Instant>>>,
     counts: Arc<Counts>,
@@ -114,8 +116,7 @@ struct Counts {
     undecided: AtomicU64,
 }
 
-/// Tells when to look for departures. Only a new replica map can bring one, and looking visits every shard of every
-/// volume.
+/// Tells when to look for departures. Only a new replica map can bring one.
 struct MapChanges(ReplicaMapWatch);
 
 impl MapChanges {
@@ -171,7 +172,7 @@ impl Schedule {
 impl Sweeper {
     pub fn new(parts: SweeperParts) -> Self {
         let departed_groups = Departed::new(parts.clock.clone(), parts.options.grace);
-        let departed_volumes = Departed::new(parts.clock.clone(), parts.options.grace);
+        let departed_volumes = DepartedVolumes::new(parts.node, parts.clock.clone(), parts.options.grace);
         Self {
             parts: Arc::new(parts),
             departed_groups,
@@ -266,20 +267,8 @@ impl Sweeper {
     pub(super) fn detect_departures(&self) -> bool {
         let map = self.parts.replicas.borrow().clone();
         let node = self.parts.node;
-        let volumes = self.detect_departed_volumes(&self.departed_volumes);
+        let volumes = self.departed_volumes.update(&map);
         self.departed_groups.update(map.groups(), &map.groups_on(node).into_iter().collect()) || volumes
-    }
-
-    fn detect_departed_volumes(&self, departed: &Departed<(VolumeId, Option<u8>)>) -> bool {
-        let map = self.parts.replicas.borrow().clone();
-        let node = self.parts.node;
-        let mut all = Vec::new();
-        let mut local = BTreeSet::new();
-        for (volume, set) in map.volumes() {
-            all.extend(set.all_shard_numbers().map(|shard| (volume, shard)));
-            local.extend(set.all_members().filter(|member| member.node == node).map(|member| (volume, member.shard)));
-        }
-        departed.update(all.into_iter(), &local)
     }
 
     /// Returns those of these blobs that this node should not hold, according to the current state of the system group.
@@ -304,7 +293,7 @@ impl Sweeper {
     async fn free_in_volumes(&self, candidates: Vec<BlobId>) -> Result<()> {
         let map = self.parts.replicas.borrow().clone();
         let is_long_gone = |blob: &BlobId| {
-            map.volume_of(*blob).is_some_and(|volume| self.departed_volumes.is_long_gone((volume, blob.shard_number())))
+            map.volume_of(*blob).is_some_and(|volume| self.departed_volumes.is_long_gone(volume, blob.shard_number()))
         };
         match self.no_longer_needed(&map, candidates.iter().copied().filter(is_long_gone).collect()).await {
             Ok(moved) => self.free_all(moved).await?,

@@ -49,10 +49,10 @@ pub trait GroupStates: Send + Sync + 'static {
     fn volumes(&self, volumes: Vec<VolumeId>) -> BoxFuture<'static, Result<Vec<VolumeRecord>>>;
 }
 
-// Tracks since when each group or volume has been absent from this node, as far as this node knows. The sweep asks the
+// Tracks since when each group has been absent from this node, as far as this node knows. The sweep asks the
 // system group whether that is still the case.
 
-/// The times at which groups or volumes left this node. Cheap to clone.
+/// The times at which groups left this node. Cheap to clone.
 #[derive(Clone)]
 pub struct Departed<Id> {
     clock: Arc<dyn Clock>,

@@ -2,9 +2,10 @@
 //! owner's group. So are the chunks of release 0.1.0 until they are migrated (`pre_volume`). The data path learns of
 //! changes through a `watch`. `placement` decides the mapping, and the system group records it.
 
+mod changes;
 mod failure_domains;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tokio::sync::watch;
@@ -18,6 +19,7 @@ use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::membership::{GroupRecord, RangeRecord};
 use crate::metadata::volume::recoding::Recoding;
 use crate::metadata::volume::{Holds, VolumeRecord, newcomers, old_part, parity_shards};
+use crate::shared::{Shared, SharedMap};
 
 pub use failure_domains::{Distance, FailureDomains};
 
@@ -221,25 +223,38 @@ impl ReplicaSet {
 }
 
 /// The replica sets of all groups and volumes as this node knows them, which may be out of date. Code that needs the
-/// current state asks the groups.
+/// current state asks the groups. A clone shares the sets and indexes until they change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaMap {
     partitions: PartitionMap,
-    groups: BTreeMap<GroupId, Arc<ReplicaSet>>,
-    volumes: BTreeMap<VolumeId, Arc<ReplicaSet>>,
-    /// The volumes that accept new blobs, keyed by their numbers of data and parity shards. There may be none.
-    writable_volumes: BTreeMap<(u8, usize), Vec<VolumeId>>,
+    groups: SharedMap<GroupId, Arc<ReplicaSet>>,
+    volumes: SharedMap<VolumeId, VolumeEntry>,
+    /// The groups and volumes in which each node is a member, of the current code or the next one.
+    groups_by_node: SharedMap<NodeId, BTreeSet<GroupId>>,
+    volumes_by_node: SharedMap<NodeId, BTreeSet<VolumeId>>,
+    /// The volumes that accept new blobs in ascending order, keyed by their numbers of data and parity shards. There
+    /// may be none.
+    writable_volumes: Shared<BTreeMap<(u8, usize), Vec<VolumeId>>>,
+    /// How many volumes each of these codes has, including those that accept no more blobs.
+    volumes_of_code: BTreeMap<(u8, usize), usize>,
+    code_switches: usize,
     /// The volumes with blobs from before volumes existed, sorted by their owners.
-    pre_volume_blobs: Vec<PreVolumeBlobs>,
+    pre_volume_blobs: Shared<Vec<PreVolumeBlobs>>,
     /// Every node of the cluster, whether or not it has replicas.
-    nodes: Vec<NodeId>,
+    nodes: Shared<Vec<NodeId>>,
     /// The disks that the operator has set aside for groups, unless they have filled up.
     metadata_disks: Vec<NodeId>,
     /// The recorded kind of each disk.
-    kinds: BTreeMap<NodeId, DiskKind>,
+    kinds: Shared<BTreeMap<NodeId, DiskKind>>,
     domains: FailureDomains,
-    /// The preferred write quorum of each volume, so that no write has to compute it.
-    preferred_write_quorums: BTreeMap<VolumeId, usize>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct VolumeEntry {
+    set: Arc<ReplicaSet>,
+    holds: Holds,
+    /// Stored so that no write has to compute it.
+    preferred_write_quorum: usize,
 }
 
 /// The volumes of the blobs that some owners had before there were volumes.
@@ -254,25 +269,27 @@ pub type ReplicaMapWatch = watch::Receiver<Arc<ReplicaMap>>;
 
 impl ReplicaMap {
     pub fn new(partitions: PartitionMap, groups: impl IntoIterator<Item = ReplicaSet>, nodes: Vec<NodeId>) -> Self {
-        let by_group = |set: ReplicaSet| match set.id {
-            ReplicaSetId::Group(group) => Some((group, Arc::new(set))),
-            ReplicaSetId::Volume(_) => None,
-        };
-        let groups = groups.into_iter().filter_map(by_group).collect();
-        let (volumes, writable_volumes, pre_volume_blobs) = Default::default();
-        let (metadata_disks, kinds) = Default::default();
-        Self {
+        let mut map = Self {
             partitions,
-            groups,
-            volumes,
-            writable_volumes,
-            pre_volume_blobs,
-            nodes,
-            metadata_disks,
-            kinds,
+            groups: SharedMap::default(),
+            volumes: SharedMap::default(),
+            groups_by_node: SharedMap::default(),
+            volumes_by_node: SharedMap::default(),
+            writable_volumes: Shared::default(),
+            volumes_of_code: BTreeMap::new(),
+            code_switches: 0,
+            pre_volume_blobs: Shared::default(),
+            nodes: nodes.into(),
+            metadata_disks: Vec::new(),
+            kinds: Shared::default(),
             domains: FailureDomains::default(),
-            preferred_write_quorums: BTreeMap::new(),
+        };
+        for set in groups {
+            if let ReplicaSetId::Group(group) = set.id {
+                map.set_group(group, set);
+            }
         }
+        map
     }
 
     pub fn with_disk_kinds(self, kinds: impl Iterator<Item = (NodeId, DiskKind)>) -> Self {
@@ -299,10 +316,11 @@ impl ReplicaMap {
         &self.metadata_disks
     }
 
-    pub fn with_failure_domains(self, domains: FailureDomains) -> Self {
-        let preferred_write_quorums =
-            self.volumes().map(|(volume, set)| (volume, domains.preferred_write_quorum(set))).collect();
-        Self { domains, preferred_write_quorums, ..self }
+    pub fn with_failure_domains(mut self, domains: FailureDomains) -> Self {
+        for entry in self.volumes.values_mut() {
+            entry.preferred_write_quorum = domains.preferred_write_quorum(&entry.set);
+        }
+        Self { domains, ..self }
     }
 
     pub fn domains(&self) -> &FailureDomains {
@@ -312,35 +330,19 @@ impl ReplicaMap {
     /// Returns on how many holders data should be durable before it is acknowledged, as long as they are healthy. It
     /// then survives every loss that the cluster tolerates.
     pub fn preferred_write_quorum(&self, set: &ReplicaSet) -> usize {
-        let is_current = |volume: VolumeId| self.volumes.get(&volume).is_some_and(|own| std::ptr::eq(&**own, set));
-        let computed = match set.id {
-            ReplicaSetId::Volume(volume) if is_current(volume) => self.preferred_write_quorums.get(&volume).copied(),
-            _ => None,
+        let own = match set.id {
+            ReplicaSetId::Volume(volume) => self.volumes.get(&volume).filter(|own| std::ptr::eq(&*own.set, set)),
+            ReplicaSetId::Group(_) => None,
         };
-        computed.unwrap_or_else(|| self.domains.preferred_write_quorum(set))
+        own.map_or_else(|| self.domains.preferred_write_quorum(set), |own| own.preferred_write_quorum)
     }
 
-    /// Adds the volumes, which must be in ascending order.
+    /// Adds or replaces the volumes.
     pub fn with_volumes<'a>(mut self, volumes: impl IntoIterator<Item = &'a VolumeRecord>) -> Self {
         for record in volumes {
-            let set = Arc::new(ReplicaSet::from(record));
-            let shards = (set.data_shards, set.parity_shards());
-            self.preferred_write_quorums.insert(record.volume, self.domains.preferred_write_quorum(&set));
-            self.volumes.insert(record.volume, set);
-            match record.holds {
-                Holds::New => self.writable_volumes.entry(shards).or_default().push(record.volume),
-                // The parts of the same owners were created together, in this order.
-                Holds::Old { owners, part: 0, .. } => {
-                    self.pre_volume_blobs.push(PreVolumeBlobs { owners, volumes: vec![record.volume] })
-                }
-                Holds::Old { .. } => {
-                    if let Some(first) = self.pre_volume_blobs.last_mut() {
-                        first.volumes.push(record.volume);
-                    }
-                }
-            }
+            self.set_volume(record, true);
         }
-        self.pre_volume_blobs.sort_unstable_by_key(|old| old.owners.first);
+        self.index_pre_volume_blobs();
         self
     }
 
@@ -348,9 +350,12 @@ impl ReplicaMap {
     #[cfg(test)]
     pub fn without_volumes(self) -> Self {
         Self {
-            volumes: BTreeMap::new(),
-            writable_volumes: BTreeMap::from([((0, 0), Vec::new())]),
-            pre_volume_blobs: Vec::new(),
+            volumes: SharedMap::default(),
+            volumes_by_node: SharedMap::default(),
+            writable_volumes: BTreeMap::from([((0, 0), Vec::new())]).into(),
+            volumes_of_code: BTreeMap::new(),
+            code_switches: 0,
+            pre_volume_blobs: Shared::default(),
             ..self
         }
     }
@@ -381,7 +386,7 @@ impl ReplicaMap {
 
     /// Returns whether `volume_of` may return this volume for a blob whose ID does not name it.
     pub fn holds_pre_volume_blobs(&self, volume: VolumeId) -> bool {
-        self.pre_volume_blobs.iter().any(|old| old.volumes.contains(&volume))
+        self.volumes.get(&volume).is_some_and(|entry| entry.holds != Holds::New)
     }
 
     fn pre_volume_blobs_of(&self, owner: OwnerKey) -> Option<&PreVolumeBlobs> {
@@ -418,7 +423,7 @@ impl ReplicaMap {
     pub fn set_by_id(&self, id: ReplicaSetId) -> Result<Arc<ReplicaSet>> {
         let set = match id {
             ReplicaSetId::Group(group) => self.groups.get(&group),
-            ReplicaSetId::Volume(volume) => self.volumes.get(&volume),
+            ReplicaSetId::Volume(volume) => self.volumes.get(&volume).map(|entry| &entry.set),
         };
         let unknown = || Error::new(ErrorKind::Unavailable, format!("the replicas of {id:?} are not known"));
         set.cloned().ok_or_else(unknown)
@@ -435,11 +440,26 @@ impl ReplicaMap {
 
     /// Returns the groups of which `node` is a replica.
     pub fn groups_on(&self, node: NodeId) -> Vec<GroupId> {
-        self.groups.iter().filter(|(_, set)| set.contains(node)).map(|(group, _)| *group).collect()
+        self.groups_by_node.get(&node).into_iter().flatten().copied().collect()
     }
 
     pub fn volumes(&self) -> impl Iterator<Item = (VolumeId, &Arc<ReplicaSet>)> {
-        self.volumes.iter().map(|(volume, set)| (*volume, set))
+        self.volumes.iter().map(|(volume, entry)| (*volume, &entry.set))
+    }
+
+    /// Returns the volumes in which `node` is a member, of the current code or the next one.
+    pub fn volumes_on(&self, node: NodeId) -> impl Iterator<Item = (VolumeId, &Arc<ReplicaSet>)> {
+        let own = self.volumes_by_node.get(&node).into_iter().flatten();
+        own.filter_map(|volume| Some((*volume, &self.volumes.get(volume)?.set)))
+    }
+
+    pub fn last_volume(&self) -> Option<VolumeId> {
+        self.volumes.keys().next_back().copied()
+    }
+
+    /// Returns a number that rises whenever a volume switches its code.
+    pub fn code_switch_count(&self) -> usize {
+        self.code_switches
     }
 
     /// Returns the volumes that take new blobs, by their numbers of data and parity shards. Both are 0 for copies.

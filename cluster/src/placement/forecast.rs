@@ -22,6 +22,7 @@ use crate::placement::tolerance::{
 };
 use crate::placement::volumes::{self, DiskView, VolumeGoal, VolumeStep};
 use crate::placement::{Safety, SafetyOptions};
+use crate::shared::SharedMap;
 
 /// The default number of groups. All groups follow the same rules, so the number does not change the result.
 const GROUPS: u32 = 16;
@@ -131,9 +132,9 @@ impl Model {
         }
         let founder = nodes.values().find(|record| record.host == home).map_or(NodeId::FOUNDER, |record| record.node);
         let mut placement = Placement::single_node(PartitionMap::even(GROUPS), founder);
-        placement.roles = roles(&nodes, &disk_kinds);
-        placement.nodes = nodes;
-        placement.disk_kinds = disk_kinds;
+        placement.roles = roles(&nodes, &disk_kinds).into();
+        placement.nodes = nodes.into();
+        placement.disk_kinds = disk_kinds.into();
         let views = node_views(&placement, &[]);
         let mut kept = placement.tolerance();
         if planner::member_hosts(&views) < HOSTS_MIN {
@@ -160,7 +161,7 @@ impl Model {
         node_views(&self.placement, lost).into_iter().map(disk).collect()
     }
 
-    fn volume_steps(&self, volumes: &BTreeMap<VolumeId, VolumeRecord>, lost: &[NodeId]) -> Vec<VolumeStep> {
+    fn volume_steps(&self, volumes: &SharedMap<VolumeId, VolumeRecord>, lost: &[NodeId]) -> Vec<VolumeStep> {
         let records: Vec<VolumeRecord> = volumes.values().cloned().collect();
         let mut disks = self.disk_views(lost);
         for space in disks.iter_mut().filter_map(|disk| disk.space.as_mut()) {
@@ -232,7 +233,7 @@ impl Model {
     }
 
     /// Returns the volumes after the planner has rebuilt what it can of the `lost` disks, which may take several rounds.
-    fn rebuilt_volumes(&self, lost: &[NodeId]) -> BTreeMap<VolumeId, VolumeRecord> {
+    fn rebuilt_volumes(&self, lost: &[NodeId]) -> SharedMap<VolumeId, VolumeRecord> {
         let mut volumes = self.placement.volumes.clone();
         for _ in 0..ROUNDS_MAX {
             let mut has_moved = false;
@@ -277,7 +278,7 @@ impl Model {
     }
 }
 
-fn move_to(volumes: &mut BTreeMap<VolumeId, VolumeRecord>, volume: VolumeId, target: Vec<NodeId>) {
+fn move_to(volumes: &mut SharedMap<VolumeId, VolumeRecord>, volume: VolumeId, target: Vec<NodeId>) {
     if let Some(record) = volumes.get_mut(&volume) {
         record.holders.clone_from(&target);
         record.target = target;

@@ -106,42 +106,82 @@ pub fn steps(disks: &[DiskView], goal: VolumeGoal, volumes: &[VolumeRecord]) -> 
     moves.chain(creation::new_volumes(disks, goal, volumes, &planned)).collect()
 }
 
-/// Returns a predicate that says whether a volume takes new blobs. It does not while a tolerated loss would take too
-/// many of its holders, or while a disk has two of its shards.
+/// Returns a predicate that says whether a volume takes new blobs. See `NewBlobRule`.
+pub fn takes_new_blobs(placement: &Placement) -> impl Fn(&VolumeRecord) -> bool {
+    let rule = NewBlobRule::new(placement);
+    move |volume| rule.takes_new_blobs(placement, volume)
+}
+
+/// Decides whether a volume takes new blobs. It does not while a tolerated loss would take too many of its holders, or
+/// while a disk has two of its shards.
 ///
 /// Replicated volumes are an exception as long as none of them meets the tolerance. That is so for a moment after the
 /// tolerance has risen, and writes must go on. In a mirror, so is a volume that waits for its second copy. Writers choose
 /// it only if no other volume is up.
-pub fn takes_new_blobs(placement: &Placement) -> impl Fn(&VolumeRecord) -> bool {
-    let nodes: Vec<NodeView> =
-        placement.nodes.values().map(|record| NodeView::in_placement(placement, record, true)).collect();
-    let by_host = spans_hosts(placement.domain_tolerance, &nodes);
-    let has_domain_limits = by_host && placement.domain_tolerance.is_some();
-    let is_mirrored = has_domain_limits && volume_hosts(&nodes).len() == MIRROR_HOSTS;
-    let tolerance = placement.tolerance();
-    let is_safe = move |volume: &VolumeRecord| meets_tolerance(volume, tolerance, |nodes| placement.locations(nodes));
-    let is_open_with_copies = |volume: &&VolumeRecord| volume.is_open() && volume.data_shards == 0;
-    let has_safe_copies = has_domain_limits && placement.volumes.values().filter(is_open_with_copies).any(is_safe);
-    let are_apart = move |holders: &[NodeId]| {
-        let locations = placement.locations(holders);
-        if by_host {
-            are_distinct(locations.iter().map(|location| location.host))
-        } else {
-            are_distinct(holders.iter())
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NewBlobRule {
+    by_host: bool,
+    has_domain_limits: bool,
+    is_mirrored: bool,
+    tolerance: FailureTolerance,
+    /// One open replicated volume that meets the tolerance of a cluster with limits.
+    safe_copies: Option<VolumeId>,
+}
+
+impl NewBlobRule {
+    pub fn new(placement: &Placement) -> Self {
+        let nodes: Vec<NodeView> =
+            placement.nodes.values().map(|record| NodeView::in_placement(placement, record, true)).collect();
+        let by_host = spans_hosts(placement.domain_tolerance, &nodes);
+        let has_domain_limits = by_host && placement.domain_tolerance.is_some();
+        let is_mirrored = has_domain_limits && volume_hosts(&nodes).len() == MIRROR_HOSTS;
+        let tolerance = placement.tolerance();
+        Self { by_host, has_domain_limits, is_mirrored, tolerance, safe_copies: None }.with_safe_copies(placement)
+    }
+
+    /// Returns the rule for a placement with the same disks and tolerance, unless it judges unchanged volumes otherwise.
+    pub fn if_unchanged(self, placement: &Placement) -> Option<Self> {
+        let rule = self.with_safe_copies(placement);
+        (rule.safe_copies.is_some() == self.safe_copies.is_some()).then_some(rule)
+    }
+
+    fn with_safe_copies(self, placement: &Placement) -> Self {
+        if !self.has_domain_limits {
+            return self;
         }
-    };
-    move |volume| {
+        let known = self.safe_copies.and_then(|volume| placement.volumes.get(&volume));
+        let mut candidates = known.into_iter().chain(placement.volumes.values());
+        let found =
+            candidates.find(|volume| volume.is_open() && volume.data_shards == 0 && self.is_safe(placement, volume));
+        Self { safe_copies: found.map(|volume| volume.volume), ..self }
+    }
+
+    pub fn takes_new_blobs(&self, placement: &Placement, volume: &VolumeRecord) -> bool {
         if !volume.is_open() {
             false
         } else if volume.data_shards == 0 {
-            !has_safe_copies
-                || is_safe(volume)
-                || is_mirrored && is_single_copy(volume, |nodes| placement.locations(nodes))
-        } else if has_domain_limits {
-            is_safe(volume)
+            self.safe_copies.is_none()
+                || self.is_safe(placement, volume)
+                || self.is_mirrored && is_single_copy(volume, |nodes| placement.locations(nodes))
+        } else if self.has_domain_limits {
+            self.is_safe(placement, volume)
         } else {
-            let has_enough_parity = volume.parity_shards() + 1 >= full_copies(by_host, tolerance);
-            has_enough_parity && are_apart(&volume.holders) && are_apart(&volume.target) && !swaps_shards(volume)
+            volume.parity_shards() + 1 >= full_copies(self.by_host, self.tolerance)
+                && self.are_apart(placement, &volume.holders)
+                && self.are_apart(placement, &volume.target)
+                && !swaps_shards(volume)
+        }
+    }
+
+    fn is_safe(&self, placement: &Placement, volume: &VolumeRecord) -> bool {
+        meets_tolerance(volume, self.tolerance, |nodes| placement.locations(nodes))
+    }
+
+    fn are_apart(&self, placement: &Placement, holders: &[NodeId]) -> bool {
+        if self.by_host {
+            are_distinct(placement.locations(holders).iter().map(|location| location.host))
+        } else {
+            are_distinct(holders.iter())
         }
     }
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use parking_lot::Mutex;
 
-use crate::id::VolumeId;
+use crate::id::{GroupId, VolumeId};
 use crate::metadata::key::{self, Key, SystemKey};
 
 /// The most notes that are kept. A reader that is further behind reads the whole placement.
@@ -16,7 +16,8 @@ const NOTES_MAX: usize = 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PlacementPart {
     Volume(VolumeId),
-    /// All records of the placement except those of volumes.
+    Group(GroupId),
+    /// All other records of the placement.
     Rest,
 }
 
@@ -26,9 +27,9 @@ impl PlacementPart {
         let Ok(Key::System(key)) = key::parse(key) else { return None };
         match key {
             SystemKey::Volume(volume) => Some(Self::Volume(volume)),
+            SystemKey::GroupNodes(group) => Some(Self::Group(group)),
             SystemKey::PartitionMap
             | SystemKey::Node(_)
-            | SystemKey::GroupNodes(_)
             | SystemKey::Split(_)
             | SystemKey::Tolerance
             | SystemKey::DiskKind(_) => Some(Self::Rest),

@@ -142,15 +142,19 @@ fn the_reader_follows_every_table_of_the_placement_and_no_other() {
 }
 
 #[test]
-fn only_the_changed_volumes_are_read() {
+fn only_the_changed_volumes_and_groups_are_read() {
     simulate(1, async || {
         let nodes = Nodes::start(NetworkOptions::default()).await;
         let system = nodes.system(ANNA);
         let mut index = record_cluster(system).await;
         // Without the volumes, the placement has the map, two disks and the tolerance.
-        for (change, rows) in
-            [(create_user("anna"), 0), (move_volume(7), 1), (SystemChange::SetTolerance { failures: 2 }, 4)]
-        {
+        let record = GroupRecord::settled(GroupId(1), vec![ANNA]);
+        for (change, rows) in [
+            (create_user("anna"), 0),
+            (move_volume(7), 1),
+            (SystemChange::SetTolerance { failures: 2 }, 4),
+            (SystemChange::SetGroup { record, expected_step: 0 }, 1),
+        ] {
             let held = full_read(system);
             let applied = commit(system, change).await;
             let view = RecordingView::new(system);

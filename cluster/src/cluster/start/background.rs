@@ -9,7 +9,7 @@ use onggi_types::layout::SpreadBuckets;
 use crate::client::placement::Placement;
 use crate::client::{MetadataClient, Route, bucket_steps};
 use crate::cluster::options::ClusterOptions;
-use crate::cluster::start::{StartingCluster, follow_replicas, replica_map};
+use crate::cluster::start::StartingCluster;
 use crate::cluster::{Cluster, ClusterParts};
 use crate::data::{Backfills, DataNode, FinishRecoding, GroupState, GroupStates, LatencyMonitor, ReplicaMap};
 use crate::error::{Error, ErrorKind, Result};
@@ -26,7 +26,7 @@ use crate::metadata::{membership, volume};
 use crate::placement::mover::{
     AutoSplit, GroupMover, HasBytes, LocalGroups, PlacementUpdater, Rebalancer, Splitter, VolumeRebalancer,
 };
-use crate::placement::{LoadReporter, NodeComponents, RangeBalancer, RangeLimits, RangePlacer, SystemFeed};
+use crate::placement::{LoadReporter, NodeComponents, RangeBalancer, RangeLimits, RangePlacer, SystemFeed, replica_map};
 use crate::raft::GroupSet;
 use crate::store_view::StoreView;
 
@@ -90,9 +90,10 @@ impl StartingCluster {
         jobs.spawn_resumable("saving survey", load_reporter.clone(), LoadReporter::run_saving_surveys);
         // A cluster without membership records stays as it was founded, so there is nothing to follow.
         if membership.is_some() {
-            replicas.send_replace(Arc::new(replica_map(&placement.current())));
+            let maps = options.host.replica_maps.clone();
+            replicas.send_replace(maps.get(placement.current()));
             jobs.spawn_finite("replica map", placement.clone(), move |placement, stop| {
-                follow_replicas(placement, replicas.clone(), stop)
+                maps.clone().follow(placement, replicas.clone(), stop)
             });
             jobs.spawn_resumable("system feed", self.feed, SystemFeed::run);
             let shared = options.host.placement.clone();

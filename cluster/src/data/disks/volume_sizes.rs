@@ -108,11 +108,8 @@ impl VolumeSizes {
         }
     }
 
-    /// Returns a number that rises whenever a volume switches its code.
     fn code_switch_count(&self) -> usize {
-        let map = self.replicas.borrow();
-        let recoded = map.volumes().filter(|(_, set)| set.recoding.is_sealed && set.data_shards > 0);
-        recoded.map(|(_, set)| 1 + usize::from(set.recoding.first_shard)).sum()
+        self.replicas.borrow().code_switch_count()
     }
 
     async fn count(&self) -> Result<BTreeMap<Blobs, Sizes>> {
@@ -162,10 +159,13 @@ impl VolumeSizes {
         let ask = async |node: NodeId| Some((node, self.ask(node, blobs).await.ok()?));
         let answers: BTreeMap<NodeId, Sizes> =
             join_all(nodes.into_iter().map(ask)).await.into_iter().flatten().collect();
+        let mut largest = Sizes::new();
+        for (volume, bytes) in answers.values().flatten() {
+            largest.entry(*volume).and_modify(|known| *known = (*bytes).max(*known)).or_insert(*bytes);
+        }
         let size = |volume: &VolumeRecord| {
             let is_known = volume.holders.iter().any(|holder| answers.contains_key(holder));
-            let largest = answers.values().filter_map(|sizes| sizes.get(&volume.volume)).max();
-            is_known.then(|| (volume.volume, largest.copied().unwrap_or(0)))
+            is_known.then(|| (volume.volume, largest.get(&volume.volume).copied().unwrap_or(0)))
         };
         volumes.iter().map(size).collect()
     }

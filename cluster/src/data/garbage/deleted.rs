@@ -29,6 +29,9 @@ const UNRESPONSIVE_WAIT_MAX: Duration = Duration::from_secs(30);
 /// finds the blobs.
 const NOTIFY_RETRY_TIME: Duration = Duration::from_secs(300);
 
+/// How many nodes are checked in one tick for whether they went down. A later notice only keeps blobs for longer.
+const TICK_NODES_MAX: usize = 128;
+
 /// The position of the scan over the freed-blob notes in the metadata store.
 enum FreedNotesCursor {
     Done,
@@ -39,10 +42,10 @@ impl Sweeper {
     /// Frees deleted blobs in a loop. Never returns.
     pub(super) async fn free_deleted(&self) {
         let mut notes = FreedNotesCursor::Done;
-        loop {
+        for tick in 0.. {
             // Under steady overwrites, each second of waiting keeps a second of uploads on the disks.
             tokio::time::sleep(if self.parts.freed.has_new() { FIRST_CHECK_DELAY / 2 } else { TICK }).await;
-            self.refresh_unresponsive_nodes();
+            self.refresh_unresponsive_nodes(tick);
             if let Err(error) = self.queue_notes(&mut notes).await {
                 tracing::debug!(%error, "cannot queue the blobs that were deleted earlier yet");
             }
@@ -130,9 +133,13 @@ impl Sweeper {
 
     /// Refreshes the list of unresponsive nodes while no blobs are queued. In that time a node may return and fail
     /// again, or be down long before the next delete.
-    fn refresh_unresponsive_nodes(&self) {
+    fn refresh_unresponsive_nodes(&self, tick: usize) {
         if self.parts.freed.len() == 0 {
-            let nodes = self.parts.replicas.borrow().nodes().to_vec();
+            let map = self.parts.replicas.borrow().clone();
+            let mut turns = map.nodes().chunks(TICK_NODES_MAX);
+            let turn = tick % turns.len().max(1);
+            let mut nodes: Vec<NodeId> = self.unresponsive_since.lock().keys().copied().collect();
+            nodes.extend(turns.nth(turn).unwrap_or_default());
             let down = nodes.into_iter().filter(|node| *node != self.parts.node && !self.parts.remote.is_up(*node));
             self.record_unresponsive(down.collect(), self.parts.clock.now());
         }

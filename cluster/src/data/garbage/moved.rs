@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{MapChanges, PAGE_BLOBS, PAGE_PAUSE, Sweeper, TICK};
 use crate::data::blob_changes::BlobLayout;
-use crate::data::group_state::Departed;
+use crate::data::garbage::departed_volumes::DepartedVolumes;
 use crate::data::replica_map::ReplicaMap;
 use crate::error::Result;
 use crate::id::{BlobId, NodeId, VolumeId};
@@ -26,18 +26,18 @@ const RETRIES_MAX: usize = 3;
 impl Sweeper {
     /// Frees the blobs of moved volumes in a loop. Never returns.
     pub(super) async fn free_moved(&self) {
-        let departed = Departed::new(self.parts.clock.clone(), MOVE_PROPAGATION_TIME);
+        let departed = DepartedVolumes::new(self.parts.node, self.parts.clock.clone(), MOVE_PROPAGATION_TIME);
         // When passes are due, and how often each may be repeated.
         let mut due: BTreeMap<Instant, usize> = BTreeMap::new();
         let mut map_changes = MapChanges::new(&self.parts.replicas);
         loop {
             tokio::time::sleep(TICK).await;
-            if map_changes.take() && self.detect_departed_volumes(&departed) {
+            if map_changes.take() && departed.update(&self.parts.replicas.borrow().clone()) {
                 due.insert(Instant::now() + MOVE_PROPAGATION_TIME + TICK, RETRIES_MAX);
             }
             let later = due.split_off(&Instant::now());
             let Some(retries) = std::mem::replace(&mut due, later).into_values().max() else { continue };
-            let has_departed = |volume, shard| departed.is_long_gone((volume, shard));
+            let has_departed = |volume, shard| departed.is_long_gone(volume, shard);
             let is_complete = self.sweep_moved_volumes(&has_departed).await.unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot free volumes that have moved away yet");
                 false

@@ -135,7 +135,7 @@ impl Recoder {
         }
         let map = self.replicas.borrow().clone();
         let is_up = |node: &NodeId| *node == self.node || self.lists.peers.is_up(*node);
-        let jobs = map.volumes().filter_map(|(volume, set)| Some((volume, Job::for_node(set, self.node)?)));
+        let jobs = map.volumes_on(self.node).filter_map(|(volume, set)| Some((volume, Job::for_node(set, self.node)?)));
         jobs.filter(|(_, job)| job.old.holders.iter().all(is_up)).collect()
     }
 
@@ -145,7 +145,7 @@ impl Recoder {
             && self
                 .replicas
                 .borrow()
-                .volumes()
+                .volumes_on(self.node)
                 .any(|(_, set)| set.newcomers().any(|newcomer| newcomer.node == self.node))
     }
 

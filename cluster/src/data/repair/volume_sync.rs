@@ -142,7 +142,7 @@ impl VolumeSync {
     /// Returns the nodes that cannot be reached and share a volume with this one.
     fn unreachable_holders(&self) -> BTreeSet<NodeId> {
         let map = self.parts.replicas.borrow();
-        let shared = map.volumes().filter(|(_, set)| set.contains(self.parts.node));
+        let shared = map.volumes_on(self.parts.node).filter(|(_, set)| set.contains(self.parts.node));
         let others = shared.flat_map(|(_, set)| set.holders.iter().copied());
         others.filter(|node| *node != self.parts.node && !self.parts.peers.is_up(*node)).collect()
     }
@@ -158,7 +158,7 @@ impl VolumeSync {
                 set.newcomers().any(|newcomer| newcomer.node == node)
             }
         };
-        map.volumes().filter(|(_, set)| wanted(set)).map(|(volume, set)| (volume, set.clone())).collect()
+        map.volumes_on(node).filter(|(_, set)| wanted(set)).map(|(volume, set)| (volume, set.clone())).collect()
     }
 
     /// Counts what this node lacks in the volumes that it is joining, so that the status can say what is left.
@@ -359,7 +359,7 @@ impl VolumeSync {
 /// before.
 fn has_write_quorum_risen(before: &ReplicaMap, now: &ReplicaMap, node: NodeId) -> bool {
     let waits_for_more = |set: &ReplicaSet| now.preferred_write_quorum(set) > before.preferred_write_quorum(set);
-    before.domains() != now.domains() && now.volumes().any(|(_, set)| set.contains(node) && waits_for_more(set))
+    before.domains() != now.domains() && now.volumes_on(node).any(|(_, set)| set.contains(node) && waits_for_more(set))
 }
 
 fn bytes_of(chunks: &[StoredChunk]) -> u64 {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use crate::data::replica_map::ReplicaSet;
 use crate::id::{HostId, NodeId};
 use crate::metadata::volume::tolerance::{FailureTolerance, Location};
+use crate::shared::Shared;
 
 /// How far one disk is from another, the nearest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,7 +20,7 @@ pub enum Distance {
 pub struct FailureDomains {
     tolerance: FailureTolerance,
     /// The host and zone of each disk. A disk that is not listed counts as a host of its own.
-    disks: BTreeMap<NodeId, (HostId, String)>,
+    disks: Shared<BTreeMap<NodeId, (HostId, String)>>,
 }
 
 impl Default for FailureDomains {

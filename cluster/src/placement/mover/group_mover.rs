@@ -22,10 +22,11 @@ use crate::metadata::system_change::SystemChange;
 use crate::placement::NodeComponents;
 use crate::placement::planner::{self, NodeView};
 use crate::raft::Group;
+use crate::shared::SharedMap;
 
-/// Interval for checking the groups that this node leads, while any group is moving.
+/// Interval for checking the groups that this node leads, while a group of this node is moving.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// Interval for checking while no group is moving. The start of a move is noticed immediately, so only steps without a
+/// Interval for checking while none is moving. The start of a move is noticed immediately, so only steps without a
 /// move have to wait, as after an operator declared voters lost.
 const QUIET_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval for distributing leaders evenly.
@@ -63,13 +64,19 @@ impl GroupMover {
     pub async fn run(mut self) {
         let mut next_spread = Instant::now() + SPREAD_INTERVAL;
         let mut full_since: Option<Instant> = None;
+        let mut seen_groups = SharedMap::default();
+        let mut has_local_moves = false;
         loop {
             let placement = self.parts.placement.current();
+            if std::mem::replace(&mut seen_groups, placement.groups.clone()) != placement.groups {
+                let mut moving = placement.groups.values().filter(|record| !record.is_settled());
+                has_local_moves = moving.any(|record| record.nodes().contains(&self.parts.node));
+            }
             self.note_reserves(&placement);
             let led = self.parts.groups.all().into_iter().filter(|group| group.is_leader());
             let due: Vec<Arc<Group>> = led.filter(|group| !self.needs_no_step(group, &placement)).collect();
             // This node may become the leader of a group that another one leads at the moment.
-            let is_quiet = due.is_empty() && !placement.has_moves();
+            let is_quiet = due.is_empty() && !has_local_moves;
             join_all(due.into_iter().map(|group| self.advance_move(group, &placement))).await;
             full_since = self.is_full(self.parts.node).then(|| full_since.unwrap_or_else(Instant::now));
             if self.parts.metadata.clock().status().is_far_off() {
@@ -171,11 +178,11 @@ impl GroupMover {
     /// records, so it need not know who leads the other groups. If the planned node is down, the current leader
     /// continues.
     async fn spread_leaders(&mut self, placement: &Arc<Placement>) -> Result<()> {
-        if placement.has_moves() {
+        if !self.parts.groups.all().iter().any(|group| group.is_leader()) || placement.has_moves() {
             return Ok(());
         }
         let planned = match &self.leaders {
-            Some((known, planned)) if Arc::ptr_eq(known, placement) => planned.clone(),
+            Some((known, planned)) if known.is_same_except_volumes(placement) => planned.clone(),
             _ => plan_leaders(placement.clone()).await?,
         };
         self.leaders = Some((placement.clone(), planned.clone()));
@@ -219,14 +226,19 @@ impl GroupMover {
         }
     }
 
-    /// Tells the groups which disks still have their reserve of free space. A disk that has used it up reports all its
+    /// Tells the groups which of their voters still have their reserve of free space. A disk that has used it up reports all its
     /// replicas as failed. So does a disk with a damaged database, but that one is not full.
     fn note_reserves(&self, placement: &Placement) {
         let reserve = |node: &NodeId| {
             let has_failed_replicas = self.conditions.has_failed_group(*node, GroupId::SYSTEM)?;
             Some((*node, !(has_failed_replicas && self.is_full(*node))))
         };
-        self.parts.groups.note_reserves(placement.nodes.keys().filter_map(reserve).collect());
+        let mut voters = BTreeSet::new();
+        for group in self.parts.groups.all() {
+            // The record also has those that may become voters before the next call.
+            voters.extend(group.voters().into_iter().chain(placement.replicas(group.id())));
+        }
+        self.parts.groups.note_reserves(voters.iter().filter_map(reserve).collect());
     }
 
     fn is_full(&self, node: NodeId) -> bool {

@@ -7,6 +7,7 @@
 //! acknowledged.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -18,7 +19,7 @@ use crate::client::Route;
 use crate::client::placement::Placement;
 use crate::error::{Error, Result};
 use crate::id::GroupId;
-use crate::metadata::membership::GroupRecord;
+use crate::metadata::membership::{self, GroupRecord};
 use crate::placement::NodeComponents;
 
 /// Interval for trying again to open or retire a group.
@@ -30,13 +31,40 @@ const SPLIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Clone)]
 pub struct LocalGroups {
     parts: NodeComponents,
-    /// Groups that are elsewhere and have left nothing on this node.
-    retired: BTreeSet<GroupId>,
+    /// The placement that the two sets are up to date with. They spare each check a visit to all groups of the cluster.
+    placement: Option<Arc<Placement>>,
+    /// The groups that are placed on this node, and the new ones of all splits in progress.
+    expected: BTreeSet<GroupId>,
+    /// The groups that may have left something on this node.
+    unchecked: BTreeSet<GroupId>,
 }
 
 impl LocalGroups {
     pub fn new(parts: NodeComponents) -> Self {
-        Self { parts, retired: BTreeSet::new() }
+        Self { parts, placement: None, expected: BTreeSet::new(), unchecked: BTreeSet::new() }
+    }
+
+    /// Returns the current placement, and notes the groups whose records have changed.
+    fn follow_placement(&mut self) -> Arc<Placement> {
+        let placement = self.parts.placement.current();
+        let changed = match self.placement.replace(placement.clone()) {
+            Some(before) if Arc::ptr_eq(&before, &placement) => return placement,
+            Some(before) => placement.groups.changed_keys(&before.groups),
+            None => placement.groups.keys().copied().collect(),
+        };
+        for group in changed {
+            self.unchecked.insert(group);
+            if self.is_placed_locally(&placement, group) {
+                self.expected.insert(group);
+                let children = placement.splits.values().filter(|split| split.parent == group);
+                self.unchecked.extend(children.map(|split| split.child));
+            } else {
+                self.expected.remove(&group);
+            }
+        }
+        self.expected.retain(|group| placement.groups.contains_key(group));
+        self.expected.extend(placement.splits_under_way().map(|split| split.child));
+        placement
     }
 
     /// Runs until `stop`.
@@ -66,12 +94,13 @@ impl LocalGroups {
 
     /// Opens and retires all groups that are due, concurrently. When a node starts, its groups share the syncs of their
     /// elections.
-    pub async fn reconcile(&self) -> Result<ReconcileOutcome> {
-        let placement = self.parts.placement.current();
-        let owner_groups = placement.known_groups().filter(|group| *group != GroupId::SYSTEM);
-        // There are many groups, and opening one takes much memory, so nothing is started for a group that needs no
-        // change.
-        let owner_groups = owner_groups.filter(|group| !self.needs_no_change(&placement, *group));
+    pub async fn reconcile(&mut self) -> Result<ReconcileOutcome> {
+        let placement = self.follow_placement();
+        let mut groups = self.expected.clone();
+        groups.extend(self.parts.groups.all().iter().map(|group| group.id()));
+        groups.remove(&GroupId::SYSTEM);
+        // Opening a group takes much memory, so nothing is started for one that needs no change.
+        let owner_groups = groups.into_iter().filter(|group| !self.needs_no_change(&placement, *group));
         // Run each to completion, even if another fails. A group whose opening is cancelled could be opened twice.
         let outcomes = join_all(owner_groups.map(|group| self.reconcile_group(group, &placement))).await;
         let outcomes: Vec<ReconcileOutcome> = outcomes.into_iter().collect::<Result<_>>()?;
@@ -94,7 +123,9 @@ impl LocalGroups {
             self.retire(group, placement).await?;
         }
         // The group may still come here: its split may be neither published nor applied on this node yet.
-        let may_arrive = !is_open && !placement.groups.contains_key(&group);
+        let may_arrive = !is_open
+            && !placement.groups.contains_key(&group)
+            && placement.splits.get(&group).is_some_and(|split| self.has_replica(placement, split.parent));
         Ok(if may_arrive { ReconcileOutcome::Waiting } else { ReconcileOutcome::Done })
     }
 
@@ -138,31 +169,34 @@ impl LocalGroups {
 
     /// Checks each group that has moved away until nothing of it is left on this node.
     async fn finish_retirements(&mut self) -> Result<()> {
-        let placement = self.parts.placement.current();
-        let elsewhere: BTreeSet<GroupId> = placement
-            .groups
-            .keys()
-            .copied()
-            .filter(|group| *group != GroupId::SYSTEM && self.parts.groups.find(*group).is_none())
-            .filter(|group| self.is_settled_elsewhere(&placement, *group))
-            .collect();
-        self.retired.retain(|group| elsewhere.contains(group));
-        for group in elsewhere {
-            if self.retired.contains(&group) {
+        let placement = self.follow_placement();
+        for group in self.unchecked.clone() {
+            if self.parts.groups.find(group).is_some() {
                 continue;
             }
+            if !self.is_settled_elsewhere(&placement, group) {
+                // Its record changes before it has to be retired.
+                self.unchecked.remove(&group);
+                continue;
+            }
+            // A replica of its parent that lags may still write the group's first state.
+            let may_be_written = match placement.splits.get(&group).map(|split| split.parent) {
+                Some(parent) => self.has_replica(&placement, parent) || self.parts.groups.has_leftovers(parent).await?,
+                None => false,
+            };
             if self.parts.groups.has_leftovers(group).await? {
                 if self.confirm_settled_elsewhere(group).await? {
                     self.retire(group, &placement).await?;
                 }
-                continue;
-            }
-            // A replica of its parent that lags may still write the group's first state.
-            if !placement.splits.contains_key(&group) {
-                self.retired.insert(group);
+            } else if !may_be_written {
+                self.unchecked.remove(&group);
             }
         }
         Ok(())
+    }
+
+    fn has_replica(&self, placement: &Placement, group: GroupId) -> bool {
+        self.parts.groups.find(group).is_some() || self.is_placed_locally(placement, group)
     }
 
     fn is_placed_locally(&self, placement: &Placement, group: GroupId) -> bool {
@@ -170,14 +204,17 @@ impl LocalGroups {
     }
 
     fn is_settled_elsewhere(&self, placement: &Placement, group: GroupId) -> bool {
+        placement.groups.get(&group).is_some_and(|record| self.is_record_settled_elsewhere(record))
+    }
+
+    fn is_record_settled_elsewhere(&self, record: &GroupRecord) -> bool {
         // A group that is not on record yet is settled nowhere.
-        let settled = |record: &GroupRecord| record.step > 0 && record.is_settled();
-        placement.groups.get(&group).is_some_and(settled) && !self.is_placed_locally(placement, group)
+        record.step > 0 && record.is_settled() && !record.nodes().contains(&self.parts.node)
     }
 
     async fn confirm_settled_elsewhere(&self, group: GroupId) -> Result<bool> {
-        let placement = self.parts.metadata.read(Route::System, |view| Placement::read(view)).await?;
-        Ok(placement.is_some_and(|placement| self.is_settled_elsewhere(&placement, group)))
+        let record = self.parts.metadata.read(Route::System, move |view| membership::query::group(view, group)).await?;
+        Ok(record.is_some_and(|record| self.is_record_settled_elsewhere(&record)))
     }
 }
 

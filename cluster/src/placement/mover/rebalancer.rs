@@ -39,6 +39,10 @@ const DISK_GONE_AFTER: Duration = Duration::from_secs(30);
 /// Interval for repeating the warning that nothing is moved, because too many nodes look gone.
 const SUSPENSION_WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
+/// While neither the placement nor the state of a disk changes, the volumes are planned once in as many intervals as the
+/// cluster has this many disks. Each plan visits all volumes, and asks all disks for their sizes.
+const DISKS_PER_INTERVAL: usize = 100;
+
 type Targets = BTreeMap<GroupId, Vec<NodeId>>;
 
 #[derive(Clone)]
@@ -46,6 +50,25 @@ struct Planned {
     placement: Arc<Placement>,
     nodes: Vec<NodeView>,
     targets: Arc<Targets>,
+}
+
+/// The input of the last round for volumes.
+#[derive(Clone)]
+struct VolumeRound {
+    placement: Arc<Placement>,
+    nodes: Vec<NodeView>,
+    away: BTreeSet<NodeId>,
+    started_at: Instant,
+}
+
+impl VolumeRound {
+    fn is_due_after(&self, last: &Self) -> bool {
+        let pause = INTERVAL * (self.nodes.len() / DISKS_PER_INTERVAL) as u32;
+        self.started_at >= last.started_at + pause
+            || self.placement != last.placement
+            || self.nodes != last.nodes
+            || self.away != last.away
+    }
 }
 
 #[derive(Clone)]
@@ -65,6 +88,7 @@ pub struct Rebalancer {
     is_suspended: Arc<AtomicBool>,
     next_suspension_warning: Option<Instant>,
     volumes: VolumeRebalancer,
+    last_volume_round: Option<VolumeRound>,
 }
 
 impl Rebalancer {
@@ -89,6 +113,7 @@ impl Rebalancer {
             is_suspended,
             next_suspension_warning: None,
             volumes,
+            last_volume_round: None,
         }
     }
 
@@ -104,6 +129,7 @@ impl Rebalancer {
                 // The next leader finds out for itself.
                 self.down_since.clear();
                 self.volumes.stop_leading();
+                self.last_volume_round = None;
                 self.gone_nodes.set(Vec::new());
                 self.resume_moves();
             }
@@ -128,7 +154,11 @@ impl Rebalancer {
         self.resume_moves();
         let is_away = |since: &Instant| since.elapsed() >= AWAY_AFTER;
         let away = self.down_since.iter().filter(|(_, since)| is_away(since)).map(|(node, _)| *node).collect();
-        self.volumes.rebalance(placement, &nodes, &away).await?;
+        let round = VolumeRound { placement: placement.clone(), nodes, away, started_at: Instant::now() };
+        if self.last_volume_round.as_ref().is_none_or(|last| round.is_due_after(last)) {
+            self.volumes.rebalance(placement, &round.nodes, &round.away).await?;
+            self.last_volume_round = Some(round);
+        }
         let targets = self.plan(placement, for_groups, groups).await?;
 
         let down: BTreeSet<NodeId> = self.down_since.keys().copied().collect();
@@ -166,10 +196,15 @@ impl Rebalancer {
         nodes: Vec<NodeView>,
         groups: Vec<GroupView>,
     ) -> Result<Arc<Targets>> {
-        if let Some(known) = &self.planned
-            && Arc::ptr_eq(&known.placement, placement)
+        let has_same_groups = |known: &Arc<Placement>| {
+            Arc::ptr_eq(known, placement)
+                || known.is_same_except_volumes(placement) && known.groups_in_volumes() == placement.groups_in_volumes()
+        };
+        if let Some(known) = &mut self.planned
             && known.nodes == nodes
+            && has_same_groups(&known.placement)
         {
+            known.placement = placement.clone();
             return Ok(known.targets.clone());
         }
         let targets = Arc::new(targets(nodes.clone(), groups, placement.clone()).await?);
@@ -229,4 +264,33 @@ impl Rebalancer {
 /// Runs `planner::targets` on a blocking thread, because planning takes seconds in a large cluster.
 pub async fn targets(nodes: Vec<NodeView>, groups: Vec<GroupView>, placement: Arc<Placement>) -> Result<Targets> {
     blocking::run("plan the placement of groups", move || Ok(planner::targets(nodes, groups, &placement))).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::node_record;
+
+    #[test]
+    fn a_large_cluster_plans_its_volumes_less_often_until_something_changes() {
+        let start = Instant::now();
+        let round = |disks: u64, seconds: u64| VolumeRound {
+            placement: Arc::new(Placement::unknown()),
+            nodes: (1..=disks).map(|node| NodeView::from_record(&node_record(NodeId(node)), true)).collect(),
+            away: BTreeSet::new(),
+            started_at: start + Duration::from_secs(seconds),
+        };
+        let is_due = |disks, seconds| round(disks, seconds).is_due_after(&round(disks, 0));
+        assert_eq!([is_due(199, 1), is_due(1200, 11), is_due(1200, 12)], [true, false, true]);
+        let changes: [fn(&mut VolumeRound); 3] = [
+            |round| round.away.extend([NodeId(1)]),
+            |round| round.nodes[0].up = false,
+            |round| Arc::make_mut(&mut round.placement).failures_to_tolerate = 2,
+        ];
+        for change in changes {
+            let mut next = round(1200, 1);
+            change(&mut next);
+            assert!(next.is_due_after(&round(1200, 0)));
+        }
+    }
 }

@@ -39,6 +39,11 @@ impl Splitter {
         loop {
             let placement = self.parts.placement.current();
             let splits: Vec<&SplitRecord> = placement.splits_under_way().collect();
+            let has_parent = |split: &&SplitRecord| {
+                self.parts.groups.find(split.parent).is_some()
+                    || placement.replicas(split.parent).contains(&self.parts.node)
+            };
+            let may_lead_split = splits.iter().any(has_parent);
             for split in splits {
                 if let Some(parent) = self.parts.groups.find(split.parent).filter(|parent| parent.is_leader())
                     && let Err(error) = self.advance(&parent, split).await
@@ -50,7 +55,7 @@ impl Splitter {
             tokio::select! {
                 biased;
                 more = self.parts.placement.changed() => if !more { return },
-                () = tokio::time::sleep(INTERVAL), if placement.is_splitting() => {}
+                () = tokio::time::sleep(INTERVAL), if may_lead_split => {}
             }
         }
     }

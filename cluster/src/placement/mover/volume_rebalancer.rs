@@ -4,7 +4,7 @@
 //! Invariant: two rebalancers at once do no harm, because each change names the record that it was made from.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,19 +12,20 @@ use onggi_types::layout::{Code, Tolerance};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::blocking;
 use crate::client::disk_roles::roles;
 use crate::client::placement::Placement;
 use crate::data::{DiskSpaces, VolumeSizes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::ThisHost;
-use crate::id::{GroupId, HostId, NodeId, VolumeId};
+use crate::id::{GroupId, HostId, NodeId, OwnerKey, VolumeId};
 use crate::metadata::command::Change;
 use crate::metadata::membership::HOSTS_MIN;
 use crate::metadata::membership::disk_kind::DiskKindRecord;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::volume::tolerance::FailureTolerance;
-use crate::metadata::volume::{LEVEL_3_PARITY_SHARDS_MAX, OLD_PARTS_MAX, VolumeRecord};
+use crate::metadata::volume::{Holds, LEVEL_3_PARITY_SHARDS_MAX, OLD_PARTS_MAX, VolumeRecord};
 use crate::placement::planner::{NodeState, NodeView, member_hosts};
 use crate::placement::tolerance::{self, MIRROR_HOSTS, failures_to_keep, spans_hosts, volume_hosts};
 use crate::placement::volumes::{
@@ -68,6 +69,44 @@ impl MirrorWait {
         let since = before.filter(|(known, _)| *known == disks).map_or(now, |(_, since)| since);
         self.0 = Some((disks, since));
         Some(now - since)
+    }
+}
+
+/// The moves or creations of volumes, and the changes of recodings.
+type Plan = (Vec<VolumeStep>, Vec<SystemChange>);
+
+/// What one round plans from. The planner runs on a blocking thread, because it takes seconds to place the first
+/// volumes of a large cluster.
+#[derive(Clone)]
+struct PlannerInput {
+    disks: Arc<[DiskView]>,
+    goal: VolumeGoal,
+    volumes: Arc<[VolumeRecord]>,
+}
+
+impl PlannerInput {
+    async fn plan_repairs(self) -> Result<Plan> {
+        let Self { disks, goal, volumes } = self;
+        let plan = move || Ok((steps(&disks, goal, &volumes), advance_recodings(&disks, goal, &volumes)));
+        blocking::run("plan the volumes", plan).await
+    }
+
+    /// Adds the recodings to begin, if the sizes of large blobs are known. Without any recoding it balances the disks.
+    async fn plan_by_size(
+        self,
+        mut recodings: Vec<SystemChange>,
+        all: BTreeMap<VolumeId, u64>,
+        large: Option<BTreeMap<VolumeId, u64>>,
+    ) -> Result<Plan> {
+        let Self { disks, goal, volumes } = self;
+        let plan = move || {
+            if let Some(large) = &large {
+                recodings.extend(begin_recodings(&disks, goal, &volumes, &Sizes { all: &all, large }));
+            }
+            let steps = if recodings.is_empty() { balance(&disks, goal, &volumes, &all) } else { Vec::new() };
+            Ok((steps, recodings))
+        };
+        blocking::run("balance the volumes", plan).await
     }
 }
 
@@ -115,27 +154,21 @@ impl VolumeRebalancer {
             is_away: away.contains(&node.node),
             space: self.spaces.get(node.node),
         };
-        let disks: Vec<DiskView> = nodes.iter().map(disk).collect();
-        let volumes: Vec<VolumeRecord> = placement.volumes.values().cloned().collect();
+        let disks: Arc<[DiskView]> = nodes.iter().map(disk).collect();
+        let volumes: Arc<[VolumeRecord]> = placement.volumes.values().cloned().collect();
         let Some(goal) = self.update_goal(placement, &nodes, home).await? else { return Ok(()) };
         // The commands that recode volumes came with the same level.
         let has_safety_level = self.parts.metadata.level() >= SystemChange::TOLERANCE_LEVEL;
-        let mut steps = steps(&disks, goal, &volumes);
-        let mut recodings = advance_recodings(&disks, goal, &volumes);
+        let input = PlannerInput { disks, goal, volumes: volumes.clone() };
+        let (mut steps, mut recodings) = input.clone().plan_repairs().await?;
         if steps.is_empty()
             && let Some(sizes) = self.sizes.fetch(&volumes).await
         {
             // Volumes of a code are created before others are recoded to it, so without shards there is nothing to do.
             let has_shards = volumes.iter().any(|volume| volume.data_shards > 0);
-            if has_safety_level
-                && has_shards
-                && let Some(large) = self.sizes.fetch_for_large_blobs(&volumes).await
-            {
-                recodings.extend(begin_recodings(&disks, goal, &volumes, &Sizes { all: &sizes, large: &large }));
-            }
-            if recodings.is_empty() {
-                steps = balance(&disks, goal, &volumes, &sizes);
-            }
+            let large =
+                if has_safety_level && has_shards { self.sizes.fetch_for_large_blobs(&volumes).await } else { None };
+            (steps, recodings) = input.plan_by_size(recodings, sizes, large).await?;
             if !steps.is_empty() {
                 tracing::info!(volumes = steps.len(), "volumes move to emptier disks");
             }
@@ -289,12 +322,21 @@ impl Placement {
         if self.volumes.is_empty() {
             return BTreeSet::new();
         }
-        let is_detached = |group: &GroupId| {
-            let range = self.map.range_of(*group);
-            range.is_some_and(|range| self.volumes.values().any(|volume| volume.holds_old_bytes_of(range.first)))
-        };
-        let groups = self.groups.keys().copied();
-        groups.filter(|group| *group == GroupId::SYSTEM || is_detached(group)).collect()
+        // In reverse, so that the first partition of a group counts.
+        let first_owners: BTreeMap<GroupId, OwnerKey> =
+            self.map.partitions().iter().rev().map(|partition| (partition.group, partition.start)).collect();
+        let by_owner: BTreeMap<OwnerKey, GroupId> =
+            first_owners.into_iter().map(|(group, owner)| (owner, group)).collect();
+        let mut groups = BTreeSet::from([GroupId::SYSTEM]);
+        for volume in self.volumes.values() {
+            if let Holds::Old { owners, .. } = volume.holds {
+                let covered =
+                    by_owner.range(owners.first..).take_while(|(owner, _)| volume.holds_old_bytes_of(**owner));
+                groups.extend(covered.map(|(_, group)| *group));
+            }
+        }
+        groups.retain(|group| self.groups.contains_key(group));
+        groups
     }
 }
 

@@ -16,7 +16,7 @@ const OPTIONS: SafetyOptions =
 fn placement(volumes: &[&[u64]], voters: &[u64]) -> Placement {
     let nodes = |numbers: &[u64]| numbers.iter().copied().map(NodeId).collect::<Vec<_>>();
     let mut placement = Placement::single_node(PartitionMap::even(1), NodeId(1));
-    placement.groups = [(GroupId(1), GroupRecord::settled(GroupId(1), nodes(voters)))].into();
+    placement.groups = [(GroupId(1), GroupRecord::settled(GroupId(1), nodes(voters)))].into_iter().collect();
     for (number, holders) in (1..).zip(volumes) {
         let volume = VolumeId(number);
         let holders = nodes(holders);
@@ -217,9 +217,9 @@ fn a_detected_ssd_without_volumes_counts_as_capacity_and_one_with_volumes_costs_
     let with = |is_metadata_only: bool, volumes: &[&[u64]]| {
         let mut placement = machines(&[(3, "")], [1, 0, 0], &[1, 2, 3]);
         volumes.iter().for_each(|holders| add_volume(&mut placement, 0, holders));
-        placement.roles = [(NodeId(2), DiskRole { tier: Tier::Fast, is_metadata_only })].into();
+        placement.roles = [(NodeId(2), DiskRole { tier: Tier::Fast, is_metadata_only })].into_iter().collect();
         let gigabytes = (without(&placement, &[]).available_bytes + 10_000_000) / 1_000_000_000;
-        (gigabytes, placement.metadata_disks())
+        (gigabytes, crate::placement::replica_map(&placement).metadata_disks().to_vec())
     };
     assert_eq!([with(false, &[&[1, 3]]), with(true, &[&[1, 3]])], [(9, vec![NodeId(2)]), (6, vec![NodeId(2)])]);
     assert_eq!(with(false, &[&[1, 3], &[2, 3]]), (9, vec![]));

@@ -131,10 +131,16 @@ pub fn balance(
     }
     let sum = |field: fn(&Fill) -> u64| fills.iter().map(|fill| i128::from(field(fill))).sum::<i128>();
     let mean = sum(|fill| fill.stored_bytes) * UNITS / sum(|fill| fill.usable_bytes).max(1);
+    let mut held: BTreeMap<NodeId, Vec<&VolumeRecord>> = BTreeMap::new();
+    for volume in volumes {
+        for holder in volume.holders.iter().collect::<BTreeSet<_>>() {
+            held.entry(*holder).or_default().push(volume);
+        }
+    }
     let mut steps = Vec::new();
     while let Some(fullest) = fills.pop() {
         let is_free = |volume: &&VolumeRecord| volume.holders.iter().all(|holder| !busy.contains(holder));
-        let candidates = volumes.iter().filter(|volume| volume.holders.contains(&fullest.node)).filter(is_free);
+        let candidates = held.remove(&fullest.node).into_iter().flatten().filter(is_free);
         let candidates: Vec<(u64, &VolumeRecord)> =
             candidates.filter_map(|volume| Some((*sizes.get(&volume.volume)?, volume))).collect();
         let emptier = fills.iter().filter(|other| other.is_emptier_than(&fullest));

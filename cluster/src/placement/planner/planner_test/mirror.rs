@@ -42,8 +42,8 @@ impl TestCluster {
 
     fn set_all_groups(&mut self, voters: &[u64], target: &[u64]) {
         let nodes = |numbers: &[u64]| numbers.iter().copied().map(NodeId).collect::<Vec<_>>();
-        for (group, record) in &mut self.placement.groups {
-            *record = GroupRecord { target: nodes(target), ..GroupRecord::settled(*group, nodes(voters)) };
+        for record in self.placement.groups.values_mut() {
+            *record = GroupRecord { target: nodes(target), ..GroupRecord::settled(record.group, nodes(voters)) };
         }
     }
 }
