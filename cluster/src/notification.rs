@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::{StreamExt, stream};
+use futures::{FutureExt, StreamExt, stream};
 use onggi_tasks::jobs::count_panic;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -30,6 +30,9 @@ use crate::metadata::view::MetadataView;
 
 /// Maximum delay before an event is sent, if nothing else holds it up.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Interval for reading the users with rules while this disk's copy of the system group shows no change. The copy may be
+/// stalled.
+const REREAD_INTERVAL: Duration = Duration::from_secs(30);
 /// Number of events that are read together, and acknowledged by one command.
 const PAGE: usize = 256;
 /// Number of events of a page that are sent at the same time. Each is for a different key.
@@ -132,15 +135,21 @@ impl NotificationSender {
     async fn dispatch_loop(self) {
         let mut users = Vec::new();
         let mut seen_index = None;
+        let mut read_at = Instant::now();
         let mut tasks: HashMap<EventQueueId, AbortOnDropHandle<()>> = HashMap::new();
         loop {
-            if users.is_empty() {
-                // No user has ever had notification rules, so wait until the system group changes.
-                seen_index = Some(self.metadata.wait_for_system_index_after(seen_index).await);
-            }
-            match self.metadata.read(Route::System, notified_keys).await {
-                Ok(found) => users = found,
-                Err(error) => tracing::debug!(%error, "could not read which users have notification rules"),
+            let change = self.metadata.wait_for_system_index_after(seen_index);
+            // If no user has ever had notification rules, there is nothing to do until the system group changes.
+            let applied = if users.is_empty() { Some(change.await) } else { change.now_or_never() };
+            if applied.is_some() || read_at.elapsed() >= REREAD_INTERVAL {
+                match self.metadata.read(Route::System, notified_keys).await {
+                    Ok(found) => {
+                        users = found;
+                        seen_index = applied.or(seen_index);
+                        read_at = Instant::now();
+                    }
+                    Err(error) => tracing::debug!(%error, "could not read which users have notification rules"),
+                }
             }
             tasks.retain(|_, task| !task.is_finished());
             for queue in self.find_waiting_queues(&users).await {

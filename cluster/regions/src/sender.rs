@@ -46,6 +46,8 @@ pub use bucket_state::Lag;
 
 /// Maximum delay until a change is sent, if nothing is in its way.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Interval for asking the system group while this disk's copy of it shows nothing to send. The copy may be stalled.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// Outboxes that are checked for rows at once.
 const CHECKS_AT_ONCE_MAX: usize = 64;
 
@@ -97,14 +99,20 @@ impl RegionSender {
     pub async fn run(self, stop: CancellationToken) {
         let mut interval = tokio::time::interval(INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut asked_at = tokio::time::Instant::now();
         loop {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                _ = interval.tick() => match self.refresh_bucket_list().await {
-                    Ok(bucket_list) => self.check_buckets(&bucket_list),
-                    Err(error) => tracing::debug!(%error, "cannot list the replicated buckets"),
-                },
+                _ = interval.tick() => {}
+            }
+            if asked_at.elapsed() < IDLE_INTERVAL && self.has_nothing_to_send().await {
+                continue;
+            }
+            asked_at = tokio::time::Instant::now();
+            match self.refresh_bucket_list().await {
+                Ok(bucket_list) => self.check_buckets(&bucket_list),
+                Err(error) => tracing::debug!(%error, "cannot list the replicated buckets"),
             }
         }
         // Versions that were delivered but not settled are offered again. The destination then answers that it has
@@ -124,6 +132,15 @@ impl RegionSender {
             let outbox = Outbox { sender: self.clone(), bucket: *bucket };
             self.tasks.begin(SenderTask::Check(*bucket), outbox.check());
         }
+    }
+
+    /// Returns whether this node leads no replicated bucket, according to both the last list and its own copy of the
+    /// system group.
+    async fn has_nothing_to_send(&self) -> bool {
+        let metadata = self.metadata.clone();
+        let read = move |view: &dyn MetadataView| BucketList::read(view, |owner| metadata.leads(owner));
+        self.bucket_list().ranges.is_empty()
+            && self.metadata.read_own_copy(read).await.is_ok_and(|list| list.ranges.is_empty())
     }
 
     async fn refresh_bucket_list(&self) -> Result<Arc<BucketList>> {

@@ -16,6 +16,8 @@ use tokio::time::{Instant, sleep};
 /// old connections have been silent for some seconds.
 const REFUSED_FOR: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Each check visits all peers. While none of them refuses this node, the pause grows by an interval for this many.
+const PEERS_PER_INTERVAL: usize = 128;
 
 pub fn check_not_marked(data_dir: &Path) -> Result<()> {
     ensure!(!marker_path(data_dir).exists(), refusal(data_dir));
@@ -28,9 +30,10 @@ pub async fn wait_until_detected(cluster: &Cluster, data_dir: &Path) -> Error {
     let mut since = Instant::now();
     while since.elapsed() < REFUSED_FOR {
         sleep(POLL_INTERVAL).await;
-        let mut peer_errors =
-            cluster.peer_addresses().into_iter().filter_map(|(other, _)| cluster.last_peer_error(other));
+        let peers = cluster.peer_addresses();
+        let mut peer_errors = peers.iter().filter_map(|(other, _)| cluster.last_peer_error(*other));
         if !peer_errors.any(|peer_error| peer_error.is_already_running) {
+            sleep(POLL_INTERVAL * (peers.len() / PEERS_PER_INTERVAL) as u32).await;
             since = Instant::now();
         }
     }
