@@ -1,8 +1,9 @@
 //! Containers whose clones share what has not changed (docs/internals/nodes.md, "Following the placement"). Cloning
 //! costs nothing, and comparing two versions visits only the parts that they do not share.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::fmt;
+use std::iter::Flatten;
 use std::ops::{Deref, DerefMut, Index};
 use std::sync::Arc;
 
@@ -56,15 +57,12 @@ impl<Item, T: FromIterator<Item>> FromIterator<Item> for Shared<T> {
     }
 }
 
-impl<'a, T> IntoIterator for &'a Shared<T>
-where
-    &'a T: IntoIterator,
-{
-    type Item = <&'a T as IntoIterator>::Item;
-    type IntoIter = <&'a T as IntoIterator>::IntoIter;
+impl<'a, K, V> IntoIterator for &'a Shared<BTreeMap<K, V>> {
+    type Item = (&'a K, &'a V);
+    type IntoIter = btree_map::Iter<'a, K, V>;
 
     fn into_iter(self) -> Self::IntoIter {
-        self.0.as_ref().into_iter()
+        self.0.iter()
     }
 }
 
@@ -121,16 +119,20 @@ impl<K: Numbered, V: Clone> SharedMap<K, V> {
         self.get(key).is_some()
     }
 
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> + Clone {
-        self.pages.values().flat_map(|page| page.iter()).map(|(key, value)| (key, &**value))
+    pub fn last_key(&self) -> Option<K> {
+        self.pages.values().next_back()?.keys().next_back().copied()
     }
 
-    pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + Clone {
-        self.iter().map(|(key, _)| key)
+    pub fn iter(&self) -> Iter<'_, K, V> {
+        Iter(self.pages.values().flatten())
     }
 
-    pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> + Clone {
-        self.iter().map(|(_, value)| value)
+    pub fn keys(&self) -> Keys<'_, K, V> {
+        Keys(self.iter())
+    }
+
+    pub fn values(&self) -> Values<'_, K, V> {
+        Values(self.iter())
     }
 
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
@@ -167,7 +169,7 @@ impl<K: Numbered, V: Clone> SharedMap<K, V> {
             return changed;
         }
         for (one, other) in [(self, before), (before, self)] {
-            for (number, page) in one.pages.iter() {
+            for (number, page) in &one.pages {
                 let other_page = other.pages.get(number);
                 if other_page != Some(page) {
                     let differs = |key: &&K| other_page.and_then(|other_page| other_page.get(*key)) != page.get(*key);
@@ -176,6 +178,50 @@ impl<K: Numbered, V: Clone> SharedMap<K, V> {
             }
         }
         changed
+    }
+}
+
+// The iterators are named types, because closures in them would keep the futures that hold them from being `Send`.
+
+#[derive(Clone)]
+pub struct Iter<'a, K, V>(Flatten<btree_map::Values<'a, u64, Page<K, V>>>);
+
+#[derive(Clone)]
+pub struct Keys<'a, K, V>(Iter<'a, K, V>);
+
+#[derive(Clone)]
+pub struct Values<'a, K, V>(Iter<'a, K, V>);
+
+impl<'a, K, V> Iterator for Iter<'a, K, V> {
+    type Item = (&'a K, &'a V);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.next().map(|(key, value)| (key, &**value))
+    }
+}
+
+impl<'a, K, V> Iterator for Keys<'a, K, V> {
+    type Item = &'a K;
+
+    fn next(&mut self) -> Option<&'a K> {
+        self.0.next().map(|(key, _)| key)
+    }
+}
+
+impl<'a, K, V> Iterator for Values<'a, K, V> {
+    type Item = &'a V;
+
+    fn next(&mut self) -> Option<&'a V> {
+        self.0.next().map(|(_, value)| value)
+    }
+}
+
+impl<'a, K: Numbered, V: Clone> IntoIterator for &'a SharedMap<K, V> {
+    type Item = (&'a K, &'a V);
+    type IntoIter = Iter<'a, K, V>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.iter()
     }
 }
 
@@ -254,8 +300,8 @@ mod tests {
     proptest! {
         #[test]
         fn every_version_equals_its_model(changes in prop::collection::vec((0..12u32, prop::option::of(0..3u8)), 0..30)) {
-            let mut map = SharedMap::default();
-            let mut model = BTreeMap::new();
+            let mut map: SharedMap<VolumeId, u8> = SharedMap::default();
+            let mut model: BTreeMap<VolumeId, u8> = BTreeMap::new();
             let mut versions = vec![(map.clone(), model.clone())];
             for (number, value) in changes {
                 let key = VolumeId(50 * number);
@@ -270,6 +316,7 @@ mod tests {
             }
             for (old, old_model) in &versions {
                 prop_assert!(old.iter().eq(old_model.iter()) && old.len() == old_model.len());
+                prop_assert_eq!(old.last_key(), old_model.keys().next_back().copied());
                 prop_assert_eq!(*old == map, *old_model == model);
                 let keys = old_model.keys().chain(model.keys()).copied();
                 let changed: BTreeSet<VolumeId> = keys.filter(|key| old_model.get(key) != model.get(key)).collect();

@@ -454,7 +454,7 @@ impl ReplicaMap {
     }
 
     pub fn last_volume(&self) -> Option<VolumeId> {
-        self.volumes.keys().next_back().copied()
+        self.volumes.last_key()
     }
 
     /// Returns a number that rises whenever a volume switches its code.

@@ -172,7 +172,7 @@ impl Model {
     }
 
     fn next_volume(&self) -> VolumeId {
-        VolumeId(self.placement.volumes.keys().next_back().map_or(1, |last| last.0 + 1))
+        VolumeId(self.placement.volumes.last_key().map_or(1, |last| last.0 + 1))
     }
 
     /// Carries out the steps of the volume planner. Returns whether they came to an end.

@@ -67,7 +67,7 @@ impl ReplicaMap {
     /// Finds the volumes with blobs from before volumes existed. It visits all volumes.
     pub fn index_pre_volume_blobs(&mut self) {
         let mut found: Vec<PreVolumeBlobs> = Vec::new();
-        for (volume, entry) in self.volumes.iter() {
+        for (volume, entry) in &self.volumes {
             match entry.holds {
                 Holds::New => {}
                 // The parts of the same owners were created together, in this order.

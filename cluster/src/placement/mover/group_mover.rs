@@ -233,7 +233,7 @@ impl GroupMover {
             let has_failed_replicas = self.conditions.has_failed_group(*node, GroupId::SYSTEM)?;
             Some((*node, !(has_failed_replicas && self.is_full(*node))))
         };
-        let mut voters = BTreeSet::new();
+        let mut voters: BTreeSet<NodeId> = BTreeSet::new();
         for group in self.parts.groups.all() {
             // The record also has those that may become voters before the next call.
             voters.extend(group.voters().into_iter().chain(placement.replicas(group.id())));
