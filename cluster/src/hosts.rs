@@ -28,8 +28,8 @@ use crate::id::{DiskId, NodeId};
 use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::disk_kind::DiskKind;
 use crate::peer::{Caller, Handler, Liveness, Method, Payload, Peers};
-use crate::placement::mover::SharedPlacement;
 use crate::placement::ReplicaMaps;
+use crate::placement::mover::SharedPlacement;
 
 /// A host is idle after this time without client traffic. It is longer than the pauses of a client that sends one
 /// request after the other, and than `POLL_INTERVAL`, so that other hosts miss no request.

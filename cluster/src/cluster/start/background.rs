@@ -26,7 +26,9 @@ use crate::metadata::{membership, volume};
 use crate::placement::mover::{
     AutoSplit, GroupMover, HasBytes, LocalGroups, PlacementUpdater, Rebalancer, Splitter, VolumeRebalancer,
 };
-use crate::placement::{LoadReporter, NodeComponents, RangeBalancer, RangeLimits, RangePlacer, SystemFeed, replica_map};
+use crate::placement::{
+    LoadReporter, NodeComponents, RangeBalancer, RangeLimits, RangePlacer, SystemFeed, replica_map,
+};
 use crate::raft::GroupSet;
 use crate::store_view::StoreView;
 
