@@ -7,7 +7,7 @@ use tokio::task::block_in_place;
 
 use crate::fleet::Fleet;
 use crate::member::{FleetOptions, Member};
-use crate::until;
+use crate::until::until;
 use crate::user::User;
 
 const MACHINES: usize = 11;
