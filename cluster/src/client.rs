@@ -5,6 +5,7 @@
 pub mod bucket_steps;
 pub mod disk_roles;
 mod held_view;
+pub(crate) mod job_reads;
 pub(crate) mod placement;
 mod proposal_checks;
 mod proposer;

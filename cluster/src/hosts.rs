@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use crate::client::ProcessReplicas;
+use crate::client::job_reads::ConfirmedIndex;
 use crate::client::placement::PlacementView;
 use crate::clock::HostTime;
 use crate::error::Result;
@@ -53,6 +54,7 @@ pub struct ThisHost {
     pub(crate) system_replicas: ProcessReplicas,
     pub(crate) placement: SharedPlacement,
     pub(crate) replica_maps: ReplicaMaps,
+    pub(crate) confirmed_index: ConfirmedIndex,
 }
 
 #[derive(Debug, PartialEq, Field, Record)]

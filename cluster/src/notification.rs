@@ -142,7 +142,7 @@ impl NotificationSender {
             // If no user has ever had notification rules, there is nothing to do until the system group changes.
             let applied = if users.is_empty() { Some(change.await) } else { change.now_or_never() };
             if applied.is_some() || read_at.elapsed() >= REREAD_INTERVAL {
-                match self.metadata.read(Route::System, notified_keys).await {
+                match self.metadata.read_for_job(applied.or(seen_index), notified_keys).await {
                     Ok(found) => {
                         users = found;
                         seen_index = applied.or(seen_index);

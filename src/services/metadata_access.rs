@@ -280,6 +280,16 @@ impl MetadataAccess {
         Ok(Lookup { found, read_at, is_current: age.is_none() })
     }
 
+    /// Like `read_system`, for a job that looks for work on every disk. In a large cluster, the result may be half a
+    /// minute behind.
+    pub async fn read_system_for_job<T, Q>(&self, query: Q) -> Result<T>
+    where
+        T: Send + 'static,
+        Q: Fn(&dyn MetadataView) -> onggi_cluster::Result<T> + Send + Sync + 'static,
+    {
+        Ok(self.client.read_for_job(None, query).await?)
+    }
+
     /// Reads this node's own copy, which may be stale.
     pub async fn read_system_local_copy<T, Q>(&self, query: Q) -> Result<T>
     where

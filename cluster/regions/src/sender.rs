@@ -46,7 +46,7 @@ pub use bucket_state::Lag;
 
 /// Maximum delay until a change is sent, if nothing is in its way.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Interval for asking the system group while this disk's copy of it shows nothing to send. The copy may be stalled.
+/// Interval for making sure that this disk's copy of the system group is not stalled, while it shows nothing to send.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// Outboxes that are checked for rows at once.
 const CHECKS_AT_ONCE_MAX: usize = 64;
@@ -106,10 +106,13 @@ impl RegionSender {
                 () = stop.cancelled() => break,
                 _ = interval.tick() => {}
             }
-            if asked_at.elapsed() < IDLE_INTERVAL && self.has_nothing_to_send().await {
+            let trusts_copy = asked_at.elapsed() < IDLE_INTERVAL;
+            if !trusts_copy {
+                asked_at = tokio::time::Instant::now();
+            }
+            if self.has_nothing_to_send(trusts_copy).await {
                 continue;
             }
-            asked_at = tokio::time::Instant::now();
             match self.refresh_bucket_list().await {
                 Ok(bucket_list) => self.check_buckets(&bucket_list),
                 Err(error) => tracing::debug!(%error, "cannot list the replicated buckets"),
@@ -134,13 +137,19 @@ impl RegionSender {
         }
     }
 
-    /// Returns whether this node leads no replicated bucket, according to both the last list and its own copy of the
-    /// system group.
-    async fn has_nothing_to_send(&self) -> bool {
+    /// Returns whether this node leads no replicated bucket, according to both the last list and the system group.
+    async fn has_nothing_to_send(&self, trusts_copy: bool) -> bool {
+        if !self.bucket_list().ranges.is_empty() {
+            return false;
+        }
         let metadata = self.metadata.clone();
         let read = move |view: &dyn MetadataView| BucketList::read(view, |owner| metadata.leads(owner));
-        self.bucket_list().ranges.is_empty()
-            && self.metadata.read_own_copy(read).await.is_ok_and(|list| list.ranges.is_empty())
+        let list = if trusts_copy {
+            self.metadata.read_own_copy(read).await
+        } else {
+            self.metadata.read_for_job(None, read).await
+        };
+        list.is_ok_and(|list| list.ranges.is_empty())
     }
 
     async fn refresh_bucket_list(&self) -> Result<Arc<BucketList>> {

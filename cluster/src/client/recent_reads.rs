@@ -132,7 +132,7 @@ impl MetadataClient {
     }
 
     /// Runs `query` on this machine's copy. Returns `None` if the copy has not applied `index`, or cannot be read.
-    async fn read_copy_from(&self, index: u64, query: Query) -> Option<Answer> {
+    pub(super) async fn read_copy_from(&self, index: u64, query: Query) -> Option<Answer> {
         let if_applied = move |view: &dyn MetadataView| -> Result<Option<Answer>> {
             if applied_index(view)? >= index { query(view).map(Some) } else { Ok(None) }
         };
@@ -143,7 +143,7 @@ impl MetadataClient {
         }
     }
 
-    fn is_large_cluster(&self) -> bool {
+    pub(super) fn is_large_cluster(&self) -> bool {
         let placement = self.inner.proposer.placement();
         let mut machines = BTreeSet::new();
         placement.nodes.values().filter(|node| node.state != NodeState::Removed).any(|node| {
@@ -153,7 +153,7 @@ impl MetadataClient {
     }
 }
 
-fn applied_index(view: &dyn MetadataView) -> Result<u64> {
+pub(super) fn applied_index(view: &dyn MetadataView) -> Result<u64> {
     let Some(stored) = view.get(&GroupSpace(GroupId::SYSTEM).applied())? else { return Ok(0) };
     Ok(AppliedRecord::from_bytes(&stored)?.last_applied.map_or(0, |last| last.index))
 }

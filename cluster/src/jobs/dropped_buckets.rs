@@ -32,10 +32,12 @@ pub(crate) async fn run(client: MetadataClient) {
     loop {
         tokio::select! {
             biased;
-            applied = client.wait_for_system_index_after(seen_index) => match client.read(Route::System, bucket::query::dropped_buckets).await {
-                Ok(found) => (marks, seen_index) = (found, Some(applied)),
-                Err(error) => tracing::debug!(%error, "could not read which buckets were dropped"),
-            },
+            applied = client.wait_for_system_index_after(seen_index) => {
+                match client.read_for_job(Some(applied), bucket::query::dropped_buckets).await {
+                    Ok(found) => (marks, seen_index) = (found, Some(applied)),
+                    Err(error) => tracing::debug!(%error, "could not read which buckets were dropped"),
+                }
+            }
             () = tokio::time::sleep(INTERVAL), if !marks.is_empty() => {}
         }
         for (user, bucket) in &marks {

@@ -97,7 +97,7 @@ impl LifecycleJob {
             tokio::select! {
                 biased;
                 applied = self.client.wait_for_system_index_after(seen_index) => {
-                    match self.client.read(Route::System, marked_ranges).await {
+                    match self.client.read_for_job(Some(applied), marked_ranges).await {
                         Ok(buckets) => (marked.buckets, seen_index) = (buckets, Some(applied)),
                         Err(error) => tracing::debug!(%error, "could not read which buckets have lifecycle rules"),
                     }

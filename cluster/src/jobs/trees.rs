@@ -102,7 +102,7 @@ impl MetadataClient {
         while !stop.is_cancelled() {
             let from = after.take();
             let page =
-                self.read(Route::System, move |view| bucket::query::bucket_names(view, from.as_deref(), PAGE)).await?;
+                self.read_for_job(None, move |view| bucket::query::bucket_names(view, from.as_deref(), PAGE)).await?;
             for (name, record) in &page {
                 let is_led_locally =
                     name.ends_with(DRIVE_SUFFIX) && !record.pending && self.leads(record.owner.owner_key());

@@ -478,7 +478,7 @@ impl SingleSignOn {
                 return;
             }
             let since_ms = self.metadata.earliest_ms().saturating_sub(interval.as_millis() as u64);
-            let due = self.metadata.read_system(move |view| person::unchecked(view, since_ms, CHECKS_MAX));
+            let due = self.metadata.read_system_for_job(move |view| person::unchecked(view, since_ms, CHECKS_MAX));
             let due = stop.run_until_cancelled(due).await.and_then(Result::ok).unwrap_or_default();
             let check = |person: PersonRecord| async {
                 let user = person.user.0;

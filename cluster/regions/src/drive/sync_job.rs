@@ -158,7 +158,7 @@ impl DriveSyncJob {
 
     /// Returns the drives whose group this node leads, for each region that has a counterpart.
     async fn list_drives(&self) -> Result<Vec<FoundDrive>> {
-        let (regions, users) = self.metadata.read(Route::System, mirrored_regions_and_users).await?;
+        let (regions, users) = self.metadata.read_for_job(None, mirrored_regions_and_users).await?;
         let users: Vec<UserRecord> =
             users.into_iter().filter(|user| self.metadata.leads(user.id.owner_key())).collect();
         if regions.is_empty() {

@@ -94,6 +94,27 @@ async fn lookups_in_a_large_cluster_rarely_ask_the_leader_and_miss_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn jobs_in_a_large_cluster_read_the_copy_unless_it_is_behind() {
+    let nodes = start(9).await;
+    let node = follower(&nodes).await;
+    let metadata = nodes.on(node).metadata();
+    let has_ana = |view: &dyn MetadataView| Ok(account::query::user_by_name(view, "ana")?.is_some());
+    until("the job sees the user", async || metadata.read_for_job(None, has_ana).await.unwrap()).await;
+
+    let before = read_calls(&nodes, node);
+    for _ in 0..READS {
+        metadata.read_for_job(None, has_ana).await.unwrap();
+    }
+    let calls = read_calls(&nodes, node) - before;
+    assert!(calls < READS / 4, "{calls} calls");
+
+    nodes.network.isolate(node, nodes.running.keys().copied().filter(|other| *other != node));
+    assert!(metadata.read_for_job(Some(u64::MAX), has_ana).await.is_err(), "the copy has not applied this index");
+    nodes.network.heal_all();
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_lookup_in_a_small_cluster_is_linearizable() {
     let nodes = start(3).await;
     let cluster = nodes.on(follower(&nodes).await);
