@@ -29,6 +29,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, RequestId, UserId};
 use crate::metadata::acl::Acl;
 use crate::metadata::bucket::{self, BucketNameRecord, BucketSetting, Ownership};
+use crate::metadata::bucket_range;
 use crate::metadata::command::{Change, Command};
 use crate::metadata::key::BucketSpace;
 use crate::metadata::membership::NodeState;
@@ -279,18 +280,26 @@ impl MetadataClient {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JanitorPass {
+    /// This node's own creations and deletions ended when it stopped. The pass finishes all creations, even young ones.
+    /// In a small cluster, it also checks the buckets that other nodes lead.
+    AtStart,
+    /// The pass checks only the buckets whose group this node leads.
+    Periodic,
+}
+
 /// Finishes interrupted creations and deletions, and aborts abandoned uploads from other regions. Runs at the start,
 /// and then at intervals until `stop`.
 pub(crate) async fn run_janitor(client: MetadataClient, stop: CancellationToken) {
-    // This node's own creations ended when it stopped, so the first pass includes young ones.
-    let mut pending_age_min_ms = 0;
+    let mut pass = JanitorPass::AtStart;
     loop {
-        if let Err(error) = client.finish_all_interrupted(pending_age_min_ms, &stop).await
+        if let Err(error) = client.finish_all_interrupted(pass, &stop).await
             && !stop.is_cancelled()
         {
             tracing::warn!(%error, "could not finish all interrupted creations and deletions of buckets");
         }
-        pending_age_min_ms = PENDING_AGE_MIN_MS;
+        pass = JanitorPass::Periodic;
         tokio::select! {
             biased;
             () = stop.cancelled() => return,
@@ -301,19 +310,28 @@ pub(crate) async fn run_janitor(client: MetadataClient, stop: CancellationToken)
 
 impl MetadataClient {
     /// Makes one pass over all bucket names, and finishes interrupted creations and deletions.
-    pub(crate) async fn finish_all_interrupted(&self, pending_age_min_ms: u64, stop: &CancellationToken) -> Result<()> {
+    pub(crate) async fn finish_all_interrupted(&self, pass: JanitorPass, stop: &CancellationToken) -> Result<()> {
+        let is_start = pass == JanitorPass::AtStart;
+        let checks_all_buckets = is_start && !self.is_large_cluster();
         let mut after: Option<String> = None;
         while !stop.is_cancelled() {
             let from = after.take();
-            let page = self
-                .read(Route::System, move |view| bucket::query::bucket_names(view, from.as_deref(), PAGE_NAMES))
-                .await?;
+            let read = move |view: &dyn MetadataView| bucket::query::bucket_names(view, from.as_deref(), PAGE_NAMES);
+            let page = self.read_for_job(None, read).await?;
             for (name, record) in &page {
-                self.finish_interrupted(name, record, pending_age_min_ms).await?;
+                let is_led_locally = self.leads(record.key());
+                if record.pending {
+                    let is_old = self.now_ms().saturating_sub(record.reserved_ms) >= PENDING_AGE_MIN_MS;
+                    if is_start || is_led_locally && is_old {
+                        self.finish_if_pending(name, record.reservation).await?;
+                    }
+                } else if is_led_locally || checks_all_buckets {
+                    self.check_bucket(name, record.key()).await?;
+                }
             }
             match page.into_iter().last() {
                 Some((last, _)) => after = Some(last),
-                None => return Ok(()),
+                None => return self.abort_abandoned_uploads_in_ranges().await,
             }
         }
         Ok(())
@@ -329,29 +347,36 @@ impl MetadataClient {
         Ok(())
     }
 
-    async fn finish_interrupted(&self, name: &str, record: &BucketNameRecord, pending_age_min_ms: u64) -> Result<()> {
-        if record.pending {
-            let age_ms = self.now_ms().saturating_sub(record.reserved_ms);
-            if age_ms >= pending_age_min_ms {
-                let outcome = self.finish_creation(name, record, &NewBucket::default(), true).await?;
-                tracing::info!(bucket = name, ?outcome, "finished the creation of a bucket");
-            }
-            return Ok(());
+    /// Reads the name again, because the list of names may be behind.
+    async fn finish_if_pending(&self, name: &str, reservation: RequestId) -> Result<()> {
+        let record = self.name_record(name).await?;
+        if let Some(record) = record.filter(|record| record.pending && record.reservation == reservation) {
+            let outcome = self.finish_creation(name, &record, &NewBucket::default(), true).await?;
+            tracing::info!(bucket = name, ?outcome, "finished the creation of a bucket");
         }
-        let owner = record.key();
-        let owned_name = name.to_owned();
-        let read = move |view: &dyn MetadataView| bucket::query::bucket(view, owner, &owned_name);
-        let Some(bucket) = self.read(Route::Owner(owner), read).await? else {
-            self.release_bucket_name(name, record.reservation).await?;
-            tracing::info!(bucket = name, "finished the deletion of a bucket");
-            return Ok(());
+        Ok(())
+    }
+
+    /// Releases the name if its bucket is gone, and otherwise aborts the abandoned uploads in the bucket's home.
+    async fn check_bucket(&self, name: &str, owner: OwnerKey) -> Result<()> {
+        let Some(bucket) = self.bucket_id(owner, name).await? else {
+            tracing::info!(bucket = name, "finishing the deletion of a bucket");
+            return self.release_name_if_deleted(name).await;
         };
-        let home = BucketSpace::new(owner, bucket.id);
-        let map = if bucket.range.is_some() { self.range_map(home).await? } else { None };
-        for id in map.map_or_else(|| vec![bucket.id], |map| map.ids()) {
-            let range = home.sibling(id);
-            if self.leads(range.owner) {
-                self.abort_abandoned_replica_uploads(range.owner, id, REPLICA_UPLOAD_RETENTION).await?;
+        if self.leads(owner) {
+            self.abort_abandoned_replica_uploads(owner, bucket, REPLICA_UPLOAD_RETENTION).await?;
+        }
+        Ok(())
+    }
+
+    /// Aborts the abandoned uploads in the other key ranges that this node leads. Their home may be in another group.
+    async fn abort_abandoned_uploads_in_ranges(&self) -> Result<()> {
+        for (user, home, map) in self.read_for_job(None, bucket_range::query::maps).await? {
+            for range in map.ids() {
+                let owner = user.key_of(range);
+                if range != home && self.leads(owner) {
+                    self.abort_abandoned_replica_uploads(owner, range, REPLICA_UPLOAD_RETENTION).await?;
+                }
             }
         }
         Ok(())

@@ -3,7 +3,7 @@
 use tokio_util::sync::CancellationToken;
 
 use crate::client::Route;
-use crate::client::bucket_steps::NewBucket;
+use crate::client::bucket_steps::{JanitorPass, NewBucket};
 use crate::cluster::Cluster;
 use crate::id::{RequestId, UserId};
 use crate::metadata::bucket::{BucketNameRecord, BucketRecord, Ownership, query};
@@ -58,7 +58,7 @@ async fn create_in_group(cluster: &Cluster, reservation: RequestId, time_ms: u64
 }
 
 async fn finish_leftovers(cluster: &Cluster) {
-    cluster.metadata().finish_all_interrupted(0, &CancellationToken::new()).await.expect("finishes");
+    cluster.metadata().finish_all_interrupted(JanitorPass::AtStart, &CancellationToken::new()).await.expect("finishes");
 }
 
 async fn cluster(engine: &TestEngine) -> Cluster {

@@ -1,12 +1,19 @@
 //! Tests that the lookups of a large cluster rarely reach the system group's leader, and how far they can be behind.
 
+use tokio_util::sync::CancellationToken;
+
 use super::{FIRST, Nodes};
+use crate::client::Route;
+use crate::client::bucket_steps::JanitorPass;
 use crate::client::recent_reads::{AGE_MAX, Recent};
 use crate::cluster::Cluster;
 use crate::error::Result;
-use crate::id::{GroupId, NodeId};
-use crate::metadata::account;
+use crate::id::{GroupId, NodeId, UserId};
+use crate::metadata::command::Change;
+use crate::metadata::outcome::Outcome;
+use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::view::MetadataView;
+use crate::metadata::{account, bucket};
 use crate::peer::Method;
 use crate::testing::{create_user, until};
 
@@ -121,5 +128,35 @@ async fn every_lookup_in_a_small_cluster_is_linearizable() {
     for _ in 0..20 {
         assert_eq!(has_user(cluster, "ana").await.unwrap().age, None);
     }
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_janitor_leaves_a_bucket_to_the_leader_of_its_group() {
+    let nodes = start(9).await;
+    let metadata = nodes.on(FIRST).metadata();
+    let owner = UserId::ROOT.owner_key();
+    let created = metadata.create_bucket(UserId::ROOT, "pictures".to_owned(), String::new()).await.unwrap();
+    let Outcome::BucketCreated { bucket } = created else { panic!("{created:?}") };
+    let delete = Change::Owner { owner, change: OwnerChange::DeleteBucket { bucket } };
+    assert_eq!(metadata.commit(delete).await.unwrap(), Outcome::Done);
+    let has_name = async || {
+        metadata.read(Route::System, |view| bucket::query::bucket_name(view, "pictures")).await.unwrap().is_some()
+    };
+    let never = CancellationToken::new();
+
+    let placement = nodes.on(FIRST).placement();
+    let replicas = placement.replicas(placement.group_of(owner));
+    let bystander = nodes.running.keys().copied().rfind(|node| !replicas.contains(node)).unwrap();
+    nodes.on(bystander).metadata().finish_all_interrupted(JanitorPass::AtStart, &never).await.unwrap();
+    assert!(has_name().await);
+
+    until("the leader releases the name", async || {
+        for cluster in nodes.running.values() {
+            cluster.metadata().finish_all_interrupted(JanitorPass::Periodic, &never).await.unwrap();
+        }
+        !has_name().await
+    })
+    .await;
     stop(nodes).await;
 }
