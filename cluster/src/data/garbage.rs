@@ -267,8 +267,8 @@ impl Sweeper {
     pub(super) fn detect_departures(&self) -> bool {
         let map = self.parts.replicas.borrow().clone();
         let node = self.parts.node;
-        let volumes = self.departed_volumes.update(&map);
-        self.departed_groups.update(map.groups(), &map.groups_on(node).into_iter().collect()) || volumes
+        let has_departed_volumes = !self.departed_volumes.update(&map).is_empty();
+        self.departed_groups.update(map.groups(), &map.groups_on(node).into_iter().collect()) || has_departed_volumes
     }
 
     /// Returns those of these blobs that this node should not hold, according to the current state of the system group.

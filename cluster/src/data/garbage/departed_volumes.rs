@@ -1,7 +1,7 @@
 //! Tracks since when each copy or shard of a volume has been absent from this node, as far as this node knows. It keeps
 //! only recent changes beside the replica map, because nearly all shards of a large cluster were never here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -34,29 +34,31 @@ impl DepartedVolumes {
         Self { node, clock, grace, state: Arc::default() }
     }
 
-    /// Returns `true` if a copy or shard has left since the last call, or is new and not here.
-    pub fn update(&self, map: &Arc<ReplicaMap>) -> bool {
+    /// Returns the volumes with a copy or shard that has left since the last call, or is new and not here.
+    pub fn update(&self, map: &Arc<ReplicaMap>) -> BTreeSet<VolumeId> {
         let now = self.clock.now();
         let mut state = self.state.lock();
         state.absent_since.retain(|_, since| now.saturating_duration_since(*since) < self.grace);
         let before = state.map.replace(map.clone());
         let last_known = state.known_since.keys().next_back().copied();
-        let mut has_departures = false;
+        let mut departed = BTreeSet::new();
         for volume in map.changed_volumes(before.as_deref()) {
             if Some(volume) > last_known {
-                has_departures = has_departures || !self.absent_parts(map, volume).is_empty();
+                if !self.absent_parts(map, volume).is_empty() {
+                    departed.insert(volume);
+                }
                 continue;
             }
             let absent_before = before.as_ref().map(|before| self.absent_parts(before, volume)).unwrap_or_default();
             for shard in self.absent_parts(map, volume).into_iter().filter(|shard| !absent_before.contains(shard)) {
                 state.absent_since.insert((volume, shard), now);
-                has_departures = true;
+                departed.insert(volume);
             }
         }
         if let Some(last) = map.last_volume().filter(|last| Some(*last) > last_known) {
             state.known_since.insert(last, now);
         }
-        has_departures
+        departed
     }
 
     /// Returns whether a shard, or with `None` the copy, has been absent from this node for a grace period.
@@ -96,17 +98,18 @@ mod tests {
         let clock = SetClock::new();
         let departed = DepartedVolumes::new(NodeId(1), clock.clone(), GRACE);
         let long_gone = || [1, 2, 3, 4].map(|volume| departed.is_long_gone(VolumeId(volume), None));
-        assert!(departed.update(&map_with(&[1, 2])));
+        let update = |holders: &[u64]| Vec::from_iter(departed.update(&map_with(holders)));
+        assert_eq!(update(&[1, 2]), [VolumeId(2)]);
         assert_eq!(long_gone(), [false; 4]);
         clock.advance(GRACE);
         assert_eq!(long_gone(), [false, true, false, false]);
-        assert!(!departed.update(&map_with(&[1, 3])), "a move between other disks changes nothing");
-        assert!(departed.update(&map_with(&[2, 3, 2])));
+        assert!(update(&[1, 3]).is_empty(), "a move between other disks changes nothing");
+        assert_eq!(update(&[2, 3, 2]), [VolumeId(1), VolumeId(3)]);
         assert_eq!(long_gone(), [false, true, false, false]);
         clock.advance(GRACE);
-        assert!(!departed.update(&map_with(&[2, 1, 2])));
+        assert!(update(&[2, 1, 2]).is_empty());
         assert_eq!(long_gone(), [true, false, true, false]);
-        assert!(departed.update(&map_with(&[2, 3, 2])));
+        assert_eq!(update(&[2, 3, 2]), [VolumeId(2)]);
         assert_eq!(long_gone(), [true, false, true, false], "the second volume has left again");
         assert!(!departed.is_long_gone(VolumeId(1), Some(0)), "the map knows no such shard");
     }

@@ -23,52 +23,95 @@ const MOVE_PROPAGATION_TIME: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_secs(20);
 const RETRIES_MAX: usize = 3;
 
+/// Each page of a list seeks to each of its volumes, so a pass for more volumes reads the whole index instead. That is
+/// usual after the start, when every volume of another disk may have just left.
+const LISTED_VOLUMES_MAX: usize = 128;
+
+/// A pass that is to be made.
+struct Pass {
+    due: Instant,
+    volumes: BTreeSet<VolumeId>,
+    /// How often the pass may be repeated.
+    retries: usize,
+}
+
 impl Sweeper {
     /// Frees the blobs of moved volumes in a loop. Never returns.
     pub(super) async fn free_moved(&self) {
         let departed = DepartedVolumes::new(self.parts.node, self.parts.clock.clone(), MOVE_PROPAGATION_TIME);
-        // When passes are due, and how often each may be repeated.
-        let mut due: BTreeMap<Instant, usize> = BTreeMap::new();
+        let mut passes: Vec<Pass> = Vec::new();
         let mut map_changes = MapChanges::new(&self.parts.replicas);
         loop {
             tokio::time::sleep(TICK).await;
-            if map_changes.take() && departed.update(&self.parts.replicas.borrow().clone()) {
-                due.insert(Instant::now() + MOVE_PROPAGATION_TIME + TICK, RETRIES_MAX);
+            if map_changes.take() {
+                let volumes = departed.update(&self.parts.replicas.borrow().clone());
+                if !volumes.is_empty() {
+                    passes.push(Pass { due: Instant::now() + MOVE_PROPAGATION_TIME + TICK, volumes, retries: RETRIES_MAX });
+                }
             }
-            let later = due.split_off(&Instant::now());
-            let Some(retries) = std::mem::replace(&mut due, later).into_values().max() else { continue };
+            let now = Instant::now();
+            let (due, later): (Vec<Pass>, Vec<Pass>) = passes.into_iter().partition(|pass| pass.due < now);
+            passes = later;
+            let Some(retries) = due.iter().map(|pass| pass.retries).max() else { continue };
+            let volumes: BTreeSet<VolumeId> = due.into_iter().flat_map(|pass| pass.volumes).collect();
             let has_departed = |volume, shard| departed.is_long_gone(volume, shard);
-            let is_complete = self.sweep_moved_volumes(&has_departed).await.unwrap_or_else(|error| {
+            let is_complete = self.sweep_moved_volumes(&volumes, &has_departed).await.unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot free volumes that have moved away yet");
                 false
             });
             if !is_complete && retries > 0 {
-                due.insert(Instant::now() + RETRY_PAUSE, retries - 1);
+                passes.push(Pass { due: Instant::now() + RETRY_PAUSE, volumes, retries: retries - 1 });
             }
         }
     }
 
-    /// Makes one pass over the chunk index, and frees the blobs of the volumes and shards that have moved away. Returns
-    /// whether none of them is left.
-    async fn sweep_moved_volumes(&self, has_departed: &(dyn Fn(VolumeId, Option<u8>) -> bool + Sync)) -> Result<bool> {
+    /// Makes one pass over these volumes, and frees the copies and shards that have moved away. Returns whether none of
+    /// them is left.
+    async fn sweep_moved_volumes(
+        &self,
+        volumes: &BTreeSet<VolumeId>,
+        has_departed: &(dyn Fn(VolumeId, Option<u8>) -> bool + Sync),
+    ) -> Result<bool> {
         let mut after = None;
         let mut is_complete = true;
         loop {
-            let page = self.parts.chunks.blobs(after, PAGE_BLOBS).await?;
-            let Some((last, _)) = page.last() else { return Ok(is_complete) };
-            after = Some(*last);
             let map = self.parts.replicas.borrow().clone();
-            let has_moved =
-                |blob: &BlobId| map.volume_of(*blob).is_some_and(|volume| has_departed(volume, blob.shard_number()));
-            let moved: Vec<BlobId> = page.into_iter().map(|(blob, _)| blob).filter(has_moved).collect();
+            let (mut moved, next) = self.page_of_volumes(&map, volumes, after).await?;
+            moved.retain(|blob| map.volume_of(*blob).is_some_and(|volume| has_departed(volume, blob.shard_number())));
             if !moved.is_empty() {
                 let count = moved.len();
                 let freeable = self.no_longer_needed(&map, moved).await?;
                 is_complete &= freeable.len() == count;
                 self.parts.chunks.free_all(freeable).await?;
             }
+            if next.is_none() {
+                return Ok(is_complete);
+            }
+            after = next;
             tokio::time::sleep(PAGE_PAUSE).await;
         }
+    }
+
+    /// Returns a page of blobs, and the cursor of the next page if there is one. The pages have all blobs of these
+    /// volumes, and maybe others.
+    pub(super) async fn page_of_volumes(
+        &self,
+        map: &ReplicaMap,
+        volumes: &BTreeSet<VolumeId>,
+        after: Option<BlobId>,
+    ) -> Result<(Vec<BlobId>, Option<BlobId>)> {
+        if volumes.len() > LISTED_VOLUMES_MAX {
+            let page = self.parts.chunks.blobs(after, PAGE_BLOBS).await?;
+            let blobs: Vec<BlobId> = page.into_iter().map(|(blob, _)| blob).collect();
+            let next = blobs.last().copied();
+            return Ok((blobs, next));
+        }
+        let mut stored_under: BTreeSet<Option<VolumeId>> = volumes.iter().copied().map(Some).collect();
+        if volumes.iter().any(|volume| map.holds_pre_volume_blobs(*volume)) {
+            stored_under.insert(None);
+        }
+        let page = self.parts.chunks.list_volumes(stored_under, after, |_| true).await?;
+        Ok((page.blobs.into_keys().collect(), page.next))
     }
 
     pub(super) async fn no_longer_needed(&self, map: &ReplicaMap, moved: Vec<BlobId>) -> Result<Vec<BlobId>> {

@@ -1,5 +1,6 @@
 //! Tests how the garbage collection of one node depends on the reads, writes and data of the other nodes.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -7,7 +8,7 @@ use futures::{StreamExt, TryStreamExt};
 use tokio_util::sync::CancellationToken;
 
 use crate::data::testing::test_nodes::{CHUNK_BYTES, GRACE, OWNER, TestNodes, body, layout_of};
-use crate::id::{BlobId, NodeId};
+use crate::id::{BlobId, NodeId, VolumeId};
 use crate::peer::Handlers;
 
 /// The group and a volume are on node 1. Node 2 has nothing, and nodes 3 to 9 never answer.
@@ -107,6 +108,26 @@ async fn a_moved_blob_is_freed_early_only_if_it_is_referenced_and_whole_on_the_n
     assert_eq!(sweeper.complete_on_new_disks(&map, blobs.clone()).await.expect("asks"), blobs[..1]);
     nodes.network.stop(NodeId(2));
     assert_eq!(sweeper.complete_on_new_disks(&map, blobs).await.expect("asks"), []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_pass_after_a_move_reads_only_the_volumes_that_have_left() {
+    let nodes = nodes().await;
+    let node = nodes.node(1);
+    let store = node.engine.chunk_store();
+    let blobs = [1, 2].map(|volume| BlobId::in_volume(OWNER, 1, VolumeId(volume), 5));
+    for blob in blobs {
+        let appended = store.append(blob.chunk(0), vec![Bytes::from_static(b"chunk")]).await;
+        store.sync(&[appended.expect("appends")]).await.expect("syncs");
+    }
+    let sweeper = node.data.sweeper();
+    let map = sweeper.parts.replicas.borrow().clone();
+    let one = BTreeSet::from([VolumeId(2)]);
+    assert_eq!(sweeper.page_of_volumes(&map, &one, None).await.expect("lists"), (vec![blobs[1]], None));
+    let many: BTreeSet<VolumeId> = (1..1000).map(VolumeId).collect();
+    let (listed, next) = sweeper.page_of_volumes(&map, &many, None).await.expect("lists");
+    assert_eq!(listed, blobs);
+    assert_eq!(sweeper.page_of_volumes(&map, &many, next).await.expect("lists"), (Vec::new(), None));
 }
 
 #[tokio::test(flavor = "multi_thread")]
