@@ -28,7 +28,7 @@ use crate::hosts::repair_share::{PERCENT_MIN, RepairShare};
 use crate::id::{DiskId, NodeId};
 use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::disk_kind::DiskKind;
-use crate::peer::{Caller, Handler, Liveness, Method, Payload, Peers};
+use crate::peer::{Caller, Handler, Liveness, Method, Payload, Peers, SlowReports};
 use crate::placement::ReplicaMaps;
 use crate::placement::mover::SharedPlacement;
 
@@ -55,6 +55,7 @@ pub struct ThisHost {
     pub(crate) placement: SharedPlacement,
     pub(crate) replica_maps: ReplicaMaps,
     pub(crate) confirmed_index: ConfirmedIndex,
+    pub(crate) slow_reports: SlowReports,
 }
 
 #[derive(Debug, PartialEq, Field, Record)]

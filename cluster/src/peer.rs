@@ -45,7 +45,7 @@ pub use limits::{LogThrottle, PeerLimits};
 pub use liveness::Liveness;
 pub use mesh::{Mesh, MeshOptions};
 pub use server::LocalNodes;
-pub use slow_disks::SlowDisks;
+pub use slow_disks::{SlowDisks, SlowReports};
 pub use tls::explain;
 
 /// The body of a request or response. The pieces are concatenated on the wire, without copying them.

@@ -322,7 +322,7 @@ impl StartingCluster {
         membership: Option<MembershipOptions>,
     ) -> Result<Self> {
         let environment = engine.environment().clone();
-        let slow_disks = SlowDisks::new(peers);
+        let slow_disks = SlowDisks::new(options.node, peers, options.host.slow_reports.clone());
         let peers: Peers = slow_disks.clone();
         let queues = BlobQueues::new(environment.clock.clone(), options.sweep_grace);
         let hosts = Hosts::new(options.host.clone());

@@ -3,7 +3,7 @@
 //!
 //! Invariant: a slow disk is only avoided. Its node stays up, and answers every call as before.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,20 +16,41 @@ use crate::error::Result;
 use crate::id::NodeId;
 use crate::peer::{CallPath, Method, Payload, PeerError, Peers, Shared, Transport};
 
+/// The reports of slow disks that any disk of this process has received. Clones are cheap and share them.
+#[derive(Clone, Debug, Default)]
+pub struct SlowReports {
+    slow_until: Arc<RwLock<BTreeMap<NodeId, Instant>>>,
+    readers: Arc<RwLock<BTreeSet<NodeId>>>,
+}
+
 /// Wraps a transport, and adds the slow disks that this node knows of.
 pub struct SlowDisks {
+    node: NodeId,
     peers: Peers,
-    slow_until: RwLock<BTreeMap<NodeId, Instant>>,
+    /// Kept apart from the reports, or this disk's own report to a neighbour would keep it slow forever.
+    own_slow_until: RwLock<Option<Instant>>,
+    reports: SlowReports,
 }
 
 impl SlowDisks {
-    pub fn new(peers: Peers) -> Arc<Self> {
-        Arc::new(Self { peers, slow_until: RwLock::default() })
+    pub fn new(node: NodeId, peers: Peers, reports: SlowReports) -> Arc<Self> {
+        reports.readers.write().insert(node);
+        Arc::new(Self { node, peers, own_slow_until: RwLock::default(), reports })
     }
 
     /// Notes that the disk of `node` counts as slow for `time` from now.
     pub fn mark_slow(&self, node: NodeId, time: Duration) {
-        self.slow_until.write().insert(node, Instant::now() + time);
+        let until = Instant::now() + time;
+        if node == self.node {
+            *self.own_slow_until.write() = Some(until);
+        } else {
+            self.reports.slow_until.write().insert(node, until);
+        }
+    }
+
+    /// Returns the nodes that learn of each report which this node receives.
+    pub fn informed_nodes(&self) -> Vec<NodeId> {
+        self.reports.readers.read().iter().copied().collect()
     }
 }
 
@@ -61,7 +82,9 @@ impl Transport for SlowDisks {
     }
 
     fn is_slow(&self, node: NodeId) -> bool {
-        self.slow_until.read().get(&node).is_some_and(|until| Instant::now() < *until)
+        let until =
+            if node == self.node { *self.own_slow_until.read() } else { self.reports.slow_until.read().get(&node).copied() };
+        until.is_some_and(|until| Instant::now() < until)
     }
 
     fn last_error(&self, node: NodeId) -> Option<PeerError> {

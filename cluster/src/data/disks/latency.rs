@@ -5,7 +5,7 @@
 //! Invariants: a disk is slow only if most of the disks that were asked are much faster at that moment, and a hard disk
 //! is never compared with an SSD. While no call waits for a disk, no disk is touched and no node is called.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::data::replica_map::ReplicaMapWatch;
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::NodeId;
+use crate::id::{HostId, NodeId};
 use crate::metadata::field::{Field, Record};
 use crate::peer::{CallPath, Caller, Handlers, Method, Payload, SlowDisks, Transport};
 
@@ -67,6 +67,14 @@ struct DiskLatencyRequest {
 #[record("latency of a disk")]
 struct DiskLatencyResponse {
     latency_ms: u64,
+}
+
+/// The answer to `DISK_SLOW`. That of an earlier release is empty.
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("receipt for the report of a slow disk")]
+struct DiskSlowResponse {
+    /// The disks that need no call of their own, because they are in the process of the called disk.
+    informed: Vec<NodeId>,
 }
 
 type WriteProbe = Arc<dyn Fn() -> BoxFuture<'static, Result<()>> + Send + Sync>;
@@ -141,8 +149,13 @@ impl LatencyMonitor {
     }
 
     fn report(&self) {
+        let map = self.replicas.borrow().clone();
+        let mut machines: BTreeMap<HostId, Vec<NodeId>> = BTreeMap::new();
         for node in self.other_nodes_up() {
-            spawn(self.peers.call(node, Method::DISK_SLOW, Payload::new(), SAMPLE_INTERVAL));
+            machines.entry(map.domains().host_of(node)).or_default().push(node);
+        }
+        for disks in machines.into_values() {
+            spawn(report_to_machine(self.peers.clone(), disks));
         }
     }
 
@@ -228,9 +241,21 @@ impl LatencyMonitor {
             if let Caller::Node(node) = from {
                 peers.mark_slow(node, REPORT_VALID_FOR);
             }
-            Box::pin(ready(Ok(Payload::new())))
+            Box::pin(ready(Ok(vec![DiskSlowResponse { informed: peers.informed_nodes() }.to_bytes()])))
         };
         handlers.with(Method::DISK_LATENCY, latency).with(Method::DISK_SLOW, slow)
+    }
+}
+
+/// Calls one disk of a machine, and then those that its answer does not name.
+async fn report_to_machine(peers: Arc<SlowDisks>, mut disks: Vec<NodeId>) {
+    let Some(first) = disks.pop() else { return };
+    let answer = peers.call(first, Method::DISK_SLOW, Payload::new(), SAMPLE_INTERVAL).await;
+    if let Some(response) = answer.ok().and_then(|answer| DiskSlowResponse::from_bytes(&answer).ok()) {
+        disks.retain(|node| !response.informed.contains(node));
+    }
+    for node in disks {
+        spawn(peers.call(node, Method::DISK_SLOW, Payload::new(), SAMPLE_INTERVAL));
     }
 }
 

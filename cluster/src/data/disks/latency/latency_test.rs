@@ -1,5 +1,6 @@
 //! Tests that a disk counts as slow only in comparison with faster disks, and that it recovers by itself.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,15 +17,16 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::{
-    DiskLatencyRequest, DiskLatencyResponse, HOLD_MAX, HOLD_MIN, History, LatencyMonitor, RELAPSE_WITHIN, next_hold,
+    DiskLatencyRequest, DiskLatencyResponse, DiskSlowResponse, HOLD_MAX, HOLD_MIN, History, LatencyMonitor, RELAPSE_WITHIN, next_hold,
 };
-use crate::data::replica_map::{ReplicaMap, ReplicaSet};
+use crate::data::replica_map::{FailureDomains, ReplicaMap, ReplicaSet};
 use crate::id::NodeId;
 use crate::metadata::field::Record;
 use crate::metadata::membership::disk_kind::DiskKind;
 use crate::metadata::membership::partition_map::PartitionMap;
+use crate::metadata::volume::tolerance::FailureTolerance;
 use crate::peer::memory::{Network, NetworkOptions};
-use crate::peer::{Handlers, SlowDisks, Transport};
+use crate::peer::{Handlers, Method, SlowDisks, SlowReports, Transport};
 use crate::testing::simulate;
 
 const FAST_MS: u64 = 20;
@@ -42,13 +44,20 @@ impl Disks {
     }
 
     async fn with_kinds(kinds: &[DiskKind]) -> Self {
+        Self::on_machines(kinds, 1, 1).await
+    }
+
+    async fn on_machines(kinds: &[DiskKind], disks_per_machine: u64, disks_per_process: u64) -> Self {
         let count = kinds.len() as u64;
+        let zones = vec![""; (count / disks_per_machine) as usize];
+        let domains = FailureDomains::uniform(FailureTolerance::from_failures(1, false), disks_per_machine, &zones);
+        let mut processes: BTreeMap<u64, SlowReports> = BTreeMap::new();
         let mut probe_ms = Vec::new();
         let network = Network::new(NetworkOptions::default());
         let mut nodes = Vec::new();
         let all: Vec<NodeId> = (1..=count).map(NodeId).collect();
         let map = ReplicaMap::new(PartitionMap::even(1), Vec::<ReplicaSet>::new(), all.clone());
-        let map = map.with_disk_kinds(all.iter().copied().zip(kinds.iter().copied()));
+        let map = map.with_disk_kinds(all.iter().copied().zip(kinds.iter().copied())).with_failure_domains(domains);
         let (_, replicas) = watch::channel(Arc::new(map));
         for node in all {
             let fs = SimulatedDisk::new(1 << 40, Fuse::never());
@@ -57,7 +66,8 @@ impl Disks {
             let environment = Environment { fs: Arc::new(fs), ..Environment::real() };
             let options = EngineOptions::new(PathBuf::from("/disk"));
             let engine = StorageEngine::open_simulated(options, environment, database.clone()).await.expect("opens");
-            let peers = SlowDisks::new(network.peers(node));
+            let reports = processes.entry((node.0 - 1) / disks_per_process).or_default().clone();
+            let peers = SlowDisks::new(node, network.peers(node), reports);
             let disk = engine.disk().health().clone();
             let ms = Arc::new(AtomicU64::new(FAST_MS));
             let mut monitor = LatencyMonitor::new(node, disk, peers.clone(), replicas.clone());
@@ -106,6 +116,22 @@ fn a_hanging_or_sluggish_disk_is_reported_to_all_nodes_and_recovers() {
             }
             disks.set_sync_ms(&[FAST_MS]);
             assert!(disks.slow_after(12).await.concat().is_empty());
+        });
+    }
+}
+
+#[test]
+fn a_slow_disk_is_reported_once_to_each_process() {
+    let cases: [(u64, &[u64]); 2] = [(3, &[3, 6]), (1, &[2, 3, 4, 5, 6])];
+    for (disks_per_process, expected) in cases {
+        simulate(1, async || {
+            let disks = Disks::on_machines(&[DiskKind::Unknown; 6], 3, disks_per_process).await;
+            disks.set_sync_ms(&[12_000]);
+            assert_eq!(disks.slow_after(6).await, vec![vec![1]; 6]);
+            let reports = disks.network.calls().into_keys().filter(|(_, _, method)| *method == Method::DISK_SLOW.0);
+            assert_eq!(reports.map(|(_, to, _)| to.0).collect::<Vec<u64>>(), expected);
+            disks.set_sync_ms(&[FAST_MS]);
+            assert!(disks.slow_after(20).await.concat().is_empty(), "its own reports keep the disk slow");
         });
     }
 }
@@ -178,4 +204,5 @@ fn a_relapse_doubles_the_time_that_a_disk_stays_slow() {
 fn bytes_of_version_1() {
     assert_eq!(DiskLatencyRequest { limit_ms: 300 }.to_bytes().as_ref(), [1, 0xAC, 2]);
     assert_eq!(DiskLatencyResponse { latency_ms: 5 }.to_bytes().as_ref(), [1, 5]);
+    assert_eq!(DiskSlowResponse { informed: vec![NodeId(7)] }.to_bytes().as_ref(), [1, 1, 7]);
 }
