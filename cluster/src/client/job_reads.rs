@@ -1,8 +1,8 @@
 //! The reads of the system group with which the jobs of every disk look for work. In a large cluster, the machine's own
 //! copy answers them (docs/internals/nodes.md, "The work of an idle disk").
 //!
-//! Invariant: an answer contains every change that was acknowledged `AGE_MAX` before the read, so a copy that is stalled
-//! hides no work for longer.
+//! Invariant: an answer contains every change that was acknowledged `AGE_MAX` before the read, so a copy that is
+//! stalled hides no work for longer.
 
 use std::sync::Arc;
 use std::time::Duration;

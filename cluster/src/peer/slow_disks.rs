@@ -82,8 +82,11 @@ impl Transport for SlowDisks {
     }
 
     fn is_slow(&self, node: NodeId) -> bool {
-        let until =
-            if node == self.node { *self.own_slow_until.read() } else { self.reports.slow_until.read().get(&node).copied() };
+        let until = if node == self.node {
+            *self.own_slow_until.read()
+        } else {
+            self.reports.slow_until.read().get(&node).copied()
+        };
         until.is_some_and(|until| Instant::now() < until)
     }
 

@@ -46,7 +46,11 @@ impl Sweeper {
             if map_changes.take() {
                 let volumes = departed.update(&self.parts.replicas.borrow().clone());
                 if !volumes.is_empty() {
-                    passes.push(Pass { due: Instant::now() + MOVE_PROPAGATION_TIME + TICK, volumes, retries: RETRIES_MAX });
+                    passes.push(Pass {
+                        due: Instant::now() + MOVE_PROPAGATION_TIME + TICK,
+                        volumes,
+                        retries: RETRIES_MAX,
+                    });
                 }
             }
             let now = Instant::now();

@@ -17,7 +17,8 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::{
-    DiskLatencyRequest, DiskLatencyResponse, DiskSlowResponse, HOLD_MAX, HOLD_MIN, History, LatencyMonitor, RELAPSE_WITHIN, next_hold,
+    DiskLatencyRequest, DiskLatencyResponse, DiskSlowResponse, HOLD_MAX, HOLD_MIN, History, LatencyMonitor,
+    RELAPSE_WITHIN, next_hold,
 };
 use crate::data::replica_map::{FailureDomains, ReplicaMap, ReplicaSet};
 use crate::id::NodeId;
