@@ -227,6 +227,11 @@ impl Group {
     pub async fn accept_feed(&self, answer: FeedAnswer) -> Result<FeedOutcome> {
         let Some(append) = answer.append else { return Ok(FeedOutcome::Stuck) };
         let (_, request) = decode_append(&Bytes::from(append))?;
+        // A leader that has restarted must win an election. With its old vote, openraft would lead again in the old term,
+        // and give the ids of entries that this disk has lost to other entries.
+        if request.vote.leader_id.node_id == self.node.0 {
+            return Err(Error::new(ErrorKind::Unavailable, self.context("the feeder follows this disk: feed")));
+        }
         let sent = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
         self.check_history(&request.vote, sent)?;
         // An empty append would only make a voter refuse candidates for a while.
@@ -318,6 +323,27 @@ mod tests {
                 assert_eq!(clara.status().last_log_index, committed);
             };
             let (_outcome, ()) = tokio::join!(entry, fed);
+        });
+    }
+
+    #[test]
+    fn a_restarted_leader_does_not_get_its_old_term_back_from_a_feeder() {
+        simulate(2, async || {
+            let mut nodes = Nodes::start(NetworkOptions::default()).await;
+            nodes.make_voters(&[ANNA, BERTA]).await;
+            create_user(nodes.system(ANNA), "early").await.expect("commits");
+            nodes.until_all_have(&[ANNA, BERTA], &["early".to_owned()].into()).await;
+            let applied_next = nodes.system(BERTA).applied_index().expect("has entries");
+            let request = FeedRequest { applied_next, may_wait: false };
+            let answer = nodes.system(BERTA).answer_feed(&request).await.expect("feeds");
+            assert!(answer.leader == ANNA && answer.append.is_some());
+
+            nodes.kill(ANNA).await;
+            nodes.kill(BERTA).await;
+            nodes.run(ANNA).await;
+            let anna = nodes.system(ANNA);
+            assert_eq!(anna.accept_feed(answer).await.expect_err("is refused").kind(), ErrorKind::Unavailable);
+            assert!(!anna.is_leader() && anna.takes_entries());
         });
     }
 }
