@@ -125,15 +125,24 @@ fn with_one_digit_changed(text: &str) -> impl Iterator<Item = MasterKey> + use<>
     })
 }
 
+/// Returns the record of the master keys in this machine's copy of the system group, if there is one and it can be read.
+pub async fn current_record(node: &LocalNode) -> Option<MasterKeysRecord> {
+    node.cluster.metadata().read_own_copy(master_keys::stored_record).await.ok()?
+}
+
 /// Writes the newest key to the disk if the disk has a different key or none. Returns the file's path if it was damaged
-/// or missing. This function blocks.
-pub fn scrub(data_dir: &Path, engine: &StorageEngine, keys: &MasterKeys) -> Result<Option<PathBuf>> {
+/// or missing. `record` is from `current_record`, because the database of this disk may never get it. This function blocks.
+pub fn scrub(
+    data_dir: &Path,
+    engine: &StorageEngine,
+    keys: &MasterKeys,
+    record: Option<&MasterKeysRecord>,
+) -> Result<Option<PathBuf>> {
     // A scrub and a change of the key may run at the same time.
     static WRITING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     // The new key must not be on the disk without the record through which it decrypts the earlier keys.
-    let record = recorded(engine).and_then(|recorded| recorded.master_keys);
-    let _writing = record.as_ref().map(|_| WRITING.lock());
-    if let Some(record) = record.filter(|record| saved_record(data_dir).as_ref() != Some(record)) {
+    let _writing = record.map(|_| WRITING.lock());
+    if let Some(record) = record.filter(|record| saved_record(data_dir).as_ref() != Some(*record)) {
         let file = data_dir.join(EARLIER_FILE);
         private_file::replace(&file, &format!("{}\n", hex::encode(record.to_bytes())))
             .with_context(|| format!("write {}", file.display()))?;
@@ -196,7 +205,7 @@ impl MasterKeyFollower {
     /// Reads the record of the master keys, and adds the keys in it. Returns the record, and whether it could be
     /// decrypted.
     async fn learn(&self) -> Option<(MasterKeysRecord, bool)> {
-        let record = self.node.cluster.metadata().read_own_copy(master_keys::stored_record).await.ok()??;
+        let record = current_record(&self.node).await?;
         let is_decrypted = self.keys.learn(&record);
         Some((record, is_decrypted))
     }
@@ -224,10 +233,13 @@ impl MasterKeyFollower {
     async fn save(&self, record: &MasterKeysRecord) -> Result<()> {
         let node = self.node.clone();
         let keys = self.keys.clone();
-        let step = record.step;
+        let record = record.clone();
         let write = move || {
-            scrub(&node.data_dir, node.cluster.engine(), &keys)?;
-            ensure!(saved_record(&node.data_dir).is_some_and(|kept| kept.step >= step), "its record cannot be read");
+            scrub(&node.data_dir, node.cluster.engine(), &keys, Some(&record))?;
+            ensure!(
+                saved_record(&node.data_dir).is_some_and(|kept| kept.step >= record.step),
+                "its record cannot be read"
+            );
             Ok(())
         };
         spawn_blocking(write).await?
@@ -236,7 +248,30 @@ impl MasterKeyFollower {
 
 #[cfg(test)]
 mod tests {
+    use onggi_storage_engine::EngineOptions;
+    use onggi_storage_engine::env::Environment;
+
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_disk_whose_database_lacks_the_record_gets_the_new_key() {
+        let directory = tempfile::tempdir().unwrap();
+        let data_dir = directory.path();
+        let engine =
+            StorageEngine::open(EngineOptions::new(data_dir.to_path_buf()), Environment::real()).await.unwrap();
+        let keys = MasterKeys::from(MasterKey([1; MASTER_KEY_BYTES]));
+        let authority = Authority::create(engine.disk().identity().cluster, 1_790_000_000_000).unwrap();
+        std::fs::create_dir_all(data_dir.join("peer")).unwrap();
+        PeerFiles::new(data_dir).save_authority(&authority.seal(&SecretBox::new(&keys)).unwrap()).unwrap();
+        private_file::replace(&path(data_dir), &"01".repeat(MASTER_KEY_BYTES)).unwrap();
+        let record = keys.changed_to(&MasterKey([2; MASTER_KEY_BYTES])).unwrap();
+        assert!(keys.learn(&record));
+
+        assert_eq!(scrub(data_dir, &engine, &keys, Some(&record)).unwrap(), None);
+        assert_eq!(std::fs::read_to_string(path(data_dir)).unwrap().trim_end(), "02".repeat(MASTER_KEY_BYTES));
+        assert_eq!(saved_record(data_dir), Some(record));
+        engine.close().await.unwrap();
+    }
 
     #[test]
     fn the_key_that_opens_the_secrets_wins_against_any_majority() {

@@ -27,11 +27,14 @@ pub async fn scrub(host: &Host, node: Arc<LocalNode>) {
     let data_dir = node.data_dir.clone();
     let data_dirs = host.data_dirs().unwrap_or_default();
     report(&data_dir, &log, first_start::scrub_root_credentials(&node.services, &data_dirs, &data_dir).await);
+    let record = master_key::current_record(&node).await;
     let host = host.clone();
     let scrubbed = spawn_blocking(move || {
         let parts = host.parts();
         report(&data_dir, &log, spare_copies::scrub(&data_dir).map_err(Into::into));
-        let key = parts.master_key().and_then(|key| master_key::scrub(&data_dir, node.cluster.engine(), key));
+        let key = parts
+            .master_key()
+            .and_then(|key| master_key::scrub(&data_dir, node.cluster.engine(), key, record.as_ref()));
         report(&data_dir, &log, key);
         if let Some(authority) = &parts.authority {
             let repaired =
