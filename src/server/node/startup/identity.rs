@@ -69,9 +69,11 @@ pub fn establish(data_dir: &Path, disk: &OpenDisk<'_>) -> Result<EstablishedIden
         let opens = |authority| Authority::open(disk.identity.cluster, authority, &SecretBox::new(disk.master_key));
         let has_cluster_key = sealed.is_none_or(|authority| opens(authority).is_ok());
         let identity = renew_if_due(&files, stored.identity, stored.issued_ms, disk);
-        let mut peers: BTreeMap<_, _> = peer_entries(&disk.recorded.nodes).collect();
-        // The file is written at every change, while records may not have been flushed when the node was killed.
-        peers.extend(files.nodes()?);
+        // The file is written at every change, while the records may be much older. Numbers only rise, so a node that the
+        // file lacks was removed if the file has a later one.
+        let mut peers = files.nodes()?;
+        let last = peers.keys().next_back().copied();
+        peers.extend(peer_entries(&disk.recorded.nodes).filter(|(node, _)| Some(*node) > last));
         return Ok(EstablishedIdentity { identity, founding_authority, has_cluster_key, peers, recorded_address });
     }
     match (&disk.recorded.node, &disk.recorded.authority) {

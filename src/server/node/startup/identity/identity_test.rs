@@ -100,7 +100,7 @@ fn node(node: u64, disk: DiskId, state: NodeState) -> NodeRecord {
 }
 
 /// The file is written at every change, while the records may be as old as the last flush. The records are therefore
-/// used only for nodes that the file lacks.
+/// used only for nodes that have joined after those in the file.
 #[test]
 fn peers_are_known_before_the_records_have_arrived() {
     let directory = tempfile::tempdir().unwrap();
@@ -112,6 +112,16 @@ fn peers_are_known_before_the_records_have_arrived() {
     let peers = run(directory.path(), [1; 16], recorded, NOW_MS).unwrap().peers;
     let shown: Vec<_> = peers.iter().map(|(node, entry)| format!("{} {}", node.0, entry.address)).collect();
     assert_eq!(shown, ["2 n2:1", "3 n3:1", "4 n4:1"]);
+}
+
+#[test]
+fn old_records_do_not_bring_back_a_removed_peer() {
+    let directory = tempfile::tempdir().unwrap();
+    run(directory.path(), [1; 16], no_records(), NOW_MS).unwrap();
+    PeerFiles::new(directory.path()).save_nodes(peer_entries(&[node(3, [3; 16], NodeState::Active)])).unwrap();
+    let recorded = MembershipRecords { nodes: vec![node(2, [2; 16], NodeState::Active)], ..no_records() };
+    let peers = run(directory.path(), [1; 16], recorded, NOW_MS).unwrap().peers;
+    assert_eq!(peers.into_keys().collect::<Vec<_>>(), [NodeId(3)]);
 }
 
 #[test]
