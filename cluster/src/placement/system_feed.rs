@@ -45,6 +45,8 @@ pub(crate) struct SystemFeed {
     copies_to_every_disk: bool,
     /// Whether the state on this disk is from a time when the cluster used the feed, and has the disk's own record.
     has_fed_state: Arc<AtomicBool>,
+    /// The disk's peer address in that state.
+    stored_address: Option<String>,
     feeder: Option<Feeder>,
     /// The calls that have failed in a row.
     failures: u32,
@@ -74,6 +76,7 @@ impl SystemFeed {
             addresses,
             copies_to_every_disk,
             has_fed_state: Arc::new(AtomicBool::new(has_fed_state)),
+            stored_address: stored.nodes.get(&parts.node).map(|record| record.peer_address.clone()),
             feeder: None,
             failures: 0,
             choices: 0,
@@ -84,12 +87,20 @@ impl SystemFeed {
     pub async fn run(mut self) {
         loop {
             self.system.update_roles(&self.placement.current());
-            if !self.system.uses_feed() {
+            if self.note_new_address() || !self.system.uses_feed() {
                 self.has_fed_state.store(false, Ordering::Relaxed);
             }
             let pause = if self.should_fetch() { self.fetch().await } else { INTERVAL };
             sleep(pause).await;
         }
+    }
+
+    /// Returns whether the cluster has just recorded another address for this disk. The disk's own state must have it,
+    /// or every start would apply a leftover `cluster.new_addresses` again.
+    fn note_new_address(&mut self) -> bool {
+        let placement = self.placement.current();
+        let Some(record) = placement.nodes.get(&self.node) else { return false };
+        self.stored_address.replace(record.peer_address.clone()).is_some_and(|stored| stored != record.peer_address)
     }
 
     fn should_fetch(&self) -> bool {

@@ -22,7 +22,7 @@ use crate::hosts::ThisHost;
 use crate::id::{GroupId, NodeId, TokenId};
 use crate::metadata::account;
 use crate::metadata::command::Change;
-use crate::metadata::membership::{NewNode, NodeState, NodeUpdate};
+use crate::metadata::membership::{NewNode, NodeAddresses, NodeState, NodeUpdate};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::secret_box::SecretBox;
 use crate::metadata::system_change::SystemChange;
@@ -381,7 +381,7 @@ fn a_cluster_below_format_level_4_keeps_all_learners() {
 }
 
 #[test]
-fn a_new_disk_of_a_server_gets_its_own_record_once() {
+fn a_disk_of_a_server_gets_its_own_record_when_it_is_new_or_has_moved() {
     simulate(7, async || {
         let options = ClusterOptions { copies_system_to_every_disk: true, ..ClusterOptions::default() };
         let mut machines = Machines::start_with(FEED_MACHINES_MIN, options).await;
@@ -394,6 +394,16 @@ fn a_new_disk_of_a_server_gets_its_own_record_once() {
         let applied = machines.own_replica(other).applied_index();
         machines.check_all_follow().await;
         assert_eq!(machines.own_replica(other).applied_index(), applied);
+
+        let addresses =
+            NodeAddresses { peer: "moved:1".to_owned(), web: "moved:2".to_owned(), s3: "moved:3".to_owned() };
+        let update = NodeUpdate { addresses: Some(addresses), ..NodeUpdate::default() };
+        machines.commit(SystemChange::UpdateNode { node: other, update }).await;
+        until("the disk has stored its new address", async || {
+            let stored = machines.own_replica(other).local_view().and_then(|view| Placement::read(&view));
+            stored.ok().flatten().is_some_and(|stored| stored.nodes[&other].peer_address == "moved:1")
+        })
+        .await;
     });
 }
 
