@@ -71,5 +71,12 @@ async fn stored_level(engine: &StorageEngine, group: GroupId) -> Result<Level> {
     let decisions = decisions.map(|bytes| DecisionsRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
     let levels = engine.metadata_store().get(&SystemSpace.levels()).await?;
     let levels = levels.map(|bytes| LevelsRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
-    Ok(decisions.level.max(levels.cluster))
+    let mut level = decisions.level.max(levels.cluster);
+    // After a crash, the records are those of the last flush, and only the logs have what came later.
+    for group in [group, GroupId::SYSTEM] {
+        if level < Level::NEWEST {
+            level = level.max(StoredReplica::level_of_log(engine, group).await?);
+        }
+    }
+    Ok(level)
 }

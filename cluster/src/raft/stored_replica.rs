@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::log_store::{LogStore, LostLog};
-use onggi_types::format::Record;
+use onggi_types::format::{Level, Record};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
@@ -18,6 +18,7 @@ use super::log::end_of_log;
 use super::promise::VoteRestriction;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId};
+use crate::metadata::command::Command;
 use crate::metadata::key::GroupSpace;
 use crate::raft::options::{EncodedCommand, Entry, LeaderId, LogId, Membership, Payload, Vote};
 
@@ -93,6 +94,19 @@ impl StoredReplica {
         let entries = engine.log_store().read(group.0, index..index + 1, 1).await?;
         let log_id = entries.first().map(|(_, entry)| format::decode_entry_log_id(entry)).transpose()?;
         Ok(log_id.as_ref().map(position))
+    }
+
+    /// Returns the highest format level at which a command in the log was proposed.
+    pub async fn level_of_log(engine: &StorageEngine, group: GroupId) -> Result<Level> {
+        let mut level = Level::FIRST;
+        let visit = |payload: Payload| -> Result<()> {
+            if let Payload::Normal(EncodedCommand(command)) = payload {
+                level = level.max(Command::level(&command)?);
+            }
+            Ok(())
+        };
+        visit_log(engine.log_store(), group, visit).await?;
+        Ok(level)
     }
 
     /// Makes `node`, whose disk this is, the only voter, by appending an entry of `term` after `end`. The change is
@@ -176,9 +190,20 @@ fn log_id(position: LogPosition) -> LogId {
 
 /// Returns the newest membership in the log, applied or not.
 async fn newest_membership(log: &LogStore, group: GroupId) -> Result<Option<Membership>> {
-    let state = log.state(group.0)?;
-    let (Some(mut from), Some(last)) = (state.first, state.last) else { return Ok(None) };
     let mut newest = None;
+    let visit = |payload: Payload| -> Result<()> {
+        if let Payload::Membership(membership) = payload {
+            newest = Some(membership);
+        }
+        Ok(())
+    };
+    visit_log(log, group, visit).await?;
+    Ok(newest)
+}
+
+async fn visit_log(log: &LogStore, group: GroupId, mut visit: impl FnMut(Payload) -> Result<()>) -> Result<()> {
+    let state = log.state(group.0)?;
+    let (Some(mut from), Some(last)) = (state.first, state.last) else { return Ok(()) };
     while from <= last {
         let step = log.read(group.0, from..last + 1, READ_STEP_BYTES_MAX).await?;
         let Some((read_to, _)) = step.last() else {
@@ -189,12 +214,10 @@ async fn newest_membership(log: &LogStore, group: GroupId) -> Result<Option<Memb
         };
         from = read_to + 1;
         for (_, bytes) in &step {
-            if let Payload::Membership(membership) = format::decode_entry(bytes)?.payload {
-                newest = Some(membership);
-            }
+            visit(format::decode_entry(bytes)?.payload)?;
         }
     }
-    Ok(newest)
+    Ok(())
 }
 
 async fn append(log: &LogStore, group: GroupId, index: u64, entry: Bytes) -> Result<()> {

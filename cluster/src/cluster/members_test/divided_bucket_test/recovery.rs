@@ -2,17 +2,22 @@
 
 use std::collections::BTreeSet;
 
+use onggi_types::format::Level;
+
 use super::{FIRST, Nodes, SMALL, TestBucket, large, stop_all};
-use crate::id::{BucketId, GroupId};
+use crate::id::{BucketId, GroupId, UserId};
+use crate::metadata::bucket_range::recovery::RecoveryState;
 use crate::metadata::bucket_range::{Edge, Goal, RangeChange, RangeMove};
 use crate::metadata::outcome::Outcome;
 use crate::raft::StoredReplica;
 use crate::recovery::{self, Plan, Takeover};
 use crate::testing::until;
 
-/// Applies a plan in which the only node continues one group.
+/// Kills the only node, and applies a plan in which it continues one group.
 async fn recover(nodes: &mut Nodes, group: GroupId) {
+    let image = nodes.directories[&FIRST].killed();
     nodes.stop(FIRST).await;
+    nodes.directories.insert(FIRST, image);
     let engine = nodes.open(FIRST).await;
     let StoredReplica { end, term, .. } = StoredReplica::read(&engine, group).await.unwrap().unwrap();
     let takeover =
@@ -66,5 +71,18 @@ async fn a_range_that_the_system_group_has_lost_is_found_again() {
     let blob = bucket.blob_of("x").await;
     bucket.delete("x").await;
     until("the chunks are freed", async || !bucket.has_chunks(blob).await).await;
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_below_level_4_records_no_loss() {
+    let mut nodes = Nodes::found_at(Level(3)).await;
+    let metadata = nodes.on(FIRST).metadata();
+    metadata.create_bucket(UserId::ROOT, "plain".to_owned(), String::new()).await.unwrap();
+    let group = metadata.group_of(UserId::ROOT.owner_key());
+    drop(metadata);
+
+    recover(&mut nodes, group).await;
+    assert_eq!(nodes.on(FIRST).metadata().recovery_state(group).await.unwrap(), RecoveryState::default());
     stop_all(nodes).await;
 }
