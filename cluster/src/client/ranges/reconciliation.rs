@@ -60,11 +60,7 @@ impl MetadataClient {
     /// Runs one round. It can be cancelled at any point, and a later round makes an earlier one fail.
     pub(crate) async fn reconcile(&self) -> Result<()> {
         let groups = self.remaining_groups();
-        // Reading all groups first keeps an unreachable one from holding up the writes in the others.
-        let mut round = self.recovery_state(GroupId::SYSTEM).await?.round + 1;
-        for group in &groups {
-            round = round.max(self.recovery_state(*group).await?.round + 1);
-        }
+        let round = self.prepare_round().await?;
         self.change_recovery(&[GroupId::SYSTEM], RecoveryChange::Begin { round }).await?;
         self.change_recovery(&groups, RecoveryChange::Begin { round }).await?;
         let users = self.find_ranged_users(round).await?;
@@ -83,6 +79,40 @@ impl MetadataClient {
         let end = RecoveryChange::Advance { round, stage: Stage::Done };
         self.change_recovery(&self.remaining_groups(), end).await?;
         self.change_recovery(&[GroupId::SYSTEM], end).await
+    }
+
+    /// Returns the number of the next round. It reads all groups, so that an unreadable one keeps the round from
+    /// beginning, and does not hold up the others. If nobody else knows of a key range, these stop waiting for the round.
+    async fn prepare_round(&self) -> Result<u64> {
+        let mut last_round = self.recovery_state(GroupId::SYSTEM).await?.round;
+        let mut has_ranges = !self.read(Route::System, query::ranged_users).await?.is_empty();
+        let mut waiting = Vec::new();
+        let mut failure = None;
+        for part in self.remaining_parts() {
+            let group = self.group_of(part.first);
+            let linked = match self.recovery_state(group).await {
+                Ok(state) => {
+                    last_round = last_round.max(state.round);
+                    if state.is_reconciling() {
+                        waiting.push((group, state.round));
+                    }
+                    self.read_parts(part, linked_keys).await
+                }
+                Err(error) => Err(error),
+            };
+            match linked {
+                Ok(keys) => has_ranges |= !keys.is_empty(),
+                Err(error) if has_ranges => return Err(error),
+                Err(error) => failure = Some(error),
+            }
+        }
+        let Some(error) = failure else { return Ok(last_round + 1) };
+        if !has_ranges {
+            for (group, round) in waiting {
+                self.change_recovery(&[group], RecoveryChange::Advance { round, stage: Stage::Done }).await?;
+            }
+        }
+        Err(error)
     }
 
     /// Returns whether the group is unreachable, and the operator has drained or removed all its disks.
