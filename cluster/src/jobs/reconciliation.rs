@@ -26,7 +26,8 @@ pub(crate) async fn run(client: MetadataClient) {
         let led = client.led_groups();
         checked.retain(|group| led.contains_key(group));
         for &group in led.keys() {
-            if group == GroupId::SYSTEM || checked.contains(&group) {
+            // A round reaches only the groups in the partition map. Any other would ask for one round after another.
+            if checked.contains(&group) || client.keys_of_group(group).is_none() {
                 continue;
             }
             match report_if_needed(&client, group).await {
