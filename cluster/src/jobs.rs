@@ -3,5 +3,6 @@
 pub(crate) mod dropped_buckets;
 pub(crate) mod key_ranges;
 pub(crate) mod lifecycle;
+pub(crate) mod range_leftovers;
 pub(crate) mod reconciliation;
 pub mod trees;

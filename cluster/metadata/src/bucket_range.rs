@@ -275,6 +275,10 @@ pub enum RangeChange {
     /// Refused unless the group is being reconciled in this round.
     #[tag(16)]
     Repair { round: u64, repair: recovery::Repair },
+    /// Deletes the links of a key, its answers and its `range_home`. It is proposed only when no delivery to the key can
+    /// arrive any more. Refused with `RangeBusy` if the key has a bucket or a message. After `Purged`, it is repeated.
+    #[tag(17)]
+    ForgetLinks,
 }
 
 /// The source of a rename whose target is in another range.

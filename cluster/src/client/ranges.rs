@@ -5,6 +5,7 @@
 
 mod commit;
 mod courier;
+mod leftovers;
 mod listing;
 mod map_cache;
 mod moves;

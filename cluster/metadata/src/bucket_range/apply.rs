@@ -1,5 +1,6 @@
 //! Decides the changes of ranges, ends a range, and completes every command of an owner with what its ranges need.
-//! Cost: retiring a range is that of deleting an empty bucket. The other modules state their own.
+//! Cost: retiring a range is that of deleting an empty bucket, and forgetting links is linear in them. The other
+//! modules state their own.
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
@@ -22,6 +23,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &RangeChang
             | RangeChange::StopMove { .. }
             | RangeChange::Forward(_)
             | RangeChange::DropHome { .. }
+            | RangeChange::ForgetLinks
     ) {
         draft.recovery.check_done()?;
     }
@@ -43,6 +45,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &RangeChang
             let is_complete = draft.delete_batch(&forward::expired_answers(owner, draft.earliest_ms))?;
             Ok(Outcome::Purged { more: !is_complete })
         }
+        RangeChange::ForgetLinks => forget_links(draft, owner),
         RangeChange::CloseBucket { home } => settings::close(draft, space(home)),
         RangeChange::OpenBucket { home, version } => settings::open(draft, space(home), *version),
         RangeChange::DropHome { home, version } => drop_home(draft, space(home), *version),
@@ -68,6 +71,19 @@ fn drop_home(draft: &mut Draft<'_>, home: BucketSpace, version: u64) -> Decision
         return Err(Refusal::RangeBusy.into());
     }
     bucket::removal::drop_unchecked(bucket)
+}
+
+fn forget_links(draft: &mut Draft<'_>, owner: OwnerKey) -> Decision<Outcome> {
+    if query::messages_at_rest(draft.view(), owner)?.is_none() {
+        return Err(Refusal::RangeBusy.into());
+    }
+    let space = OwnerSpace(owner);
+    // Expired answers are looked for only under keys with links, so the links go last.
+    if !draft.delete_batch(&space.answers())? || !draft.delete_batch(&space.links())? {
+        return Ok(Outcome::Purged { more: true });
+    }
+    draft.delete_if_present(space.range_home())?;
+    Ok(Outcome::Done)
 }
 
 /// Keeps a range from being created later, and returns its state if it exists.

@@ -52,6 +52,10 @@ pub enum MapChange {
     /// Replaces the map by one without moves.
     #[tag(5)]
     ReplaceMap { round: u64, epoch: u64, ranges: Vec<MappedRange> },
+    /// Removes the mark of a user whose links are deleted. Refused unless the user is removed, or a restore is under way.
+    /// The bucket is ignored.
+    #[tag(6)]
+    ForgetUser,
 }
 
 impl RangeMapRecord {
@@ -164,10 +168,23 @@ pub(crate) fn change(draft: &mut Draft<'_>, user: UserId, home: BucketId, change
             draft.put(map_key, &RangeMapRecord { epoch: *epoch, ranges: ranges.clone(), moves: Vec::new() });
             return Ok(Outcome::Done);
         }
+        MapChange::ForgetUser => return forget_user(draft, user),
     };
     map.epoch += 1;
     draft.put(map_key, &map);
     Ok(outcome)
+}
+
+fn forget_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outcome> {
+    draft.recovery.check_done()?;
+    if draft.exists(&SystemSpace.user(user))? {
+        backup::restore(draft.view())?.ok_or(Refusal::NoRestore)?;
+    } else if !draft.exists(&SystemSpace.notified_user(user))? {
+        // Pending event notifications are found through the user's keys too.
+        draft.delete_if_present(SystemSpace.spread_keys(user))?;
+    }
+    draft.delete_if_present(SystemSpace.ranged_user(user))?;
+    Ok(Outcome::Done)
 }
 
 /// Checks that a move may begin, and returns its target.

@@ -21,8 +21,8 @@ use crate::outcome::{Outcome, Refusal};
 /// The most messages that one acknowledgement deletes.
 const ACKNOWLEDGED_MAX: u64 = 2_000;
 
-/// The numbers of the last messages between a key and one other key. Messages are numbered from 1. The record is never
-/// deleted, because a delivery may be repeated at any later time.
+/// The numbers of the last messages between a key and one other key. Messages are numbered from 1. The record outlives
+/// its ranges, because a delivery may be repeated later.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("link record")]
 pub struct LinkRecord {

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use onggi_types::format::Record;
 
-use crate::bucket::BucketRecord;
+use crate::bucket::{self, BucketRecord};
 use crate::bucket_range::map::RangeMapRecord;
 use crate::bucket_range::message::LinkRecord;
 use crate::bucket_range::{AnswerRecord, NameLockRecord, NameRange, RangeHomeRecord, forward};
@@ -87,6 +87,16 @@ pub fn links(view: &dyn MetadataView, owner: OwnerKey) -> Result<Vec<(OwnerKey, 
 
 pub fn link(view: &dyn MetadataView, owner: OwnerKey, peer: OwnerKey) -> Result<LinkRecord> {
     Ok(record(view, &OwnerSpace(owner).link(peer))?.unwrap_or_default())
+}
+
+/// Returns how many messages a key has sent, or `None` if one of them waits or the key has a bucket.
+pub fn messages_at_rest(view: &dyn MetadataView, owner: OwnerKey) -> Result<Option<u64>> {
+    let links = links(view, owner)?;
+    let has_bucket = !bucket::query::buckets(view, owner, "", None, 1)?.is_empty();
+    if has_bucket || links.iter().any(|(_, link)| link.has_waiting()) {
+        return Ok(None);
+    }
+    Ok(Some(links.iter().map(|(_, link)| link.sent).sum()))
 }
 
 /// Returns the link from one key to another, and the oldest messages that wait on it, for one `Deliver`.

@@ -154,4 +154,6 @@ fn settings(bed: &mut Bed) {
     bed.flat((upper(), RangeChange::DropRange { home: home_id, bucket: upper().bucket }));
     let epoch = query::map(&bed.disk, UserId::ROOT, home_id).unwrap().unwrap().epoch;
     bed.flat(MapChange::RemoveMap { epoch });
+    bed.flat((home(), RangeChange::ForgetLinks));
+    bed.flat(SystemChange::ChangeRangeMap { user: UserId(1 << 30), home: home_id, change: MapChange::ForgetUser });
 }

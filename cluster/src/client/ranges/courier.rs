@@ -1,13 +1,17 @@
 //! Delivers the messages from one owner key to another. Any node may do that at any time, also several at once.
 //! It also repairs the links and locks whose messages a recovery without a majority has lost.
 
+use tokio::time::Instant;
+
 use crate::client::ranges::unexpected;
-use crate::client::{MetadataClient, Route};
+use crate::client::{MetadataClient, Route, unsent_command};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::OwnerKey;
 use crate::metadata::bucket_range::{RangeChange, query};
+use crate::metadata::command::Change;
 use crate::metadata::key::BucketSpace;
 use crate::metadata::outcome::{Outcome, Refusal};
+use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::view::MetadataView;
 
 impl MetadataClient {
@@ -15,6 +19,7 @@ impl MetadataClient {
     pub async fn deliver_messages(&self, from: OwnerKey, to: OwnerKey) -> Result<()> {
         let mut last = None;
         loop {
+            let read_at = Instant::now();
             let (link, messages) =
                 self.read(Route::Owner(from), move |view| query::waiting_messages(view, from, to)).await?;
             let last = *last.get_or_insert(link.sent);
@@ -25,7 +30,9 @@ impl MetadataClient {
                 return Err(Error::new(ErrorKind::Corrupt, "a message between two key ranges is missing"));
             }
             let deliver = RangeChange::Deliver { from, first: link.acknowledged + 1, messages };
-            let through = match self.commit_range(to, deliver).await? {
+            let command = unsent_command(None, Change::Owner { owner: to, change: OwnerChange::ChangeRange(deliver) });
+            // The time for attempts counts from the read, because links are deleted when no delivery can be left.
+            let through = match Box::pin(self.commit_until_finished(command, Some(read_at))).await?.0 {
                 Outcome::Delivered { through } => through,
                 // The delivery was retried for too long. Repeating it is harmless.
                 Outcome::Refused(Refusal::RequestTooOld) => continue,

@@ -15,7 +15,7 @@ use crate::data::{Backfills, DataNode, FinishRecoding, GroupState, GroupStates, 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId, VolumeId};
 use crate::jobs::lifecycle::LifecycleJob;
-use crate::jobs::{dropped_buckets, key_ranges, reconciliation, trees};
+use crate::jobs::{dropped_buckets, key_ranges, range_leftovers, reconciliation, trees};
 use crate::membership::{KindReport, LevelReport};
 use crate::metadata::command::Change;
 use crate::metadata::outcome::Outcome;
@@ -197,6 +197,7 @@ fn spawn_range_jobs(jobs: &Jobs, options: &ClusterOptions, parts: NodeComponents
     };
     jobs.spawn_resumable("key ranges", RangePlacer { parts: parts.clone(), limits }, key_ranges::run);
     jobs.spawn_resumable("range reconciliation", parts.metadata.clone(), reconciliation::run);
+    jobs.spawn_resumable("range leftovers", parts.metadata.clone(), range_leftovers::run);
     if limits.entries_max > 0 {
         jobs.spawn_resumable("range balancer", RangeBalancer { parts, limits }, RangeBalancer::run);
     }

@@ -3,15 +3,18 @@
 use super::{FIRST, NAME, Nodes, SMALL, TestBucket, large, stop_all};
 use crate::client::Route;
 use crate::client::bucket_steps::NewBucket;
+use crate::client::user_removal::UserRemovalOutcome;
 use crate::id::UserId;
+use crate::jobs::range_leftovers::{self, SentMessages};
 use crate::metadata::bucket::query::bucket_name;
-use crate::metadata::bucket_range::RangeChange;
+use crate::metadata::bucket_range::{Edge, Goal, RangeChange, query};
 use crate::metadata::command::Change;
 use crate::metadata::key::BucketSpace;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
-use crate::testing::until;
+use crate::metadata::view::MetadataView;
+use crate::testing::{create_user, until};
 
 impl TestBucket {
     /// Creates a bucket with Object Lock, whose upper range has a version of "z" under a legal hold.
@@ -187,5 +190,42 @@ async fn a_new_bucket_of_the_same_name_has_nothing_of_the_old_one() {
         assert_eq!(new.list("").await.unwrap(), ["y"]);
         assert_eq!(new.drop_bucket().await, Outcome::Done);
     }
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_links_of_a_removed_user_are_deleted_in_the_second_pass() {
+    let nodes = Nodes::bootstrap().await;
+    let of_root = TestBucket::create(&nodes).await;
+    of_root.split("m").await;
+    let metadata = of_root.cluster.metadata();
+    let anna = UserId(2);
+    create_user(&of_root.cluster, "anna").await;
+    let created = metadata.create_bucket(anna, "hers".to_owned(), String::new()).await.unwrap();
+    let Outcome::BucketCreated { bucket } = created else { panic!("{created:?}") };
+    let hers = TestBucket { cluster: of_root.cluster.clone(), home: BucketSpace::for_user(anna, bucket) };
+    let split = hers.move_names(hers.home, Edge::Upper, Goal::Boundary("m".to_owned())).await;
+    let upper = hers.home.sibling(split.target);
+    assert_eq!(metadata.remove_user(anna, true).await.unwrap(), UserRemovalOutcome::Done);
+
+    let mut sent = SentMessages::new();
+    until("the user's keys are at rest", async || {
+        range_leftovers::pass(&metadata, &mut sent).await.unwrap();
+        !sent.is_empty()
+    })
+    .await;
+    let has_rows = async |range: BucketSpace| {
+        let read = move |view: &dyn MetadataView| {
+            Ok(!query::links(view, range.owner)?.is_empty() || query::home_of(view, range.owner)?.is_some())
+        };
+        metadata.read(Route::Owner(range.owner), read).await.unwrap()
+    };
+    assert!(has_rows(hers.home).await && has_rows(upper).await);
+
+    range_leftovers::pass(&metadata, &mut sent).await.unwrap();
+    assert!(!has_rows(hers.home).await && !has_rows(upper).await);
+    assert!(has_rows(of_root.home).await);
+    assert_eq!(metadata.read(Route::System, query::ranged_users).await.unwrap(), [UserId::ROOT]);
+    assert_eq!(metadata.keys_of(anna).await.unwrap().last, anna.owner_key());
     stop_all(nodes).await;
 }
