@@ -257,7 +257,13 @@ impl Backups {
     pub async fn begin(&self, backup_ms: u64) -> Result<bool> {
         self.level().await?;
         self.commit(Change::System(SystemChange::Restore(RestoreCluster::BeginRestore { backup_ms }))).await?;
-        Ok(self.metadata.read(Route::System, backup::restore).await?.is_some_and(|restore| restore.has_accounts))
+        if self.metadata.read(Route::System, backup::restore).await?.is_some_and(|restore| restore.has_accounts) {
+            return Ok(true);
+        }
+        if self.has_ranges(UserId::ROOT).await? {
+            self.forget_earlier_ranges().await?;
+        }
+        Ok(false)
     }
 
     /// Returns those blobs of a user that were not restored yet.

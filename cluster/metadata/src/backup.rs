@@ -369,9 +369,9 @@ pub(crate) fn change_cluster(draft: &mut Draft<'_>, change: &RestoreCluster) -> 
 fn free_numbers(draft: &mut Draft<'_>) -> Decision<()> {
     let cluster: ClusterRecord = draft.get(&SystemSpace.cluster())?.ok_or(Refusal::ClusterInUse)?;
     let has_buckets = account::query::owns_bucket_name(draft.view(), UserId::ROOT)?
-        || has_any(draft.view(), &SystemSpace.dropped_buckets())?;
-    // Key ranges leave their links behind, by whose numbers the restored ranges would skip messages.
-    if has_buckets || draft.exists(&SystemSpace.ranged_user(UserId::ROOT))? {
+        || has_any(draft.view(), &SystemSpace.dropped_buckets())?
+        || has_any(draft.view(), &SystemSpace.range_maps())?;
+    if has_buckets {
         Err(Refusal::ClusterInUse.into())
     } else {
         account::team::free_numbers(draft, cluster.last_user.saturating_sub(UserId::ROOT.0))

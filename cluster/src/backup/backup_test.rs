@@ -14,7 +14,7 @@ use crate::metadata::key::{Key, OwnerTableKey};
 use crate::metadata::object::command::{PutObject, VersionSelector};
 use crate::metadata::object::{self, VersionKind};
 use crate::metadata::spread::SpreadKeysRecord;
-use crate::testing::{TestEngine, initialize, put_object, start};
+use crate::testing::{TestEngine, initialize, put_object, start, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_keeps_the_newer_of_two_buckets_with_one_name() {
@@ -117,13 +117,38 @@ async fn a_backup_leaves_out_a_message_that_has_taken_effect() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_has_had_key_ranges_takes_no_restore() {
+async fn a_cluster_that_has_had_key_ranges_takes_a_restore_once_it_is_empty() {
+    let small = Bytes::from_static(b"small");
     let engine = TestEngine::new();
     let (cluster, backups) = start_with_ranges(&engine).await;
     let metadata = cluster.metadata();
-    split(&metadata, create_bucket(&metadata).await).await;
-    assert_eq!(metadata.delete_bucket(UserId::ROOT, "shelf".to_owned()).await.unwrap(), Outcome::Done);
-    assert_eq!(backups.begin(1).await.unwrap_err().kind(), ErrorKind::Conflict);
+    let home = create_bucket(&metadata).await;
+    let version = put_inline(&cluster, home, "z", &small).await;
+    // This bucket gets the id that a range has in the other cluster.
+    metadata.create_bucket(UserId::ROOT, "other".to_owned(), String::new()).await.unwrap();
+
+    let used_engine = TestEngine::new();
+    let (used, used_backups) = start_with_ranges(&used_engine).await;
+    let used_metadata = used.metadata();
+    assert_eq!(create_bucket(&used_metadata).await, home);
+    let upper = split(&used_metadata, home).await;
+    let located = used_metadata.read_name(home.into(), "z".to_owned(), |_, _, _| Ok(()));
+    assert_eq!(located.await.unwrap().unwrap().space(), upper, "the map is cached");
+    assert_eq!(used_backups.begin(1).await.unwrap_err().kind(), ErrorKind::Conflict);
+    assert_eq!(used_metadata.delete_bucket(UserId::ROOT, "shelf".to_owned()).await.unwrap(), Outcome::Done);
+    until("the ranges are removed", async || {
+        used_metadata.range_map(home).await.unwrap().is_none()
+            && used_metadata.read(Route::System, bucket::query::dropped_buckets).await.unwrap().is_empty()
+    })
+    .await;
+
+    back_up_and_restore(&backups, &used_backups).await;
+    assert_eq!(get(&used, home, "z", version).await, (home, small.clone()));
+    assert!(!used_backups.has_ranges(UserId::ROOT).await.unwrap());
+    assert!(used_metadata.read_keys(UserId::ROOT, query::links).await.unwrap().concat().is_empty());
+    let new_upper = split(&used_metadata, home).await;
+    assert_eq!(get(&used, home, "z", version).await, (new_upper, small));
+    used.stop().await;
     cluster.stop().await;
 }
 

@@ -4,13 +4,14 @@
 //! Invariant: every step can be repeated, and no move begins during a restore.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use onggi_types::format::Record;
 
 use crate::backup::{Backups, expect_done};
 use crate::client::Route;
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, UserId};
 use crate::metadata::backup::StoredRow;
 use crate::metadata::bucket;
@@ -25,9 +26,26 @@ use crate::metadata::view::MetadataView;
 /// pass on returned loans, which the job of key ranges does as well.
 const DELIVERY_ROUNDS_MAX: usize = 8;
 
+/// Longer than a courier takes from reading its messages to the end of its last attempt.
+const LATE_DELIVERIES_WAIT: Duration = Duration::from_secs(15);
+
 type Ranges = BTreeMap<BucketId, BucketRange>;
 
 impl Backups {
+    /// Deletes what the divided buckets of root have left in this cluster. The restored ranges would skip messages by
+    /// the numbers of these links. Call it before the first record is restored.
+    pub(super) async fn forget_earlier_ranges(&self) -> Result<()> {
+        let user = UserId::ROOT;
+        self.deliver_all(user).await?;
+        let sent = self.metadata.messages_at_rest(user).await?;
+        tokio::time::sleep(LATE_DELIVERIES_WAIT).await;
+        if sent.is_none() || self.metadata.messages_at_rest(user).await? != sent {
+            let context = "the key ranges that root had in this cluster are still being removed: try again";
+            return Err(Error::new(ErrorKind::Unavailable, context));
+        }
+        self.metadata.forget_ranges(user).await
+    }
+
     /// Does nothing for a user without key ranges. Call it after the accounts, which say what keys the user has.
     pub(super) async fn restore_ranges(&self, backup_ms: u64, user: UserId) -> Result<()> {
         let has_links = self.deliver_all(user).await?;

@@ -112,7 +112,13 @@ enum Probe {
 
 impl NameRead {
     /// Runs the query if `range` holds the name. `None` stands for the bucket as the caller has named it.
-    fn probe(&self, view: &dyn MetadataView, range: Option<BucketSpace>) -> Result<Probe> {
+    /// `mapped_home` is the home of the map that has named the range.
+    fn probe(
+        &self,
+        view: &dyn MetadataView,
+        range: Option<BucketSpace>,
+        mapped_home: Option<BucketId>,
+    ) -> Result<Probe> {
         let (owner, record) = match (range, &self.bucket) {
             (None, BucketRef::Name { owner, name }) => (*owner, bucket::query::bucket(view, *owner, name)?),
             (Some(space), _) | (None, &BucketRef::Id(space)) => {
@@ -126,6 +132,11 @@ impl NameRead {
             }
         };
         let Some(record) = record else { return Ok(Probe::NoSuchBucket) };
+        // A restore may have given the ids in a cached map to other buckets.
+        let has_other_name = matches!(&self.bucket, BucketRef::Name { name, .. } if *name != record.name);
+        if mapped_home.is_some_and(|home| home != record.home_id() || has_other_name) {
+            return Ok(Probe::NoSuchBucket);
+        }
         if query::holds(view, owner, &record, &self.name)? {
             return (self.query)(view, owner, record).map(Probe::Found);
         }
@@ -155,7 +166,7 @@ impl MetadataClient {
             let known = self.inner.range_maps.find(&read.bucket);
             let mut home = None;
             if known.is_none() {
-                match self.probe(&read, None).await? {
+                match self.probe(&read, None, None).await? {
                     Probe::Found(answer) => return Ok(Some(answer)),
                     Probe::NoSuchBucket => return Ok(None),
                     Probe::OtherRange { home: named } => home = Some(named),
@@ -181,7 +192,8 @@ impl MetadataClient {
         loop {
             if let Some(known) = &known {
                 for candidate in known.map.candidates(&read.name) {
-                    if let Probe::Found(answer) = self.probe(read, Some(known.home.sibling(candidate))).await? {
+                    let range = known.home.sibling(candidate);
+                    if let Probe::Found(answer) = self.probe(read, Some(range), Some(known.home.bucket)).await? {
                         return Ok(Some(answer));
                     }
                 }
@@ -197,7 +209,7 @@ impl MetadataClient {
             if !is_new {
                 // The name is on its way, or the bucket is gone. A bucket's name may belong to a new bucket by now.
                 let range = if matches!(read.bucket, BucketRef::Id(_)) { home } else { None };
-                match self.probe(read, range).await? {
+                match self.probe(read, range, None).await? {
                     Probe::Found(answer) => return Ok(Some(answer)),
                     Probe::NoSuchBucket => return Ok(None),
                     Probe::OtherRange { home: named } => home = Some(named),
@@ -210,13 +222,18 @@ impl MetadataClient {
         }
     }
 
-    async fn probe(&self, read: &Arc<NameRead>, range: Option<BucketSpace>) -> Result<Probe> {
+    async fn probe(
+        &self,
+        read: &Arc<NameRead>,
+        range: Option<BucketSpace>,
+        mapped_home: Option<BucketId>,
+    ) -> Result<Probe> {
         let owner = match (range, &read.bucket) {
             (Some(BucketSpace { owner, .. }), _)
             | (None, &(BucketRef::Id(BucketSpace { owner, .. }) | BucketRef::Name { owner, .. })) => owner,
         };
         let read = read.clone();
-        self.read(Route::Owner(owner), move |view| read.probe(view, range)).await
+        self.read(Route::Owner(owner), move |view| read.probe(view, range, mapped_home)).await
     }
 
     async fn load_map(&self, home: BucketSpace, bucket: &BucketRef) -> Result<Option<Arc<KnownMap>>> {
