@@ -1,7 +1,7 @@
 //! The transport of a simulated disk that shares its process with others. It stands for `InProcessTransport` over a
 //! `Mesh`: calls within the process are neither delayed, lost nor counted, and all others use the simulated network.
 //!
-//! Invariant: a disk knows the true state only of the disks of its process, and of those that it has just called. For all
+//! Invariant: a disk knows the true state only of the disks of its process, and of those that it has called. For all
 //! others it has to rely on gossip.
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
 use crate::peer::{CallPath, Caller, Liveness, Method, Payload, Peers, Shared, Transport, concatenate};
 
-/// How long after a call its connection tells the state of the called disk.
+/// For this long, an answer from a disk counts more than gossip.
 const KNOWN_FOR: Duration = Duration::from_secs(1);
 /// A connection that has been silent for this long counts as broken, as with `PeerLimits::down_after`.
 const CUT_NOTICED_AFTER: Duration = Duration::from_secs(1);
@@ -29,14 +29,21 @@ struct ProcessPeers {
     /// The disks of this process, whether they are in use or not.
     disks: Vec<NodeId>,
     liveness: Liveness,
-    /// When each disk of another process was last called.
-    called_at: Mutex<BTreeMap<NodeId, Instant>>,
+    /// The last call to each disk of another process.
+    last_calls: Mutex<BTreeMap<NodeId, LastCall>>,
+}
+
+#[derive(Clone, Copy)]
+struct LastCall {
+    at: Instant,
+    /// A `Mesh` then pings the disk until it is back.
+    is_unanswered: bool,
 }
 
 impl Network {
     /// Like `peers`, for a node in the process that has `disks` and `liveness`.
     pub fn peers_in_process(&self, node: NodeId, disks: Vec<NodeId>, liveness: Liveness) -> Peers {
-        Arc::new(ProcessPeers { remote: MemoryPeers::new(node, self), disks, liveness, called_at: Mutex::default() })
+        Arc::new(ProcessPeers { remote: MemoryPeers::new(node, self), disks, liveness, last_calls: Mutex::default() })
     }
 }
 
@@ -71,11 +78,11 @@ impl ProcessPeers {
         .boxed()
     }
 
-    /// Returns whether the connection to a disk of another process would look healthy.
-    fn is_connected(&self, node: NodeId) -> bool {
+    /// Returns whether a disk of another process is stopped, or has been cut off for `time`.
+    fn is_unreachable_for(&self, node: NodeId, time: Duration) -> bool {
         let network = self.remote.network.inner.lock();
-        let is_silent = |from, to| network.cut.get(&(from, to)).is_some_and(|at| at.elapsed() >= CUT_NOTICED_AFTER);
-        network.up.contains_key(&node) && !is_silent(self.remote.node, node) && !is_silent(node, self.remote.node)
+        let is_silent = |from, to| network.cut.get(&(from, to)).is_some_and(|at| at.elapsed() >= time);
+        !network.up.contains_key(&node) || is_silent(self.remote.node, node) || is_silent(node, self.remote.node)
     }
 }
 
@@ -84,7 +91,8 @@ impl Transport for ProcessPeers {
         if self.is_local(to) {
             return self.call_local(to, method, payload, limit).map_ok(concatenate).boxed();
         }
-        self.called_at.lock().insert(to, Instant::now());
+        let is_unanswered = self.is_unreachable_for(to, Duration::ZERO);
+        self.last_calls.lock().insert(to, LastCall { at: Instant::now(), is_unanswered });
         self.remote.call(to, method, payload, limit)
     }
 
@@ -116,8 +124,12 @@ impl Transport for ProcessPeers {
         if self.is_local(node) {
             return node == self.remote.node || self.remote.network.inner.lock().up.contains_key(&node);
         }
-        let was_just_called = self.called_at.lock().get(&node).is_some_and(|at| at.elapsed() < KNOWN_FOR);
-        if was_just_called { self.is_connected(node) } else { !self.liveness.is_down(node) }
+        let last_call = self.last_calls.lock().get(&node).copied();
+        match last_call {
+            Some(call) if call.is_unanswered && self.is_unreachable_for(node, CUT_NOTICED_AFTER) => false,
+            Some(call) if !call.is_unanswered && call.at.elapsed() < KNOWN_FOR => true,
+            _ => !self.liveness.is_down(node),
+        }
     }
 
     fn is_slow(&self, node: NodeId) -> bool {
@@ -173,6 +185,8 @@ mod tests {
         assert!(peers.call(STRANGER, Method::PING, Vec::new(), KNOWN_FOR).await.is_err());
         assert!(!peers.is_up(STRANGER));
         tokio::time::advance(KNOWN_FOR).await;
-        assert!(peers.is_up(STRANGER), "gossip has not reported it");
+        assert!(!peers.is_up(STRANGER));
+        network.serve(STRANGER, Handlers::new());
+        assert!(peers.is_up(STRANGER));
     }
 }
