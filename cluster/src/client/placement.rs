@@ -23,6 +23,10 @@ use crate::raft::{GroupKeys, OwnersRange, PlacementPart};
 use crate::shared::{Shared, SharedMap};
 
 /// Cheap to clone and to compare with an earlier version, because both share their unchanged records.
+/// From this many machines on, a cluster spares the leader of the system group (docs/internals/scale.md). Fewer machines
+/// cannot overload it.
+pub(crate) const LARGE_CLUSTER_HOSTS: usize = 10;
+
 #[derive(Clone, Debug, PartialEq)]
 pub struct Placement {
     pub map: PartitionMap,
@@ -158,6 +162,13 @@ impl Placement {
 
     pub fn group_of(&self, owner: OwnerKey) -> GroupId {
         self.map.group_of(owner)
+    }
+
+    /// Returns whether at least `count` machines are members.
+    pub fn has_hosts(&self, count: usize) -> bool {
+        let mut hosts = BTreeSet::new();
+        let mut members = self.nodes.values().filter(|record| record.state != NodeState::Removed);
+        members.any(|record| hosts.insert(record.host) && hosts.len() >= count)
     }
 
     /// Returns the losses that the cluster is built to survive.

@@ -5,7 +5,6 @@
 //! `AGE_MAX`, and every change that this client has acknowledged. The leader grants nothing, so consensus does not
 //! depend on a clock.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -13,17 +12,14 @@ use onggi_types::format::Record;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::client::placement::LARGE_CLUSTER_HOSTS;
 use crate::client::reader::{self, Answer, Query};
 use crate::client::{MetadataClient, Route};
 use crate::error::Result;
 use crate::id::GroupId;
 use crate::metadata::key::GroupSpace;
-use crate::metadata::membership::NodeState;
 use crate::metadata::view::MetadataView;
 use crate::raft::AppliedRecord;
-
-/// Up to this many machines cannot overload the leader, so all their reads are linearizable.
-const SMALL_CLUSTER_MACHINES_MAX: usize = 8;
 
 /// After this time, one reader asks the leader again, while the others continue to use the copy.
 const RENEW_AFTER: Duration = Duration::from_millis(250);
@@ -144,12 +140,7 @@ impl MetadataClient {
     }
 
     pub(super) fn is_large_cluster(&self) -> bool {
-        let placement = self.inner.proposer.placement();
-        let mut machines = BTreeSet::new();
-        placement.nodes.values().filter(|node| node.state != NodeState::Removed).any(|node| {
-            machines.insert(node.host);
-            machines.len() > SMALL_CLUSTER_MACHINES_MAX
-        })
+        self.inner.proposer.placement().has_hosts(LARGE_CLUSTER_HOSTS)
     }
 }
 

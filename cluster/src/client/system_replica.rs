@@ -4,7 +4,7 @@
 //! Invariant: `copy` never returns a replica that has applied less than the process has seen, so no job acts on the old
 //! state of a disk that has just become the holder.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Weak};
 
@@ -101,10 +101,7 @@ impl SystemReplica {
 
     /// Whether a cluster with this placement uses the feed.
     pub fn is_feed_due(&self, placement: &Placement) -> bool {
-        let mut hosts = BTreeSet::new();
-        let mut members = placement.nodes.values().filter(|record| record.state != NodeState::Removed);
-        self.level.current() >= FEED_LEVEL
-            && members.any(|record| hosts.insert(record.host) && hosts.len() >= self.feed_hosts_min)
+        self.level.current() >= FEED_LEVEL && placement.has_hosts(self.feed_hosts_min)
     }
 
     /// Whether this disk reads the holder's replica.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use onggi_types::format::Level;
 use onggi_types::layout::{Code, SpreadBuckets, Tolerance};
 
+use crate::client::placement::LARGE_CLUSTER_HOSTS;
 use crate::data::{CompressionMode, Device, EncryptionOptions, ExternalSourceHandle, RepairOptions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::ThisHost;
@@ -123,7 +124,7 @@ impl Default for ClusterOptions {
             sweep_interval: Duration::from_secs(6 * 60 * 60),
             gone_after: Duration::from_secs(10 * 60),
             mirror_after: Duration::from_secs(60),
-            feed_hosts_min: 10,
+            feed_hosts_min: LARGE_CLUSTER_HOSTS,
             copies_system_to_every_disk: false,
             repair: RepairOptions::default(),
             trees: TreeRetention::default(),

@@ -5,6 +5,7 @@ use tokio_util::sync::CancellationToken;
 use super::{FIRST, Nodes};
 use crate::client::Route;
 use crate::client::bucket_steps::JanitorPass;
+use crate::client::placement::LARGE_CLUSTER_HOSTS;
 use crate::client::recent_reads::{AGE_MAX, Recent};
 use crate::cluster::Cluster;
 use crate::error::Result;
@@ -61,7 +62,7 @@ fn read_calls(nodes: &Nodes, node: NodeId) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lookups_in_a_large_cluster_rarely_ask_the_leader_and_miss_nothing() {
-    let nodes = start(9).await;
+    let nodes = start(LARGE_CLUSTER_HOSTS as u64).await;
     let node = follower(&nodes).await;
     let cluster = nodes.on(node);
     wait_until_copy_answers(cluster).await;
@@ -102,7 +103,7 @@ async fn lookups_in_a_large_cluster_rarely_ask_the_leader_and_miss_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn jobs_in_a_large_cluster_read_the_copy_unless_it_is_behind() {
-    let nodes = start(9).await;
+    let nodes = start(LARGE_CLUSTER_HOSTS as u64).await;
     let node = follower(&nodes).await;
     let metadata = nodes.on(node).metadata();
     let has_ana = |view: &dyn MetadataView| Ok(account::query::user_by_name(view, "ana")?.is_some());
@@ -133,7 +134,7 @@ async fn every_lookup_in_a_small_cluster_is_linearizable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_janitor_leaves_a_bucket_to_the_leader_of_its_group() {
-    let nodes = start(9).await;
+    let nodes = start(LARGE_CLUSTER_HOSTS as u64).await;
     let metadata = nodes.on(FIRST).metadata();
     let owner = UserId::ROOT.owner_key();
     let created = metadata.create_bucket(UserId::ROOT, "pictures".to_owned(), String::new()).await.unwrap();
