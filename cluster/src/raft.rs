@@ -40,7 +40,6 @@ pub const LOG_DIRECTIVES: &str = "openraft=error,openraft::raft=off,openraft::co
 pub use feed::{FEED_WAIT, FeedAnswer, FeedOutcome, FeedRequest, system_index};
 #[cfg(test)]
 pub use floor::encode_first_position;
-pub use format::AppliedRecord;
 pub use group::{Group, GroupStatus};
 pub use group_keys::{GroupKeys, OwnersRange};
 pub use group_set::{GroupSet, GroupSetOptions, Opening};

@@ -8,7 +8,6 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use onggi_types::format::Record;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -16,10 +15,8 @@ use crate::client::placement::LARGE_CLUSTER_HOSTS;
 use crate::client::reader::{self, Answer, Query};
 use crate::client::{MetadataClient, Route};
 use crate::error::Result;
-use crate::id::GroupId;
-use crate::metadata::key::GroupSpace;
 use crate::metadata::view::MetadataView;
-use crate::raft::AppliedRecord;
+use crate::raft::system_index;
 
 /// After this time, one reader asks the leader again, while the others continue to use the copy.
 const RENEW_AFTER: Duration = Duration::from_millis(250);
@@ -145,8 +142,7 @@ impl MetadataClient {
 }
 
 pub(super) fn applied_index(view: &dyn MetadataView) -> Result<u64> {
-    let Some(stored) = view.get(&GroupSpace(GroupId::SYSTEM).applied())? else { return Ok(0) };
-    Ok(AppliedRecord::from_bytes(&stored)?.last_applied.map_or(0, |last| last.index))
+    Ok(system_index(view)?.unwrap_or(0))
 }
 
 #[cfg(test)]

@@ -269,6 +269,7 @@ fn measure_ranges(bed: &mut Bed) {
         bucket_range::query::home_of(view, peer);
         bucket_range::query::home_or_own_id(view, home);
         bucket_range::query::links(view, home.owner);
+        bucket_range::query::messages_at_rest(view, home.owner);
         bucket_range::query::link(view, home.owner, peer);
         bucket_range::query::waiting_messages(view, home.owner, peer);
         bucket_range::query::answer(view, peer, any());
