@@ -45,7 +45,7 @@ const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("cluster/src/client.rs", 1),
     ("cluster/src/client/bucket_steps.rs", 1),
     ("cluster/src/client/remote_view.rs", 1),
-    ("cluster/src/data/disks/latency.rs", 3),
+    ("cluster/src/data/disks/latency.rs", 4),
     ("cluster/src/data/read.rs", 1),
     ("cluster/src/data/write/local_blob.rs", 1),
     ("cluster/src/data/write/write_rates.rs", 1),

@@ -22,11 +22,11 @@ use crate::metadata::volume::{self, VolumeRecord};
 use crate::raft::{GroupKeys, OwnersRange, PlacementPart};
 use crate::shared::{Shared, SharedMap};
 
-/// Cheap to clone and to compare with an earlier version, because both share their unchanged records.
 /// From this many machines on, a cluster spares the leader of the system group (docs/internals/scale.md). Fewer machines
 /// cannot overload it.
 pub(crate) const LARGE_CLUSTER_HOSTS: usize = 10;
 
+/// Cheap to clone and to compare with an earlier version, because both share their unchanged records.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Placement {
     pub map: PartitionMap,

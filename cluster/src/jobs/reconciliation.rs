@@ -31,8 +31,11 @@ pub(crate) async fn run(client: MetadataClient) {
                 continue;
             }
             match report_if_needed(&client, group).await {
-                Ok(false) => drop(checked.insert(group)),
-                Ok(true) => {}
+                Ok(is_needed) => {
+                    if !is_needed {
+                        checked.insert(group);
+                    }
+                }
                 Err(error) => tracing::debug!(%error, group = group.0, "could not check a group for a recovery"),
             }
         }

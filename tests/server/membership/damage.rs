@@ -110,6 +110,8 @@ async fn the_database_of_one_disk_of_three_is_replaced() {
     let node = place.start();
     wait_until_safe(&node);
     store(&node).await;
+    // While the disks were added, a group may have had a single voter. That marker is removed half a second later.
+    wait("no disk is an only voter", || !place.data_dirs.iter().any(|disk| disk.join("peer/only-voter").exists()));
     assert!(node.terminate().success());
 
     // The second database cannot be opened, and the founder's database has a flipped bit that only the scrub finds.
