@@ -54,6 +54,11 @@ fn alarm(node: &Node, name: &str) -> Option<String> {
     Some(alarm["text"].as_str()?.to_owned())
 }
 
+/// While a cluster grows, a group may have a single voter. The marker on its disk is removed half a second later.
+fn wait_until_replaceable(data_dir: &Path) {
+    wait("the disk is not an only voter", || !data_dir.join("peer/only-voter").exists());
+}
+
 fn wait_for_new_database(node: &Node, data_dir: &Path) {
     let name = data_dir.join("rocks").display().to_string();
     wait("the database is replaced", || alarm(node, "OnggiFilesReplaced").is_some_and(|text| text.contains(&name)));
@@ -110,8 +115,7 @@ async fn the_database_of_one_disk_of_three_is_replaced() {
     let node = place.start();
     wait_until_safe(&node);
     store(&node).await;
-    // While the disks were added, a group may have had a single voter. That marker is removed half a second later.
-    wait("no disk is an only voter", || !place.data_dirs.iter().any(|disk| disk.join("peer/only-voter").exists()));
+    place.data_dirs.iter().for_each(|data_dir| wait_until_replaceable(data_dir));
     assert!(node.terminate().success());
 
     // The second database cannot be opened, and the founder's database has a flipped bit that only the scrub finds.
@@ -135,6 +139,7 @@ async fn the_only_disk_of_a_machine_gets_a_new_database_once_all_others_are_up()
     let directory = TempDir::new().unwrap();
     let (places, [first, second, third]) = three_nodes(&directory);
     store(&first).await;
+    wait_until_replaceable(&places[0].data_dir);
     first.kill();
     flip(&places[0].data_dir.join("rocks/CURRENT"));
     let first = places[0].start();
