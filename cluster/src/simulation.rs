@@ -62,7 +62,7 @@ use crate::testing;
 /// The seeds of `make test`, besides one for each of the first topologies. The first 24 have every plain cluster twice,
 /// and the later ones add accidents and disk faults that those lack. `make soak` runs all seeds up to its limit.
 const FIRST_SEEDS: RangeInclusive<u64> = 1..=24;
-const FURTHER_SEEDS: [u64; 6] = [30, 31, 34, 45, 50, 59];
+const FURTHER_SEEDS: [u64; 7] = [30, 31, 34, 45, 50, 59, 94];
 /// From this seed on, every fourth seed runs the next topology. Otherwise it would repeat the three nodes of the seed
 /// before it.
 const FIRST_TOPOLOGY_SEED: u64 = 101;

@@ -114,6 +114,14 @@ impl Group {
         Some(metrics.last_log_index.map_or(0, |last| last + 1).saturating_sub(next))
     }
 
+    /// Returns whether a member that is up has confirmed no entry to this leader.
+    pub fn has_member_without_entries(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        let mut members = metrics.replication.iter().flatten();
+        members
+            .any(|(node, matched)| matched.is_none() && *node != self.node.0 && self.network.peers.is_up(NodeId(*node)))
+    }
+
     /// Adds a learner, unless the node is already a member. Returns when the change is committed, not when the learner
     /// has caught up.
     pub async fn add_learner(&self, node: NodeId) -> Result<()> {

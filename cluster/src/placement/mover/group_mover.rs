@@ -78,6 +78,7 @@ impl GroupMover {
             // This node may become the leader of a group that another one leads at the moment.
             let is_quiet = due.is_empty() && !has_local_moves;
             join_all(due.into_iter().map(|group| self.advance_move(group, &placement))).await;
+            self.purge_for_emptied_voters(&placement).await;
             full_since = self.is_full(self.parts.node).then(|| full_since.unwrap_or_else(Instant::now));
             if self.parts.metadata.clock().status().is_far_off() {
                 let local_host = host_of(self.parts.node, &placement);
@@ -101,6 +102,20 @@ impl GroupMover {
                 more = self.parts.placement.changed(), if is_quiet => if !more { return },
                 () = tokio::time::sleep(if is_quiet { QUIET_INTERVAL } else { INTERVAL }) => {}
             }
+        }
+    }
+
+    /// A voter whose database was replaced accepts no entries from before the last split, and gets a snapshot only if the
+    /// log lacks them. A quiet group would never purge its log by itself.
+    async fn purge_for_emptied_voters(&self, placement: &Placement) {
+        let groups = self.parts.groups.all().into_iter().filter(|group| group.has_member_without_entries());
+        let purges = groups.map(|group| {
+            let floor = placement.keys_of(group.id()).floor();
+            async move { group.purge_through(floor, STEP_TIME_MAX).await }
+        });
+        let purges: Vec<_> = purges.collect();
+        for error in join_all(purges).await.into_iter().filter_map(Result::err) {
+            tracing::debug!(%error, "cannot purge a log for a voter without entries yet");
         }
     }
 
