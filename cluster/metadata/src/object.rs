@@ -25,6 +25,7 @@ use crate::object::import::Origin;
 use crate::object::lock::ObjectLock;
 use crate::outcome::ObjectWritten;
 use crate::replication::Replication;
+pub use crate::storage_class::StorageClass;
 
 /// Pairs of name and value, in the given order.
 pub type Pairs = Vec<(String, String)>;
@@ -85,16 +86,6 @@ pub struct CustomerKeyCheck {
     pub salt: [u8; 16],
     /// HMAC-SHA-256 of the salt under the key.
     pub mac: [u8; 32],
-}
-
-/// The storage class that the client chose. It is only reported back, and all classes are stored alike.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
-pub enum StorageClass {
-    #[default]
-    #[tag(0)]
-    Standard,
-    #[tag(1)]
-    ReducedRedundancy,
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]

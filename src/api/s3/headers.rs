@@ -51,17 +51,12 @@ pub fn storage_class(headers: &HeaderMap) -> StorageClass {
     }
 }
 
-pub fn storage_class_name(class: StorageClass) -> &'static str {
-    match class {
-        StorageClass::Standard => "STANDARD",
-        StorageClass::ReducedRedundancy => "REDUCED_REDUNDANCY",
-    }
-}
-
 /// Writes the storage class of an object, unless it is the default (Amazon S3 API Reference, "HeadObject").
 pub fn write_storage_class(class: StorageClass, reply: &mut HeaderMap) {
-    if class != StorageClass::Standard {
-        reply.insert(STORAGE_CLASS, HeaderValue::from_static(storage_class_name(class)));
+    if class != StorageClass::Standard
+        && let Ok(name) = HeaderValue::from_str(class.as_str())
+    {
+        reply.insert(STORAGE_CLASS, name);
     }
 }
 

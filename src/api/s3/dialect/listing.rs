@@ -11,7 +11,6 @@ use onggi_services::ObjectKey;
 use crate::authorize;
 use crate::dialect::headers::{content_fields, metadata_fields, to_bytes};
 use crate::error::Result;
-use crate::headers::storage_class_name;
 use crate::request::Request;
 
 /// A page ends with the entry at which its headers and tags reach this size.
@@ -115,7 +114,7 @@ impl Details<'_> {
                 }
                 content_fields(headers).for_each(|(name, value)| xml.text(name, &element_text(value)));
                 if class != StorageClass::Standard {
-                    xml.text("x-amz-storage-class", storage_class_name(class));
+                    xml.text("x-amz-storage-class", class.as_str());
                 }
             });
         }

@@ -13,7 +13,6 @@ use onggi_services::{Error, FoundObject, RESOLVE_ATTEMPTS_MAX, Services};
 use crate::bucket::encryption;
 use crate::checksum::type_name;
 use crate::error::{Result, S3Error};
-use crate::headers::storage_class_name;
 use crate::listing::parts_max;
 use crate::reply::{self, Reply, write_version};
 use crate::request::Request;
@@ -101,7 +100,7 @@ impl ObjectAttributes<'_> {
                 xml.nest("ObjectParts", |xml| parts.write(xml, self.etag.parts.unwrap_or(1)));
             }
             if requested.storage_class {
-                xml.text("StorageClass", storage_class_name(self.storage_class));
+                xml.text("StorageClass", self.storage_class.as_str());
             }
             if requested.size {
                 xml.number("ObjectSize", self.bytes);

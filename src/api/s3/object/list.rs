@@ -9,7 +9,6 @@ use onggi_services::Services;
 use crate::dialect;
 use crate::dialect::listing::Details;
 use crate::error::Result;
-use crate::headers::storage_class_name;
 use crate::listing::{self, Listing};
 use crate::owner;
 use crate::reply::{self, Reply};
@@ -86,7 +85,7 @@ impl ObjectListing<'_> {
                 if let Some(owner) = object.owner {
                     owner.write(xml, "Owner");
                 }
-                xml.text("StorageClass", storage_class_name(object.storage_class));
+                xml.text("StorageClass", object.storage_class.as_str());
                 if let Some(details) = object.details {
                     details.write(xml);
                 }

@@ -9,7 +9,6 @@ use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
 
 use crate::error::{Result, S3Error};
-use crate::headers::storage_class_name;
 use crate::listing::{Listing, MarkedPage};
 use crate::owner;
 use crate::reply::{self, Reply};
@@ -39,7 +38,7 @@ fn to_xml(page: &MarkedPage<'_>, uploads: &[UploadEntry<'_>]) -> String {
                 xml.text("UploadId", &upload.upload_id);
                 page.owner.write(xml, "Initiator");
                 page.owner.write(xml, "Owner");
-                xml.text("StorageClass", storage_class_name(upload.storage_class));
+                xml.text("StorageClass", upload.storage_class.as_str());
                 xml.text("Initiated", &iso_8601(upload.initiated_ms));
                 write_checksum_kind(xml, upload.checksum);
             });

@@ -11,7 +11,6 @@ use crate::bucket::versioning;
 use crate::dialect;
 use crate::dialect::listing::Details;
 use crate::error::{Result, S3Error};
-use crate::headers::storage_class_name;
 use crate::listing::{Listing, MarkedPage};
 use crate::owner;
 use crate::reply::{self, Reply};
@@ -70,7 +69,7 @@ fn write_version(xml: &mut XmlWriter, page: &MarkedPage<'_>, version: &VersionEn
         }
         page.owner.write(xml, "Owner");
         if let Some(object) = &version.object {
-            xml.text("StorageClass", storage_class_name(object.storage_class));
+            xml.text("StorageClass", object.storage_class.as_str());
         }
         if let Some(details) = version.details {
             details.write(xml);

@@ -18,7 +18,6 @@ use crate::bucket::{encryption, lifecycle};
 use crate::checksum::request::{completed_checksum, upload_checksum};
 use crate::checksum::{self, element_name, parse_value, type_name};
 use crate::error::{ErrorCode, Result, S3Error};
-use crate::headers::storage_class_name;
 use crate::listing;
 use crate::object::new_object::NewObject;
 use crate::object::origin;
@@ -162,7 +161,7 @@ impl PartListing<'_> {
             }
             self.owner.write(xml, "Initiator");
             self.owner.write(xml, "Owner");
-            xml.text("StorageClass", storage_class_name(self.storage_class));
+            xml.text("StorageClass", self.storage_class.as_str());
         })
     }
 }
