@@ -20,9 +20,11 @@ CONDA_PACKAGES = [
     "minio-server=2025.01.20.14.49.07",
     "minio-client=2025.08.13.08.35.41",
     "garage=2.2.0",
+    "seaweedfs=4.18",
     "opentofu=1.11.5",
     "vault=2.0.1",
 ]
+CONDA_PROGRAMS = ["minio", "mc", "garage", "weed", "tofu", "vault"]
 
 
 class InstallError(Exception):
@@ -126,10 +128,10 @@ def _install_debian(folder: Path) -> None:
 
 def _install_conda(folder: Path) -> None:
     """Debian does not have these programs."""
-    if shutil.which("tofu") and shutil.which("vault"):
+    if all(shutil.which(program) for program in CONDA_PROGRAMS):
         return
     if shutil.which("micromamba") is None:
-        raise InstallError("install micromamba, or OpenTofu and Vault, so that they are on the PATH")
+        raise InstallError(f"install micromamba, or put these programs on the PATH: {', '.join(CONDA_PROGRAMS)}")
     channel = ["--override-channels", "--channel", "conda-forge"]
     command = ["micromamba", "create", "--yes", "--quiet", "--prefix", str(folder / "prefix"), *channel, *CONDA_PACKAGES]
     _run(command, " ".join(command))
