@@ -23,6 +23,7 @@ mod outbox;
 mod plan;
 mod recover;
 mod region;
+mod remote;
 mod scrub;
 mod second_factor;
 pub mod server;

@@ -49,6 +49,7 @@ use crate::metadata::key::GroupSpace;
 use crate::metadata::notification::EventRequest;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::view::MetadataView;
+use crate::remote::Remotes;
 
 pub use held_view::HeldView;
 pub(crate) use proposal_checks::ProposalAdmission;
@@ -318,6 +319,10 @@ impl MetadataClient {
     /// Whether this node leads the owner's group, as far as it knows.
     pub fn leads(&self, owner: OwnerKey) -> bool {
         self.inner.proposer.leads(owner)
+    }
+
+    pub fn remotes(&self) -> Remotes {
+        Remotes::new(self.clone(), self.inner.host.remote_clients().clone())
     }
 
     pub fn clock(&self) -> &ClusterClock {

@@ -31,6 +31,7 @@ use crate::metadata::membership::disk_kind::DiskKind;
 use crate::peer::{Caller, Handler, Liveness, Method, Payload, Peers, SlowReports};
 use crate::placement::ReplicaMaps;
 use crate::placement::mover::SharedPlacement;
+use crate::remote::RemoteClients;
 
 /// A host is idle after this time without client traffic. It is longer than the pauses of a client that sends one
 /// request after the other, and than `POLL_INTERVAL`, so that other hosts miss no request.
@@ -56,6 +57,7 @@ pub struct ThisHost {
     pub(crate) replica_maps: ReplicaMaps,
     pub(crate) confirmed_index: ConfirmedIndex,
     pub(crate) slow_reports: SlowReports,
+    remote_clients: RemoteClients,
 }
 
 #[derive(Debug, PartialEq, Field, Record)]
@@ -83,6 +85,10 @@ impl ThisHost {
     /// Returns what gossip says about other disks, for the connections of each disk of this process.
     pub fn liveness(&self) -> &Liveness {
         self.gossip.liveness()
+    }
+
+    pub fn remote_clients(&self) -> &RemoteClients {
+        &self.remote_clients
     }
 
     /// Records client traffic: a request or a piece of a body.

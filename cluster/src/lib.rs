@@ -18,6 +18,7 @@ pub mod peer;
 pub mod placement;
 mod raft;
 pub mod recovery;
+pub mod remote;
 pub mod shared;
 #[cfg(test)]
 mod simulation;

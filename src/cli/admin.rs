@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 
 use crate::cli::{
     apply, bucket, clock, cluster, encryption_key, group, key, ldap, limit, lost, mail, master_key, minio_rights, node,
-    notification_target, plan, region, scrub, space, status, team, token, trace, user,
+    notification_target, plan, region, remote, scrub, space, status, team, token, trace, user,
 };
 use onggi_cli_support::connection::ConnectionArguments;
 use onggi_cli_support::https::{AdminClient, working_data_dir};
@@ -80,6 +80,9 @@ enum Noun {
     /// Manage regions: other clusters that buckets and drives are replicated to
     #[command(subcommand)]
     Region(region::RegionCommand),
+    /// Manage remotes: buckets of other S3 stores that serve as mirrors, sources and tiers
+    #[command(subcommand)]
+    Remote(remote::RemoteCommand),
     /// Manage the webhooks that receive bucket notifications
     #[command(subcommand)]
     NotificationTarget(notification_target::NotificationTargetCommand),
@@ -134,6 +137,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
         Noun::Node(command) => node::run(&client, command, json).await,
         Noun::Token(command) => token::run(&client, command, json).await,
         Noun::Region(command) => region::run(&client, command, json).await,
+        Noun::Remote(command) => remote::run(&client, command, json).await,
         Noun::NotificationTarget(command) => notification_target::run(&client, command, json).await,
         Noun::Mail(command) => mail::run(&client, &connection.endpoint, command, json).await,
         Noun::Status => status::run(&client, json).await,

@@ -271,6 +271,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::NoSuchDestination
         | Refusal::NoSuchRegion
         | Refusal::NoSuchRegionToken
+        | Refusal::NoSuchRemote
         | Refusal::NoSuchNotificationTarget => ErrorKind::NotFound,
         Refusal::AlreadyInitialized
         | Refusal::UserExists
@@ -287,6 +288,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::GrantExists
         | Refusal::TransferExists
         | Refusal::RegionExists
+        | Refusal::RemoteExists
         | Refusal::RegionKnown { .. } => ErrorKind::AlreadyExists,
         Refusal::RootUser
         | Refusal::UserOwnsBuckets
@@ -343,6 +345,10 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::TeamFull { .. }
         | Refusal::InTooManyTeams { .. }
         | Refusal::StaleNamedKey
+        | Refusal::RemoteInUse { .. }
+        | Refusal::StaleRemote
+        | Refusal::RemotePlaceFixed
+        | Refusal::TooManyRemotes { .. }
         | Refusal::NamedKeyEnabled
         | Refusal::TooManyKeyVersions { .. }
         | Refusal::StalePerson

@@ -145,6 +145,7 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
         SystemChange::ChangeMail(change) => crate::mail::apply::change(draft, change),
         SystemChange::SetMasterKeys(record) => crate::master_keys::set(draft, record),
         SystemChange::ChangeNamedKey { name, change } => named_key::change(draft, name, change),
+        SystemChange::ChangeRemote(change) => crate::remote::change(draft, change),
         SystemChange::SetDialect { dialect, expected } => crate::dialect::set(draft, *dialect, *expected),
         SystemChange::SetRateLimit(limit) => crate::rate_limit::set(draft, limit),
         SystemChange::ChangePerson(change) => account::person::change(draft, change),

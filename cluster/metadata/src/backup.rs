@@ -29,6 +29,7 @@ use crate::object::command::NewContent;
 use crate::object::external::{ExternalBodyRecord, ExternalTotals};
 use crate::object::{Compression, Content, references};
 use crate::outcome::{Outcome, Refusal};
+use crate::remote::{RemoteUse, RemoteUseRecord};
 use crate::segments::stored_bytes;
 use crate::spread::SpreadKeysRecord;
 use crate::tree::TreeRecord;
@@ -423,6 +424,11 @@ fn put_system_row(draft: &mut Draft<'_>, row: &StoredRow) -> Decision<()> {
                 }
                 _ => {}
             }
+        }
+        SystemKey::Remote(_) => return crate::remote::restore(draft, read(row)?),
+        // A backup has no tiers.
+        SystemKey::RemoteUse { .. } if matches!(read::<RemoteUseRecord>(row)?.used_by, RemoteUse::TierOf { .. }) => {
+            return Ok(());
         }
         // Root may have had more buckets in this cluster.
         SystemKey::SpreadKeys(_) => {

@@ -34,6 +34,7 @@ pub mod owner_change;
 pub mod rate_limit;
 mod refusal;
 pub mod region;
+pub mod remote;
 pub mod replication;
 pub mod secret_box;
 pub mod segments;

@@ -52,6 +52,10 @@ pub const REGION_URLS: usize = 64;
 pub const ZONE_CHARACTERS: usize = ZONE_CHARS_MAX;
 pub const RELEASE_CHARACTERS: usize = 64;
 pub const NOTIFICATION_TARGET_NAME_BYTES: usize = 64;
+pub const REMOTES: usize = 1000;
+pub const REMOTE_NAME_BYTES: usize = 63;
+/// Leaves half of the length of a key to the objects.
+pub const REMOTE_PREFIX_BYTES: usize = OBJECT_KEY_BYTES / 2;
 
 /// All WebDAV properties of an entry together.
 pub const DAV_PROPERTIES_BYTES: usize = 8 << 10;
@@ -235,6 +239,15 @@ static TABLE: &[Row] = &[
         NOTIFICATION_TARGET_NAME_BYTES,
         &["NotificationTargetRecord.name", "RemoveNotificationTarget.name", "SettleEvents.target"],
     ),
+    row("the name of the remote", REMOTE_NAME_BYTES, &["AddRemote.name"]),
+    row("the address of the remote", HOST_PORT_BYTES + 8, &["RemoteSettings.endpoint"]),
+    row("the bucket of the remote", 255, &["RemoteSettings.bucket"]),
+    row("the prefix of the remote", REMOTE_PREFIX_BYTES, &["RemoteSettings.prefix"]),
+    row("the region of the remote", LOCATION_BYTES, &["RemoteSettings.region"]),
+    row("the access key of the remote", MINIO_ACCESS_KEY_BYTES, &["RemoteSettings.access_key"]),
+    row("the secret key of the remote", SECRET_KEY_BYTES + SEAL_BYTES, &["RemoteSettings.sealed_secret"]),
+    row("the certificate authority of the remote", 32 << 10, &["RemoteSettings.authority"]),
+    row("the use of the remote", 64, &["TierOf.class", "SourceOf.name"]),
     row("the address of the notification target", 2048, &["NotificationTargetRecord.url"]),
     row("the token of the notification target", 4096 + SEAL_BYTES, &["NotificationTargetRecord.sealed_token"]),
     row(

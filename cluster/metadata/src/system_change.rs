@@ -23,6 +23,7 @@ use crate::named_key::KeyChange;
 use crate::notification::NotificationTargetRecord;
 use crate::rate_limit::RateLimitRecord;
 use crate::region::{AccountsReport, HomeRevision, MirrorUser, NewRegion, RegionUpdate};
+use crate::remote::RemoteChange;
 use crate::transfer::TransferChange;
 use crate::volume::tolerance::FailureTolerance;
 
@@ -295,6 +296,9 @@ pub enum SystemChange {
     #[tag(92, level = 2 as NAMED_KEYS_LEVEL)]
     #[effects(regions = Local)]
     ChangeNamedKey { name: String, change: KeyChange },
+    #[tag(100, level = 4 as REMOTES_LEVEL)]
+    #[effects(regions = Local)]
+    ChangeRemote(RemoteChange),
     #[tag(93, level = 2)]
     #[effects(regions = Sent)]
     ChangePerson(PersonChange),

@@ -21,6 +21,7 @@ mod notification_targets;
 mod outboxes;
 mod rate_limits;
 mod regions;
+mod remotes;
 mod second_factor;
 mod spaces;
 mod storage;
@@ -66,6 +67,7 @@ pub fn subjects() -> Vec<Subject> {
         lost::subject(),
         regions::subject(),
         outboxes::subject(),
+        remotes::subject(),
         backup::subject(),
     ]
 }

@@ -11,6 +11,7 @@ use crate::id::{
     VolumeId,
 };
 use crate::object::alias::VersionAlias;
+use crate::remote::RemoteId;
 use crate::replication::DestinationId;
 use crate::tree::twins::{Side, SideEntry};
 
@@ -64,6 +65,7 @@ fixed_length! {
     UserId: id => id.0.to_be_bytes(), bytes => UserId(u64::from_be_bytes(bytes));
     BucketId: id => id.0.to_be_bytes(), bytes => BucketId(u64::from_be_bytes(bytes));
     NodeId: id => id.0.to_be_bytes(), bytes => NodeId(u64::from_be_bytes(bytes));
+    RemoteId: id => id.0.to_be_bytes(), bytes => RemoteId(u64::from_be_bytes(bytes));
     EntryId: id => id.0.to_be_bytes(), bytes => EntryId(u64::from_be_bytes(bytes));
     GrantId: id => id.0.to_be_bytes(), bytes => GrantId(u64::from_be_bytes(bytes));
     VersionId: id => id.0, bytes => VersionId(bytes);

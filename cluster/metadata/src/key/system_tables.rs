@@ -5,6 +5,7 @@ use super::SystemSpace;
 use super::part::{Escaped, Part};
 use super::table::{self, Table, keys};
 use crate::id::{BucketId, ClusterId, DiskId, EntryId, GroupId, LinkId, NodeId, TokenId, UserId, VolumeId};
+use crate::remote::RemoteId;
 use crate::view::KeyRange;
 
 keys! {
@@ -173,6 +174,12 @@ keys! {
         /// `NamedKeyRecord`
         0x22 named_key = NamedKey { name: String }, named_keys();
             backup: WithKey, regions: Local, split: Stays, delete: Kept, quota: Free, bytes: None, key: Sealed;
+        /// `RemoteRecord`. It is restored even without the master key, so that what refers to it only needs a new key.
+        0xA0 remote = Remote(RemoteId), remotes();
+            backup: Copied, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: Sealed;
+        /// `RemoteUseRecord`
+        0xA1 remote_use = RemoteUse { remote: RemoteId, label: String }, remote_uses(remote: RemoteId);
+            backup: Copied, regions: Local, split: Stays, delete: Kept, quota: Free, bytes: None, key: None;
         /// `TeamRecord`
         0x70 team = Team(UserId), teams();
             backup: Copied, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;

@@ -1,0 +1,19 @@
+//! `onggi admin remote`: manages remotes, and makes them mirrors, sources and tiers.
+
+mod manage;
+
+use anyhow::Result;
+use clap::Subcommand;
+use onggi_cli_support::https::AdminClient;
+
+#[derive(Debug, Subcommand)]
+pub enum RemoteCommand {
+    #[command(flatten)]
+    Manage(manage::ManageCommand),
+}
+
+pub async fn run(client: &AdminClient, command: RemoteCommand, json: bool) -> Result<()> {
+    match command {
+        RemoteCommand::Manage(command) => manage::run(client, command, json).await,
+    }
+}
