@@ -3,6 +3,8 @@
 //! Invariant: nothing that is opened through `Remotes` changes a read-only remote.
 
 mod error;
+#[cfg(any(test, feature = "simulation"))]
+pub mod memory;
 mod read_only;
 mod types;
 
@@ -82,6 +84,11 @@ pub trait RemoteStore: Send + Sync + 'static {
 
     /// Succeeds if there is no such upload.
     fn abort_upload<'a>(&'a self, key: &'a str, upload: &'a str) -> RemoteFuture<'a, ()>;
+
+    /// Returns the region that the remote has asked for in an error, if any. Later calls are signed for that region.
+    fn demanded_region(&self) -> Option<String> {
+        None
+    }
 }
 
 /// Makes the client of a remote, without calling it.

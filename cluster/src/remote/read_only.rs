@@ -28,6 +28,10 @@ impl ReadOnly {
 }
 
 impl RemoteStore for ReadOnly {
+    fn demanded_region(&self) -> Option<String> {
+        self.store.demanded_region()
+    }
+
     fn is_versioned(&self) -> RemoteFuture<'_, bool> {
         self.store.is_versioned()
     }
