@@ -268,7 +268,7 @@ impl DataClient {
     /// Like `read`, but does not decrypt or decompress, so `range` refers to the stored bytes. `bytes` is the size of the
     /// body before encryption (`Compression::body_bytes`).
     pub(crate) fn read_stored(&self, blob: BlobId, bytes: u64, chunk_bytes: u32, range: Range<u64>) -> ContentStream {
-        let content = Content::Blob { blob, chunk_bytes, compression: None };
+        let content = Content::Blob { blob, chunk_bytes, compression: None, written_as: None };
         let stored = read::read(&self.inner.reads, &self.inner.budget, &content, stored_bytes(blob, bytes), range);
         self.pin([&content]).attach_to(Box::pin(stored.map_ok(Piece::into_bytes)))
     }
@@ -346,6 +346,7 @@ impl DataClient {
         };
         let key_blob = match content {
             Content::Inline { written_as, .. } => written_as.unwrap_or(blob),
+            Content::Blob { written_as: Some(written_as), .. } => *written_as,
             _ => blob.without_volume(),
         };
         let Some(decryptor) = key.map(|key| BodyDecryptor::new(key, key_blob, bytes, range)) else {

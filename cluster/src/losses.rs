@@ -407,7 +407,7 @@ fn rows(view: &dyn MetadataView, range: &KeyRange) -> Result<(Vec<Row>, Option<V
             None => continue,
         };
         let in_chunks = |(content, bytes)| match content {
-            Content::Blob { blob, chunk_bytes, compression } => {
+            Content::Blob { blob, chunk_bytes, compression, .. } => {
                 Some((blob, Compression::body_bytes(compression, bytes), chunk_bytes))
             }
             _ => None,

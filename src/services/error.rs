@@ -259,6 +259,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::NoSuchGroup
         | Refusal::NoSuchEntry
         | Refusal::NoSuchRevision
+        | Refusal::NoSuchTier
         | Refusal::NoSuchComment
         | Refusal::NoSuchTrashItem
         | Refusal::NoSuchSession
@@ -278,6 +279,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::AccessKeyExists
         | Refusal::IamUserExists
         | Refusal::TeamExists
+        | Refusal::TierExists
         | Refusal::NamedKeyExists
         | Refusal::BucketNameTaken
         | Refusal::BucketOwnedByYou
@@ -304,6 +306,8 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::NodeHoldsGroups { .. }
         | Refusal::NodeHoldsVolumes { .. }
         | Refusal::StaleVolume
+        | Refusal::StaleTier
+        | Refusal::TooManyTiers { .. }
         | Refusal::TooFewNodes { .. }
         | Refusal::StaleGroup
         | Refusal::SplitUnderWay { .. }
@@ -374,6 +378,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::ChecksumAlgorithmMismatch
         | Refusal::InvalidGroup
         | Refusal::InvalidVolume
+        | Refusal::InvalidTier
         | Refusal::InvalidMove
         | Refusal::TooManyRanges { .. }
         | Refusal::InvalidBoundary

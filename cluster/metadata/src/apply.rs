@@ -178,8 +178,9 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
             membership::groups::finish_split(draft, *child, voters, *floor)
         }
         SystemChange::CreateVolumes { last, data_shards, holders } => {
-            volume::create(draft, *last, *data_shards, holders)
+            volume::create_in(draft, None, *last, *data_shards, holders)
         }
+        SystemChange::ChangeTier(change) => crate::tier::change(draft, change),
         SystemChange::DetachBytes { group, owners, parts } => volume::detach(draft, *group, *owners, *parts),
         SystemChange::SetVolumeTarget { volume, target, expected_step } => {
             volume::set_target(draft, *volume, target, *expected_step)

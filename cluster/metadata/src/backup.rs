@@ -62,7 +62,7 @@ impl ReferencedBlob {
         let Some(mut referencing) = ReferencingRecord::read(&row.key, &row.value)? else { return Ok(Vec::new()) };
         let mut blobs = Vec::new();
         for (content, plain_bytes) in referencing.contents() {
-            if let Content::Blob { blob, chunk_bytes, compression } = *content {
+            if let Content::Blob { blob, chunk_bytes, compression, .. } = *content {
                 let bytes = Compression::body_bytes(compression, plain_bytes);
                 blobs.push(Self { blob, bytes, plain_bytes, chunk_bytes });
             }

@@ -156,7 +156,7 @@ fn bucket_name() -> BucketNameRecord {
 /// Returns a sample of every kind of record, and of every variant inside them.
 fn records() -> Vec<Sample> {
     let marker = VersionRecord { kind: VersionKind::DeleteMarker, is_null: false, ..object(Content::Empty) };
-    let chunked = Content::Blob { blob: blob(), chunk_bytes: 4 << 20, compression: None };
+    let chunked = Content::Blob { blob: blob(), chunk_bytes: 4 << 20, compression: None, written_as: None };
     let parts = Content::Parts { bucket: BucketId(3), upload: UPLOAD };
     let counters = Counters { objects: 1, versions: 2, delete_markers: 300, uploads: 0, bytes: u64::MAX };
     let part = PartRecord {

@@ -43,6 +43,7 @@ pub mod storage_class;
 pub mod system_change;
 #[cfg(any(test, feature = "simulation"))]
 pub mod testing;
+pub mod tier;
 pub mod transfer;
 pub mod tree;
 pub mod upload;

@@ -52,6 +52,7 @@ pub const REGION_URLS: usize = 64;
 pub const ZONE_CHARACTERS: usize = ZONE_CHARS_MAX;
 pub const RELEASE_CHARACTERS: usize = 64;
 pub const NOTIFICATION_TARGET_NAME_BYTES: usize = 64;
+pub const TIERS: usize = 64;
 pub const REMOTES: usize = 1000;
 pub const REMOTE_NAME_BYTES: usize = 63;
 /// Leaves half of the length of a key to the objects.

@@ -121,9 +121,16 @@ pub enum Content {
         written_as: Option<BlobId>,
     },
     /// In chunks, of which all but the last one have `chunk_bytes`.
-    #[tag(2, level = 1, omits(compression))]
-    #[tag(4, level = 4, unwraps(compression))]
-    Blob { blob: BlobId, chunk_bytes: u32, compression: Option<Compression> },
+    #[tag(2, level = 1, omits(compression, written_as))]
+    #[tag(4, level = 4, unwraps(compression), omits(written_as))]
+    #[tag(7, level = 4, unwraps(written_as))]
+    Blob {
+        blob: BlobId,
+        chunk_bytes: u32,
+        compression: Option<Compression>,
+        /// The id from which the key of an encrypted blob is derived, if it was copied to or from a tier since.
+        written_as: Option<BlobId>,
+    },
     /// In the parts that the `ManifestRecord` of this upload lists. They stay in the bucket of the upload, even if a
     /// copy in another bucket refers to them and the upload's bucket is deleted.
     #[tag(3, level = 1)]

@@ -192,6 +192,11 @@ refusals! {
     193 => TooManyTeams { max: u64 } ("there cannot be more than {max} teams"),
     194 => TeamFull { max: u64 } ("a team cannot have more than {max} members"),
     195 => InTooManyTeams { max: u64 } ("a user cannot be in more than {max} teams"),
+    196 => NoSuchTier ("the storage class has no tier; `onggi admin tier list` shows them"),
+    197 => TierExists ("the storage class already has another location: drain and remove its tier first"),
+    198 => StaleTier ("the tier was changed in the meantime; try again"),
+    199 => InvalidTier ("STANDARD cannot have a tier, and a code needs 2 to 12 data shards and 1 to 4 parity shards"),
+    200 => TooManyTiers { max: u64 } ("there cannot be more than {max} tiers"),
     /// The record was changed after the proposer read it.
     150 => StaleVolume ("the volume's record was changed in the meantime"),
     151 => InvalidVolume ("a volume's disks must be members, each named once, or twice for shards"),

@@ -24,6 +24,7 @@ use crate::notification::NotificationTargetRecord;
 use crate::rate_limit::RateLimitRecord;
 use crate::region::{AccountsReport, HomeRevision, MirrorUser, NewRegion, RegionUpdate};
 use crate::remote::RemoteChange;
+use crate::tier::TierChange;
 use crate::transfer::TransferChange;
 use crate::volume::tolerance::FailureTolerance;
 
@@ -262,6 +263,9 @@ pub enum SystemChange {
     #[tag(88, level = 3)]
     #[effects(regions = Local)]
     SwitchCode { volume: VolumeId, expected_step: u64 },
+    #[tag(141, level = 4 as TIERS_LEVEL)]
+    #[effects(regions = Local)]
+    ChangeTier(TierChange),
     #[tag(90, level = 2)]
     #[effects(regions = Local)]
     ChangeIamUser { account: UserId, name: String, change: IamChange },

@@ -20,6 +20,7 @@ use crate::membership::partition_map::PartitionMap;
 use crate::membership::{self, GroupRecord, HOSTS_MIN, MIRROR_HOSTS, NodeRecord, NodeState, RangeRecord};
 use crate::outcome::{Outcome, Refusal};
 use crate::system_change::SystemChange;
+use crate::tier::{LAST_LOCAL_VOLUME, TierId, VolumeTier};
 use crate::view::{MetadataView, record};
 use crate::volume::recoding::Recoding;
 use crate::volume::tolerance::{FAILURES_MAX, FailureTolerance};
@@ -44,6 +45,9 @@ pub struct VolumeRecord {
     pub data_shards: u16,
     #[since(level = 3)]
     pub recoding: Option<Recoding>,
+    /// Set if the volume takes only the blobs of one storage class (docs/internals/tiers.md).
+    #[since(level = 4)]
+    pub tier: Option<VolumeTier>,
 }
 
 /// How many disks or hosts may be lost at once (docs/internals/safety.md).
@@ -72,16 +76,30 @@ pub enum Holds {
 impl VolumeRecord {
     /// Returns the record of a volume for new blobs that stays on `holders`.
     pub fn settled(volume: VolumeId, holders: Vec<NodeId>, data_shards: u16) -> Self {
-        Self { volume, target: holders.clone(), holders, step: 0, holds: Holds::New, data_shards, recoding: None }
+        Self {
+            volume,
+            target: holders.clone(),
+            holders,
+            step: 0,
+            holds: Holds::New,
+            data_shards,
+            recoding: None,
+            tier: None,
+        }
     }
 
     pub fn is_settled(&self) -> bool {
         self.holders == self.target && self.recoders().is_empty()
     }
 
-    /// Returns whether new blobs may be written to the volume at all.
+    /// Returns whether ordinary new blobs may be written to the volume at all.
     pub fn is_open(&self) -> bool {
-        self.holds == Holds::New && self.recoding.is_none()
+        self.holds == Holds::New && self.recoding.is_none() && self.tier.is_none()
+    }
+
+    /// Returns the tier whose new blobs may be written to the volume.
+    pub fn open_for_tier(&self) -> Option<TierId> {
+        if self.recoding.is_none() { self.tier.map(|tier| tier.id) } else { None }
     }
 
     /// Returns how many shards may be lost, and so how many one disk or host may have. It is 0 for a volume with full
@@ -152,7 +170,7 @@ pub const PARITY_SHARDS_MAX: usize = 4;
 pub const LEVEL_3_PARITY_SHARDS_MAX: usize = 2;
 
 /// Returns whether a volume may have this erasure code. Below format level 4, any number of data shards is accepted.
-fn is_valid_code(draft: &Draft<'_>, data_shards: u16, parity_shards: usize) -> bool {
+pub(crate) fn is_valid_code(draft: &Draft<'_>, data_shards: u16, parity_shards: usize) -> bool {
     if draft.level >= SystemChange::DOMAINS_LEVEL {
         data_shards <= u16::from(*Code::DATA_SHARDS.end()) && (1..=PARITY_SHARDS_MAX).contains(&parity_shards)
     } else {
@@ -179,8 +197,9 @@ pub(crate) fn set_domain_tolerance(draft: &mut Draft<'_>, tolerance: FailureTole
 
 /// Creates a volume for each of `holders`. `last` is the last volume that the proposer knew, so that two proposers do not
 /// both create what is missing.
-pub(crate) fn create(
+pub(crate) fn create_in(
     draft: &mut Draft<'_>,
+    tier: Option<VolumeTier>,
     last: VolumeId,
     data_shards: u16,
     holders: &[Vec<NodeId>],
@@ -195,7 +214,17 @@ pub(crate) fn create(
         }
     }
     let records = holders.iter().map(|holders| (holders.clone(), Holds::New)).collect();
-    put_new(draft, last, data_shards, records)
+    put_new(draft, tier, last, data_shards, records)
+}
+
+/// Makes the volumes of a tier ordinary ones.
+pub(crate) fn release_from_tier(draft: &mut Draft<'_>, tier: TierId) -> Decision<()> {
+    for volume in volumes(draft.view())? {
+        if volume.tier.is_some_and(|own| own.id == tier) {
+            put(draft, VolumeRecord { tier: None, ..volume });
+        }
+    }
+    Ok(())
 }
 
 /// Turns the bytes that are stored with a group into volumes, on the nodes that have them. Refused while the group is
@@ -214,7 +243,7 @@ pub(crate) fn detach(draft: &mut Draft<'_>, group: GroupId, owners: RangeRecord,
     }
     let records = (0..parts).map(|part| (record.voters.clone(), Holds::Old { owners, part, parts })).collect();
     let last = last_volume(draft)?;
-    put_new(draft, last, 0, records)
+    put_new(draft, None, last, 0, records)
 }
 
 pub(crate) fn set_target(
@@ -355,15 +384,16 @@ fn check_placement(draft: &Draft<'_>, holders: &[NodeId], shards_per_node_max: u
 
 fn put_new(
     draft: &mut Draft<'_>,
+    tier: Option<VolumeTier>,
     last: VolumeId,
     data_shards: u16,
     new: Vec<(Vec<NodeId>, Holds)>,
 ) -> Decision<Outcome> {
-    if new.len() as u64 > u64::from(VolumeId::MAX.0 - last.0) {
+    if new.len() as u64 > u64::from(LAST_LOCAL_VOLUME.0.saturating_sub(last.0)) {
         return Err(Refusal::InvalidVolume.into());
     }
     for (number, (holders, holds)) in (last.0 + 1..).zip(new) {
-        put(draft, VolumeRecord { holds, ..VolumeRecord::settled(VolumeId(number), holders, data_shards) });
+        put(draft, VolumeRecord { holds, tier, ..VolumeRecord::settled(VolumeId(number), holders, data_shards) });
     }
     Ok(Outcome::Done)
 }

@@ -128,7 +128,7 @@ impl Template {
         let space = find_bucket(state)?;
         let record: VersionRecord = required(state, &space.object(SOURCE))?;
         let VersionKind::Object(object) = &record.kind else { bail!("{SOURCE} is no object") };
-        let Content::Blob { blob, chunk_bytes, compression } = object.content else {
+        let Content::Blob { blob, chunk_bytes, compression, .. } = object.content else {
             bail!("{SOURCE} is not stored in chunks")
         };
         let content = NewContent::in_volume(blob, object.bytes, chunk_bytes).with_compression(compression);

@@ -17,7 +17,9 @@ use crate::membership::{GroupRecord, NodeUpdate, RangeRecord};
 use crate::notification::NotificationTargetRecord;
 use crate::rate_limit::{RateLimitRecord, RateSubject};
 use crate::region::{HomeRevision, MirrorUser, NewRegion, RegionUpdate};
+use crate::storage_class::StorageClass;
 use crate::testing::{access_key, initialization, new_node};
+use crate::tier::{TierChange, TierDisks, TierLocation};
 use crate::volume;
 use crate::volume::tolerance::FailureTolerance;
 
@@ -269,6 +271,11 @@ fn volumes(bed: &mut Bed) {
         bed.flat(SystemChange::FinishRecoding { volume, node, target_step });
     }
     bed.flat(SystemChange::SwitchCode { volume, expected_step: step(bed) });
+    let class = StorageClass::GLACIER;
+    let location = TierLocation::Local { disks: TierDisks::Hdd, data_shards: 0, parity_shards: 0 };
+    bed.flat(SystemChange::ChangeTier(TierChange::SetTier { class, location }));
+    bed.flat(SystemChange::ChangeTier(TierChange::DrainTier { class }));
+    bed.linear(SystemChange::ChangeTier(TierChange::RemoveTier { class, epoch: 2 }));
 }
 
 fn groups(bed: &mut Bed) {

@@ -203,8 +203,18 @@ fn only_a_compressed_blob_has_a_new_tag() {
     let blob = super::blob();
     let id = &blob.as_bytes()[..];
     let compression = Some(Compression { plain_prefix_bytes: 2, compressed_bytes: 7 });
-    check(&[&[2][..], id, &[4]].concat(), 1, Content::Blob { blob, chunk_bytes: 4, compression: None });
-    check(&[&[4][..], id, &[4, 2, 7]].concat(), 4, Content::Blob { blob, chunk_bytes: 4, compression });
+    check(
+        &[&[2][..], id, &[4]].concat(),
+        1,
+        Content::Blob { blob, chunk_bytes: 4, compression: None, written_as: None },
+    );
+    check(
+        &[&[4][..], id, &[4, 2, 7]].concat(),
+        4,
+        Content::Blob { blob, chunk_bytes: 4, compression, written_as: None },
+    );
+    let copied = Content::Blob { blob, chunk_bytes: 4, compression: None, written_as: Some(blob) };
+    check(&[&[7][..], id, &[4, 0], id].concat(), 4, copied);
     let new = NewContent::in_volume(blob, 9, 4);
     check(&[&[9, 2][..], id, &[4, 0]].concat(), 1, new.clone());
     check(&[&[9, 5][..], id, &[4, 2, 7, 0]].concat(), 4, new.with_compression(compression));

@@ -66,6 +66,9 @@ keys! {
         /// `SavingRecord`, while the owner has blobs that compression has made smaller.
         0x70 saving = Saving;
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `TierUsageRecord`, while the owner has blobs in remote tiers.
+        0xB1 tier_usage = TierUsage;
+            backup: Omitted, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         /// `ExternalTotals`, while the owner has external bodies.
         0x71 external_totals = ExternalTotals;
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;

@@ -116,6 +116,9 @@ keys! {
         /// `VolumeRecord`
         0x1E volume = Volume(VolumeId), volumes();
             backup: Omitted, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;
+        /// `TiersRecord`. A restore puts all blobs on the disks of the new cluster.
+        0xB0 tiers = Tiers;
+            backup: Omitted, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;
         /// `ToleranceRecord`
         0x30 tolerance = Tolerance;
             backup: Omitted, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;

@@ -31,10 +31,12 @@ impl Field for NewContent {
         match (self.content.clone(), self.synced_on.clone()) {
             (Content::Empty, _) => Carried::Empty,
             (Content::Inline { blob, .. }, _) => Carried::Inline { blob },
-            (Content::Blob { blob, chunk_bytes, compression: None }, Some(synced_on)) => {
+            (Content::Blob { blob, chunk_bytes, compression: None, written_as: None }, Some(synced_on)) => {
                 Carried::SyncedBlob { blob, chunk_bytes, synced_on }
             }
-            (Content::Blob { blob, chunk_bytes, compression }, _) => Carried::Blob { blob, chunk_bytes, compression },
+            (Content::Blob { blob, chunk_bytes, compression, written_as }, _) => {
+                Carried::Blob { blob, chunk_bytes, compression, written_as }
+            }
             (Content::Parts { bucket, upload }, _) => Carried::Parts { bucket, upload },
             (Content::External { body }, _) => Carried::External { body },
         }
@@ -47,13 +49,13 @@ impl Field for NewContent {
         let (content, synced_on) = match Carried::read(decoder)? {
             Carried::Empty => (Content::Empty, None),
             Carried::Inline { blob } => (Content::Inline { blob, written_as: None }, None),
-            Carried::Blob { blob, chunk_bytes, compression } => {
-                (Content::Blob { blob, chunk_bytes, compression }, None)
+            Carried::Blob { blob, chunk_bytes, compression, written_as } => {
+                (Content::Blob { blob, chunk_bytes, compression, written_as }, None)
             }
             Carried::Parts { bucket, upload } => (Content::Parts { bucket, upload }, None),
             Carried::External { body } => (Content::External { body }, None),
             Carried::SyncedBlob { blob, chunk_bytes, synced_on } => {
-                (Content::Blob { blob, chunk_bytes, compression: None }, Some(synced_on))
+                (Content::Blob { blob, chunk_bytes, compression: None, written_as: None }, Some(synced_on))
             }
         };
         Ok(Self { bytes, content, inline: Field::read(decoder)?, synced_on })
@@ -67,7 +69,11 @@ impl Field for NewContent {
 impl NewContent {
     /// Returns the content for a blob that a majority of its volume's holders has stored.
     pub fn in_volume(blob: BlobId, bytes: u64, chunk_bytes: u32) -> Self {
-        Self { bytes, content: Content::Blob { blob, chunk_bytes, compression: None }, ..Self::empty() }
+        Self {
+            bytes,
+            content: Content::Blob { blob, chunk_bytes, compression: None, written_as: None },
+            ..Self::empty()
+        }
     }
 
     /// Records how the body of a blob was compressed. Other contents are never compressed.
@@ -175,9 +181,10 @@ enum Carried {
     Empty,
     #[tag(1, level = 1)]
     Inline { blob: BlobId },
-    #[tag(2, level = 1, omits(compression))]
-    #[tag(5, level = 4, unwraps(compression))]
-    Blob { blob: BlobId, chunk_bytes: u32, compression: Option<Compression> },
+    #[tag(2, level = 1, omits(compression, written_as))]
+    #[tag(5, level = 4, unwraps(compression), omits(written_as))]
+    #[tag(7, level = 4, unwraps(written_as))]
+    Blob { blob: BlobId, chunk_bytes: u32, compression: Option<Compression>, written_as: Option<BlobId> },
     #[tag(3, level = 1)]
     Parts { bucket: BucketId, upload: UploadId },
     #[tag(4, level = 1)]

@@ -15,6 +15,7 @@ use crate::object::command::NewContent;
 use crate::object::{Compression, Content, ReferenceRecord, external, saving};
 use crate::outcome::Refusal;
 use crate::spread;
+use crate::tier::{self, TierId};
 use crate::upload::{ManifestRecord, PartRecord};
 
 /// Adds the first reference to new bytes. A majority of the group's voters must hold them.
@@ -39,13 +40,16 @@ pub(crate) fn add_first_reference(draft: &mut Draft<'_>, owner: OwnerKey, new: &
             draft.put_inline(*blob, new.inline.clone());
             Ok(())
         }
-        Content::Blob { blob, chunk_bytes, compression } => {
-            draft.reference_blob(*blob, Compression::body_bytes(*compression, new.bytes), *chunk_bytes);
+        Content::Blob { blob, chunk_bytes, compression, .. } => {
+            let body_bytes = Compression::body_bytes(*compression, new.bytes);
+            draft.reference_blob(*blob, body_bytes, *chunk_bytes);
             // An earlier attempt of the same write may have been forwarded, and not have returned its loan yet.
-            if let Some(compression) = *compression
-                && !draft.exists(&OwnerSpace(owner).reference(&Referent::Blob(*blob)))?
-            {
-                saving::add(draft, owner, compression, new.bytes)?;
+            let is_counted = compression.is_some() || TierId::from_remote_blob(*blob).is_some();
+            if is_counted && !draft.exists(&OwnerSpace(owner).reference(&Referent::Blob(*blob)))? {
+                if let Some(compression) = *compression {
+                    saving::add(draft, owner, compression, new.bytes)?;
+                }
+                tier::usage::add(draft, owner, *blob, body_bytes)?;
             }
             Ok(add_reference(draft, owner, &new.content)?)
         }
@@ -112,6 +116,7 @@ pub(crate) fn release_blob(
     if !is_kept && !draft.recovery.is_reconciling() {
         draft.free_blob(blob);
     }
+    tier::usage::remove(draft, owner, blob, Compression::body_bytes(compression, plain_bytes))?;
     compression.map_or(Ok(()), |compression| saving::remove(draft, owner, compression, plain_bytes))
 }
 

@@ -337,7 +337,7 @@ impl TestNode {
 
 pub fn layout_of(content: &NewContent) -> BlobLayout {
     match content.content {
-        Content::Blob { blob, chunk_bytes, compression } => {
+        Content::Blob { blob, chunk_bytes, compression, .. } => {
             BlobLayout::for_body(blob, Compression::body_bytes(compression, content.bytes), chunk_bytes)
         }
         ref other => panic!("{other:?} is not a blob"),

@@ -36,7 +36,7 @@ pub fn carried_in(up: &Up, group: GroupId) -> Option<Blobs> {
         let mut record = ReferencingRecord::read(key, value).expect("decodes");
         let Some(message @ ReferencingRecord::Message(_)) = &mut record else { continue };
         for (content, bytes) in message.contents() {
-            if let Content::Blob { blob, chunk_bytes, compression } = *content {
+            if let Content::Blob { blob, chunk_bytes, compression, .. } = *content {
                 let body_bytes = Compression::body_bytes(compression, bytes);
                 carried.insert(blob, BlobLayout::for_body(blob, body_bytes, chunk_bytes));
             }

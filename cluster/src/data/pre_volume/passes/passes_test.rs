@@ -25,7 +25,7 @@ use crate::testing::until;
 const BODY_BYTES: usize = CHUNK_BYTES as usize + 1000;
 
 fn content_of(layout: &BlobLayout) -> Content {
-    Content::Blob { blob: layout.blob, chunk_bytes: layout.chunk_bytes, compression: None }
+    Content::Blob { blob: layout.blob, chunk_bytes: layout.chunk_bytes, compression: None, written_as: None }
 }
 
 fn version(content: Content, bytes: u64) -> VersionRecord {

@@ -67,7 +67,7 @@ impl<V: MetadataView> Walk<V> {
 
 fn referenced_by(key: &[u8], value: &[u8]) -> Result<Option<BlobLayout>> {
     match contents::referenced_by(key, value)? {
-        Some((Content::Blob { blob, chunk_bytes, compression }, bytes)) => {
+        Some((Content::Blob { blob, chunk_bytes, compression, .. }, bytes)) => {
             Ok(Some(BlobLayout::for_body(blob, Compression::body_bytes(compression, bytes), chunk_bytes).check()?))
         }
         // Parts have records of their own.

@@ -213,7 +213,7 @@ async fn store_in_shards(nodes: &TestNodes, chunk_bytes: u32, bytes: usize) -> (
             node.engine.chunk_store().append(blob.shard(shard).chunk(number), payload).await.expect("is stored");
         }
     }
-    (Content::Blob { blob, chunk_bytes, compression: None }, body)
+    (Content::Blob { blob, chunk_bytes, compression: None, written_as: None }, body)
 }
 
 fn reads(nodes: &TestNodes) -> u64 {
