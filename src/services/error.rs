@@ -340,6 +340,8 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::NotVersioned
         | Refusal::ReplicationStands
         | Refusal::NoObjectLock
+        | Refusal::NotArchived
+        | Refusal::RestoreInProgress
         | Refusal::LockNeedsVersioning
         | Refusal::ObjectLockStands
         | Refusal::TokenReused
@@ -380,6 +382,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::InvalidVolume
         | Refusal::InvalidTier
         | Refusal::InvalidMove
+        | Refusal::NoSuchClass
         | Refusal::TooManyRanges { .. }
         | Refusal::InvalidBoundary
         | Refusal::TooManyEntries { .. }

@@ -81,6 +81,7 @@ async fn fill_replicated(bucket: &Bucket<'_>) {
         expiration: Some(Expiration::Days(365)),
         noncurrent: None,
         upload_days: None,
+        transitions: Vec::new(),
     };
     let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
     bucket.commit(OwnerChange::SetLifecycle(SetLifecycle { bucket: bucket.id, lifecycle })).await;

@@ -380,6 +380,11 @@ pub(crate) fn decide_owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change
         }
         OwnerChange::SetLifecycle(set) => lifecycle::apply::set_rules(draft, owner, set),
         OwnerChange::ExpireVersions(expire) => lifecycle::apply::expire_versions(draft, owner, expire),
+        OwnerChange::RestoreObject(restore) => crate::transition::apply::restore_object(draft, owner, restore),
+        OwnerChange::SetReplicaClass { bucket, key, version, class } => {
+            crate::transition::apply::set_replica_class(draft, owner, *bucket, key, (*version, *class))
+        }
+        OwnerChange::MoveVersions { bucket, step } => crate::transition::apply::step(draft, owner, *bucket, step),
         OwnerChange::SetNotifications(set) => notification::apply::set_rules(draft, owner, set),
         OwnerChange::SettleEvents(settle) => notification::apply::settle(draft, owner, settle),
     }

@@ -57,7 +57,7 @@ pub struct ReferencedBlob {
 }
 
 impl ReferencedBlob {
-    /// Returns the chunked blobs that a row references. Only a message between key ranges has more than one.
+    /// Returns the chunked blobs that a row references. A message or a restored version has more than one.
     pub fn all_in(row: &StoredRow) -> Result<Vec<Self>> {
         let Some(mut referencing) = ReferencingRecord::read(&row.key, &row.value)? else { return Ok(Vec::new()) };
         let mut blobs = Vec::new();

@@ -26,6 +26,7 @@ use crate::object::Pairs;
 use crate::object::lock::{BucketLock, DefaultRetention};
 use crate::object::opaque::ETagMode;
 use crate::outcome::{Outcome, Refusal};
+use crate::storage_class::StorageClass;
 
 // ---- one owner's records ----
 
@@ -89,6 +90,12 @@ pub struct BucketRecord {
     /// range's id.
     #[since(level = 4)]
     pub range: Option<Box<BucketRange>>,
+    /// The storage class of new objects whose request names none.
+    #[since(level = 4)]
+    pub default_class: StorageClass,
+    /// Whether a lifecycle rule can move a version as soon as it is written. Writes only look up the rules if so.
+    #[since(level = 4)]
+    pub has_immediate_transitions: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
@@ -168,6 +175,8 @@ impl BucketRecord {
             has_minio_notifications: false,
             etag_mode: None,
             range: None,
+            default_class: StorageClass::Standard,
+            has_immediate_transitions: false,
         }
     }
 
@@ -297,6 +306,9 @@ pub enum BucketSetting {
     /// `None` returns to the setting of the machines.
     #[tag(207, level = 4)]
     ETagMode(Option<ETagMode>),
+    /// The storage class of new objects whose request names none.
+    #[tag(133, level = 4)]
+    DefaultClass(StorageClass),
 }
 
 impl BucketSetting {
@@ -318,6 +330,7 @@ impl BucketSetting {
             Self::Encryption(encryption) => bucket.record.encryption.clone_from(encryption),
             Self::Quota(quota_bytes) => bucket.record.quota_bytes = *quota_bytes,
             Self::ETagMode(mode) => bucket.record.etag_mode = *mode,
+            Self::DefaultClass(class) => bucket.record.default_class = *class,
             Self::Logging(target) => bucket.record.log_target.clone_from(target),
             Self::Website(website) => bucket.record.website.clone_from(website),
             Self::Policy(document) => {

@@ -36,15 +36,21 @@ impl ReferencingRecord {
         }))
     }
 
-    /// Returns all contents that the record references, each with its plain size. Only a message has several.
+    /// Returns all contents that the record references, each with its plain size. A message has several, and a restored
+    /// version also has its archived content.
     pub fn contents(&mut self) -> Vec<(&mut Content, u64)> {
         match self {
             Self::Message(message) => message.blobs_mut(),
+            Self::Version(VersionRecord { kind: VersionKind::Object(object), tiering: Some(tiering), .. }) => {
+                let bytes = object.bytes;
+                let all = [&mut object.content].into_iter().chain(&mut tiering.archived);
+                all.map(|content| (content, bytes)).collect()
+            }
             single => single.content().into_iter().collect(),
         }
     }
 
-    /// Returns the content and its plain size; `None` for a folder, a delete marker or a message.
+    /// Returns the content that is read, and its plain size; `None` for a folder, a delete marker or a message.
     pub fn content(&mut self) -> Option<(&mut Content, u64)> {
         let revision = match self {
             Self::Version(VersionRecord { kind: VersionKind::Object(object), .. }) => {

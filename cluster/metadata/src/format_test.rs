@@ -113,6 +113,7 @@ fn object(content: Content) -> VersionRecord {
         replication: Replication::default(),
         lock: ObjectLock::NONE,
         options: VersionOptions::default(),
+        tiering: None,
     }
 }
 

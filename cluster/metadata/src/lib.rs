@@ -45,6 +45,7 @@ pub mod system_change;
 pub mod testing;
 pub mod tier;
 pub mod transfer;
+pub mod transition;
 pub mod tree;
 pub mod upload;
 pub mod usage;

@@ -7,10 +7,12 @@
 pub(crate) mod apply;
 pub mod minio;
 pub mod query;
+pub mod transition;
 
 use crate::field::{Field, Record};
 use crate::id::{BucketId, VersionId};
 use crate::lifecycle::minio::MinioExpiration;
+use crate::lifecycle::transition::Transition;
 use crate::object::lock::check_removal;
 use crate::object::{Pairs, VersionKind, VersionRecord};
 use crate::replication::ReplicationState;
@@ -113,12 +115,13 @@ impl LifecycleRecord {
     /// Returns the largest number of noncurrent versions that a rule keeps. No more versions of a key have to be
     /// counted.
     pub(crate) fn kept_max(&self) -> u32 {
-        self.rules.iter().filter_map(|rule| rule.noncurrent?.kept).max().unwrap_or(0)
+        let unmoved = self.rules.iter().flat_map(|rule| &rule.transitions).filter_map(Transition::kept);
+        self.rules.iter().filter_map(|rule| rule.noncurrent?.kept).chain(unmoved).max().unwrap_or(0)
     }
 
-    /// Returns the prefixes below which versions can expire. None of them begins with another one.
+    /// Returns the prefixes below which versions can expire or move. None of them begins with another one.
     pub fn version_prefixes(&self) -> Vec<String> {
-        self.prefixes(|rule| rule.expiration.is_some() || rule.noncurrent.is_some())
+        self.prefixes(|rule| rule.expiration.is_some() || rule.noncurrent.is_some() || !rule.transitions.is_empty())
     }
 
     /// Returns the prefixes below which uploads can expire. None of them begins with another one.
@@ -197,7 +200,7 @@ impl LifecycleFilter {
 }
 
 /// Adds `days` and rounds up to the next midnight. For example, 3 days from the 15th, 10:30, is the 19th, 00:00.
-fn midnight_after(from_ms: u64, days: u32, day_ms: u64) -> u64 {
+pub(crate) fn midnight_after(from_ms: u64, days: u32, day_ms: u64) -> u64 {
     (from_ms / day_ms + u64::from(days) + 1).saturating_mul(day_ms)
 }
 
@@ -239,7 +242,7 @@ impl Default for LifecycleOptions {
     }
 }
 
-/// Which small objects Amazon S3 leaves in their storage class. There is only one class here, so it has no effect.
+/// Which transitions leave small objects in their storage class.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
 pub enum SmallObjects {
     #[default]
@@ -249,7 +252,8 @@ pub enum SmallObjects {
     VaryByClass,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Field)]
+/// `transition` has its encoding.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LifecycleRule {
     pub id: String,
     pub enabled: bool,
@@ -258,6 +262,7 @@ pub struct LifecycleRule {
     pub noncurrent: Option<NoncurrentExpiration>,
     /// `AbortIncompleteMultipartUpload`: days since the upload began.
     pub upload_days: Option<u32>,
+    pub transitions: Vec<Transition>,
 }
 
 /// Selects the objects to which a rule applies. All criteria that are given must match.

@@ -11,7 +11,7 @@ use crate::field::{Field, Record};
 use crate::id::{BucketId, VersionId};
 use crate::limits;
 use crate::object::alias::VersionAlias;
-use crate::object::{ETag, ObjectHeaders};
+use crate::object::{ETag, ObjectHeaders, StorageClass};
 
 const NAME_BYTES_MAX: usize = limits::NOTIFICATION_TARGET_NAME_BYTES;
 
@@ -31,6 +31,10 @@ impl EventKind {
         Self::ExpiredBehindMarker,
     ];
 
+    /// The events of transitions and restores, which `ALL` leaves out because they need format level 4.
+    pub const OF_CLASSES: [Self; 4] =
+        [Self::Transitioned, Self::RestoreBegun, Self::RestoreCompleted, Self::RestoreExpired];
+
     /// Returns the name of the event in Amazon S3.
     pub fn name(self) -> &'static str {
         match self {
@@ -42,6 +46,10 @@ impl EventKind {
             Self::DeleteMarkerCreated => "s3:ObjectRemoved:DeleteMarkerCreated",
             Self::Expired => "s3:LifecycleExpiration:Delete",
             Self::ExpiredBehindMarker => "s3:LifecycleExpiration:DeleteMarkerCreated",
+            Self::Transitioned => "s3:LifecycleTransition",
+            Self::RestoreBegun => "s3:ObjectRestore:Post",
+            Self::RestoreCompleted => "s3:ObjectRestore:Completed",
+            Self::RestoreExpired => "s3:ObjectRestore:Delete",
         }
     }
 
@@ -53,14 +61,15 @@ impl EventKind {
 /// Returns whether `pattern` is the name of the event, or the name of its family with `*` at the end.
 pub fn pattern_matches_event(pattern: &str, event: &str) -> bool {
     match pattern.strip_suffix(":*") {
-        Some(wanted) => event.rsplit_once(':').is_some_and(|(family, _)| family == wanted),
+        // `s3:LifecycleTransition` belongs to no family.
+        Some(wanted) => wanted != "s3" && event.rsplit_once(':').is_some_and(|(family, _)| family == wanted),
         None => event == pattern,
     }
 }
 
 /// Returns the names of all events that a rule can ask for.
 pub fn event_names() -> impl Iterator<Item = &'static str> {
-    EventKind::ALL.into_iter().map(EventKind::name).chain([OBJECT_GET, OBJECT_HEAD])
+    EventKind::ALL.into_iter().chain(EventKind::OF_CLASSES).map(EventKind::name).chain([OBJECT_GET, OBJECT_HEAD])
 }
 
 impl NotificationRecord {
@@ -195,6 +204,15 @@ pub enum EventKind {
     Expired,
     #[tag(7)]
     ExpiredBehindMarker,
+    /// A lifecycle rule has moved the version into another storage class.
+    #[tag(8)]
+    Transitioned,
+    #[tag(9)]
+    RestoreBegun,
+    #[tag(10)]
+    RestoreCompleted,
+    #[tag(11)]
+    RestoreExpired,
 }
 
 /// An event that was not delivered to its target yet.
@@ -222,6 +240,17 @@ pub struct EventRecord {
     /// Set if a rule with MinIO's meaning has asked for the event.
     #[since(level = 4)]
     pub minio: Option<MinioEvent>,
+    /// Set for the events in `EventKind::OF_CLASSES`.
+    #[since(level = 4)]
+    pub class: Option<ClassEvent>,
+}
+
+/// The state of a version after a transition or a step of its restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub struct ClassEvent {
+    pub class: StorageClass,
+    /// When the restored copy expires.
+    pub expires_ms: Option<u64>,
 }
 
 /// What an event has in MinIO's dialect, besides the fields that it has in Amazon S3.

@@ -26,6 +26,7 @@ use crate::object::lock::ObjectLock;
 use crate::outcome::ObjectWritten;
 use crate::replication::Replication;
 pub use crate::storage_class::StorageClass;
+use crate::transition::Tiering;
 
 /// Pairs of name and value, in the given order.
 pub type Pairs = Vec<(String, String)>;
@@ -43,6 +44,9 @@ pub struct VersionRecord {
     pub lock: ObjectLock,
     #[since(level = 2)]
     pub options: VersionOptions,
+    /// Set while the bytes are being moved to another storage class, and after a restore.
+    #[since(level = 4)]
+    pub tiering: Option<Box<Tiering>>,
 }
 
 /// The options of a version that exist since format level 2.

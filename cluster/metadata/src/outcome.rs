@@ -103,6 +103,9 @@ pub enum Outcome {
     /// The receiver has applied all messages up to this number.
     #[tag(62)]
     Delivered { through: u64 },
+    /// `was_restored`: the version has its copy already, and only the expiry has changed.
+    #[tag(130)]
+    RestoreAccepted { was_restored: bool },
 }
 
 /// An entry after it was changed.

@@ -22,6 +22,8 @@ use crate::object::{ChecksumAlgorithm, ChecksumType, ObjectHeaders, Pairs, Versi
 use crate::region::MirrorBucket;
 use crate::replication::marks::MarkChange;
 use crate::replication::{PutReplica, RefillOutbox, SetReplicaTags, SetReplication, SettleOutbox};
+use crate::storage_class::StorageClass;
+use crate::transition::{MoveStep, RestoreObject};
 use crate::tree::Author;
 use crate::tree::command::{PathOrigin, TreeChange};
 use crate::upload::{CompleteUpload, NewPart};
@@ -236,6 +238,17 @@ pub enum OwnerChange {
     #[tag(38, level = 1)]
     #[effects(regions = Sent, quota = Free)]
     ExpireVersions(ExpireVersions),
+
+    #[tag(130, level = 4)]
+    #[effects(regions = Local, quota = Free)]
+    RestoreObject(RestoreObject),
+    /// Gives a replica the storage class that its source or the replication rule names.
+    #[tag(131, level = 4)]
+    #[effects(regions = Received, quota = Free)]
+    SetReplicaClass { bucket: BucketId, key: String, version: VersionId, class: StorageClass },
+    #[tag(132, level = 4 as MOVE_VERSIONS_LEVEL)]
+    #[effects(regions = Local, quota = Free)]
+    MoveVersions { bucket: BucketId, step: MoveStep },
 
     #[tag(44, level = 1)]
     #[effects(regions = Local, quota = Free)]

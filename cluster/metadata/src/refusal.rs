@@ -179,6 +179,9 @@ refusals! {
     131 => TooManyToCheck { max: u64 } (
         "the bucket has Object Lock and more than {max} versions: delete those that are not locked first"
     ),
+    132 => NoSuchClass ("there is no such storage class; `onggi admin tier list` shows those that are configured"),
+    133 => NotArchived ("the object has the storage class STANDARD, so there is nothing to restore"),
+    134 => RestoreInProgress ("the object is already being restored"),
     140 => TokenReused ("the client token was already used for a request with other parameters"),
     141 => TooManyTags { limit: u64 } ("a bucket cannot have more than {limit} tags"),
     142 => NoSuchIamUser ("there is no such IAM user, group, role or policy"),

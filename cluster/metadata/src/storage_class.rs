@@ -59,7 +59,12 @@ impl StorageClass {
 
     /// Returns whether Amazon S3 has this class. Any other class exists only while it is configured.
     pub fn is_amazon(self) -> bool {
-        Self::AMAZON.contains(&self)
+        self.coldness().is_some()
+    }
+
+    /// Returns the position in `AMAZON`.
+    pub fn coldness(self) -> Option<usize> {
+        Self::AMAZON.iter().position(|class| *class == self)
     }
 }
 

@@ -11,7 +11,7 @@ use crate::apply::{Applier, Write};
 use crate::bucket::{ClearBucket, Counters, OwnerRecord};
 use crate::command::effects::{Quota, Regions};
 use crate::command::{Change, Command};
-use crate::contents;
+use crate::contents::ReferencingRecord;
 use crate::error::Result;
 use crate::id::{BlobId, BucketId, GroupId, NodeId, OwnerKey, RequestId, UploadId, UserId, VersionId};
 use crate::key::table::References;
@@ -170,6 +170,7 @@ impl TestGroup {
         let found = Found::scan(&self.records);
         found.check_counters(&self.records);
         found.check_places();
+        found.check_queue();
         check_saving(&self.records);
         crate::object::external::tests::check_rows(&self.records);
 
@@ -221,10 +222,11 @@ impl MetadataView for WithPayloads<'_> {
 fn check_saving(records: &MemoryView) {
     let mut by_blob = BTreeMap::new();
     for (key, value) in records.iter() {
-        if let Some((Content::Blob { blob, compression: Some(compression), .. }, bytes)) =
-            contents::referenced_by(key, value).unwrap()
-        {
-            by_blob.insert(blob, compression.saved_bytes(bytes));
+        let Some(mut referencing) = ReferencingRecord::read(key, value).unwrap() else { continue };
+        for (content, bytes) in referencing.contents() {
+            if let Content::Blob { blob, compression: Some(compression), .. } = *content {
+                by_blob.insert(blob, compression.saved_bytes(bytes));
+            }
         }
     }
     assert_eq!(saving::saved_bytes(records, &[owner()]).unwrap(), by_blob.values().sum::<u64>(), "the saving");
@@ -267,6 +269,7 @@ struct Found {
     others: BTreeMap<(u64, String), Vec<VersionRecord>>,
     nulls: BTreeMap<(u64, String), VersionId>,
     latest_markers: BTreeMap<(u64, String), VersionId>,
+    queued: BTreeSet<(u64, u64, String, VersionId)>,
     aliases: BTreeMap<(u64, String, VersionAlias), VersionId>,
     parts: BTreeMap<(u64, UploadId, u16), u64>,
     listed_parts: BTreeSet<(u64, UploadId, u16)>,
@@ -320,6 +323,9 @@ impl Found {
             BucketKey::Alias { key, alias } => {
                 self.aliases.insert((bucket, key, alias), VersionId::from_bytes(value).unwrap());
             }
+            BucketKey::QueuedMove { due, key, version } => {
+                self.queued.insert((bucket, due, key, version));
+            }
             BucketKey::Upload { key, upload } => {
                 let record = UploadRecord::from_bytes(value).unwrap();
                 assert_eq!((record.key, record.upload), (key, upload));
@@ -364,6 +370,9 @@ impl Found {
                 counters.versions += 1;
                 counters.bytes += object.bytes;
                 self.name(&object.content);
+                if let Some(archived) = record.archived() {
+                    self.name(archived);
+                }
             }
         }
         record
@@ -395,6 +404,14 @@ impl Found {
         let owner_key = key::OwnerSpace(owner()).owner();
         let kept = records.get(&owner_key).unwrap().map(|value| OwnerRecord::from_bytes(&value).unwrap().totals);
         assert_eq!(kept.unwrap_or_default(), totals, "totals of the owner");
+    }
+
+    fn check_queue(&self) {
+        let others = self.others.iter().flat_map(|(key, others)| others.iter().map(move |other| (key, other)));
+        let expected = others.chain(&self.objects).filter_map(|((bucket, key), record)| {
+            Some((*bucket, crate::transition::queue::due(record)?, key.clone(), record.version))
+        });
+        assert_eq!(self.queued, expected.collect::<BTreeSet<_>>(), "the queue of moves");
     }
 
     /// Checks that the latest version is under `object` unless it is a delete marker, and that null versions are where

@@ -179,6 +179,7 @@ mod tests {
             expiration: Some(expiration),
             noncurrent: None,
             upload_days: None,
+            transitions: Vec::new(),
         };
         let settings = |policy: &str, rules| MirroredSettings {
             policy: policy.to_owned(),

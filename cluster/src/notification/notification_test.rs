@@ -200,6 +200,7 @@ fn events_of(user: UserId) -> Vec<Event> {
         etag: None,
         alias: None,
         request: None,
+        class: None,
     };
     (0..SENDS_PER_PAGE_MAX as u64).map(|clock| Event { user, clock, record: record(clock) }).collect()
 }

@@ -52,6 +52,7 @@ impl LockedVersions {
             expiration: Some(Expiration::Days(DAYS)),
             noncurrent: None,
             upload_days: None,
+            transitions: Vec::new(),
         };
         let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
         for change in [

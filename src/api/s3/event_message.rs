@@ -124,6 +124,7 @@ mod tests {
             alias: None,
             request: None,
             minio: None,
+            class: None,
         };
         Event { user: UserId(1), clock: 0x19b_0000, record }
     }

@@ -112,6 +112,7 @@ fn folder_version(created_ms: u64) -> VersionRecord {
         replication: Replication::default(),
         lock: ObjectLock::NONE,
         options: VersionOptions::default(),
+        tiering: None,
     }
 }
 

@@ -54,6 +54,8 @@ pub(crate) struct Draft<'a> {
     pub(crate) freed_elsewhere_bytes: u64,
     /// Whether the command was forwarded, so that its new content is stored and referenced already.
     pub(crate) is_content_stored: bool,
+    /// Whether the command shares bytes that may lie in another storage class than `STANDARD`.
+    pub(crate) is_content_tiered: bool,
     /// The loans that the command has returned, each with its lender. They become messages at its end.
     pub(crate) returned_loans: Vec<(OwnerKey, ReturnedLoan)>,
     /// The sources of moves that the command has opened. The rows that it writes there are indexed at its end.
@@ -89,6 +91,7 @@ impl<'a> Draft<'a> {
             other_ranges_bytes: command.other_ranges_bytes,
             freed_elsewhere_bytes: 0,
             is_content_stored: false,
+            is_content_tiered: false,
             returned_loans: Vec::new(),
             indexed_ranges: Vec::new(),
         }

@@ -132,6 +132,7 @@ pub(crate) fn delete(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -
     bucket.close(None)?;
 
     draft.delete_if_present(space.lock_check())?;
+    draft.delete_if_present(space.class_survey())?;
     draft.delete(space.counters());
     draft.delete(space.lifecycle());
     draft.delete(space.notifications());

@@ -13,6 +13,7 @@ use crate::apply::{Decision, Draft};
 use crate::bucket::apply::release_spread_key;
 use crate::bucket::draft::{BucketDraft, CountersChange, signed};
 use crate::bucket::{ClearBucket, Counters};
+use crate::contents::ReferencingRecord;
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, UploadId};
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, TreeKey};
@@ -20,7 +21,7 @@ use crate::object::{self, Content};
 use crate::outcome::Outcome;
 use crate::tree::SessionRecord;
 use crate::view::KeyRange;
-use crate::{contents, notification, upload};
+use crate::{notification, upload};
 
 /// The most rows that one command deletes, whatever its `limit` is.
 const ROWS_MAX: u32 = 10_000;
@@ -109,9 +110,15 @@ fn release_row(draft: &mut Draft<'_>, space: BucketSpace, key: &[u8], value: &[u
         }
         _ => {}
     }
-    let Some((content, bytes)) = contents::referenced_by(key, value)? else { return Ok(1) };
-    object::references::release(draft, space.owner, &content, bytes)?;
-    Ok(if matches!(content, Content::Parts { .. }) { ROWS_OF_PARTS } else { 1 })
+    let Some(mut referencing) = ReferencingRecord::read(key, value)? else { return Ok(1) };
+    let mut rows = 1;
+    for (content, bytes) in referencing.contents() {
+        object::references::release(draft, space.owner, content, bytes)?;
+        if matches!(content, Content::Parts { .. }) {
+            rows = ROWS_OF_PARTS;
+        }
+    }
+    Ok(rows)
 }
 
 /// Deletes the parts of an upload in progress. Returns the number of rows, the upload's own one included.

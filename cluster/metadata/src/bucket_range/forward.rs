@@ -59,6 +59,8 @@ pub struct ForwardedWrite {
     bytes: u64,
     /// Whether the bytes were uploaded for this write.
     is_new: bool,
+    /// See `VersionRecord::may_be_tiered`.
+    is_tiered: bool,
     event_request: Option<EventRequest>,
     other_ranges_bytes: Option<u64>,
     /// The bytes that the source of a rename frees afterwards.
@@ -106,6 +108,7 @@ pub(super) fn send(draft: &mut Draft<'_>, owner: OwnerKey, forward: &Forward) ->
         cargo: Cargo::None,
         bytes: 0,
         is_new: false,
+        is_tiered: false,
         event_request: draft.event_request.clone(),
         other_ranges_bytes: draft.other_ranges_bytes,
         freed_bytes: 0,
@@ -156,6 +159,7 @@ fn load_version(
     references::add_reference(draft, space.owner, &object.content)?;
     write.cargo = cargo::load(draft, space.owner, &object.content, object.bytes)?;
     write.bytes = object.bytes;
+    write.is_tiered = source.may_be_tiered();
     Ok(object.clone())
 }
 
@@ -262,6 +266,7 @@ pub(super) fn receive(draft: &mut Draft<'_>, owner: OwnerKey, from: OwnerKey, wr
             draft.other_ranges_bytes = write.other_ranges_bytes;
             draft.freed_elsewhere_bytes = write.freed_bytes;
             draft.is_content_stored = true;
+            draft.is_content_tiered = write.is_tiered;
             apply::decide_owner_change(draft, owner, &change)
         })?
     };

@@ -57,8 +57,11 @@ impl IndexedRange {
             | BucketKey::NameIndex { .. } => None,
             // These move with the record that references them (`cargo`).
             BucketKey::Part { .. } | BucketKey::Manifest { .. } | BucketKey::ExternalBody { .. } => None,
+            // The target of a parcel queues its versions again.
+            BucketKey::QueuedMove { .. } => None,
             // These stay in their range.
             BucketKey::Bucket
+            | BucketKey::ClassSurvey
             | BucketKey::Counters
             | BucketKey::Policy
             | BucketKey::Lifecycle

@@ -127,9 +127,10 @@ fn take_out(bucket: &mut BucketDraft<'_, '_>, row_key: &[u8], value: &[u8]) -> D
     let key = key::parse(row_key)?;
     count_queued(bucket, &key, value, -1)?;
     let Key::Bucket(_, table) = key else { return Ok(Cargo::None) };
-    match table {
-        BucketKey::Object { .. } | BucketKey::Version { .. } => {
+    match &table {
+        BucketKey::Object { key: name } | BucketKey::Version { key: name, .. } => {
             let version = VersionRecord::from_bytes(value).map_err(crate::error::Error::from)?;
+            bucket.forget_tiering(name, &version)?;
             bucket.count(&version, -1);
             bucket.change.objects -= i64::from(matches!(table, BucketKey::Object { .. }));
             match &version.kind {
@@ -138,7 +139,7 @@ fn take_out(bucket: &mut BucketDraft<'_, '_>, row_key: &[u8], value: &[u8]) -> D
             }
         }
         BucketKey::Upload { upload, .. } => {
-            let cargo = cargo::load_parts(bucket.draft, space, upload)?;
+            let cargo = cargo::load_parts(bucket.draft, space, *upload)?;
             count_upload(bucket, &cargo, -1);
             Ok(cargo)
         }
@@ -298,6 +299,7 @@ fn unload_version(
     if let VersionKind::Object(object) = &mut version.kind {
         object.content = cargo::unload(bucket.draft, bucket.space, cargo)?;
     }
+    bucket.resume_tiering(name, &mut version);
     for plan in plans {
         plan.enqueue(bucket, name, &mut version)?;
     }

@@ -49,7 +49,9 @@ impl OwnerChange {
             Self::CompleteUpload(complete) => Scope::Name { bucket: complete.bucket, name: &complete.key },
             Self::PutReplica(put) => Scope::Name { bucket: put.bucket, name: &put.replica.key },
             Self::SetReplicaTags(set) => Scope::Name { bucket: set.bucket, name: &set.key },
+            Self::RestoreObject(restore) => Scope::Name { bucket: restore.bucket, name: &restore.key },
             Self::SetObjectAcl { bucket, key, .. }
+            | Self::SetReplicaClass { bucket, key, .. }
             | Self::ImportMarker { bucket, key, .. }
             | Self::SetObjectTags { bucket, key, .. }
             | Self::SetRetention { bucket, key, .. }
@@ -74,6 +76,7 @@ impl OwnerChange {
             | Self::SettleOutbox(_)
             | Self::RefillOutbox { refill: RefillOutbox::Step { .. } | RefillOutbox::Replay { .. }, .. }
             | Self::ExpireVersions(_)
+            | Self::MoveVersions { .. }
             | Self::SettleEvents(_)
             | Self::ClearBucket(_) => Scope::Addressee,
             Self::CreateBucket { .. }
@@ -106,7 +109,9 @@ impl OwnerChange {
             Self::SetLifecycle(set) => &mut set.bucket,
             Self::SetNotifications(set) => &mut set.bucket,
             Self::MirrorBucket { mirror, .. } => &mut mirror.bucket,
+            Self::RestoreObject(restore) => &mut restore.bucket,
             Self::SetObjectAcl { bucket, .. }
+            | Self::SetReplicaClass { bucket, .. }
             | Self::ImportMarker { bucket, .. }
             | Self::SetObjectTags { bucket, .. }
             | Self::SetRetention { bucket, .. }

@@ -26,6 +26,7 @@ use crate::replication::{
     SetReplicaTags, SetReplication, SettleOutbox, Settled, Settlement,
 };
 use crate::testing::put_object;
+use crate::transition::{MoveStep, RestoreObject};
 use crate::upload::{CompleteUpload, ManifestRecord, NewPart, PartRecord, PartReference};
 use crate::usage::DAY_MS;
 
@@ -113,7 +114,15 @@ fn set_notifications() -> OwnerChange {
 fn set_lifecycle() -> OwnerChange {
     let filter = LifecycleFilter::default();
     let noncurrent = Some(NoncurrentExpiration { days: 1, kept: Some(3) });
-    let rule = LifecycleRule { id: any(), enabled: true, filter, expiration: None, noncurrent, upload_days: None };
+    let rule = LifecycleRule {
+        id: any(),
+        enabled: true,
+        filter,
+        expiration: None,
+        noncurrent,
+        upload_days: None,
+        transitions: Vec::new(),
+    };
     let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
     OwnerChange::SetLifecycle(SetLifecycle { bucket: HISTORY, lifecycle })
 }
@@ -284,6 +293,13 @@ fn replication(bed: &mut Bed) {
     bed.flat(OwnerChange::PutReplica(PutReplica { bucket, replica, content: ReplicaContent::None, quota_bytes: None }));
     let tags = ReplicaTags { clock: 3, tags: any() };
     bed.flat(OwnerChange::SetReplicaTags(SetReplicaTags { bucket, key: key(), version, tags }));
+    let class = StorageClass::GLACIER;
+    bed.flat(OwnerChange::SetReplicaClass { bucket, key: key(), version, class });
+    let options = VersionOptions { storage_class: class, ..VersionOptions::default() };
+    bed.commit(OwnerChange::PutObject { options, event: EventKind::Put, put: put_object(bucket, "cold") });
+    let cold = versions_of(bed, bucket, "cold")[0];
+    bed.flat(OwnerChange::RestoreObject(RestoreObject { bucket, key: "cold".to_owned(), version: cold, ..any() }));
+    bed.linear(OwnerChange::MoveVersions { bucket, step: MoveStep::Survey { epoch: 1 } });
     bed.flat(OwnerChange::SetReplicaAlias { bucket, key: key(), version, alias: VersionAlias([2; 16]) });
     let rows = replication::query::outbox(&bed.disk, BucketSpace::new(owner(), bucket), destination, None, bed.size);
     let give_up = |(clock, _)| Settled { destination, clock, result: Settlement::GivenUp { reason: any() } };

@@ -23,7 +23,7 @@ use crate::tree::{comments, dav, query as tree};
 use crate::upload::query::ListUploads;
 use crate::{
     backup, bucket, dialect, lifecycle, master_keys, membership, named_key, notification, object, rate_limit, region,
-    replication, spread, upload, usage, volume,
+    replication, spread, transition, upload, usage, volume,
 };
 
 macro_rules! measure {
@@ -203,6 +203,8 @@ fn measure_buckets(bed: &mut Bed) {
     let now_ms = bed.time_ms;
     let main = BucketSpace::new(owner, MAIN);
     let history = BucketSpace::new(owner, HISTORY);
+    let keys = membership::RangeRecord { first: owner, last: owner };
+    let search = transition::query::WorkSearch { keys, from: Vec::new(), limit: PAGE, epoch: 1, now_ms };
     let locked = bucket::query::bucket_by_id(&bed.disk, owner, LOCKED).unwrap().unwrap();
     let (_, row) = replication::query::outbox(&bed.disk, main, DESTINATION, None, 1).unwrap().remove(0);
     measure! { bed, view, FLAT:
@@ -230,6 +232,10 @@ fn measure_buckets(bed: &mut Bed) {
         upload::query::completed_upload(view, owner, MAIN, UPLOAD);
         upload::query::blob_is_referenced(view, any());
         upload::query::list_uploads(view, owner, MAIN, &ListUploads { limit: PAGE, ..ListUploads::default() });
+        transition::query::find_work(view, &search);
+        transition::query::survey(view, main);
+        transition::query::queue_page(view, (main, transition::query::Lane::Moves), None, now_ms, PAGE);
+        transition::query::version_to_move(view, main, &key, row.version);
         lifecycle::query::lifecycle(view, owner, HISTORY);
         lifecycle::query::lifecycle_of(view, owner, &locked);
         lifecycle::query::expired_versions(view, history, &versions_with("", ""), now_ms);

@@ -67,5 +67,6 @@ fn rule(form: FilterForm, expiration: Option<Expiration>) -> LifecycleRule {
         expiration,
         noncurrent: Some(NoncurrentExpiration { days: 300, kept: Some(5) }),
         upload_days: Some(7),
+        transitions: Vec::new(),
     }
 }

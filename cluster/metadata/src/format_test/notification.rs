@@ -84,5 +84,6 @@ fn event(kind: EventKind) -> EventRecord {
         alias: None,
         request: None,
         minio: None,
+        class: None,
     }
 }

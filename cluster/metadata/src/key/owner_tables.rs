@@ -155,6 +155,14 @@ keys! {
             name_index_entries(),
             name_index_of(key: Escaped);
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `MoveRecord` of a version whose bytes may have to move. `transition::queue` explains `due`.
+        0xAC queued_move = QueuedMove { due: u64, key: Escaped, version: VersionId },
+            move_queue(),
+            moves_due_at(due: u64);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `SurveyRecord`. Backups omit it, because they have no tiers.
+        0xAD class_survey = ClassSurvey;
+            backup: Omitted, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
         else Replication(ReplicationKey);
         else Tree(TreeKey);
     }

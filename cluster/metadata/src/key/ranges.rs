@@ -21,6 +21,11 @@ impl OwnerSpace {
         KeyRange::from_prefix(start(&[&[space::OWNER], &self.0.to_bytes()]))
     }
 
+    /// Returns a scan position after the records about the owner as a whole, and before those of its buckets.
+    pub fn first_bucket(self) -> Vec<u8> {
+        KeyRange::from_prefix(self.start()).to
+    }
+
     pub fn everyone() -> KeyRange {
         KeyRange::from_prefix(vec![space::OWNER])
     }

@@ -19,6 +19,7 @@ use crate::outcome::{ObjectDeleted, Outcome, Refusal};
 pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetLifecycle) -> Decision<Outcome> {
     let BucketDraft { draft, space, mut record, .. } = BucketDraft::open_objects(draft, owner, set.bucket)?;
     record.has_lifecycle = !set.lifecycle.rules.is_empty();
+    record.has_immediate_transitions = set.lifecycle.has_immediate_transitions();
     if record.has_lifecycle {
         draft.put(space.lifecycle(), &set.lifecycle)
     } else {

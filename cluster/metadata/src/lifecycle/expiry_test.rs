@@ -174,6 +174,7 @@ fn rule(expiration: Option<Expiration>, noncurrent: Option<NoncurrentExpiration>
         expiration,
         noncurrent,
         upload_days: None,
+        transitions: Vec::new(),
     }
 }
 

@@ -21,6 +21,7 @@ fn rule(id: &str) -> LifecycleRule {
         expiration: None,
         noncurrent: None,
         upload_days: None,
+        transitions: Vec::new(),
     }
 }
 
@@ -129,6 +130,7 @@ fn versions_that_are_locked_or_await_replication_do_not_expire() {
             replication: Replication { state, tags_clock: 0 },
             lock: ObjectLock { retention: None, legal_hold },
             options: VersionOptions::default(),
+            tiering: None,
         };
         let places = [
             VersionPosition::Latest { is_alone: true },

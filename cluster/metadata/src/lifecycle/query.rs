@@ -44,6 +44,8 @@ pub fn lifecycle_marks(view: &dyn MetadataView) -> Result<Vec<((UserId, BucketId
 #[derive(Debug, Default, PartialEq)]
 pub struct ExpiredPage {
     pub versions: Vec<(String, VersionId)>,
+    /// The versions that have not expired, but are due to move to another storage class.
+    pub transitions: Vec<(String, VersionId)>,
     pub next: Option<VersionsAfter>,
 }
 
@@ -55,7 +57,7 @@ impl ExpiredPage {
     }
 }
 
-/// Returns the versions of one page that have expired under the rules.
+/// Returns the versions of one page that have expired under the rules, and those that are due to move.
 pub fn expired_versions(
     view: &dyn MetadataView,
     space: BucketSpace,
@@ -67,6 +69,7 @@ pub fn expired_versions(
     };
     let page = list_versions(view, space.owner, space.bucket, list)?;
     let mut expired = Vec::new();
+    let mut transitions = Vec::new();
     let mut newer: Option<(&str, u64, VersionPosition)> = None;
     let mut is_key_expired = false;
     for (index, listed) in page.versions.iter().enumerate() {
@@ -89,10 +92,12 @@ pub fn expired_versions(
         let Some(position) = position else { continue };
         if is_key_expired || rules.may_delete(key, record, position, now_ms) {
             expired.push((listed.key.clone(), record.version));
+        } else if rules.due_class(key, record, position, now_ms).is_some() {
+            transitions.push((listed.key.clone(), record.version));
         }
         newer = Some((key, record.modified_ms, position));
     }
-    Ok(ExpiredPage { versions: expired, next: page.next })
+    Ok(ExpiredPage { versions: expired, transitions, next: page.next })
 }
 
 /// Returns whether all versions of the key have expired. Reads nothing unless a rule can have this effect.

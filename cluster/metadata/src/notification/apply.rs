@@ -10,11 +10,13 @@ use crate::error::Result;
 use crate::id::OwnerKey;
 use crate::key::{BucketSpace, OwnerSpace, SystemSpace};
 use crate::notification::{
-    EventCounts, EventKind, EventRecord, MinioEvent, NotificationRecord, SetNotifications, SettleEvents, minio, query,
+    ClassEvent, EventCounts, EventKind, EventRecord, MinioEvent, NotificationRecord, SetNotifications, SettleEvents,
+    minio, query,
 };
 use crate::object::{VersionKind, VersionRecord};
 use crate::outcome::{Outcome, Refusal};
 use crate::spread;
+use crate::transition::TieringGoal;
 
 /// The most undelivered events under one owner key for one target. They take some tens of megabytes.
 const WAITING_MAX: u64 = 100_000;
@@ -110,6 +112,11 @@ pub(crate) fn remove_target(draft: &mut Draft<'_>, name: &str) -> Decision<Outco
     Ok(Outcome::Done)
 }
 
+fn class_event(record: &VersionRecord) -> ClassEvent {
+    let expires_ms = if let TieringGoal::Restored { expires_ms } = record.goal() { Some(expires_ms) } else { None };
+    ClassEvent { class: record.options.storage_class, expires_ms }
+}
+
 impl BucketDraft<'_, '_> {
     /// Queues the event of a deletion. `record` is the delete marker that was written or the version that was removed,
     /// and `None` without versioning.
@@ -165,6 +172,7 @@ impl BucketDraft<'_, '_> {
                     VersionKind::DeleteMarker => None,
                 });
                 let written = if name.starts_with("s3:ObjectCreated:") { object } else { None };
+                let class = if EventKind::OF_CLASSES.contains(&kind) { record.map(class_event) } else { None };
                 let event = EventRecord {
                     kind,
                     time_ms: self.draft.time_ms,
@@ -180,6 +188,7 @@ impl BucketDraft<'_, '_> {
                         name: name.to_owned(),
                         headers: written.map(|object| object.headers.clone()),
                     }),
+                    class,
                 };
                 let clock = self.draft.next_clock();
                 self.draft.put(space.event(target, clock), &event);

@@ -23,6 +23,7 @@ pub(super) fn event_name(kind: EventKind) -> &'static str {
     match kind {
         EventKind::Expired => EventKind::Delete.name(),
         EventKind::ExpiredBehindMarker => EventKind::DeleteMarkerCreated.name(),
+        EventKind::Transitioned => "s3:ObjectTransition:Complete",
         other => other.name(),
     }
 }

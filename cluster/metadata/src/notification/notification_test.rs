@@ -134,6 +134,7 @@ fn an_expiry_queues_a_lifecycle_event() {
         expiration: Some(Expiration::Date(0)),
         noncurrent: None,
         upload_days: None,
+        transitions: Vec::new(),
     };
     let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
     group.commit(OwnerChange::SetLifecycle(SetLifecycle { bucket: BUCKET, lifecycle }));

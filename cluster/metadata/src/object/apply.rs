@@ -48,6 +48,7 @@ pub(crate) fn copy_object(
 ) -> Decision<Outcome> {
     let selector = VersionSelector::Id(copy.source_version);
     let source = query::version(draft.view(), owner, copy.source_bucket, &copy.source_key, selector)?;
+    draft.is_content_tiered = source.as_ref().is_some_and(|(source, _)| source.may_be_tiered());
     let Some(VersionKind::Object(source)) = source.map(|(source, _)| source.kind) else {
         return Err(Refusal::CopySourceGone.into());
     };

@@ -107,7 +107,8 @@ impl BucketDraft<'_, '_> {
         }
         self.draft.observe_clock(version.clock());
         let replication = Replication::default();
-        let mut record = VersionRecord { version, is_null, modified_ms, kind, replication, lock, options };
+        let mut record =
+            VersionRecord { version, is_null, modified_ms, kind, replication, lock, options, tiering: None };
         if let Some(rules) = self.rules.as_ref()
             && !is_null
         {
@@ -116,6 +117,7 @@ impl BucketDraft<'_, '_> {
             let clock = self.draft.next_clock();
             self.enqueue(key, &mut record, &wanted, NewOutboxRow::for_version(clock))?;
         }
+        self.queue_if_tiered(key, &mut record);
         self.insert(key, &record)?;
         Ok(Ok(record))
     }
@@ -151,10 +153,11 @@ impl BucketDraft<'_, '_> {
         kind: VersionKind,
         attributes: NewVersionAttributes,
     ) -> Result<VersionRecord> {
-        self.discard(&old)?;
+        self.discard(key, &old)?;
         let lock = if old.lock == ObjectLock::NONE { attributes.lock } else { old.lock };
         let options = VersionOptions { origin: old.options.origin, ..attributes.options };
-        let mut record = VersionRecord { kind, lock, options, ..old };
+        let mut record = VersionRecord { kind, lock, options, tiering: None, ..old };
+        self.queue_if_tiered(key, &mut record);
         if !record.is_null || record.replication.state.is_undelivered() {
             self.enqueue_filled_in(key, &mut record)?;
         }

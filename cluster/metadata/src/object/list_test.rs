@@ -76,6 +76,7 @@ fn with_objects() -> Counting {
             replication: Replication::default(),
             lock: ObjectLock::NONE,
             options: VersionOptions::default(),
+            tiering: None,
         };
         records.put(space().object(&key), record.to_bytes());
         records.put(space().version(&key, VersionId::new(0, 1)), record.to_bytes());

@@ -137,6 +137,7 @@ impl Run {
             expiration: Some(Expiration::Days(1)),
             noncurrent: Some(NoncurrentExpiration { days: 1, kept: None }),
             upload_days: None,
+            transitions: Vec::new(),
         };
         let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
         run.group.commit(OwnerChange::SetLifecycle(SetLifecycle { bucket: BUCKET, lifecycle }));

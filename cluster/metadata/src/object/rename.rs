@@ -53,6 +53,7 @@ pub(crate) fn rename_object(
         let versioned = bucket.record.versioning != Versioning::Never;
         return Ok(Outcome::ObjectWritten(written(&source, versioned)?));
     }
+    bucket.draft.is_content_tiered = source.may_be_tiered();
     let VersionKind::Object(object) = source.kind else {
         return Err(Refusal::NoSuchKey.into());
     };

@@ -10,6 +10,7 @@ use crate::bucket::Versioning;
 use crate::bucket::draft::{BucketDraft, signed};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::VersionId;
+use crate::lifecycle::VersionPosition;
 use crate::notification::EventKind;
 use crate::object::command::VersionSelector;
 use crate::object::lock::{self, ObjectLock};
@@ -64,8 +65,11 @@ impl BucketDraft<'_, '_> {
             replication: Replication::default(),
             lock: attributes.lock,
             options: attributes.options,
+            tiering: None,
         };
         self.enqueue_new_version(key, &mut record)?;
+        self.queue_if_tiered(key, &mut record);
+        self.transition_at_once(key, &mut record, VersionPosition::Latest { is_alone: false })?;
         self.count(&record, 1);
         self.change.objects += 1;
         self.put_version(self.space.object(key), &record)?;
@@ -94,6 +98,7 @@ impl BucketDraft<'_, '_> {
             replication: Replication::default(),
             lock: ObjectLock::NONE,
             options: VersionOptions::default(),
+            tiering: None,
         };
         self.enqueue_new_version(key, &mut marker)?;
         self.count(&marker, 1);
@@ -178,7 +183,7 @@ impl BucketDraft<'_, '_> {
         if let Some(alias) = record.options.alias() {
             self.draft.delete(self.space.alias(key, alias));
         }
-        self.discard(record)
+        self.discard(key, record)
     }
 
     /// Replaces the record of an existing version in place.
@@ -193,16 +198,18 @@ impl BucketDraft<'_, '_> {
     fn demote_latest(&mut self, key: &str, new_is_null: bool) -> Result<()> {
         if new_is_null && let Some(null) = self.other_null(key)? {
             self.delete_other(key, &null);
-            self.discard(&null)?;
+            self.discard(key, &null)?;
         }
-        let Some(current) = self.object(key)? else {
+        let Some(mut current) = self.object(key)? else {
             return self.forget_latest_marker(key);
         };
         self.draft.delete(self.space.object(key));
         self.change.objects -= 1;
         if new_is_null && current.is_null {
-            return self.discard(&current);
+            return self.discard(key, &current);
         }
+        let position = VersionPosition::Noncurrent { since_ms: self.draft.time_ms, newer: 0 };
+        self.transition_at_once(key, &mut current, position)?;
         self.put_other(key, &current)
     }
 
@@ -263,7 +270,8 @@ impl BucketDraft<'_, '_> {
     }
 
     /// Removes the version from the counters and releases its bytes.
-    pub(super) fn discard(&mut self, record: &VersionRecord) -> Result<()> {
+    pub(super) fn discard(&mut self, key: &str, record: &VersionRecord) -> Result<()> {
+        self.forget_tiering(key, record)?;
         self.count(record, -1);
         match &record.kind {
             VersionKind::Object(object) => {

@@ -414,6 +414,7 @@ fn a_delete_marker_of_lifecycle_rules_is_not_sent() {
         expiration: Some(Expiration::Days(1)),
         noncurrent: None,
         upload_days: None,
+        transitions: Vec::new(),
     };
     let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
     regions.groups[0].commit(OwnerChange::SetLifecycle(SetLifecycle { bucket: BUCKET, lifecycle }));

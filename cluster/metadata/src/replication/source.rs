@@ -6,7 +6,7 @@ use crate::id::{BucketId, OwnerKey, VersionId};
 use crate::named_key::SealedKey;
 use crate::object::alias::VersionAlias;
 use crate::object::command::VersionSelector;
-use crate::object::{self, Content, VersionKind};
+use crate::object::{self, Content, StorageClass, VersionKind};
 use crate::replication::{OutboxRecord, Replica, ReplicaObject, ReplicaTags, ReplicationState};
 use crate::upload::{self, PartRecord};
 use crate::view::MetadataView;
@@ -35,6 +35,7 @@ pub struct SourceVersion {
     pub has_origin: bool,
     /// The version was written elsewhere.
     pub is_replica: bool,
+    pub class: StorageClass,
 }
 
 impl Source {
@@ -55,6 +56,7 @@ impl Source {
             return Ok(None);
         };
         let alias = version.options.alias();
+        let class = version.options.storage_class;
         let has_origin = version.options.origin.is_some();
         let is_replica = matches!(version.replication.state, ReplicationState::Replica { .. });
         let (object, content) = match version.kind {
@@ -79,7 +81,16 @@ impl Source {
         };
         let parts = parts(view, owner, &content)?;
         let sealed_key = version.options.sealed_key;
-        Ok(Some(Self::Version(SourceVersion { replica, content, parts, sealed_key, alias, has_origin, is_replica })))
+        Ok(Some(Self::Version(SourceVersion {
+            replica,
+            content,
+            parts,
+            sealed_key,
+            alias,
+            has_origin,
+            is_replica,
+            class,
+        })))
     }
 }
 

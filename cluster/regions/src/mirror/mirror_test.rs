@@ -512,6 +512,7 @@ async fn a_policy_is_mirrored_once_all_its_users_exist_and_rules_are_kept_in_any
         expiration: None,
         noncurrent: None,
         upload_days: Some(1),
+        transitions: Vec::new(),
     };
     let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
     let bob = UserId(ann.0 + 1);

@@ -62,6 +62,7 @@ async fn lifecycle_rules_are_applied_until_the_bucket_is_deleted() {
         expiration: Some(Expiration::Date(0)),
         noncurrent: None,
         upload_days: Some(1),
+        transitions: Vec::new(),
     };
     let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
     commit(&cluster, OwnerChange::SetLifecycle(SetLifecycle { bucket, lifecycle })).await;
@@ -113,6 +114,7 @@ async fn lifecycle_rules_are_applied_in_every_key_range() {
         expiration: Some(Expiration::Date(0)),
         noncurrent: None,
         upload_days: None,
+        transitions: Vec::new(),
     };
     let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
     client.commit(at_home(OwnerChange::SetLifecycle(SetLifecycle { bucket, lifecycle }))).await.unwrap();
@@ -145,6 +147,7 @@ fn uploads_of_clients_expire_and_those_of_other_regions_do_not() {
         expiration: None,
         noncurrent: None,
         upload_days: Some(1),
+        transitions: Vec::new(),
     };
     let rules = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
     let upload = |tags| UploadRecord {

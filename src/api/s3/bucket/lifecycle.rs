@@ -89,6 +89,7 @@ fn parse_rule(rule: &Element, is_v1_schema: bool) -> Result<LifecycleRule> {
         noncurrent: rule.child("NoncurrentVersionExpiration").map(parse_noncurrent).transpose()?,
         upload_days: rule.child("AbortIncompleteMultipartUpload").map(parse_upload_days).transpose()?,
         filter,
+        transitions: Vec::new(),
     };
     check_combinations(&parsed)?;
     Ok(parsed)

@@ -98,7 +98,15 @@ fn parse_rule(rule: &Element) -> Result<LifecycleRule> {
         _ => Some(Expiration::Minio(minio)),
     };
     let enabled = parse_status(rule).map_err(|_| invalid("The status must be Enabled or Disabled."))?;
-    Ok(LifecycleRule { id: parse_id(rule, "ID")?, enabled, filter, expiration, noncurrent, upload_days })
+    Ok(LifecycleRule {
+        id: parse_id(rule, "ID")?,
+        enabled,
+        filter,
+        expiration,
+        noncurrent,
+        upload_days,
+        transitions: Vec::new(),
+    })
 }
 
 fn parse_filter(rule: &Element) -> Result<LifecycleFilter> {

@@ -241,6 +241,9 @@ pub(crate) fn settle_body(draft: &mut Draft<'_>, owner: OwnerKey, settle: &Settl
         object.content = content;
         bucket.replace_in_place(&id.key, &version)?;
     }
+    if is_copied && bucket.queue_if_tiered(&id.key, &mut version) {
+        bucket.replace_in_place(&id.key, &version)?;
+    }
     if needs_sending && !has_external_parts(bucket.draft, bucket.space, id)? {
         bucket.enqueue_filled_in(&id.key, &mut version)?;
         bucket.replace_in_place(&id.key, &version)?;

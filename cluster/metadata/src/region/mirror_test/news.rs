@@ -28,6 +28,7 @@ fn the_settings_of_a_bucket_follow_when_they_change_at_home() {
         expiration: None,
         noncurrent: None,
         upload_days: Some(1),
+        transitions: Vec::new(),
     };
     let told = |value: &str| {
         let digest = Sha256::digest(value).into();

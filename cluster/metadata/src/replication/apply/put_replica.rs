@@ -61,6 +61,7 @@ pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> 
         VersionKind::DeleteMarker => ObjectLock::NONE,
     };
     let state = ReplicationState::Replica { arrived_ms: bucket.draft.time_ms };
+    let storage_class = bucket.class_of_new_replica(&kind);
     let mut record = VersionRecord {
         version: replica.version,
         is_null: false,
@@ -69,12 +70,14 @@ pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> 
         replication: Replication { state, tags_clock: replica.tags_clock },
         lock,
         // Access control lists are not replicated: the users of another region have other numbers there.
-        options: VersionOptions { sealed_key, ..VersionOptions::default() },
+        options: VersionOptions { sealed_key, storage_class, ..VersionOptions::default() },
+        tiering: None,
     };
     if let Some(Absence::TagsFirst(tags)) = absence {
         record.take_later_tags(&tags);
         bucket.forget_absence(replica.version);
     }
+    bucket.queue_if_tiered(&replica.key, &mut record);
     bucket.insert(&replica.key, &record)?;
     bucket.close(put.quota_bytes)?;
     Ok(Outcome::ReplicaStands)
@@ -136,9 +139,10 @@ fn content(bucket: &mut BucketDraft<'_, '_>, put: &PutReplica, object: &ReplicaO
     Ok(Some((new.content.clone(), sealed_key)))
 }
 
-fn content_of_source(bucket: &BucketDraft<'_, '_>, source: BucketId, replica: &Replica) -> Decision<Stored> {
+fn content_of_source(bucket: &mut BucketDraft<'_, '_>, source: BucketId, replica: &Replica) -> Decision<Stored> {
     let selector = VersionSelector::Id(replica.version);
     let found = object::query::version(bucket.draft.view(), bucket.space.owner, source, &replica.key, selector)?;
+    bucket.draft.is_content_tiered = found.as_ref().is_some_and(|(version, _)| version.may_be_tiered());
     match found.map(|(version, _)| (version.kind, version.options.sealed_key)) {
         Some((VersionKind::Object(object), sealed_key)) => Ok((object.content, sealed_key)),
         Some((VersionKind::DeleteMarker, _)) | None => Err(Refusal::CopySourceGone.into()),

@@ -91,6 +91,7 @@ fn latest(id: EntryId, file: &FileRecord, trashed: Option<&TrashRecord>) -> Vers
             replication: Replication::default(),
             lock: ObjectLock::NONE,
             options: VersionOptions::default(),
+            tiering: None,
         },
         None => revision_as_version(id, file.head.clone()),
     }
@@ -112,6 +113,7 @@ fn revision_as_version(id: EntryId, revision: RevisionRecord) -> VersionRecord {
         replication: Replication::default(),
         lock: ObjectLock::NONE,
         options: VersionOptions::default(),
+        tiering: None,
     }
 }
 

@@ -45,6 +45,7 @@ fn version(content: Content, bytes: u64) -> VersionRecord {
         replication: Replication::default(),
         lock: ObjectLock::NONE,
         options: VersionOptions::default(),
+        tiering: None,
     }
 }
 
