@@ -18,6 +18,7 @@ mod read;
 mod remote_chunks;
 mod repair;
 mod replica_map;
+mod tiers;
 mod write;
 
 #[cfg(test)]
@@ -34,11 +35,12 @@ use futures::TryStreamExt;
 use garbage::FreedQueue;
 use onggi_storage_engine::env::Environment;
 use onggi_types::layout::Code;
-use read::Piece;
 use read::ReadBudget;
 use read::readers::Readers;
 use read::replica_reads::ReplicaReads;
+use read::{Piece, PieceStream};
 use repair::holdings::Holdings;
+use tiers::{RemoteBlobs, TierSweeper};
 use write::Destination;
 use write::open_blobs::OpenBlobs;
 
@@ -47,6 +49,7 @@ use crate::id::{BlobId, OwnerKey};
 use crate::metadata::backup::ReferencedBlob;
 use crate::metadata::object::{Compression, Content};
 use crate::metadata::segments::stored_bytes;
+use crate::metadata::tier::TierId;
 
 pub use blob_changes::BlobLayout;
 pub use blob_changes::{BlobChanges, BlobQueues};
@@ -73,6 +76,7 @@ pub(crate) use repair::holdings::BlobAvailability;
 pub use repair::recoder::FinishRecoding;
 pub use repair::volume_sync::JoinPlacement;
 pub use replica_map::{Distance, FailureDomains, ReplicaMap, ReplicaMapWatch, ReplicaSet};
+pub use tiers::{BlobCopy, TierContext, TierScan};
 pub use write::BlobWriter;
 pub(crate) use write::volume_choice::choose as choose_volume;
 
@@ -135,36 +139,15 @@ struct DataClientParts {
     holdings: Holdings,
     freed_queue: FreedQueue,
     budget: ReadBudget,
+    remote_blobs: RemoteBlobs,
+    tier_sweeper: TierSweeper,
+    sizes: VolumeSizes,
     options: DataOptions,
 }
 
 impl DataClient {
-    #[expect(clippy::too_many_arguments, reason = "one for each part")]
-    fn new(
-        environment: Environment,
-        open_blobs: OpenBlobs,
-        destination: Destination,
-        reads: ReplicaReads,
-        readers: Readers,
-        holdings: Holdings,
-        freed_queue: FreedQueue,
-        options: DataOptions,
-    ) -> Self {
-        let destination = Arc::new(destination);
-        let budget = ReadBudget::new();
-        Self {
-            inner: Arc::new(DataClientParts {
-                environment,
-                open_blobs,
-                destination,
-                reads,
-                readers,
-                holdings,
-                freed_queue,
-                budget,
-                options,
-            }),
-        }
+    pub(crate) fn volume_sizes(&self) -> &VolumeSizes {
+        &self.inner.sizes
     }
 
     pub(crate) fn holdings(&self) -> &Holdings {
@@ -269,7 +252,7 @@ impl DataClient {
     /// body before encryption (`Compression::body_bytes`).
     pub(crate) fn read_stored(&self, blob: BlobId, bytes: u64, chunk_bytes: u32, range: Range<u64>) -> ContentStream {
         let content = Content::Blob { blob, chunk_bytes, compression: None, written_as: None };
-        let stored = read::read(&self.inner.reads, &self.inner.budget, &content, stored_bytes(blob, bytes), range);
+        let stored = self.read_pieces(&content, stored_bytes(blob, bytes), range);
         self.pin([&content]).attach_to(Box::pin(stored.map_ok(Piece::into_bytes)))
     }
 
@@ -339,10 +322,9 @@ impl DataClient {
 
     /// Reads and decrypts `range` of a body that has `bytes` before encryption. It does not decompress.
     fn read_body(&self, key: Option<&DataKey>, content: &Content, bytes: u64, range: Range<u64>) -> ContentStream {
-        let DataClientParts { reads, budget, .. } = &*self.inner;
         let is_valid = !range.is_empty() && range.end <= bytes;
         let Some(blob) = content_blob(content).filter(|blob| blob.is_encrypted() && is_valid) else {
-            return Box::pin(read::read(reads, budget, content, bytes, range).map_ok(Piece::into_bytes));
+            return Box::pin(self.read_pieces(content, bytes, range).map_ok(Piece::into_bytes));
         };
         let key_blob = match content {
             Content::Inline { written_as, .. } => written_as.unwrap_or(blob),
@@ -352,8 +334,20 @@ impl DataClient {
         let Some(decryptor) = key.map(|key| BodyDecryptor::new(key, key_blob, bytes, range)) else {
             return read::failed(ErrorKind::Internal, "this machine has no key for encrypted data".to_owned());
         };
-        let stored = read::read(reads, budget, content, stored_bytes(blob, bytes), decryptor.stored_range());
+        let stored = self.read_pieces(content, stored_bytes(blob, bytes), decryptor.stored_range());
         decryptor.decrypt_stream(stored)
+    }
+
+    /// Reads `range` of the stored bytes of `content`, of which there are `bytes`, from the disks or from a remote tier.
+    fn read_pieces(&self, content: &Content, bytes: u64, range: Range<u64>) -> PieceStream {
+        if let Content::Blob { blob, .. } = *content
+            && let Some(tier) = TierId::from_remote_blob(blob)
+            && !range.is_empty()
+            && range.end <= bytes
+        {
+            return self.inner.remote_blobs.read(tier, blob, bytes, range);
+        }
+        read::read(&self.inner.reads, &self.inner.budget, content, bytes, range)
     }
 }
 

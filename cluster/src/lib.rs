@@ -26,6 +26,7 @@ pub mod store_view;
 #[cfg(any(test, feature = "simulation"))]
 #[allow(clippy::expect_used, reason = "only tests use it")]
 pub mod testing;
+pub mod tiers;
 
 use onggi_metadata::error;
 pub use onggi_metadata::{self as metadata, id};

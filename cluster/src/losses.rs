@@ -26,6 +26,7 @@ use crate::metadata::membership::{NodeRecord, NodeState, RangeRecord};
 use crate::metadata::object::{Compression, Content};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
+use crate::metadata::tier::TierId;
 use crate::metadata::tree::{PlaceRecord, query as tree};
 use crate::metadata::view::{KeyRange, MetadataView};
 use crate::metadata::volume::VolumeRecord;
@@ -246,6 +247,10 @@ impl Losses {
         let mut unreadable: BTreeSet<BlobId> = skipped.into_iter().map(|(blob, ..)| blob).collect();
         let layout =
             |&(blob, bytes, chunk_bytes): &(BlobId, u64, u32)| BlobLayout::for_body(blob, bytes, chunk_bytes).check();
+        let (remote, stored): (Vec<_>, Vec<_>) =
+            stored.into_iter().partition(|(blob, ..)| TierId::from_remote_blob(*blob).is_some());
+        let remote: Vec<BlobLayout> = remote.iter().map(layout).collect::<Result<_>>()?;
+        unreadable.extend(self.data.remote_blobs().unreadable(remote).await);
         let layouts: Vec<BlobLayout> = stored.iter().map(layout).collect::<Result<_>>()?;
         let availability = self.data.holdings().availability(&layouts).await?;
         for (((blob, bytes, chunk_bytes), layout), availability) in stored.into_iter().zip(layouts).zip(availability) {

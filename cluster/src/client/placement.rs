@@ -16,6 +16,7 @@ use crate::metadata::membership::disk_kind::{DiskKindRecord, disk_kinds};
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::membership::{self, GroupRecord, HOSTS_MIN, MIRROR_HOSTS, NodeRecord, NodeState, SplitRecord};
 use crate::metadata::spread;
+use crate::metadata::tier::{self, TiersRecord};
 use crate::metadata::view::MetadataView;
 use crate::metadata::volume::tolerance::{FailureTolerance, Location};
 use crate::metadata::volume::{self, VolumeRecord};
@@ -42,6 +43,7 @@ pub struct Placement {
     pub disk_kinds: Shared<BTreeMap<NodeId, DiskKindRecord>>,
     /// The roles that follow from `disk_kinds`. Disks with the default role are left out.
     pub roles: Shared<BTreeMap<NodeId, DiskRole>>,
+    pub tiers: Arc<TiersRecord>,
 }
 
 impl Placement {
@@ -68,6 +70,7 @@ impl Placement {
             domain_tolerance: None,
             disk_kinds: Shared::default(),
             roles: Shared::default(),
+            tiers: Arc::default(),
         }
     }
 
@@ -129,6 +132,7 @@ impl Placement {
             domain_tolerance: tolerance.by_domain,
             disk_kinds: disk_kinds.into(),
             roles: roles.into(),
+            tiers: Arc::new(tier::tiers(view)?),
         };
         placement.add_unrecorded_groups(NodeId::FOUNDER);
         Ok(Some(placement))

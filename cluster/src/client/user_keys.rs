@@ -118,7 +118,7 @@ impl MetadataClient {
     }
 
     /// Runs `query` in each group that has some of `keys`, passing the group's part of the range.
-    pub(super) async fn read_parts<T, Q>(&self, mut keys: RangeRecord, query: Q) -> Result<Vec<T>>
+    pub(crate) async fn read_parts<T, Q>(&self, mut keys: RangeRecord, query: Q) -> Result<Vec<T>>
     where
         T: Send + 'static,
         Q: Fn(&dyn MetadataView, RangeRecord) -> Result<Vec<T>> + Send + Sync + 'static,

@@ -4,6 +4,7 @@
 //! waits for.
 
 pub(crate) mod background;
+mod tier_context;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -389,6 +390,7 @@ impl StartingCluster {
             gossip: options.host.gossip.clone(),
             level: level.clone(),
             states: Arc::new(CurrentGroupStates::new(&parts)),
+            tiers: Arc::new(parts.clone()),
             queues,
             data: DataOptions {
                 inline_bytes_max: options.inline_bytes_max,

@@ -40,6 +40,7 @@ use crate::data::read::readers::Readers;
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::holdings::Holdings;
 use crate::data::replica_map::{ReplicaMap, ReplicaMapWatch, ReplicaSet, ReplicaSetId};
+use crate::data::tiers::TierSweeper;
 use crate::data::write::open_blobs::OpenBlobs;
 use crate::data::write::open_blobs::ReceivedBlobs;
 use crate::error::{Error, ErrorKind, Result};
@@ -105,6 +106,7 @@ pub struct SweeperParts {
     pub open_blobs: OpenBlobs,
     pub received: ReceivedBlobs,
     pub freed: FreedQueue,
+    pub(super) tiers: TierSweeper,
     pub options: SweepOptions,
 }
 

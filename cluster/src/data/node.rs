@@ -16,7 +16,7 @@ use super::counters::{Counters, ReplicationStatus};
 use super::group_state::GroupStates;
 use super::remote_chunks::RemoteChunks;
 use super::repair::{ChunkFetcher, Repairer, RepairerParts};
-use super::{DataClient, DataOptions};
+use super::{DataClient, DataClientParts, DataOptions};
 use crate::data::disks::conditions::{Conditions, ConditionsParts, Device};
 use crate::data::disks::free_space::DiskSpaces;
 use crate::data::disks::volume_sizes::VolumeSizes;
@@ -25,6 +25,7 @@ use crate::data::garbage::{SweepOptions, SweepStatus, Sweeper, SweeperParts};
 use crate::data::pre_volume::backfills::FillReport;
 use crate::data::pre_volume::backfills::{self, Backfills};
 use crate::data::pre_volume::passes::{Passes, PassesParts};
+use crate::data::read::ReadBudget;
 use crate::data::read::readers::Readers;
 use crate::data::read::replica_reads::{ReplicaReads, ReplicaReadsOptions};
 use crate::data::repair::RepairRate;
@@ -33,6 +34,7 @@ use crate::data::repair::recoder::{FinishRecoding, Recoder};
 use crate::data::repair::volume_lists::VolumeLists;
 use crate::data::repair::volume_sync::{JoinPlacement, VolumeSync, VolumeSyncParts};
 use crate::data::replica_map::ReplicaMapWatch;
+use crate::data::tiers::{RemoteBlobs, TierContext, TierSweeper, TierSweeperParts};
 use crate::data::write::inbound::Inbound;
 use crate::data::write::open_blobs::OpenBlobs;
 use crate::data::write::open_blobs::ReceivedBlobs;
@@ -56,6 +58,7 @@ pub struct DataNodeOptions {
     pub gossip: Gossip,
     pub level: FormatLevel,
     pub states: Arc<dyn GroupStates>,
+    pub tiers: Arc<dyn TierContext>,
     /// The queues that `apply` fills.
     pub queues: BlobQueues,
     pub data: DataOptions,
@@ -145,16 +148,31 @@ impl DataNode {
             background_bodies_max: data.background_bodies_max,
             code: data.code,
         });
-        let client = DataClient::new(
-            environment,
-            open_blobs.clone(),
-            destination,
-            reads.clone(),
-            readers.clone(),
-            holdings.clone(),
-            queues.freed.clone(),
-            data,
-        );
+        let remote_blobs = RemoteBlobs::new(options.tiers, replicas.clone(), references.clone());
+        let tier_sweeper = TierSweeper::new(TierSweeperParts {
+            clock: clock.clone(),
+            blobs: remote_blobs.clone(),
+            readers: readers.clone(),
+            references: references.clone(),
+            replicas: replicas.clone(),
+            options: sweep,
+        });
+        let client = DataClient {
+            inner: Arc::new(DataClientParts {
+                environment,
+                open_blobs: open_blobs.clone(),
+                destination: Arc::new(destination),
+                reads: reads.clone(),
+                readers: readers.clone(),
+                holdings: holdings.clone(),
+                freed_queue: queues.freed.clone(),
+                budget: ReadBudget::new(),
+                remote_blobs,
+                tier_sweeper: tier_sweeper.clone(),
+                sizes: sizes.clone(),
+                options: data,
+            }),
+        };
         let repairs = queues.repairs.clone();
         let inbound = Inbound::new(
             chunks.clone(),
@@ -232,6 +250,7 @@ impl DataNode {
             open_blobs,
             received: received.clone(),
             freed: queues.freed.clone(),
+            tiers: tier_sweeper,
             options: sweep,
         });
         Self {
@@ -283,6 +302,7 @@ impl DataNode {
     pub async fn run(self, stop: CancellationToken) {
         tokio::join!(
             supervise("sweep", &stop, || self.sweeper.clone().run(stop.clone())),
+            supervise("tier sweep", &stop, || self.client.tier_sweeper().clone().run(stop.clone())),
             supervise("repair", &stop, || self.repairer.clone().run(stop.clone())),
             supervise("shard inbox", &stop, || self.repairer.clone().run_shard_inbox(stop.clone())),
             supervise("repair passes", &stop, || self.passes.clone().run(stop.clone())),
@@ -300,7 +320,7 @@ impl DataNode {
 
     /// Runs the background work of a node that no other one will ever join, so that nothing can be fetched.
     pub async fn run_alone(self, stop: CancellationToken) {
-        self.sweeper.run(stop).await;
+        tokio::join!(self.sweeper.run(stop.clone()), self.client.tier_sweeper().clone().run(stop));
     }
 
     /// Returns the client that asks other nodes whether they have all bytes of a group.

@@ -17,6 +17,7 @@ use crate::metadata::membership::disk_kind::DiskKind;
 use crate::metadata::membership::groups::majority;
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::membership::{GroupRecord, RangeRecord};
+use crate::metadata::tier::{TierId, TiersRecord};
 use crate::metadata::volume::recoding::Recoding;
 use crate::metadata::volume::{Holds, VolumeRecord, newcomers, old_part, parity_shards};
 use crate::shared::{Shared, SharedMap};
@@ -237,6 +238,9 @@ pub struct ReplicaMap {
     writable_volumes: Shared<BTreeMap<(u8, usize), Vec<VolumeId>>>,
     /// How many volumes each of these codes has, including those that accept no more blobs.
     volumes_of_code: BTreeMap<(u8, usize), usize>,
+    /// The volumes of local tiers that accept new blobs. The two fields above leave out all volumes of tiers.
+    writable_tier_volumes: Shared<BTreeSet<(TierId, VolumeId)>>,
+    tiers: Arc<TiersRecord>,
     code_switches: usize,
     /// The volumes with blobs from before volumes existed, sorted by their owners.
     pre_volume_blobs: Shared<Vec<PreVolumeBlobs>>,
@@ -253,6 +257,7 @@ pub struct ReplicaMap {
 struct VolumeEntry {
     set: Arc<ReplicaSet>,
     holds: Holds,
+    tier: Option<TierId>,
     /// Stored so that no write has to compute it.
     preferred_write_quorum: usize,
 }
@@ -277,6 +282,8 @@ impl ReplicaMap {
             volumes_by_node: SharedMap::default(),
             writable_volumes: Shared::default(),
             volumes_of_code: BTreeMap::new(),
+            writable_tier_volumes: Shared::default(),
+            tiers: Arc::default(),
             code_switches: 0,
             pre_volume_blobs: Shared::default(),
             nodes: nodes.into(),
@@ -369,6 +376,7 @@ impl ReplicaMap {
     /// Restricts new blobs to the volumes for which `accepts_new_blobs` is true.
     pub fn with_new_blobs_in(mut self, accepts_new_blobs: impl Fn(VolumeId) -> bool) -> Self {
         self.writable_volumes.values_mut().for_each(|volumes| volumes.retain(|volume| accepts_new_blobs(*volume)));
+        self.writable_tier_volumes.retain(|(_, volume)| accepts_new_blobs(*volume));
         self
     }
 
@@ -465,6 +473,24 @@ impl ReplicaMap {
     /// Returns the volumes that take new blobs, by their numbers of data and parity shards. Both are 0 for copies.
     pub fn new_volumes(&self) -> &BTreeMap<(u8, usize), Vec<VolumeId>> {
         &self.writable_volumes
+    }
+
+    pub fn with_tiers(self, tiers: Arc<TiersRecord>) -> Self {
+        Self { tiers, ..self }
+    }
+
+    pub fn tiers(&self) -> &Arc<TiersRecord> {
+        &self.tiers
+    }
+
+    /// Returns the tier in which a blob lies, or `None` if its volume is an ordinary one or is not known.
+    pub fn tier_of(&self, blob: BlobId) -> Option<TierId> {
+        TierId::from_remote_blob(blob).or_else(|| self.volumes.get(&blob.volume()?)?.tier)
+    }
+
+    /// Returns the volumes of a local tier that take new blobs.
+    pub fn new_volumes_of_tier(&self, tier: TierId) -> impl Iterator<Item = VolumeId> {
+        self.writable_tier_volumes.range((tier, VolumeId(0))..=(tier, VolumeId::MAX)).map(|(_, volume)| *volume)
     }
 
     pub fn nodes(&self) -> &[NodeId] {

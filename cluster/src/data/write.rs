@@ -37,12 +37,17 @@ use crate::id::BlobId;
 use crate::metadata::backup::ReferencedBlob;
 use crate::metadata::object::Compression;
 use crate::metadata::object::command::NewContent;
+use crate::metadata::storage_class::StorageClass;
+use crate::metadata::tier::{TierId, TierLocation};
 
 pub use destination::{Destination, DestinationParts};
 
 /// The most chunks of one body in flight to one replica: one is written while the next one fills, and a second one
 /// keeps a slow write from blocking the socket. With the chunk that fills, a body holds at most three chunks in memory.
 const APPENDS_IN_FLIGHT_MAX: usize = 2;
+
+/// The largest size to which the code of a tier raises the chunks of a body.
+const CHUNK_BYTES_FOR_CODE_MAX: u32 = 1 << 20;
 
 /// Chunk numbers are u32. The largest body has far fewer chunks, so this only protects the arithmetic.
 const CHUNKS_MAX: u32 = u32::MAX;
@@ -74,6 +79,15 @@ pub struct BlobWriter {
     /// The queue that frees the blob if the writer is dropped with chunks that no commit can reference. A restore has
     /// none, because its next attempt writes the same ID.
     free_on_drop: Option<FreedQueue>,
+    tier: Option<TierChoice>,
+}
+
+/// The local tier in which a body is written.
+#[derive(Clone, Copy)]
+pub(super) struct TierChoice {
+    pub tier: TierId,
+    /// Whether the body fails if the tier cannot take it. Otherwise it then goes to an ordinary volume.
+    pub is_required: bool,
 }
 
 impl Drop for BlobWriter {
@@ -114,6 +128,7 @@ impl BlobWriter {
             backlog: None,
             restored: None,
             free_on_drop: None,
+            tier: None,
         }
     }
 
@@ -134,6 +149,26 @@ impl BlobWriter {
 
     pub(super) fn restoring(mut self, referenced: ReferencedBlob) -> Self {
         self.restored = Some(referenced);
+        self
+    }
+
+    /// Writes the body to the volumes of the class, if its tier is a local one and can take the body. Call it before
+    /// `push`.
+    pub fn in_class(mut self, class: StorageClass) -> Self {
+        if class == StorageClass::Standard {
+            return self;
+        }
+        let map = self.destination.replica_map();
+        let Some(tier) = map.tiers().destination(class) else { return self };
+        let TierLocation::Local { data_shards, .. } = tier.location else { return self };
+        // Chunks shrink under load, and must stay large enough for the code.
+        let for_code = (u64::from(data_shards) * self.options.shard_bytes_min).min(CHUNK_BYTES_FOR_CODE_MAX.into());
+        self.options.chunk_bytes = self.options.chunk_bytes.max(for_code as u32);
+        self.in_tier(Some(TierChoice { tier: tier.id, is_required: false }))
+    }
+
+    pub(super) fn in_tier(mut self, tier: Option<TierChoice>) -> Self {
+        self.tier = tier;
         self
     }
 
@@ -164,7 +199,7 @@ impl BlobWriter {
             }
             // A body that cannot be stored is refused at its first bytes. Where there are volumes with shards, the
             // choice of volume has to wait, because it also depends on the length of the body.
-            if self.destination.data_shards_max() > 0 {
+            if self.destination.data_shards_max() > 0 || self.tier.is_some() {
                 self.destination.check_space()?;
             } else {
                 self.begin(0)?;
@@ -338,7 +373,9 @@ impl BlobWriter {
     fn begin(&mut self, first_chunk_bytes: usize) -> Result<&mut WriteTarget> {
         if self.target.is_none() {
             let shards_max = self.options.data_shards_max(first_chunk_bytes);
-            let set = if self.options.is_seek_bound(first_chunk_bytes) {
+            let set = if let Some(set) = self.place_in_tier(first_chunk_bytes)? {
+                set
+            } else if self.options.is_seek_bound(first_chunk_bytes) {
                 self.destination.place_for_one_seek(shards_max)?
             } else {
                 self.destination.place(shards_max)?
@@ -350,6 +387,12 @@ impl BlobWriter {
             self.open_target(blob, set)?;
         }
         self.target.as_mut().ok_or_else(|| Error::new(ErrorKind::Internal, "the body has no destination"))
+    }
+
+    fn place_in_tier(&self, first_chunk_bytes: usize) -> Result<Option<Arc<ReplicaSet>>> {
+        let Some(TierChoice { tier, is_required }) = self.tier else { return Ok(None) };
+        let placed = self.destination.place_in_tier(tier, first_chunk_bytes as u64 / self.options.shard_bytes_min);
+        if is_required { placed.map(Some) } else { Ok(placed.ok()) }
     }
 
     fn open_target(&mut self, blob: BlobId, set: Arc<ReplicaSet>) -> Result<()> {

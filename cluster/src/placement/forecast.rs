@@ -202,7 +202,8 @@ impl Model {
     /// Moves the groups to their targets. Returns whether the targets came to rest.
     fn settle_groups(&mut self) -> bool {
         // As in a new cluster, a volume takes over the blobs of release 0.1.0, so that groups are free to move.
-        let replicated = self.placement.volumes.values().find(|volume| volume.data_shards == 0);
+        let replicated =
+            self.placement.volumes.values().find(|volume| volume.data_shards == 0 && volume.tier.is_none());
         let Some(holders) = replicated.map(|volume| volume.holders.clone()) else { return false };
         let volume = self.next_volume();
         let owners = RangeRecord { first: OwnerKey(0), last: OwnerKey(u64::MAX) };

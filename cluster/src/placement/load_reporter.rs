@@ -21,6 +21,7 @@ use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
+use crate::metadata::tier::usage::{self, TierUsageRecord};
 use crate::metadata::{object, spread};
 use crate::peer::{Caller, Handlers, Method, Payload};
 use crate::placement::NodeComponents;
@@ -130,6 +131,18 @@ impl LoadReporter {
         }
     }
 
+    /// Returns what all groups have in each remote tier.
+    pub(crate) async fn tier_usage(&self) -> Result<TierUsageRecord> {
+        let placement = self.parts.placement.current();
+        let surveys: Vec<_> = placement.map.partitions().iter().map(|partition| self.survey(partition.group)).collect();
+        let surveys: Vec<Result<Survey>> = stream::iter(surveys).buffer_unordered(SURVEYS_MAX).collect().await;
+        let mut sum = TierUsageRecord::default();
+        for survey in surveys {
+            sum.add_all(&survey?.tiers);
+        }
+        Ok(sum)
+    }
+
     /// Returns the work of the group's leader in the last minute.
     pub async fn work(&self, group: GroupId) -> Result<GroupOperations> {
         match self.parts.groups.find(group).and_then(|replica| replica.work()) {
@@ -207,12 +220,12 @@ async fn local_survey(group: &Group, placement: &Placement) -> Result<Survey> {
     let Some(range) = surveyed_range(group.owners(), placement.map.range_of(group.id())) else {
         return Err(Error::new(ErrorKind::Unavailable, format!("the range of group {} is not known", group.id().0)));
     };
-    let measure = move || -> Result<(GroupLoad, u64)> {
+    let measure = move || -> Result<(GroupLoad, u64, TierUsageRecord)> {
         let keys = spread::keys_in(&view, range)?;
-        Ok((GroupLoad::measure(&view, &keys)?, object::saving::saved_bytes(&view, &keys)?))
+        Ok((GroupLoad::measure(&view, &keys)?, object::saving::saved_bytes(&view, &keys)?, usage::usage(&view, &keys)?))
     };
-    let (load, compression_saved_bytes) = blocking::run("survey a group", measure).await?;
-    Ok(Survey { leader: group.leader_hint(), load, compression_saved_bytes })
+    let (load, compression_saved_bytes, tiers) = blocking::run("survey a group", measure).await?;
+    Ok(Survey { leader: group.leader_hint(), load, compression_saved_bytes, tiers })
 }
 
 /// Returns the range on which the state here and the map agree. Either may lack a split that the other one has.
@@ -240,12 +253,16 @@ pub struct Survey {
     pub load: GroupLoad,
     #[since(level = 4)]
     pub compression_saved_bytes: u64,
+    #[since(level = 4)]
+    pub tiers: TierUsageRecord,
 }
 
 impl Survey {
-    /// Encodes the survey in a form that the caller can read. A group has a saving only if all nodes know the field.
+    /// Encodes the survey in a form that the caller can read. A group has a saving or remote blobs only if all nodes know
+    /// these fields.
     fn to_answer(&self) -> Bytes {
-        self.to_bytes_at(if self.compression_saved_bytes > 0 { SAVING_LEVEL } else { Level::FIRST })
+        let has_new_fields = self.compression_saved_bytes > 0 || !self.tiers.tiers.is_empty();
+        self.to_bytes_at(if has_new_fields { SAVING_LEVEL } else { Level::FIRST })
     }
 }
 
@@ -290,6 +307,7 @@ mod tests {
             leader: Some(NodeId(2)),
             load: GroupLoad { owners: 6, totals, middle },
             compression_saved_bytes: 0,
+            tiers: Default::default(),
         };
         let bytes = [1, 1, 2, 6, 1, 2, 3, 4, 0xAC, 2, 1, 0, 0, 0, 0, 0, 0, 0, 7, 5];
         assert_eq!(survey.to_answer().as_ref(), bytes);

@@ -86,7 +86,7 @@ impl Derived {
         for volume in placement.volumes.changed_keys(&before.volumes) {
             let record = placement.volumes.get(&volume)?;
             let earlier = before.volumes.get(&volume);
-            map.set_volume(record, rule.takes_new_blobs(placement, record));
+            map.set_volume(record, rule.takes_any_blobs(placement, record));
             has_new_pre_volume_blobs |= record.holds != earlier.map_or(Holds::New, |earlier| earlier.holds);
             let mut targets = earlier.into_iter().chain([record]).flat_map(|record| &record.target);
             concerns_fast_disk |= targets.any(|node| placement.role(*node).tier == Tier::Fast);
@@ -109,10 +109,11 @@ pub(crate) fn replica_map(placement: &Placement) -> ReplicaMap {
     let domains = FailureDomains::new(placement.tolerance(), &placement.locations(&nodes));
     let map = ReplicaMap::new(placement.map.clone(), owner_groups.map(ReplicaSet::from), nodes)
         .with_failure_domains(domains)
+        .with_tiers(placement.tiers.clone())
         .with_disk_kinds(placement.disk_kinds.values().map(|record| (record.node, record.kind)))
         .with_volumes(placement.volumes.values())
         .with_new_blobs_in(|id| {
-            placement.volumes.get(&id).is_some_and(|volume| rule.takes_new_blobs(placement, volume))
+            placement.volumes.get(&id).is_some_and(|volume| rule.takes_any_blobs(placement, volume))
         });
     with_metadata_disks(map, placement)
 }

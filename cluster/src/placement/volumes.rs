@@ -17,6 +17,7 @@ mod majorities;
 mod mirror;
 mod recoding;
 mod targets;
+mod tiers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +35,7 @@ use crate::placement::volumes::domains::Disks;
 pub use balance::balance;
 pub use capacity::{Capacity, capacity};
 pub use recoding::{Sizes, advance_recodings, begin_recodings};
+pub use tiers::{new_tier_volumes, tier_code};
 
 /// The settings that the planned volumes should meet.
 #[derive(Clone, Copy, Debug)]
@@ -171,6 +173,12 @@ impl NewBlobRule {
                 && self.are_apart(placement, &volume.target)
                 && !swaps_shards(volume)
         }
+    }
+
+    /// Like `takes_new_blobs`, but also for the blobs of a tier. Its volumes make no exception, because a write can do
+    /// without them.
+    pub fn takes_any_blobs(&self, placement: &Placement, volume: &VolumeRecord) -> bool {
+        self.takes_new_blobs(placement, volume) || volume.open_for_tier().is_some() && self.is_safe(placement, volume)
     }
 
     fn is_safe(&self, placement: &Placement, volume: &VolumeRecord) -> bool {

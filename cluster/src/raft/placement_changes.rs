@@ -32,6 +32,7 @@ impl PlacementPart {
             | SystemKey::Node(_)
             | SystemKey::Split(_)
             | SystemKey::Tolerance
+            | SystemKey::Tiers
             | SystemKey::DiskKind(_) => Some(Self::Rest),
             _ => None,
         }

@@ -16,6 +16,7 @@ use crate::data::read::readers::InUse;
 use crate::data::replica_map::ReplicaMap;
 use crate::error::Result;
 use crate::id::{BlobId, NodeId};
+use crate::metadata::tier::TierId;
 
 /// The most blobs in one request to the other nodes, and the most batches in one tick.
 const BATCH_BLOBS: usize = 4096;
@@ -92,6 +93,9 @@ impl Sweeper {
             }
             let map = self.parts.replicas.borrow().clone();
             let (mut kept, unused) = self.split_by_use(&map, due).await;
+            let is_remote = |freed: &&Freed| TierId::from_remote_blob(freed.blob).is_some();
+            let remote = unused.iter().filter(is_remote).filter(|freed| self.is_notifier(&map, freed));
+            self.parts.tiers.delete_later(remote.map(|freed| freed.blob).collect());
             let unnotified = self.notify_holders(&map, &unused).await;
             let now = self.parts.clock.now();
             let may_retry = |freed: &Freed| now < freed.since + NOTIFY_RETRY_TIME.min(self.parts.options.grace);
@@ -164,18 +168,24 @@ impl Sweeper {
         unnotified.into_iter().flatten().map(|part| part.whole()).collect()
     }
 
+    /// Returns whether this node tells the holders of a blob to free it. Only one replica of the owner's group does so,
+    /// and for an abandoned blob its writer.
+    fn is_notifier(&self, map: &ReplicaMap, freed: &Freed) -> bool {
+        let local_node = self.parts.node;
+        let is_up = |node: &&NodeId| **node == local_node || self.parts.remote.is_up(**node);
+        freed.is_abandoned
+            || map
+                .set_for_owner(freed.blob.owner())
+                .is_ok_and(|group| group.holders.iter().find(is_up) == Some(&local_node))
+    }
+
     /// Returns the parts to free on each node that has no replica of the owner's group, and so does not know that the
-    /// last reference is gone. Only one replica of the group notifies them. For an abandoned blob, its writer notifies
-    /// all holders.
+    /// last reference is gone. For an abandoned blob, these are all other holders.
     fn holders_to_notify(&self, map: &ReplicaMap, unused: &[Freed]) -> BTreeMap<NodeId, Vec<BlobId>> {
         let local_node = self.parts.node;
         let mut to_notify = BTreeMap::<NodeId, Vec<BlobId>>::new();
-        for Freed { blob, is_abandoned, .. } in unused {
+        for Freed { blob, is_abandoned, .. } in unused.iter().filter(|freed| self.is_notifier(map, freed)) {
             let (Ok(group), Ok(set)) = (map.set_for_owner(blob.owner()), map.set_for_blob(*blob)) else { continue };
-            let mut up = group.holders.iter().filter(|node| **node == local_node || self.parts.remote.is_up(**node));
-            if !is_abandoned && up.next() != Some(&local_node) {
-                continue;
-            }
             let is_informed = |node: NodeId| node == local_node || !is_abandoned && group.holders.contains(&node);
             for member in set.all_members().filter(|member| !is_informed(member.node)) {
                 to_notify.entry(member.node).or_default().push(member.part_of(*blob));

@@ -20,7 +20,9 @@ use crate::data::read::readers::Readers;
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::holdings::Holdings;
 use crate::data::replica_map::{ReplicaMap, ReplicaSet, ReplicaSetId};
+use crate::data::testing::no_tiers::NoTiers;
 use crate::data::testing::set_clock::SetClock;
+use crate::data::tiers::{RemoteBlobs, TierSweeper, TierSweeperParts};
 use crate::data::write::open_blobs::OpenBlobs;
 use crate::data::write::open_blobs::ReceivedBlobs;
 use crate::error::{Error, ErrorKind, Result};
@@ -108,6 +110,15 @@ impl Bench {
         let disk = engine.disk().health().clone();
         let chunks = engine.chunk_store().clone();
         let spaces = DiskSpaces::new(NodeId(1), disk, chunks, peers.clone(), replicas.subscribe(), Default::default());
+        let options = SweepOptions { interval: Duration::from_secs(1), grace: GRACE };
+        let tiers = TierSweeper::new(TierSweeperParts {
+            clock: clock.clone(),
+            blobs: RemoteBlobs::new(Arc::new(NoTiers), replicas.subscribe(), references.clone()),
+            readers: readers.clone(),
+            references: references.clone(),
+            replicas: replicas.subscribe(),
+            options,
+        });
         let sweeper = Sweeper::new(SweeperParts {
             node: NodeId(1),
             clock: clock.clone(),
@@ -128,7 +139,8 @@ impl Bench {
             open_blobs: open.clone(),
             received: ReceivedBlobs::new(clock.clone(), GRACE, open.clone()),
             freed: freed.clone(),
-            options: SweepOptions { interval: Duration::from_secs(1), grace: GRACE },
+            tiers,
+            options,
         });
         Self { engine, clock, open, freed, readers, states, replicas, sweeper }
     }

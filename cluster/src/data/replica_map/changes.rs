@@ -35,7 +35,12 @@ impl ReplicaMap {
             self.uncount(volume, &before);
         }
         self.code_switches += code_switches(&set);
-        if record.holds == Holds::New {
+        let tier = record.tier.map(|tier| tier.id);
+        if let Some(tier) = tier {
+            if takes_new_blobs {
+                self.writable_tier_volumes.insert((tier, volume));
+            }
+        } else if record.holds == Holds::New {
             *self.volumes_of_code.entry(code_of(&set)).or_default() += 1;
             let writable = self.writable_volumes.entry(code_of(&set)).or_default();
             if takes_new_blobs && let Err(position) = writable.binary_search(&volume) {
@@ -43,11 +48,15 @@ impl ReplicaMap {
             }
         }
         let preferred_write_quorum = self.domains.preferred_write_quorum(&set);
-        self.volumes.insert(volume, VolumeEntry { set, holds: record.holds, preferred_write_quorum });
+        self.volumes.insert(volume, VolumeEntry { set, holds: record.holds, tier, preferred_write_quorum });
     }
 
     fn uncount(&mut self, volume: VolumeId, entry: &VolumeEntry) {
         self.code_switches -= code_switches(&entry.set);
+        if let Some(tier) = entry.tier {
+            self.writable_tier_volumes.remove(&(tier, volume));
+            return;
+        }
         if entry.holds != Holds::New {
             return;
         }

@@ -211,6 +211,7 @@ impl TestNodes {
             gossip: Default::default(),
             level,
             states: Arc::new(replica.clone()),
+            tiers: Arc::new(super::no_tiers::NoTiers),
             queues,
             data: DataOptions {
                 inline_bytes_max: 1024,

@@ -24,6 +24,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
 use crate::id::{BlobId, NodeId, OwnerKey, VolumeId};
 use crate::metadata::system_change::SystemChange;
+use crate::metadata::tier::TierId;
 
 /// How long an upload waits for the first volumes of a cluster. Creating them takes about a second.
 const FIRST_VOLUMES_WAIT_MAX: Duration = Duration::from_secs(15);
@@ -158,6 +159,19 @@ impl Destination {
         self.place(0)
     }
 
+    /// Like `place`, among the volumes of a local tier.
+    pub(super) fn place_in_tier(&self, tier: TierId, shards_max: u64) -> Result<Arc<ReplicaSet>> {
+        let map = self.replica_map();
+        let choose = |disk_status: DiskStatusFn<'_>| {
+            volume_choice::choose_in_tier(&map, tier, shards_max, disk_status, || self.random.next_u64())
+        };
+        choose(&|node| self.disk_status_unless_slow(node)).or_else(|_| choose(&|node| self.disk_status(node)))
+    }
+
+    pub fn replica_map(&self) -> Arc<ReplicaMap> {
+        self.replicas.borrow().clone()
+    }
+
     /// If `set` has an unresponsive disk, returns another volume with the same code that has none. If `set` has no write
     /// quorum without such disks, any volume that has one will do. A hung disk counts as up for half a minute, in which
     /// a client would use up its attempts there.
@@ -208,7 +222,7 @@ impl Destination {
     }
 
     /// Returns the ID that a new blob has in this volume.
-    pub(super) fn blob_in(&self, volume: VolumeId, blob: BlobId) -> BlobId {
+    pub fn blob_in(&self, volume: VolumeId, blob: BlobId) -> BlobId {
         // No other node writes blobs with these 16 bits, and this one uses a number again after 2^24 blobs.
         let unique = self.node.0 << 24 | self.blob_counter.fetch_add(1, Ordering::Relaxed) & 0xFF_FFFF;
         let placed = BlobId::in_volume(blob.owner(), blob.created_ms(), volume, unique);

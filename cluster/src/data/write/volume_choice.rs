@@ -12,6 +12,7 @@ use crate::data::disks::free_space::DiskSpace;
 use crate::data::replica_map::{ReplicaMap, ReplicaSet};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{NodeId, VolumeId};
+use crate::metadata::tier::{TierId, TierLocation};
 
 /// How many volumes are sampled at random before all of them are examined.
 const RANDOM_SAMPLES: usize = 8;
@@ -62,6 +63,24 @@ pub fn choose(
         (None, Some(copies)) => choose_among(map, copies, disk_status, &mut random).map(|(_, set)| set),
         (None, None) => Err(error),
     }
+}
+
+/// Returns a volume of a local tier. A blob that is large enough for the tier's code gets no copies instead, because it
+/// would keep them.
+pub fn choose_in_tier(
+    map: &ReplicaMap,
+    tier: TierId,
+    shards_max: u64,
+    disk_status: DiskStatusFn<'_>,
+    mut random: impl FnMut() -> u64,
+) -> Result<Arc<ReplicaSet>> {
+    let Some(TierLocation::Local { data_shards, .. }) = map.tiers().by_id(tier).map(|tier| tier.location) else {
+        return Err(no_volume());
+    };
+    let has_shards = data_shards > 0 && u64::from(data_shards) <= shards_max;
+    let fits = |volume: &VolumeId| map.set_for_volume(*volume).is_ok_and(|set| (set.data_shards > 0) == has_shards);
+    let volumes: Vec<VolumeId> = map.new_volumes_of_tier(tier).filter(fits).collect();
+    choose_among(map, &volumes, disk_status, &mut random).map(|(_, set)| set)
 }
 
 /// Returns a key that sorts erasure codes, the best first: the operator's code, then codes with at least its parity,

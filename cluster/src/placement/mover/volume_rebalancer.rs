@@ -24,12 +24,14 @@ use crate::metadata::membership::HOSTS_MIN;
 use crate::metadata::membership::disk_kind::DiskKindRecord;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
+use crate::metadata::tier::{TierChange, TiersRecord};
 use crate::metadata::volume::tolerance::FailureTolerance;
 use crate::metadata::volume::{Holds, LEVEL_3_PARITY_SHARDS_MAX, OLD_PARTS_MAX, VolumeRecord};
 use crate::placement::planner::{NodeState, NodeView, member_hosts};
 use crate::placement::tolerance::{self, MIRROR_HOSTS, failures_to_keep, spans_hosts, volume_hosts};
 use crate::placement::volumes::{
-    DiskView, Sizes, VolumeGoal, VolumeStep, advance_recodings, balance, begin_recodings, home_host, steps,
+    DiskView, Sizes, VolumeGoal, VolumeStep, advance_recodings, balance, begin_recodings, home_host, new_tier_volumes,
+    steps,
 };
 use crate::placement::{LoadReporter, NodeComponents};
 
@@ -89,6 +91,14 @@ impl PlannerInput {
         let Self { disks, goal, volumes } = self;
         let plan = move || Ok((steps(&disks, goal, &volumes), advance_recodings(&disks, goal, &volumes)));
         blocking::run("plan the volumes", plan).await
+    }
+
+    async fn plan_tiers(self, tiers: Arc<TiersRecord>) -> Result<Option<TierChange>> {
+        if tiers.tiers.iter().all(|tier| tier.remote().is_some()) {
+            return Ok(None);
+        }
+        let Self { disks, goal, volumes } = self;
+        blocking::run("plan the volumes of tiers", move || Ok(new_tier_volumes(&disks, goal, &volumes, &tiers))).await
     }
 
     /// Adds the recodings to begin, if the sizes of large blobs are known. Without any recoding it balances the disks.
@@ -161,6 +171,11 @@ impl VolumeRebalancer {
         let has_safety_level = self.parts.metadata.level() >= SystemChange::TOLERANCE_LEVEL;
         let input = PlannerInput { disks, goal, volumes: volumes.clone() };
         let (mut steps, mut recodings) = input.clone().plan_repairs().await?;
+        let creates_volumes = steps.iter().any(|step| matches!(step, VolumeStep::Create { .. }));
+        if !creates_volumes && let Some(change) = input.clone().plan_tiers(placement.tiers.clone()).await? {
+            tracing::info!("creating volumes for a tier");
+            self.commit(SystemChange::ChangeTier(change)).await?;
+        }
         if steps.is_empty()
             && let Some(sizes) = self.sizes.fetch(&volumes).await
         {

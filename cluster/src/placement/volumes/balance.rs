@@ -125,6 +125,9 @@ pub fn balance(
         volumes.iter().filter(|volume| !volume.is_settled()).flat_map(VolumeRecord::nodes).collect();
     let mut fills = present.fills(volumes, sizes);
     fills.sort_by_key(|fill| (fill.fraction(), fill.node));
+    if let Some(step) = present.move_to_own_kind(volumes, sizes, &fills, &busy) {
+        return vec![step];
+    }
     let off_ssds = present.moves_off_ssds(volumes, sizes, &fills, &busy);
     if !off_ssds.is_empty() {
         return off_ssds;
@@ -170,6 +173,36 @@ pub fn balance(
 }
 
 impl Disks<'_> {
+    /// Returns a move that brings a volume of a tier back to its kind of disks. `fills` has the emptiest disk first.
+    fn move_to_own_kind(
+        &self,
+        volumes: &[VolumeRecord],
+        sizes: &BTreeMap<VolumeId, u64>,
+        fills: &[Fill],
+        busy: &BTreeSet<NodeId>,
+    ) -> Option<VolumeStep> {
+        volumes.iter().find_map(|volume| {
+            let kind = volume.tier?.disks;
+            let bytes = *sizes.get(&volume.volume)?;
+            if volume.holders.iter().any(|holder| busy.contains(holder)) {
+                return None;
+            }
+            let mut astray = volume.holders.iter().enumerate().filter(|(_, holder)| !self.is_of_kind(**holder, kind));
+            let (position, to) = astray.find_map(|(position, from)| {
+                let fits = |to: &&Fill| {
+                    bytes < to.spare_bytes
+                        && !busy.contains(&to.node)
+                        && !volume.holders.contains(&to.node)
+                        && self.may_replace(volume, *from, to.node)
+                };
+                Some((position, fills.iter().find(fits)?.node))
+            })?;
+            let mut target = volume.holders.clone();
+            target[position] = to;
+            Some(VolumeStep::SetTarget { volume: volume.volume, target, expected_step: volume.step })
+        })
+    }
+
     /// Returns one batch of moves from SSDs to hard disks.
     fn moves_off_ssds(
         &self,
@@ -283,8 +316,12 @@ impl Disks<'_> {
     }
 
     /// Returns whether all holders of a volume are up, and it is as safe with `to` in the place of `from`. Shards may
-    /// come closer together within the limits of a cluster. Copies may not, because writes need a majority of them.
+    /// come closer together within the limits of a cluster. Copies may not, because writes need a majority of them. The
+    /// volume of a tier moves only to its own kind of disk.
     fn may_replace(&self, volume: &VolumeRecord, from: NodeId, to: NodeId) -> bool {
+        if volume.tier.is_some_and(|tier| !self.is_of_kind(to, tier.disks)) {
+            return false;
+        }
         let (before, after) = self.overlaps_of_move(volume, from, to);
         let is_as_safe = if !self.has_domain_limits {
             self.in_domain(after) <= self.in_domain(before)

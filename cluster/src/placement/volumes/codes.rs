@@ -106,7 +106,8 @@ impl Disks<'_> {
     /// Returns the default code where each domain has one shard.
     fn code_by_domains(&self, volumes: &[VolumeRecord]) -> Option<Shards> {
         let failures = usize::from(self.goal.tolerance.disks);
-        let data_in_use = volumes.iter().map(|volume| volume.data_shards).max().unwrap_or(0);
+        let data_in_use =
+            volumes.iter().filter(|volume| volume.tier.is_none()).map(|volume| volume.data_shards).max().unwrap_or(0);
         // SSDs count only for a code that is in use, or for the narrowest one that survives two failures.
         let counted = self.domains_without_ssds.max(if failures > 1 { DISKS_FOR_TWO_MIN } else { 0 });
         let fits = |(min_domains, (data, _)): &(usize, Shards)| {

@@ -7,6 +7,7 @@ use super::codes::Shards;
 use super::mirror::Mirror;
 use super::{DiskView, VolumeGoal};
 use crate::id::{GroupId, HostId, NodeId, VolumeId};
+use crate::metadata::tier::TierDisks;
 use crate::metadata::volume::VolumeRecord;
 use crate::metadata::volume::tolerance::{DomainLimits, Location};
 use crate::placement::fast_disks;
@@ -40,6 +41,8 @@ pub(super) struct Disks<'a> {
     pub domains_without_ssds: usize,
     /// The SSDs that get volumes only as a last resort.
     reserved_ssds: BTreeSet<NodeId>,
+    /// The kind of disks for each volume of a tier.
+    pub tier_disks: BTreeMap<VolumeId, TierDisks>,
     /// The code for large blobs while all planned disks can take data.
     pub full_code: Option<Shards>,
     /// How many replicas or shards each node has, or is getting.
@@ -173,6 +176,7 @@ impl<'a> Disks<'a> {
             domains,
             domains_without_ssds: domains_without_ssds(&nodes, goal.home),
             reserved_ssds: fast_disks::reserved_ssds(&nodes),
+            tier_disks: volumes.iter().filter_map(|volume| Some((volume.volume, volume.tier?.disks))).collect(),
             full_code: None,
             volume_counts: count_by_node(volumes.iter()),
             incoming_shards: counts(with_shards.flat_map(VolumeRecord::newcomers)),
@@ -328,7 +332,8 @@ impl<'a> Disks<'a> {
     }
 
     /// Returns the best node that answers, has space, and passes both tests, even beyond the limits. It prefers a host
-    /// with few other holders, then such a zone, then a hard disk, then a disk with few replicas for its weight.
+    /// with few other holders, then such a zone, then a hard disk, then a disk with few replicas for its weight. Before
+    /// all that, the volume of a tier prefers its own kind of disk within the limits.
     ///
     /// If `allows` is true for an overlap, it must be true for all smaller ones.
     pub fn best_node(
@@ -355,13 +360,16 @@ impl<'a> Disks<'a> {
             let count = self.volume_counts.get(&disk.node.node).copied().unwrap_or(0) as u64;
             count * 1_000_000 / u64::from(disk.node.weight.max(1))
         };
+        let kind = self.kind_of(volume);
         let candidates = self.usable.iter().copied().filter(|disk| is_available(disk) && accepts(disk));
         candidates
             .map(|disk| (disk, occupancy.overlap(&disk.node)))
             .filter(|&(_, overlap)| allows(overlap))
             .min_by_key(|&(disk, overlap)| {
                 let tie = tie_breaker(GroupId(volume.0), disk.node.node);
-                (crowding(overlap), overlap.zone, self.is_reserved_ssd(disk.node.node), load(disk), tie)
+                let is_own_kind = kind != TierDisks::Any && self.is_of_kind(disk.node.node, kind);
+                let is_preferred = is_own_kind && overlap.is_within(limits);
+                (!is_preferred, crowding(overlap), overlap.zone, self.is_reserved_ssd(disk.node.node), load(disk), tie)
             })
             .map(|(disk, _)| disk.node.node)
     }

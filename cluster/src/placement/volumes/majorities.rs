@@ -40,6 +40,9 @@ impl Disks<'_> {
             }
             for position in (0..volume.target.len()).rev() {
                 let Some(node) = self.node_apart(volume, position) else { continue };
+                if !self.is_of_kind(node, self.kind_of(volume.volume)) {
+                    continue;
+                }
                 let mut target = volume.target.clone();
                 target[position] = node;
                 if let Some(placement) = placements.get_mut(&volume.volume) {

@@ -200,7 +200,8 @@ impl Disks<'_> {
         if !self.needs_new_code(volume) {
             // While a domain is lost, the code of new bodies may be about to change.
             let is_stable = self.usable_domains == self.domains;
-            let pays = |code: &Shards| is_stable && self.pays(volume, *code, sizes, trivial_bytes);
+            let pays =
+                |code: &Shards| is_stable && volume.tier.is_none() && self.pays(volume, *code, sizes, trivial_bytes);
             return self.full_code.filter(pays).filter(is_possible);
         }
         if !self.has_domain_limits {

@@ -1,0 +1,38 @@
+//! The surroundings of a data path whose cluster has no tiers.
+
+use std::collections::BTreeSet;
+use std::future::ready;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use crate::data::TierContext;
+use crate::error::Result;
+use crate::id::NodeId;
+use crate::metadata::tier::TiersRecord;
+use crate::metadata::tier::usage::TierUsageRecord;
+use crate::remote::{RemoteError, RemoteErrorKind, RemoteFuture, RemoteId, RemoteStore};
+
+pub struct NoTiers;
+
+impl TierContext for NoTiers {
+    fn current_tiers(&self) -> BoxFuture<'_, Result<TiersRecord>> {
+        Box::pin(ready(Ok(TiersRecord::default())))
+    }
+
+    fn open_remote(&self, _: RemoteId) -> RemoteFuture<'_, Arc<dyn RemoteStore>> {
+        Box::pin(ready(Err(RemoteError::new(RemoteErrorKind::Removed, "there are no remotes"))))
+    }
+
+    fn usage(&self) -> BoxFuture<'_, Result<TierUsageRecord>> {
+        Box::pin(ready(Ok(TierUsageRecord::default())))
+    }
+
+    fn is_scanner(&self) -> bool {
+        false
+    }
+
+    fn removed_nodes(&self) -> BTreeSet<NodeId> {
+        BTreeSet::new()
+    }
+}
